@@ -247,15 +247,17 @@ impl Layout {
 /// Start and end of the n-th value. The offsets' length was checked against the layout.
 #[inline]
 fn bounds(offsets: &[u8], width: usize, index: usize) -> (usize, usize) {
-    let end_of = |index: usize| -> usize {
-        let at = &offsets[index * width..];
-        if width == 2 {
-            usize::from(u16::from_le_bytes([at[0], at[1]]))
-        } else {
-            u32::from_le_bytes([at[0], at[1], at[2], at[3]]) as usize
-        }
-    };
-    (if index == 0 { 0 } else { end_of(index - 1) }, end_of(index))
+    (if index == 0 { 0 } else { end_of(offsets, width, index - 1) }, end_of(offsets, width, index))
+}
+
+#[inline(always)]
+fn end_of(offsets: &[u8], width: usize, index: usize) -> usize {
+    let at = &offsets[index * width..];
+    if width == 2 {
+        usize::from(u16::from_le_bytes([at[0], at[1]]))
+    } else {
+        u32::from_le_bytes([at[0], at[1], at[2], at[3]]) as usize
+    }
 }
 
 /// A clustered primary key's column out of the key.

@@ -113,6 +113,7 @@ impl Scheduler {
     fn execute<C: WriteCommand>(&self, command: &C) -> Result<(MvccTxn, C::Answer), CommandError> {
         let snapshot = self.engine.snapshot();
         let mut context = CommandContext::new(&snapshot, &self.pessimistic, &self.rows, &self.concurrency);
+        context.reader.survey(command.keys())?;
         command.execute(&mut context)
     }
 

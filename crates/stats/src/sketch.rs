@@ -3,8 +3,6 @@
 //! Flajolet, Fusy, Gandouet, Meunier: "HyperLogLog: the analysis of a near-optimal cardinality estimation algorithm"
 //! (AofA 2007), with linear counting for small sets. No bias correction in between: the planner does not need it.
 
-use std::hash::Hasher;
-
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash64;
 
@@ -27,9 +25,7 @@ impl Default for DistinctSketch {
 impl DistinctSketch {
     /// Adds a value by its bytes.
     pub fn insert(&mut self, value: &[u8]) {
-        let mut hasher = XxHash64::with_seed(0);
-        hasher.write(value);
-        let hash = hasher.finish();
+        let hash = XxHash64::oneshot(0, value);
         let register = (hash >> (64 - PRECISION)) as usize;
         let rank = ((hash << PRECISION) | 1 << (PRECISION - 1)).leading_zeros() as u8 + 1;
         self.registers[register] = self.registers[register].max(rank);

@@ -42,7 +42,7 @@ impl WriteCommand for Backdate {
         }
         for (key, value) in &self.pairs {
             // A commit whose timestamp a store has chosen may have the slot. The snapshot has seen it, so it agrees.
-            if context.reader.seek_write(key, at)?.is_some_and(|(found, _)| found == self.commit_ts) {
+            if context.reader.has_write(key, self.commit_ts)? {
                 continue;
             }
             let is_short = value.len() <= SHORT_VALUE_LEN_MAX;

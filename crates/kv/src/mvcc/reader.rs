@@ -1,5 +1,6 @@
 //! What commands ask about keys: their lock, their versions, the fate of a transaction on them.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,6 +16,9 @@ use crate::{
     pessimistic::PessimisticLocks,
     row_cache::{Look, Newest, RowCache},
 };
+
+/// For fewer keys a survey costs more than it can save.
+const SURVEY_KEYS_MIN: usize = 64;
 
 /// What the `write` family tells about a transaction on a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,6 +39,8 @@ pub(crate) struct MvccReader<'a> {
     pessimistic: &'a PessimisticLocks,
     rows: &'a RowCache,
     writes: Option<Box<dyn EngineIterator>>,
+    /// Keys of which the engine holds no lock and no version.
+    vacant: Option<RangeInclusive<DataKey>>,
 }
 
 impl<'a> MvccReader<'a> {
@@ -43,7 +49,38 @@ impl<'a> MvccReader<'a> {
         pessimistic: &'a PessimisticLocks,
         rows: &'a RowCache,
     ) -> Self {
-        Self { snapshot, pessimistic, rows, writes: None }
+        Self { snapshot, pessimistic, rows, writes: None, vacant: None }
+    }
+
+    /// Looks once whether anything lies between the first and the last of many keys. Loads and dumps append, and then
+    /// need no lookup for each key.
+    pub(crate) fn survey<'k>(&mut self, keys: impl Iterator<Item = &'k DataKey>) -> Result<(), CommandError> {
+        if keys.size_hint().0 < SURVEY_KEYS_MIN {
+            return Ok(());
+        }
+        let span =
+            keys.map(|key| (key, key)).reduce(|(first, last), (key, _)| (first.min(key), last.max(key)));
+        let Some((first, last)) = span else { return Ok(()) };
+        let mut end = last.with_ts(TimeStamp::ZERO);
+        end.push(0);
+        // Versions first: where there are none, there are few tombstones of locks to pass.
+        for cf in [Cf::Write, Cf::Lock] {
+            let range = IteratorOptions::range(first.as_bytes().to_vec(), Some(end.clone()));
+            if self.snapshot.iterator(cf, range).seek(first.as_bytes())? {
+                return Ok(());
+            }
+        }
+        self.vacant = Some(first.clone()..=last.clone());
+        Ok(())
+    }
+
+    fn is_vacant(&self, key: &DataKey) -> bool {
+        self.vacant.as_ref().is_some_and(|vacant| vacant.contains(key))
+    }
+
+    /// Whether a key has a record at exactly this timestamp.
+    pub(crate) fn has_write(&self, key: &DataKey, at: CommitTs) -> Result<bool, CommandError> {
+        Ok(!self.is_vacant(key) && self.snapshot.get(Cf::Write, &key.with_ts(at.0))?.is_some())
     }
 
     /// The newest version of a key without lock, if it is in memory. It stays what it is while the caller holds the
@@ -57,7 +94,7 @@ impl<'a> MvccReader<'a> {
 
     /// The lock on a key, of either kind.
     pub(crate) fn load_lock(&self, key: &DataKey) -> Result<Option<Lock>, CommandError> {
-        if self.known(key).is_some() {
+        if self.is_vacant(key) || self.known(key).is_some() {
             return Ok(self.pessimistic.get(key));
         }
         match self.snapshot.get(Cf::Lock, key.as_bytes())? {
@@ -72,6 +109,9 @@ impl<'a> MvccReader<'a> {
         key: &DataKey,
         ts: TimeStamp,
     ) -> Result<Option<(CommitTs, Write)>, CommandError> {
+        if self.is_vacant(key) {
+            return Ok(None);
+        }
         let known = self.known(key);
         if let Some(newest) = &known
             && newest.is_topmost

@@ -92,6 +92,8 @@ pub struct Scanner {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     NotStarted,
+    /// The cursors stand where an earlier range has left them, and have passed nothing of this one.
+    BeforeRange,
     /// Versions of `current` may still lie ahead.
     OnKey,
     /// The cursors stand on keys not looked at yet.
@@ -143,8 +145,10 @@ impl Scanner {
             self.options.direction == Direction::Forward,
             "locks already passed are not looked at again"
         );
-        (self.lower, self.stop) = data_range(start, end);
-        self.state = State::NotStarted;
+        let (lower, stop) = data_range(start, end);
+        let follows = self.state == State::BetweenKeys && !self.stop.is_empty() && self.stop <= lower;
+        self.state = if follows { State::BeforeRange } else { State::NotStarted };
+        (self.lower, self.stop) = (lower, stop);
         self.value = Value::None;
     }
 
@@ -209,6 +213,14 @@ impl Scanner {
                 self.writes.seek(&self.lower)?;
                 if let Some(locks) = &mut self.locks
                     && !locks.seek(&self.lower)?
+                {
+                    self.locks = None;
+                }
+            }
+            State::BeforeRange => {
+                advance_to(&mut *self.writes, &self.lower)?;
+                if let Some(locks) = &mut self.locks
+                    && !advance_to(&mut **locks, &self.lower)?
                 {
                     self.locks = None;
                 }
@@ -318,7 +330,7 @@ impl Scanner {
 
     fn next_backward(&mut self) -> Result<ScanStep, CommandError> {
         match self.state {
-            State::NotStarted => {
+            State::NotStarted | State::BeforeRange => {
                 self.writes.seek_to_last()?;
                 if let Some(locks) = &mut self.locks
                     && !locks.seek_to_last()?
@@ -505,6 +517,17 @@ impl Scanner {
         let key = self.writes.key();
         key.len() == self.current.len() + 8 && key[..self.current.len()] == self.current
     }
+}
+
+/// Moves a cursor forward to a key. The ranges of an index join often lie a few entries apart.
+fn advance_to(cursor: &mut dyn EngineIterator, key: &[u8]) -> Result<bool, CommandError> {
+    for _ in 0..STEPS_BEFORE_SEEK / 2 {
+        if !cursor.valid() || cursor.key() >= key {
+            return Ok(cursor.valid());
+        }
+        cursor.next()?;
+    }
+    Ok(cursor.seek(key)?)
 }
 
 fn seek_key(out: &mut Vec<u8>, key: &[u8], ts: TimeStamp) {

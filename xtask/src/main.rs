@@ -1,12 +1,12 @@
 //! The chores of the workspace, as `cargo xtask <task>`. One file per task; nothing here ships.
 //!
 //! This program has few libraries, so that a fresh clone gets to the server's build within seconds. Tasks that need
-//! more
-//! belong to `xtask/measure`, which is compiled when one of them is asked for.
+//! more belong to `xtask/measure`, which is compiled when one of them is asked for.
 
 mod ci;
 mod measure;
 mod metrics;
+mod rocksdb;
 mod run;
 mod sim;
 mod sources;
@@ -29,6 +29,8 @@ enum Task {
     Run(run::Options),
     /// Format check, clippy, tidy, build, all tests and docs: what must be green before a change lands.
     Ci(ci::Options),
+    /// Compile RocksDB in a few large units, and print the folder for `ROCKSDB_LIB_DIR` (with `ROCKSDB_STATIC=1`).
+    Rocksdb,
     /// Check the floor plan, READMEs, licences, banned calls and links.
     Tidy,
     /// Print the size and test figures of this code base, or of another one.
@@ -53,6 +55,7 @@ fn main() -> anyhow::Result<()> {
     match Arguments::parse().task {
         Task::Run(options) => run::run(options),
         Task::Ci(options) => ci::run(&options),
+        Task::Rocksdb => rocksdb::build().map(|folder| println!("{}", folder.display())),
         Task::Tidy => tidy::run(),
         Task::Metrics(options) => metrics::run(&options),
         Task::Sim(options) => sim::run(&options),

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use crate::{command, system};
+use crate::{command, rocksdb, system};
 
 /// Where the server listens and keeps its data; the defaults are those of `tidewater serve`.
 #[derive(Args)]
@@ -35,7 +35,12 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     if !program.exists() {
         explain_first_build(options.release_build);
     }
-    command::run(command::cargo().args(["build", "--profile", profile, "--package", "tidewater"]))?;
+    let mut build = command::cargo();
+    // A release is built as `cargo build --release` builds it, so that neither makes the other begin again.
+    if !options.release_build {
+        rocksdb::provide(&mut build);
+    }
+    command::run(build.args(["build", "--profile", profile, "--package", "tidewater"]))?;
     let mut server = std::process::Command::new(program);
     server.args(["serve", "--data", &options.data, "--host", &options.host]);
     server.args(["--port", &options.port.to_string(), "--status-port", &options.status_port.to_string()]);

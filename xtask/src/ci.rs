@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 
 use crate::totals::Totals;
-use crate::{command, system, tidy};
+use crate::{command, rocksdb, system, tidy};
 
 /// What to leave out.
 #[derive(Args)]
@@ -14,6 +14,10 @@ pub struct Options {
     /// Skip the documentation build.
     #[arg(long)]
     no_docs: bool,
+    /// Link the RocksDB of `cargo xtask rocksdb`. For a target directory that no plain `cargo build` shares: the two
+    /// would undo each other's work.
+    #[arg(long)]
+    unity_rocksdb: bool,
 }
 
 /// Runs all steps; the first that fails ends the run, but for the tests, which are counted to their end.
@@ -22,15 +26,22 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     steps.time("packages", system::ensure_build_packages)?;
     steps.time("format", || command::run(command::cargo().args(["fmt", "--all", "--check"])))?;
     steps.time("tidy", tidy::run)?;
+    let library =
+        options.unity_rocksdb.then(|| steps.time("RocksDB", rocksdb::environment)).unwrap_or_default();
+    let cargo = || {
+        let mut cargo = command::cargo();
+        cargo.envs(library.clone());
+        cargo
+    };
     let lints = ["clippy", "--workspace", "--all-targets", "--", "--deny", "warnings"];
-    steps.time("clippy", || command::run(command::cargo().args(lints)))?;
+    steps.time("clippy", || command::run(cargo().args(lints)))?;
     // Builds the programs, too. `cargo build` would compile most libraries once more: without the features that only
     // tests need.
     let tests = ["test", "--workspace", "--no-fail-fast"];
-    steps.time("build", || command::run(command::cargo().args(tests).arg("--no-run")))?;
-    let totals = steps.time("tests", || Totals::of(command::cargo().args(tests)))?;
+    steps.time("build", || command::run(cargo().args(tests).arg("--no-run")))?;
+    let totals = steps.time("tests", || Totals::of(cargo().args(tests)))?;
     if !options.no_docs {
-        let mut docs = command::cargo();
+        let mut docs = cargo();
         docs.args(["doc", "--workspace", "--no-deps"]).env("RUSTDOCFLAGS", "--deny warnings");
         steps.time("documentation", || command::run(&mut docs))?;
     }

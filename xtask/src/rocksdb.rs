@@ -35,16 +35,17 @@ struct Unit {
     files: Vec<PathBuf>,
 }
 
-/// Has a build link the library, unless the user has named another. If it cannot be made, the build script compiles
+/// The variables that have a build link the library, unless the user has named another. If it cannot be made, the build script compiles
 /// RocksDB its own way.
-pub fn provide(cargo: &mut Command) {
+pub fn environment() -> Vec<(&'static str, std::ffi::OsString)> {
     if std::env::var_os("ROCKSDB_LIB_DIR").is_some() {
-        return;
+        return Vec::new();
     }
-    match build() {
-        Ok(folder) => _ = cargo.env("ROCKSDB_LIB_DIR", folder).env("ROCKSDB_STATIC", "1"),
-        Err(error) => eprintln!("RocksDB is compiled file by file, which takes longer: {error:#}"),
-    }
+    let built = build()
+        .inspect_err(|error| eprintln!("RocksDB is compiled file by file, which takes longer: {error:#}"));
+    built
+        .map(|folder| vec![("ROCKSDB_LIB_DIR", folder.into()), ("ROCKSDB_STATIC", "1".into())])
+        .unwrap_or_default()
 }
 
 /// Builds `librocksdb.a` for this machine unless it is there, and gives its folder.

@@ -38,7 +38,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     let mut build = command::cargo();
     // A release is built as `cargo build --release` builds it, so that neither makes the other begin again.
     if !options.release_build {
-        rocksdb::provide(&mut build);
+        build.envs(rocksdb::environment());
     }
     command::run(build.args(["build", "--profile", profile, "--package", "tidewater"]))?;
     let mut server = std::process::Command::new(program);
@@ -52,8 +52,11 @@ pub fn run(options: Options) -> anyhow::Result<()> {
 
 /// What a first build compiles, in its order: cargo names the packages, but not which of them take long.
 fn explain_first_build(release: bool) {
-    eprintln!("The first build takes a while. It compiles");
-    eprintln!("  1. the libraries, and RocksDB (librocksdb-sys), which takes longest");
+    eprintln!(
+        "The first build takes {} on two cores. It compiles",
+        if release { "well over half an hour" } else { "about 25 minutes" }
+    );
+    eprintln!("  1. RocksDB and the libraries");
     eprintln!(
         "  2. Tidewater's own packages{}",
         if release { ", with link-time optimisation at the end" } else { "" }

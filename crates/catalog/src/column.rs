@@ -74,6 +74,15 @@ pub struct ColumnInfo {
     /// Whether statements see it only where they name it (`INVISIBLE`).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub invisible: bool,
+    /// Of a hidden column: its expression gives a JSON array, and its type is that of the elements.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_array: bool,
+    /// AUTO_RANDOM: the column numbers its rows as AUTO_INCREMENT does, below scattered bits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auto_random: Option<crate::Sharding>,
+    /// The database and the name of the sequence whose next value is the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_sequence: Option<Box<(CiName, CiName)>>,
     /// Of a hidden column that takes the place of another at the end of a change: how its values are made.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub change: Option<Box<ColumnChange>>,
@@ -133,6 +142,9 @@ impl ColumnInfo {
             comment: String::new(),
             hidden: false,
             invisible: false,
+            is_array: false,
+            auto_random: None,
+            default_sequence: None,
             change: None,
             version: UTC_DEFAULTS,
         }

@@ -48,6 +48,18 @@ pub struct IndexInfo {
     /// one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fulltext: Option<String>,
+    /// Whether the entries of all partitions are together, each with its row's partition.
+    #[serde(rename = "is_global", default, skip_serializing_if = "std::ops::Not::not")]
+    pub global: bool,
+    /// Whether a row has an entry for each element of a JSON array; see [`ColumnInfo::is_array`].
+    #[serde(rename = "mv_index", default, skip_serializing_if = "std::ops::Not::not")]
+    pub multi_valued: bool,
+    /// Whether a row has an entry for each cell of a grid that its geometry lies in.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub spatial: bool,
+    /// The positions of the parts that were declared DESC. Entries ascend all the same, and are read either way.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub descending: Vec<usize>,
 }
 
 /// Which texts the entries of an index hold beside their keys. Keys are made of weights and cannot give text back.
@@ -97,7 +109,16 @@ impl IndexInfo {
             backfill_state: Some(0),
             expressions: Vec::new(),
             fulltext: None,
+            global: false,
+            multi_valued: false,
+            spatial: false,
+            descending: Vec::new(),
         }
+    }
+
+    /// Whether each row has one entry, sorted by the values of the columns.
+    pub fn is_ordered(&self) -> bool {
+        self.fulltext.is_none() && !self.multi_valued && !self.spatial
     }
 
     /// Which texts its entries hold.

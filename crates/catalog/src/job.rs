@@ -249,6 +249,11 @@ pub enum JobKind {
         /// The comment.
         comment: String,
     },
+    /// ALTER TABLE with other options, ALTER SEQUENCE.
+    ChangeSetting {
+        /// The new value.
+        setting: crate::TableSetting,
+    },
     /// ALTER TABLE [CONVERT TO] CHARACTER SET.
     AlterTableCharset {
         /// New default character set.
@@ -361,7 +366,11 @@ impl JobKind {
             JobKind::CreateDatabase { .. } => "create schema",
             JobKind::DropDatabase => "drop schema",
             JobKind::AlterDatabase { .. } => "modify schema charset and collate",
+            JobKind::CreateTable { table } if table.sequence.is_some() => "create sequence",
             JobKind::CreateTable { .. } => "create table",
+            JobKind::ChangeSetting { setting: crate::TableSetting::Ttl(_) } => "alter table ttl",
+            JobKind::ChangeSetting { setting: crate::TableSetting::ShardRowIdBits(_) } => "shard row ID",
+            JobKind::ChangeSetting { setting: crate::TableSetting::Sequence(_) } => "alter sequence",
             JobKind::CreateView { .. } => "create view",
             JobKind::DropTable => "drop table",
             JobKind::RebuildTable { .. } => "rebuild table",

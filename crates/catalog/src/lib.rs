@@ -40,6 +40,7 @@ mod job;
 mod name;
 mod partition;
 mod program;
+mod settings;
 mod show_create;
 mod state;
 mod stored;
@@ -60,9 +61,10 @@ pub use partition::{
     PartitionValue, Storage, partition_value_text,
 };
 pub use program::{Period, ProgramInfo, ProgramKind, ProgramParameter, Schedule};
+pub use settings::{SequenceInfo, Sharding, TableSetting, TtlInfo};
 pub use show_create::{
-    ShowCreateOptions, partition_description, quote_identifier, show_create_database, show_create_table,
-    show_create_table_of, show_create_view,
+    ShowCreateOptions, partition_description, quote_identifier, show_create_database, show_create_sequence,
+    show_create_table, show_create_table_of, show_create_view,
 };
 pub use state::SchemaState;
 pub use table::{Definer, ForeignKeyInfo, HandleKind, TableInfo, ViewInfo, VirtualKind};

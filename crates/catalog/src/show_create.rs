@@ -71,6 +71,20 @@ pub fn show_create_view(view: &TableInfo, options: ShowCreateOptions) -> String 
     )
 }
 
+/// The statement that makes a sequence; `None` for anything else.
+pub fn show_create_sequence(table: &TableInfo) -> Option<String> {
+    let name = quote_identifier(table.name.as_str(), '`');
+    Some(format!("CREATE SEQUENCE {name} {} ENGINE=InnoDB{}", table.sequence.as_ref()?, comment(table)))
+}
+
+fn comment(table: &TableInfo) -> String {
+    if table.comment.is_empty() {
+        String::new()
+    } else {
+        format!(" COMMENT='{}'", escape(table.comment.as_bytes()))
+    }
+}
+
 /// The statement that makes `table`.
 ///
 /// TIMESTAMP defaults are stored in UTC and shown in the zone of `context`.
@@ -146,18 +160,39 @@ impl Printer<'_> {
             collation.name()
         );
         if self.options.next_auto_increment > 1 && self.table.auto_increment_column().is_some() {
-            let _ = write!(text, " AUTO_INCREMENT={}", self.options.next_auto_increment);
+            let next = self.options.next_auto_increment;
+            let _ = match self.table.auto_random() {
+                Some(_) => write!(text, " /*T![auto_rand_base] AUTO_RANDOM_BASE={next} */"),
+                None => write!(text, " AUTO_INCREMENT={next}"),
+            };
         }
         // Tables with hidden row ids have it without being asked.
         let is_implied = self.table.auto_id_cache == 1 && !self.table.is_clustered();
         if self.table.auto_id_cache != 0 && !is_implied {
             let _ = write!(text, " /*T![auto_id_cache] AUTO_ID_CACHE={} */", self.table.auto_id_cache);
         }
-        if self.table.shard_row_id_bits != 0 {
-            let _ = write!(text, " /*T! SHARD_ROW_ID_BITS={} */", self.table.shard_row_id_bits);
+        let numbers = [
+            ("SHARD_ROW_ID_BITS", self.table.shard_row_id_bits),
+            ("PRE_SPLIT_REGIONS", self.table.pre_split_regions.into()),
+        ];
+        let given: Vec<_> = numbers
+            .iter()
+            .filter(|(_, bits)| *bits > 0)
+            .map(|(name, bits)| format!("{name}={bits}"))
+            .collect();
+        if !given.is_empty() {
+            let _ = write!(text, " /*T! {} */", given.join(" "));
         }
-        if !self.table.comment.is_empty() {
-            let _ = write!(text, " COMMENT='{}'", escape(self.table.comment.as_bytes()));
+        text.push_str(&comment(self.table));
+        if let Some(ttl) = &self.table.ttl {
+            let _ = write!(
+                text,
+                " /*T![ttl] TTL={} + {} */ /*T![ttl] TTL_ENABLE='{}' */ /*T![ttl] TTL_JOB_INTERVAL='{}' */",
+                self.name(&ttl.column),
+                ttl.lifetime,
+                if ttl.enabled { "ON" } else { "OFF" },
+                ttl.job_interval
+            );
         }
         if let Some(info) = &self.table.partition {
             text.push_str(&partition::clause(info, self.options.quote()));
@@ -173,11 +208,18 @@ impl Printer<'_> {
             let _ = write!(text, " GENERATED ALWAYS AS ({}) {kind}", column.generated_expr);
         }
         let flags = field_type.flags;
-        if column.is_auto_increment() {
+        if let Some(crate::Sharding { shard_bits, counter_bits }) = column.auto_random {
+            let range = shard_bits + counter_bits + u32::from(!field_type.is_unsigned());
+            let range = if range == 64 { String::new() } else { format!(", {range}") };
+            let _ = write!(text, " NOT NULL /*T![auto_rand] AUTO_RANDOM({shard_bits}{range}) */");
+        } else if column.is_auto_increment() {
             text.push_str(" NOT NULL AUTO_INCREMENT");
         } else {
             if flags.contains(TypeFlags::NOT_NULL) {
                 text.push_str(" NOT NULL");
+            }
+            if let Some(srid) = field_type.srid() {
+                let _ = write!(text, " /*!80003 SRID {srid} */");
             }
             if !column.is_generated() {
                 self.default(column, &mut text);
@@ -225,7 +267,10 @@ impl Printer<'_> {
             let may_be_null = !field_type.flags.contains(TypeFlags::NOT_NULL);
             if may_be_null && field_type.code == TypeCode::Timestamp {
                 text.push_str(" NULL DEFAULT NULL");
-            } else if may_be_null && !field_type.is_blob() && field_type.code != TypeCode::Json {
+            } else if may_be_null
+                && (!field_type.is_blob() || field_type.code == TypeCode::Geometry)
+                && field_type.code != TypeCode::Json
+            {
                 text.push_str(" DEFAULT NULL");
             }
             return;
@@ -250,19 +295,23 @@ impl Printer<'_> {
                 text.push_str("UNIQUE ");
             } else if index.fulltext.is_some() {
                 text.push_str("FULLTEXT ");
+            } else if index.spatial {
+                text.push_str("SPATIAL ");
             }
             let _ = write!(text, "KEY {}", self.name(&index.name));
         }
         let parts: Vec<_> = index
             .columns
             .iter()
-            .map(|part| {
+            .enumerate()
+            .map(|(position, part)| {
                 let hidden = self.table.columns.get(part.offset).filter(|column| column.hidden);
-                match hidden {
+                let key = match hidden {
                     Some(column) => format!("({})", column.generated_expr),
                     None if part.is_prefix() => format!("{}({})", self.name(&part.name), part.length),
                     None => self.name(&part.name),
-                }
+                };
+                key + if index.descending.contains(&position) { " DESC" } else { "" }
             })
             .collect();
         let _ = write!(text, " ({})", parts.join(","));
@@ -278,6 +327,9 @@ impl Printer<'_> {
         if index.primary {
             let word = if self.table.is_clustered() { "CLUSTERED" } else { "NONCLUSTERED" };
             let _ = write!(text, " /*T![clustered_index] {word} */");
+        }
+        if index.global {
+            text.push_str(" /*T![global_index] GLOBAL */");
         }
         text
     }

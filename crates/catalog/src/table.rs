@@ -100,6 +100,18 @@ pub struct TableInfo {
     /// Its triggers, in the order in which they fire.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub triggers: Vec<std::sync::Arc<crate::ProgramInfo>>,
+    /// Where the entries of global indexes are stored, if that is not the table's own id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub global_indexes_as: Option<PhysicalTableId>,
+    /// A new or emptied table with scattered keys is cut into `2^n` regions.
+    #[serde(default)]
+    pub pre_split_regions: u32,
+    /// When its rows expire.
+    #[serde(rename = "expiry", default, skip_serializing_if = "Option::is_none")]
+    pub ttl: Option<crate::TtlInfo>,
+    /// Its values, if this is a sequence.
+    #[serde(rename = "sequence_of", default, skip_serializing_if = "Option::is_none")]
+    pub sequence: Option<crate::SequenceInfo>,
     /// What computes the rows, when they are not stored.
     #[serde(skip)]
     pub virtual_kind: Option<VirtualKind>,
@@ -281,6 +293,10 @@ impl TableInfo {
             partition_change: None,
             stored_as: None,
             row_ids_repeat: false,
+            global_indexes_as: None,
+            pre_split_regions: 0,
+            ttl: None,
+            sequence: None,
             virtual_kind: None,
         }
     }
@@ -326,10 +342,26 @@ impl TableInfo {
         whole.into_iter().chain(partitions.map(|definition| definition.id))
     }
 
-    /// The same, and where copies of rows are kept that are being moved.
+    /// The same, with the places of global indexes and of the copies of rows that are being moved.
     pub fn all_physical_tables(&self) -> BTreeSet<PhysicalTableId> {
         let copies = self.partition_change.iter().flat_map(|change| change.to.physical_tables());
-        self.physical_tables().chain(copies).collect()
+        let global = self.has_global_index().then(|| self.global_place());
+        self.physical_tables().chain(copies).chain(global).collect()
+    }
+
+    /// Whether some index has the entries of all partitions together.
+    pub fn has_global_index(&self) -> bool {
+        self.indices.iter().any(|index| index.global)
+    }
+
+    /// Where such entries are stored.
+    pub fn global_place(&self) -> PhysicalTableId {
+        self.global_indexes_as.unwrap_or(self.id.unpartitioned())
+    }
+
+    /// Where an index has the entries of the rows that are stored at `rows`.
+    pub fn place_of_entries(&self, index: &IndexInfo, rows: PhysicalTableId) -> PhysicalTableId {
+        if index.global { self.global_place() } else { rows }
     }
 
     /// Where a table without partitions is stored.
@@ -390,7 +422,7 @@ impl TableInfo {
 
     /// Those of them that are sorted by the values of their columns.
     pub fn ordered_indices(&self) -> impl DoubleEndedIterator<Item = &IndexInfo> + Clone {
-        self.public_indices().filter(|index| index.fulltext.is_none())
+        self.public_indices().filter(|index| index.is_ordered())
     }
 
     /// Whether a FULLTEXT index is on nothing but the clustered primary key, which it must not be.

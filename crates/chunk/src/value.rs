@@ -42,6 +42,7 @@ pub fn arrow_type(field_type: &FieldType) -> DataType {
         | TypeCode::Blob
         | TypeCode::MediumBlob
         | TypeCode::LongBlob
+        | TypeCode::Geometry
         | TypeCode::Json => DataType::Binary,
     }
 }

@@ -33,6 +33,13 @@ pub struct IndexValue<'a> {
     pub restored: Option<&'a [u8]>,
 }
 
+impl IndexValue<'_> {
+    /// Where the row is stored, if the entry's key begins with `place`.
+    pub fn row_table(&self, place: crate::PhysicalTableId) -> crate::PhysicalTableId {
+        self.partition.map_or(place, |partition| crate::PhysicalTableId(partition.0))
+    }
+}
+
 /// What kind of table the index belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IndexLayout {

@@ -265,9 +265,14 @@ pub fn decode_value(bytes: &[u8], field_type: &FieldType) -> Result<Datum, Decod
         T::Date | T::DateTime | T::Timestamp => datum::uint_datum(decode_u64(bytes)?, field_type)?,
         T::Duration => datum::duration_datum(decode_i64(bytes)?)?,
         T::Json => datum::json_datum(bytes)?,
-        T::VarChar | T::VarString | T::String | T::TinyBlob | T::Blob | T::MediumBlob | T::LongBlob => {
-            Datum::Bytes(bytes.to_vec())
-        }
+        T::VarChar
+        | T::VarString
+        | T::String
+        | T::TinyBlob
+        | T::Blob
+        | T::MediumBlob
+        | T::LongBlob
+        | T::Geometry => Datum::Bytes(bytes.to_vec()),
     })
 }
 

@@ -16,13 +16,15 @@ use std::sync::Arc;
 
 use tidewater_catalog::{
     CheckInfo, CiName, ColumnInfo, DbInfo, ForeignKeyInfo, JobKind, SubJob, TableInfo, TableRename,
+    TableSetting,
 };
 use tidewater_codec::DbId;
 use tidewater_parser::ast::{self, AlterAction, IndexDef, IndexKind, TableConstraint, TableOption};
 use tidewater_types::{Collation, ErrorCode, SqlError, TypeFlags};
 
 use crate::define::{
-    DefineContext, check_identifier, foreign_key_info, free_index_name, refuse, resolve_charset, set_default,
+    DefineContext, SHARD_BITS_MAX, build_ttl, check_auto_random, check_identifier, check_ttl,
+    foreign_key_info, free_index_name, refuse, resolve_charset, set_default,
 };
 use crate::error::{DdlError, cant_drop, reject};
 use crate::foreign_keys::has_index;
@@ -79,14 +81,27 @@ pub fn plan_alter(
     let mut planner =
         Planner { ctx, database, table: table.clone(), steps: Vec::new(), rebuilds: false, clusters: None };
     let is_change = |action: &&AlterAction| {
-        !matches!(action, AlterAction::Online(_) | AlterAction::Validation(_) | AlterAction::Force)
+        !matches!(
+            action,
+            AlterAction::Online(_)
+                | AlterAction::Validation(_)
+                | AlterAction::Force
+                | AlterAction::UpdateIndexes(_)
+        )
     };
     if actions.iter().any(is_on_partitions) && actions.iter().filter(is_change).count() > 1 {
         let what = "multi schema change for partitions";
         return Err(refuse(ErrorCode::UnsupportedDdlOperation, &[&what]));
     }
-    for action in actions {
+    // UPDATE INDEXES says which indexes the PARTITION BY before it finds.
+    let (scopes, others): (Vec<_>, Vec<_>) =
+        actions.iter().partition(|action| matches!(action, AlterAction::UpdateIndexes(_)));
+    for action in scopes.into_iter().chain(others) {
         planner.action(action)?;
+    }
+    check_ttl(&planner.table)?;
+    if !planner.rebuilds {
+        check_auto_random(&planner.table)?;
     }
     if planner.table.public_columns().next().is_none() {
         return Err(refuse(ErrorCode::CantRemoveAllFields, &[]));
@@ -150,6 +165,11 @@ impl Planner<'_> {
         self.steps.push(Planned::Change(SubJob::new(kind, undo)));
     }
 
+    fn set(&mut self, setting: TableSetting) {
+        self.job(JobKind::ChangeSetting { setting: setting.clone() });
+        setting.apply(&mut self.table);
+    }
+
     fn note(&mut self, code: ErrorCode, message: String) {
         self.steps.push(Planned::Other(AlterStep::Note { code, message }));
     }
@@ -195,6 +215,7 @@ impl Planner<'_> {
                 changed.default_value = None;
                 changed.default_bytes = None;
                 changed.default_is_expr = false;
+                changed.default_sequence = None;
                 changed.field_type.flags.set(TypeFlags::NO_DEFAULT_VALUE, changed.field_type.is_not_null());
                 self.replace_column(column, changed)
             }
@@ -229,7 +250,14 @@ impl Planner<'_> {
             | AlterAction::TiFlashReplica(_) => Ok(()),
             AlterAction::PartitionBy(by) => self.partition_by(by),
             AlterAction::Tablespace(_) => Err(refuse(ErrorCode::UnsupportedDdlOperation, &[&"TABLESPACE"])),
+            AlterAction::UpdateIndexes(indexes) => self.update_indexes(indexes),
+            AlterAction::RemoveTtl => {
+                self.set(TableSetting::Ttl(None));
+                Ok(())
+            }
             AlterAction::RemovePartitioning
+            | AlterAction::FirstPartition(_)
+            | AlterAction::LastPartition(_)
             | AlterAction::AddPartitions(_)
             | AlterAction::AddPartitionCount(_)
             | AlterAction::DropPartitions { .. }
@@ -348,6 +376,12 @@ impl Planner<'_> {
                     }
                     self.job(JobKind::AlterTableComment { comment: comment.clone() });
                 }
+                TableOption::ShardRowIdBits(bits) if !self.table.is_clustered() => {
+                    self.set(TableSetting::ShardRowIdBits((*bits).min(SHARD_BITS_MAX.into())))
+                }
+                TableOption::AutoRandomBase(next) if self.table.auto_random().is_some() => {
+                    self.job(JobKind::RebaseAutoIncrement { next: *next })
+                }
                 TableOption::AutoIncrement(next) => self.job(JobKind::RebaseAutoIncrement { next: *next }),
                 TableOption::Charset(name) => charset = Some(name.as_str()),
                 TableOption::Collate(name) => collation = Some(name.as_str()),
@@ -361,6 +395,10 @@ impl Planner<'_> {
                 | TableOption::PlacementPolicy(_)
                 | TableOption::Other { .. } => {}
             }
+        }
+        let ttl = build_ttl(&self.table, options)?;
+        if ttl != self.table.ttl {
+            self.set(TableSetting::Ttl(ttl));
         }
         if charset.is_some() || collation.is_some() {
             let collation = resolve_charset(charset, collation, self.table.default_collation())?;

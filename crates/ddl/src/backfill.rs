@@ -72,12 +72,19 @@ pub(crate) async fn copies(ddl: &Ddl, job: &mut Job) -> Result<(), DdlError> {
 
 /// Copies the rows into the table's next form. No client writes meanwhile.
 pub(crate) async fn rebuilt(ddl: &Ddl, job: &mut Job) -> Result<(), DdlError> {
-    let JobKind::RebuildTable { table: new, rules, .. } = job.kind.clone() else { return Ok(()) };
+    let JobKind::RebuildTable { table: new, rules, changes } = job.kind.clone() else { return Ok(()) };
     let old = table(ddl, job.table_id)?;
     let mut stored = TableInfo::clone(&new);
     crate::steps::renumber_retyped(&old, &mut stored);
     let stored = Arc::new(stored);
-    batches(ddl, job, Rows::of(&old)?, |batch| {
+    let mut rows = Rows::of(&old)?;
+    if let ([JobKind::DropPartitions { names } | JobKind::TruncatePartitions { names }], Some(info)) =
+        (&changes[..], &old.partition)
+    {
+        let kept = info.definitions.iter().filter(|definition| !names.contains(&definition.name));
+        rows.ranges = kept.map(|definition| physical_key::row_range(definition.id)).collect();
+    }
+    batches(ddl, job, rows, |batch| {
         Box::pin(batch.rebuild(Arc::clone(&stored), RowConverter::new(&old, &new, &rules)))
     })
     .await

@@ -1,6 +1,7 @@
 //! From syntax to descriptions: what CREATE and ALTER TABLE say becomes [`TableInfo`](tidewater_catalog::TableInfo)s,
 //! columns and indexes, checked as MySQL checks them. Pure functions: no storage, no clock.
 
+mod auto_random;
 mod check;
 mod check_text;
 mod column;
@@ -10,21 +11,27 @@ mod expression_index;
 mod generated;
 mod index;
 mod partition;
+mod sequence;
 mod table;
+mod ttl;
 
+pub(crate) use auto_random::{SHARD_BITS_MAX, check_auto_random, check_auto_random_change};
 pub use check::build_check;
 pub(crate) use check::refuse;
 pub use column::{ColumnParts, build_column, set_default};
 pub(crate) use column::{check_identifier, check_place, store_literal};
 pub use data_type::build_field_type;
+pub(crate) use default_text::parse_expression;
 pub(crate) use expression_index::{drop_hidden_keys, is_hidden_key, rename_hidden_keys};
 pub use generated::check_generated;
 pub use index::{add_index, add_index_in_zone, check_index_columns, free_index_name};
-pub(crate) use index::{check_indexed_type, check_key_lengths};
+pub(crate) use index::{check_indexed_type, check_key_lengths, column_key};
 pub use partition::partition_table;
 pub(crate) use partition::{
-    add_definitions, add_numbered, build_partitions, check_definitions, check_global, check_unique_key,
-    partition_columns,
+    Bounds, add_definitions, add_numbered, build_partitions, check_definitions, check_global,
+    check_unique_key, evaluate, partition_columns,
 };
+pub use sequence::build_sequence;
 pub(crate) use table::{COLUMNS_MAX, check_auto_increment, cluster};
 pub use table::{DefineContext, build_table, build_table_like, foreign_key_info, resolve_charset};
+pub(crate) use ttl::{build_ttl, check_ttl};

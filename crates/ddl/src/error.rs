@@ -73,6 +73,9 @@ impl DdlError {
             Self::Table(TableError::Duplicate { .. }) => {
                 Some(JobError { code: ErrorCode::DupEntry.number(), message: self.to_string() })
             }
+            Self::Table(TableError::BadElement { code, .. }) => {
+                Some(JobError { code: code.number(), message: self.to_string() })
+            }
             Self::Table(TableError::NoPartition { .. }) => Some(JobError {
                 code: ErrorCode::NoPartitionForGivenValue.number(),
                 message: self.to_string(),

@@ -161,7 +161,7 @@ fn check_key(
     let is_own = key.ref_schema == database.name && key.ref_table == table.name;
     let parent: &TableInfo = match schema.table(key.ref_schema.lower(), key.ref_table.lower()) {
         _ if is_own => table,
-        Some(parent) if !parent.is_view() => parent,
+        Some(parent) if parent.is_base_table() => parent,
         _ => return Err(refuse(ErrorCode::FkCannotOpenParent, &[&key.ref_table])),
     };
     if parent.partition.is_some() {
@@ -216,7 +216,7 @@ pub(crate) fn has_index(table: &TableInfo, columns: &[CiName]) -> bool {
         matches!(columns, [name] if table.handle_column().is_some_and(|column| column.name == *name));
     by_handle
         || table.indices.iter().any(|index| {
-            index.fulltext.is_none()
+            index.is_ordered()
                 && index.columns.len() >= columns.len()
                 && index.columns.iter().zip(columns).all(|(part, name)| part.name == *name)
         })

@@ -307,6 +307,9 @@ impl<'t> Meta<'t> {
         if table.is_view() {
             return Ok(());
         }
+        if table.sequence.is_some() {
+            return Ok(self.txn.delete(tidewater_table::Sequences::key(table.id))?);
+        }
         for physical in table.all_physical_tables() {
             self.add_delete_range(physical_key::table_range(physical)).await?;
         }
@@ -315,7 +318,9 @@ impl<'t> Meta<'t> {
 
     /// Notes the entries of an index to be removed later.
     pub async fn drop_entries(&mut self, table: &TableInfo, index: IndexId) -> Result<(), DdlError> {
-        for physical in table.physical_tables() {
+        // The index has left the description: it may have been a global one.
+        for physical in table.physical_tables().chain(table.partition.as_ref().map(|_| table.global_place()))
+        {
             self.add_delete_range(physical_key::index_range(physical, index)).await?;
         }
         Ok(())

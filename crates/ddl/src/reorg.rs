@@ -40,6 +40,7 @@ pub fn needs_reorganization(old: &FieldType, new: &FieldType) -> bool {
                 old.collation != new.collation || !new.elements.starts_with(&old.elements)
             }
             TypeCode::Bit => new.length < old.length,
+            TypeCode::Geometry => old.elements != new.elements,
             TypeCode::Float | TypeCode::Double => {
                 new.decimals != old.decimals || (new.decimals >= 0 && new.length < old.length)
             }
@@ -52,7 +53,9 @@ pub fn needs_reorganization(old: &FieldType, new: &FieldType) -> bool {
         return old.is_unsigned() != new.is_unsigned() || width(new.code) < width(old.code);
     }
     if old.is_string() && new.is_string() {
-        return string_changes(old, new) || is_fixed_binary(old) != is_fixed_binary(new);
+        return string_changes(old, new)
+            || new.code == TypeCode::Geometry
+            || is_fixed_binary(old) != is_fixed_binary(new);
     }
     true
 }

@@ -75,6 +75,13 @@ pub(crate) async fn apply(
             })
             .await
         }
+        JobKind::ChangeSetting { setting } => {
+            alter(meta, job, |table| {
+                setting.apply(table);
+                Ok(())
+            })
+            .await
+        }
         JobKind::AlterTableComment { comment } => {
             alter(meta, job, |table| {
                 table.comment = comment;
@@ -162,6 +169,7 @@ pub(crate) async fn roll_back(
         | JobKind::RenameIndex { .. }
         | JobKind::AlterIndexVisibility { .. }
         | JobKind::AlterTableComment { .. }
+        | JobKind::ChangeSetting { .. }
         | JobKind::AlterTableCharset { .. }
         | JobKind::RebaseAutoIncrement { .. }
         | JobKind::AddForeignKey { .. }

@@ -64,6 +64,7 @@ pub fn physical_index_ranges(
     let mut types = index_types(table, index);
     // A non-unique entry goes on with the handle, and so may a range.
     types.extend(handle_types(table));
+    let stored_in = if index.global { &[table.global_place()] } else { stored_in };
     in_each(stored_in, |physical| {
         encoded_ranges(physical_key::index_prefix(physical, index.id), ranges, &types, time_zone)
     })

@@ -109,11 +109,7 @@ impl IndexLookUpReader {
             batch_rows: BATCH_ROWS_FIRST.min(ctx.lookup_batch_rows.max(1)),
             pending: Vec::new(),
             index_done: false,
-            seen: plan
-                .index_scan
-                .index
-                .fulltext
-                .is_some()
+            seen: (!plan.index_scan.index.is_ordered())
                 .then(|| (HashSet::new(), ctx.exec.memory.reservation())),
             in_flight: FuturesOrdered::new(),
             ready: std::collections::VecDeque::new(),

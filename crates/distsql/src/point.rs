@@ -159,7 +159,9 @@ impl PointReader {
     ) -> Result<Vec<RowPlace>, ExecError> {
         let mut index_keys = Vec::with_capacity(keys.len());
         for key in keys {
-            let Some(table) = self.partition(key)? else { continue };
+            let table =
+                if index.global { Some(self.table.info.global_place()) } else { self.partition(key)? };
+            let Some(table) = table else { continue };
             let mut bytes = physical_key::index_prefix(table, index.id).into_bytes();
             bytes.extend_from_slice(&self.encode(index, key)?);
             index_keys.push(Key::new(bytes));
@@ -173,7 +175,10 @@ impl PointReader {
             if let Some(value) = values.get(key) {
                 let (table, ..) = physical_key::decode_index_key(key.as_bytes()).map_err(ReadError::from)?;
                 let value = index_value::decode(value).map_err(ReadError::from)?;
-                places.push(RowPlace { table, handle: value.handle.ok_or_else(|| self.dangling())? });
+                places.push(RowPlace {
+                    table: value.row_table(table),
+                    handle: value.handle.ok_or_else(|| self.dangling())?,
+                });
             }
         }
         Ok(places)

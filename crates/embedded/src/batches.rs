@@ -88,7 +88,8 @@ fn data_type(field: &ResultField) -> DataType {
         | TypeCode::TinyBlob
         | TypeCode::Blob
         | TypeCode::MediumBlob
-        | TypeCode::LongBlob => {
+        | TypeCode::LongBlob
+        | TypeCode::Geometry => {
             if field_type.is_binary_string() {
                 DataType::Binary
             } else {

@@ -33,6 +33,7 @@ mod regexp;
 mod rewrite;
 mod services;
 mod shard;
+mod spatial;
 mod string;
 mod string_search;
 mod tidb;
@@ -91,6 +92,7 @@ pub(crate) const FAMILIES: &[&[FunctionDef]] = &[
     random_data::FUNCTIONS,
     regexp::FUNCTIONS,
     shard::FUNCTIONS,
+    spatial::FUNCTIONS,
     tidb::FUNCTIONS,
     units::FUNCTIONS,
     uuid::FUNCTIONS,

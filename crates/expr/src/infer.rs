@@ -294,6 +294,9 @@ pub fn common_type(types: &[&FieldType]) -> FieldType {
         () if known.iter().all(|ft| ft.code == first.code && ft.elements == first.elements) => {
             same_code(&known)
         }
+        () if known.iter().all(|ft| ft.code == TypeCode::Geometry) => {
+            FieldType::geometry(tidewater_types::GeometryKind::Geometry, None)
+        }
         () if known.iter().all(|ft| is_int_like(ft)) => common_int(&known),
         () if known.iter().all(|ft| is_int_like(ft) || ft.eval_type() == EvalType::Decimal) => {
             common_decimal(&known)

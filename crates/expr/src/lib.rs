@@ -30,6 +30,7 @@
 //! ```
 
 mod aggregate;
+mod array_keys;
 mod cast;
 mod charset;
 pub mod collate;
@@ -52,6 +53,7 @@ mod value;
 mod window;
 
 pub use aggregate::{AggregateCall, AggregateFunction, AggregateMode, Aggregator, SortItem};
+pub use array_keys::array_keys;
 pub use cast::cast_datum;
 pub use collate::Coercibility;
 pub use context::{EvalContext, RandomSource, SessionInfo, Severity, Sleeper};
@@ -71,6 +73,6 @@ pub use registry::{
     CallContext, FunctionDef, FunctionTraits, Inference, Kernel, VARIADIC, all_functions, function,
     function_aliases,
 };
-pub use table_function::{StoredFunction, TableFunction};
+pub use table_function::{SequenceCall, StoredFunction, TableFunction};
 pub use value::{Decimals, Operand, Strings, Value, datum_truth};
 pub use window::{Frame, FrameBound, WindowCall};

@@ -32,6 +32,8 @@ pub struct StoredFunction {
     pub name: String,
     /// The type of its result.
     pub field_type: FieldType,
+    /// If the name is that of a sequence: what is asked of it.
+    pub of_sequence: Option<SequenceCall>,
 }
 
 impl TableFunction {
@@ -77,4 +79,17 @@ impl fmt::Display for TableFunction {
             Self::JsonTable(_) => "json_table",
         })
     }
+}
+
+/// What a statement may ask of a sequence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SequenceCall {
+    /// NEXTVAL.
+    Next,
+    /// LASTVAL.
+    Last,
+    /// SETVAL.
+    Set,
+    /// The first value that no node has reserved.
+    Unreserved,
 }

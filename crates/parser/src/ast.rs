@@ -16,6 +16,7 @@ mod expr;
 mod name;
 mod program;
 mod query;
+mod sequence;
 mod statement;
 mod walk;
 
@@ -29,4 +30,5 @@ pub use expr::*;
 pub use name::*;
 pub use program::*;
 pub use query::*;
+pub use sequence::*;
 pub use statement::*;

@@ -16,6 +16,7 @@ mod dml;
 mod json_table;
 mod program;
 mod schema;
+mod sequence;
 mod set;
 mod show;
 mod table;
@@ -30,7 +31,7 @@ use crate::error::ParseError;
 use crate::lexer::Kind;
 
 /// What MySQL and TiDB create and drop, and we do not.
-const FOREIGN_OBJECTS: &[&str] = &["SEQUENCE", "TABLESPACE", "SERVER", "PLACEMENT", "RESOURCE"];
+const FOREIGN_OBJECTS: &[&str] = &["TABLESPACE", "SERVER", "PLACEMENT", "RESOURCE"];
 
 /// EXPLAIN of EXPLAIN of .. ends here.
 const STATEMENT_DEPTH_MAX: usize = 8;
@@ -335,6 +336,9 @@ impl Cursor<'_> {
         if self.eat_word("USER") {
             return self.create_user();
         }
+        if self.eat_word("SEQUENCE") {
+            return self.sequence_definition(&["IF", "NOT", "EXISTS"]).map(Statement::CreateSequence);
+        }
         if self.eat_word("ROLE") {
             return self.create_role();
         }
@@ -378,6 +382,11 @@ impl Cursor<'_> {
             self.eat_one_of(&["RESTRICT", "CASCADE"]);
             return Ok(Statement::DropView(crate::ast::DropView { if_exists, views }));
         }
+        if self.eat_word("SEQUENCE") {
+            let if_exists = self.eat_words(&["IF", "EXISTS"]);
+            let names = self.comma_separated(Self::object_name)?;
+            return Ok(Statement::DropSequence(crate::ast::DropSequence { if_exists, names }));
+        }
         if self.eat_word("PREPARE") {
             return Ok(Statement::Deallocate(self.ident()?));
         }
@@ -404,11 +413,14 @@ impl Cursor<'_> {
         if is_view {
             return self.create_view(false, true);
         }
+        if self.eat_word("SEQUENCE") {
+            return self.sequence_definition(&["IF", "EXISTS"]).map(Statement::AlterSequence);
+        }
         self.eat_one_of(&["ONLINE", "IGNORE"]);
         if self.eat_word("TABLE") {
             return self.alter_table();
         }
-        const OTHERS: &[&str] = &["SEQUENCE", "INSTANCE", "PLACEMENT", "RESOURCE"];
+        const OTHERS: &[&str] = &["INSTANCE", "PLACEMENT", "RESOURCE"];
         match self.eat_one_of(OTHERS) {
             Some(what) => self.unsupported(format!("ALTER {what}")),
             None => self.fail(),

@@ -13,6 +13,7 @@ mod dml;
 mod expr;
 mod program;
 mod query;
+mod sequence;
 mod statement;
 
 use std::fmt::{self, Display, Formatter, Write};
@@ -246,6 +247,7 @@ impl TypeName {
             Self::Enum => "ENUM",
             Self::Set => "SET",
             Self::Json => "JSON",
+            Self::Geometry(kind) => kind.name(),
         }
     }
 }

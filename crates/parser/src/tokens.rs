@@ -239,6 +239,11 @@ impl Cursor<'_> {
                 return Ok(());
             }
             4 if self.is_words(&["LOCK", "IN", "SHARE", "MODE"]) => return self.convert_lock(converted),
+            4 | 8 if self.is_word_at(1, "VALUE") => {
+                if let Some(function) = self.sequence_words() {
+                    return self.convert_sequence(function, index, converted);
+                }
+            }
             4 if self.is_word("INTO") => {
                 if converted.into.is_some() {
                     return self.fail();
@@ -287,6 +292,17 @@ impl Cursor<'_> {
             Token::Word(Word { value: word.to_owned(), quote_style: None, keyword: words::keyword(word) }),
         );
         self.advance();
+        Ok(())
+    }
+
+    /// `NEXT VALUE FOR s` is `nextval(s)`.
+    fn convert_sequence(&mut self, function: &str, index: usize, converted: &mut Converted) -> Result<()> {
+        let first = self.position;
+        self.object_name()?;
+        converted.push(index, operator_word(function, Keyword::NoKeyword));
+        converted.push(index, Token::LParen);
+        converted.tokens.extend(self.at(first).convert(self.position)?.tokens);
+        converted.push(self.position - 1, Token::RParen);
         Ok(())
     }
 

@@ -8,6 +8,7 @@
 //! removes those nobody asked for. So expressions mean the same before and after grouping, and ONLY_FULL_GROUP_BY is a
 //! separate check.
 
+mod access;
 mod aggregate;
 mod common_table;
 mod constant_rows;
@@ -29,6 +30,7 @@ mod recursion;
 mod rollup;
 mod scope;
 mod select;
+mod sequence;
 mod set_operation;
 mod stored_function;
 mod subquery;
@@ -44,7 +46,7 @@ use tidewater_parser::ast;
 use tidewater_types::{FieldType, deeper};
 
 use crate::logical::Logical;
-use crate::{AccessedTable, PlanContext, PlanError, TableAccess};
+use crate::{AccessedTable, PlanContext, PlanError};
 
 use common_table::CommonTable;
 
@@ -78,6 +80,9 @@ pub(crate) struct Binder<'a> {
     grouped_by_subqueries: Vec<*const ast::Select>,
     /// What the statement touches.
     pub(crate) tables: Vec<AccessedTable>,
+    pub(crate) columns: std::collections::BTreeSet<(AccessedTable, Arc<str>)>,
+    /// One of them has an index that can be searched by known values only, not by parameters.
+    has_search_index: bool,
     /// Whether the plan may be used again.
     pub(crate) cacheable: bool,
     depth: usize,
@@ -139,6 +144,8 @@ impl<'a> Binder<'a> {
             to_be_grouped: None,
             grouped_by_subqueries: Vec::new(),
             tables: Vec::new(),
+            columns: Default::default(),
+            has_search_index: false,
             cacheable: true,
             depth: 0,
             steps: 0,
@@ -175,22 +182,6 @@ impl<'a> Binder<'a> {
 
     fn call(&self, name: &str, args: Vec<Expr>) -> Result<Expr, PlanError> {
         crate::expr_tools::call(name, args, self.cx.eval)
-    }
-
-    fn note_table(&mut self, database: &str, table: &str, access: TableAccess) {
-        let is_of_definer = |id: &_| {
-            self.cx
-                .info_schema
-                .table_by_id(*id)
-                .and_then(|view| view.view.as_ref())
-                .is_some_and(|view| view.security == 0)
-        };
-        let through =
-            self.views.iter().copied().rfind(is_of_definer).filter(|_| access == TableAccess::Select);
-        let entry = AccessedTable { database: database.into(), table: table.into(), access, through };
-        if !self.tables.contains(&entry) {
-            self.tables.push(entry);
-        }
     }
 
     /// Runs `bind` one level deeper.

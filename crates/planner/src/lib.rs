@@ -96,6 +96,8 @@ pub struct Plan {
     pub cacheable: bool,
     /// What is read and written, for privileges and caches: (database, table), without duplicates, views included.
     pub tables: Vec<AccessedTable>,
+    /// The columns that the statement reads or assigns, each with its table.
+    pub columns: Vec<(AccessedTable, Arc<str>)>,
     /// What running it involves.
     pub traits: PlanTraits,
 }
@@ -109,7 +111,7 @@ impl Plan {
 }
 
 /// A table a statement touches.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AccessedTable {
     /// Its database.
     pub database: Arc<str>,

@@ -18,9 +18,11 @@ mod index_merge;
 mod join;
 mod limit;
 mod memo;
+mod multi_valued;
 mod partitions;
 mod paths;
 mod reader;
+mod spatial;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;

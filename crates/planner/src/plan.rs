@@ -53,6 +53,7 @@ fn finish(binder: Binder<'_>, mut root: Arc<PhysicalPlan>, output: Vec<crate::Ou
         output,
         cacheable: binder.cacheable,
         tables: binder.tables,
+        columns: binder.columns.into_iter().collect(),
     }
 }
 

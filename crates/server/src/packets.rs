@@ -200,7 +200,9 @@ fn unspecified_length(code: TypeCode) -> u64 {
         TypeCode::TinyBlob => 255,
         TypeCode::Blob | TypeCode::VarChar | TypeCode::VarString | TypeCode::String => 65_535,
         TypeCode::MediumBlob => 16_777_215,
-        TypeCode::LongBlob | TypeCode::Json | TypeCode::Enum | TypeCode::Set => u64::from(u32::MAX),
+        TypeCode::LongBlob | TypeCode::Geometry | TypeCode::Json | TypeCode::Enum | TypeCode::Set => {
+            u64::from(u32::MAX)
+        }
     }
 }
 

@@ -110,9 +110,12 @@ fn field_type(declared: DeclaredType) -> FieldType {
             let flags = if declared.unsigned { TypeFlags::UNSIGNED } else { TypeFlags::empty() };
             FieldType::new(declared.code).with_flags(flags)
         }
-        TypeCode::TinyBlob | TypeCode::MediumBlob | TypeCode::LongBlob | TypeCode::Blob | TypeCode::Bit => {
-            FieldType::binary_string()
-        }
+        TypeCode::TinyBlob
+        | TypeCode::MediumBlob
+        | TypeCode::LongBlob
+        | TypeCode::Geometry
+        | TypeCode::Blob
+        | TypeCode::Bit => FieldType::binary_string(),
         TypeCode::NewDecimal
         | TypeCode::VarChar
         | TypeCode::VarString

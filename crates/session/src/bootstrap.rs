@@ -13,7 +13,7 @@ use crate::privileges::RIGHTS;
 use crate::session::Session;
 
 /// The version of the system tables below.
-const VERSION: i64 = 3;
+const VERSION: i64 = 4;
 
 /// Times that a node tries to bring system tables up to date while others do it, too.
 const UPGRADE_TRIES: u32 = 50;
@@ -91,7 +91,7 @@ pub(crate) async fn run(database: &Arc<Database>, new: &NewDatabase) -> Result<b
     let is_new = version == 0;
     if is_new {
         begin(database, new).await?;
-    } else {
+    } else if version < 3 {
         // Its clients know ANALYZE TABLE with rows.
         database.set_global_variable("tidewater_analyze_rows", "ON").await?;
     }
@@ -200,6 +200,8 @@ fn statements() -> Vec<String> {
          `Timestamp` TIMESTAMP NULL DEFAULT CURRENT_TIMESTAMP, Table_priv VARCHAR(512) NOT NULL DEFAULT '', \
          Column_priv VARCHAR(512) NOT NULL DEFAULT '', PRIMARY KEY (Host, DB, User, Table_name))"
             .to_owned(),
+        crate::privileges::COLUMNS_PRIV.definition(),
+        crate::privileges::PROCS_PRIV.definition(),
         "CREATE TABLE IF NOT EXISTS mysql.global_grants (USER CHAR(32) NOT NULL DEFAULT '', \
          HOST CHAR(255) NOT NULL DEFAULT '', PRIV CHAR(32) NOT NULL DEFAULT '', \
          WITH_GRANT_OPTION ENUM('N','Y') NOT NULL DEFAULT 'N', PRIMARY KEY (USER, HOST, PRIV))"

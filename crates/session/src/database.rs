@@ -86,6 +86,8 @@ pub struct Database {
     pub(crate) results: Arc<ResultCache>,
     ddl: Arc<Ddl>,
     auto_ids: Arc<AutoIds>,
+    pub(crate) sequences: tidewater_table::Sequences,
+    pub(crate) table_locks: Arc<crate::table_locks::TableLocks>,
     accounts: ArcSwap<Accounts>,
     /// Global plan bindings.
     bindings: ArcSwap<Bindings>,
@@ -112,6 +114,7 @@ impl Database {
         let client = options.txn.clone();
         crate::bootstrap::refuse_half_restored(&client).await?;
         let auto_ids = Arc::new(AutoIds::new(Arc::clone(&client)));
+        let sequences = tidewater_table::Sequences::new(Arc::clone(&client));
         let membership = if options.several_nodes { Membership::OneOfSeveral } else { Membership::Alone };
         let ddl = Ddl::open(client, Arc::clone(&auto_ids), membership, crate::infoschema::add_to)
             .await
@@ -126,6 +129,8 @@ impl Database {
             results: options.result_cache.clone().unwrap_or_default(),
             ddl,
             auto_ids,
+            sequences,
+            table_locks: Arc::default(),
             accounts: ArcSwap::from_pointee(Accounts::default()),
             bindings: ArcSwap::default(),
             locked_stats: ArcSwap::default(),
@@ -160,6 +165,7 @@ impl Database {
             crate::cache_reload::spawn(self);
             crate::gc::spawn_claims(self);
             crate::programs::spawn_scheduler(self);
+            crate::ttl::spawn(self);
             if let Some(compute) = &self.options.compute {
                 crate::auto_analyze::spawn(self, compute);
             }

@@ -166,13 +166,27 @@ impl Session {
     ) -> Result<Counts, SqlError> {
         self.refuse_writes_in_stale_read()?;
         let mut tries = 0;
+        let mut claims = Vec::new();
         loop {
             let autocommit = !self.locks_reads();
             if autocommit && tries >= OPTIMISTIC_TRIES {
                 self.next_transaction.pessimistic = Some(true);
             }
-            self.open_transaction().await?;
-            let result = match plan(self, context) {
+            let locks_version = claims.is_empty().then(|| self.db.table_locks.version());
+            self.open_transaction().await?.claims.append(&mut claims);
+            let planned = match plan(self, context) {
+                Ok(planned) => self.enter_tables_of(&planned.plan).await.map(|()| planned),
+                failed => failed,
+            };
+            let met_locks = locks_version.is_some_and(|version| version != self.db.table_locks.version());
+            let result = match planned {
+                // The snapshot may be from the middle of another session's work under LOCK TABLES.
+                Ok(_) if met_locks && autocommit => {
+                    claims.append(&mut self.writing()?.claims);
+                    self.next_transaction = self.chained_settings();
+                    self.rollback_open().await;
+                    continue;
+                }
                 // Handlers have to see duplicates at once, and hot rows of triggers are better waited for.
                 Ok(planned) if autocommit && tries < OPTIMISTIC_TRIES && runs_programs(&planned) => {
                     self.next_transaction = self.chained_settings();
@@ -404,6 +418,8 @@ impl Session {
         context: &Statement,
     ) -> Result<RowsRead, SqlError> {
         let (plan, schema) = (&planned.plan.root, &planned.schema);
+        self.open_transaction().await?;
+        self.enter_tables_of(&planned.plan).await?;
         let has_own_time = !self.programs.is_within_writer();
 
         let mut tries = 0;
@@ -504,12 +520,14 @@ impl Session {
         let info = schema.table_by_id(open.written_table(table)?)?;
         let layout = self.table_layout(info, &self.vars.hot.time_zone);
         let written = |key: &[u8]| open.txn.buffer().get(key).and_then(|write| write.value.clone());
-        let (handle, index) = match kind {
-            TableKeyKind::Row { handle } => (physical_key::decode_handle(handle).ok()?, info.primary_index()),
+        let (table, handle, index) = match kind {
+            TableKeyKind::Row { handle } => {
+                (table, physical_key::decode_handle(handle).ok()?, info.primary_index())
+            }
             TableKeyKind::Index { index, .. } => {
                 let value = written(key.as_bytes())?;
-                let handle = tidewater_codec::index_value::decode(&value).ok()?.handle?;
-                (handle, info.index_by_id(index))
+                let value = tidewater_codec::index_value::decode(&value).ok()?;
+                (value.row_table(table), value.handle?, info.index_by_id(index))
             }
         };
         let place = RowPlace { table, handle };

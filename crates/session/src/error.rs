@@ -25,7 +25,7 @@ pub(crate) fn unsupported(what: &str) -> SqlError {
 
 /// 1347.
 pub(crate) fn wrong_object(message: String) -> SqlError {
-    SqlError { code: 1347, sqlstate: *b"HY000", message }
+    SqlError::new(ErrorCode::WrongObject, message)
 }
 
 /// 1049.
@@ -67,6 +67,7 @@ pub(crate) fn from_table(error: TableError) -> SqlError {
         TableError::NullNotAllowed { .. } => sql_error(ErrorCode::BadNullError, error.to_string()),
         TableError::EntryTooLarge { .. } => tidb_error(8025, error.to_string()),
         TableError::InvalidLocalTime { .. } => sql_error(ErrorCode::TruncatedWrongValue, error.to_string()),
+        TableError::BadElement { code, .. } => sql_error(code.to_owned(), error.to_string()),
         TableError::NoPartition { .. } => sql_error(ErrorCode::NoPartitionForGivenValue, error.to_string()),
         TableError::OutsideOfPartitions => {
             sql_error(ErrorCode::RowDoesNotMatchGivenPartitionSet, error.to_string())

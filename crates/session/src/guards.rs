@@ -65,7 +65,7 @@ impl Session {
         }
     }
 
-    fn check_writable(&self) -> Result<(), SqlError> {
+    pub(crate) fn check_writable(&self) -> Result<(), SqlError> {
         let option = match self.db.variables.writes() {
             None => return Ok(()),
             Some(Writes::OfAdministrators) if self.privileges().has_global(Rights::SUPER) => return Ok(()),

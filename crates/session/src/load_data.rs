@@ -363,6 +363,7 @@ impl Session {
             LoadConflict::Ignore => OnDuplicate::Skip,
             LoadConflict::Replace => OnDuplicate::Replace,
         };
+        self.enter_tables_of(&planned.plan).await?;
         let mut target = self.insert_target(&node.table, &context, mode)?;
         let mut rows = Vec::with_capacity(loader.rows.len());
         for (index, fields) in loader.rows.iter().enumerate() {

@@ -5,6 +5,7 @@
 
 mod accounts;
 mod grants;
+mod parts;
 mod roles;
 
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use crate::infoschema::{Row, is_virtual_database, optional, text};
 
 pub(crate) use accounts::{Account, Accounts, DatabaseGrant, DynamicGrant, TableGrant};
 pub(crate) use grants::read_rows;
+pub(crate) use parts::{COLUMNS_PRIV, PROCS_PRIV, PartGrant, PartTable};
 pub(crate) use roles::{AccountName, RoleGrant};
 
 bitflags! {
@@ -295,14 +297,21 @@ impl Privileges {
         if is_virtual_database(database) || self.is_unlimited() || self.has_global(Rights::SHOW_DATABASES) {
             return true;
         }
-        !self.on_database(database).is_empty()
+        !(self.on_database(database) | self.on_columns(&[database]) | self.on_routines(&[database]))
+            .is_empty()
             || self.accounts.tables.iter().any(|grant| {
                 self.counts(&grant.user, &grant.host) && grant.database.eq_ignore_ascii_case(database)
             })
     }
 
     pub(crate) fn sees_table(&self, database: &str, table: &str) -> bool {
-        is_virtual_database(database) || self.is_unlimited() || !self.on_table(database, table).is_empty()
+        is_virtual_database(database)
+            || self.is_unlimited()
+            || !(self.on_table(database, table) | self.on_columns(&[database, table])).is_empty()
+    }
+
+    fn sees_grants_of(&self, user: &str, host: &str) -> bool {
+        self.counts(user, host) || self.has_database("mysql", Rights::SELECT)
     }
 
     pub(crate) fn sees_process(&self, user: &str) -> bool {
@@ -335,14 +344,16 @@ impl Privileges {
     }
 
     pub(crate) fn schema_privilege_rows(&self) -> Vec<Row> {
-        let grants = self.accounts.databases.iter();
+        let grants =
+            self.accounts.databases.iter().filter(|grant| self.sees_grants_of(&grant.user, &grant.host));
         grants
             .flat_map(|grant| grant_rows(&grant.user, &grant.host, &[&grant.database], grant.rights, None))
             .collect()
     }
 
     pub(crate) fn table_privilege_rows(&self) -> Vec<Row> {
-        let grants = self.accounts.tables.iter();
+        let grants =
+            self.accounts.tables.iter().filter(|grant| self.sees_grants_of(&grant.user, &grant.host));
         grants
             .flat_map(|grant| {
                 let held_on = [grant.database.as_str(), grant.table.as_str()];

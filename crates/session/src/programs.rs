@@ -148,7 +148,11 @@ impl Privileges {
         routine: &ProgramInfo,
         right: Rights,
     ) -> Result<(), SqlError> {
-        if self.has_database(database, right) || self.has_defined(routine) {
+        if self.has_database(
+            database,
+            right - self.on_routines(&[database, routine.name.as_str(), &routine.kind.to_string()]),
+        ) || self.has_defined(routine)
+        {
             return Ok(());
         }
         let ((user, host), verb) =

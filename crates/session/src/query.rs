@@ -190,6 +190,9 @@ impl Session {
             let source = Source::Held { chunks: rows.chunks.into(), _memory: rows.memory };
             return Ok(RecordSet::new(Arc::clone(&planned.fields), source, Some(self.statement_end())));
         }
+        if !self.db.table_locks.is_idle() {
+            on_heap(|| self.enter_tables_of(&plan)).await?;
+        }
         if plan.traits.calls_functions {
             return on_heap(|| self.run_calling(planned, context)).await;
         }

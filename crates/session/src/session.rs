@@ -86,6 +86,10 @@ pub struct Session {
     pub(crate) wants_as_of: bool,
     pub(crate) prepared: PreparedStatements,
     pub(crate) plan_cache: PlanCache,
+    /// What LOCK TABLES holds.
+    pub(crate) locked_tables: Option<crate::table_locks::Held>,
+    /// LASTVAL of each sequence.
+    pub(crate) sequence_values: BTreeMap<tidewater_codec::TableId, i64>,
     pub(crate) programs: Programs,
     /// The values of `?` in a statement that has no plan of its own, such as SET or CREATE TABLE .. AS SELECT.
     pub(crate) arguments: Vec<Parameter>,
@@ -146,6 +150,8 @@ impl Session {
             wants_as_of: false,
             prepared: PreparedStatements::default(),
             plan_cache: PlanCache::default(),
+            locked_tables: None,
+            sequence_values: BTreeMap::new(),
             programs: Programs::default(),
             arguments: Vec::new(),
             last_insert_id: 0,
@@ -309,6 +315,8 @@ impl Session {
         self.named_snapshot = None;
         self.temporary = TemporaryTables::new();
         self.bindings.clear();
+        self.locked_tables = None;
+        self.sequence_values.clear();
         self.warnings = WarningList::default();
         self.user_vars = Arc::default();
         self.current_db = None;

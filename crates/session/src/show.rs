@@ -72,9 +72,7 @@ pub(crate) async fn compute(
         ShowKind::CreateFunction(name) => programs::create(session, source, ProgramKind::Function, name),
         ShowKind::CreateTrigger(name) => programs::create(session, source, ProgramKind::Trigger, name),
         ShowKind::CreateEvent(name) => programs::create(session, source, ProgramKind::Event, name),
-        ShowKind::CreateSequence(name) => {
-            Err(crate::error::unsupported(&format!("SHOW CREATE SEQUENCE {}", name.name.as_str())))
-        }
+        ShowKind::CreateSequence(name) => catalog::create_sequence(session, name),
         ShowKind::CreatePlacementPolicy(name) => {
             Err(crate::error::unsupported(&format!("SHOW CREATE PLACEMENT POLICY {}", name.as_str())))
         }

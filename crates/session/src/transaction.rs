@@ -95,6 +95,8 @@ pub(crate) struct OpenTransaction {
     /// The tables written or locked, as they were when that first happened.
     touched: BTreeMap<TableId, Arc<TableInfo>>,
     savepoints: Vec<(String, Stage)>,
+    /// Keep LOCK TABLES waiting for the tables that it writes.
+    pub(crate) claims: Vec<crate::table_locks::Claim>,
     /// Rows written, by table, for statistics; those of statements that were undone count, too.
     pub(crate) modified: BTreeMap<TableId, u64>,
     /// For what it has written.
@@ -159,7 +161,7 @@ impl OpenTransaction {
 
     /// The table, among those that the transaction has touched, whose rows are stored there.
     pub(crate) fn written_table(&self, physical: PhysicalTableId) -> Option<TableId> {
-        let owns = |table: &&Arc<TableInfo>| table.physical_tables().any(|own| own == physical);
+        let owns = |table: &&Arc<TableInfo>| table.all_physical_tables().contains(&physical);
         self.touched.values().find(owns).map(|table| table.id)
     }
 
@@ -372,6 +374,7 @@ impl Session {
                 read_only,
                 touched: BTreeMap::new(),
                 savepoints: Vec::new(),
+                claims: Vec::new(),
                 modified: BTreeMap::new(),
                 memory: self.process.memory.reservation(),
             });
@@ -451,6 +454,7 @@ impl Session {
             touched: BTreeMap::new(),
             memory: self.process.memory.reservation(),
             savepoints: Vec::new(),
+            claims: Vec::new(),
             modified: BTreeMap::new(),
         });
         self.refresh_status();

@@ -10,6 +10,8 @@ mod function_list;
 mod garbage;
 #[path = "session/generated.rs"]
 mod generated;
+#[path = "session/grants.rs"]
+mod grants;
 #[path = "session/guards.rs"]
 mod guards;
 #[path = "session/harness.rs"]
@@ -42,3 +44,7 @@ mod simulation;
 mod slt;
 #[path = "session/steps.rs"]
 mod steps;
+#[path = "session/table_locks.rs"]
+mod table_locks;
+#[path = "session/tables.rs"]
+mod tables;

@@ -35,6 +35,7 @@ pub fn implicit_default(field_type: &FieldType) -> Datum {
         | TypeCode::TinyBlob
         | TypeCode::Blob
         | TypeCode::MediumBlob
-        | TypeCode::LongBlob => Datum::Bytes(Vec::new()),
+        | TypeCode::LongBlob
+        | TypeCode::Geometry => Datum::Bytes(Vec::new()),
     }
 }

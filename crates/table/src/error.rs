@@ -59,6 +59,14 @@ pub enum TableError {
     /// The row belongs to another partition than those that the statement names.
     #[error("Found a row not matching the given partition set")]
     OutsideOfPartitions,
+    /// An element of a JSON array does not fit the multi-valued index on it.
+    #[error("{}", tidewater_types::SqlError::with(*code, &[index]).message)]
+    BadElement {
+        /// How it does not fit.
+        code: tidewater_types::ErrorCode,
+        /// The index.
+        index: String,
+    },
     /// What assigns a row to its partition cannot be computed.
     #[error(transparent)]
     PartitionFunction(#[from] ExprError),

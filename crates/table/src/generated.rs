@@ -26,6 +26,8 @@ struct Generated {
     offset: usize,
     expr: Expr,
     is_virtual: bool,
+    /// Its type is that of the array's elements, which only index entries hold.
+    is_array: bool,
     eval: EvalContext,
 }
 
@@ -45,7 +47,7 @@ impl GeneratedColumns {
                 ignore_errors: true,
                 ..EvalContext::default()
             };
-            Some(Generated { offset, expr, is_virtual: column.is_virtual_generated(), eval })
+            Some(Generated { offset, expr, is_virtual: column.is_virtual_generated(), is_array: column.is_array, eval })
         });
         GeneratedColumns {
             columns: columns.collect(),
@@ -77,11 +79,20 @@ impl GeneratedColumns {
         context: &ConvertContext,
     ) -> Option<Result<Datum, ConvertError>> {
         let column = self.columns.iter().find(|column| column.offset == offset)?;
+        if column.is_array { return Some(Ok(Datum::Null)); }
         let value = self.evaluate(column, row);
         let from = Some(column.expr.field_type_ref()).filter(|from| !from.is_string());
         let field_type = &self.types[offset];
         let value = convert_from(&value, from, field_type, context);
         Some(value.map(|value| self.moved(&value, field_type, &column.eval.time_zone, &self.row_zone)))
+    }
+
+    /// What the expression of the column at `offset` gives, in its own type.
+    pub(crate) fn unconverted(&self, offset: usize, row: &[Datum]) -> Datum {
+        self.columns
+            .iter()
+            .find(|column| column.offset == offset)
+            .map_or(Datum::Null, |column| self.evaluate(column, row))
     }
 
     fn evaluate(&self, column: &Generated, row: &[Datum]) -> Datum {

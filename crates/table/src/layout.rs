@@ -21,7 +21,7 @@ use crate::partitions::Partitioner;
 
 mod converter;
 mod entry;
-mod words;
+mod several;
 
 pub use converter::RowConverter;
 pub use entry::IndexEntry;
@@ -275,6 +275,10 @@ impl TableLayout {
     pub fn copy_of(&self, row: &[Datum], place: &RowPlace) -> Result<Option<RowPlace>, TableError> {
         let Some(copies) = &self.copies else { return Ok(None) };
         let table = copies.physical_table(row)?;
+        // Readers would find a row twice if it were copied to a partition that stays, such as the DEFAULT one.
+        if table != place.table && self.info.physical_tables().any(|own| own == table) {
+            return Err(copies.refusal(row));
+        }
         Ok((table != place.table).then(|| RowPlace { table, handle: place.handle.clone() }))
     }
 
@@ -416,6 +420,9 @@ impl TableLayout {
             (None, HandleColumns::RowId) => Vec::new(),
         };
         let texts = parts.into_iter().map(|(offset, length)| {
+            if self.info.columns[offset].is_array {
+                return crate::text::datum_text(&self.array(offset, row), &FieldType::json());
+            }
             let field_type = &self.info.columns[offset].field_type;
             let prefix =
                 (length != FULL_LENGTH).then(|| entry::cut(&row[offset], field_type, length)).flatten();

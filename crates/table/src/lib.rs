@@ -44,6 +44,7 @@ mod generated;
 mod layout;
 pub mod mutation;
 mod partitions;
+mod sequence;
 mod text;
 #[deprecated(note = "a table may have partitions: use `mutation`")]
 pub mod write;
@@ -54,4 +55,5 @@ pub use error::TableError;
 pub use generated::GeneratedColumns;
 pub use layout::{CHANGING_PREFIX, IndexEntry, NewPlace, ROW_BYTES_MAX, RowConverter, TableLayout};
 pub use partitions::Partitioner;
+pub use sequence::{Sequence, Sequences};
 pub use text::datum_text;

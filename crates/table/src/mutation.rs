@@ -63,7 +63,7 @@ pub fn remove(
         if is_on_any(index, &refused) {
             continue;
         }
-        for entry in layout.entries_at(index, row, place)? {
+        for entry in layout.stored_entries_at(index, row, place)? {
             delete_entry(txn, entry)?;
         }
     }
@@ -106,7 +106,7 @@ pub fn update(
         {
             continue;
         }
-        let old = stood.then(|| layout.entries_at(index, old_row, old_place)).transpose()?;
+        let old = stood.then(|| layout.stored_entries_at(index, old_row, old_place)).transpose()?;
         let new =
             index.state.is_writable().then(|| layout.entries_at(index, new_row, new_place)).transpose()?;
         let mut old = old.unwrap_or_default().into_iter().peekable();
@@ -200,10 +200,8 @@ pub fn unique_keys<'t>(
         {
             continue;
         }
-        let entry = layout.entry_at(index, &completed, &place)?;
-        if entry.distinct {
-            keys.push((entry.key, Some(index)));
-        }
+        let entries = layout.stored_entries_at(index, &completed, &place)?;
+        keys.extend(entries.into_iter().filter(|entry| entry.distinct).map(|entry| (entry.key, Some(index))));
     }
     Ok(keys)
 }

@@ -78,15 +78,24 @@ impl Partitioner {
         let position = info.map(&self.table).and_then(|map| map.locate(&values, &self.eval.time_zone));
         let position = position.filter(|position| !info.definitions[*position].is_closed);
         let Some(position) = position else {
-            let value = match (values.as_slice(), self.values.first()) {
-                ([value], Some(expr)) if info.columns.is_empty() => datum_text(value, expr.field_type_ref()),
-                _ => "from column_list".to_owned(),
-            };
-            return Err(TableError::NoPartition { value });
+            return Err(self.refusal(row));
         };
         if self.named.as_ref().is_some_and(|named| !named.contains(&position)) {
             return Err(TableError::OutsideOfPartitions);
         }
         Ok(info.definitions[position].id)
+    }
+
+    /// The error for a row that no partition takes.
+    pub(crate) fn refusal(&self, row: &[Datum]) -> TableError {
+        let info = match self.table.partition_change.as_ref().map(|change| &change.to) {
+            Some(Storage::Partitions(info)) if self.is_of_change => Some(info),
+            _ => self.table.partition.as_ref(),
+        };
+        let expr = self.values.first().filter(|_| info.is_some_and(|info| info.columns.is_empty()));
+        let value = expr.and_then(|expr| {
+            Some(datum_text(&expr.eval_row(&self.eval, row, &self.types).ok()?, expr.field_type_ref()))
+        });
+        TableError::NoPartition { value: value.unwrap_or_else(|| "from column_list".to_owned()) }
     }
 }

@@ -8,6 +8,24 @@ mod member;
 mod numeric;
 mod string;
 mod temporal;
+
+/// There is no nearest geometry, so a wrong one is an error in any mode. Only the implicit default is empty.
+fn to_geometry(value: &Datum, to: &FieldType, ctx: &ConvertContext) -> Result<Datum, ConvertError> {
+    let Datum::Bytes(bytes) = value else { return Err(ConvertError::NoGeometry) };
+    if bytes.is_empty() && !ctx.strict {
+        return Ok(value.clone());
+    }
+    let fits =
+        |geometry: &crate::Geometry| to.geometry_kind().is_some_and(|kind| kind.holds(&geometry.shape));
+    let geometry = crate::Geometry::from_bytes(bytes).filter(fits).ok_or(ConvertError::NoGeometry)?;
+    match to.srid() {
+        Some(column) if column != geometry.srid => {
+            Err(ConvertError::WrongSrid { value: geometry.srid, column })
+        }
+        _ => Ok(value.clone()),
+    }
+}
+
 #[cfg(test)]
 mod tests;
 
@@ -85,6 +103,17 @@ pub enum ConvertError {
     /// A binary string cannot become JSON.
     #[error("a binary string is no JSON text")]
     BinaryJson,
+    /// The value is no geometry of the column's kind.
+    #[error("no geometry of the column's type")]
+    NoGeometry,
+    /// A geometry is of another reference system than its column.
+    #[error("SRID {value} in a column of SRID {column}")]
+    WrongSrid {
+        /// That of the geometry.
+        value: u32,
+        /// That of the column.
+        column: u32,
+    },
 }
 
 /// What a value was to be, as messages name it.
@@ -129,6 +158,8 @@ impl ConvertError {
             Self::InvalidJson(JsonError::TooDeep) => ErrorCode::JsonDocumentTooDeep,
             Self::InvalidJson(_) => ErrorCode::InvalidJsonText,
             Self::BinaryJson => ErrorCode::InvalidJsonCharset,
+            Self::NoGeometry => ErrorCode::CantCreateGeometryObject,
+            Self::WrongSrid { .. } => ErrorCode::WrongSridForColumn,
         }
     }
 
@@ -146,6 +177,8 @@ impl ConvertError {
             }
             Self::InvalidJson(other) => SqlError::new(code, other.to_string()),
             Self::BinaryJson => SqlError::with(code, &[&"binary"]),
+            Self::NoGeometry => SqlError::with(code, &[]),
+            Self::WrongSrid { value, column: wanted } => SqlError::with(code, &[&column, value, wanted]),
         }
     }
 }
@@ -214,6 +247,7 @@ pub fn convert_from(
         TypeCode::Date | TypeCode::DateTime | TypeCode::Timestamp => temporal::to_time(&source, to, ctx),
         TypeCode::Duration => temporal::to_duration(&source, to),
         TypeCode::Json => to_json(&source, to)?,
+        TypeCode::Geometry => return to_geometry(value, to, ctx),
         TypeCode::VarChar
         | TypeCode::VarString
         | TypeCode::String

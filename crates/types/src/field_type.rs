@@ -35,6 +35,7 @@ pub enum TypeCode {
     Blob = 0xfc,
     VarString = 0xfd,
     String = 0xfe,
+    Geometry = 0xff,
 }
 
 /// A number that is no type code.
@@ -72,6 +73,7 @@ impl TryFrom<u8> for TypeCode {
             0xfc => Self::Blob,
             0xfd => Self::VarString,
             0xfe => Self::String,
+            0xff => Self::Geometry,
             other => return Err(UnknownTypeCode(other)),
         })
     }
@@ -185,7 +187,7 @@ impl FieldType {
             T::TinyBlob => (255, 0),
             T::Blob => (65_535, 0),
             T::MediumBlob => (16_777_215, 0),
-            T::LongBlob => (i32::MAX, 0),
+            T::LongBlob | T::Geometry => (i32::MAX, 0),
         };
         let mut field_type = Self {
             code,
@@ -305,7 +307,7 @@ impl FieldType {
             T::Duration => EvalType::Duration,
             T::Json => EvalType::Json,
             T::VarChar | T::VarString | T::String => EvalType::String,
-            T::TinyBlob | T::Blob | T::MediumBlob | T::LongBlob => EvalType::String,
+            T::TinyBlob | T::Blob | T::MediumBlob | T::LongBlob | T::Geometry => EvalType::String,
         }
     }
 
@@ -336,7 +338,14 @@ impl FieldType {
 
     /// TINYBLOB to LONGBLOB, TINYTEXT to LONGTEXT.
     pub fn is_blob(&self) -> bool {
-        matches!(self.code, TypeCode::TinyBlob | TypeCode::Blob | TypeCode::MediumBlob | TypeCode::LongBlob)
+        matches!(
+            self.code,
+            TypeCode::TinyBlob
+                | TypeCode::Blob
+                | TypeCode::MediumBlob
+                | TypeCode::LongBlob
+                | TypeCode::Geometry
+        )
     }
 
     /// TINYINT to BIGINT.
@@ -386,6 +395,7 @@ impl FieldType {
             T::Year => "year".to_owned(),
             T::Bit => format!("bit({})", self.length.max(1)),
             T::Json => "json".to_owned(),
+            T::Geometry => self.geometry_kind().map(|kind| kind.name().to_lowercase()).unwrap_or_default(),
             T::Enum => self.member_name("enum"),
             T::Set => self.member_name("set"),
             T::String => format!("{}({})", pick("char", "binary"), self.length.max(0)),
@@ -543,6 +553,7 @@ impl TypeCode {
                 | Self::Blob
                 | Self::MediumBlob
                 | Self::LongBlob
+                | Self::Geometry
         )
     }
 }

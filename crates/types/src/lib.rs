@@ -43,6 +43,7 @@ mod decimal;
 mod duration;
 mod error;
 mod field_type;
+mod geometry;
 mod human;
 mod interval;
 mod json;
@@ -61,6 +62,7 @@ pub use decimal::{DIV_SCALE_INCREMENT, Decimal, DecimalError, MAX_PRECISION, MAX
 pub use duration::{Duration, DurationError, ParsedDuration};
 pub use error::{ErrorCode, Failure, Remedy, SqlError, Warning, WarningLevel, Warnings};
 pub use field_type::{EvalType, FieldType, TypeCode, TypeFlags, UnknownTypeCode};
+pub use geometry::{Geometry, GeometryKind};
 pub use human::{size_text, span_text};
 pub use interval::{Interval, IntervalUnit};
 pub use json::{

@@ -14,6 +14,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("tidewater-daemon", 1),
     ("tidewater-raft", 1),
     ("tidewater-codec", 1),
+    ("tidewater-spatial", 1),
     ("tidewater-parser", 1),
     ("tidewater-chunk", 2),
     ("tidewater-expr", 3),

@@ -2,19 +2,18 @@
 
 use tidewater_catalog::{CiName, ColumnChange, ColumnInfo, ColumnPosition, JobKind, TableInfo};
 use tidewater_codec::ColumnId;
-use tidewater_expr::EvalContext;
-use tidewater_parser::ast::{self, ColumnDef, Expr, IndexKind, SelectItem, Statement};
-use tidewater_parser::{ParserOptions, parse_one};
+
+use tidewater_parser::ast::{self, ColumnDef, Expr, IndexKind};
 use tidewater_types::{
     ConvertContext, Datum, ErrorCode, FieldType, SqlError, SqlMode, TimeZone, TypeCode, TypeFlags, convert,
     deeper,
 };
 
-use super::index::column_key;
 use super::{Planner, unknown_column};
 use crate::define::{
-    DefineContext, build_column, check_generated, check_indexed_type, check_key_lengths, check_place,
-    is_hidden_key, refuse, store_literal,
+    DefineContext, build_column, check_auto_random_change, check_generated, check_indexed_type,
+    check_key_lengths, check_place, column_key, evaluate, is_hidden_key, parse_expression, refuse,
+    store_literal,
 };
 use crate::error::{DdlError, reject};
 use crate::reorg::{is_kept, needs_reorganization};
@@ -62,10 +61,10 @@ impl Planner<'_> {
             });
         }
         if parts.primary.is_some() {
-            self.add_index_definition(&column_key(IndexKind::Primary, name.as_str()))?;
+            self.add_index_definition(&column_key(IndexKind::Primary, definition))?;
         }
         if parts.unique {
-            self.add_index_definition(&column_key(IndexKind::Unique, name.as_str()))?;
+            self.add_index_definition(&column_key(IndexKind::Unique, definition))?;
         }
         parts.checks.iter().try_for_each(|check| self.add_check(check, Some(name.as_str())))
     }
@@ -126,6 +125,9 @@ impl Planner<'_> {
         let in_handle = self.table.primary_key_columns().iter().any(|key| key.name == column);
         if in_handle && self.table.is_clustered() {
             self.rebuild();
+        }
+        if self.table.ttl.as_ref().is_some_and(|ttl| ttl.column == column) {
+            return Err(refuse(ErrorCode::TtlColumnCannotDrop, &[&column]));
         }
         self.check_dependent(&column)?;
         self.check_no_partitions_by(&column)?;
@@ -194,6 +196,7 @@ impl Planner<'_> {
             column.field_type.flags |= TypeFlags::NOT_NULL | TypeFlags::PRI_KEY;
         }
         check_indexed_type(&self.table, &old.name, &column)?;
+        check_auto_random_change(&old, &column)?;
         self.check_retype(&old, &column)?;
         let position = self.position(position)?;
         let change = Some(Box::new(self.column_change()));
@@ -209,23 +212,36 @@ impl Planner<'_> {
             slot.offset = offset;
         }
         self.move_column(old.id, &position)?;
-        for part in self.table.indices.iter_mut().flat_map(|index| &mut index.columns) {
-            if part.name == old.name {
-                part.name = column.name.clone();
-            }
-        }
+        self.follow_rename(&old.name, &column.name);
         if old.field_type != column.field_type {
             check_key_lengths(&self.table, &column.name)?;
         }
         if parts.primary.is_some()
             && !self.table.primary_key_columns().iter().any(|key| key.name == column.name)
         {
-            self.add_index_definition(&column_key(IndexKind::Primary, column.name.as_str()))?;
+            self.add_index_definition(&column_key(IndexKind::Primary, definition))?;
         }
         if parts.unique {
-            self.add_index_definition(&column_key(IndexKind::Unique, column.name.as_str()))?;
+            self.add_index_definition(&column_key(IndexKind::Unique, definition))?;
         }
         parts.checks.iter().try_for_each(|check| self.add_check(check, Some(column.name.as_str())))
+    }
+
+    /// Indexes and TTL go on to name a column that has a new name.
+    fn follow_rename(&mut self, old: &CiName, new: &CiName) {
+        for part in self
+            .table
+            .indices
+            .iter_mut()
+            .flat_map(|index| &mut index.columns)
+            .filter(|part| part.name == *old)
+        {
+            part.name = new.clone();
+        }
+        if let Some(mut ttl) = self.table.ttl.clone().filter(|ttl| ttl.column == *old && old != new) {
+            ttl.column = new.clone();
+            self.set(tidewater_catalog::TableSetting::Ttl(Some(ttl)));
+        }
     }
 
     fn is_in_handle(&self, column: &ColumnInfo) -> bool {
@@ -307,11 +323,7 @@ impl Planner<'_> {
             position: ColumnPosition::Unchanged,
             changing_column: None,
         });
-        for part in self.table.indices.iter_mut().flat_map(|index| &mut index.columns) {
-            if part.name == old {
-                part.name = column.name.clone();
-            }
-        }
+        self.follow_rename(&old, &column.name);
         let name = column.name.clone();
         if let Some(slot) = self.table.columns.iter_mut().find(|other| other.name == old) {
             *slot = column;
@@ -387,27 +399,19 @@ fn computed_default(ctx: &DefineContext<'_>, text: &str) -> Result<Datum, DdlErr
             ..SqlError::new(ErrorCode::UnknownError, message)
         }));
     }
-    let eval = EvalContext {
-        sql_mode: ctx.convert.sql_mode,
-        time_zone: ctx.convert.time_zone.clone(),
-        now_micros: ctx.convert.now_micros,
-        ..EvalContext::default()
-    };
-    match tidewater_planner::constant(&expr, &eval) {
-        Ok((value, _)) => Ok(value),
-        Err(error) => Err(DdlError::Rejected(error.to_sql_error())),
-    }
+    Ok(evaluate(ctx, &expr)?.0)
 }
 
 /// Whether an expression has another value for each row, or for each who asks.
 fn varies(expr: &Expr) -> bool {
-    const FUNCTIONS: [&str; 15] = [
+    const FUNCTIONS: [&str; 16] = [
         "connection_id",
         "current_role",
         "current_user",
         "database",
         "found_rows",
         "last_insert_id",
+        "nextval",
         "rand",
         "random_bytes",
         "row_count",
@@ -420,15 +424,6 @@ fn varies(expr: &Expr) -> bool {
     ];
     matches!(expr, Expr::Function(call) if FUNCTIONS.contains(&call.name.to_ascii_lowercase().as_str()))
         || expr.children().into_iter().any(|child| deeper(|| varies(child)))
-}
-
-fn parse_expression(text: &str) -> Option<Expr> {
-    let parsed = parse_one(&format!("SELECT {text}"), &ParserOptions::default()).ok()?;
-    let Statement::Query(query) = parsed.statement else { return None };
-    match query.as_select()?.items.first()? {
-        SelectItem::Expr { expr, .. } => Some(expr.clone()),
-        _ => None,
-    }
 }
 
 /// Rows without a value for the column hold the type's implicit default.

@@ -42,6 +42,10 @@ impl Planner<'_> {
         if let Some(partitions) = &self.table.partition {
             check_unique_key(&self.table, &index, partitions)?;
         }
+        // Entries of different partitions must differ by their handles.
+        if index.global && self.table.row_ids_repeat {
+            self.rebuild();
+        }
         index.id = IndexId(0);
         self.job(JobKind::AddIndex { index: Box::new(index) });
         Ok(())
@@ -52,6 +56,9 @@ impl Planner<'_> {
         let rest = self.table.index(index.lower()).map(|index| {
             let mut rest = index.clone();
             rest.columns.retain(|part| part.name != *column);
+            let kept = index.columns.iter().enumerate().filter(|(_, part)| part.name != *column).enumerate();
+            rest.descending =
+                kept.filter(|(_, (old, _))| index.descending.contains(old)).map(|(new, _)| new).collect();
             rest
         });
         self.drop_index(index.as_str(), false)?;
@@ -113,19 +120,6 @@ impl Planner<'_> {
         }
         self.job(JobKind::RenameIndex { from: CiName::new(from), to: CiName::new(to) });
         Ok(())
-    }
-}
-
-pub(super) fn column_key(kind: IndexKind, name: &str) -> IndexDef {
-    IndexDef {
-        kind,
-        name: None,
-        if_not_exists: false,
-        parts: vec![ast::IndexPart {
-            key: ast::IndexPartKey::Column { name: name.into(), length: None },
-            descending: false,
-        }],
-        options: ast::IndexOptions::default(),
     }
 }
 

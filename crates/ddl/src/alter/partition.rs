@@ -2,6 +2,7 @@
 //!
 //! RANGE and LIST get partitions, and lose them with their rows, without a look at the others. Whatever else is asked
 //! for moves rows: those of the partitions that are not among the new ones.
+//! A table with a global index is rebuilt for all but new partitions, since its entries name the partitions.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +16,7 @@ use tidewater_types::{ErrorCode, FieldType, TypeFlags};
 
 use super::Planner;
 use crate::define::{
-    add_definitions, add_numbered, build_partitions, check_definitions, partition_columns, refuse,
+    Bounds, add_definitions, add_numbered, build_partitions, check_definitions, partition_columns, refuse,
 };
 use crate::error::{DdlError, reject};
 
@@ -25,6 +26,8 @@ pub(super) fn is_on_partitions(action: &AlterAction) -> bool {
         action,
         AlterAction::PartitionBy(_)
             | AlterAction::RemovePartitioning
+            | AlterAction::FirstPartition(_)
+            | AlterAction::LastPartition(_)
             | AlterAction::AddPartitions(_)
             | AlterAction::AddPartitionCount(_)
             | AlterAction::DropPartitions { .. }
@@ -42,6 +45,15 @@ impl Planner<'_> {
         self.move_rows(Storage::Partitions(info), true)
     }
 
+    pub(super) fn update_indexes(&mut self, indexes: &[(Ident, bool)]) -> Result<(), DdlError> {
+        for (name, global) in indexes {
+            let index = self.table.indices.iter_mut().find(|index| index.name.matches(name));
+            let index = index.ok_or_else(|| refuse(ErrorCode::WrongNameForIndex, &[&name.as_str()]))?;
+            self.rebuilds |= std::mem::replace(&mut index.global, *global) != *global;
+        }
+        Ok(())
+    }
+
     pub(super) fn change_partitions(&mut self, action: &AlterAction) -> Result<(), DdlError> {
         let Some(info) = self.table.partition.clone() else {
             return Err(refuse(ErrorCode::PartitionMgmtOnNonpartitioned, &[]));
@@ -49,6 +61,14 @@ impl Planner<'_> {
         match action {
             AlterAction::RemovePartitioning => self.move_rows(Storage::Whole(PhysicalTableId(0)), false),
             AlterAction::AddPartitions(added) => self.add_partitions(info, added, added.len() as u64),
+            AlterAction::FirstPartition(bound) => {
+                let names = Bounds::new(&self.ctx.define, &self.table, &info)?.before(bound)?;
+                self.drop_partitions(&info, &names, false)
+            }
+            AlterAction::LastPartition(bound) => {
+                let added = Bounds::new(&self.ctx.define, &self.table, &info)?.up_to(bound)?;
+                self.add_partitions(info, &added, added.len() as u64)
+            }
             AlterAction::AddPartitionCount(count) => self.add_partitions(info, &[], *count),
             AlterAction::DropPartitions { if_exists, names } => {
                 self.drop_partitions(&info, names, *if_exists)
@@ -123,6 +143,18 @@ impl Planner<'_> {
             }
             return Err(error);
         }
+        if self.table.has_global_index() {
+            let mut left = info.clone();
+            left.set_definitions(
+                (0..)
+                    .zip(&info.definitions)
+                    .filter(|(position, _)| !dropped.contains(position))
+                    .map(|(_, kept)| kept.clone())
+                    .collect(),
+            );
+            self.table.partition = Some(left);
+            self.rebuild();
+        }
         let names = dropped.into_iter().map(|position| info.definitions[position].name.clone()).collect();
         self.job(JobKind::DropPartitions { names });
         Ok(())
@@ -138,6 +170,9 @@ impl Planner<'_> {
             emptied.extend(0..info.definitions.len());
         }
         let names = emptied.into_iter().map(|position| info.definitions[position].name.clone()).collect();
+        if self.table.has_global_index() {
+            self.rebuild();
+        }
         self.job(JobKind::TruncatePartitions { names });
         Ok(())
     }
@@ -221,13 +256,15 @@ impl Planner<'_> {
     fn move_rows(&mut self, to: Storage, by_new_method: bool) -> Result<(), DdlError> {
         let kept: BTreeSet<PhysicalTableId> = to.physical_tables().collect();
         let left = self.table.physical_tables().filter(|place| !kept.contains(place)).count();
-        // Those of one partition have ids of their own.
-        if self.table.row_ids_repeat && left > 1 {
-            return Err(reject(
-                ErrorCode::UnsupportedDdlOperation,
-                "Unsupported moving rows of several partitions after EXCHANGE PARTITION: without a clustered primary key \
-                 two of them may have the same hidden row id",
-            ));
+        // Hidden row ids are unique within one partition at least.
+        if self.rebuilds || self.table.has_global_index() || (self.table.row_ids_repeat && left > 1) {
+            self.table
+                .indices
+                .iter_mut()
+                .for_each(|index| index.global &= matches!(to, Storage::Partitions(_)));
+            self.table.set_storage(to);
+            self.rebuild();
+            return Ok(());
         }
         self.job(JobKind::MoveRows { to: Box::new(to), by_new_method });
         Ok(())
@@ -286,6 +323,15 @@ pub(crate) fn check_exchange(table: &TableInfo, other: &TableInfo, partition: &s
     if other.partition.is_some() {
         return Err(refuse(ErrorCode::PartitionExchangePartTable, &[&other.name]));
     }
+    if other.id.is_temporary() {
+        return Err(refuse(ErrorCode::PartitionExchangeTempTable, &[&other.name]));
+    }
+    if let Some(index) = table.indices.iter().find(|index| index.global) {
+        return Err(refuse(
+            ErrorCode::PartitionExchangeDifferentOption,
+            &[&format!("global index: {}", index.name)],
+        ));
+    }
     if !other.foreign_keys.is_empty() {
         return Err(refuse(ErrorCode::PartitionExchangeForeignKey, &[&other.name]));
     }
@@ -335,10 +381,18 @@ fn of_column(column: &ColumnInfo) -> impl PartialEq + use<> {
         field_type.length = -1;
     }
     let generated = (column.generated_expr.clone(), column.generated_stored);
-    (column.name.clone(), field_type, generated, column.state, column.hidden)
+    (column.name.clone(), field_type, generated, column.auto_random, column.state, column.hidden)
 }
 
 fn of_index(index: &IndexInfo) -> impl PartialEq + use<> {
     let columns: Vec<_> = index.columns.iter().map(|part| (part.name.clone(), part.length)).collect();
-    (index.unique, index.primary, index.state, columns)
+    (
+        index.unique,
+        index.primary,
+        index.state,
+        columns,
+        index.fulltext.clone(),
+        index.spatial,
+        index.entry_text(),
+    )
 }

@@ -37,10 +37,12 @@ impl Planner<'_> {
         }
         table.columns.iter_mut().for_each(|column| column.change = None);
         check_auto_increment(&table)?;
-        if self.clusters.unwrap_or(old.is_clustered()) {
+        if self.clusters.unwrap_or(old.is_clustered()) && table.primary_index().is_none_or(|key| !key.global)
+        {
             cluster(&mut table);
         }
         table.is_common_handle &= !table.searches_handle();
+        crate::define::check_auto_random(&table)?;
         // New constraints follow, with their looks at the rows.
         table.checks.retain(|check| old.checks.contains(check));
         let mut changes = Vec::new();
@@ -69,5 +71,7 @@ fn is_part_of_rebuild(kind: &JobKind) -> bool {
             | JobKind::AlterIndexVisibility { .. }
             | JobKind::DropForeignKey { .. }
             | JobKind::DropCheck { .. }
+            | JobKind::DropPartitions { .. }
+            | JobKind::TruncatePartitions { .. }
     )
 }

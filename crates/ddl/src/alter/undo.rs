@@ -33,6 +33,9 @@ impl Planner<'_> {
                 let invisible = self.table.index(name.lower())?.invisible;
                 Some(JobKind::AlterIndexVisibility { name: name.clone(), invisible })
             }
+            JobKind::ChangeSetting { setting } => {
+                Some(JobKind::ChangeSetting { setting: setting.clone().apply(&mut self.table.clone()) })
+            }
             JobKind::AlterTableComment { .. } => {
                 Some(JobKind::AlterTableComment { comment: self.table.comment.clone() })
             }

@@ -10,7 +10,9 @@ use tidewater_types::{Collation, Datum, ErrorCode, TypeCode, TypeFlags, convert}
 
 use crate::error::{DdlError, reject};
 
+use super::auto_random::set_auto_random;
 use super::default_text::default_text;
+use super::sequence::{sequence_of_default, uses_sequence};
 use super::{DefineContext, build_field_type};
 
 /// Longest comment of a column, in characters.
@@ -74,8 +76,18 @@ pub fn build_column(
                 }
                 column.field_type.flags |= TypeFlags::AUTO_INCREMENT | TypeFlags::NOT_NULL;
             }
-            ColumnOption::AutoRandom { .. } => {
-                return Err(reject(ErrorCode::NotSupportedYet, "AUTO_RANDOM is not supported".to_owned()));
+            ColumnOption::AutoRandom { shard_bits, range_bits } => {
+                set_auto_random(&mut column, definition, shard_bits.unwrap_or(5), range_bits.unwrap_or(64))?
+            }
+            ColumnOption::Srid(srid) => {
+                let kind = column.field_type.geometry_kind().ok_or_else(|| {
+                    super::refuse(ErrorCode::WrongUsage, &[&"SRID", &"non-geometry column"])
+                })?;
+                column.field_type = tidewater_types::FieldType::geometry(kind, Some(*srid))
+                    .with_flags(column.field_type.flags);
+            }
+            ColumnOption::Generated { expr: Expr::Cast { array: true, .. }, .. } => {
+                return Err(super::expression_index::stray_array());
             }
             ColumnOption::PrimaryKey { clustered } => parts.primary = Some(*clustered),
             ColumnOption::UniqueKey => parts.unique = true,
@@ -90,7 +102,7 @@ pub fn build_column(
             ColumnOption::References(reference) => parts.references = Some(reference.clone()),
             ColumnOption::Check(check) => parts.checks.push(check.clone()),
             ColumnOption::Visible(visible) => column.invisible = !visible,
-            ColumnOption::ColumnFormat(_) | ColumnOption::Storage(_) => {}
+            ColumnOption::Global | ColumnOption::ColumnFormat(_) | ColumnOption::Storage(_) => {}
         }
     }
     if parts.primary.is_some() {
@@ -119,15 +131,24 @@ pub fn set_default(
     column.default_value = None;
     column.default_bytes = None;
     column.default_is_expr = false;
+    column.default_sequence = sequence_of_default(ctx.database, value).map(Box::new);
     let invalid =
         || reject(ErrorCode::InvalidDefault, format!("Invalid default value for '{}'", column.name));
-    if column.is_auto_increment() || column.is_generated() {
+    if column.is_auto_increment()
+        || column.is_generated()
+        || (column.default_sequence.is_none() && uses_sequence(value))
+    {
         return Err(invalid());
     }
     // MariaDB's dumps have no parentheses around a call.
     let is_call = matches!(value, Expr::Function(call) if call.name != "now" || column.field_type.code == TypeCode::Date);
     if (parenthesised || is_call) && !matches!(value, Expr::Literal(_)) {
-        column.default_value = Some(default_text(value));
+        let quoted =
+            |name: &tidewater_catalog::CiName| tidewater_catalog::quote_identifier(name.as_str(), '`');
+        column.default_value = Some(match column.default_sequence.as_deref() {
+            Some((home, name)) => format!("nextval({}.{})", quoted(home), quoted(name)),
+            None => default_text(value),
+        });
         column.default_is_expr = true;
         column.field_type.flags.remove(TypeFlags::NO_DEFAULT_VALUE);
         return Ok(());

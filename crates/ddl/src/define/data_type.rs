@@ -88,6 +88,7 @@ pub fn build_field_type(
         TypeName::Enum => build_enum(name, data_type, C::Enum, default_collation),
         TypeName::Set => build_enum(name, data_type, C::Set, default_collation),
         TypeName::Json => Ok(FieldType::json()),
+        TypeName::Geometry(kind) => Ok(FieldType::geometry(kind, None)),
     }
 }
 

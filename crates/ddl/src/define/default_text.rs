@@ -1,8 +1,8 @@
 //! The text of a DEFAULT that is an expression, as MySQL shows it: words in lower case, and strings that say their
 //! character set, so that the text means the same whatever the connection's is.
 
-use tidewater_parser::ast::Expr;
-use tidewater_parser::{is_introduced, quoted_length};
+use tidewater_parser::ast::{Expr, SelectItem, Statement};
+use tidewater_parser::{ParserOptions, is_introduced, parse_one, quoted_length};
 
 /// The text of an expression.
 pub(super) fn default_text(expr: &Expr) -> String {
@@ -25,6 +25,16 @@ pub(super) fn default_text(expr: &Expr) -> String {
         rest = &rest[length..];
     }
     text + &rest.to_ascii_lowercase()
+}
+
+/// The expression that a stored text stands for.
+pub(crate) fn parse_expression(text: &str) -> Option<Expr> {
+    let parsed = parse_one(&format!("SELECT {text}"), &ParserOptions::default()).ok()?;
+    let Statement::Query(query) = parsed.statement else { return None };
+    match query.as_select()?.items.first()? {
+        SelectItem::Expr { expr, .. } => Some(expr.clone()),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use tidewater_catalog::{CiName, ColumnInfo, TableInfo};
 use tidewater_codec::ColumnId;
-use tidewater_parser::ast::{Expr, Ident, IndexDef, IndexKind, IndexPart, IndexPartKey};
-use tidewater_types::{ErrorCode, FieldType, SqlError, TypeCode, TypeFlags};
+use tidewater_parser::ast::{DataType, Expr, Ident, IndexDef, IndexKind, IndexPart, IndexPartKey, TypeName};
+use tidewater_types::{Collation, ErrorCode, FieldType, SqlError, TypeCode, TypeFlags};
 
 use super::check::DISALLOWED;
 use super::default_text::default_text;
@@ -39,6 +39,9 @@ pub(super) fn hide_expressions(
         part.key = IndexPartKey::Column { name: Ident::from(column_name.as_str()), length: None };
         hidden.push(column);
     }
+    if hidden.iter().filter(|column| column.is_array).count() > 1 {
+        return Err(not_yet("more than one multi-valued key part per index"));
+    }
     Ok((definition, hidden))
 }
 
@@ -56,21 +59,52 @@ fn hidden_column(
         let message = "Expression index on a column is not supported. Consider using a regular index instead";
         return Err(refused(3762, message));
     }
-    check(table, index, expr)?;
+    let (value, element) = match expr {
+        Expr::Cast { expr, to, array: true } => (&**expr, Some(element_type(to)?)),
+        _ => (expr, None),
+    };
+    check(table, index, value)?;
     let text = default_text(expr);
     table.max_column_id += 1;
     let mut column =
         ColumnInfo::new(ColumnId(table.max_column_id), name, table.columns.len(), FieldType::int());
     column.hidden = true;
+    column.is_array = element.is_some();
     column.generated_expr.clone_from(&text);
     column.generated_zone = Some(time_zone.to_owned());
     column.dependencies = Some(dependencies(expr));
     table.columns.push(column.clone());
-    column.field_type = key_type(type_of_last(table)?, &text)?;
+    let own = type_of_last(table)?;
+    column.field_type = key_type(element.unwrap_or(own), &text)?;
     if let Some(last) = table.columns.last_mut() {
         last.field_type = column.field_type.clone();
     }
     Ok(column)
+}
+
+/// The type in `CAST(.. AS type ARRAY)`. Texts compare as in JSON, byte by byte.
+fn element_type(to: &DataType) -> Result<FieldType, DdlError> {
+    let name = match to.name {
+        TypeName::Json | TypeName::Year | TypeName::Float => {
+            return Err(not_yet(&format!("CAST-ing data to array of {to}")));
+        }
+        TypeName::Char | TypeName::Binary if to.length.is_none() => {
+            return Err(not_yet("CAST-ing data to array of char/binary BLOBs"));
+        }
+        _ if to.charset.is_some() => return Err(not_yet("specifying charset for multi-valued index")),
+        TypeName::Char => TypeName::VarChar,
+        TypeName::Binary => TypeName::VarBinary,
+        name => name,
+    };
+    super::build_field_type("CAST", &DataType { name, ..to.clone() }, Collation::Utf8mb4_0900Bin)
+}
+
+pub(super) fn stray_array() -> DdlError {
+    not_yet("CAST( .. AS .. ARRAY) outside of an index")
+}
+
+fn not_yet(what: &str) -> DdlError {
+    reject(ErrorCode::NotSupportedYet, format!("This version of Tidewater doesn't yet support '{what}'"))
 }
 
 /// The type that the expression of the table's last column has.
@@ -86,7 +120,7 @@ fn type_of_last(table: &TableInfo) -> Result<FieldType, DdlError> {
 fn key_type(mut field_type: FieldType, text: &str) -> Result<FieldType, DdlError> {
     let no_key = || refused(3761, format!("The used storage engine cannot index the expression '{text}'"));
     match field_type.code {
-        TypeCode::Json => {
+        TypeCode::Json | TypeCode::Geometry => {
             let message =
                 "Cannot create an expression index on a function that returns a JSON or GEOMETRY value";
             return Err(refused(3753, message));
@@ -137,10 +171,7 @@ fn check(table: &TableInfo, index: &str, expr: &Expr) -> Result<(), DdlError> {
                 return Err(disallowed());
             }
         }
-        Expr::Cast { array: true, .. } => {
-            let message = "This version of Tidewater doesn't yet support 'multi-valued indexes'";
-            return Err(reject(ErrorCode::NotSupportedYet, message));
-        }
+        Expr::Cast { array: true, .. } => return Err(stray_array()),
         Expr::Row(_) => {
             let message = format!("Expression of expression index '{index}' cannot refer to a row value");
             return Err(refused(3800, message));

@@ -4,7 +4,9 @@ use std::borrow::Cow;
 
 use tidewater_catalog::{CiName, ColumnInfo, FULL_LENGTH, IndexColumn, IndexInfo, TableInfo};
 use tidewater_codec::IndexId;
-use tidewater_parser::ast::{IndexDef, IndexKind, IndexPart, IndexPartKey};
+use tidewater_parser::ast::{
+    ColumnDef, ColumnOption, IndexDef, IndexKind, IndexOptions, IndexPart, IndexPartKey,
+};
 use tidewater_types::{ErrorCode, FieldType, TypeCode, TypeFlags};
 
 use crate::error::{DdlError, reject};
@@ -31,12 +33,7 @@ pub fn add_index_in_zone<'t>(
     if primary && (table.pk_is_handle || table.primary_index().is_some()) {
         return Err(reject(ErrorCode::MultiplePriKey, "Multiple primary key defined".to_owned()));
     }
-    if definition.kind == IndexKind::Spatial {
-        return Err(reject(
-            ErrorCode::NotSupportedYet,
-            "This version of Tidewater doesn't yet support 'SPATIAL indexes'".to_owned(),
-        ));
-    }
+
     if !primary && definition.options.clustered.is_some() {
         return Err(reject(
             ErrorCode::UnsupportedDdlOperation,
@@ -65,7 +62,11 @@ pub fn add_index_in_zone<'t>(
         }
     };
     let fulltext = (definition.kind == IndexKind::FullText).then(|| parser_name(&definition)).transpose()?;
-    let columns = if fulltext.is_some() {
+    let geometry = spatial_column(table, &definition)?;
+    let spatial = geometry.is_some();
+    let columns = if let Some(column) = geometry {
+        vec![column]
+    } else if fulltext.is_some() {
         fulltext_columns(table, &definition.parts)?
     } else {
         check_index_columns(table, &definition.parts)?
@@ -109,10 +110,59 @@ pub fn add_index_in_zone<'t>(
         primary,
         invisible: definition.options.visible == Some(false),
         backfill_state: Some(0),
+        global: definition.options.global == Some(true),
+        multi_valued: expressions.iter().any(|column| column.is_array),
+        spatial,
+        descending: (0..)
+            .zip(&definition.parts)
+            .filter(|(_, part)| part.descending)
+            .map(|(position, _)| position)
+            .collect(),
         fulltext,
         expressions,
     });
     Ok(table.indices.last_mut().expect("just pushed"))
+}
+
+/// The key that is written at a column.
+pub(crate) fn column_key(kind: IndexKind, column: &ColumnDef) -> IndexDef {
+    let key = IndexPartKey::Column { name: column.name.clone(), length: None };
+    let options = IndexOptions {
+        global: column.options.contains(&ColumnOption::Global).then_some(true),
+        ..IndexOptions::default()
+    };
+    IndexDef {
+        kind,
+        name: None,
+        if_not_exists: false,
+        parts: vec![IndexPart { key, descending: false }],
+        options,
+    }
+}
+
+/// The column of a spatial index. As in MySQL a plain KEY on a whole geometry is one.
+fn spatial_column(table: &TableInfo, definition: &IndexDef) -> Result<Option<IndexColumn>, DdlError> {
+    let is_declared = definition.kind == IndexKind::Spatial;
+    let [IndexPart { key: IndexPartKey::Column { name, length }, .. }] = &definition.parts[..] else {
+        return if is_declared { Err(refuse(ErrorCode::TooManyKeyParts, &[&1])) } else { Ok(None) };
+    };
+    let is_implied = |column: &ColumnInfo| {
+        definition.kind == IndexKind::Plain
+            && length.is_none()
+            && column.field_type.code == TypeCode::Geometry
+    };
+    let Some(column) = table.column(name).filter(|column| is_declared || is_implied(column)) else {
+        return Ok(None);
+    };
+    check_spatial(column)?;
+    Ok(Some(IndexColumn { name: column.name.clone(), offset: column.offset, length: FULL_LENGTH }))
+}
+
+fn check_spatial(column: &ColumnInfo) -> Result<(), DdlError> {
+    if column.field_type.code != TypeCode::Geometry {
+        return Err(refuse(ErrorCode::SpatialMustHaveGeomCol, &[]));
+    }
+    if column.field_type.is_not_null() { Ok(()) } else { Err(refuse(ErrorCode::SpatialCantHaveNull, &[])) }
 }
 
 fn parser_name(definition: &IndexDef) -> Result<String, DdlError> {
@@ -159,7 +209,14 @@ pub(crate) fn check_indexed_type(
     {
         return Err(refuse(ErrorCode::BadFtColumn, &[&column.name]));
     }
-    let parts = ordered.iter().flat_map(|index| &index.columns).filter(|part| part.name == *old_name);
+    if ordered.iter().any(|index| index.spatial && index.columns[0].name == *old_name) {
+        check_spatial(column)?;
+    }
+    let parts = ordered
+        .iter()
+        .filter(|index| !index.spatial)
+        .flat_map(|index| &index.columns)
+        .filter(|part| part.name == *old_name);
     for part in parts {
         if column.field_type.code == TypeCode::Json {
             return Err(json_as_key(column));

@@ -4,6 +4,7 @@
 //! may be in two lists. Ids are the caller's to fill in.
 
 mod function;
+mod interval;
 mod values;
 
 use tidewater_catalog::{
@@ -18,6 +19,8 @@ use super::table::DefineContext;
 use crate::error::{DdlError, reject};
 
 pub(crate) use function::partition_columns;
+pub(crate) use interval::Bounds;
+pub(crate) use values::evaluate;
 
 /// Most partitions of a table, as in MySQL and TiDB.
 const PARTITIONS_MAX: usize = 8192;
@@ -43,14 +46,19 @@ pub(crate) fn build_partitions(
     if !table.foreign_keys.is_empty() {
         return Err(refuse(ErrorCode::ForeignKeyOnPartitioned, &[]));
     }
-    let mut info = method_of(ctx, table, by)?;
+    let mut info = method_of(ctx, table, &by.method)?;
     if by.subpartition.is_some() {
         if info.method.is_numbered() {
             return Err(refuse(ErrorCode::SubpartitionError, &[]));
         }
         warn(ctx, format!("Unsupported subpartitioning, only using {} partitioning", info.method.name()));
     }
-    let definitions = &by.partitions;
+    let definitions = match &by.method {
+        ast::PartitionMethod::Interval(interval) if by.partitions.is_empty() => {
+            &Bounds::new(ctx, table, &info)?.expand(interval)?
+        }
+        _ => &by.partitions,
+    };
     if by.count == Some(0) {
         return Err(refuse(ErrorCode::NoPartsError, &[&"partitions"]));
     }
@@ -154,7 +162,13 @@ pub(crate) fn check_unique_key(
     index: &IndexInfo,
     info: &PartitionInfo,
 ) -> Result<(), DdlError> {
-    if !index.unique || includes_all(&index.columns, info) {
+    if index.global && index.primary && table.is_common_handle {
+        return Err(refuse(
+            ErrorCode::UnsupportedDdlOperation,
+            &[&"create an index that is both a global index and a clustered index"],
+        ));
+    }
+    if !index.unique || index.global || includes_all(&index.columns, info) {
         return Ok(());
     }
     if index.primary && table.is_common_handle {
@@ -163,15 +177,14 @@ pub(crate) fn check_unique_key(
     Err(refuse(ErrorCode::GlobalIndexNotExplicitlySet, &[&index.name]))
 }
 
-/// Refuses the GLOBAL option of an index: one that has the entries of all partitions together.
+/// Refuses the GLOBAL option of an index where there are no partitions.
 pub(crate) fn check_global(options: &ast::IndexOptions, is_partitioned: bool) -> Result<(), DdlError> {
     match options.global {
-        Some(true) if is_partitioned => Err(refuse(ErrorCode::UnsupportedDdlOperation, &[&"Global Index"])),
-        Some(true) => {
+        Some(true) if !is_partitioned => {
             let what = "Global Index on non-partitioned table";
             Err(refuse(ErrorCode::UnsupportedDdlOperation, &[&what]))
         }
-        Some(false) | None => Ok(()),
+        _ => Ok(()),
     }
 }
 
@@ -184,7 +197,7 @@ fn includes_all(key: &[IndexColumn], info: &PartitionInfo) -> bool {
 fn method_of(
     ctx: &DefineContext<'_>,
     table: &TableInfo,
-    by: &PartitionBy,
+    method: &ast::PartitionMethod,
 ) -> Result<PartitionInfo, DdlError> {
     use ast::PartitionMethod as Method;
     let by_expr = |method, expr: &ast::Expr| {
@@ -205,7 +218,8 @@ fn method_of(
         }
         method
     };
-    match &by.method {
+    match method {
+        Method::Interval(interval) => method_of(ctx, table, &interval.method),
         Method::Range(expr) => by_expr(PartitionMethod::Range, expr),
         Method::List(expr) => by_expr(PartitionMethod::List, expr),
         Method::Hash { linear, expr } => by_expr(is_linear(PartitionMethod::Hash, *linear), expr),

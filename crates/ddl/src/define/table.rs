@@ -22,6 +22,9 @@ use super::{
 /// Most columns of a table.
 pub(crate) const COLUMNS_MAX: usize = 1017;
 
+/// A new table, or each of its partitions, is cut into 1,024 regions at most.
+const PRE_SPLIT_BITS_MAX: u64 = 10;
+
 /// What definitions are checked against.
 pub struct DefineContext<'a> {
     /// For default values.
@@ -75,7 +78,15 @@ pub fn build_table(ctx: &DefineContext<'_>, create: &CreateTable) -> Result<Tabl
     create.columns.iter().try_for_each(|definition| check_generated(&table, definition))?;
     add_keys(ctx, &mut table, create, &all_parts)?;
     table.is_common_handle &= !table.searches_handle();
+    super::check_auto_random(&table)?;
     check_auto_increment(&table)?;
+    table.ttl = super::build_ttl(&table, &create.options)?;
+    super::check_ttl(&table)?;
+    if table.is_clustered() {
+        table.shard_row_id_bits = 0;
+    }
+    let sharding = table.auto_random().or(table.row_id_sharding());
+    table.pre_split_regions = table.pre_split_regions.min(sharding.map_or(0, |sharding| sharding.shard_bits));
     if table.auto_increment_column().is_some() && !table.is_clustered() && table.auto_id_cache == 0 {
         // A counter for both would leave gaps between the rows' numbers.
         table.auto_id_cache = 1;
@@ -109,6 +120,7 @@ pub fn build_table_like(like: &TableInfo, name: &str) -> TableInfo {
     table.auto_inc_id = 0;
     table.partition_change = None;
     table.stored_as = None;
+    table.global_indexes_as = None;
     table.row_ids_repeat = false;
     table.columns.retain(|column| column.state.is_public());
     for column in &mut table.columns {
@@ -229,15 +241,20 @@ fn table_collation(ctx: &DefineContext<'_>, options: &[TableOption]) -> Result<C
 fn apply_options(table: &mut TableInfo, options: &[TableOption]) {
     for option in options {
         match option {
-            TableOption::AutoIncrement(next) => table.auto_inc_id = i64::try_from(*next).unwrap_or(i64::MAX),
+            TableOption::ShardRowIdBits(bits) => {
+                table.shard_row_id_bits = (*bits).min(super::SHARD_BITS_MAX.into())
+            }
+            TableOption::PreSplitRegions(bits) => {
+                table.pre_split_regions = (*bits).min(PRE_SPLIT_BITS_MAX) as u32
+            }
+            TableOption::AutoIncrement(next) | TableOption::AutoRandomBase(next) => {
+                table.auto_inc_id = i64::try_from(*next).unwrap_or(i64::MAX)
+            }
             TableOption::AutoIdCache(size) => table.auto_id_cache = i64::try_from(*size).unwrap_or(0),
             TableOption::Comment(comment) => table.comment.clone_from(comment),
             TableOption::Engine(_)
             | TableOption::Charset(_)
             | TableOption::Collate(_)
-            | TableOption::AutoRandomBase(_)
-            | TableOption::ShardRowIdBits(_)
-            | TableOption::PreSplitRegions(_)
             | TableOption::RowFormat(_)
             | TableOption::KeyBlockSize(_)
             | TableOption::PlacementPolicy(_)
@@ -270,23 +287,15 @@ fn add_keys(
     create: &CreateTable,
     parts: &[ColumnParts],
 ) -> Result<(), DdlError> {
-    let of_column = |kind: IndexKind, name: &str, clustered: Option<bool>| IndexDef {
-        kind,
-        name: None,
-        if_not_exists: false,
-        parts: vec![IndexPart {
-            key: IndexPartKey::Column { name: name.into(), length: None },
-            descending: false,
-        }],
-        options: IndexOptions { clustered, ..IndexOptions::default() },
-    };
     let mut definitions = Vec::new();
     for (definition, parts) in create.columns.iter().zip(parts) {
         if let Some(clustered) = parts.primary {
-            definitions.push(of_column(IndexKind::Primary, &definition.name, clustered));
+            let mut key = super::column_key(IndexKind::Primary, definition);
+            key.options.clustered = clustered;
+            definitions.push(key);
         }
         if parts.unique {
-            definitions.push(of_column(IndexKind::Unique, &definition.name, None));
+            definitions.push(super::column_key(IndexKind::Unique, definition));
         }
     }
     definitions.extend(create.constraints.iter().filter_map(|constraint| match constraint {
@@ -365,7 +374,7 @@ fn add_primary_key(
         }
     }
     table.indices.push(index);
-    if definition.options.clustered.unwrap_or(ctx.clustered) {
+    if definition.options.clustered.unwrap_or(ctx.clustered && definition.options.global != Some(true)) {
         cluster(table);
     }
     table.max_index_id -= i64::from(table.pk_is_handle);

@@ -14,6 +14,10 @@ use super::{finished, job_table, next, nothing_left, put};
 pub(super) async fn add(meta: &mut Meta<'_>, job: &mut Job, index: &IndexInfo) -> Result<Changes, DdlError> {
     let mut table = job_table(meta, job).await?;
     let Some(position) = table.indices.iter().position(|other| other.name == index.name) else {
+        if index.global && !table.has_global_index() {
+            // The table's own id may wait for the deletion of rows that it had before it was partitioned.
+            table.global_indexes_as = Some(tidewater_codec::PhysicalTableId(meta.take_ids(1).await?));
+        }
         return start(meta, job, table, index);
     };
     if table.indices[position].state == SchemaState::Public && job.schema_state == SchemaState::None {

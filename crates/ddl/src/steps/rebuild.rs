@@ -26,6 +26,9 @@ pub(super) async fn advance(
             number_partitions(meta, &mut storage).await?;
             if let JobKind::RebuildTable { table: new, .. } = &mut job.kind {
                 new.set_storage(storage);
+                if new.has_global_index() {
+                    new.global_indexes_as = Some(PhysicalTableId(meta.take_ids(1).await?));
+                }
             }
             table.writes_wait = true;
             put(meta, job.schema_id, &mut table)?;

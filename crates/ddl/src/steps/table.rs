@@ -88,6 +88,7 @@ pub(super) async fn truncate(meta: &mut Meta<'_>, job: &Job, new_id: TableId) ->
     table.id = new_id;
     table.set_storage(storage);
     table.row_ids_repeat = false;
+    table.global_indexes_as = None;
     table.auto_inc_id = 0;
     put(meta, job.schema_id, &mut table)?;
     let mut changes = Changes { outcome: Some(Outcome::Finished), ..Changes::default() };

@@ -128,11 +128,12 @@ impl IndexDecoder {
         builders: &mut [ColumnBuilder],
     ) -> Result<(), ScanError> {
         let (table, _, mut rest) = physical_key::decode_index_key(key)?;
-        for output in &self.table_outputs {
-            builders[*output].append_i64(table.0);
-        }
+
         let counts_spaces = self.counts_spaces || index_value::layout_of(value) == IndexLayout::CommonHandle;
         let value = index_value::decode(value)?;
+        for output in &self.table_outputs {
+            builders[*output].append_i64(value.row_table(table).0);
+        }
         let restored = value.restored.map(RowView::parse).transpose()?;
         let restored = restored.map(|row| RestoredRow { row, counts_spaces });
         for column in &self.key_columns {

@@ -151,6 +151,10 @@ fn family_options(cf: Cf, config: &RocksConfig, cache: &Cache) -> Options {
     if cf == Cf::Lock {
         // Locks live for milliseconds: keep their tombstones from piling up under readers.
         options.set_level_zero_file_num_compaction_trigger(1);
+        // Those of a large transaction would rest in a level above its locks.
+        options.add_compact_on_deletion_collector_factory(1024, 512, 0.5);
+        // Most keys that are asked for have no lock. Without a size there is no filter.
+        options.set_memtable_prefix_bloom_ratio(0.05);
     }
     options.set_block_based_table_factory(&table);
     options

@@ -75,4 +75,5 @@ pub enum TypeName {
     Enum,
     Set,
     Json,
+    Geometry(tidewater_types::GeometryKind),
 }

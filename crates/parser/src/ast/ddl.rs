@@ -175,6 +175,10 @@ pub enum ColumnOption {
     Storage(String),
     /// VISIBLE (true) or INVISIBLE.
     Visible(bool),
+    /// GLOBAL, behind the column's key.
+    Global,
+    /// SRID: the reference system of all values of a spatial column.
+    Srid(u32),
 }
 
 /// A key, foreign key or check of a table.
@@ -383,6 +387,25 @@ pub enum PartitionMethod {
     List(Expr),
     /// LIST COLUMNS (columns).
     ListColumns(Vec<Ident>),
+    /// RANGE .. INTERVAL, which stands for a list of partitions.
+    Interval(Box<PartitionInterval>),
+}
+
+/// Partitions by ranges of equal width.
+#[derive(Clone, Debug, PartialEq)]
+pub struct PartitionInterval {
+    /// RANGE or RANGE COLUMNS.
+    pub method: PartitionMethod,
+    /// The width of a range.
+    pub step: Expr,
+    /// Its unit, for dates.
+    pub unit: Option<tidewater_types::IntervalUnit>,
+    /// The bounds of FIRST PARTITION and LAST PARTITION.
+    pub bounds: [Expr; 2],
+    /// NULL PARTITION.
+    pub null_partition: bool,
+    /// MAXVALUE PARTITION.
+    pub max_partition: bool,
 }
 
 /// One partition.
@@ -600,6 +623,14 @@ pub enum AlterAction {
     PartitionBy(Box<PartitionBy>),
     /// REMOVE PARTITIONING.
     RemovePartitioning,
+    /// UPDATE INDEXES behind PARTITION BY: indexes, each with whether it becomes GLOBAL.
+    UpdateIndexes(Vec<(Ident, bool)>),
+    /// FIRST PARTITION LESS THAN: drops the partitions before that one.
+    FirstPartition(Expr),
+    /// LAST PARTITION LESS THAN: adds partitions up to that one.
+    LastPartition(Expr),
+    /// REMOVE TTL.
+    RemoveTtl,
     /// ADD PARTITION (definitions).
     AddPartitions(Vec<PartitionDef>),
     /// ADD PARTITION PARTITIONS n.

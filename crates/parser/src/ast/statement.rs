@@ -44,6 +44,12 @@ pub enum Statement {
     CreateView(Box<CreateView>),
     /// DROP VIEW.
     DropView(DropView),
+    /// CREATE SEQUENCE.
+    CreateSequence(SequenceDefinition),
+    /// ALTER SEQUENCE.
+    AlterSequence(SequenceDefinition),
+    /// DROP SEQUENCE.
+    DropSequence(DropSequence),
     /// CREATE PROCEDURE, FUNCTION, TRIGGER, EVENT.
     CreateProgram(Box<ProgramDefinition>),
     /// ALTER PROCEDURE, FUNCTION, EVENT.
@@ -171,6 +177,9 @@ impl Statement {
             | Self::DropIndex(_)
             | Self::CreateView(_)
             | Self::DropView(_)
+            | Self::CreateSequence(_)
+            | Self::AlterSequence(_)
+            | Self::DropSequence(_)
             | Self::CreateProgram(_)
             | Self::AlterProgram(_)
             | Self::DropProgram(_)

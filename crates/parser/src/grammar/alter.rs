@@ -13,7 +13,11 @@ impl Cursor<'_> {
             loop {
                 // PARTITION BY and REMOVE PARTITIONING follow the other actions without a comma.
                 let action = self.alter_action()?;
+                let repartitions = matches!(action, AlterAction::PartitionBy(_));
                 actions.push(action);
+                if repartitions && self.eat_words(&["UPDATE", "INDEXES"]) {
+                    actions.push(AlterAction::UpdateIndexes(self.index_scopes()?));
+                }
                 let partitioning =
                     self.is_words(&["PARTITION", "BY"]) || self.is_words(&["REMOVE", "PARTITIONING"]);
                 if !partitioning && !self.eat(Kind::Comma) {
@@ -138,11 +142,13 @@ impl Cursor<'_> {
             "REMOVE" => {
                 self.advance();
                 if self.eat_word("TTL") {
-                    return self.unsupported("REMOVE TTL");
+                    return Ok(AlterAction::RemoveTtl);
                 }
                 self.expect_word("PARTITIONING")?;
                 Ok(AlterAction::RemovePartitioning)
             }
+            "FIRST" => self.end_partition("FIRST").map(AlterAction::FirstPartition),
+            "LAST" => self.end_partition("LAST").map(AlterAction::LastPartition),
             "TRUNCATE" => {
                 self.advance();
                 self.expect_word("PARTITION")?;

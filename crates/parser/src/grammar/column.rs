@@ -62,6 +62,10 @@ const TYPES: &[(&str, TypeName)] = &[
 impl Cursor<'_> {
     /// A column's type with its attributes (UNSIGNED, CHARACTER SET ..). SERIAL is left to [`Self::column_def`].
     pub fn data_type(&mut self) -> Result<DataType> {
+        if let Some(kind) = tidewater_types::GeometryKind::from_name(self.word()) {
+            self.advance();
+            return Ok(DataType::new(TypeName::Geometry(kind)));
+        }
         let national = self.eat_word("NATIONAL");
         let start = self.position;
         let word = self.word();
@@ -268,8 +272,16 @@ impl Cursor<'_> {
                 ColumnOption::PrimaryKey { clustered }
             } else if self.eat_word("UNIQUE") {
                 self.eat_word("KEY");
-                self.eat_one_of(&["GLOBAL", "LOCAL"]);
+                self.eat_word("LOCAL");
                 ColumnOption::UniqueKey
+            } else if matches!(
+                column.options.last(),
+                Some(ColumnOption::UniqueKey | ColumnOption::PrimaryKey { .. })
+            ) && self.eat_word("GLOBAL")
+            {
+                ColumnOption::Global
+            } else if self.eat_word("SRID") {
+                ColumnOption::Srid(self.unsigned32()?)
             } else if self.eat_word("COMMENT") {
                 ColumnOption::Comment(self.string()?)
             } else if self.eat_word("COLLATE") {
@@ -329,7 +341,16 @@ impl Cursor<'_> {
         if self.is_one_of(&["CURRENT_TIMESTAMP", "NOW", "LOCALTIME", "LOCALTIMESTAMP"]) {
             return Ok((self.now_call()?, false));
         }
+        if let Some(function) = self.sequence_words() {
+            return Ok((self.sequence_call(function)?, false));
+        }
         // TiDB's sequences, and functions that MySQL wants in parentheses, as in `DEFAULT UUID()`.
+        if self.is_word("NEXTVAL") && self.kind_at(1) == Kind::LeftParen {
+            self.position += 2;
+            let call = self.sequence_call("nextval")?;
+            self.expect(Kind::RightParen)?;
+            return Ok((call, false));
+        }
         if self.is(Kind::Word) && self.kind_at(1) == Kind::LeftParen {
             return Ok((self.expr()?, false));
         }

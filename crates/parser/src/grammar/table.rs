@@ -84,6 +84,19 @@ impl Cursor<'_> {
         table.options = self.table_options()?;
         if self.is_words(&["PARTITION", "BY"]) {
             table.partition = Some(self.partition_by()?);
+            if self.eat_words(&["UPDATE", "INDEXES"]) {
+                for (name, global) in self.index_scopes()? {
+                    let named = table.constraints.iter_mut().find_map(|constraint| match constraint {
+                        TableConstraint::Index(index)
+                            if index.name.as_ref().is_some_and(|own| own.eq_ignore_case(&name)) =>
+                        {
+                            Some(index)
+                        }
+                        _ => None,
+                    });
+                    named.ok_or_else(|| self.error_at(self.position - 1))?.options.global = Some(global);
+                }
+            }
         }
         self.on_commit(temporary)?;
         match self.eat_one_of(&["IGNORE", "REPLACE"]) {
@@ -360,7 +373,12 @@ impl Cursor<'_> {
     /// `PARTITION BY ..`.
     pub fn partition_by(&mut self) -> Result<PartitionBy> {
         self.expect_words(&["PARTITION", "BY"])?;
-        let method = self.partition_method()?;
+        let mut method = self.partition_method()?;
+        if matches!(method, PartitionMethod::Range(_) | PartitionMethod::RangeColumns(_))
+            && self.eat_word("INTERVAL")
+        {
+            method = self.partition_interval(method)?;
+        }
         let count = if self.eat_word("PARTITIONS") { Some(self.unsigned()?) } else { None };
         let mut subpartition = None;
         if self.eat_words(&["SUBPARTITION", "BY"]) {
@@ -370,11 +388,37 @@ impl Cursor<'_> {
         }
         let partitions =
             if self.is(Kind::LeftParen) { self.parenthesised(Self::partition_def)? } else { Vec::new() };
-        if self.eat_words(&["UPDATE", "INDEXES"]) {
-            self.position = self.closing(self.position);
-            self.expect(Kind::RightParen)?;
-        }
+
         Ok(PartitionBy { method, count, subpartition, partitions })
+    }
+
+    /// Behind UPDATE INDEXES.
+    pub fn index_scopes(&mut self) -> Result<Vec<(Ident, bool)>> {
+        self.parenthesised(|cursor| {
+            Ok((cursor.index_name()?, cursor.expect_one_of(&["GLOBAL", "LOCAL"])? == "GLOBAL"))
+        })
+    }
+
+    fn partition_interval(&mut self, method: PartitionMethod) -> Result<PartitionMethod> {
+        self.expect(Kind::LeftParen)?;
+        let step = self.expr()?;
+        let unit = super::time_unit(self.word());
+        self.position += usize::from(unit.is_some());
+        self.expect(Kind::RightParen)?;
+        Ok(PartitionMethod::Interval(Box::new(crate::ast::PartitionInterval {
+            method,
+            step,
+            unit,
+            bounds: [self.end_partition("FIRST")?, self.end_partition("LAST")?],
+            null_partition: self.eat_words(&["NULL", "PARTITION"]),
+            max_partition: self.eat_words(&["MAXVALUE", "PARTITION"]),
+        })))
+    }
+
+    /// `FIRST` or `LAST PARTITION LESS THAN (bound)`.
+    pub fn end_partition(&mut self, which: &str) -> Result<crate::ast::Expr> {
+        self.expect_words(&[which, "PARTITION", "LESS", "THAN"])?;
+        self.parenthesised_expr()
     }
 
     fn partition_method(&mut self) -> Result<PartitionMethod> {

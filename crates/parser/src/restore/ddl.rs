@@ -152,6 +152,8 @@ impl Display for ColumnOption {
             }
             Self::PrimaryKey { clustered: layout } => write!(f, "PRIMARY KEY{}", clustered(*layout)),
             Self::UniqueKey => f.write_str("UNIQUE KEY"),
+            Self::Global => f.write_str("GLOBAL"),
+            Self::Srid(srid) => write!(f, "SRID {srid}"),
             Self::Comment(text) => write!(f, "COMMENT {}", Quoted(text)),
             Self::Generated { expr, text: _, stored } => {
                 write!(f, "GENERATED ALWAYS AS ({expr}) {}", if *stored { "STORED" } else { "VIRTUAL" })
@@ -316,6 +318,14 @@ impl Display for PartitionMethod {
             Self::Range(expr) => write!(f, "RANGE ({expr})"),
             Self::RangeColumns(columns) => write!(f, "RANGE COLUMNS ({})", List(columns)),
             Self::List(expr) => write!(f, "LIST ({expr})"),
+            Self::Interval(interval) => {
+                let [first, last] = &interval.bounds;
+                write!(f, "{} INTERVAL ({}", interval.method, interval.step)?;
+                write_some(f, " ", interval.unit.map(|unit| unit.name()).as_ref())?;
+                write!(f, ") FIRST PARTITION LESS THAN ({first}) LAST PARTITION LESS THAN ({last})")?;
+                write_if(f, interval.null_partition, " NULL PARTITION")?;
+                write_if(f, interval.max_partition, " MAXVALUE PARTITION")
+            }
             Self::ListColumns(columns) => write!(f, "LIST COLUMNS ({})", List(columns)),
         }
     }
@@ -391,7 +401,10 @@ impl Display for AlterTable {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "ALTER TABLE {}", self.table)?;
         for (index, action) in self.actions.iter().enumerate() {
-            let bare = matches!(action, AlterAction::PartitionBy(_) | AlterAction::RemovePartitioning);
+            let bare = matches!(
+                action,
+                AlterAction::PartitionBy(_) | AlterAction::RemovePartitioning | AlterAction::UpdateIndexes(_)
+            );
             f.write_str(if index == 0 || bare { " " } else { ", " })?;
             action.fmt(f)?;
         }
@@ -479,6 +492,16 @@ impl Display for AlterAction {
             Self::Cache(cache) => f.write_str(if *cache { "CACHE" } else { "NOCACHE" }),
             Self::PartitionBy(partition) => partition.fmt(f),
             Self::RemovePartitioning => f.write_str("REMOVE PARTITIONING"),
+            Self::RemoveTtl => f.write_str("REMOVE TTL"),
+            Self::FirstPartition(bound) => write!(f, "FIRST PARTITION LESS THAN ({bound})"),
+            Self::LastPartition(bound) => write!(f, "LAST PARTITION LESS THAN ({bound})"),
+            Self::UpdateIndexes(indexes) => {
+                f.write_str("UPDATE INDEXES (")?;
+                write_list(f, indexes, |f, (name, global)| {
+                    write!(f, "{name} {}", if *global { "GLOBAL" } else { "LOCAL" })
+                })?;
+                f.write_char(')')
+            }
             Self::AddPartitions(partitions) => write!(f, "ADD PARTITION ({})", List(partitions)),
             Self::AddPartitionCount(count) => write!(f, "ADD PARTITION PARTITIONS {count}"),
             Self::DropPartitions { if_exists: quiet, names } => {

@@ -27,6 +27,14 @@ impl Display for Statement {
             Self::DropIndex(drop) => drop.fmt(f),
             Self::CreateView(create) => create.fmt(f),
             Self::DropView(drop) => drop.fmt(f),
+            Self::CreateSequence(create) => create.write(f, "CREATE", "IF NOT EXISTS "),
+            Self::AlterSequence(alter) => alter.write(f, "ALTER", "IF EXISTS "),
+            Self::DropSequence(drop) => write!(
+                f,
+                "DROP SEQUENCE {}{}",
+                if drop.if_exists { "IF EXISTS " } else { "" },
+                List(&drop.names)
+            ),
             Self::CreateProgram(create) => write!(f, "CREATE {}", create.text),
             Self::AlterProgram(alter) => write!(f, "ALTER {}", alter.text),
             Self::DropProgram(drop) => drop.fmt(f),

@@ -130,6 +130,10 @@ impl Binder<'_> {
             BoundSource::Values(_) => &[],
         };
         let (on_duplicate, reads) = self.on_duplicate(&named, insert, selected)?;
+        let updated = on_duplicate.iter().map(|assignment| (assignment.column, TableAccess::Update));
+        for (offset, access) in columns.iter().map(|offset| (*offset, TableAccess::Insert)).chain(updated) {
+            self.note_column(&database, Arc::clone(&name), info.columns[offset].name.as_str().into(), access);
+        }
         let table = WriteTable { view_checks: conditions, ..self.write_table(source)? };
         Ok(BoundDml {
             kind: DmlKind::Insert {
@@ -175,6 +179,12 @@ impl Binder<'_> {
             let offset = note.columns.iter().position(|column| *column == Some(id)).expect("just found");
             let info = Arc::clone(&note.table.info);
             let column = &info.columns[offset];
+            self.note_column(
+                &note.table.database,
+                info.name.as_str().into(),
+                column.name.as_str().into(),
+                TableAccess::Update,
+            );
             if column.is_generated() && !is_own_default(&assignment.value, column) {
                 return Err(generated(&info, column));
             }
@@ -351,7 +361,7 @@ impl Binder<'_> {
         if info.is_view() && partitions.is_empty() {
             return self.insertable_view(&database, &info);
         }
-        if info.is_virtual() {
+        if info.is_virtual() || info.sequence.is_some() {
             return Err(PlanError::NotInsertable { table: info.name.to_string() });
         }
         let source = TableSource { database, alias: info.name.as_str().into(), info, partitions: None };
@@ -505,7 +515,7 @@ impl Binder<'_> {
         if info.columns.iter().any(|column| column.default_is_expr) {
             let scope = Rc::new(self.row_scope(&source, 0));
             for column in info.columns.iter().filter(|column| column.state.is_writable()) {
-                if let DefaultValue::Expression(text) = column.default() {
+                if let (DefaultValue::Expression(text), None) = (column.default(), &column.default_sequence) {
                     let expr = self.bind_text(&scope, text)?;
                     default_exprs.push(Assignment { column: column.offset, value: Some(expr) });
                 }
@@ -560,7 +570,17 @@ impl Binder<'_> {
             return Err(damaged());
         };
         let mut env = Env { scope: Rc::clone(scope), ..Env::empty("field list") };
-        let bound = self.bind_expr(&mut env, expr)?;
+        // What the table's own expressions read, the statement needs no right for.
+        let noted = std::mem::take(&mut self.columns);
+        let bound = match expr {
+            // The index takes the array apart.
+            ast::Expr::Cast { expr, array: true, .. } => self
+                .bind_expr(&mut env, expr)
+                .map(|array| tidewater_expr::build_cast(array, FieldType::json())),
+            expr => self.bind_expr(&mut env, expr),
+        };
+        self.columns = noted;
+        let bound = bound?;
         // Neither a subquery nor a stored function has a plan to join here.
         if matches!(env.plan, Logical::Dual { .. }) { Ok(bound) } else { Err(damaged()) }
     }

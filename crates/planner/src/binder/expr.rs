@@ -107,6 +107,7 @@ impl Binder<'_> {
                 self.negate_if(regexp, *negated)
             }
             E::MemberOf { value, array } => {
+                self.cacheable &= !self.has_search_index;
                 let args = vec![self.bind_expr(env, value)?, self.bind_expr(env, array)?];
                 self.call("json_memberof", args)
             }
@@ -165,6 +166,7 @@ impl Binder<'_> {
             return Ok(expr);
         }
         if let Some(column) = env.scope.resolve(name, env.clause)? {
+            self.note_read(column);
             return Ok(Expr::Column(column.column.clone()));
         }
         if let Some(expr) = alias() {
@@ -173,6 +175,7 @@ impl Binder<'_> {
         for level in (0..self.outer.len()).rev() {
             let scope = Rc::clone(&self.outer[level].scope);
             if let Some(column) = scope.resolve(name, env.clause)? {
+                self.note_read(column);
                 return Ok(self.correlated(&column.column));
             }
         }
@@ -419,7 +422,9 @@ impl Binder<'_> {
                 };
                 FieldType { length, ..FieldType::string() }.with_collation(collation)
             }
-            T::Bit | T::Enum | T::Set => return Err(PlanError::Unsupported("CAST to this type".to_owned())),
+            T::Bit | T::Enum | T::Set | T::Geometry(_) => {
+                return Err(PlanError::Unsupported("CAST to this type".to_owned()));
+            }
         };
         field_type.flags.remove(TypeFlags::NOT_NULL);
         Ok(field_type)

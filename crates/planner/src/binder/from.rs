@@ -128,6 +128,10 @@ impl Binder<'_> {
             return self.bind_view(&database, &info, factor);
         }
         let alias: Arc<str> = factor.alias.as_ref().map_or(info.name.as_str(), |alias| alias.as_str()).into();
+        if info.sequence.is_some() {
+            return self.bind_sequence_table(&database, &info, &alias);
+        }
+        self.has_search_index |= info.indices.iter().any(|index| index.multi_valued || index.spatial);
         let hints = access_hints(&info, &factor.index_hints)?;
         let source = TableSource { database, alias, info, partitions: None };
         let source = self.with_partitions(source, &factor.partitions)?;
@@ -407,8 +411,12 @@ impl Binder<'_> {
         for name in names {
             let wanted = ast::ColumnName { schema: None, table: None, name: name.clone() };
             let unknown = || PlanError::UnknownColumn { column: name.0.clone(), clause: "from clause" };
-            let l = left.scope.resolve(&wanted, "from clause")?.ok_or_else(unknown)?.column.clone();
-            let r = right.scope.resolve(&wanted, "from clause")?.ok_or_else(unknown)?.column.clone();
+            let mut column_of = |side: &From| {
+                let found = side.scope.resolve(&wanted, "from clause")?.ok_or_else(unknown)?;
+                self.note_read(found);
+                Ok::<_, PlanError>(found.column.clone())
+            };
+            let (l, r) = (column_of(&left)?, column_of(&right)?);
             conditions.push(self.call("eq", vec![Expr::Column(l.clone()), Expr::Column(r.clone())])?);
             shared.push((l.unique_id, r.unique_id));
         }

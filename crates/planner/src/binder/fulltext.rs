@@ -96,6 +96,7 @@ impl Binder<'_> {
             .iter()
             .map(|name| env.scope.resolve(name, env.clause)?.ok_or_else(|| unknown(name)))
             .collect::<Result<Vec<_>, _>>()?;
+        found.iter().for_each(|column| self.note_read(column));
         let first = *found
             .first()
             .filter(|first| found.iter().all(|other| other.table == first.table))

@@ -16,6 +16,14 @@ impl Binder<'_> {
         if call.name == "grouping" {
             return self.bind_grouping_function(env, &call.args);
         }
+        if let Some(value) = self.bind_sequence_function(env, call)? {
+            return Ok(value);
+        }
+        let searches = || {
+            matches!(call.name.as_str(), "json_contains" | "json_overlaps")
+                || tidewater_spatial::Relation::of_function(&call.name).is_some()
+        };
+        self.cacheable &= !(self.has_search_index && searches());
         let mut args = Vec::with_capacity(call.args.len() + 1);
         for arg in &call.args {
             match arg {

@@ -68,6 +68,11 @@ impl Binder<'_> {
             env.scope = scope.into();
         }
         let mut items = self.expand_items(select, &env.scope)?;
+        for item in &items {
+            if let ItemExpr::Column(column) = &item.expr {
+                self.note_read(column);
+            }
+        }
 
         // Grouping.
         let (mut found, mut windows) = (Vec::new(), Vec::new());

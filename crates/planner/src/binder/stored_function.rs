@@ -32,10 +32,7 @@ impl Binder<'_> {
         args: Vec<Expr>,
     ) -> Result<Expr, PlanError> {
         let schema = self.cx.info_schema;
-        let of_view =
-            self.views.last().and_then(|view| schema.located_table(*view)).map(|(home, _)| home.as_str());
-        let database =
-            call.schema.as_deref().or(of_view).or(self.cx.current_db).ok_or(PlanError::NoDatabaseSelected)?;
+        let database = &self.home_of_call(call.schema.as_deref())?;
         let name = format!("{}.{}", database.to_lowercase(), call.name);
         let program = schema.program(database, ProgramKind::Function, &call.name);
         let Some((program, result)) = program.and_then(|program| Some((program, program.returns.as_ref()?)))
@@ -71,17 +68,9 @@ impl Binder<'_> {
             database: database.to_owned(),
             name: program.name.to_string(),
             field_type: result.field_type.clone(),
+            of_sequence: None,
         };
-        let above = |child| {
-            Logical::Generate(Box::new(Generate {
-                child,
-                function: TableFunction::Stored(Arc::new(function)),
-                args: [Expr::int(1)].into_iter().chain(args).collect(),
-                columns: vec![column.clone()],
-                outer: false,
-                has_distinct_rows: false,
-            }))
-        };
+        let above = |child| call_above(child, function, args, &column);
         if is_constant {
             // As a table of one row it is called once, and its result can be looked up in an index.
             self.attach(
@@ -95,6 +84,16 @@ impl Binder<'_> {
             env.plan.replace_with(above);
         }
         Ok(Expr::Column(column))
+    }
+
+    /// The database of a function or sequence: the one named, else that of the view around, else the current one.
+    pub(super) fn home_of_call(&self, named: Option<&str>) -> Result<String, PlanError> {
+        let of_view = self
+            .views
+            .last()
+            .and_then(|view| self.cx.info_schema.located_table(*view))
+            .map(|(home, _)| home.as_str());
+        named.or(of_view).or(self.cx.current_db).map(str::to_owned).ok_or(PlanError::NoDatabaseSelected)
     }
 
     /// Guards the calls in the branches of `expr`. The columns that were made for it begin at `first_column`.
@@ -155,6 +154,23 @@ impl Binder<'_> {
             };
         }
     }
+}
+
+/// Adds the result of a call to each row of a plan.
+pub(super) fn call_above(
+    child: Logical,
+    function: StoredFunction,
+    args: Vec<Expr>,
+    column: &ColumnRef,
+) -> Logical {
+    Logical::Generate(Box::new(Generate {
+        child,
+        function: TableFunction::Stored(Arc::new(function)),
+        args: [Expr::int(1)].into_iter().chain(args).collect(),
+        columns: vec![column.clone()],
+        outer: false,
+        has_distinct_rows: false,
+    }))
 }
 
 fn is_known_beforehand(expr: &Expr) -> bool {

@@ -141,7 +141,7 @@ impl Optimizer<'_> {
         // A reader whose rows are asked for in order by a limit is read only as far as needed.
         let wanted = order.and_then(|order| order.rows_wanted);
         let part = wanted.map_or(1.0, |wanted| (wanted / rows.max(1.0)).min(1.0));
-        let read = path.rows * source.table.share_read();
+        let read = if path.is_global() { path.rows } else { path.rows * source.table.share_read() };
         let scanned = (read * part).max(rows.min(path.rows) * part);
         let desc = order.is_some_and(|order| order.desc);
         let mut columns = source.columns.clone();
@@ -355,12 +355,12 @@ fn finds_partition(path: &Path, source: &DataSource) -> bool {
         ScanColumn::Column(offset) => Some(*offset),
         ScanColumn::RowId | ScanColumn::Partition => None,
     });
-    source.table.is_assigned_by(&offsets.collect::<Vec<_>>())
+    path.is_global() || source.table.is_assigned_by(&offsets.collect::<Vec<_>>())
 }
 
 /// Whether the path's rows come in this order.
 pub(crate) fn gives_order(path: &Path, order: &Order, source: &DataSource) -> bool {
-    if source.table.is_read_in_parts() {
+    if source.table.is_read_in_parts() && !path.is_global() {
         return false;
     }
     let mut wanted = order.columns.iter().peekable();

@@ -34,16 +34,23 @@ impl Optimizer<'_> {
 
 /// Whether this session computes the value that the writer put into the index.
 fn is_as_indexed(computed: &ComputedColumn) -> bool {
-    let mut depends_on_zone = false;
-    visit(&computed.expr, &mut |part| {
-        depends_on_zone |= part.field_type_ref().code == TypeCode::Timestamp
-            || matches!(part, Expr::Function(call) if matches!(call.function.name, "from_unixtime" | "unix_timestamp"));
-    });
     let (value, column) = (computed.expr.field_type_ref(), &computed.column.field_type);
     // An expression may have more digits than the column keeps.
     let is_rounded = matches!(value.eval_type(), EvalType::Real | EvalType::Decimal)
         && !matches!(&computed.expr, Expr::Function(call) if call.function.name == "column_value");
-    !depends_on_zone && !is_rounded && !computed.expr.is_constant() && value.eval_type() == column.eval_type()
+    !depends_on_zone(&computed.expr)
+        && !is_rounded
+        && !computed.expr.is_constant()
+        && value.eval_type() == column.eval_type()
+}
+
+pub(super) fn depends_on_zone(expr: &Expr) -> bool {
+    let mut depends = false;
+    visit(expr, &mut |part| {
+        depends |= part.field_type_ref().code == TypeCode::Timestamp
+            || ["from_unixtime", "unix_timestamp"].iter().any(|name| part.as_call(name).is_some());
+    });
+    depends
 }
 
 /// Replaces the columns' expressions by the columns; says whether there were any.

@@ -37,6 +37,13 @@ pub(crate) struct Path {
     pub(crate) is_restricted: bool,
 }
 
+impl Path {
+    /// Whether it leads into all partitions at once.
+    pub(crate) fn is_global(&self) -> bool {
+        self.index.as_ref().is_some_and(|index| index.global)
+    }
+}
+
 impl Optimizer<'_> {
     /// All paths that hints allow; there is always one.
     pub(crate) fn paths(&self, source: &DataSource) -> Vec<Path> {
@@ -53,8 +60,17 @@ impl Optimizer<'_> {
             if is_clustered_key || index.invisible || !allowed(index.name.lower()) {
                 continue;
             }
-            if index.fulltext.is_some() {
-                paths.extend(self.fulltext_path(source, index));
+            if index.global
+                && source.table.partitions.as_ref().is_some_and(|partitions| partitions.named.is_some())
+            {
+                continue;
+            }
+            if !index.is_ordered() {
+                paths.extend(match index {
+                    IndexInfo { multi_valued: true, .. } => self.multi_valued_path(source, index),
+                    IndexInfo { spatial: true, .. } => self.spatial_path(source, index),
+                    _ => self.fulltext_path(source, index),
+                });
                 continue;
             }
             if let Some(path) = self.computed_path(source, index) {

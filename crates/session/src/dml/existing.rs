@@ -121,9 +121,8 @@ impl Existing {
             }
             Some(_) => {
                 let (table, ..) = decode(layout, physical_key::decode_index_key(key.as_bytes()))?;
-                let Some(handle) = decode(layout, index_value::decode(&value))?.handle else {
-                    return Ok(None);
-                };
+                let value = decode(layout, index_value::decode(&value))?;
+                let (table, Some(handle)) = (value.row_table(table), value.handle) else { return Ok(None) };
                 let place = RowPlace { table, handle };
                 let Some(stored) = self.get(open, &layout.key_at(&place)).await? else { return Ok(None) };
                 (place, stored)

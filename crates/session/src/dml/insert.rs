@@ -23,6 +23,7 @@ use crate::session::Session;
 
 /// Rows whose keys are looked up together.
 const LOOKUP_ROWS: usize = 1024;
+const NOT_EXPLICITLY: &str = "Explicit insertion on auto_random column is disabled. Try to set @@allow_auto_random_explicit_insert = true.";
 
 /// Everything that inserting into one table needs for one statement.
 pub(crate) struct InsertTarget {
@@ -37,6 +38,11 @@ pub(crate) struct InsertTarget {
     pub(crate) mode: OnDuplicate,
     pub(crate) counts: Counts,
     next_row: u64,
+    /// The numbers of rows and the offsets of columns that wait for the value of a sequence.
+    undrawn: Vec<(u64, usize)>,
+    /// What scattered numbers are scattered by.
+    start_ts: u64,
+    refuses_explicit: bool,
     process: Arc<Process>,
 }
 
@@ -118,6 +124,10 @@ impl Session {
             mode,
             counts: Counts::default(),
             next_row: 0,
+            undrawn: Vec::new(),
+            start_ts: self.txn.as_ref().map_or(0, |open| open.txn.start_ts().into_inner()),
+            refuses_explicit: info.auto_random().is_some()
+                && self.vars.by_name("allow_auto_random_explicit_insert") != "ON",
             process: self.process.clone(),
         })
     }
@@ -198,8 +208,12 @@ impl Session {
     pub(crate) async fn insert_rows(
         &mut self,
         target: &mut InsertTarget,
-        rows: Vec<Vec<Datum>>,
+        mut rows: Vec<Vec<Datum>>,
     ) -> Result<(), DmlError> {
+        for (number, offset) in std::mem::take(&mut target.undrawn) {
+            let position = rows.len() - 1 - (target.next_row - number) as usize;
+            self.assign_default(&target.maker, &mut rows[position], offset).await?;
+        }
         if has_trigger(&target.layout.info, "BEFORE INSERT") {
             // A trigger sees the rows before its own.
             for mut row in rows {
@@ -299,7 +313,7 @@ impl InsertTarget {
 
     /// Defaults for what was not given, then the checks.
     pub(crate) fn complete(
-        &self,
+        &mut self,
         mut row: Vec<Datum>,
         given: &[bool],
         forgiving: bool,
@@ -308,7 +322,10 @@ impl InsertTarget {
         let awaits_trigger = has_trigger(&self.layout.info, "BEFORE INSERT");
         for is_expression in [false, true] {
             for (column, given) in self.maker.table.columns.iter().zip(given) {
-                if !given
+                if !given && is_expression && column.default_sequence.is_some() {
+                    row[column.offset] = tidewater_table::implicit_default(&column.field_type);
+                    self.undrawn.push((self.next_row, column.offset));
+                } else if !given
                     && !column.is_generated()
                     && column.default_is_expr == is_expression
                     && (!awaits_trigger || self.maker.has_default(column.offset))
@@ -367,7 +384,9 @@ impl InsertTarget {
         };
         let mut generated = vec![false; rows.len()];
         let field_type = self.maker.types[offset].clone();
-        let max = largest(&field_type);
+        let random = self.layout.info.auto_random();
+        let (max, shard) = random
+            .map_or((largest(&field_type), 0), |bits| (bits.counter_max(), bits.shard_of(self.start_ts)));
         let wants_value = |value: &Datum| match value {
             Datum::Null => true,
             Datum::Int(0) | Datum::UInt(0) => !self.zero_is_a_value,
@@ -378,7 +397,14 @@ impl InsertTarget {
         let mut position = 0;
         while position < rows.len() {
             if !wants_value(&rows[position][offset]) {
-                if let Some(explicit) = self.maker.auto_value(&rows[position]) {
+                if self.refuses_explicit {
+                    return Err(tidewater_types::SqlError::with(
+                        ErrorCode::InvalidAutoRandom,
+                        &[&NOT_EXPLICITLY],
+                    )
+                    .into());
+                }
+                if let Some(explicit) = self.maker.counted_value(&rows[position]) {
                     counter.rebase(explicit).await?;
                 }
                 position += 1;
@@ -389,7 +415,7 @@ impl InsertTarget {
             let first = counter.next(run as u64, self.increment, self.offset, max).await?;
             generated[position..position + run].fill(true);
             for (step, row) in rows[position..position + run].iter_mut().enumerate() {
-                let value = first + step as u64 * self.increment.max(1);
+                let value = shard + first + step as u64 * self.increment.max(1);
                 row[offset] = match field_type.code {
                     TypeCode::Float => Datum::Float(value as f32),
                     TypeCode::Double => Datum::Double(value as f64),
@@ -405,7 +431,12 @@ impl InsertTarget {
     async fn row_place(&self, place: NewPlace) -> Result<RowPlace, DmlError> {
         let handle = match (place.handle, &self.row_ids) {
             (Some(handle), _) => handle,
-            (None, Some(ids)) => Handle::Int(ids.next(1, 1, 1, i64::MAX as u64).await? as i64),
+            (None, Some(ids)) => {
+                let sharding = self.layout.info.row_id_sharding();
+                let (max, shard) = sharding
+                    .map_or((i64::MAX as u64, 0), |bits| (bits.counter_max(), bits.shard_of(self.start_ts)));
+                Handle::Int((shard + ids.next(1, 1, 1, max).await?) as i64)
+            }
             (None, None) => return Err(sql_error(ErrorCode::UnknownError, "the row has no handle").into()),
         };
         Ok(RowPlace { table: place.table, handle })
@@ -516,7 +547,7 @@ impl InsertTarget {
         for assignment in assignments {
             match &assignment.value {
                 None if self.maker.table.columns[assignment.column].is_generated() => {}
-                None => self.maker.assign_default(&mut new_row, assignment.column)?,
+                None => session.assign_default(&self.maker, &mut new_row, assignment.column).await?,
                 Some(value) => {
                     let from = value.field_type_ref();
                     let value = value.eval_row(&self.maker.eval, &both, types)?;
@@ -564,7 +595,7 @@ impl InsertTarget {
             return Ok(());
         }
         self.counts.affected += 2;
-        if let Some((counter, value)) = self.auto_increment.as_ref().zip(self.maker.auto_value(&new_row)) {
+        if let Some((counter, value)) = self.auto_increment.as_ref().zip(self.maker.counted_value(&new_row)) {
             counter.rebase(value).await?;
         }
         self.counts.explicit_id = self.maker.auto_value(&new_row).or(self.counts.explicit_id);

@@ -118,6 +118,16 @@ impl RowMaker {
         .filter(|value| *value > 0)
     }
 
+    /// The part of it that a counter gives: AUTO_RANDOM has scattered bits above.
+    pub(crate) fn counted_value(&self, row: &[Datum]) -> Option<u64> {
+        Some(
+            self.auto_value(row)?
+                & self.table.columns[self.auto_increment?]
+                    .auto_random
+                    .map_or(u64::MAX, |bits| bits.counter_max()),
+        )
+    }
+
     /// Messages speak of this row from now on.
     pub(crate) fn set_row(&mut self, row: u64) {
         for context in &mut self.contexts {

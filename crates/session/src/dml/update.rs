@@ -48,7 +48,9 @@ impl Session {
                     let mut assigned = Vec::with_capacity(plan.assignments.len());
                     for assignment in &plan.assignments {
                         match &assignment.value {
-                            None => target.maker.assign_default(&mut new_row, assignment.column)?,
+                            None => {
+                                self.assign_default(&target.maker, &mut new_row, assignment.column).await?
+                            }
                             Some(value) => {
                                 let from = value.field_type_ref();
                                 let value = value.eval_row(&context.eval, &child_row, &types)?;
@@ -94,8 +96,8 @@ impl Session {
                         counts.affected += 1;
                         if let Some(value) = target
                             .maker
-                            .auto_value(&new_row)
-                            .filter(|value| Some(*value) > target.maker.auto_value(&old.row))
+                            .counted_value(&new_row)
+                            .filter(|value| Some(*value) > target.maker.counted_value(&old.row))
                         {
                             let table = &plan.table.source;
                             self.counter_of(table, tidewater_table::AutoIdKind::of_column(&table.info))?

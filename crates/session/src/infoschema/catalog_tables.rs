@@ -28,13 +28,9 @@ pub(super) fn schemata(source: &Source) -> Vec<Row> {
 pub(super) fn tables(source: &Source) -> Vec<Row> {
     visible_tables(source)
         .map(|(database, table)| {
-            let stored = !table.is_view() && !table.is_virtual();
+            let stored = table.is_base_table();
             let number = |value: u64| if stored { Datum::UInt(value) } else { Datum::Null };
-            let table_type = match (table.is_view(), table.is_virtual()) {
-                (true, _) => "VIEW",
-                (_, true) => "SYSTEM VIEW",
-                _ => "BASE TABLE",
-            };
+
             let rows = (source.row_counts)(table.id).unwrap_or(0);
             let has_auto_increment = table.auto_increment_column().is_some();
             let auto_increment = if has_auto_increment {
@@ -46,7 +42,7 @@ pub(super) fn tables(source: &Source) -> Vec<Row> {
                 text("def"),
                 text(database.name.as_str()),
                 text(table.name.as_str()),
-                text(table_type),
+                text(table.type_name()),
                 if table.is_view() { Datum::Null } else { text("InnoDB") },
                 number(10),
                 if stored { text("Compact") } else { Datum::Null },
@@ -78,8 +74,11 @@ pub(super) fn tables(source: &Source) -> Vec<Row> {
 
 /// How row ids are spread, in TiDB's words.
 fn sharding(table: &TableInfo) -> Option<String> {
-    if table.is_view() || table.is_virtual() {
+    if !table.is_base_table() {
         return None;
+    }
+    if let Some(random) = table.auto_random() {
+        return Some(format!("PK_AUTO_RANDOM_BITS={}", random.shard_bits));
     }
     Some(match table.shard_row_id_bits {
         _ if table.pk_is_handle || table.is_common_handle => "NOT_SHARDED(PK_IS_HANDLE)".to_owned(),
@@ -91,11 +90,7 @@ fn sharding(table: &TableInfo) -> Option<String> {
 /// Whether the primary key is the row's handle.
 fn handle_kind(table: &TableInfo) -> Option<&'static str> {
     let is_clustered = table.pk_is_handle || table.is_common_handle;
-    (!table.is_view() && !table.is_virtual()).then_some(if is_clustered {
-        "CLUSTERED"
-    } else {
-        "NONCLUSTERED"
-    })
+    table.is_base_table().then_some(if is_clustered { "CLUSTERED" } else { "NONCLUSTERED" })
 }
 
 /// The wall time in a timestamp of the cluster's clock, as the session's clock shows it.
@@ -105,6 +100,24 @@ pub(crate) fn table_time(ts: u64, zone: &TimeZone) -> Datum {
     }
     let seconds = TimeStamp::new(ts).physical_ms() as i64 / 1000;
     Datum::Time(zone.local_time(seconds * 1_000_000))
+}
+
+pub(super) fn sequences(source: &Source) -> Vec<Row> {
+    let rows = visible_tables(source).filter_map(|(database, table)| {
+        let own = table.sequence.as_ref()?;
+        let numbers = [
+            own.cache.is_some().into(),
+            own.cache.unwrap_or(0),
+            own.cycle.into(),
+            own.increment,
+            own.max,
+            own.min,
+            own.start,
+        ];
+        let names = ["def", database.name.as_str(), table.name.as_str()].map(text);
+        Some(names.into_iter().chain(numbers.map(Datum::Int)).chain([text(table.comment.as_str())]).collect())
+    });
+    rows.collect()
 }
 
 pub(super) fn views(source: &Source) -> Vec<Row> {
@@ -130,9 +143,7 @@ pub(super) fn views(source: &Source) -> Vec<Row> {
 /// One row per partition, and one for each table without any.
 pub(super) fn partitions(source: &Source) -> Vec<Row> {
     let mut rows = Vec::new();
-    for (database, table) in
-        visible_tables(source).filter(|(_, table)| !table.is_view() && !table.is_virtual())
-    {
+    for (database, table) in visible_tables(source).filter(|(_, table)| table.is_base_table()) {
         let mut row = vec![Datum::Null; 27];
         row[0] = text("def");
         row[1] = text(database.name.as_str());

@@ -167,7 +167,7 @@ impl Owners {
         let encoded = |key: &Key| key.encode().into_bytes();
         for database in source.schema.databases() {
             for table in source.schema.tables(database.name.lower()) {
-                if table.is_view() || table.is_virtual() {
+                if !table.is_base_table() {
                     continue;
                 }
                 let mut own = |range: std::ops::Range<Key>, index| {
@@ -186,12 +186,16 @@ impl Owners {
                     let has_entries = |index: &&IndexInfo| !(index.primary && table.is_common_handle);
                     for index in table.public_indices().filter(has_entries) {
                         let name = index.name.as_str().to_owned();
-                        own(physical_key::index_range(physical, index.id), Some((index.id.0, name)));
+                        own(
+                            physical_key::index_range(table.place_of_entries(index, physical), index.id),
+                            Some((index.id.0, name)),
+                        );
                     }
                 }
             }
         }
         owners.sort_by(|one, other| one.start.cmp(&other.start));
+        owners.dedup_by(|one, other| one.start == other.start);
         Self(owners)
     }
 

@@ -9,10 +9,28 @@ pub(super) fn columns(source: &Source) -> Vec<Row> {
     let mut rows = Vec::new();
     for (database, table) in visible_tables(source) {
         for column in table.public_columns() {
-            rows.push(column_row(database.name.as_str(), table, column, &source.time_zone));
+            let rights =
+                source.privileges.on_column(database.name.lower(), table.name.lower(), column.name.lower());
+            if !rights.is_empty() {
+                rows.push(column_row(database.name.as_str(), table, column, rights, &source.time_zone));
+            }
         }
     }
     rows
+}
+
+pub(super) fn geometry_columns(source: &Source) -> Vec<Row> {
+    let rows = visible_tables(source).flat_map(|(database, table)| {
+        table.public_columns().filter(|column| column.field_type.code == TypeCode::Geometry).map(|column| {
+            let names = ["def", database.name.as_str(), table.name.as_str(), column.name.as_str()].map(text);
+            names.into_iter().chain([Datum::Null, srid(column), text(column.field_type.to_sql())]).collect()
+        })
+    });
+    rows.collect()
+}
+
+fn srid(column: &ColumnInfo) -> Datum {
+    column.field_type.srid().map_or(Datum::Null, |srid| Datum::UInt(srid.into()))
 }
 
 /// DATA_TYPE to COLUMN_TYPE, which parameters of routines have, too.
@@ -36,7 +54,13 @@ pub(super) fn type_cells(field_type: &FieldType) -> [Datum; 9] {
     ]
 }
 
-fn column_row(database: &str, table: &TableInfo, column: &ColumnInfo, zone: &TimeZone) -> Row {
+fn column_row(
+    database: &str,
+    table: &TableInfo,
+    column: &ColumnInfo,
+    rights: crate::privileges::Rights,
+    zone: &TimeZone,
+) -> Row {
     let mut row = vec![
         text("def"),
         text(database),
@@ -50,10 +74,10 @@ fn column_row(database: &str, table: &TableInfo, column: &ColumnInfo, zone: &Tim
     row.extend([
         text(table.key_word(column)),
         text(extra(column)),
-        text("select,insert,update,references"),
+        text(rights.names().join(",").to_lowercase()),
         text(column.comment.as_str()),
         text(column.generated_expr.as_str()),
-        Datum::Null,
+        srid(column),
     ]);
     row
 }
@@ -106,7 +130,7 @@ fn type_word(field_type: &FieldType) -> String {
 
 fn string_lengths(field_type: &FieldType) -> (Option<u64>, Option<u64>) {
     let is_list = matches!(field_type.code, TypeCode::Enum | TypeCode::Set);
-    if !field_type.is_string() && !is_list {
+    if (!field_type.is_string() && !is_list) || field_type.code == TypeCode::Geometry {
         return (None, None);
     }
     if field_type.code == TypeCode::LongBlob {

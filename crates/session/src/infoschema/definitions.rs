@@ -206,6 +206,18 @@ pub(super) const INFORMATION_SCHEMA: Tables = &[
         ],
     ),
     (
+        "ST_GEOMETRY_COLUMNS",
+        &[
+            ("TABLE_CATALOG", NAME),
+            ("TABLE_SCHEMA", NAME),
+            ("TABLE_NAME", NAME),
+            ("COLUMN_NAME", NAME),
+            ("SRS_NAME", vc(80)),
+            ("SRS_ID", UInt),
+            ("GEOMETRY_TYPE_NAME", Long),
+        ],
+    ),
+    (
         "COLUMN_PRIVILEGES",
         &[
             ("GRANTEE", vc(292)),

@@ -18,6 +18,10 @@ pub(crate) fn is_visible(source: &Source, database: &str, program: &ProgramInfo)
         Some(_) => has(Rights::EVENT),
         None => {
             shows_body(source, program)
+                || !source
+                    .privileges
+                    .on_routines(&[database, program.name.as_str(), &program.kind.to_string()])
+                    .is_empty()
                 || [Rights::EXECUTE, Rights::CREATE_ROUTINE, Rights::ALTER_ROUTINE].into_iter().any(has)
         }
     }

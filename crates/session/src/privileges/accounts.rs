@@ -68,6 +68,8 @@ pub(crate) struct Accounts {
     pub(crate) users: Vec<Account>,
     pub(crate) databases: Vec<DatabaseGrant>,
     pub(crate) tables: Vec<TableGrant>,
+    pub(crate) columns: Vec<super::PartGrant>,
+    pub(crate) routines: Vec<super::PartGrant>,
     pub(crate) dynamic: Vec<DynamicGrant>,
     pub(crate) roles: Vec<RoleGrant>,
     pub(crate) default_roles: Vec<RoleGrant>,
@@ -103,6 +105,7 @@ impl Accounts {
             !account.rights.is_empty()
                 || self.databases.iter().any(|grant| held(&grant.user, &grant.host))
                 || self.tables.iter().any(|grant| held(&grant.user, &grant.host))
+                || self.columns.iter().chain(&self.routines).any(|grant| held(&grant.user, &grant.host))
         };
         let is_open = |account: &&Account| {
             account.auth_string.is_empty()

@@ -12,6 +12,7 @@ use crate::infoschema::text;
 use crate::session::Session;
 use crate::show::Table;
 
+use super::parts::{COLUMNS_PRIV, PROCS_PRIV, column_lines, routine_line};
 use super::{
     Account, AccountName, Accounts, DatabaseGrant, DynamicGrant, RIGHTS, Rights, RoleGrant, TableGrant,
 };
@@ -78,10 +79,7 @@ impl Database {
                 host: row[1].clone(),
                 database: row[2].clone(),
                 table: row[3].clone(),
-                rights: row[4]
-                    .split(',')
-                    .filter_map(right_of_word)
-                    .fold(Rights::empty(), |all, right| all | right),
+                rights: rights_of_words(&row[4]),
             })
             .collect();
         let dynamic =
@@ -104,9 +102,11 @@ impl Database {
             "SELECT DEFAULT_ROLE_USER, DEFAULT_ROLE_HOST, USER, HOST FROM mysql.default_roles",
         )
         .await?;
+        let (columns, routines) =
+            (COLUMNS_PRIV.read(&mut session).await?, PROCS_PRIV.read(&mut session).await?);
         session.close().await;
         let accounts = Accounts::new(users, databases, tables);
-        self.set_accounts(Accounts { dynamic, roles, default_roles, ..accounts });
+        self.set_accounts(Accounts { columns, routines, dynamic, roles, default_roles, ..accounts });
         Ok(())
     }
 }
@@ -136,9 +136,14 @@ pub(crate) async fn read_rows(session: &mut Session, sql: &str) -> Result<Vec<Ve
     Ok(rows)
 }
 
-/// A word of `tables_priv`. Databases of older versions have the words of GRANT there, in capitals.
-fn right_of_word(word: &str) -> Option<Rights> {
-    if word == "Grant" { Some(Rights::GRANT) } else { Rights::named(&word.to_uppercase()) }
+/// The words of a grant table. Databases of older versions have the words of GRANT there, in capitals.
+pub(super) fn rights_of_words(words: &str) -> Rights {
+    words
+        .split(',')
+        .filter_map(
+            |word| if word == "Grant" { Some(Rights::GRANT) } else { Rights::named(&word.to_uppercase()) },
+        )
+        .collect()
 }
 
 fn rights_of(rights: impl Iterator<Item = Rights>, flags: &[String]) -> Rights {
@@ -232,6 +237,9 @@ fn grants(accounts: &Accounts, account: &AccountName, roles: &[AccountName]) -> 
     lines.extend(tables.iter().map(|((database, table), rights)| {
         line(*rights, Rights::TABLE, &format!("`{database}`.`{table}`"), &who)
     }));
+    let is_held = |grant: &&super::PartGrant| counts(&grant.user, &grant.host);
+    lines.extend(column_lines(accounts.columns.iter().filter(is_held), &who));
+    lines.extend(accounts.routines.iter().filter(is_held).map(|grant| routine_line(grant, &who)));
     let roles: Vec<String> =
         accounts.roles_of(account).iter().map(|(role, host)| format!("'{role}'@'{host}'")).collect();
     if !roles.is_empty() {
@@ -250,7 +258,7 @@ fn grants(accounts: &Accounts, account: &AccountName, roles: &[AccountName]) -> 
     lines
 }
 
-fn line(rights: Rights, all: Rights, on: &str, who: &str) -> String {
+pub(super) fn line(rights: Rights, all: Rights, on: &str, who: &str) -> String {
     let names = if rights.contains(all) {
         "ALL PRIVILEGES".to_owned()
     } else {

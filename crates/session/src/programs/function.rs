@@ -57,7 +57,11 @@ impl Calls {
 impl Session {
     pub(crate) async fn serve_call(&mut self, call: Call, calls: &Calls) -> Result<(), DmlError> {
         let (schema, kind) = (self.schema(), ProgramKind::Function);
-        let StoredFunction { database, name, field_type } = &*call.function;
+        let StoredFunction { database, name, field_type, of_sequence } = &*call.function;
+        if let Some(asked) = of_sequence {
+            let _ = call.result.send(self.call_sequence(database, name, *asked, &call.arguments).await?);
+            return Ok(());
+        }
         let info = schema.program(database, kind, name).filter(|info| {
             // It may have been defined anew since the plan was made.
             info.parameters.len() == call.arguments.len()

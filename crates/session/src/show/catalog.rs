@@ -35,11 +35,7 @@ pub(super) fn tables(
         .map(|table| {
             let mut row = vec![text(table.name.as_str())];
             if full {
-                row.push(text(match (table.is_view(), table.is_virtual()) {
-                    (true, _) => "VIEW",
-                    (_, true) => "SYSTEM VIEW",
-                    _ => "BASE TABLE",
-                }));
+                row.push(text(table.type_name()));
             }
             row
         })
@@ -112,6 +108,9 @@ pub(super) fn create_table(session: &Session, source: &Source, name: &ObjectName
     if table.is_view() {
         return create_view(session, name);
     }
+    if table.sequence.is_some() {
+        return create_sequence(session, name);
+    }
     let next = (source.next_auto_increment)(table.id).unwrap_or(0);
     let options = ShowCreateOptions { next_auto_increment: next, ..ShowCreateOptions::default() };
     let context = session.convert_context(&session.eval_context());
@@ -122,6 +121,13 @@ pub(super) fn create_table(session: &Session, source: &Source, name: &ObjectName
             text(show_create_table_of(&database, &table, options, &context)),
         ]],
     ))
+}
+
+pub(super) fn create_sequence(session: &Session, name: &ObjectName) -> Result<Table, SqlError> {
+    let (database, table) = session.known_table(&session.newest_schema(), name)?;
+    let sql = tidewater_catalog::show_create_sequence(&table)
+        .ok_or_else(|| crate::error::wrong_object(format!("'{database}.{}' is not SEQUENCE", table.name)))?;
+    Ok(Table::of_text(&["Sequence", "Create Sequence"], vec![vec![text(table.name.as_str()), text(sql)]]))
 }
 
 pub(super) fn create_view(session: &Session, name: &ObjectName) -> Result<Table, SqlError> {

@@ -48,8 +48,8 @@ pub(super) fn indexes(session: &Session, source: &Source, name: &ObjectName) -> 
         .map(|part| {
             let mut row = vec![text(table.name.as_str()), Datum::Int(i64::from(!part.unique))];
             let is_handle = part.primary && (table.pk_is_handle || table.is_common_handle);
-            row.extend(part.values(cardinality));
-            row.extend([text(if is_handle { "YES" } else { "NO" }), text("NO")]);
+            let words = [is_handle, part.global].map(|is| text(if is { "YES" } else { "NO" }));
+            row.extend(part.values(cardinality).into_iter().chain(words));
             row
         })
         .collect();

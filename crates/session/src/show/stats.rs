@@ -69,7 +69,11 @@ pub(super) fn stats(session: &Session, source: &Source, what: &str) -> Result<Ta
     let mut all = Vec::new();
     for (database, table) in visible_tables(source) {
         let stats = provider.table_stats(table.id);
-        if stats.pseudo || table.is_view() || table.is_virtual() {
+        // Statistics hold values of the rows.
+        if stats.pseudo
+            || !source.privileges.has_table(database.name.lower(), table.name.lower(), Rights::SELECT)
+            || !table.is_base_table()
+        {
             continue;
         }
         let place = [text(database.name.as_str()), text(table.name.as_str()), text("")];

@@ -33,7 +33,8 @@ impl Session {
                     db.reload_accounts().await?;
                 }
                 FlushTarget::Tables { read_lock: true, .. } => {
-                    self.warn_of_no_lock("FLUSH TABLES WITH READ LOCK");
+                    let message = "FLUSH TABLES WITH READ LOCK keeps no other session out".to_owned();
+                    self.warnings.push(tidewater_types::Warning::new(ErrorCode::NotSupportedYet, message));
                 }
                 FlushTarget::Tables { .. } | FlushTarget::Other(_) => {}
             }
@@ -52,7 +53,15 @@ impl Session {
             let found = self.known_table(&schema, name);
             if maintain.verb == MaintainVerb::Checksum {
                 let sum = match found {
-                    Ok((_, table)) => Datum::UInt(self.checksum(&table).await?),
+                    Ok((database, table)) => {
+                        self.privileges().check_table(
+                            &database,
+                            table.name.lower(),
+                            Rights::SELECT,
+                            "SELECT",
+                        )?;
+                        Datum::UInt(self.checksum(&table).await?)
+                    }
                     Err(error) => {
                         self.warnings.push_error(&error);
                         Datum::Null
@@ -75,9 +84,7 @@ impl Session {
                     push("Error", &error.message);
                     push("status", "Operation failed");
                 }
-                Ok((_, table))
-                    if maintain.verb == MaintainVerb::Check && !table.is_view() && !table.is_virtual() =>
-                {
+                Ok((_, table)) if maintain.verb == MaintainVerb::Check && table.is_base_table() => {
                     match self.check_indexes(&table).await {
                         Ok(()) => push("status", "OK"),
                         Err(error) => push("error", &error.message),
@@ -117,8 +124,21 @@ impl Session {
         let ts = self.current_ts().await?;
         let snapshot = self.db.client().snapshot(tidewater_codec::StartTs(ts));
         let layout = self.table_layout(table, &TimeZone::utc());
+        let mut expected = EntryCounts::new();
         for physical in table.physical_tables() {
-            check_physical(&snapshot, &layout, physical).await?;
+            check_physical(&snapshot, &layout, physical, &mut expected).await?;
+        }
+        for ((place, index), rows) in expected {
+            let (mut scan, mut entries) = (snapshot.scan(physical_key::index_range(place, index)), 0);
+            while scan.next().await.map_err(|error| from_txn(&error))?.is_some() {
+                entries += 1;
+            }
+            if let Some(index) = table.index_by_id(index).filter(|_| entries != rows) {
+                return Err(inconsistent(
+                    table,
+                    &format!("index:{}, {entries} index entries, {rows} rows", index.name),
+                ));
+            }
         }
         Ok(())
     }
@@ -228,14 +248,16 @@ impl Session {
     }
 }
 
-/// Compares the indexes of a table, or of one of its partitions, with the rows, both ways.
+type EntryCounts = std::collections::BTreeMap<(PhysicalTableId, tidewater_codec::IndexId), u64>;
+
+/// Looks up the entries of each row of a table, or of one of its partitions, and counts them.
 async fn check_physical(
     snapshot: &Snapshot,
     layout: &TableLayout,
     physical: PhysicalTableId,
+    expected: &mut EntryCounts,
 ) -> Result<(), SqlError> {
     let table = &*layout.info;
-    let mut expected = std::collections::BTreeMap::new();
     let mut scan = snapshot.scan(physical_key::row_range(physical));
     let mut batch: Vec<(Key, Vec<u8>, String)> = Vec::new();
     loop {
@@ -249,7 +271,7 @@ async fn check_physical(
             let place = RowPlace { table: physical, handle };
             for index in table.public_indices().filter(|index| layout.has_entries(index)) {
                 for entry in layout.entries_at(index, &row, &place).map_err(from_table)? {
-                    *expected.entry(index.id).or_default() += 1;
+                    *expected.entry((table.place_of_entries(index, physical), index.id)).or_default() += 1;
                     batch.push((
                         entry.key,
                         entry.value,
@@ -274,18 +296,7 @@ async fn check_physical(
         }
     }
     for index in table.public_indices().filter(|index| layout.has_entries(index)) {
-        let mut entries = 0u64;
-        let mut scan = snapshot.scan(physical_key::index_range(physical, index.id));
-        while scan.next().await.map_err(|error| from_txn(&error))?.is_some() {
-            entries += 1;
-        }
-        let rows = expected.get(&index.id).copied().unwrap_or(0);
-        if entries != rows {
-            return Err(inconsistent(
-                table,
-                &format!("index:{}, {entries} index entries, {rows} rows", index.name),
-            ));
-        }
+        expected.entry((table.place_of_entries(index, physical), index.id)).or_default();
     }
     Ok(())
 }

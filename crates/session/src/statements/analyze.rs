@@ -28,7 +28,7 @@ impl Session {
             privileges.check_table(&database, table.name.lower(), Rights::INSERT, "INSERT")?;
             // Statistics are the whole table's: those of its partitions are brought up to date with them.
             table.named_partitions(analyze.partitions.iter().map(|name| name.as_str()))?;
-            let status = if table.is_view() || table.is_virtual() {
+            let status = if !table.is_base_table() {
                 "The storage engine for the table doesn't support analyze"
             } else {
                 if self.db.locked_stats().contains(&table.id) {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidewater_catalog::{CheckInfo, CiName, ForeignKeyInfo, InfoSchema, quote_identifier};
+use tidewater_catalog::{CheckInfo, CiName, ForeignKeyInfo, InfoSchema, TableInfo, quote_identifier};
 use tidewater_chunk::Chunk;
 use tidewater_codec::{StartTs, TableId};
 use tidewater_parser::{ParserOptions, parse_one};
@@ -25,6 +25,37 @@ impl Session {
             Datum::Null => Ok(()),
             _ => Err(SqlError::with(ErrorCode::CheckConstraintViolated, &[&check.name])),
         }
+    }
+
+    /// 1737 if a row would come into a table whose CHECK constraints it breaks.
+    pub(super) async fn verify_exchange(
+        &mut self,
+        schema: &Arc<InfoSchema>,
+        table: &TableInfo,
+        partition: &CiName,
+        other: TableId,
+    ) -> Result<(), SqlError> {
+        let quoted = |name: &CiName| quote_identifier(name.as_str(), '`');
+        for (from, part, to) in [
+            (table.id, format!("PARTITION ({})", quoted(partition)), other),
+            (other, String::new(), table.id),
+        ] {
+            let (Some((home, from)), Some(to)) = (schema.located_table(from), schema.table_by_id(to)) else {
+                continue;
+            };
+            for check in to.checks.iter().filter(|check| check.is_enforced()) {
+                let text = format!(
+                    "SELECT 1 FROM {}.{} {part} WHERE NOT {} LIMIT 1",
+                    quoted(home),
+                    quoted(&from.name),
+                    check.expr
+                );
+                if !self.first_value_now(schema, &text).await?.is_null() {
+                    return Err(SqlError::with(ErrorCode::RowDoesNotMatchPartition, &[]));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// 1452 if a stored row has no parent.

@@ -1,6 +1,11 @@
 //! GRANT and REVOKE: they change the tables of `mysql`, all rows of a statement or none.
 
-use tidewater_parser::ast::{self, GrantLevel, UserName};
+mod parts;
+
+use std::collections::BTreeMap;
+
+use tidewater_catalog::ProgramKind;
+use tidewater_parser::ast::{self, GrantLevel, ObjectKind, UserName};
 use tidewater_types::{ErrorCode, SqlError, SqlMode, Warning, WarningLevel};
 
 use super::users::{quoted, who};
@@ -16,6 +21,8 @@ struct Named {
     rights: Rights,
     /// Those without a column, such as `BACKUP_ADMIN`.
     dynamic: Vec<String>,
+    /// Those on single columns, by their names in lower case.
+    columns: BTreeMap<String, Rights>,
     /// ALL was said.
     all: bool,
 }
@@ -25,11 +32,12 @@ enum Object {
     Everything,
     Database(String),
     Table(String, String),
+    Routine(ProgramKind, String, String),
 }
 
 impl Session {
     pub(crate) async fn grant(&mut self, grant: &ast::Grant) -> Result<OkResult, SqlError> {
-        let object = self.object(&grant.level)?;
+        let object = self.object(grant.object_kind, &grant.level)?;
         let mut named = named(&grant.privileges, &object)?;
         if let Some(unknown) = named.dynamic.iter().find(|name| !is_dynamic(name)) {
             return Err(tidb_error(3929, unregistered(unknown)));
@@ -57,13 +65,14 @@ impl Session {
                 statements.extend(self.insert_user(&name, spec, &grant.options).await?);
             }
             statements.extend(self.grant_to(&name, &named, grant.with_grant_option, &object)?);
+            statements.extend(self.grant_parts(&name, &named, &object)?);
         }
         self.change_accounts(statements).await?;
         Ok(self.ok())
     }
 
     pub(crate) async fn revoke(&mut self, revoke: &ast::Revoke) -> Result<OkResult, SqlError> {
-        let object = self.object(&revoke.level)?;
+        let object = self.object(revoke.object_kind, &revoke.level)?;
         let mut named = named(&revoke.privileges, &object)?;
         self.check_may_grant(&named, &object)?;
         named.dynamic.retain(|name| {
@@ -79,6 +88,10 @@ impl Session {
             let name = self.named_user(user);
             if accounts.find(&name.user, &name.host).is_some() {
                 statements.extend(self.revoke_from(&name, &named, &object)?);
+                match self.revoke_parts(&name, &named, &object) {
+                    Err(error) if revoke.if_exists => self.warnings.push(error.into()),
+                    parts => statements.extend(parts?),
+                }
             } else if !revoke.ignore_unknown {
                 return Err(no_grant(&name));
             }
@@ -87,13 +100,22 @@ impl Session {
         Ok(self.ok())
     }
 
-    fn object(&self, level: &GrantLevel) -> Result<Object, SqlError> {
-        Ok(match level {
-            GrantLevel::Global => Object::Everything,
-            GrantLevel::Database(name) => Object::Database(self.database_name(name.as_deref())?),
-            GrantLevel::Table(name) => {
-                Object::Table(self.database_name(name.schema.as_deref())?, name.name.as_str().to_owned())
+    fn object(&self, kind: Option<ObjectKind>, level: &GrantLevel) -> Result<Object, SqlError> {
+        let routine = match kind {
+            Some(ObjectKind::Function) => Some(ProgramKind::Function),
+            Some(ObjectKind::Procedure) => Some(ProgramKind::Procedure),
+            Some(ObjectKind::Table) | None => None,
+        };
+        Ok(match (routine, level) {
+            (None, GrantLevel::Global) => Object::Everything,
+            (None, GrantLevel::Database(name)) => Object::Database(self.database_name(name.as_deref())?),
+            (None, GrantLevel::Table(name)) => {
+                Object::Table(self.database_name(name.schema.as_deref())?, name.name.0.clone())
             }
+            (Some(kind), GrantLevel::Table(name)) => {
+                Object::Routine(kind, self.database_name(name.schema.as_deref())?, name.name.0.clone())
+            }
+            (Some(_), _) => return Err(SqlError::with(ErrorCode::IllegalGrantForTable, &[])),
         })
     }
 
@@ -120,8 +142,15 @@ impl Session {
             }
             Object::Database(database) => privileges.check_database(database, needed),
             Object::Table(database, table) => {
-                privileges.check_table(database, &table.to_lowercase(), needed, "GRANT")
+                privileges.check_table(database, &table.to_lowercase(), needed, "GRANT")?;
+                named.columns.iter().try_for_each(|(column, rights)| {
+                    privileges.check_column([database, table, column], *rights)
+                })
             }
+            Object::Routine(kind, database, name) => privileges.check_database(
+                database,
+                needed - privileges.on_routines(&[database, name, &kind.to_string()]),
+            ),
         }
     }
 
@@ -149,6 +178,7 @@ impl Session {
                 }));
                 statements
             }
+            Object::Routine(..) => Vec::new(),
             // USAGE is nothing to note.
             Object::Database(_) if columns.is_empty() => Vec::new(),
             Object::Database(database) => vec![
@@ -184,7 +214,7 @@ impl Session {
                 }
                 // REVOKE ALL PRIVILEGES, GRANT OPTION leaves nothing on any level.
                 if named.all && named.rights.contains(Rights::GRANT) {
-                    for table in ["db", "tables_priv"] {
+                    for table in ["db", "tables_priv", "columns_priv", "procs_priv"] {
                         statements.push(format!("DELETE FROM mysql.{table} WHERE {}", who(name)));
                     }
                 }
@@ -199,6 +229,7 @@ impl Session {
                     ));
                 }
             }
+            Object::Routine(..) => {}
             _ if columns.is_empty() => {}
             Object::Database(database) => {
                 let accounts = self.db.accounts();
@@ -247,15 +278,6 @@ impl Session {
     }
 
     fn put_table_rights(&self, name: &UserName, database: &str, table: &str, rights: Rights) -> String {
-        let words: Vec<String> = RIGHTS
-            .iter()
-            .filter(|(right, ..)| rights.contains(*right))
-            .map(
-                |(right, word, _)| {
-                    if *right == Rights::GRANT { "Grant".to_owned() } else { capitalized(word) }
-                },
-            )
-            .collect();
         let grantor = match &self.options.account {
             Some((user, host)) => format!("{user}@{host}"),
             None => self.options.user.clone(),
@@ -268,7 +290,7 @@ impl Session {
             quoted(&name.user),
             quoted(table),
             quoted(&grantor),
-            quoted(&words.join(",")),
+            quoted(&words(rights)),
         )
     }
 }
@@ -279,11 +301,23 @@ fn named(privileges: &[ast::Privilege], object: &Object) -> Result<Named, SqlErr
         Object::Everything => Rights::all_but_grant(),
         Object::Database(_) => Rights::DATABASE,
         Object::Table(..) => Rights::TABLE,
+        Object::Routine(..) => Rights::ROUTINE,
     };
     let mut named = Named::default();
     for privilege in privileges {
         if !privilege.columns.is_empty() {
-            return Err(crate::error::unsupported("column privileges"));
+            let right = Rights::named(&privilege.name).filter(|right| Rights::COLUMN.contains(*right));
+            let right = right.ok_or_else(|| {
+                SqlError::with(ErrorCode::WrongUsage, &[&"COLUMN GRANT", &"NON-COLUMN PRIVILEGES"])
+            })?;
+            let Object::Table(..) = object else {
+                return Err(SqlError::with(ErrorCode::IllegalGrantForTable, &[]));
+            };
+            privilege
+                .columns
+                .iter()
+                .for_each(|column| *named.columns.entry(column.lower()).or_default() |= right);
+            continue;
         }
         match privilege.name.as_str() {
             "ALL" | "ALL PRIVILEGES" => {
@@ -309,7 +343,7 @@ fn named(privileges: &[ast::Privilege], object: &Object) -> Result<Named, SqlErr
 
 fn wrong_level(object: &Object) -> SqlError {
     match object {
-        Object::Table(..) => sql_error(
+        Object::Table(..) | Object::Routine(..) => sql_error(
             ErrorCode::IllegalGrantForTable,
             "Illegal GRANT/REVOKE command; please consult the manual to see which privileges can be used",
         ),
@@ -341,6 +375,17 @@ fn columns(rights: Rights, value: char) -> String {
         .map(|(.., column)| format!("{column} = '{value}'"))
         .collect();
     columns.join(", ")
+}
+
+/// Rights as the grant tables list them.
+fn words(rights: Rights) -> String {
+    let words: Vec<_> = rights
+        .names()
+        .into_iter()
+        .chain(rights.contains(Rights::GRANT).then_some("GRANT"))
+        .map(capitalized)
+        .collect();
+    words.join(",")
 }
 
 /// `CREATE VIEW` as MySQL writes it in a set: `Create View`.

@@ -1,34 +1,150 @@
-//! LOCK TABLES and UNLOCK TABLES: accepted, because dumps contain them and migration tools send them; nobody is kept
-//! out, which a warning says.
-//!
-//! Rows are kept by transactions (`SELECT .. FOR UPDATE`), and names by `GET_LOCK()`.
+//! LOCK TABLES and UNLOCK TABLES, and how other statements wait for them.
 
-use tidewater_parser::ast::LockTables;
-use tidewater_types::{ErrorCode, SqlError, Warning, WarningLevel};
+use std::sync::Arc;
+use std::time::Duration;
 
+use tidewater_parser::ast::{self, LockTables, TableLockKind};
+use tidewater_planner::{PhysicalPlan, Plan, TableAccess};
+use tidewater_types::{ErrorCode, SqlError, Warning};
+
+use crate::error::from_exec;
+use crate::privileges::Rights;
 use crate::result::OkResult;
 use crate::session::Session;
+use crate::table_locks::{Claim, GivesWay, Mode, TableName, Tables};
 
 impl Session {
-    pub(crate) fn run_lock_tables(&mut self, lock: &LockTables) -> Result<OkResult, SqlError> {
-        let schema = self.db.schema();
-        for table in &lock.tables {
-            self.known_table(&schema, &table.table)?;
+    pub(crate) async fn run_lock_tables(&mut self, lock: &LockTables) -> Result<OkResult, SqlError> {
+        self.locked_tables = None;
+        let mut wanted = Vec::new();
+        for named in &lock.tables {
+            let mode = if matches!(named.kind, TableLockKind::Read | TableLockKind::ReadLocal) {
+                Mode::Read
+            } else {
+                Mode::Write
+            };
+            wanted.extend(self.tables_to_lock(&named.table)?.into_iter().map(|name| (name, mode)));
         }
-        self.warn_of_no_lock("LOCK TABLES");
+        self.locked_tables = Some(
+            self.within_lock_wait(self.db.table_locks.lock(self.process.id, self.strongest(wanted))).await?,
+        );
+        if self.db.ddl().is_one_of_several() {
+            self.warnings.push(Warning::new(
+                ErrorCode::NotSupportedYet,
+                "LOCK TABLES keeps out the sessions of this SQL node only".to_owned(),
+            ));
+        }
         Ok(self.ok())
     }
 
     pub(crate) async fn run_unlock_tables(&mut self) -> Result<OkResult, SqlError> {
+        if let Some(_held) = self.locked_tables.take() {
+            self.commit_open().await?;
+        }
         Ok(self.ok())
     }
 
-    /// 1235 as a warning: the statement goes through, and locks no table.
-    pub(super) fn warn_of_no_lock(&mut self, statement: &str) {
-        self.warnings.push(Warning {
-            level: WarningLevel::Warning,
-            code: ErrorCode::NotSupportedYet.number(),
-            message: format!("{statement} keeps no other session out: this version locks rows, not tables"),
+    /// A table, or a view with the tables below it.
+    fn tables_to_lock(&mut self, name: &ast::ObjectName) -> Result<Vec<TableName>, SqlError> {
+        let (database, table) = self.known_table(&self.newest_schema(), name)?;
+        if table.id.is_temporary() || table.is_virtual() {
+            return Ok(Vec::new());
+        }
+        let mut names = vec![(Arc::<str>::from(database), table.name.as_str().into())];
+        if table.is_view() {
+            let query = ast::Statement::Query(Box::new(ast::Query::of(ast::QueryBody::Table(name.clone()))));
+            let context = self.statement(Vec::new());
+            // A view that has lost its tables has none to lock.
+            let below = self
+                .plan_statement(&query, &context)
+                .map(|planned| planned.plan.tables.clone())
+                .unwrap_or_default();
+            names.extend(
+                below
+                    .into_iter()
+                    .filter(|table| !crate::infoschema::is_virtual_database(&table.database))
+                    .map(|table| (table.database, table.table)),
+            );
+        }
+        let privileges = self.privileges();
+        if let Some(denied) = names
+            .iter()
+            .find_map(|(database, _)| privileges.check_database(database, Rights::LOCK_TABLES).err())
+        {
+            // Accounts that could dump and load before tables were locked still can.
+            self.warnings.push(Warning::new(
+                ErrorCode::DbaccessDeniedError,
+                format!("'{}' is not locked: {}", table.name, denied.message),
+            ));
+            names.clear();
+        }
+        Ok(names)
+    }
+
+    /// Waits for the locks of others on the tables of a plan. An open transaction keeps the claim.
+    pub(crate) async fn enter_tables_of(&mut self, plan: &Plan) -> Result<(), SqlError> {
+        let mode = |access| if access == TableAccess::Select { Mode::Read } else { Mode::Write };
+        if self.db.table_locks.is_idle() && plan.tables.iter().all(|table| mode(table.access) == Mode::Read) {
+            return Ok(());
+        }
+        let named = plan
+            .tables
+            .iter()
+            .map(|table| ((Arc::clone(&table.database), Arc::clone(&table.table)), mode(table.access)));
+        // The statement may name a view.
+        let inserted =
+            if let PhysicalPlan::Insert(insert) = &*plan.root { Some(&insert.table.source) } else { None };
+        let inserted =
+            inserted.map(|table| ((Arc::clone(&table.database), Arc::clone(&table.alias)), Mode::Write));
+        let mut wanted = self.strongest(named.chain(inserted));
+        wanted.retain(|name, _| {
+            self.txn.iter().flat_map(|open| &open.claims).all(|claim| !claim.tables.contains(name))
         });
+        if let Some((claim, open)) = self.enter_tables(&wanted).await?.zip(self.txn.as_mut()) {
+            open.claims.push(claim);
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn enter_tables(&self, wanted: &Tables) -> Result<Option<Claim>, SqlError> {
+        if self.internal || wanted.is_empty() {
+            return Ok(None);
+        }
+        let is_awaited =
+            self.locked_tables.is_some() || self.txn.as_ref().is_some_and(|open| !open.claims.is_empty());
+        let gives_way = if is_awaited { GivesWay::ToGranted } else { GivesWay::ToAll };
+        let enter = || self.db.table_locks.try_enter(self.process.id, wanted, gives_way);
+        let own_mode = |name| self.locked_tables.as_ref().and_then(|held| held.tables.get(name));
+        if let Some(((_, name), _)) =
+            wanted.iter().find(|(name, mode)| own_mode(*name).is_some_and(|own| own < *mode))
+        {
+            return Err(SqlError::with(ErrorCode::TableNotLockedForWrite, &[name]));
+        }
+        let claim = match enter() {
+            Ok(claim) => claim,
+            Err((_, name)) if self.locked_tables.is_some() => {
+                return Err(SqlError::with(ErrorCode::TableNotLocked, &[name]));
+            }
+            Err(_) => Box::pin(self.within_lock_wait(self.db.table_locks.until(|| enter().ok()))).await?,
+        };
+        Ok((!claim.tables.is_empty()).then_some(claim))
+    }
+
+    /// Each table once. Those that only this session has are left out.
+    fn strongest(&self, uses: impl IntoIterator<Item = (TableName, Mode)>) -> Tables {
+        let mut tables = Tables::new();
+        for (name, mode) in
+            uses.into_iter().filter(|((database, table), _)| self.temporary.find(database, table).is_none())
+        {
+            tables.entry(name).and_modify(|known| *known = mode.max(*known)).or_insert(mode);
+        }
+        tables
+    }
+
+    async fn within_lock_wait<T>(&self, wait: impl Future<Output = T>) -> Result<T, SqlError> {
+        let patience = Duration::from_secs(self.vars.by_name("lock_wait_timeout").parse().unwrap_or(1));
+        let waited =
+            self.process.interruptible(tokio::time::timeout(patience, wait)).await.map_err(from_exec)?;
+        waited.map_err(|_| SqlError::with(ErrorCode::LockWaitTimeout, &[]))
     }
 }

@@ -36,15 +36,21 @@ impl Session {
         let mut ranges = Vec::new();
         match index {
             Some(index) => {
-                let index = known_index(&table, index)?.id;
-                ranges.extend(places.iter().map(|place| physical_key::index_range(*place, index)));
+                let index = known_index(&table, index)?;
+                ranges.extend(
+                    places.iter().map(|place| {
+                        physical_key::index_range(table.place_of_entries(index, *place), index.id)
+                    }),
+                );
             }
             None => {
                 for physical in places {
                     ranges.push(physical_key::row_range(physical));
                     let indexes =
                         table.public_indices().filter(|index| !(index.primary && table.is_common_handle));
-                    ranges.extend(indexes.map(|index| physical_key::index_range(physical, index.id)));
+                    ranges.extend(indexes.map(|index| {
+                        physical_key::index_range(table.place_of_entries(index, physical), index.id)
+                    }));
                 }
             }
         }
@@ -146,7 +152,7 @@ impl Session {
     ) -> Result<(Arc<TableInfo>, Vec<PhysicalTableId>), SqlError> {
         let (database, table) = self.known_table(&self.db.schema(), name)?;
         self.privileges().check_table(&database.to_lowercase(), table.name.lower(), right, verb)?;
-        if table.is_view() || table.is_virtual() {
+        if !table.is_base_table() {
             return Err(wrong_object(format!("'{database}.{}' is not BASE TABLE", table.name)));
         }
         let named = table.named_partitions(partitions.iter().map(|name| name.as_str()))?;
@@ -275,7 +281,7 @@ impl Splitter<'_> {
     /// Where the index that is split begins, unless that is the table's beginning, and where it ends; of rows nothing.
     fn borders(&self, physical: PhysicalTableId) -> Vec<Key> {
         let Target::Index(index) = self.target else { return Vec::new() };
-        let range = physical_key::index_range(physical, index.id);
+        let range = physical_key::index_range(self.table.place_of_entries(index, physical), index.id);
         let is_first = self.table.indices.first().is_some_and(|first| first.id == index.id);
         if is_first { vec![range.end] } else { vec![range.start, range.end] }
     }

@@ -10,6 +10,7 @@ mod drop;
 mod options;
 mod program;
 mod schedule;
+mod sequence;
 mod view;
 mod view_text;
 
@@ -35,7 +36,7 @@ const PLANS_MAX: u32 = 256;
 const SYSTEM_DATABASE: &str = "mysql";
 
 fn is_system_table(name: &str) -> bool {
-    matches!(name, "user" | "db" | "tables_priv" | "table_stats")
+    matches!(name, "user" | "db" | "tables_priv" | "columns_priv" | "procs_priv" | "table_stats")
 }
 
 /// Whether an action needs the right to drop tables.
@@ -44,6 +45,7 @@ fn removes_rows(action: &ast::AlterAction) -> bool {
         action,
         ast::AlterAction::DropPartitions { .. }
             | ast::AlterAction::TruncatePartitions(_)
+            | ast::AlterAction::FirstPartition(_)
             | ast::AlterAction::ExchangePartition { .. }
     )
 }
@@ -97,6 +99,12 @@ impl Session {
         planned: Option<u64>,
         sql: &str,
     ) -> Result<(), SqlError> {
+        let name = |table: &TableInfo| (database.name.as_str().into(), table.name.as_str().into());
+        let _claim = self
+            .enter_tables(
+                &table.into_iter().map(|table| (name(table), crate::table_locks::Mode::Write)).collect(),
+            )
+            .await?;
         let job = Job::new(kind, database, table, sql);
         // On the heap: it would be a part of the future of every kind of schema statement.
         let ended = Box::pin(self.db.ddl().run_as_planned(job, planned, self.process.query_killed()));
@@ -154,12 +162,12 @@ impl Session {
             Box::pin(self.run_analyze(&analyze)).await?;
             return Ok(self.ok());
         }
-        self.warn_of_actions(&alter.actions);
+
         let mut plans = Plans::default();
         loop {
             match self.alter_table_once(alter, sql).await {
                 Err(error) if plans.again(&error) => {}
-                result => return result,
+                result => return result.inspect(|_| self.warn_of_actions(alter)),
             }
         }
     }
@@ -182,6 +190,11 @@ impl Session {
             };
             plan_alter(&context, &database, &table, &alter.actions).map_err(from_ddl)?
         };
+        if let [AlterStep::Job(JobKind::ExchangePartition { partition, table_id, validates: true, .. })] =
+            &steps[..]
+        {
+            self.verify_exchange(&schema, &table, partition, *table_id).await?;
+        }
         if !self.vars.hot.foreign_key_checks {
             return self.run_steps(steps, &database, &table, sql).await;
         }
@@ -280,7 +293,7 @@ impl Session {
         let table = schema
             .table(database.name.lower(), &name.name)
             .ok_or_else(|| no_such_table(database.name.as_str(), &name.name))?;
-        if table.is_view() {
+        if !table.is_base_table() {
             return Err(wrong_object(format!("'{}.{}' is not BASE TABLE", database.name, table.name)));
         }
         Ok(Arc::clone(table))

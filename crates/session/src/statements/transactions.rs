@@ -12,6 +12,7 @@ impl Session {
     /// BEGIN: the transaction itself is opened by its first statement, unless its snapshot is wanted at once.
     pub(crate) async fn run_begin(&mut self, begin: &Begin) -> Result<OkResult, SqlError> {
         self.commit_open().await?;
+        self.locked_tables = None;
         if let Some(time) = &begin.as_of {
             let (time, _) = self.evaluate(time).await?;
             self.begin_stale_transaction(&self.datum_text(&time)).await?;

@@ -18,8 +18,16 @@ use crate::statements::roles::{default_roles, grant_role};
 const USER_CHARS_MAX: usize = 32;
 
 /// The tables that name accounts, by `User` and `Host`.
-const ACCOUNT_TABLES: [&str; 6] =
-    ["user", "db", "tables_priv", "global_grants", "password_history", "default_roles"];
+const ACCOUNT_TABLES: [&str; 8] = [
+    "user",
+    "db",
+    "tables_priv",
+    "columns_priv",
+    "procs_priv",
+    "global_grants",
+    "password_history",
+    "default_roles",
+];
 
 /// The other columns that name accounts: a table, the user and the host.
 const ROLE_COLUMNS: [(&str, &str, &str); 3] = [

@@ -11,7 +11,7 @@ use tidewater_proto::{StoreConnector, StoreRequest, StoreResponse, StoreService,
 use tidewater_session::{Database, Session, StoreProtocol};
 use tidewater_types::SqlError;
 
-use crate::harness::{Answer, Regions, open, open_behind, root, run};
+use crate::harness::{Answer, Regions, code, open, open_behind, root, run};
 
 const SESSIONS: usize = 4;
 const INCREMENTS: usize = 15;
@@ -348,4 +348,17 @@ async fn a_statement_under_autocommit_waits_for_locks_as_long_as_it_is_told() {
     all(&mut holder, &["COMMIT"]).await;
     all(&mut session, &["UPDATE t SET n = 2 WHERE id = 1"]).await;
     database.close().await;
+}
+
+#[tokio::test]
+async fn a_large_commit_meets_a_row_at_any_place_among_its_keys() {
+    let node = open(Regions::One).await;
+    let (mut large, mut small) = (root(&node), root(&node));
+    let rows = (1..=200).map(|id| format!("({id})")).collect::<Vec<_>>().join(", ");
+    for id in [1, 100, 200] {
+        run(&mut large, &format!("CREATE TABLE t{id} (id INT PRIMARY KEY); BEGIN OPTIMISTIC")).await.unwrap();
+        run(&mut large, &format!("INSERT INTO t{id} VALUES {rows}")).await.unwrap();
+        run(&mut small, &format!("INSERT INTO t{id} VALUES ({id})")).await.unwrap();
+        assert!(matches!(code(&mut large, "COMMIT").await, 1062 | 9007), "{id}");
+    }
 }

@@ -175,6 +175,21 @@ pub fn root(database: &Arc<Database>) -> Session {
     database.session(options).expect("a session")
 }
 
+/// A session of `user@%` in the database `test`.
+pub fn account(database: &Arc<Database>, user: &str) -> Session {
+    let options = SessionOptions {
+        account: Some((user.into(), "%".into())),
+        database: Some("test".into()),
+        ..Default::default()
+    };
+    database.session(options).expect("a session")
+}
+
+/// The error code of a statement, or 0.
+pub async fn code(session: &mut Session, sql: &str) -> u16 {
+    run(session, sql).await.map_or_else(|error| error.code, |_| 0)
+}
+
 /// What a statement gave, as text.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Answer {

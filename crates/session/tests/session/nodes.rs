@@ -187,6 +187,12 @@ fn seeds(usual: u64) -> u64 {
     std::env::var("TIDEWATER_SIM_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(usual)
 }
 
+/// All values of a result, with spaces between them.
+pub(crate) async fn values(session: &mut Session, sql: &str) -> String {
+    let Answer::Rows(rows) = must(session, sql).await else { panic!("{sql} gives no rows") };
+    rows.concat().join(" ")
+}
+
 /// Runs a statement until the network lets it through. What the node should know it must know at once.
 pub(crate) async fn must(session: &mut Session, sql: &str) -> Answer {
     let mut tries = 0;

@@ -3,16 +3,11 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use tidewater_session::{Session, SessionOptions, StatementResult};
+use tidewater_session::StatementResult;
 use tokio::time::sleep;
 
-use crate::harness::{Answer, Regions, open, root, run};
-use crate::nodes::{Cluster, calm, must, simulate};
-
-async fn values(session: &mut Session, sql: &str) -> String {
-    let Answer::Rows(rows) = must(session, sql).await else { panic!("{sql} gives no rows") };
-    rows.concat().join(" ")
-}
+use crate::harness::{Regions, account, open, root, run};
+use crate::nodes::{Cluster, calm, must, simulate, values};
 
 #[test]
 fn triggers_of_many_clients_lose_no_update() {
@@ -77,12 +72,7 @@ async fn the_privileges_of_a_definer_end_with_the_call() {
         END;
         CREATE PROCEDURE own() SQL SECURITY INVOKER SELECT * FROM secret";
     must(&mut admin, programs).await;
-    let options = SessionOptions {
-        account: Some(("guest".into(), "%".into())),
-        database: Some("test".into()),
-        ..Default::default()
-    };
-    let mut guest = database.session(options).unwrap();
+    let mut guest = account(&database, "guest");
     for (sql, code) in [
         ("SELECT peek()", 1370),
         ("DROP FUNCTION peek", 1370),

@@ -42,7 +42,7 @@ impl TableLayout {
     ) -> Result<IndexEntry, TableError> {
         let RowPlace { table, handle } = place;
         let mut key = Vec::with_capacity(32 + 16 * index.columns.len());
-        physical_key::write_index_prefix(*table, index.id, &mut key);
+        physical_key::write_index_prefix(self.info.place_of_entries(index, *table), index.id, &mut key);
         let mut has_null = false;
         let mut written: SmallVec<[Cow<'_, Datum>; 4]> = SmallVec::new();
         for part in &index.columns {
@@ -72,7 +72,7 @@ impl TableLayout {
         index_value::encode(
             &index_value::IndexValue {
                 handle: distinct.then(|| handle.clone()),
-                partition: None,
+                partition: index.global.then_some(tidewater_codec::TableId(table.0)),
                 restored: restored.as_deref(),
             },
             layout,
@@ -84,7 +84,7 @@ impl TableLayout {
     /// Whether an update changes the row's entry in an index, of a row that keeps its handle.
     pub(crate) fn changes_entry(&self, index: &IndexInfo, old: &[Datum], new: &[Datum]) -> bool {
         let changes = |offset: usize| old[offset] != new[offset];
-        if index.columns.iter().any(|part| changes(part.offset)) {
+        if index.multi_valued || index.columns.iter().any(|part| changes(part.offset)) {
             return true;
         }
         // 'abc' and 'ABC' may be one key with two texts.
@@ -188,7 +188,7 @@ impl TableLayout {
         values: &[Datum],
     ) -> Result<Key, TableError> {
         let mut key = Vec::with_capacity(32 + 16 * values.len());
-        physical_key::write_index_prefix(table, index.id, &mut key);
+        physical_key::write_index_prefix(self.info.place_of_entries(index, table), index.id, &mut key);
         for (part, value) in index.columns.iter().zip(values) {
             self.write_index_part(part, value, &mut key)?;
         }

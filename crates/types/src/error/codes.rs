@@ -230,6 +230,7 @@ error_codes! {
     SelectReduced = 1249, "01000", "Select %u was reduced during optimization";
     TablenameNotAllowedHere = 1250, "42000", "Table '%-.192s' from one of the SELECTs cannot be used in %-.32s";
     NotSupportedAuthMode = 1251, "08004", "Client does not support authentication protocol requested by server; consider upgrading MySQL client";
+    SpatialCantHaveNull = 1252, "42000", "All parts of a SPATIAL index must be NOT NULL";
     CollationCharsetMismatch = 1253, "42000", "COLLATION '%s' is not valid for CHARACTER SET '%s'";
     TooBigForUncompress = 1256, "HY000", "Uncompressed data size too large; the maximum size is %d (probably, length of uncompressed data was corrupted)";
     ZlibZMemError = 1257, "HY000", "ZLIB: Not enough memory";
@@ -300,6 +301,7 @@ error_codes! {
     SpVarcondAfterCurshndlr = 1337, "42000", "Variable or condition declaration after cursor or handler declaration";
     SpCursorAfterHandler = 1338, "42000", "Cursor declaration after handler declaration";
     SpCaseNotFound = 1339, "20000", "Case not found for CASE statement";
+    WrongObject = 1347, "HY000", "'%-.192s.%-.192s' is not %s";
     ViewSelectDerived = 1349, "HY000", "View's SELECT contains a subquery in the FROM clause";
     ViewSelectClause = 1350, "HY000", "View's SELECT contains a '%s' clause";
     ViewSelectVariable = 1351, "HY000", "View's SELECT contains a variable or parameter";
@@ -437,6 +439,7 @@ error_codes! {
     RowSinglePartitionFieldError = 1658, "HY000", "Row expressions in VALUES IN only allowed for multi-field column partitioning";
     FieldTypeNotAllowedAsPartitionField = 1659, "HY000", "Field '%-.192s' is of a not allowed type for this type of partitioning";
     PartitionFieldsTooLong = 1660, "HY000", "The total length of the partitioning fields is too large";
+    SpatialMustHaveGeomCol = 1687, "42000", "A SPATIAL index may only contain a geometrical type column";
     TooLongIndexComment = 1688, "HY000", "Comment for index '%-.64s' is too long (max = %u)";
     DataOutOfRange = 1690, "22003", "%s value is out of range in '%s'";
     WrongSpvarTypeInLimit = 1691, "HY000", "A variable of a non-integer based type in LIMIT clause";
@@ -449,6 +452,7 @@ error_codes! {
     IndexColumnTooLong = 1709, "HY000", "Index column size too large. The maximum column size is %d bytes.";
     PartitionExchangeDifferentOption = 1731, "HY000", "Non matching attribute '%-.64s' between partition and table";
     PartitionExchangePartTable = 1732, "HY000", "Table to exchange with partition is partitioned: '%-.64s'";
+    PartitionExchangeTempTable = 1733, "HY000", "Table to exchange with partition is temporary: '%-.64s'";
     UnknownPartition = 1735, "HY000", "Unknown partition '%-.64s' in table '%-.64s'";
     TablesDifferentMetadata = 1736, "HY000", "Tables have different definitions";
     RowDoesNotMatchPartition = 1737, "HY000", "Found a row that does not match the partition";
@@ -489,8 +493,12 @@ error_codes! {
     ReferencedTrgDoesNotExist = 3011, "HY000", "Referenced trigger '%s' for the given action time and event type does not exist.";
     InvalidArgumentForLogarithm = 3020, "2201E", "Invalid argument for logarithm";
     QueryTimeout = 3024, "HY000", "Query execution was interrupted, maximum statement execution time exceeded";
+    GisDifferentSrids = 3033, "HY000", "Binary geometry function %s given two geometries of different srids: %s and %s, which should have been identical.";
+    GisUnsupportedArgument = 3034, "HY000", "Calling geometry function %s with unsupported types of arguments.";
+    GisInvalidData = 3037, "22023", "Invalid GIS data provided to function %s.";
     UserLockWrongName = 3057, "42000", "Incorrect user-level lock name '%s'.";
     InvalidTypeForJsonQuote = 3064, "HY000", "Incorrect type for argument %s in function %s.";
+    InvalidGeojsonUnspecified = 3072, "HY000", "Invalid GeoJSON data provided to function %s";
     GeneratedColumnFunctionIsNotAllowed = 3102, "HY000", "Expression of generated column '%s' contains a disallowed function.";
     UnsupportedAlterInplaceOnVirtualColumn = 3103, "HY000", "INPLACE ADD or DROP of virtual columns cannot be combined with other ALTER TABLE actions";
     WrongFkOptionForGeneratedColumn = 3104, "HY000", "Cannot define foreign key with %s clause on a generated column.";
@@ -530,8 +538,10 @@ error_codes! {
     AesInvalidKdfName = 3235, "HY000", "KDF method name is not valid. Please use hkdf or pbkdf2_hmac method name";
     AesInvalidKdfIterations = 3236, "HY000", "For KDF method pbkdf2_hmac iterations value less than 1000 or more than 65535, please provide iterations >= 1000 and <= 65535";
     AesInvalidKdfOptionSize = 3238, "HY000", "KDF option size is invalid, please provide valid size < 256 bytes and not NULL";
+    UnexpectedGeometryType = 3516, "22S01", "%s value is a geometry of unexpected type %s in %s.";
     PkIndexCantBeInvisible = 3522, "HY000", "A primary key index cannot be invisible";
     RoleNotGranted = 3530, "HY000", "%s is not granted to %s";
+    SrsNotFound = 3548, "SR001", "There's no spatial reference system with SRID %s.";
     NoSystemTableAccess = 3554, "HY000", "Access to %s '%s.%s' is rejected.";
     UnresolvedTableLock = 3568, "HY000", "Unresolved table name %s in locking clause.";
     DuplicateTableLock = 3569, "HY000", "Table %s appears in multiple locking clauses.";
@@ -561,7 +571,11 @@ error_codes! {
     WindowRowsIntervalUse = 3596, "HY000", "Window '%s': INTERVAL can only be used with RANGE frames.";
     WindowFunctionIgnoresFrame = 3599, "HY000", "Window function '%s' ignores the frame clause of window '%s' and aggregates over the whole partition";
     FieldInGroupingNotGroupBy = 3602, "HY000", "Argument #%u of GROUPING function is not in GROUP BY";
+    LongitudeOutOfRange = 3616, "22S02", "Longitude %s is out of range in function %s. It must be within (-180.000000, 180.000000].";
+    LatitudeOutOfRange = 3617, "22S03", "Latitude %s is out of range in function %s. It must be within [-90.000000, 90.000000].";
+    NotImplementedForGeographicSrs = 3618, "22S00", "%s(%s) has not been implemented for geographic spatial reference systems.";
     CteMaxRecursionDepth = 3636, "HY000", "Recursive query aborted after %u iterations. Try increasing @@cte_max_recursion_depth to a larger value.";
+    WrongSridForColumn = 3643, "HY000", "The SRID of the geometry does not match the SRID of the column '%s'. The SRID of the geometry is %s, but the SRID of the column is %s.";
     MissingJsonTableValue = 3665, "22035", "Missing value for JSON_TABLE column '%s'";
     WrongJsonTableValue = 3666, "2203F", "Can't store an array or an object in the scalar JSON_TABLE column '%s'";
     TfMustHaveAlias = 3667, "42000", "Every table function must have an alias.";
@@ -569,6 +583,7 @@ error_codes! {
     RegexpIllegalArgument = 3685, "HY000", "Illegal argument to a regular expression.";
     RegexpIndexOutOfBounds = 3686, "HY000", "Index out of bounds in regular expression search.";
     RegexpTimeOut = 3699, "HY000", "Timeout exceeded in regular expression match.";
+    SrsNotGeographic = 3726, "22S00", "Function %s is only defined for geographic spatial reference systems, but one of its arguments is in SRID %s, which is not geographic.";
     FunctionalIndexOnJsonOrGeometryFunction = 3753, "HY000", "Cannot create a functional index on a function that returns a JSON or GEOMETRY value.";
     FunctionalIndexPrimaryKey = 3756, "HY000", "The primary key cannot be a functional index";
     DefValGeneratedNamedFunctionIsNotAllowed = 3770, "HY000", "Default value expression of column '%s' contains a disallowed function: `%s`.";
@@ -588,12 +603,18 @@ error_codes! {
     InvalidJsonType = 3853, "22032", "Invalid JSON type in argument %d to function %s; an %s is required.";
     CannotConvertString = 3854, "HY000", "Cannot convert string '%.64s' from %.64s to %.64s";
     DependentByPartitionFunctional = 3855, "HY000", "Column '%s' has a partitioning function dependency and cannot be dropped or renamed";
+    InvalidJsonValueForFuncIndex = 3903, "HY000", "Invalid JSON value for CAST for expression index '%s'";
+    JsonValueOutOfRangeForFuncIndex = 3904, "HY000", "Out of range JSON value for CAST for expression index '%s'";
+    FunctionalIndexDataIsTooLong = 3907, "HY000", "Data too long for expression index '%s'";
     ConstraintNotFound = 3940, "HY000", "Constraint '%s' does not exist.";
     DependentByCheckConstraint = 3959, "HY000", "Check constraint '%s' uses column '%s', hence column cannot be dropped or renamed.";
     MissingJsonValue = 3966, "22035", "No value was found by '%s' on the specified path.";
     MultipleJsonValues = 3967, "22034", "More than one value was found by '%s' on the specified path.";
     TableWithoutVisibleColumn = 4028, "HY000", "A table must have at least one visible column.";
     ClientInteractionTimeout = 4031, "HY000", "The client was disconnected by the server because of inactivity. See wait_timeout and interactive_timeout for configuring this behavior.";
+    SequenceRunOut = 4135, "HY000", "Sequence '%-.64s.%-.64s' has run out";
+    SequenceInvalidData = 4136, "HY000", "Sequence '%-.64s.%-.64s' values are conflicting";
+    UnknownSequence = 4139, "HY000", "Unknown SEQUENCE: '%-.300s'";
     MemExceedThreshold = 8001, "HY000", "%s holds %dB memory, exceeds threshold %dB.%s";
     ForUpdateCantRetry = 8002, "HY000", "[%d] can not retry select for update statement";
     AdminCheckTable = 8003, "HY000", "Inconsistent data found between table and index: %s";
@@ -620,6 +641,9 @@ error_codes! {
     InvalidWildCard = 8122, "HY000", "Wildcard fields without any table name appears in wrong place";
     MixOfGroupFuncAndFieldsIncompatible = 8123, "HY000", "In aggregated query without GROUP BY, expression #%d of SELECT list contains nonaggregated column '%s'; this is incompatible with sql_mode=only_full_group_by";
     AsOf = 8135, "HY000", "invalid as of timestamp: %s";
+    UnsupportedColumnInTtlConfig = 8148, "HY000", "Field '%-.192s' is of a not supported type for TTL config, expect DATETIME, DATE or TIMESTAMP";
+    TtlColumnCannotDrop = 8149, "HY000", "Cannot drop column '%-.192s': needed in TTL config";
+    SetTtlOptionForNonTtlTable = 8150, "HY000", "Cannot set %s on a table without TTL config";
     MemoryExceedForQuery = 8175, "HY000", "Your query has been cancelled due to exceeding the allowed memory limit for a single SQL query. Please try narrowing your query scope or increase the tidb_mem_quota_query limit and try again.[conn=%d]";
     MemoryExceedForInstance = 8176, "HY000", "Your query has been cancelled due to exceeding the allowed memory limit for the tidb-server instance and this query is currently using the most memory. Please try narrowing your query scope or increase the tidb_server_memory_limit and try again.[conn=%d]";
     UnsupportedDdlOperation = 8200, "HY000", "Unsupported %s";
@@ -630,6 +654,7 @@ error_codes! {
     InvalidAutoRandom = 8216, "HY000", "Invalid auto random: %s";
     DdlJobNotFound = 8224, "HY000", "DDL Job:%d not found";
     CannotCancelDdlJob = 8226, "HY000", "This job:%d is almost finished, can't be cancelled now";
+    SequenceUnsupportedTableOption = 8227, "HY000", "Unsupported sequence table-option %s";
     GlobalIndexNotExplicitlySet = 8264, "HY000", "Global Index is needed for index '%-.192s', since the unique index is not including all partitioning columns, and GLOBAL is not given as IndexOption";
     PdServerTimeout = 9001, "HY000", "PD server timeout: %s";
     TikvServerTimeout = 9002, "HY000", "TiKV server timeout";

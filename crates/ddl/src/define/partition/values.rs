@@ -70,14 +70,7 @@ impl Values<'_> {
 
     fn value(&self, expr: &Expr, field_type: &FieldType) -> Result<Datum, DdlError> {
         let convert = &self.ctx.convert;
-        let eval = EvalContext {
-            sql_mode: convert.sql_mode,
-            time_zone: convert.time_zone.clone(),
-            now_micros: convert.now_micros,
-            ..EvalContext::default()
-        };
-        let (value, from) =
-            constant(expr, &eval).map_err(|error| DdlError::Rejected(error.to_sql_error()))?;
+        let (value, from) = evaluate(self.ctx, expr)?;
         if value.is_null() {
             return Ok(Datum::Null);
         }
@@ -113,6 +106,13 @@ impl Values<'_> {
             _ => Err(refuse(ErrorCode::ValuesIsNotIntTypeError, &[&self.partition])),
         }
     }
+}
+
+/// The value of a constant in a definition.
+pub(crate) fn evaluate(ctx: &DefineContext<'_>, expr: &Expr) -> Result<(Datum, FieldType), DdlError> {
+    let ConvertContext { sql_mode, ref time_zone, now_micros, .. } = ctx.convert;
+    let eval = EvalContext { sql_mode, time_zone: time_zone.clone(), now_micros, ..EvalContext::default() };
+    constant(expr, &eval).map_err(|error| DdlError::Rejected(error.to_sql_error()))
 }
 
 fn is_hex(expr: &Expr) -> bool {

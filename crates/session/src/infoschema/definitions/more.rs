@@ -87,18 +87,6 @@ pub(in super::super) const ALWAYS_EMPTY: Tables = &[
         ],
     ),
     (
-        "ST_GEOMETRY_COLUMNS",
-        &[
-            ("TABLE_CATALOG", NAME),
-            ("TABLE_SCHEMA", NAME),
-            ("TABLE_NAME", NAME),
-            ("COLUMN_NAME", NAME),
-            ("SRS_NAME", vc(80)),
-            ("SRS_ID", UInt),
-            ("GEOMETRY_TYPE_NAME", Long),
-        ],
-    ),
-    (
         "TABLESPACES",
         &[
             ("TABLESPACE_NAME", NAME),
@@ -128,6 +116,22 @@ const ROLE_AUTHORIZATIONS: super::Columns = &[
 
 /// TiDB's tables, and one of MySQL that lists accounts.
 pub(in super::super) const OF_TIDB: Tables = &[
+    (
+        "SEQUENCES",
+        &[
+            ("TABLE_CATALOG", vc(512)),
+            ("SEQUENCE_SCHEMA", NAME),
+            ("SEQUENCE_NAME", NAME),
+            ("CACHE", Int),
+            ("CACHE_VALUE", Int),
+            ("CYCLE", Int),
+            ("INCREMENT", Int),
+            ("MAX_VALUE", Int),
+            ("MIN_VALUE", Int),
+            ("START", Int),
+            ("COMMENT", vc(2048)),
+        ],
+    ),
     (
         "TIDB_CHECK_CONSTRAINTS",
         &[

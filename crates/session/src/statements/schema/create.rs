@@ -7,7 +7,7 @@ use tidewater_codec::{Handle, IndexId, Key, TableId, physical_key};
 use tidewater_ddl::define::{build_table, build_table_like, partition_table};
 use tidewater_ddl::foreign_keys;
 use tidewater_parser::ast::{self, ObjectName, Temporary};
-use tidewater_types::{ErrorCode, SqlError};
+use tidewater_types::{Datum, ErrorCode, SqlError};
 
 use super::Plans;
 use crate::context::Arguments;
@@ -22,6 +22,8 @@ use crate::variables::ScatterNew;
 
 /// Partitions of a table that tests cut into tiny regions.
 const TINY_SPLIT_MAX: usize = 3;
+/// Cuts of PRE_SPLIT_REGIONS in all partitions together.
+const BORDERS_MAX: usize = 8192;
 
 impl Session {
     pub(crate) async fn create_table(
@@ -29,12 +31,11 @@ impl Session {
         create: &ast::CreateTable,
         sql: &str,
     ) -> Result<OkResult, SqlError> {
-        self.warn_of_options(&create.options);
         let mut plans = Plans::default();
         loop {
             match self.create_table_once(create, sql).await {
                 Err(error) if plans.again_if(create.if_not_exists, &error) => {}
-                result => return result,
+                result => return result.inspect(|_| self.warn_of_options(&create.name, &create.options)),
             }
         }
     }
@@ -71,7 +72,7 @@ impl Session {
                 if like.id.is_temporary() {
                     return Err(unsupported_on_temporary("create table like"));
                 }
-                if like.is_view() {
+                if like.is_view() || like.sequence.is_some() {
                     return Err(wrong_object(format!("'{}.{}' is not BASE TABLE", database.name, like.name)));
                 }
                 build_table_like(&like, &create.name.name)
@@ -223,9 +224,10 @@ impl Session {
         // Another statement may have dropped it already.
         let Some(info) = schema.table_by_id(table) else { return Ok(()) };
         let mut keys: Vec<Key> = info.physical_tables().map(physical_key::table_prefix).collect();
+        keys.extend(shard_borders(info));
         match self.db.options.split_tables {
-            TableSplit::Never => return Ok(()),
-            TableSplit::Apart => {
+            TableSplit::Never if info.pre_split_regions == 0 => return Ok(()),
+            TableSplit::Never | TableSplit::Apart => {
                 match self.db.client().split_regions(keys).await {
                     Ok(new) => self.scatter_new_table(table, &new).await,
                     // The table is there in any case, only less well spread.
@@ -259,4 +261,26 @@ impl Session {
         };
         self.scatter_regions(regions, group).await;
     }
+}
+
+/// PRE_SPLIT_REGIONS: the keys between the shards of a table's rows.
+fn shard_borders(table: &TableInfo) -> Vec<Key> {
+    let Some(sharding) = table.auto_random().or(table.row_id_sharding()) else { return Vec::new() };
+    let handle = |number: u64| {
+        let Some(column) = table.auto_increment_column().filter(|_| table.is_common_handle) else {
+            return Some(Handle::Int(number as i64));
+        };
+        let (value, mut key) = (
+            if column.field_type.is_unsigned() { Datum::UInt(number) } else { Datum::Int(number as i64) },
+            Vec::new(),
+        );
+        tidewater_codec::datum::encode_key_datum(&value, &column.field_type, &mut key).ok()?;
+        Some(Handle::Common(key.into()))
+    };
+    let handles: Vec<_> = sharding.borders(table.pre_split_regions).filter_map(handle).collect();
+    table
+        .physical_tables()
+        .flat_map(|place| handles.iter().map(move |handle| physical_key::row_key(place, handle)))
+        .take(BORDERS_MAX)
+        .collect()
 }

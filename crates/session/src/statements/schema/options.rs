@@ -1,6 +1,6 @@
 //! Options of tables that are taken and have no effect.
 
-use tidewater_parser::ast::{AlterAction, TableOption};
+use tidewater_parser::ast::{AlterAction, AlterTable, ObjectName, TableOption};
 use tidewater_types::{ErrorCode, Warning};
 
 use crate::session::Session;
@@ -8,12 +8,21 @@ use crate::session::Session;
 impl Session {
     /// Warns of options that promise something about rows or their place. Those that tune the files of MySQL's engines
     /// promise nothing here, and stand in every dump.
-    pub(super) fn warn_of_options(&mut self, options: &[TableOption]) {
+    pub(super) fn warn_of_options(&mut self, name: &ObjectName, options: &[TableOption]) {
+        let Ok((_, table)) = self.known_table(&self.newest_schema(), name) else { return };
         for option in options {
             match option {
-                TableOption::AutoRandomBase(_) => self.warn_without_effect("AUTO_RANDOM_BASE"),
-                TableOption::ShardRowIdBits(1..) => self.warn_without_effect("SHARD_ROW_ID_BITS"),
-                TableOption::PreSplitRegions(1..) => self.warn_without_effect("PRE_SPLIT_REGIONS"),
+                TableOption::AutoRandomBase(_) if table.auto_random().is_none() => {
+                    self.warn_without_effect("AUTO_RANDOM_BASE")
+                }
+                TableOption::ShardRowIdBits(1..) if table.row_id_sharding().is_none() => {
+                    self.warn_without_effect("SHARD_ROW_ID_BITS")
+                }
+                TableOption::PreSplitRegions(bits) if *bits != u64::from(table.pre_split_regions) => self
+                    .warn_without_effect(&format!(
+                        "PRE_SPLIT_REGIONS other than {}",
+                        table.pre_split_regions
+                    )),
                 TableOption::PlacementPolicy(_) => self.warn_without_effect("PLACEMENT POLICY"),
                 TableOption::Other { name, value }
                     if name == "encryption" && value.eq_ignore_ascii_case("y") =>
@@ -21,7 +30,8 @@ impl Session {
                     self.warn_without_effect("ENCRYPTION")
                 }
                 TableOption::Other { name, .. }
-                    if ["ttl", "affinity", "union", "connection"].contains(&name.as_str()) =>
+                    if ["affinity", "union", "connection"].contains(&name.as_str())
+                        || (name == "ttl" && (table.ttl.is_none() || table.id.is_temporary())) =>
                 {
                     self.warn_without_effect(&name.to_uppercase())
                 }
@@ -30,10 +40,10 @@ impl Session {
         }
     }
 
-    pub(super) fn warn_of_actions(&mut self, actions: &[AlterAction]) {
-        for action in actions {
+    pub(super) fn warn_of_actions(&mut self, alter: &AlterTable) {
+        for action in &alter.actions {
             match action {
-                AlterAction::Options(options) => self.warn_of_options(options),
+                AlterAction::Options(options) => self.warn_of_options(&alter.table, options),
                 AlterAction::OrderBy(_) => self.warn_without_effect("ORDER BY"),
                 AlterAction::Cache(true) => self.warn_without_effect("CACHE"),
                 AlterAction::TiFlashReplica(_) => self.warn_without_effect("TIFLASH REPLICA"),
@@ -43,9 +53,7 @@ impl Session {
     }
 
     fn warn_without_effect(&mut self, option: &str) {
-        self.warnings.push(Warning::new(
-            ErrorCode::NotSupportedYet,
-            format!("{option} has no effect on Tidewater's tables"),
-        ));
+        self.warnings
+            .push(Warning::new(ErrorCode::NotSupportedYet, format!("{option} has no effect on this table")));
     }
 }

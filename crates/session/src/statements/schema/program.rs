@@ -175,6 +175,9 @@ impl Session {
                     .try_for_each(|variable| row_column(table, variable).map(drop))?;
             }
         }
+        if let (Some(old), None) = (old, &new) {
+            Box::pin(self.forget_routine(old.kind, database.name.as_str(), old.name.as_str())).await?;
+        }
         let old = old.map(|old| (old.kind, old.name.clone(), old.id));
         let kind = JobKind::ChangeProgram { old, new: new.map(Box::new), position: position.unwrap_or(0) };
         self.run_planned_job(kind, database, table, table.map(|table| table.update_ts), sql).await

@@ -9,6 +9,7 @@ const REPLICA_READ: &[&str] =
 
 pub(super) const WORKING: &[Definition] = &[
     var("activate_all_roles_on_login", Global, Bool, "OFF"),
+    var("allow_auto_random_explicit_insert", Both, Bool, "OFF"),
     var("auto_increment_increment", Both, Int(1, 65535), "1"),
     var("auto_increment_offset", Both, Int(1, 65535), "1"),
     var("autocommit", Both, Bool, "ON"),
@@ -42,6 +43,7 @@ pub(super) const WORKING: &[Definition] = &[
     var("last_plan_from_cache", Session, Kind::Computed, "0"),
     var("lc_time_names", Both, Text, "en_US"),
     var("local_infile", Global, Bool, "ON"),
+    var("lock_wait_timeout", Both, Int(1, YEAR), "31536000"),
     var("max_allowed_packet", Both, Int(1024, 1_073_741_824), "67108864"),
     var("max_connections", Global, Int(0, 100_000), "0"),
     var("max_execution_time", Both, Int(0, U32), "0"),
@@ -98,6 +100,8 @@ pub(super) const WORKING: &[Definition] = &[
     var("tidb_session_plan_cache_size", Both, Int(1, 100_000), "100"),
     var("tidb_snapshot", Session, Text, ""),
     var("tidb_super_read_only", Global, Bool, "OFF"),
+    var("tidb_ttl_delete_batch_size", Global, Int(1, 10240), "100"),
+    var("tidb_ttl_job_enable", Global, Bool, "ON"),
     var("tidb_txn_mode", Both, Enum(&["pessimistic", "optimistic", ""]), "pessimistic"),
     var("tidb_wait_split_region_finish", Session, Bool, "ON"),
     var("tidb_wait_split_region_timeout", Session, Int(1, 2_147_483_647), "300"),

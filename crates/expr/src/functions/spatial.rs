@@ -1,0 +1,325 @@
+//! The spatial functions: arguments and results. `tidewater-spatial` computes.
+
+use tidewater_spatial::derive::{self, Overlay};
+use tidewater_spatial::{
+    self as spatial, Relation, Shape, SpatialError, is_geographic, measure, part, swap_axes,
+};
+use tidewater_types::{Datum, ErrorCode, EvalType, FieldType, Geometry, GeometryKind as Kind, TypeCode};
+
+use super::string::bytes;
+use crate::error::ExprError;
+use crate::registry::{CallContext, FunctionDef, Inference, Kernel, VARIADIC};
+
+/// A line has names, least and most arguments, their types (the last one repeats), the result's type and the body.
+macro_rules! functions {
+    ($($($name:literal)|+, $least:literal..=$most:expr, $args:tt, $result:expr, $body:expr;)*) => {
+        &[$($(FunctionDef::new(
+            $name,
+            $least,
+            $most,
+            |i| Ok(infer(i, &$args, $result)),
+            Kernel::Strict(|call, args| run(call, args, $body)),
+        ),)+)*]
+    };
+}
+
+#[derive(Clone, Copy)]
+enum Type {
+    Geom,
+    Bytes,
+    Text,
+    Int,
+    Real,
+    Json,
+}
+use Type::{Bytes, Geom, Int, Json, Real, Text};
+
+pub(crate) const FUNCTIONS: &[FunctionDef] = functions! {
+    "st_geomfromtext" | "st_geometryfromtext" | "st_pointfromtext" | "st_linefromtext" | "st_linestringfromtext"
+        | "st_polyfromtext" | "st_polygonfromtext" | "st_mpointfromtext" | "st_multipointfromtext" | "st_mlinefromtext"
+        | "st_multilinestringfromtext" | "st_mpolyfromtext" | "st_multipolygonfromtext" | "st_geomcollfromtext"
+        | "st_geometrycollectionfromtext" | "geomfromtext", 1..=3, [Text, Int, Text], Geom, from_text;
+    "st_geomfromwkb" | "st_geometryfromwkb" | "st_pointfromwkb" | "st_linefromwkb" | "st_linestringfromwkb"
+        | "st_polyfromwkb" | "st_polygonfromwkb" | "st_mpointfromwkb" | "st_multipointfromwkb" | "st_mlinefromwkb"
+        | "st_multilinestringfromwkb" | "st_mpolyfromwkb" | "st_multipolygonfromwkb" | "st_geomcollfromwkb"
+        | "st_geometrycollectionfromwkb", 1..=3, [Bytes, Int, Text], Geom, from_wkb;
+    "st_geomfromgeojson", 1..=3, [Json, Int], Geom, from_geojson;
+    "st_astext" | "st_aswkt", 1..=2, [Geom, Text], Text, |a| Ok(text(&spatial::to_wkt(&a.written()?.shape)));
+    "st_asbinary" | "st_aswkb", 1..=2, [Geom, Text], Bytes, |a| Ok(Datum::Bytes(a.written()?.to_bytes().split_off(4)));
+    "st_asgeojson", 1..=3, [Geom, Int], Json, to_geojson;
+    "point", 2..=2, [Real], Geom, |a| stored(Geometry { srid: 0, shape: Shape::Point((a.real(0), a.real(1)).into()) });
+    "linestring" | "polygon" | "multipoint" | "multilinestring" | "multipolygon", 1..=VARIADIC, [Geom], Geom, assemble;
+    "geomcollection" | "geometrycollection", 0..=VARIADIC, [Geom], Geom, assemble;
+
+    "st_srid", 1..=2, [Geom, Int], Int, srid;
+    "st_x" | "st_y" | "st_latitude" | "st_longitude", 1..=2, [Geom, Real], Real, coordinate;
+    "st_geometrytype", 1..=1, [Geom], Text, |a| Ok(text(Kind::of(&a.shape()?).name()));
+    "st_dimension", 1..=1, [Geom], Int, |a| Ok(int(part::dimension(&a.shape()?)));
+    "st_isempty", 1..=1, [Geom], Int, |a| Ok(Datum::Int(part::dimension(&a.shape()?).is_none().into()));
+    "st_isclosed", 1..=1, [Geom], Int, |a| Ok(int(part::is_closed(&a.shape()?)));
+    "st_isvalid", 1..=1, [Geom], Int, |a| Ok(Datum::Int(measure::is_valid(&a.shape()?).into()));
+    "st_validate", 1..=1, [Geom], Geom, |a| a.derived(|own| Ok(Some(own.shape).filter(measure::is_valid)));
+    "st_numpoints", 1..=1, [Geom], Int, |a| a.count(part::points);
+    "st_numinteriorrings" | "st_numinteriorring", 1..=1, [Geom], Int, |a| a.count(part::interiors);
+    "st_numgeometries", 1..=1, [Geom], Int, |a| a.count(Geometry::members);
+    "st_pointn", 2..=2, [Geom, Int], Geom, |a| a.nth(part::points);
+    "st_interiorringn", 2..=2, [Geom, Int], Geom, |a| a.nth(part::interiors);
+    "st_geometryn", 2..=2, [Geom, Int], Geom, |a| a.nth(Geometry::members);
+    "st_startpoint", 1..=1, [Geom], Geom, |a| a.nth(part::points);
+    "st_endpoint", 1..=1, [Geom], Geom, |a| a.derived(|own| Ok(part::points(&own.shape).and_then(|mut all| all.pop())));
+    "st_exteriorring", 1..=1, [Geom], Geom, |a| a.derived(|own| Ok(part::exterior(&own.shape)));
+
+    "st_length", 1..=1, [Geom], Real, |a| real(measure::length(&a.geometry(0)?));
+    "st_area", 1..=1, [Geom], Real, |a| real(Some(measure::area(&a.geometry(0)?)?));
+    "st_distance", 2..=2, [Geom], Real, |a| real(measure::distance(&a.geometry(0)?, &a.geometry(1)?)?);
+    "st_distance_sphere", 2..=3, [Geom, Geom, Real], Real, distance_on_sphere;
+    "st_contains" | "st_crosses" | "st_disjoint" | "st_equals" | "st_intersects" | "st_overlaps" | "st_touches"
+        | "st_within" | "mbrcontains" | "mbrcoveredby" | "mbrcovers" | "mbrdisjoint" | "mbrequals" | "mbrintersects"
+        | "mbroverlaps" | "mbrtouches" | "mbrwithin", 2..=2, [Geom], Int, relation;
+
+    "st_envelope", 1..=1, [Geom], Geom, |a| a.derived(|own| Ok(Some(derive::envelope(&own.shape))));
+    "st_makeenvelope", 2..=2, [Geom], Geom, |a| a.assembled(Kind::MultiPoint, derive::envelope);
+    "st_swapxy", 1..=1, [Geom], Geom, |a| stored(swap_axes(a.geometry(0)?));
+    "st_centroid", 1..=1, [Geom], Geom, |a| a.derived(|own| derive::centroid(&own));
+    "st_convexhull", 1..=1, [Geom], Geom, |a| a.derived(|own| derive::convex_hull(&own));
+    "st_buffer", 2..=2, [Geom, Real], Geom, |a| a.derived(|own| derive::buffer(&own, a.real(1)).map(Some));
+    "st_union", 2..=2, [Geom], Geom, |a| a.overlay(Overlay::Union);
+    "st_intersection", 2..=2, [Geom], Geom, |a| a.overlay(Overlay::Intersection);
+    "st_difference", 2..=2, [Geom], Geom, |a| a.overlay(Overlay::Difference);
+    "st_symdifference", 2..=2, [Geom], Geom, |a| a.overlay(Overlay::Xor);
+};
+
+fn infer(i: &mut Inference<'_>, args: &[Type], result: Type) -> FieldType {
+    for position in 0..i.args.len() {
+        let eval_type = match args[position.min(args.len() - 1)] {
+            Geom | Bytes | Text => EvalType::String,
+            Int => EvalType::Int,
+            Real => EvalType::Real,
+            Json => EvalType::Json,
+        };
+        i.cast(position, eval_type);
+    }
+    // With a second argument, what tells a property sets it.
+    let result = if i.args.len() == 2 && matches!((args, result), ([Geom, Int], Int) | ([Geom, Real], Real)) {
+        Geom
+    } else {
+        result
+    };
+    let field_type = match result {
+        Geom => FieldType::geometry(Kind::Geometry, None),
+        Bytes => FieldType::binary_string(),
+        Text => FieldType::new(TypeCode::LongBlob).with_collation(i.ctx.collation),
+        Int => FieldType::int(),
+        Real => FieldType::double(),
+        Json => FieldType::json(),
+    };
+    i.collation = field_type.collation;
+    field_type
+}
+
+enum Failure {
+    Spatial(SpatialError),
+    WrongArguments,
+}
+
+impl From<SpatialError> for Failure {
+    fn from(error: SpatialError) -> Self {
+        Self::Spatial(error)
+    }
+}
+
+type Outcome = Result<Datum, Failure>;
+
+fn run(call: &CallContext<'_>, values: &[Datum], body: fn(Args<'_>) -> Outcome) -> Result<Datum, ExprError> {
+    let function = call.call.function.name;
+    call.eval.check_killed()?;
+    body(Args { function, values }).map_err(|failure| match failure {
+        Failure::Spatial(error) => ExprError::Refused(Box::new(error.to_sql_error(function))),
+        Failure::WrongArguments => ExprError::refused(ErrorCode::WrongArguments, &[&function]),
+    })
+}
+
+#[derive(Clone, Copy)]
+struct Args<'a> {
+    function: &'a str,
+    values: &'a [Datum],
+}
+
+impl Args<'_> {
+    fn geometry(self, position: usize) -> Result<Geometry, SpatialError> {
+        Geometry::from_bytes(bytes(&self.values[position])).ok_or(SpatialError::Invalid)
+    }
+
+    fn shape(self) -> Result<Shape, SpatialError> {
+        Ok(self.geometry(0)?.shape)
+    }
+
+    fn real(self, position: usize) -> f64 {
+        if let Datum::Double(number) = self.values[position] { number } else { 0.0 }
+    }
+
+    fn number<T: TryFrom<i64>>(self, position: usize, default: T) -> Result<T, Failure> {
+        self.values
+            .get(position)
+            .map_or(Some(default), |value| value.as_i64()?.try_into().ok())
+            .ok_or(Failure::WrongArguments)
+    }
+
+    /// Between the order of axes that is stored and the one that the option at `position` asks for.
+    fn reordered(self, geometry: Geometry, position: usize) -> Result<Geometry, Failure> {
+        let option = self
+            .values
+            .get(position)
+            .map(|option| String::from_utf8_lossy(bytes(option)).to_lowercase().replace(' ', ""));
+        let is_latitude_first = match option.as_deref() {
+            None | Some("" | "axis-order=lat-long" | "axis-order=srid-defined") => {
+                is_geographic(geometry.srid)
+            }
+            Some("axis-order=long-lat") => false,
+            Some(_) => return Err(Failure::WrongArguments),
+        };
+        Ok(if is_latitude_first { swap_axes(geometry) } else { geometry })
+    }
+
+    fn written(self) -> Result<Geometry, Failure> {
+        self.reordered(self.geometry(0)?, 1)
+    }
+
+    /// What was read, if it is of the type in the function's name.
+    fn read(self, geometry: Geometry) -> Outcome {
+        let wanted = match self.function.trim_start_matches("st_").split("from").next().unwrap_or_default() {
+            "line" => Kind::LineString,
+            "poly" => Kind::Polygon,
+            "mpoint" => Kind::MultiPoint,
+            "mline" => Kind::MultiLineString,
+            "mpoly" => Kind::MultiPolygon,
+            "geomcoll" => Kind::GeomCollection,
+            name => Kind::from_name(name).unwrap_or(Kind::Geometry),
+        };
+        if !wanted.holds(&geometry.shape) {
+            return Err(SpatialError::Unexpected(wanted, Kind::of(&geometry.shape)).into());
+        }
+        stored(self.reordered(geometry, 2)?)
+    }
+
+    /// A new shape in the reference system of the first argument.
+    fn derived(self, derive: impl FnOnce(Geometry) -> Result<Option<Shape>, SpatialError>) -> Outcome {
+        let geometry = self.geometry(0)?;
+        let srid = geometry.srid;
+        derive(geometry)?.map_or(Ok(Datum::Null), |shape| stored(Geometry { srid, shape }))
+    }
+
+    fn count(self, parts: fn(&Shape) -> Option<Vec<Shape>>) -> Outcome {
+        Ok(int(parts(&self.shape()?).map(|parts| parts.len() as i64)))
+    }
+
+    fn nth(self, parts: fn(&Shape) -> Option<Vec<Shape>>) -> Outcome {
+        let position = self.number(1, 1usize).ok().and_then(|number| number.checked_sub(1));
+        self.derived(|own| Ok(parts(&own.shape).and_then(|parts| parts.into_iter().nth(position?))))
+    }
+
+    fn overlay(self, operation: Overlay) -> Outcome {
+        self.derived(|own| derive::overlay(operation, &own, &self.geometry(1)?).map(Some))
+    }
+
+    fn assembled(self, kind: Kind, finish: fn(&Shape) -> Shape) -> Outcome {
+        let parts =
+            (0..self.values.len()).map(|position| self.geometry(position)).collect::<Result<Vec<_>, _>>()?;
+        let srid = parts.first().map_or(0, |first| first.srid);
+        if let Some(other) = parts.iter().find(|part| part.srid != srid) {
+            return Err(SpatialError::DifferentSrids(srid, other.srid).into());
+        }
+        let shape = part::assemble(kind, parts.into_iter().map(|part| part.shape).collect())
+            .ok_or(Failure::WrongArguments)?;
+        stored(Geometry { srid, shape: finish(&shape) })
+    }
+}
+
+fn stored(geometry: Geometry) -> Outcome {
+    spatial::check_coordinates(&geometry)?;
+    let bytes = geometry.to_bytes();
+    Geometry::from_bytes(&bytes).ok_or(SpatialError::Invalid)?;
+    Ok(Datum::Bytes(bytes))
+}
+
+fn text(text: &str) -> Datum {
+    Datum::Bytes(text.into())
+}
+
+fn int(number: Option<impl Into<i64>>) -> Datum {
+    number.map_or(Datum::Null, |number| Datum::Int(number.into()))
+}
+
+fn real(number: Option<f64>) -> Outcome {
+    if number.is_none_or(f64::is_finite) {
+        Ok(number.map_or(Datum::Null, Datum::Double))
+    } else {
+        Err(SpatialError::Invalid.into())
+    }
+}
+
+fn from_text(a: Args<'_>) -> Outcome {
+    a.read(spatial::from_wkt(&String::from_utf8_lossy(bytes(&a.values[0])), a.number(1, 0)?)?)
+}
+
+fn from_wkb(a: Args<'_>) -> Outcome {
+    a.read(Geometry::from_wkb(bytes(&a.values[0]), a.number(1, 0)?).ok_or(SpatialError::Invalid)?)
+}
+
+fn from_geojson(a: Args<'_>) -> Outcome {
+    let (Datum::Json(document), option @ 1..=4) = (&a.values[0], a.number(1, 1u8)?) else {
+        return Err(Failure::WrongArguments);
+    };
+    let geometry = spatial::from_geojson(document.as_ref(), if option == 1 { 2 } else { usize::MAX })?;
+    stored(Geometry { srid: a.number(2, geometry.srid)?, ..geometry })
+}
+
+fn to_geojson(a: Args<'_>) -> Outcome {
+    let options @ 0..8 = a.number(2, 0)? else { return Err(Failure::WrongArguments) };
+    Ok(Datum::Json(spatial::to_geojson(&a.geometry(0)?, a.number(1, usize::MAX)?, options).to_json()))
+}
+
+fn assemble(a: Args<'_>) -> Outcome {
+    a.assembled(Kind::from_name(a.function).expect("these functions are named after types"), Shape::clone)
+}
+
+fn srid(a: Args<'_>) -> Outcome {
+    let geometry = a.geometry(0)?;
+    if a.values.len() == 1 {
+        Ok(Datum::Int(geometry.srid.into()))
+    } else {
+        stored(Geometry { srid: a.number(1, 0)?, ..geometry })
+    }
+}
+
+fn coordinate(a: Args<'_>) -> Outcome {
+    let Geometry { srid, shape } = a.geometry(0)?;
+    let Shape::Point(mut point) = shape else {
+        return Err(SpatialError::Unexpected(Kind::Point, Kind::of(&shape)).into());
+    };
+    // X is the first axis, which on the globe is the latitude.
+    let coordinate = match (a.function, is_geographic(srid)) {
+        ("st_x", false) | ("st_y" | "st_longitude", true) => &mut point.0.x,
+        ("st_y", false) | (_, true) => &mut point.0.y,
+        _ => return Err(SpatialError::NotGeographic(srid).into()),
+    };
+    if a.values.len() == 1 {
+        return Ok(Datum::Double(*coordinate));
+    }
+    *coordinate = a.real(1);
+    stored(Geometry { srid, shape: point.into() })
+}
+
+fn distance_on_sphere(a: Args<'_>) -> Outcome {
+    let radius = (a.values.len() > 2).then(|| a.real(2));
+    if radius.is_some_and(|radius| radius <= 0.0) {
+        return Err(Failure::WrongArguments);
+    }
+    real(measure::distance_on_sphere(&a.geometry(0)?, &a.geometry(1)?, radius)?)
+}
+
+fn relation(a: Args<'_>) -> Outcome {
+    let relation = Relation::of_function(a.function).expect("these functions are named after relations");
+    let holds = if a.function.starts_with("mbr") { Relation::holds_of_bounds } else { Relation::holds };
+    Ok(int(holds(relation, &a.geometry(0)?, &a.geometry(1)?)?))
+}

@@ -1,0 +1,69 @@
+//! The way into a table by an index on the elements of a JSON array: the rows that have one of some elements. The
+//! conditions are tried on these.
+
+use tidewater_catalog::IndexInfo;
+use tidewater_expr::{Expr, array_keys};
+use tidewater_types::{Datum, JsonType};
+
+use super::Optimizer;
+use super::computed::depends_on_zone;
+use super::paths::{Path, key_of};
+use crate::expr_tools::{as_call, call, operands, same};
+use crate::logical::{ComputedColumn, DataSource};
+use crate::physical::ScanColumn;
+
+impl Optimizer<'_> {
+    /// `None` unless a condition asks for an element: rows with empty arrays have no entries.
+    pub(super) fn multi_valued_path(&self, source: &DataSource, index: &IndexInfo) -> Option<Path> {
+        let part = index.columns.iter().find(|part| source.table.info.columns[part.offset].is_array)?;
+        let array =
+            source.computed.iter().find(|own| own.offset == part.offset && !depends_on_zone(&own.expr))?;
+        let any_of = |condition| {
+            operands(condition, "or").into_iter().map(|one| elements(one, array)).collect::<Option<Vec<_>>>()
+        };
+        let keys =
+            source.conditions.iter().filter_map(any_of).map(|keys| keys.concat()).min_by_key(Vec::len)?;
+        let keys = keys
+            .into_iter()
+            .map(|value| Expr::Literal { value, field_type: array.column.field_type.clone() });
+
+        let mut named = source.clone();
+        named.conditions.push(
+            call("in", [Expr::Column(array.column.clone())].into_iter().chain(keys).collect(), self.eval)
+                .ok()?,
+        );
+        named.all_columns = source
+            .all_columns
+            .iter()
+            .cloned()
+            .chain([(ScanColumn::Column(part.offset), array.column.clone())])
+            .collect();
+        let key = Some(key_of(&named, index)).filter(|key| !key.is_empty())?;
+        let path = self.path(&named, Some(index.clone()), key, false);
+        // Without a key it neither orders rows nor stands in for columns.
+        path.is_restricted.then(|| Path { key: Vec::new(), filters: source.conditions.clone(), ..path })
+    }
+}
+
+/// Keys of which a row has one at least if it fulfils the condition.
+fn elements(condition: &Expr, array: &ComputedColumn) -> Option<Vec<Datum>> {
+    let (name, value, document) = match as_call(condition)? {
+        (
+            name @ ("json_memberof" | "json_overlaps"),
+            [Expr::Literal { value: Datum::Json(value), .. }, document],
+        )
+        | (
+            name @ ("json_contains" | "json_overlaps"),
+            [document, Expr::Literal { value: Datum::Json(value), .. }],
+        ) => (name, value.as_ref(), document),
+        _ => return None,
+    };
+    if !same(document, &array.expr) || (name == "json_memberof" && value.json_type() == JsonType::Array) {
+        return None;
+    }
+    let mut keys = array_keys(value, &array.column.field_type).ok()?;
+    if name == "json_contains" {
+        keys.truncate(1);
+    }
+    (!keys.is_empty()).then_some(keys)
+}

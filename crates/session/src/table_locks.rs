@@ -1,0 +1,166 @@
+//! The locks of LOCK TABLES, among the sessions of one SQL node.
+//!
+//! A transaction *claims* the tables that it writes until it ends, and a lock waits for these claims. Readers claim
+//! nothing, since they keep their snapshots; they only wait while a table is locked for writing. A session takes all its
+//! locks at once and never waits while it has any, so there are no deadlocks. Tables go by name: TRUNCATE keeps a lock.
+//!
+//! Hot path: without locks a reader loads one number, and a writer takes one mutex to claim and one to let go.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+/// A table with its database, as the catalog spells them.
+pub(crate) type TableName = (Arc<str>, Arc<str>);
+pub(crate) type Tables = BTreeMap<TableName, Mode>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Mode {
+    Read,
+    Write,
+}
+
+#[derive(Default)]
+pub(crate) struct TableLocks {
+    state: Mutex<State>,
+    /// The length of [`State::requests`].
+    request_count: AtomicUsize,
+    /// Counts the locks that were granted or released.
+    version: AtomicU64,
+    changed: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    /// In the order of arrival.
+    requests: Vec<Request>,
+    claims: BTreeMap<TableName, usize>,
+}
+
+struct Request {
+    connection: u64,
+    tables: Tables,
+    is_granted: bool,
+}
+
+/// The locks of a session, or its place in the queue, until it is dropped.
+pub(crate) struct Held {
+    locks: Arc<TableLocks>,
+    connection: u64,
+    pub(crate) tables: Tables,
+}
+
+/// Keeps locks away from tables until it is dropped.
+pub(crate) struct Claim {
+    locks: Arc<TableLocks>,
+    pub(crate) tables: Vec<TableName>,
+}
+
+/// Which requests of others hold a statement back.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum GivesWay {
+    /// Also those that wait, which would otherwise starve.
+    ToAll,
+    /// One that waits may be waiting for this session.
+    ToGranted,
+}
+
+impl Request {
+    fn conflict<'t>(&self, wanted: &'t Tables) -> Option<&'t TableName> {
+        let conflicts = |(name, mode): &(&TableName, &Mode)| {
+            self.tables.get(*name).is_some_and(|own| *own.max(mode) == Mode::Write)
+        };
+        wanted.iter().find(conflicts).map(|(name, _)| name)
+    }
+}
+
+impl TableLocks {
+    pub(crate) fn is_idle(&self) -> bool {
+        self.request_count.load(Ordering::SeqCst) == 0
+    }
+
+    pub(crate) fn version(&self) -> u64 {
+        self.version.load(Ordering::SeqCst)
+    }
+
+    /// Waits for earlier requests that conflict, and for the transactions that have written to the tables.
+    pub(crate) async fn lock(self: &Arc<Self>, connection: u64, tables: Tables) -> Held {
+        self.request_count.fetch_add(1, Ordering::SeqCst);
+        self.state.lock().requests.push(Request { connection, tables: tables.clone(), is_granted: false });
+        let held = Held { locks: Arc::clone(self), connection, tables };
+        self.until(|| {
+            let State { requests, claims } = &mut *self.state.lock();
+            let first = requests.iter_mut().find(|request| {
+                request.connection == connection || request.conflict(&held.tables).is_some()
+            })?;
+            let is_free =
+                first.connection == connection && !held.tables.keys().any(|name| claims.contains_key(name));
+            is_free.then(|| first.is_granted = true)
+        })
+        .await;
+        self.version.fetch_add(1, Ordering::SeqCst);
+        held
+    }
+
+    /// Lets a statement in, or names a table that another session has locked.
+    pub(crate) fn try_enter<'t>(
+        self: &Arc<Self>,
+        connection: u64,
+        wanted: &'t Tables,
+        gives_way: GivesWay,
+    ) -> Result<Claim, &'t TableName> {
+        let mut state = self.state.lock();
+        let counts = |request: &&Request| {
+            request.connection != connection && (request.is_granted || gives_way == GivesWay::ToAll)
+        };
+        if let Some(name) = state.requests.iter().filter(counts).find_map(|request| request.conflict(wanted))
+        {
+            return Err(name);
+        }
+        let tables: Vec<_> =
+            wanted.iter().filter(|(_, mode)| **mode == Mode::Write).map(|(name, _)| name.clone()).collect();
+        tables.iter().for_each(|name| *state.claims.entry(name.clone()).or_default() += 1);
+        Ok(Claim { locks: Arc::clone(self), tables })
+    }
+
+    /// Tries again after each change.
+    pub(crate) async fn until<T>(&self, mut attempt: impl FnMut() -> Option<T>) -> T {
+        loop {
+            let changed = self.changed.notified();
+            if let Some(done) = attempt() {
+                return done;
+            }
+            changed.await;
+        }
+    }
+}
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        self.locks.version.fetch_add(1, Ordering::SeqCst);
+        self.locks.state.lock().requests.retain(|request| request.connection != self.connection);
+        self.locks.request_count.fetch_sub(1, Ordering::SeqCst);
+        self.locks.changed.notify_waiters();
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        if self.tables.is_empty() {
+            return;
+        }
+        let mut state = self.locks.state.lock();
+        for name in &self.tables {
+            match state.claims.get_mut(name) {
+                Some(count @ 2..) => *count -= 1,
+                _ => _ = state.claims.remove(name),
+            }
+        }
+        if !state.requests.is_empty() {
+            self.locks.changed.notify_waiters();
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Privileges on columns and on single routines.
+
+use crate::harness::{Regions, account, code, open, root};
+use crate::nodes::{must, values};
+
+#[tokio::test]
+async fn a_column_without_a_grant_cannot_be_reached() {
+    let database = open(Regions::One).await;
+    let mut admin = root(&database);
+    let setup = "CREATE TABLE staff (id INT PRIMARY KEY, name TEXT, pay INT, note TEXT, FULLTEXT (note));
+        INSERT INTO staff VALUES (1, 'a', 10, 'word'); CREATE TABLE own (pay INT);
+        CREATE SQL SECURITY INVOKER VIEW v AS SELECT pay FROM staff;
+        CREATE USER clerk; GRANT ALL ON own TO clerk; GRANT SELECT ON v TO clerk;
+        GRANT SELECT (id, NAME), UPDATE (name), INSERT (id, name) ON staff TO clerk";
+    must(&mut admin, setup).await;
+    let mut clerk = account(&database, "clerk");
+    for sql in [
+        "SELECT name FROM staff WHERE id = 1",
+        "SELECT COUNT(*) FROM staff",
+        "SELECT * FROM (SELECT id FROM staff) d, own",
+        "UPDATE staff SET name = 'b' WHERE id = 1",
+        "INSERT INTO staff (id, name) VALUES (2, 'c') ON DUPLICATE KEY UPDATE name = 'd'",
+        "PREPARE s FROM 'SELECT name FROM staff WHERE id = 1'; EXECUTE s",
+    ] {
+        assert_eq!(code(&mut clerk, sql).await, 0, "{sql}");
+    }
+    for sql in [
+        "SELECT * FROM staff",
+        "SELECT pay FROM staff WHERE id = 1",
+        "TABLE staff",
+        "SELECT * FROM v",
+        "SELECT id FROM staff WHERE pay > 5",
+        "SELECT id FROM staff ORDER BY pay",
+        "SELECT COUNT(*) FROM staff GROUP BY pay",
+        "SELECT id FROM staff GROUP BY id HAVING MAX(pay) > 1",
+        "SELECT RANK() OVER (ORDER BY pay) FROM staff",
+        "SELECT id FROM staff NATURAL JOIN own",
+        "SELECT id FROM own JOIN staff USING (pay)",
+        "SELECT (SELECT s.pay) FROM staff s",
+        "WITH c AS (SELECT * FROM staff) SELECT id FROM c",
+        "SELECT id FROM staff WHERE MATCH (note) AGAINST ('word')",
+        "SET @p = (SELECT MAX(pay) FROM staff)",
+        "INSERT INTO own SELECT pay FROM staff",
+        "UPDATE staff SET name = pay",
+        "UPDATE staff SET pay = 1 WHERE id = 1",
+        "UPDATE own, staff SET own.pay = staff.pay",
+        "INSERT INTO staff VALUES (3, 'c', 1, '')",
+        "INSERT INTO staff SET id = 3, pay = 1",
+        "INSERT INTO staff (id) VALUES (1) ON DUPLICATE KEY UPDATE name = pay",
+        "INSERT INTO staff (id) VALUES (1) ON DUPLICATE KEY UPDATE pay = 1",
+        "REPLACE INTO staff (id) VALUES (1)",
+        "DELETE FROM staff",
+        "CHECKSUM TABLE staff",
+    ] {
+        let code = code(&mut clerk, sql).await;
+        assert!(matches!(code, 1142 | 1143 | 1356), "{sql}: {code}");
+    }
+    must(&mut admin, "REVOKE SELECT (name) ON staff FROM clerk").await;
+    assert_eq!(code(&mut clerk, "EXECUTE s").await, 1143);
+    must(&mut admin, "RENAME USER clerk TO aide").await;
+    let listed = "SELECT DISTINCT User FROM mysql.columns_priv";
+    assert_eq!(values(&mut admin, listed).await, "aide");
+    must(&mut admin, "DROP USER aide").await;
+    assert_eq!(values(&mut admin, listed).await, "");
+}
+
+#[tokio::test]
+async fn a_grant_on_a_routine_is_for_that_routine_only() {
+    let database = open(Regions::One).await;
+    let mut admin = root(&database);
+    let setup =
+        "CREATE PROCEDURE p() DO 1; CREATE PROCEDURE q() DO 1; CREATE FUNCTION p() RETURNS INT RETURN 1;
+        CREATE USER caller; GRANT EXECUTE ON PROCEDURE test.p TO caller";
+    must(&mut admin, setup).await;
+    assert!(
+        values(&mut admin, "SHOW GRANTS FOR caller").await.contains("GRANT EXECUTE ON PROCEDURE `test`.`p`")
+    );
+    let mut caller = account(&database, "caller");
+    for (sql, expected) in
+        [("CALL p()", 0), ("CALL q()", 1370), ("SELECT p()", 1370), ("DROP PROCEDURE p", 1370)]
+    {
+        assert_eq!(code(&mut caller, sql).await, expected, "{sql}");
+    }
+    must(&mut admin, "DROP PROCEDURE p; CREATE PROCEDURE p() DO 2").await;
+    assert_eq!(code(&mut caller, "CALL p()").await, 1370);
+}

@@ -1,0 +1,105 @@
+//! LOCK TABLES between sessions, in paused time.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::sleep;
+
+use crate::harness::code;
+use crate::nodes::{Cluster, Sql, calm, must, simulate, values};
+
+async fn node() -> Sql {
+    let node = Cluster::new(1, calm()).await.sql(1).await;
+    let tables =
+        "CREATE TABLE t (id INT PRIMARY KEY, n INT); INSERT INTO t VALUES (1, 0); CREATE TABLE u (n INT);
+        CREATE VIEW v AS SELECT * FROM t; CREATE PROCEDURE p() UPDATE t SET n = n + 1";
+    must(&mut node.session(), tables).await;
+    node
+}
+
+#[test]
+fn a_lock_keeps_out_what_conflicts_with_it() {
+    simulate(1, async {
+        let node = node().await;
+        let (mut holder, mut other) = (node.session(), node.session());
+        must(
+            &mut other,
+            "SET lock_wait_timeout = 1; PREPARE s FROM 'UPDATE t SET n = 1 WHERE id = 1'; EXECUTE s",
+        )
+        .await;
+        for (sql, under_read, under_write) in [
+            ("INSERT INTO u VALUES (1)", 0, 0),
+            ("SELECT * FROM t WHERE id = 1", 0, 1205),
+            ("SELECT * FROM v", 0, 1205),
+            ("INSERT INTO u SELECT n FROM t", 0, 1205),
+            ("LOCK TABLES t READ; UNLOCK TABLES", 0, 1205),
+            ("LOCK TABLES t WRITE", 1205, 1205),
+            ("INSERT INTO T VALUES (2, 0)", 1205, 1205),
+            ("DELETE FROM v", 1205, 1205),
+            ("EXECUTE s", 1205, 1205),
+            ("CALL p()", 1205, 1205),
+            ("TRUNCATE t", 1205, 1205),
+            ("ALTER TABLE t ADD c INT", 1205, 1205),
+            ("DROP TABLE t", 1205, 1205),
+        ] {
+            for (mode, expected) in [("READ", under_read), ("WRITE", under_write)] {
+                must(&mut holder, &format!("LOCK TABLES t {mode}")).await;
+                assert_eq!(code(&mut other, sql).await, expected, "{sql} under {mode}");
+            }
+        }
+        assert_eq!(code(&mut holder, "LOCK TABLES t READ; DELETE FROM t").await, 1099);
+        holder.close().await;
+        assert_eq!(code(&mut other, "DELETE FROM t").await, 0);
+    });
+}
+
+#[test]
+fn a_lock_waits_for_transactions_that_have_written() {
+    simulate(2, async {
+        let node = node().await;
+        let mut writer = node.session();
+        must(&mut writer, "BEGIN; UPDATE t SET n = 1").await;
+        let locker = node.spawn("LOCK TABLES t READ, u WRITE; INSERT INTO u SELECT n FROM t");
+        sleep(Duration::from_secs(2)).await;
+        must(&mut writer, "UPDATE t SET n = 2; COMMIT").await;
+        locker.await.unwrap().unwrap();
+        assert_eq!(values(&mut writer, "SELECT n FROM u").await, "2");
+    });
+}
+
+#[test]
+fn a_wait_ends_with_kill() {
+    simulate(3, async {
+        let node = node().await;
+        let (mut holder, mut waiter) = (node.session(), node.session());
+        let kill = format!("KILL QUERY {}", values(&mut waiter, "SELECT CONNECTION_ID()").await);
+        must(&mut holder, "LOCK TABLES t WRITE").await;
+        for sql in ["LOCK TABLES t WRITE", "SELECT * FROM t"] {
+            let killing = async {
+                sleep(Duration::from_secs(2)).await;
+                must(&mut holder, &kill).await
+            };
+            assert_eq!(tokio::join!(code(&mut waiter, sql), killing).0, 1317, "{sql}");
+        }
+        assert_eq!(code(&mut holder, "UNLOCK TABLES; DELETE FROM t").await, 0);
+    });
+}
+
+#[test]
+fn reading_and_writing_under_a_lock_loses_no_update() {
+    simulate(4, async {
+        let node = node().await;
+        let add = |client| {
+            match client % 3 {
+            0 => "UPDATE t SET n = n + 1",
+            1 => "LOCK TABLES t WRITE, u READ; SELECT n INTO @n FROM t; UPDATE t SET n = @n + 1; UNLOCK TABLES",
+            _ => "SET autocommit = 0; LOCK TABLES u WRITE, t WRITE; SELECT n INTO @n FROM t; UPDATE t SET n = @n + 1;
+                UNLOCK TABLES",
+        }
+        };
+        for done in join_all((0..30).map(|client| node.spawn(add(client)))).await {
+            done.unwrap().unwrap();
+        }
+        assert_eq!(values(&mut node.session(), "SELECT n FROM t").await, "30");
+    });
+}

@@ -1,0 +1,88 @@
+//! Sequences, global indexes and times to live, with several SQL nodes and the clock.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::sleep;
+
+use crate::harness::code;
+use crate::nodes::{Cluster, Sql, calm, must, simulate, values};
+
+async fn two_nodes(setup: &str) -> [Sql; 2] {
+    let cluster = Cluster::new(1, calm()).await;
+    let nodes = [cluster.sql(1).await, cluster.sql(2).await];
+    must(&mut nodes[0].session(), setup).await;
+    nodes
+}
+
+#[test]
+fn rows_expire_unless_they_are_needed_or_jobs_are_off() {
+    simulate(1, async {
+        let setup = "SET GLOBAL tidb_ttl_job_enable = OFF, GLOBAL tidb_ttl_delete_batch_size = 2;
+            CREATE TABLE t (k VARCHAR(9) COLLATE utf8mb4_general_ci PRIMARY KEY, seen DATETIME, KEY (seen))
+                TTL = seen + INTERVAL 1 DAY;
+            INSERT INTO t VALUES ('A''', 20200101), ('b', 20200101), ('c', 20200101), ('kept', 20200101),
+                ('new', NOW()), ('none', NULL);
+            CREATE TABLE child (k VARCHAR(9) COLLATE utf8mb4_general_ci, FOREIGN KEY (k) REFERENCES t (k));
+            INSERT INTO child VALUES ('kept');
+            CREATE TABLE heap (n INT, seen DATE) TTL = seen + INTERVAL 1 MONTH PARTITION BY HASH (n) PARTITIONS 2;
+            INSERT INTO heap VALUES (1, 20200101), (2, 20200101), (3, NOW());
+            CREATE TABLE off (seen DATE) TTL = seen + INTERVAL 1 DAY TTL_ENABLE = 'OFF';
+            INSERT INTO off VALUES (20200101)";
+        let nodes = two_nodes(setup).await;
+        let mut session = nodes[1].session();
+        sleep(Duration::from_secs(15)).await;
+        assert_eq!(values(&mut session, "SELECT COUNT(*) FROM t").await, "6");
+        must(&mut session, "SET GLOBAL tidb_ttl_job_enable = ON").await;
+        sleep(Duration::from_secs(30)).await;
+        assert_eq!(
+            values(&mut session, "ADMIN CHECK TABLE t; SELECT k FROM t ORDER BY k").await,
+            "kept new none"
+        );
+        assert_eq!(values(&mut session, "SELECT n, off.seen FROM heap, off").await, "3 2020-01-01");
+    });
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sequence_gives_no_value_twice() {
+    let nodes = two_nodes("CREATE SEQUENCE s CACHE 3; CREATE TABLE t (n INT DEFAULT NEXTVAL(s))").await;
+    for done in
+        join_all((0..10).map(|client| nodes[client % 2].spawn("INSERT INTO t VALUES (), (), (), ()"))).await
+    {
+        done.unwrap().unwrap();
+    }
+    assert_eq!(values(&mut nodes[1].session(), "SELECT COUNT(DISTINCT n) FROM t").await, "40");
+}
+
+#[test]
+fn a_global_index_stays_unique_and_whole_while_partitions_change() {
+    simulate(2, async {
+        let setup =
+            "CREATE TABLE t (a INT, b INT, c INT, UNIQUE KEY (b) GLOBAL) PARTITION BY HASH (a) PARTITIONS 3";
+        let nodes = two_nodes(setup).await;
+        let changes = nodes[0].spawn(
+            "ALTER TABLE t ADD KEY (c) GLOBAL; ALTER TABLE t TRUNCATE PARTITION p1;
+            ALTER TABLE t ADD PARTITION PARTITIONS 2; ALTER TABLE t MODIFY c CHAR(9)",
+        );
+        let (nodes, running) = (&nodes, &changes);
+        join_all((0..4).map(|client| async move {
+            let mut session = nodes[client % 2].session();
+            for step in (client..).take_while(|_| !running.is_finished()) {
+                let b = step * 7 % 10;
+                let sql = match step % 3 {
+                    0 => format!("INSERT INTO t VALUES ({step}, {b}, {client})"),
+                    1 => format!("UPDATE t SET a = a + 1 WHERE b = {b}"),
+                    _ => format!("REPLACE INTO t VALUES ({client}, {b}, {step})"),
+                };
+                let code = code(&mut session, &sql).await;
+                assert!(matches!(code, 0 | 1062 | 1213 | 8028), "{sql}: {code}");
+                sleep(Duration::from_millis(40)).await;
+            }
+        }))
+        .await;
+        changes.await.unwrap().unwrap();
+        let unique =
+            "ADMIN CHECK TABLE t; SELECT COUNT(*) > 0, COUNT(*) - COUNT(DISTINCT b) FROM t USE INDEX ()";
+        assert_eq!(values(&mut nodes[1].session(), unique).await, "1 0");
+    });
+}

@@ -1,0 +1,112 @@
+//! New shapes out of others. All but the envelope are there for planes only.
+
+pub use geo::OpType as Overlay;
+use geo::algorithm::buffer::{BufferStyle, LineCap, LineJoin};
+use geo::orient::Direction;
+use geo::{
+    Area, BooleanOps, BoundingRect, Buffer, Centroid, ConvexHull, Coord, CoordsIter, GeometryCollection,
+    Intersects, LineString, MultiPolygon, Orient, Point, Polygon, unary_union,
+};
+use tidewater_types::{Geometry, GeometryKind as Kind};
+
+use crate::error::guarded;
+use crate::part::{assemble, only};
+use crate::reference::{check_plane, check_same};
+use crate::{Shape, SpatialError};
+
+/// Round ends and corners have 32 points to the circle, as in MySQL.
+const ARC_STEP: f64 = std::f64::consts::TAU / 32.0;
+
+/// The bounding box; a line or a point if it has no area.
+pub fn envelope(shape: &Shape) -> Shape {
+    let Some((min, max)) = shape.bounding_rect().map(|bounds| (bounds.min(), bounds.max())) else {
+        return shape.clone();
+    };
+    if min.x == max.x || min.y == max.y {
+        return segment(min, max);
+    }
+    Polygon::new(LineString(vec![min, (max.x, min.y).into(), max, (min.x, max.y).into(), min]), Vec::new())
+        .into()
+}
+
+fn segment(from: Coord, to: Coord) -> Shape {
+    if from == to { Point(from).into() } else { LineString(vec![from, to]).into() }
+}
+
+/// The centre of mass of the parts of the highest dimension.
+pub fn centroid(geometry: &Geometry) -> Result<Option<Shape>, SpatialError> {
+    check_plane(geometry)?;
+    Ok(geometry.shape.centroid().map(Shape::from))
+}
+
+/// The smallest convex shape around.
+pub fn convex_hull(geometry: &Geometry) -> Result<Option<Shape>, SpatialError> {
+    check_plane(geometry)?;
+    let hull = guarded(|| geometry.shape.convex_hull())?;
+    if hull.unsigned_area() > 0.0 {
+        return Ok(Some(hull.into()));
+    }
+    let coords = || geometry.shape.coords_iter();
+    Ok(coords().min_by(by_position).zip(coords().max_by(by_position)).map(|(from, to)| segment(from, to)))
+}
+
+fn by_position(one: &Coord, other: &Coord) -> std::cmp::Ordering {
+    one.x.total_cmp(&other.x).then(one.y.total_cmp(&other.y))
+}
+
+/// All points within a distance.
+pub fn buffer(geometry: &Geometry, distance: f64) -> Result<Shape, SpatialError> {
+    check_plane(geometry)?;
+    if distance == 0.0 {
+        return Ok(geometry.shape.clone());
+    }
+    let style =
+        BufferStyle::new(distance).line_cap(LineCap::Round(ARC_STEP)).line_join(LineJoin::Round(ARC_STEP));
+    guarded(|| narrowest(Kind::MultiPolygon, geometry.shape.buffer_with_style(style)))
+}
+
+/// Union, intersection and differences: of areas with areas, and of points with points; the points that are in any
+/// shape, or not in it.
+pub fn overlay(operation: Overlay, one: &Geometry, other: &Geometry) -> Result<Shape, SpatialError> {
+    check_same(one, other)?;
+    check_plane(one)?;
+    let (one, other) = (&one.shape, &other.shape);
+    if let (Some(first), Some(second)) = (only::<Polygon>(one), only::<Polygon>(other)) {
+        let whole = |parts: Vec<Polygon>| unary_union(&parts.into_iter().map(oriented).collect::<Vec<_>>());
+        let area: MultiPolygon = guarded(|| whole(first).boolean_op(&whole(second), operation))?;
+        // Areas that only touch have lines or points in common.
+        if area.0.is_empty() && operation == Overlay::Intersection && one.intersects(other) {
+            return Err(SpatialError::Unsupported);
+        }
+        return Ok(narrowest(Kind::MultiPolygon, area));
+    }
+    let split = |points: Vec<Point>, shape: &Shape| {
+        points.into_iter().partition::<Vec<_>, _>(|point| shape.intersects(point))
+    };
+    let mut points = match (
+        operation,
+        only(one).map(|points| split(points, other)),
+        only(other).map(|points| split(points, one)),
+    ) {
+        (Overlay::Intersection, Some((inside, _)), _) | (Overlay::Intersection, _, Some((inside, _))) => {
+            inside
+        }
+        (Overlay::Difference, Some((_, outside)), _) => outside,
+        (Overlay::Xor, Some((_, first)), Some((_, second))) => [first, second].concat(),
+        (Overlay::Union, Some((both, first)), Some((_, second))) => [both, first, second].concat(),
+        _ => return Err(SpatialError::Unsupported),
+    };
+    points.sort_by(|one, other| by_position(&one.0, &other.0));
+    points.dedup();
+    Ok(narrowest(Kind::MultiPoint, points))
+}
+
+pub(crate) fn oriented(polygon: Polygon) -> Polygon {
+    polygon.orient(Direction::Default)
+}
+
+fn narrowest(several: Kind, parts: impl IntoIterator<Item = impl Into<Shape>>) -> Shape {
+    let mut parts: Vec<Shape> = parts.into_iter().map(Into::into).collect();
+    let shape = if parts.len() > 1 { assemble(several, parts) } else { parts.pop() };
+    shape.unwrap_or(Shape::GeometryCollection(GeometryCollection::default()))
+}

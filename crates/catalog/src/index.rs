@@ -60,6 +60,9 @@ pub struct IndexInfo {
     /// The positions of the parts that were declared DESC. Entries ascend all the same, and are read either way.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub descending: Vec<usize>,
+    /// Only rows of which this is true have an entry. A hidden column computes it, and is the last of `columns`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub condition: Option<String>,
 }
 
 /// Which texts the entries of an index hold beside their keys. Keys are made of weights and cannot give text back.
@@ -112,13 +115,19 @@ impl IndexInfo {
             global: false,
             multi_valued: false,
             spatial: false,
+            condition: None,
             descending: Vec::new(),
         }
     }
 
+    /// The parts that its definition names.
+    pub fn declared_columns(&self) -> &[IndexColumn] {
+        &self.columns[..self.columns.len() - usize::from(self.condition.is_some())]
+    }
+
     /// Whether each row has one entry, sorted by the values of the columns.
     pub fn is_ordered(&self) -> bool {
-        self.fulltext.is_none() && !self.multi_valued && !self.spatial
+        self.fulltext.is_none() && !self.multi_valued && !self.spatial && self.condition.is_none()
     }
 
     /// Which texts its entries hold.

@@ -301,7 +301,7 @@ impl Printer<'_> {
             let _ = write!(text, "KEY {}", self.name(&index.name));
         }
         let parts: Vec<_> = index
-            .columns
+            .declared_columns()
             .iter()
             .enumerate()
             .map(|(position, part)| {
@@ -315,6 +315,9 @@ impl Printer<'_> {
             })
             .collect();
         let _ = write!(text, " ({})", parts.join(","));
+        if let Some(condition) = &index.condition {
+            let _ = write!(text, " WHERE {condition}");
+        }
         if let Some(parser) = index.fulltext.as_ref().filter(|parser| !parser.is_empty()) {
             let _ = write!(text, " /*!50100 WITH PARSER `{parser}` */");
         }

@@ -15,6 +15,8 @@ use crate::hash_join::HashJoin;
 use crate::join_spec::{BuildSide, HashJoinSpec, JoinKind};
 use crate::keys::KeyKind;
 use crate::operator::{BoxedOperator, Operator};
+use crate::sort::Sort;
+use crate::sort_key::SortKey;
 use crate::values::Values;
 
 /// Makes the inner operators that read the rows of these distinct keys (no NULL among them).
@@ -45,7 +47,8 @@ pub struct IndexJoin {
     spec: IndexJoinSpec,
     schema: Vec<FieldType>,
     batch_rows: usize,
-    current: Option<HashJoin>,
+    order: Vec<SortKey>,
+    current: Option<BoxedOperator>,
     outer_done: bool,
 }
 
@@ -70,9 +73,16 @@ impl IndexJoin {
             spec,
             schema,
             batch_rows: BATCH_ROWS_INITIAL,
+            order: Vec::new(),
             current: None,
             outer_done: false,
         }
+    }
+
+    /// Gives its rows in the order that the outer rows have, told over the join's columns. Each batch is sorted, since a
+    /// hash join gives unmatched and spilled rows last.
+    pub fn keeping_order(self, order: Vec<SortKey>) -> IndexJoin {
+        IndexJoin { order, ..self }
     }
 
     /// The next batch of outer rows.
@@ -118,7 +128,7 @@ impl IndexJoin {
         Ok(keys)
     }
 
-    async fn start_batch(&mut self) -> Result<Option<HashJoin>, ExecError> {
+    async fn start_batch(&mut self) -> Result<Option<BoxedOperator>, ExecError> {
         let batch = self.next_batch().await?;
         if batch.is_empty() {
             return Ok(None);
@@ -134,7 +144,11 @@ impl IndexJoin {
             BuildSide::Right => (outer, inner),
             BuildSide::Left => (inner, outer),
         };
-        let mut join = HashJoin::new(&self.ctx, left, right, self.spec.join.clone())?;
+        let mut join: BoxedOperator =
+            Box::new(HashJoin::new(&self.ctx, left, right, self.spec.join.clone())?);
+        if !self.order.is_empty() {
+            join = Box::new(Sort::new(&self.ctx, join, self.order.clone()));
+        }
         join.open().await?;
         Ok(Some(join))
     }

@@ -46,6 +46,7 @@ mod program_scope;
 mod restore;
 mod statement;
 mod tokens;
+pub mod visit;
 mod words;
 
 pub use digest::{Normalized, normalize, normalize_for_binding};

@@ -97,6 +97,8 @@ pub(crate) struct Binder<'a> {
     /// The column of the last call of a stored function; 0 before the first.
     newest_call: u64,
     grouped_calls: Vec<stored_function::GroupedCall>,
+    /// Of the subquery that is bound and not joined yet.
+    subquery_hint: Option<crate::hints::SubqueryHint>,
 }
 
 /// Where an expression stands while it is bound.
@@ -154,6 +156,7 @@ impl<'a> Binder<'a> {
             sources: Vec::new(),
             newest_call: 0,
             grouped_calls: Vec::new(),
+            subquery_hint: None,
         }
     }
 

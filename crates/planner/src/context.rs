@@ -132,6 +132,12 @@ pub struct PlannerVars {
     pub join_reorder_threshold: usize,
     /// Rows that SELECT gives at most (`sql_select_limit`).
     pub select_limit: u64,
+    /// Whether each reader of a common table expression computes it for itself.
+    pub inline_common_tables: bool,
+    /// Whether a subquery with few rows may be grouped and lead the join.
+    pub subqueries_lead: bool,
+    /// Whether an OR may read several indexes without a hint.
+    pub index_merge: bool,
 }
 
 impl Default for PlannerVars {
@@ -145,6 +151,9 @@ impl Default for PlannerVars {
             pushdown: PushdownTarget::default(),
             join_reorder_threshold: 8,
             select_limit: u64::MAX,
+            inline_common_tables: false,
+            subqueries_lead: true,
+            index_merge: true,
         }
     }
 }

@@ -319,7 +319,8 @@ pub(crate) fn source_selectivity(source: &DataSource, conditions: &[Expr], estim
         let unique = info.handle_column().is_some_and(|handle| handle.offset == *offset);
         let found =
             source.stats.column_rows(info.columns[*offset].id, &derived.ranges, &column.field_type, unique);
-        share *= (found / rows).clamp(0.0, 1.0);
+        // Statistics are a sample of the past: only a contradiction is known to have no row.
+        share *= (if derived.ranges.is_empty() { 0.0 } else { found.max(1.0) } / rows).min(1.0);
         for (position, is_used) in own.iter().zip(&derived.used) {
             used[*position] |= is_used;
         }

@@ -187,6 +187,9 @@ fn node_here(plan: &PhysicalPlan, role: &str) -> Drawn {
             let mut info = join.kind.name().to_owned();
             let _ = write!(info, ", inner:{}_{}", join.inner.name(), join.inner.base().id);
             let _ = write!(info, ", outer key:{}", list(&join.lookup_keys));
+            if !join.order.is_empty() {
+                info.push_str(", keep order:true");
+            }
             keys(&mut info, &join.keys, "equal cond");
             conditions(&mut info, &join.other_conditions);
             out.info = info;

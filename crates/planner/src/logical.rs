@@ -12,6 +12,7 @@ use tidewater_stats::TableStats;
 use tidewater_types::{TypeFlags, deeper};
 
 use crate::expr_tools::{column_ids, same};
+use crate::hints::{AccessHints, SubqueryHint};
 use crate::physical::{JoinKind, LockWait, ScanColumn, SortItem, TableSource};
 
 /// More keys than this are not followed through joins.
@@ -119,33 +120,6 @@ pub(crate) struct ComputedColumn {
     pub expr: Expr,
 }
 
-/// Which access paths a table's hints allow. Paths are named by index name in lower case; `primary` is the handle too.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct AccessHints {
-    /// USE INDEX: only these (or the table).
-    pub only: Option<Vec<String>>,
-    /// FORCE INDEX: the table only if none of them can be used.
-    pub force: bool,
-    /// IGNORE INDEX.
-    pub ignore: Vec<String>,
-    /// Whether the alternatives of an OR have to be read each by its own path, or must not.
-    pub merge: Option<bool>,
-    pub join: Option<JoinHint>,
-}
-
-/// How a table is to be joined.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum JoinHint {
-    Merge,
-    Hash,
-    /// By hash, with its rows in the table.
-    Build,
-    /// By hash, with the other side's rows in the table.
-    Probe,
-    /// As the inner side of an index join.
-    LookUp,
-}
-
 /// Grouping. Gives the aggregates, then the keys.
 #[derive(Clone, Debug)]
 pub(crate) struct Aggregation {
@@ -247,6 +221,7 @@ pub(crate) struct Join {
     pub apply: bool,
     /// STRAIGHT_JOIN: keep the order.
     pub straight: bool,
+    pub subquery: Option<SubqueryHint>,
 }
 
 /// A table whose rows a locking read locks.
@@ -354,17 +329,6 @@ impl Logical {
                 }
                 schema
             }
-        }
-    }
-
-    /// The hint for joining it, if it is one table.
-    pub(crate) fn join_hint(&self) -> Option<JoinHint> {
-        match self {
-            Logical::DataSource(source) => source.hints.join,
-            Logical::Selection { child, .. } | Logical::Projection { child, .. } => {
-                deeper(|| child.join_hint())
-            }
-            _ => None,
         }
     }
 
@@ -585,6 +549,18 @@ impl Aggregation {
 }
 
 impl DataSource {
+    /// Whether the handle or an index begins with the column.
+    pub(crate) fn is_indexed_by(&self, id: u64) -> bool {
+        let info = &self.table.info;
+        let mut first = info
+            .ordered_indices()
+            .map(|index| index.columns[0].offset)
+            .chain(info.handle_column().map(|column| column.offset));
+        first.any(|offset| {
+            self.column(&ScanColumn::Column(offset)).is_some_and(|column| column.unique_id == id)
+        })
+    }
+
     /// The column that stands for a scan column.
     pub(crate) fn column(&self, wanted: &ScanColumn) -> Option<&ColumnRef> {
         self.all_columns.iter().find(|(column, _)| column == wanted).map(|(_, column)| column)
@@ -655,6 +631,25 @@ pub(crate) fn place_scan_columns(table: &TableSource) -> Vec<ScanColumn> {
 }
 
 impl Join {
+    /// The columns of the right side that are compared as they are grouped, each with what it has to equal.
+    pub(crate) fn right_keys(&self) -> Vec<(Expr, ColumnRef)> {
+        let key = |(left, right, null_safe, position): (Expr, Expr, bool, usize)| {
+            let (Expr::Column(column), Expr::Function(call)) = (right, &self.conditions[position]) else {
+                return None;
+            };
+            // Under another collation several of its different texts may be equal.
+            let is_alike = !column.field_type.is_string() || column.field_type.collation == call.collation;
+            (is_alike && !null_safe).then_some((left, column))
+        };
+        self.equalities().into_iter().filter_map(key).collect()
+    }
+
+    /// Whether a left row meets at most one right row.
+    pub(crate) fn has_one_match(&self) -> bool {
+        let joined: BTreeSet<u64> = self.right_keys().iter().map(|(_, column)| column.unique_id).collect();
+        !joined.is_empty() && self.right.unique_keys().iter().any(|key| key.is_subset(&joined))
+    }
+
     /// The sides' equalities among the conditions: (over left, over right, null-safe, position in `conditions`).
     pub(crate) fn equalities(&self) -> Vec<(Expr, Expr, bool, usize)> {
         let (left, right) = (self.left.column_ids(), self.right.column_ids());

@@ -58,6 +58,24 @@ impl Order {
         self.columns.is_empty()
     }
 
+    /// As sort items that are not bound to positions yet.
+    fn items(&self, schema: &[ColumnRef]) -> Result<Vec<SortItem>, PlanError> {
+        let item = |id: &u64| {
+            let column = schema.iter().find(|column| column.unique_id == *id)?;
+            Some(SortItem { expr: Expr::Column(column.clone()), desc: self.desc })
+        };
+        self.columns
+            .iter()
+            .map(item)
+            .collect::<Option<_>>()
+            .ok_or_else(|| internal("an order by a column that is not there"))
+    }
+
+    /// The share of so many rows that will be taken.
+    fn share_of(&self, rows: f64) -> f64 {
+        self.rows_wanted.map_or(1.0, |wanted| (wanted / rows.max(1.0)).min(1.0))
+    }
+
     /// The order of sort items, if an index could have it.
     pub(crate) fn of(by: &[SortItem]) -> Option<Order> {
         let desc = by.first()?.desc;
@@ -80,6 +98,8 @@ pub(crate) struct Optimizer<'a> {
     pub(crate) next_id: u64,
     /// Only plans with operators that ask twice need it.
     memo: Option<Memo>,
+    /// What was said of hints: a node may be searched several times.
+    warned: BTreeSet<&'static str>,
 }
 
 impl<'a> Optimizer<'a> {
@@ -92,7 +112,20 @@ impl<'a> Optimizer<'a> {
                 Logical::Join(_) | Logical::Sort { .. } | Logical::TopN { .. } | Logical::Window(_)
             );
         });
-        Optimizer { eval, vars, estimator, next_id, memo: asks_twice.then(Memo::default) }
+        Optimizer {
+            eval,
+            vars,
+            estimator,
+            next_id,
+            memo: asks_twice.then(Memo::default),
+            warned: BTreeSet::new(),
+        }
+    }
+
+    fn warn(&mut self, message: &'static str) {
+        if self.warned.insert(message) {
+            self.eval.warn(crate::hints::OPTIMIZER_WARNING, message.to_owned());
+        }
     }
 
     /// Whether the stores may evaluate it.
@@ -165,14 +198,12 @@ impl<'a> Optimizer<'a> {
             Logical::Lock { child, targets, wait, shared } => {
                 self.lock(child, targets, *wait, *shared, order)
             }
-            Logical::Aggregation(agg) => {
-                let task = self.aggregate(plan, agg)?;
+            Logical::Aggregation(agg) => self.aggregate(plan, agg, order),
+            Logical::Join(join) if join.apply => {
+                let task = self.apply(plan, join)?;
                 self.enforce(task, order)
             }
-            Logical::Join(join) => {
-                let task = if join.apply { self.apply(plan, join)? } else { self.join(plan, join)? };
-                self.enforce(task, order)
-            }
+            Logical::Join(join) => self.join(plan, join, order),
             Logical::Union { children, schema } => {
                 let task = self.union(children, schema)?;
                 self.enforce(task, order)
@@ -219,13 +250,7 @@ impl<'a> Optimizer<'a> {
         if order.is_none() {
             return Ok(task);
         }
-        let schema = task.schema();
-        let mut by = Vec::new();
-        for id in &order.columns {
-            let column = schema.iter().find(|column| column.unique_id == *id);
-            let column = column.ok_or_else(|| internal("an order by a column that is not there"))?;
-            by.push(SortItem { expr: Expr::Column(column.clone()), desc: order.desc });
-        }
+        let by = order.items(&task.schema())?;
         Ok(self.sort_task(task, by))
     }
 
@@ -517,6 +542,14 @@ pub(crate) fn can_order(plan: &Logical, order: &Order) -> bool {
                 }
             }
             deeper(|| can_order(child, &below))
+        }
+        // These pay for an order, which only a limit makes up for.
+        _ if order.rows_wanted.is_none() => false,
+        Logical::Join(join) => {
+            !join.apply && deeper(|| can_order(&join.left, order) || can_order(&join.right, order))
+        }
+        Logical::Aggregation(agg) => {
+            aggregation::input_order(agg, order).is_some_and(|below| deeper(|| can_order(&agg.child, &below)))
         }
         _ => false,
     }

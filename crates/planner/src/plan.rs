@@ -17,7 +17,7 @@ use crate::{Plan, PlanContext, PlanError};
 /// Plans a query, an INSERT or REPLACE, an UPDATE or a DELETE.
 pub fn plan(statement: &ast::Statement, cx: &PlanContext<'_>) -> Result<Plan, PlanError> {
     let mut binder = Binder::new(cx);
-    match statement {
+    match &*crate::query_blocks::place_hints(statement) {
         ast::Statement::Query(query) => {
             let bound = binder.bind_query(query)?;
             let mut bound = bound;

@@ -16,6 +16,7 @@ mod push_down_limit;
 mod reorder_joins;
 mod semi_to_inner;
 mod simplify;
+mod split_distinct;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -56,6 +57,7 @@ pub(crate) const RULES: &[Rule] = &[
     ("eliminate_sort", eliminate_sort::apply),
     ("push_down_limit", push_down_limit::apply),
     ("prune_columns", prune_columns::apply),
+    ("split_distinct", split_distinct::apply),
     ("eliminate_projection", eliminate_projection::apply),
 ];
 

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use tidewater_parser::ast::{
     BindingScope, BindingTarget, CreateBinding, DropBinding, SetBinding, Statement, VariableScope,
 };
+use tidewater_parser::visit::qualify;
 use tidewater_parser::{ParserOptions, compact, normalize_for_binding, parse_one};
 use tidewater_types::SqlError;
 
@@ -25,7 +26,6 @@ use crate::session::Session;
 use crate::show::Table;
 use crate::statements::quoted;
 use crate::temporary::unsupported_on_temporary;
-use crate::walk::qualify;
 
 /// Bindings by the digest of the statements that they are for.
 pub(crate) type Bindings = BTreeMap<String, Arc<Binding>>;

@@ -448,7 +448,7 @@ impl Builder {
         let factory = Box::new(move |ctx: &ExecContext, keys: Vec<Vec<Datum>>| {
             builder.with_exec(ctx).lookup_side(&inner, &keys)
         });
-        Ok(Box::new(IndexJoin::new(self.ctx(), outer, factory, spec)))
+        Ok(Box::new(IndexJoin::new(self.ctx(), outer, factory, spec).keeping_order(sort_keys(&node.order))))
     }
 
     /// The inner side of an index join: a reader restricted to the batch's keys, perhaps under selections,

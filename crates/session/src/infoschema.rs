@@ -6,6 +6,7 @@ mod catalog_tables;
 mod cluster_tables;
 pub(crate) mod columns;
 mod definitions;
+pub(crate) mod jobs;
 mod keys;
 pub(crate) mod programs;
 pub(crate) mod server_tables;
@@ -97,6 +98,7 @@ pub(crate) async fn ask_rows(
 ) -> Result<Vec<Row>, SqlError> {
     match cluster_tables::ClusterTable::from_name(table.name.lower()) {
         Some(of_cluster) => of_cluster.rows(source, database).await,
+        None if table.name.matches("ddl_jobs") => jobs::rows(source, database).await,
         None if table.name.matches("events") => programs::events(source, database).await,
         None => Ok(rows(source, table)),
     }

@@ -75,7 +75,6 @@ mod temporary;
 mod transaction;
 mod ttl;
 mod variables;
-mod walk;
 mod warnings;
 
 pub use auth::AuthInfo;

@@ -12,6 +12,7 @@ mod locks;
 mod password_history;
 mod prepare;
 mod regions;
+mod repair_index;
 mod roles;
 mod scatter;
 mod schema;

@@ -47,7 +47,13 @@ impl GeneratedColumns {
                 ignore_errors: true,
                 ..EvalContext::default()
             };
-            Some(Generated { offset, expr, is_virtual: column.is_virtual_generated(), is_array: column.is_array, eval })
+            Some(Generated {
+                offset,
+                expr,
+                is_virtual: column.is_virtual_generated(),
+                is_array: column.is_array,
+                eval,
+            })
         });
         GeneratedColumns {
             columns: columns.collect(),
@@ -79,7 +85,9 @@ impl GeneratedColumns {
         context: &ConvertContext,
     ) -> Option<Result<Datum, ConvertError>> {
         let column = self.columns.iter().find(|column| column.offset == offset)?;
-        if column.is_array { return Some(Ok(Datum::Null)); }
+        if column.is_array {
+            return Some(Ok(Datum::Null));
+        }
         let value = self.evaluate(column, row);
         let from = Some(column.expr.field_type_ref()).filter(|from| !from.is_string());
         let field_type = &self.types[offset];

@@ -412,7 +412,9 @@ impl TableLayout {
     /// `-`.
     pub fn entry_text(&self, index: Option<&IndexInfo>, row: &[Datum]) -> String {
         let parts: Vec<(usize, i32)> = match (index, &self.handle) {
-            (Some(index), _) => index.columns.iter().map(|part| (part.offset, part.length)).collect(),
+            (Some(index), _) => {
+                index.declared_columns().iter().map(|part| (part.offset, part.length)).collect()
+            }
             (None, HandleColumns::Int(offset)) => vec![(*offset, FULL_LENGTH)],
             (None, HandleColumns::Common(offsets)) => {
                 offsets.iter().map(|offset| (*offset, FULL_LENGTH)).collect()
@@ -433,7 +435,7 @@ impl TableLayout {
 
     /// The error for a second row with the same key.
     pub fn duplicate(&self, index: Option<&IndexInfo>, row: &[Datum]) -> TableError {
-        let key = index.map_or("PRIMARY", |index| index.name.as_str());
+        let key = index.map_or("PRIMARY", |index| index.name.as_str().trim_start_matches(CHANGING_PREFIX));
         TableError::Duplicate { entry: self.entry_text(index, row), key: format!("{}.{key}", self.info.name) }
     }
 

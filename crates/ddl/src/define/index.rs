@@ -46,6 +46,7 @@ pub fn add_index_in_zone<'t>(
             format!("Too many keys specified; max {KEYS_MAX} keys allowed"),
         ));
     }
+    let (definition, condition) = &with_condition(table, definition)?;
     let is_expression = |part: &IndexPart| matches!(part.key, IndexPartKey::Expr(_));
     let unnamed =
         definition.parts.first().is_some_and(is_expression).then(|| free_index_name(table, UNNAMED));
@@ -111,6 +112,7 @@ pub fn add_index_in_zone<'t>(
         invisible: definition.options.visible == Some(false),
         backfill_state: Some(0),
         global: definition.options.global == Some(true),
+        condition: condition.clone(),
         multi_valued: expressions.iter().any(|column| column.is_array),
         spatial,
         descending: (0..)
@@ -122,6 +124,25 @@ pub fn add_index_in_zone<'t>(
         expressions,
     });
     Ok(table.indices.last_mut().expect("just pushed"))
+}
+
+/// A partial index gets the test of its condition as a last part, so that the hidden column comes and goes with it.
+fn with_condition(table: &TableInfo, definition: &IndexDef) -> Result<(IndexDef, Option<String>), DdlError> {
+    let mut definition = definition.clone();
+    let Some(text) = definition.options.condition.take() else { return Ok((definition, None)) };
+    let unsupported = || refuse(ErrorCode::UnsupportedDdlOperation, &[&"WHERE in this kind of index"]);
+    let are_columns = definition.parts.iter().all(|part| matches!(part.key, IndexPartKey::Column { .. }));
+    let (IndexKind::Plain | IndexKind::Unique, true, Some(IndexPartKey::Column { name, .. })) =
+        (definition.kind, are_columns, definition.parts.first().map(|part| &part.key))
+    else {
+        return Err(unsupported());
+    };
+    definition.name.get_or_insert_with(|| free_index_name(table, name).as_str().into());
+    let parse = |text: &str| super::parse_expression(text).ok_or_else(unsupported);
+    definition
+        .parts
+        .push(IndexPart { key: IndexPartKey::Expr(parse(&format!("({text}) IS TRUE"))?), descending: false });
+    Ok((definition, Some(super::default_text::default_text(&parse(&text)?))))
 }
 
 /// The key that is written at a column.

@@ -1,7 +1,7 @@
 //! Index entries into columns: values from the key, what the key cannot give back from the value.
 
 use tidewater_chunk::ColumnBuilder;
-use tidewater_codec::index_value::{IndexLayout, IndexValue};
+use tidewater_codec::index_value::IndexLayout;
 use tidewater_codec::row::RowView;
 use tidewater_codec::{DecodeError, Handle, datum, index_value, physical_key, row};
 use tidewater_types::{Datum, FieldType, TimeZone, TypeCode};
@@ -140,7 +140,12 @@ impl IndexDecoder {
             column.append(&mut rest, restored.as_ref(), &self.time_zone, &mut self.spaces, builders)?;
         }
         if self.wants_handle {
-            let handle = handle_of(&value, rest)?;
+            let handle = match &value.handle {
+                Some(handle) => handle.clone(),
+                // A clustered key of one YEAR looks like an integer handle.
+                None if !self.primary.is_empty() => Handle::Common(rest.into()),
+                None => physical_key::decode_index_handle(rest)?,
+            };
             match &handle {
                 Handle::Int(handle) => {
                     for output in &self.handle_outputs {
@@ -168,13 +173,6 @@ impl IndexDecoder {
             }
         }
         Ok(())
-    }
-}
-
-fn handle_of(value: &IndexValue<'_>, rest_of_key: &[u8]) -> Result<Handle, DecodeError> {
-    match &value.handle {
-        Some(handle) => Ok(handle.clone()),
-        None => physical_key::decode_index_handle(rest_of_key),
     }
 }
 

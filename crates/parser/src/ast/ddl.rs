@@ -245,6 +245,8 @@ pub enum IndexPartKey {
 /// Options of an index; everything `None` when not given.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct IndexOptions {
+    /// WHERE of a partial index, as text in its normal form.
+    pub condition: Option<String>,
     /// USING BTREE | HASH | RTREE, in lower case.
     pub using: Option<String>,
     /// COMMENT.

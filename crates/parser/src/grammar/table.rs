@@ -44,6 +44,8 @@ const NUMBER_OPTIONS: &[&str] = &[
     "PAGE_COMPRESSED",
     "PAGE_COMPRESSION_LEVEL",
     "ENCRYPTED",
+    "IETF_QUOTES",
+    "ENCRYPTION_KEY_ID",
     "SEQUENCE",
 ];
 
@@ -244,6 +246,8 @@ impl Cursor<'_> {
             }
             if self.eat_word("COMMENT") {
                 options.comment = Some(self.string()?);
+            } else if self.eat_word("WHERE") {
+                options.condition = Some(self.expr()?.to_string());
             } else if self.eat_word("KEY_BLOCK_SIZE") {
                 self.eat(Kind::Eq);
                 options.key_block_size = Some(self.unsigned()?);

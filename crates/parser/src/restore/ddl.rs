@@ -258,7 +258,9 @@ impl Display for IndexPart {
 
 impl Display for IndexOptions {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let Self { using, comment, key_block_size, parser, visible, clustered: layout, global } = self;
+        let Self { using, comment, key_block_size, parser, visible, clustered: layout, global, condition } =
+            self;
+        write_some(f, " WHERE ", condition.as_ref())?;
         write_some(f, " USING ", using.as_deref().map(str::to_uppercase).as_ref())?;
         write_some(f, " COMMENT ", comment.as_deref().map(Quoted).as_ref())?;
         write_some(f, " KEY_BLOCK_SIZE = ", key_block_size.as_ref())?;

@@ -38,6 +38,9 @@ impl Binder<'_> {
             args.push(Expr::int(1));
         }
         let function = aggregate_function(call.function)?;
+        if let (AggregateFunction::ApproxPercentile, [_, percent]) = (function, &mut args[..]) {
+            *percent = percent.clone().fold(self.cx.eval);
+        }
         let mut bound = AggregateCall::new(function, args, call.distinct, self.cx.eval)?;
         for item in &call.order_by {
             let expr = self.bind_expr(env, &item.expr)?;

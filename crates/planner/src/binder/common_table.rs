@@ -17,6 +17,10 @@ use super::{Binder, Bound, ScopeColumn};
 use crate::PlanError;
 use crate::estimate::Estimator;
 use crate::logical::{Logical, With};
+use crate::query_blocks::first_hints;
+
+/// Once a statement has grown to so many expressions, tables are shared whatever hints say.
+const INLINED_STEPS_MAX: usize = 20_000;
 
 /// A common table expression in sight.
 #[derive(Clone)]
@@ -140,10 +144,17 @@ impl Binder<'_> {
         let common = self.common_tables[position].clone();
         let bound = match &common.working {
             Some(working) => self.read_working_rows(working),
-            None if common.is_shared => self.read_shared(&common)?,
+            None if common.is_shared && !self.is_inlined(&common) => self.read_shared(&common)?,
             None => self.bind_definition(&common)?,
         };
         name_derived(bound.plan, bound.columns, alias, &common.definition.columns)
+    }
+
+    fn is_inlined(&self, common: &CommonTable) -> bool {
+        let is_hinted = first_hints(&common.definition.query).iter().any(|hint| hint.name == "merge");
+        (is_hinted || self.cx.vars.inline_common_tables)
+            && !common.recursive
+            && self.steps < INLINED_STEPS_MAX
     }
 
     /// The table's own query. It sees the tables before it only, and the blocks around its WITH.

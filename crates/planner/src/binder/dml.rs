@@ -299,7 +299,10 @@ impl Binder<'_> {
     ) -> Result<(Env<'static>, Vec<SourceNote>), PlanError> {
         self.writing = true;
         let before = self.sources.len();
-        let from = self.bind_hinted_from(tables, hints);
+        let from = self.bind_hinted_from(tables, hints).map(|mut from| {
+            self.follow_join_hints(hints, &from.scope, &mut from.plan);
+            from
+        });
         self.writing = false;
         let From { plan, scope } = from?;
         let notes = self.sources.split_off(before);

@@ -11,7 +11,8 @@ use tidewater_types::{Collation, ErrorCode, FieldType, SqlError, deeper};
 use super::dml::source_note;
 use super::subquery::refers_to;
 use super::{Binder, Env, OuterBlock, Scope, ScopeColumn};
-use crate::logical::{AccessHints, ComputedColumn, DataSource, Join, Logical};
+use crate::hints::AccessHints;
+use crate::logical::{ComputedColumn, DataSource, Join, Logical};
 use crate::physical::{JoinKind, ScanColumn, TableSource};
 use crate::{PlanError, TableAccess};
 
@@ -38,7 +39,7 @@ impl Binder<'_> {
         hints: &[ast::Hint],
     ) -> Result<From, PlanError> {
         let mut bound = self.bind_from(from)?;
-        hints.iter().for_each(|hint| self.follow_hint(hint, &mut bound.plan));
+        self.follow_hints(hints, &mut bound);
         Ok(bound)
     }
 
@@ -131,7 +132,8 @@ impl Binder<'_> {
         if info.sequence.is_some() {
             return self.bind_sequence_table(&database, &info, &alias);
         }
-        self.has_search_index |= info.indices.iter().any(|index| index.multi_valued || index.spatial);
+        self.has_search_index |=
+            info.indices.iter().any(|index| index.multi_valued || index.spatial || index.condition.is_some());
         let hints = access_hints(&info, &factor.index_hints)?;
         let source = TableSource { database, alias, info, partitions: None };
         let source = self.with_partitions(source, &factor.partitions)?;
@@ -394,6 +396,7 @@ impl Binder<'_> {
             mark: None,
             apply,
             straight: join.straight,
+            subquery: None,
         };
         Ok(From { plan: Logical::Join(Box::new(join)), scope })
     }
@@ -466,6 +469,7 @@ impl Binder<'_> {
             mark: None,
             apply: false,
             straight,
+            subquery: None,
         }));
         Ok(From { plan, scope: left.scope })
     }

@@ -1,18 +1,46 @@
 //! Optimizer hints in comments. A hint changes cost only, so one that cannot be followed is a warning.
 
-use tidewater_parser::ast::{Hint, HintArg};
+use tidewater_parser::ast::{Hint, HintArg, Query};
 use tidewater_types::deeper;
 
 use super::Binder;
-use crate::logical::{DataSource, JoinHint, Logical};
-
-/// TiDB's number for what the optimizer has to say.
-const OPTIMIZER_WARNING: u16 = 1815;
+use super::from::From;
+use crate::hints::{JoinHint, JoinMethod, OPTIMIZER_WARNING, SubqueryHint};
+use crate::logical::{DataSource, Logical};
+use crate::physical::JoinKind;
+use crate::query_blocks::first_hints;
 
 impl Binder<'_> {
-    /// Notes a hint of a block at the tables of its FROM clause.
-    pub(super) fn follow_hint(&mut self, hint: &Hint, from: &mut Logical) {
-        if let Err(reason) = self.try_hint(hint, from) {
+    /// Notes the hints of a block at the tables of its FROM clause. Those for its subqueries wait until these are bound.
+    pub(super) fn follow_hints(&mut self, hints: &[Hint], from: &mut From) {
+        for hint in hints.iter().filter(|hint| !is_for_joins(hint)) {
+            let outcome = self.try_hint(hint, from);
+            self.warn_unless(outcome, hint);
+        }
+    }
+
+    /// Notes the hints for joins, once WHERE has added those with subqueries.
+    pub(super) fn follow_join_hints(&self, hints: &[Hint], scope: &super::Scope, plan: &mut Logical) {
+        for hint in hints.iter().filter(|hint| is_for_joins(hint)) {
+            let outcome = names(hint).and_then(|names| match (join_hint(hint), &names[..]) {
+                (Some(how), [_, ..]) => names
+                    .iter()
+                    .try_for_each(|name| table(scope, plan, name).map(|source| source.hints.joins.push(how))),
+                (None, [word]) => {
+                    rewrite_subqueries(
+                        plan,
+                        if word == "true" { SubqueryHint::InnerJoin } else { SubqueryHint::SemiJoin },
+                    );
+                    Ok(())
+                }
+                _ => Err("it lacks its arguments".to_owned()),
+            });
+            self.warn_unless(outcome, hint);
+        }
+    }
+
+    fn warn_unless(&self, outcome: Result<(), String>, hint: &Hint) {
+        if let Err(reason) = outcome {
             self.cx.eval.warn(
                 OPTIMIZER_WARNING,
                 format!("Optimizer hint {} is ignored: {reason}", hint.name.to_uppercase()),
@@ -20,60 +48,160 @@ impl Binder<'_> {
         }
     }
 
-    fn try_hint(&mut self, hint: &Hint, from: &mut Logical) -> Result<(), String> {
-        let names = hint.args.iter().filter_map(|arg| match arg {
-            HintArg::Table { name, .. } => Some(name.lower()),
-            _ => None,
-        });
-        let names: Vec<String> = names.collect();
-        let mut joins = |how: JoinHint| {
-            names.iter().try_for_each(|name| table(from, name).map(|source| source.hints.join = Some(how)))
-        };
-        match (hint.name.as_str(), names.as_slice()) {
-            // The session follows the first ones; the others ask for what is always done.
-            ("set_var" | "max_execution_time" | "memory_quota" | "qb_name" | "hash_agg", _) => {}
+    fn try_hint(&mut self, hint: &Hint, from: &mut From) -> Result<(), String> {
+        let From { plan, scope } = from;
+        match (hint.name.as_str(), &names(hint)?[..]) {
+            // The session follows these.
+            ("set_var" | "max_execution_time" | "memory_quota", _) | ("qb_name", [_]) => {}
+            // These ask for what is always done.
+            ("agg_to_cop" | "limit_to_cop", _) => {}
+            ("read_from_storage", names) if !names.iter().any(|name| name == "tiflash") => {}
+            // The block around follows these.
+            ("no_decorrelate" | "semi_join_rewrite" | "merge", []) if self.depth > 0 => {}
             ("ignore_plan_cache", _) => self.cacheable = false,
-            ("straight_join" | "join_fixed_order", _) => super::select::keep_join_order(from),
-            ("merge_join" | "tidb_smj", [_, ..]) => joins(JoinHint::Merge)?,
-            ("hash_join" | "tidb_hj" | "no_index_join" | "no_merge_join", [_, ..]) => joins(JoinHint::Hash)?,
-            ("hash_join_build", [_, ..]) => joins(JoinHint::Build)?,
-            ("hash_join_probe", [_, ..]) => joins(JoinHint::Probe)?,
-            ("inl_join" | "inl_hash_join" | "tidb_inlj" | "no_hash_join", [_, ..]) => {
-                joins(JoinHint::LookUp)?
+            ("straight_join" | "join_fixed_order", _) => super::select::keep_join_order(plan),
+            ("leading" | "join_prefix" | "join_order", names @ [_, ..]) => self.lead(from, names)?,
+            (kind @ ("stream_agg" | "hash_agg"), _) => {
+                sources(plan)
+                    .into_iter()
+                    .for_each(|source| _ = source.hints.streams.get_or_insert(kind == "stream_agg"));
             }
             ("no_index_merge", _) => {
-                sources(from).into_iter().for_each(|source| source.hints.merge = Some(false))
+                sources(plan).into_iter().for_each(|source| source.hints.merge = Some(false))
             }
-            ("use_index_merge" | "index_merge", [name, ..]) => table(from, name)?.hints.merge = Some(true),
+            ("use_index_merge" | "index_merge", [name, ..]) => {
+                table(scope, plan, name)?.hints.merge = Some(true)
+            }
             (
-                kind @ ("use_index" | "force_index" | "index" | "ignore_index" | "no_index"),
+                kind @ ("use_index" | "force_index" | "index" | "order_index" | "no_order_index"
+                | "ignore_index" | "no_index"),
                 [name, indexes @ ..],
             ) => {
-                let DataSource { table, hints, .. } = table(from, name)?;
-                let exists = |name: &&String| {
-                    (*name == "primary" && table.info.pk_is_handle)
-                        || table.info.public_indices().any(|index| index.name.matches(name))
-                };
-                if let Some(missing) = indexes.iter().find(|name| !exists(name)) {
-                    return Err(format!("table '{name}' has no key '{missing}'"));
-                }
-                match kind {
-                    "ignore_index" | "no_index" => hints.ignore.extend_from_slice(indexes),
-                    _ => {
-                        hints.only.get_or_insert_default().extend_from_slice(indexes);
-                        hints.force = true;
-                    }
-                }
+                choose_indexes(table(scope, plan, name)?, kind, indexes)?;
             }
-            _ => return Err("it is not supported".to_owned()),
+            _ => return Err("it is not supported here".to_owned()),
+        }
+        Ok(())
+    }
+
+    fn lead(&self, From { plan, scope }: &mut From, names: &[String]) -> Result<(), String> {
+        if sources(plan).iter().any(|source| source.hints.leads.contains_key(&self.depth)) {
+            return Err("the block has an order already".to_owned());
+        }
+        let mut members = members(plan, true);
+        let position = |name: &String| {
+            members.iter().position(|member| is_named(scope, member, name)).ok_or_else(|| no_table(name))
+        };
+        let mut order = names.iter().map(position).collect::<Result<Vec<_>, _>>()?;
+        order.dedup();
+        if members.len() == 1 {
+            return Err("only inner joins change their order".to_owned());
+        }
+        for (place, member) in order.into_iter().enumerate() {
+            sources(members[member])
+                .into_iter()
+                .for_each(|source| _ = source.hints.leads.insert(self.depth, place));
         }
         Ok(())
     }
 }
 
-fn table<'p>(from: &'p mut Logical, name: &str) -> Result<&'p mut DataSource, String> {
-    let found = sources(from).into_iter().find(|source| source.table.alias.to_lowercase() == name);
-    found.ok_or_else(|| format!("there is no table '{name}' in its FROM clause"))
+/// What a subquery says of the join with it.
+pub(super) fn subquery_hint(query: &Query) -> Option<SubqueryHint> {
+    first_hints(query).iter().find_map(|hint| match hint.name.as_str() {
+        "no_decorrelate" => Some(SubqueryHint::Apply),
+        "semi_join_rewrite" => Some(SubqueryHint::InnerJoin),
+        _ => None,
+    })
+}
+
+fn is_for_joins(hint: &Hint) -> bool {
+    hint.name == "use_toja" || join_hint(hint).is_some()
+}
+
+fn join_hint(hint: &Hint) -> Option<JoinHint> {
+    Some(match hint.name.as_str() {
+        "merge_join" | "tidb_smj" => JoinHint::By(JoinMethod::Merge),
+        "hash_join" | "tidb_hj" => JoinHint::By(JoinMethod::Hash),
+        "inl_join" | "inl_hash_join" | "inl_merge_join" | "tidb_inlj" => JoinHint::By(JoinMethod::Index),
+        "no_merge_join" => JoinHint::NotBy(JoinMethod::Merge),
+        "no_hash_join" => JoinHint::NotBy(JoinMethod::Hash),
+        "no_index_join" | "no_index_hash_join" => JoinHint::NotBy(JoinMethod::Index),
+        "hash_join_build" => JoinHint::Build,
+        "hash_join_probe" => JoinHint::Probe,
+        _ => return None,
+    })
+}
+
+fn names(hint: &Hint) -> Result<Vec<String>, String> {
+    if let Some(block) = &hint.query_block {
+        return Err(format!("it does not reach a query block '{block}'"));
+    }
+    let name = |arg: &HintArg| if let HintArg::Table { name, .. } = arg { Some(name.lower()) } else { None };
+    Ok(hint.args.iter().filter_map(name).collect())
+}
+
+fn choose_indexes(source: &mut DataSource, kind: &str, indexes: &[String]) -> Result<(), String> {
+    let DataSource { table, hints, .. } = source;
+    let exists = |name: &&String| {
+        (*name == "primary" && table.info.pk_is_handle)
+            || table.info.public_indices().any(|index| index.name.matches(name))
+    };
+    if let Some(missing) = indexes.iter().find(|name| !exists(name)) {
+        return Err(format!("table '{}' has no key '{missing}'", table.alias));
+    }
+    if matches!(kind, "ignore_index" | "no_index") {
+        hints.ignore.extend_from_slice(indexes);
+    } else {
+        hints.only.get_or_insert_default().extend_from_slice(indexes);
+        hints.force = true;
+        hints.ordered = kind.ends_with("order_index").then_some(kind == "order_index");
+    }
+    Ok(())
+}
+
+fn rewrite_subqueries(mut plan: &mut Logical, hint: SubqueryHint) {
+    while let Logical::Join(join) = plan {
+        join.subquery.get_or_insert(hint);
+        plan = &mut join.left;
+    }
+}
+
+/// The table of this name, or the only one in the view or derived table of this name.
+fn table<'p>(scope: &super::Scope, plan: &'p mut Logical, name: &str) -> Result<&'p mut DataSource, String> {
+    let mut members = members(plan, false);
+    let found = match members.iter().position(|member| is_named(scope, member, name)) {
+        Some(position) => sources(members.swap_remove(position)),
+        None => members
+            .into_iter()
+            .flat_map(sources)
+            .filter(|source| source.table.alias.to_lowercase() == name)
+            .take(1)
+            .collect(),
+    };
+    <[_; 1]>::try_from(found).map(|[source]| source).map_err(|_| no_table(name))
+}
+
+fn no_table(name: &str) -> String {
+    format!("there is no table '{name}' in its FROM clause")
+}
+
+fn is_named(scope: &super::Scope, member: &Logical, name: &str) -> bool {
+    let first = scope.columns.iter().find(|column| column.table.to_lowercase() == name);
+    first.is_some_and(|first| member.column_ids().contains(&first.column.unique_id))
+}
+
+/// What a FROM clause joins; where `movable`, a join whose order is fixed counts as one.
+fn members(plan: &mut Logical, movable: bool) -> Vec<&mut Logical> {
+    match plan {
+        Logical::Join(join) if movable && (join.kind != JoinKind::Inner || join.straight || join.apply) => {
+            vec![plan]
+        }
+        Logical::Join(_) | Logical::Selection { .. } => {
+            plan.children_mut().into_iter().flat_map(|child| deeper(|| members(child, movable))).collect()
+        }
+        _ => vec![plan],
+    }
 }
 
 fn sources(plan: &mut Logical) -> Vec<&mut DataSource> {

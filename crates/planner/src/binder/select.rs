@@ -57,10 +57,8 @@ impl Binder<'_> {
         if let Some(condition) = &select.selection {
             self.bind_filter(&mut env, condition)?;
         }
-        env.plan = {
-            let plan = env.plan.take();
-            self.bind_locks(plan, locks)?
-        };
+        self.follow_join_hints(&select.hints, &env.scope, &mut env.plan);
+        env.plan = self.bind_locks(env.plan.take(), locks)?;
         if select.rollup {
             // Its levels leave keys out, which makes them NULL.
             let mut scope = Scope::clone(&env.scope);
@@ -137,6 +135,9 @@ impl Binder<'_> {
             ..env
         };
         if let Some(having) = &select.having {
+            if !aliases.is_empty() && has_subquery(having) {
+                env.aliases_of_subqueries = Some(self.alias_scope(&mut env.plan, &aliases).into());
+            }
             self.bind_filter(&mut env, having).map_err(|error| match error {
                 PlanError::UnknownColumn { column, .. }
                     if items.iter().any(|item| waits(item) && item.name.eq_ignore_ascii_case(&column)) =>
@@ -147,7 +148,14 @@ impl Binder<'_> {
             })?;
         }
 
-        let mut env = Env { scope, scope_of_subqueries: None, aliases: &aliases, alias_first: false, ..env };
+        let mut env = Env {
+            scope,
+            scope_of_subqueries: None,
+            aliases: &aliases,
+            aliases_of_subqueries: None,
+            alias_first: false,
+            ..env
+        };
         self.bind_windows(&mut env, &select.windows, windows, grouping.as_ref())?;
         let mut env = Env { aliases: &[], clause: "field list", ..env };
         self.bind_items(&mut env, &items, &mut list, grouping.as_ref(), |_| true)?;

@@ -265,6 +265,7 @@ impl Binder<'_> {
         let inner = self.deeper(|binder| binder.bind_query(query));
         self.outer.truncate(levels);
         Self::take_in_aggregates(env);
+        self.subquery_hint = super::hints::subquery_hint(query);
         inner
     }
 
@@ -294,6 +295,7 @@ impl Binder<'_> {
                 mark: mark.clone(),
                 apply,
                 straight: false,
+                subquery: self.subquery_hint.take(),
             }))
         });
         mark

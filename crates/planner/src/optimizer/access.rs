@@ -62,8 +62,13 @@ impl Optimizer<'_> {
         }
         let mut best: Option<Task> = None;
         for path in &paths {
-            let ordered = !order.is_none() && gives_order(path, order, source);
+            let ordered =
+                !order.is_none() && source.hints.ordered != Some(false) && gives_order(path, order, source);
             let mut task = self.read_path(source, path, rows, ordered.then_some(order))?;
+            if ordered && source.hints.ordered == Some(true) {
+                // So that it wins against a sort above.
+                task.cost = 0.0;
+            }
             if !order.is_none() && !ordered {
                 task.cost = task.cost_at_root();
                 task = self.enforce(task, order)?;
@@ -195,7 +200,7 @@ impl Optimizer<'_> {
             reader.rows = reader.rows.min(wanted.max(1.0) * (path.rows / rows.max(1.0)).max(1.0));
         }
         let task = Task { node: Node::Reader(Box::new(reader)), cost };
-        let rows = wanted.map_or(rows, |_| rows);
+        let rows = wanted.map_or(rows, |wanted| rows.min(wanted));
         let task = self.select(task, &filters, rows)?;
         if source.dirty { self.union_scan(source, path, task, order) } else { Ok(task) }
     }

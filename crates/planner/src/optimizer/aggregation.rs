@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use tidewater_expr::{AggregateCall, AggregateMode, ColumnRef, Expr, SortItem as ArgumentOrder};
+use tidewater_types::TypeCode;
 
+use super::limit::has_sort;
 use super::reader::{Node, Task};
 use super::{Optimizer, Order, base, bind, bind_all, cost};
 use crate::PlanError;
@@ -11,9 +13,32 @@ use crate::logical::{Aggregation as LogicalAggregation, Logical};
 use crate::physical::*;
 
 impl Optimizer<'_> {
-    pub(crate) fn aggregate(&mut self, plan: &Logical, agg: &LogicalAggregation) -> Result<Task, PlanError> {
+    pub(crate) fn aggregate(
+        &mut self,
+        plan: &Logical,
+        agg: &LogicalAggregation,
+        order: &Order,
+    ) -> Result<Task, PlanError> {
+        let (groups, hint) = (self.estimator.rows(plan), agg.child.streams());
+        // A stream uses one core and no store, so it competes only where a limit ends it early.
+        if hint.unwrap_or(order.rows_wanted.is_some())
+            && let Some(mut below) = input_order(agg, order)
+        {
+            let (share, all) = (order.share_of(groups), self.estimator.rows(&agg.child));
+            below.rows_wanted = order.rows_wanted.map(|_| all * share);
+            let task = self.best(&agg.child, &below)?;
+            if hint.is_some() || !has_sort(&task) {
+                let total =
+                    task.cost_at_root() + cost::hash_aggregate(all * share, 0.0, agg.aggregates.len());
+                return Ok(Task::root(
+                    PhysicalPlan::StreamAgg(whole(task, agg, groups * share, plan.schema())),
+                    total,
+                ));
+            }
+        }
         let task = self.best(&agg.child, &Order::none())?;
-        self.group(task, agg, self.estimator.rows(plan), plan.schema())
+        let task = self.group(task, agg, groups, plan.schema())?;
+        self.enforce(task, order)
     }
 
     /// Groups the rows of a task.
@@ -33,10 +58,7 @@ impl Optimizer<'_> {
         }
         let rows = task.rows();
         let total = task.cost_at_root() + cost::hash_aggregate(rows, groups, agg.aggregates.len());
-        let child = Arc::new(task.close());
-        let aggregates = agg.aggregates.iter().map(|(call, _)| bind_call(call, child.schema())).collect();
-        let group_by = bind_all(agg.group_by.iter().map(|(expr, _)| expr.clone()).collect(), child.schema());
-        Ok(finish(child, aggregates, group_by, groups, schema, total))
+        Ok(finish(whole(task, agg, groups, schema), total))
     }
 
     /// The store gives partial results per region and group; the SQL node brings them together.
@@ -76,22 +98,39 @@ impl Optimizer<'_> {
         task.cost += cost::hash_aggregate(rows, groups, agg.aggregates.len()) * 0.5;
         let total = task.cost_at_root() + cost::hash_aggregate(groups, groups, agg.aggregates.len());
         let child = Arc::new(task.close());
-        Ok(finish(child, finals, keys, groups, schema, total))
+        Ok(finish(
+            Aggregation { base: base(groups, schema), child, aggregates: finals, group_by: keys },
+            total,
+        ))
     }
 }
 
+/// The order of rows in which groups come one after the other, and in `order`.
+pub(super) fn input_order(agg: &LogicalAggregation, order: &Order) -> Option<Order> {
+    // Equal local TIMESTAMPs lie apart in an index where clocks are set back.
+    let key = |(expr, shown): &(Expr, ColumnRef)| {
+        let sorts = !matches!(shown.field_type.code, TypeCode::Timestamp | TypeCode::Json);
+        (sorts && matches!(expr, Expr::Column(own) if own.unique_id == shown.unique_id))
+            .then_some(shown.unique_id)
+    };
+    let keys: Vec<u64> = agg.group_by.iter().map(key).collect::<Option<_>>()?;
+    let mut below = order.clone();
+    below.columns.extend(keys.iter().filter(|key| !order.columns.contains(key)));
+    (!keys.is_empty() && order.columns.iter().all(|id| keys.contains(id))).then_some(below)
+}
+
+/// All of the work on the SQL node.
+fn whole(task: Task, agg: &LogicalAggregation, groups: f64, schema: Vec<ColumnRef>) -> Aggregation {
+    let child = Arc::new(task.close());
+    let aggregates = agg.aggregates.iter().map(|(call, _)| bind_call(call, child.schema())).collect();
+    let group_by = bind_all(agg.group_by.iter().map(|(expr, _)| expr.clone()).collect(), child.schema());
+    Aggregation { base: base(groups, schema), child, aggregates, group_by }
+}
+
 /// One group without keys needs no table.
-fn finish(
-    child: Arc<PhysicalPlan>,
-    aggregates: Vec<AggregateCall>,
-    group_by: Vec<Expr>,
-    groups: f64,
-    schema: Vec<ColumnRef>,
-    total: f64,
-) -> Task {
-    let streams = group_by.is_empty();
-    let node = Aggregation { base: base(groups, schema), child, aggregates, group_by };
-    let plan = if streams { PhysicalPlan::StreamAgg(node) } else { PhysicalPlan::HashAgg(node) };
+fn finish(node: Aggregation, total: f64) -> Task {
+    let plan =
+        if node.group_by.is_empty() { PhysicalPlan::StreamAgg(node) } else { PhysicalPlan::HashAgg(node) };
     Task::root(plan, total)
 }
 

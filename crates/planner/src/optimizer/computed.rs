@@ -9,11 +9,29 @@ use tidewater_types::{EvalType, TypeCode, deeper};
 
 use super::Optimizer;
 use super::paths::{Path, key_of};
-use crate::expr_tools::{same, visit};
+use crate::expr_tools::{as_call, operands, same, visit};
 use crate::logical::{ComputedColumn, DataSource};
 use crate::physical::ScanColumn;
 
 impl Optimizer<'_> {
+    /// `None` unless the conditions repeat those of the partial index.
+    pub(super) fn partial_path(&self, source: &DataSource, index: &IndexInfo) -> Option<Path> {
+        let test = source
+            .computed
+            .iter()
+            .find(|own| index.columns.last().is_some_and(|part| part.offset == own.offset))?;
+        let ("istrue", [condition]) = as_call(&test.expr)? else { return None };
+        let is_said = |part: &Expr| {
+            let part = part.clone().fold(self.eval);
+            source.conditions.iter().any(|own| same(own, &part))
+        };
+        let key = key_of(source, index);
+        let applies = !key.is_empty()
+            && !depends_on_zone(condition)
+            && operands(condition, "and").into_iter().all(is_said);
+        applies.then(|| self.path(source, Some(index.clone()), key, false))
+    }
+
     /// `None` unless the conditions speak of one of the index's computed columns, and restrict its key.
     pub(super) fn computed_path(&self, source: &DataSource, index: &IndexInfo) -> Option<Path> {
         let is_part = |own: &&ComputedColumn| index.columns.iter().any(|part| part.offset == own.offset);

@@ -17,13 +17,19 @@ use super::reader::{Node, Task};
 use super::{Optimizer, Order, base, bind_all, cost};
 use crate::PlanError;
 use crate::expr_tools::as_call;
+use crate::hints::{JoinHint, JoinMethod};
 use crate::logical::{DataSource, Join, Logical};
 use crate::physical::*;
 use crate::ranges::{RangeColumn, Ranges};
 
 impl Optimizer<'_> {
-    /// The cheapest index join, if there is one.
-    pub(crate) fn index_join(&mut self, plan: &Logical, join: &Join) -> Result<Option<Task>, PlanError> {
+    /// The cheapest index join whose outer side has the order, if there is one.
+    pub(crate) fn index_join(
+        &mut self,
+        plan: &Logical,
+        join: &Join,
+        order: &Order,
+    ) -> Result<Option<Task>, PlanError> {
         if !join.null_aware.is_empty() || join.kind.has_mark() || join.apply {
             return Ok(None);
         }
@@ -33,15 +39,18 @@ impl Optimizer<'_> {
         for (possible, outer_is_left) in [(outer_left, true), (outer_right, false)] {
             let (outer, inner) =
                 if outer_is_left { (&join.left, &join.right) } else { (&join.right, &join.left) };
-            let is_asked_for = |side: &Logical| side.join_hint() == Some(crate::logical::JoinHint::LookUp);
+            let is_asked_for = |side: &Logical| side.join_hints().contains(&JoinHint::By(JoinMethod::Index));
             let possible = possible && (is_asked_for(inner) || !is_asked_for(outer));
             let Some(source) = table_of(inner) else { continue };
-            if !possible || source.table.info.is_virtual() {
+            if !possible
+                || source.table.info.is_virtual()
+                || !(order.is_none() || super::can_order(outer, order))
+            {
                 continue;
             }
             let pruned = self.pruned(source)?;
             let source = pruned.as_ref().unwrap_or(source);
-            if let Some(task) = self.index_join_into(plan, join, source, outer_is_left)?
+            if let Some(task) = self.index_join_into(plan, join, source, outer_is_left, order)?
                 && best.as_ref().is_none_or(|best| task.cost < best.cost)
             {
                 best = Some(task);
@@ -56,6 +65,7 @@ impl Optimizer<'_> {
         join: &Join,
         source: &DataSource,
         outer_is_left: bool,
+        order: &Order,
     ) -> Result<Option<Task>, PlanError> {
         let conditions = split_conditions(join);
         let inner_side = if outer_is_left { &join.right } else { &join.left };
@@ -83,8 +93,11 @@ impl Optimizer<'_> {
         let Some((mut path, lookup, rows_per_key)) = chosen else {
             return Ok(None);
         };
-        let outer = self.best(if outer_is_left { &join.left } else { &join.right }, &Order::none())?;
-        let outer_rows = outer.rows().max(1.0);
+        let outer_side = if outer_is_left { &join.left } else { &join.right };
+        let share = order.share_of(self.estimator.rows(plan));
+        let rows_wanted = order.rows_wanted.map(|_| self.estimator.rows(outer_side) * share);
+        let outer = self.best(outer_side, &Order { rows_wanted, ..order.clone() })?;
+        let outer_rows = rows_wanted.unwrap_or(outer.rows()).max(1.0);
         let matched = outer_rows * rows_per_key;
         path.ranges = Ranges::Lookup { columns: lookup.len() };
         path.is_full = false;
@@ -95,7 +108,7 @@ impl Optimizer<'_> {
         if let Logical::Aggregation(agg) = inner_side {
             inner = self.group(inner, agg, outer_rows, inner_side.schema())?;
         }
-        let rows = self.estimator.rows(plan);
+        let rows = self.estimator.rows(plan) * share;
         let total = outer.cost_at_root()
             + outer_rows * 2.0
             + inner.cost_at_root()
@@ -103,8 +116,10 @@ impl Optimizer<'_> {
         let (outer, inner) = (Arc::new(outer.close()), Arc::new(inner.close()));
         let (left, right) = if outer_is_left { (&outer, &inner) } else { (&inner, &outer) };
         let both = both_schemas(left, right);
+        let schema = output_schema(join, left, right);
         let node = IndexJoin {
-            base: base(rows, output_schema(join, left, right)),
+            order: super::bind_items(order.items(&schema)?, &schema),
+            base: base(rows, schema),
             outer_is_left,
             kind: join.kind,
             lookup_keys: bind_all(lookup, outer.schema()),

@@ -26,7 +26,7 @@ impl Optimizer<'_> {
         order: &Order,
         mut best: Task,
     ) -> Result<Task, PlanError> {
-        if source.hints.merge == Some(false)
+        if !source.hints.merge.unwrap_or(self.vars.index_merge)
             || source.table.info.is_virtual()
             || !source.conditions.iter().all(Expr::is_deterministic)
         {

@@ -9,8 +9,12 @@ use super::reader::Task;
 use super::{Optimizer, Order, base, bind, bind_all, cost};
 use crate::PlanError;
 use crate::expr_tools::call;
-use crate::logical::{Join, JoinHint, Logical, make_nullable};
+use crate::hints::{JoinHint, JoinMethod};
+use crate::logical::{Join, Logical, make_nullable};
 use crate::physical::*;
+
+/// In TiDB's words, which its clients know.
+const CONFLICT: &str = "Join hints are conflict, you can only specify one type of join";
 
 /// What a join's conditions come to: keys over each side, and the rest.
 pub(crate) struct JoinConditions {
@@ -19,24 +23,61 @@ pub(crate) struct JoinConditions {
 }
 
 impl Optimizer<'_> {
-    pub(crate) fn join(&mut self, plan: &Logical, join: &Join) -> Result<Task, PlanError> {
-        let mut scanning = self.hash_join(plan, join)?;
-        let hint = join.right.join_hint().or(join.left.join_hint());
+    pub(crate) fn join(&mut self, plan: &Logical, join: &Join, order: &Order) -> Result<Task, PlanError> {
+        let hints = [join.left.join_hints(), join.right.join_hints()].concat();
+        let mut allowed = [JoinMethod::Hash, JoinMethod::Merge, JoinMethod::Index]
+            .map(|method| hints.iter().all(|hint| hint.allows(method)));
+        if !allowed.contains(&true) {
+            self.warn(CONFLICT);
+            allowed = [true; 3];
+        }
+        let [by_hash, by_merge, by_index] = allowed;
+        if !order.is_none() {
+            let unordered = self.best(plan, &Order::none())?;
+            let sorted = self.enforce(unordered, order)?;
+            let ordered = if by_index && order.rows_wanted.is_some() {
+                self.index_join(plan, join, order)?
+            } else {
+                None
+            };
+            return Ok(ordered.filter(|ordered| ordered.cost < sorted.cost).unwrap_or(sorted));
+        }
         // A merge uses one core, so it competes only where a hash table would be too large.
         let is_large =
             self.estimator.rows(&join.left).min(self.estimator.rows(&join.right)) > cost::HASHED_ROWS_MAX;
-        if hint.map_or(is_large, |hint| hint == JoinHint::Merge)
-            && let Some(merge) = self.merge_join(plan, join)?
-            && (hint.is_some() || merge.cost < scanning.cost)
-        {
-            scanning = merge;
+        let mut found = Vec::new();
+        if by_hash {
+            found.push(self.hash_join(plan, join)?);
         }
-        match self.index_join(plan, join)? {
-            Some(index) if hint.map_or(index.cost < scanning.cost, |hint| hint == JoinHint::LookUp) => {
-                Ok(index)
+        if by_merge && (is_large || !by_hash) {
+            found.extend(self.merge_join(plan, join)?);
+        }
+        if by_index {
+            found.extend(self.index_join(plan, join, order)?);
+        }
+        found.into_iter().min_by(|one, other| one.cost.total_cmp(&other.cost)).map_or_else(
+            || {
+                self.warn("A join hint is ignored: the join has no keys or no index for that method");
+                self.hash_join(plan, join)
+            },
+            Ok,
+        )
+    }
+
+    /// The side of a hash join that hints put into the table.
+    fn hinted_build_side(&mut self, join: &Join) -> Option<BuildSide> {
+        let builds = |own: &Logical, other: &Logical| {
+            own.join_hints().contains(&JoinHint::Build) || other.join_hints().contains(&JoinHint::Probe)
+        };
+        match (builds(&join.left, &join.right), builds(&join.right, &join.left)) {
+            (true, true) => self.warn(CONFLICT),
+            (true, false) if join.kind.is_semi() => {
+                self.warn("A join hint is ignored: a semi join builds from its subquery")
             }
-            _ => Ok(scanning),
+            (true, false) => return Some(BuildSide::Left),
+            (false, right) => return right.then_some(BuildSide::Right),
         }
+        None
     }
 
     /// `None` unless the keys are columns that sort alike on both sides.
@@ -64,10 +105,9 @@ impl Optimizer<'_> {
         let right = self.best(&join.right, &Order::none())?;
         let rows = self.estimator.rows(plan);
         let (left_rows, right_rows) = (left.rows(), right.rows());
-        let build = match (join.left.join_hint(), join.right.join_hint()) {
+        let build = match self.hinted_build_side(join) {
+            Some(side) => side,
             _ if join.kind.is_semi() => BuildSide::Right,
-            (Some(JoinHint::Build), _) | (_, Some(JoinHint::Probe)) => BuildSide::Left,
-            (Some(JoinHint::Probe), _) | (_, Some(JoinHint::Build)) => BuildSide::Right,
             _ if left_rows * left.schema().len() as f64 >= right_rows * right.schema().len() as f64 => {
                 BuildSide::Right
             }

@@ -53,10 +53,9 @@ impl Optimizer<'_> {
     ) -> Result<Task, PlanError> {
         let wanted = offset.saturating_add(count);
         let mut ordered = None;
-        if let Some(order) = Order::of(by)
+        if let Some(order) = Order::of(by).map(|order| Order { rows_wanted: Some(wanted as f64), ..order })
             && can_order(child, &order)
         {
-            let order = Order { rows_wanted: Some(wanted as f64), ..order };
             let task = self.best(child, &order)?;
             if !has_sort(&task) {
                 let cost = task.cost_at_root();
@@ -94,7 +93,7 @@ impl Optimizer<'_> {
 }
 
 /// Whether an order was enforced at the top (below what passes it).
-fn has_sort(task: &Task) -> bool {
+pub(super) fn has_sort(task: &Task) -> bool {
     fn sorted(plan: &PhysicalPlan) -> bool {
         match plan {
             PhysicalPlan::Sort(_) => true,

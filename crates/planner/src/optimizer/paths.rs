@@ -67,6 +67,7 @@ impl Optimizer<'_> {
             }
             if !index.is_ordered() {
                 paths.extend(match index {
+                    IndexInfo { condition: Some(_), .. } => self.partial_path(source, index),
                     IndexInfo { multi_valued: true, .. } => self.multi_valued_path(source, index),
                     IndexInfo { spatial: true, .. } => self.spatial_path(source, index),
                     _ => self.fulltext_path(source, index),

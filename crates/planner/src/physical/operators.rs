@@ -193,6 +193,8 @@ pub struct IndexJoin {
     pub base: PlanBase,
     /// Read once.
     pub outer: Arc<PhysicalPlan>,
+    /// The order of the outer rows, over the join's columns, if its rows have to keep it.
+    pub order: Vec<SortItem>,
     /// Read once per batch, restricted to the batch's keys.
     pub inner: Arc<PhysicalPlan>,
     /// Whether the outer side is the join's left.

@@ -13,13 +13,16 @@ use super::outer_to_inner::is_null_with;
 use super::{RuleContext, apply_below};
 use crate::PlanError;
 use crate::expr_tools::{call, correlated_ids, covered_by, has_columns, rewrite, substitute, truth};
+use crate::hints::SubqueryHint;
 use crate::logical::{Aggregation, Join, Logical, make_nullable};
 use crate::physical::JoinKind;
 
 pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
     apply_below(&mut plan, cx, apply)?;
     match plan {
-        Logical::Join(join) if join.apply => decorrelate(*join, cx),
+        Logical::Join(join) if join.apply && join.subquery != Some(SubqueryHint::Apply) => {
+            decorrelate(*join, cx)
+        }
         other => Ok(other),
     }
 }

@@ -1,4 +1,4 @@
-//! Every operator gives only the columns somebody above reads.
+//! Every operator gives only the columns that are read above it.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,8 @@ use tidewater_types::deeper;
 use super::RuleContext;
 use crate::PlanError;
 use crate::expr_tools::{collect_columns, correlated_ids};
-use crate::logical::Logical;
+use crate::logical::{Join, Logical};
+use crate::physical::JoinKind;
 
 pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
     let required = cx.required.clone();
@@ -63,6 +64,10 @@ fn prune_here(plan: &mut Logical, required: &BTreeSet<u64>, ctx: &EvalContext) -
                 call.inputs().for_each(|expr| collect_columns(expr, &mut used));
             }
             prune(&mut agg.child, &used, ctx)?;
+        }
+        Logical::Join(join) if changes_nothing(join, required) => {
+            *plan = join.left.take();
+            return prune(plan, required, ctx);
         }
         Logical::Join(join) => {
             let mut used = required.clone();
@@ -156,6 +161,14 @@ fn prune_here(plan: &mut Logical, required: &BTreeSet<u64>, ctx: &EvalContext) -
         Logical::Dual { schema, .. } => schema.retain(|column| required.contains(&column.unique_id)),
     }
     Ok(())
+}
+
+/// A left join by key with a table that nothing reads: views and the counts of ORMs have them.
+fn changes_nothing(join: &Join, required: &BTreeSet<u64>) -> bool {
+    join.kind == JoinKind::LeftOuter
+        && matches!(&join.right, Logical::DataSource(source) if source.conditions.iter().chain(&join.conditions).all(Expr::is_deterministic))
+        && join.right.column_ids().is_disjoint(required)
+        && join.has_one_match()
 }
 
 /// Calls `visit` with the positions of each scan of a table.

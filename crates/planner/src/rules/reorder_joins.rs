@@ -123,6 +123,24 @@ impl Group {
         edges
     }
 
+    /// The leaves that LEADING names, in its order. A hint of a block around gives all leaves one place.
+    fn leading(&self) -> Vec<usize> {
+        let mut by_depth: BTreeMap<usize, BTreeMap<usize, usize>> = BTreeMap::new();
+        for (position, leaf) in self.leaves.iter().enumerate() {
+            leaf.for_each(&mut |node| {
+                let Logical::DataSource(source) = node else { return };
+                for (depth, place) in &source.hints.leads {
+                    by_depth.entry(*depth).or_default().insert(position, *place);
+                }
+            });
+        }
+        let in_order = |places: BTreeMap<usize, usize>| {
+            let leaves: BTreeMap<_, _> = places.iter().map(|(leaf, place)| (*place, *leaf)).collect();
+            (leaves.len() == places.len()).then(|| leaves.into_values().collect())
+        };
+        by_depth.into_values().find_map(in_order).unwrap_or_default()
+    }
+
     fn is_equality(&self, position: usize) -> bool {
         matches!(as_call(&self.conditions[position]), Some(("eq", [Expr::Column(_), Expr::Column(_)])))
     }
@@ -145,7 +163,9 @@ impl Group {
             .collect();
         let edges = self.with_key_joins(edges, &leaf_ids, &leaf_rows);
         let merged = merge(&edges);
-        let tree = if count <= cx.vars.join_reorder_threshold.max(2) {
+        let tree = if let [first, others @ ..] = &self.leading()[..] {
+            led(*first, others, &leaf_rows, &merged)
+        } else if count <= cx.vars.join_reorder_threshold.max(2) {
             exhaustive(&leaf_rows, &merged)
         } else {
             greedy(&leaf_rows, &merged)
@@ -286,6 +306,21 @@ fn greedy(leaf_rows: &[f64], edges: &[(u64, f64)]) -> Tree {
     trees.pop().flatten().map_or(Tree::Leaf(0), |(tree, _)| tree)
 }
 
+/// Joins the named leaves in their order, then again and again the leaf that gives the fewest rows.
+fn led(first: usize, others: &[usize], leaf_rows: &[f64], edges: &[(u64, f64)]) -> Tree {
+    let (mut tree, mut named) = (Tree::Leaf(first), others.iter().copied());
+    loop {
+        let set = tree.set();
+        // Positive numbers sort as their bits do.
+        let price = |leaf: &usize| {
+            (!connected(set, 1 << leaf, edges), rows_of(set | 1 << leaf, leaf_rows, edges).to_bits())
+        };
+        let cheapest = || (0..leaf_rows.len()).filter(|leaf| set & 1 << leaf == 0).min_by_key(price);
+        let Some(next) = named.next().or_else(cheapest) else { return tree };
+        tree = Tree::Join(Box::new(tree), Box::new(Tree::Leaf(next)));
+    }
+}
+
 /// The joins of a tree; each condition goes to the lowest join that has its columns.
 fn build(tree: &Tree, leaves: &mut [Option<Logical>], conditions: &mut [Option<(Expr, u64)>]) -> Logical {
     match tree {
@@ -309,6 +344,7 @@ fn build(tree: &Tree, leaves: &mut [Option<Logical>], conditions: &mut [Option<(
                 mark: None,
                 apply: false,
                 straight: false,
+                subquery: None,
             }))
         }
     }

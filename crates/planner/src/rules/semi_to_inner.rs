@@ -2,48 +2,73 @@
 //!
 //! `o_orderkey IN (SELECT l_orderkey .. GROUP BY l_orderkey)`: the groups are few, and joining them first makes
 //! everything after cheap.
+//!
+//! Any other right side is grouped to that end if it has few rows and an index of the left side can look them up.
 
-use std::collections::BTreeSet;
+use tidewater_expr::{ColumnRef, Expr};
+use tidewater_types::EvalType;
 
-use tidewater_expr::Expr;
-use tidewater_types::deeper;
-
-use super::RuleContext;
+use super::{RuleContext, apply_below};
 use crate::PlanError;
-use crate::logical::{Join, Logical};
+use crate::estimate::Estimator;
+use crate::hints::SubqueryHint;
+use crate::logical::{Aggregation, Join, Logical};
 use crate::physical::JoinKind;
 
-pub(crate) fn apply(mut plan: Logical, _: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
-    convert(&mut plan);
-    Ok(plan)
-}
+/// Looking a row up costs about as much as scanning so many.
+const ROWS_PER_LOOKUP: f64 = 8.0;
 
-fn convert(plan: &mut Logical) {
-    plan.children_mut().into_iter().for_each(|child| deeper(|| convert(child)));
-    if let Logical::Join(join) = plan
+pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
+    apply_below(&mut plan, cx, apply)?;
+    if let Logical::Join(join) = &mut plan
         && join.kind == JoinKind::Semi
         && !join.apply
         && join.null_aware.is_empty()
-        && has_one_match(join)
+        && join.subquery != Some(SubqueryHint::SemiJoin)
+        && (join.has_one_match() || group_right_side(join, cx))
     {
         join.kind = JoinKind::Inner;
     }
+    Ok(plan)
 }
 
-fn has_one_match(join: &Join) -> bool {
-    let joined: BTreeSet<u64> = join
-        .equalities()
-        .iter()
-        .filter_map(|(_, right, null_safe, position)| match (right, &join.conditions[*position]) {
-            // Under another collation several of its unique texts may be equal.
-            (Expr::Column(column), Expr::Function(call))
-                if !null_safe
-                    && (!column.field_type.is_string() || column.field_type.collation == call.collation) =>
-            {
-                Some(column.unique_id)
-            }
-            _ => None,
-        })
-        .collect();
-    !joined.is_empty() && join.right.unique_keys().iter().any(|key| key.is_subset(&joined))
+/// Says whether it did.
+fn group_right_side(join: &mut Join, cx: &RuleContext<'_>) -> bool {
+    let keys = join.right_keys();
+    let is_plain = |column: &ColumnRef| {
+        column.field_type.is_string()
+            || !matches!(column.field_type.eval_type(), EvalType::String | EvalType::Json | EvalType::Real)
+    };
+    let is_wanted = || {
+        join.subquery == Some(SubqueryHint::InnerJoin) || (cx.vars.subqueries_lead && leads(join, &keys, cx))
+    };
+    if keys.is_empty()
+        || keys.len() < join.conditions.len()
+        || !keys.iter().all(|(_, key)| is_plain(key))
+        || !is_wanted()
+    {
+        return false;
+    }
+    let mut group_by: Vec<_> =
+        keys.into_iter().map(|(_, column)| (Expr::Column(column.clone()), column)).collect();
+    group_by.sort_by_key(|(_, column)| column.unique_id);
+    group_by.dedup_by_key(|(_, column)| column.unique_id);
+    join.right.replace_with(|child| {
+        Logical::Aggregation(Box::new(Aggregation { child, group_by, aggregates: Vec::new() }))
+    });
+    true
+}
+
+fn leads(join: &Join, keys: &[(Expr, ColumnRef)], cx: &RuleContext<'_>) -> bool {
+    let mut estimator = Estimator::new(cx.eval);
+    estimator.note_columns(&join.right);
+    let mut leads = false;
+    join.left.for_each(&mut |node| {
+        let Logical::DataSource(source) = node else { return };
+        let is_indexed = keys
+            .iter()
+            .any(|(key, _)| matches!(key, Expr::Column(key) if source.is_indexed_by(key.unique_id)));
+        leads |= is_indexed && estimator.rows(&join.right).max(1.0) * ROWS_PER_LOOKUP < estimator.rows(node);
+    });
+    leads
 }

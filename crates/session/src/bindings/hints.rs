@@ -1,8 +1,7 @@
 //! The hints of a statement, to be taken out of it and put into another.
 
 use tidewater_parser::ast::{Hint, IndexHint, Statement, TableFactor};
-
-use crate::walk::{Visitor, walk};
+use tidewater_parser::visit::{Visitor, walk};
 
 /// The hints of a statement, in the order of the walk.
 #[derive(Default)]

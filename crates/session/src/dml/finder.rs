@@ -2,9 +2,7 @@
 
 use bytes::Bytes;
 use tidewater_catalog::IndexInfo;
-use tidewater_codec::{
-    DecodeError, Handle, Key, PhysicalTableId, RowPlace, datum, index_value, physical_key,
-};
+use tidewater_codec::{Handle, Key, PhysicalTableId, RowPlace, datum, physical_key};
 use tidewater_table::TableLayout;
 use tidewater_txn::{Snapshot, Transaction};
 use tidewater_types::{ConvertContext, Datum, FieldType, convert_from};
@@ -109,7 +107,7 @@ impl<'a> Finder<'a> {
             && let Some((key, value)) = pairs.next().await?
         {
             if let Some(index) = index.filter(|index| layout.has_entries(index)) {
-                handles.push(decode(layout, handle_of_entry(index, &key, &value))?);
+                handles.push(decode(layout, layout.row_of_entry(index, &key, &value))?.handle);
                 continue;
             }
             let (table, handle) = decode(layout, physical_key::decode_row_key(key.as_bytes()))?;
@@ -139,15 +137,4 @@ impl<'a> Finder<'a> {
             None => Ok(self.snapshot.get(key).await?),
         }
     }
-}
-
-fn handle_of_entry(index: &IndexInfo, key: &Key, value: &[u8]) -> Result<Handle, DecodeError> {
-    if let Some(handle) = index_value::decode(value)?.handle {
-        return Ok(handle);
-    }
-    let (.., mut rest) = physical_key::decode_index_key(key.as_bytes())?;
-    for _ in &index.columns {
-        datum::skip_key_datum(&mut rest)?;
-    }
-    physical_key::decode_index_handle(rest)
 }

@@ -72,7 +72,7 @@ pub(crate) fn key_parts(table: &TableInfo) -> Vec<KeyPart> {
     let mut indices: Vec<_> = table.public_indices().collect();
     indices.sort_by_key(|index| !index.primary);
     for index in indices {
-        for (position, part) in index.columns.iter().enumerate() {
+        for (position, part) in index.declared_columns().iter().enumerate() {
             let hidden = table.columns.get(part.offset).filter(|column| column.hidden);
             let nullable =
                 table.columns.get(part.offset).is_some_and(|column| !column.field_type.is_not_null());
@@ -227,6 +227,7 @@ pub(super) fn tidb_indexes(source: &Source) -> Vec<Row> {
     let mut rows = Vec::new();
     for (database, table) in visible_tables(source) {
         for part in key_parts(table) {
+            let condition = table.index(&part.key).and_then(|index| index.condition.clone());
             let is_handle = part.primary && (table.pk_is_handle || table.is_common_handle);
             rows.push(vec![
                 text(database.name.as_str()),
@@ -242,7 +243,7 @@ pub(super) fn tidb_indexes(source: &Source) -> Vec<Row> {
                 text(if part.visible { "YES" } else { "NO" }),
                 text(if is_handle { "YES" } else { "NO" }),
                 Datum::Int(part.global.into()),
-                Datum::Null,
+                optional(condition),
             ]);
         }
     }

@@ -11,6 +11,7 @@ use crate::error::sql_error;
 use crate::infoschema::text;
 use crate::session::Session;
 use crate::show::Table;
+use crate::statements::quoted;
 
 use super::parts::{COLUMNS_PRIV, PROCS_PRIV, column_lines, routine_line};
 use super::{
@@ -188,6 +189,10 @@ impl Session {
                 self.options.account.clone().unwrap_or_else(|| ("root".to_owned(), "%".to_owned()))
             }
         };
+        if self.options.account.as_ref().is_some_and(|own| (&own.0, &own.1) != (&user, &host)) {
+            // It shows the hash of the password.
+            self.privileges().check_table("mysql", "user", Rights::SELECT, "SELECT")?;
+        }
         let accounts = self.db.accounts();
         let Some(account) = accounts.find(&user, &host) else {
             return Err(sql_error(
@@ -196,9 +201,11 @@ impl Session {
             ));
         };
         let sql = format!(
-            "CREATE USER '{user}'@'{host}' IDENTIFIED WITH '{}' AS '{}' REQUIRE {} PASSWORD EXPIRE DEFAULT ACCOUNT {}",
+            "CREATE USER {}@{} IDENTIFIED WITH '{}' AS {} REQUIRE {} PASSWORD EXPIRE DEFAULT ACCOUNT {}",
+            quoted(&user),
+            quoted(&host),
             account.plugin,
-            String::from_utf8_lossy(&account.auth_string),
+            quoted(&String::from_utf8_lossy(&account.auth_string)),
             if account.require_tls { "SSL" } else { "NONE" },
             if account.locked { "LOCK" } else { "UNLOCK" },
         );
@@ -211,7 +218,7 @@ impl Session {
 fn grants(accounts: &Accounts, account: &AccountName, roles: &[AccountName]) -> Vec<String> {
     let holders = accounts.holders(account, roles);
     let counts = |user: &str, host: &str| holders.iter().any(|holder| holder.0 == user && holder.1 == host);
-    let who = format!("'{}'@'{}'", account.0, account.1);
+    let who = format!("{}@{}", quoted(&account.0), quoted(&account.1));
     let users = accounts.users.iter().filter(|user| counts(&user.user, &user.host));
     let global = users.fold(Rights::empty(), |rights, user| rights | user.rights);
     let mut lines = vec![line(global, Rights::all_but_grant(), "*.*", &who)];
@@ -240,8 +247,11 @@ fn grants(accounts: &Accounts, account: &AccountName, roles: &[AccountName]) -> 
     let is_held = |grant: &&super::PartGrant| counts(&grant.user, &grant.host);
     lines.extend(column_lines(accounts.columns.iter().filter(is_held), &who));
     lines.extend(accounts.routines.iter().filter(is_held).map(|grant| routine_line(grant, &who)));
-    let roles: Vec<String> =
-        accounts.roles_of(account).iter().map(|(role, host)| format!("'{role}'@'{host}'")).collect();
+    let roles: Vec<String> = accounts
+        .roles_of(account)
+        .iter()
+        .map(|(role, host)| format!("{}@{}", quoted(role), quoted(host)))
+        .collect();
     if !roles.is_empty() {
         lines.push(format!("GRANT {} TO {who}", roles.join(", ")));
     }

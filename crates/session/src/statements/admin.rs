@@ -10,11 +10,12 @@ use tidewater_txn::Snapshot;
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, TimeZone};
 
 use crate::error::{from_ddl, from_table, from_txn, sql_error, unsupported};
-use crate::infoschema::{table_time, text};
+use crate::infoschema::{jobs, text};
 use crate::privileges::Rights;
 use crate::result::{OkResult, StatementResult};
 use crate::session::Session;
 use crate::show::{Table, text_type};
+use crate::statements::repair_index::Repair;
 use crate::statements::rows_of;
 
 /// Jobs of the history that ADMIN SHOW DDL JOBS lists.
@@ -148,9 +149,14 @@ impl Session {
             return Err(SqlError::with(ErrorCode::PrivilegeCheckFail, &[&"Super"]));
         }
         match admin {
-            Admin::ShowDdlJobs { count, .. } => {
+            Admin::ShowDdlJobs { count, condition } => {
                 let count = count.and_then(|count| usize::try_from(count).ok()).unwrap_or(HISTORY_JOBS);
-                self.show_ddl_jobs(count).await
+                let jobs = self.db.ddl().jobs(count).await.map_err(from_ddl)?;
+                let mut table = jobs::listed(&jobs, &self.vars.hot.time_zone);
+                if let Some(condition) = condition {
+                    table.rows = super::show::filter_where(self, &table, condition).await?;
+                }
+                Ok(StatementResult::Rows(rows_of(self, table)))
             }
             Admin::ShowDdl => {
                 let version = Datum::Int(self.db.schema().version());
@@ -194,57 +200,16 @@ impl Session {
                 }
                 Ok(StatementResult::Rows(rows_of(self, Table::of_text(&["JOB_ID", "RESULT"], rows))))
             }
+            Admin::RecoverIndex { table, index } => self.repair_index(table, index, Repair::AddMissing).await,
+            Admin::CleanupIndex { table, index } => {
+                self.repair_index(table, index, Repair::RemoveStray).await
+            }
             Admin::ChecksumTable(_)
             | Admin::PauseDdlJobs(_)
             | Admin::ResumeDdlJobs(_)
-            | Admin::RecoverIndex { .. }
-            | Admin::CleanupIndex { .. }
             | Admin::ShowNextRowId(_) => Err(unsupported("this ADMIN statement")),
             Admin::Other(_) => Ok(StatementResult::Ok(self.ok())),
         }
-    }
-
-    async fn show_ddl_jobs(&mut self, history: usize) -> Result<StatementResult, SqlError> {
-        let jobs = self.db.ddl().jobs(history).await.map_err(from_ddl)?;
-        let rows = jobs
-            .into_iter()
-            .map(|job| {
-                vec![
-                    Datum::Int(job.id),
-                    text(job.schema_name.clone()),
-                    text(job.table_name.clone()),
-                    text(job.kind.name()),
-                    text(job.schema_state.name()),
-                    Datum::Int(job.schema_id.0),
-                    Datum::Int(job.table_id.0),
-                    Datum::Int(job.row_count as i64),
-                    table_time(job.start_ts, &self.vars.hot.time_zone),
-                    table_time(job.start_ts, &self.vars.hot.time_zone),
-                    table_time(job.finish_ts, &self.vars.hot.time_zone),
-                    text(job.state.name()),
-                ]
-            })
-            .collect();
-        let (i, t) = (FieldType::int, text_type);
-        let d = || FieldType::datetime(0);
-        let table = Table::new(
-            &[
-                ("JOB_ID", i()),
-                ("DB_NAME", t()),
-                ("TABLE_NAME", t()),
-                ("JOB_TYPE", t()),
-                ("SCHEMA_STATE", t()),
-                ("SCHEMA_ID", i()),
-                ("TABLE_ID", i()),
-                ("ROW_COUNT", i()),
-                ("CREATE_TIME", d()),
-                ("START_TIME", d()),
-                ("END_TIME", d()),
-                ("STATE", t()),
-            ],
-            rows,
-        );
-        Ok(StatementResult::Rows(rows_of(self, table)))
     }
 }
 
@@ -301,7 +266,7 @@ async fn check_physical(
     Ok(())
 }
 
-fn inconsistent(table: &TableInfo, what: &str) -> SqlError {
+pub(super) fn inconsistent(table: &TableInfo, what: &str) -> SqlError {
     sql_error(
         ErrorCode::AdminCheckTable,
         format!("Inconsistent data found between table and index: table:{}, {what}", table.name),

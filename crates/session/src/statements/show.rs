@@ -64,7 +64,11 @@ pub(crate) fn rows_of(session: &Session, table: Table) -> RecordSet {
 }
 
 /// `SHOW .. WHERE` is a SELECT over the computed table: it is planned over a schema that holds nothing else.
-async fn filter_where(session: &mut Session, table: &Table, condition: &Expr) -> Result<Vec<Row>, SqlError> {
+pub(super) async fn filter_where(
+    session: &mut Session,
+    table: &Table,
+    condition: &Expr,
+) -> Result<Vec<Row>, SqlError> {
     let mut builder = InfoSchemaBuilder::new();
     let mut info = DbInfo::new(DbId(SHOW_ID), "show");
     info.is_virtual = true;

@@ -51,6 +51,7 @@ async fn a_column_without_a_grant_cannot_be_reached() {
         "REPLACE INTO staff (id) VALUES (1)",
         "DELETE FROM staff",
         "CHECKSUM TABLE staff",
+        "SHOW CREATE USER root",
     ] {
         let code = code(&mut clerk, sql).await;
         assert!(matches!(code, 1142 | 1143 | 1356), "{sql}: {code}");

@@ -98,6 +98,11 @@ impl Cluster {
         Self { clock, pd, store, faults, seed, gc: false, sleeper: None }
     }
 
+    /// A way to the keys that passes the SQL layer.
+    pub(crate) fn client(&self) -> TxnClient {
+        TxnClient::new(self.pd.clone(), Arc::new(Direct(Arc::clone(&self.store))), TxnConfig::default())
+    }
+
     /// Opens one more SQL node.
     pub(crate) async fn sql(&self, number: u64) -> Sql {
         let seed = self.seed * 16 + number;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use tidewater_codec::{Handle, IndexId, PhysicalTableId, physical_key};
 use tokio::time::sleep;
 
 use crate::harness::code;
@@ -84,5 +85,29 @@ fn a_global_index_stays_unique_and_whole_while_partitions_change() {
         let unique =
             "ADMIN CHECK TABLE t; SELECT COUNT(*) > 0, COUNT(*) - COUNT(DISTINCT b) FROM t USE INDEX ()";
         assert_eq!(values(&mut nodes[1].session(), unique).await, "1 0");
+    });
+}
+
+#[test]
+fn a_damaged_index_is_repaired() {
+    simulate(3, async {
+        let cluster = Cluster::new(3, calm()).await;
+        let mut session = cluster.sql(1).await.session();
+        let setup = "CREATE TABLE t (id INT PRIMARY KEY, k INT, KEY (k)); INSERT INTO t VALUES (1, 1), (2, 2), (3, 3);
+            SELECT tidb_table_id FROM information_schema.tables WHERE table_name = 't'";
+        let table = PhysicalTableId(values(&mut session, setup).await.parse().unwrap());
+        let options =
+            tidewater_txn::TxnOptions { kind: tidewater_txn::TxnKind::Optimistic, ..Default::default() };
+        let mut txn = cluster.client().begin(options).await.unwrap();
+        let (entry, _) =
+            txn.scan(physical_key::index_range(table, IndexId(1))).collect(1).await.unwrap().remove(0);
+        txn.delete(entry).unwrap();
+        txn.delete(physical_key::row_key(table, &Handle::Int(3))).unwrap();
+        txn.commit().await.unwrap();
+        for (repair, counts) in [("ADMIN CLEANUP INDEX t k", "1"), ("ADMIN RECOVER INDEX t k", "1 2")] {
+            assert_eq!(code(&mut session, "ADMIN CHECK TABLE t").await, 8003);
+            assert_eq!(values(&mut session, repair).await, counts);
+        }
+        assert_eq!(values(&mut session, "ADMIN CHECK TABLE t; SELECT k FROM t ORDER BY k").await, "1 2");
     });
 }

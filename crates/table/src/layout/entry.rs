@@ -81,6 +81,27 @@ impl TableLayout {
         Ok(IndexEntry { key: Key::new(key), value, distinct })
     }
 
+    /// The row that an entry points to.
+    pub fn row_of_entry(
+        &self,
+        index: &IndexInfo,
+        key: &Key,
+        value: &[u8],
+    ) -> Result<RowPlace, tidewater_codec::DecodeError> {
+        let (table, _, mut rest) = physical_key::decode_index_key(key.as_bytes())?;
+        let value = index_value::decode(value)?;
+        for _ in 0..if index.fulltext.is_some() { 1 } else { index.columns.len() } {
+            datum::skip_key_datum(&mut rest)?;
+        }
+        let table = value.row_table(table);
+        let handle = match value.handle {
+            Some(handle) => handle,
+            None if self.info.is_common_handle => Handle::Common(rest.into()),
+            None => physical_key::decode_index_handle(rest)?,
+        };
+        Ok(RowPlace { table, handle })
+    }
+
     /// Whether an update changes the row's entry in an index, of a row that keeps its handle.
     pub(crate) fn changes_entry(&self, index: &IndexInfo, old: &[Datum], new: &[Datum]) -> bool {
         let changes = |offset: usize| old[offset] != new[offset];

@@ -20,7 +20,12 @@ impl TableLayout {
         row: &[Datum],
         place: &RowPlace,
     ) -> Result<Entries, TableError> {
-        if index.is_ordered() {
+        if let [test] = &index.columns[index.declared_columns().len()..]
+            && row[test.offset] != Datum::Int(1)
+        {
+            return Ok(Entries::new());
+        }
+        if index.is_ordered() || index.condition.is_some() {
             return Ok(smallvec![self.entry_at(index, row, place)?]);
         }
         let of_words = index.fulltext.as_ref().and_then(|_| index.of_words(&self.info));

@@ -1,6 +1,6 @@
 //! Tables beside the standard's: those of MySQL 8 that clients read and that are empty here, and TiDB's own.
 
-use super::Column::{Double, Int, Json, Long, UInt};
+use super::Column::{self, DateTime, Double, Int, Json, Long, UInt};
 use super::{NAME, Tables, vc};
 
 /// Tables of MySQL that have no rows: what they list does not exist here.
@@ -116,6 +116,7 @@ const ROLE_AUTHORIZATIONS: super::Columns = &[
 
 /// TiDB's tables, and one of MySQL that lists accounts.
 pub(in super::super) const OF_TIDB: Tables = &[
+    ("DDL_JOBS", DDL_JOBS),
     (
         "SEQUENCES",
         &[
@@ -176,4 +177,20 @@ pub(in super::super) const OF_TIDB: Tables = &[
             ("IS_NOOP", NAME),
         ],
     ),
+];
+
+pub(in super::super) const DDL_JOBS: &[(&str, Column)] = &[
+    ("JOB_ID", Int),
+    ("DB_NAME", NAME),
+    ("TABLE_NAME", NAME),
+    ("JOB_TYPE", NAME),
+    ("SCHEMA_STATE", NAME),
+    ("SCHEMA_ID", Int),
+    ("TABLE_ID", Int),
+    ("ROW_COUNT", Int),
+    ("CREATE_TIME", DateTime),
+    ("START_TIME", DateTime),
+    ("END_TIME", DateTime),
+    ("STATE", NAME),
+    ("QUERY", Long),
 ];

@@ -63,6 +63,10 @@ impl Session {
                 self.warnings.push_note(ErrorCode::TableExistsError.number(), message);
                 return Ok(self.ok());
             }
+            // A fault of the definition comes first: it would still be there after a DROP.
+            if create.like.is_none() && create.query.is_none() {
+                self.define_table(&database, create)?;
+            }
             return Err(sql_error(ErrorCode::TableExistsError, message));
         }
         let create = &*self.with_collations_named(create);
@@ -82,6 +86,9 @@ impl Session {
                 None => self.define_table(&database, create)?,
             },
         };
+        if create.temporary {
+            table.ttl = None;
+        }
         if is_local {
             self.add_temporary_table(&database, table)?;
             return Ok(self.ok());

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use tidewater_parser::ast::{self, ColumnName, Expr, JoinConstraint, SelectItem, TableRef};
 use tidewater_parser::compact;
+use tidewater_parser::visit::{Visitor, qualify, walk};
 use tidewater_types::{ErrorCode, SqlError};
 
 use crate::error::sql_error;
 use crate::result::ResultField;
-use crate::walk::{Visitor, qualify, walk};
 
 /// Longest name of a column, in characters.
 const NAME_MAX: usize = 64;

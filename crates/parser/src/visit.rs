@@ -1,13 +1,14 @@
-//! Walks over the tables, expressions and hints of a statement, always in the same order.
+//! Walks over the tables, expressions and hints of a statement, always in the same order: a block's hints come before
+//! all blocks within it.
 
-use tidewater_parser::ast::{
+use crate::ast::{
     Expr, Hint, InsertSource, JoinConstraint, Query, QueryBody, SelectItem, Statement, TableFactor, TableRef,
     With,
 };
 use tidewater_types::deeper;
 
 /// What a walk meets.
-pub(crate) trait Visitor {
+pub trait Visitor {
     /// The hints behind the first word of a query or statement.
     fn hints(&mut self, _hints: &mut Vec<Hint>) {}
 
@@ -22,7 +23,7 @@ pub(crate) trait Visitor {
 }
 
 /// Gives all tables their database.
-pub(crate) fn qualify(statement: &mut Statement, home: &str) {
+pub fn qualify(statement: &mut Statement, home: &str) {
     struct Qualify<'a>(&'a str);
     impl Visitor for Qualify<'_> {
         fn table(&mut self, table: &mut TableFactor) {
@@ -35,7 +36,7 @@ pub(crate) fn qualify(statement: &mut Statement, home: &str) {
 }
 
 /// Shows a statement that reads or writes rows to a visitor.
-pub(crate) fn walk(statement: &mut Statement, visitor: &mut dyn Visitor) {
+pub fn walk(statement: &mut Statement, visitor: &mut dyn Visitor) {
     let mut common = Vec::new();
     match statement {
         Statement::Query(query) => walk_query(query, &mut common, visitor),
@@ -49,14 +50,14 @@ pub(crate) fn walk(statement: &mut Statement, visitor: &mut dyn Visitor) {
             }
         }
         Statement::Update(update) => {
-            walk_with(update.with.as_mut(), &mut common, visitor);
             visitor.hints(&mut update.hints);
+            walk_with(update.with.as_mut(), &mut common, visitor);
             walk_tables(&mut update.tables, &mut common, visitor);
             walk_condition(update.selection.as_mut(), &mut common, visitor);
         }
         Statement::Delete(delete) => {
-            walk_with(delete.with.as_mut(), &mut common, visitor);
             visitor.hints(&mut delete.hints);
+            walk_with(delete.with.as_mut(), &mut common, visitor);
             walk_tables(&mut delete.from, &mut common, visitor);
             walk_condition(delete.selection.as_mut(), &mut common, visitor);
         }
@@ -67,8 +68,7 @@ pub(crate) fn walk(statement: &mut Statement, visitor: &mut dyn Visitor) {
 /// `common` are the names of the tables of WITH that are in sight.
 fn walk_query(query: &mut Query, common: &mut Vec<String>, visitor: &mut dyn Visitor) {
     let in_sight = common.len();
-    walk_with(query.with.as_mut(), common, visitor);
-    deeper(|| walk_body(&mut query.body, common, visitor));
+    deeper(|| walk_body(&mut query.body, query.with.as_mut(), common, visitor));
     query.order_by.iter_mut().for_each(|item| walk_condition(Some(&mut item.expr), common, visitor));
     common.truncate(in_sight);
 }
@@ -86,10 +86,18 @@ fn walk_with(with: Option<&mut With>, common: &mut Vec<String>, visitor: &mut dy
     }
 }
 
-fn walk_body(body: &mut QueryBody, common: &mut Vec<String>, visitor: &mut dyn Visitor) {
+fn walk_body(
+    body: &mut QueryBody,
+    with: Option<&mut With>,
+    common: &mut Vec<String>,
+    visitor: &mut dyn Visitor,
+) {
+    if let QueryBody::Select(select) = body {
+        visitor.hints(&mut select.hints);
+    }
+    walk_with(with, common, visitor);
     match body {
         QueryBody::Select(select) => {
-            visitor.hints(&mut select.hints);
             visitor.items(&mut select.items);
             for item in &mut select.items {
                 if let SelectItem::Expr { expr, .. } = item {
@@ -111,9 +119,9 @@ fn walk_body(body: &mut QueryBody, common: &mut Vec<String>, visitor: &mut dyn V
             rows.iter_mut().flatten().for_each(|value| walk_condition(Some(value), common, visitor));
         }
         QueryBody::SetOperation(operation) => {
-            deeper(|| walk_body(&mut operation.first, common, visitor));
+            deeper(|| walk_body(&mut operation.first, None, common, visitor));
             for operand in &mut operation.rest {
-                deeper(|| walk_body(&mut operand.body, common, visitor));
+                deeper(|| walk_body(&mut operand.body, None, common, visitor));
             }
         }
         QueryBody::Query(query) => walk_query(query, common, visitor),

@@ -1,0 +1,85 @@
+//! What hints leave in a logical plan. Most stay at its tables, which outlive all rewriting.
+
+use tidewater_types::deeper;
+
+use crate::logical::Logical;
+
+/// TiDB's number for what the optimizer has to say.
+pub(crate) const OPTIMIZER_WARNING: u16 = 1815;
+
+/// The hints for one table. Paths are named by index name in lower case; `primary` is the handle too.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct AccessHints {
+    /// USE INDEX: only these (or the table).
+    pub only: Option<Vec<String>>,
+    /// FORCE INDEX: the table only if none of them can be used.
+    pub force: bool,
+    /// IGNORE INDEX.
+    pub ignore: Vec<String>,
+    /// Whether the alternatives of an OR have to be read each by its own path, or must not.
+    pub merge: Option<bool>,
+    /// Whether a wanted order has to come from the path, or must not.
+    pub ordered: Option<bool>,
+    pub joins: Vec<JoinHint>,
+    /// Its place in LEADING, by the depth of the block that says so.
+    pub leads: std::collections::BTreeMap<usize, usize>,
+    /// Whether the nearest grouping above has to stream, or must not.
+    pub streams: Option<bool>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum JoinMethod {
+    Hash,
+    Merge,
+    Index,
+}
+
+/// How a table is to be joined.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum JoinHint {
+    /// In an index join it is the inner side.
+    By(JoinMethod),
+    NotBy(JoinMethod),
+    /// By hash, with its rows in the table.
+    Build,
+    /// By hash, with the other side's rows in the table.
+    Probe,
+}
+
+/// What the join with a subquery is to become.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SubqueryHint {
+    Apply,
+    SemiJoin,
+    InnerJoin,
+}
+
+impl JoinHint {
+    pub(crate) fn allows(self, method: JoinMethod) -> bool {
+        match self {
+            Self::By(own) => own == method,
+            Self::NotBy(own) => own != method,
+            Self::Build | Self::Probe => method == JoinMethod::Hash,
+        }
+    }
+}
+
+impl Logical {
+    /// The hints for joining it, if it reads one table.
+    pub(crate) fn join_hints(&self) -> &[JoinHint] {
+        match (self, &self.children()[..]) {
+            (Logical::DataSource(source), _) => &source.hints.joins,
+            (_, &[child]) => deeper(|| child.join_hints()),
+            _ => &[],
+        }
+    }
+
+    /// The hint for grouping its rows.
+    pub(crate) fn streams(&self) -> Option<bool> {
+        match self {
+            Logical::DataSource(source) => source.hints.streams,
+            Logical::Aggregation(_) => None,
+            _ => deeper(|| self.children().first()?.streams()),
+        }
+    }
+}

@@ -131,6 +131,8 @@ pub struct ReadContext {
     pub result_cache: Option<Arc<ResultCache>>,
     /// Set for EXPLAIN ANALYZE: what the stores report about the steps they ran.
     pub cop_stats: Option<CopStats>,
+    /// Where the stores' work is counted.
+    pub work: Option<Arc<crate::ReadWork>>,
 }
 
 impl ReadContext {
@@ -149,6 +151,7 @@ impl ReadContext {
             lock_points: None,
             result_cache: None,
             cop_stats: None,
+            work: None,
         }
     }
 

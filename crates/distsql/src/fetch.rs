@@ -35,6 +35,8 @@ use crate::result_cache::Look;
 
 /// Rows of a scan's first page when nothing is known about how many are wanted.
 const PAGE_ROWS_FIRST: u64 = 8 * 1024;
+/// An order is mostly asked for by a limit, which may stand above a join.
+const PAGE_ROWS_FIRST_ORDERED: u64 = 512;
 /// Pages grow to this; the store also stops at its bound in bytes.
 const PAGE_ROWS_MAX: u64 = 64 * 1024;
 /// Not less is asked for, whatever the hint: the round trip costs more.
@@ -126,7 +128,8 @@ impl Fetch {
         };
         let page_rows = match plan.rows_wanted {
             Some(rows) => rows.clamp(PAGE_ROWS_MIN, PAGE_ROWS_MAX),
-            None => PAGE_ROWS_FIRST,
+            None if plan.order == FetchOrder::Any => PAGE_ROWS_FIRST,
+            None => PAGE_ROWS_FIRST_ORDERED,
         };
         let pieces_max = if plan.order == FetchOrder::Any && self.parallel_max > 1 { PIECES_MAX } else { 1 };
         // Ranges of unsigned handles are ascending in two runs; a request needs sorted ones.
@@ -231,8 +234,11 @@ async fn fetch_page(shared: Arc<Shared>, pending: Pending) -> Result<Page, ExecE
     let look = cache.map(|cache| cache.look(&shared.dag.data, &task, ctx.snapshot.ts()));
     let cache = look.as_ref().map_or(CacheUse::Never, Look::cache_use);
     let request = CoprocessorRequest { cache, ..request };
-    let began = Instant::now();
+    let (began, ranges) = (Instant::now(), task.ranges.len());
     let page = ctx.client.send_coprocessor(&ctx.snapshot, task, &request).await.map_err(ReadError::from)?;
+    if let Some(work) = &ctx.work {
+        work.add(ranges, &page.response);
+    }
     let data = match look {
         None => page.response.data,
         Some(look) => look.settle(page.response, page.is_whole, began.elapsed()).ok_or_else(|| {

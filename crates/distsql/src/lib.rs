@@ -33,6 +33,7 @@ mod result_cache;
 mod rows;
 mod union_scan;
 mod unpartitioned;
+mod work;
 
 pub use build::{build_lookup_reader, build_reader};
 pub use context::{
@@ -53,3 +54,4 @@ pub use rows::RowReader;
 pub use union_scan::UnionScanReader;
 #[expect(deprecated, reason = "they stay for programs that use them")]
 pub use unpartitioned::{handle_ranges, index_prefix_range, index_ranges, row_ranges};
+pub use work::ReadWork;

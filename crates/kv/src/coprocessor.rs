@@ -34,7 +34,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
 use tidewater_executor::{ExecError, MemoryTracker};
-use tidewater_proto::{coprocessor, tipb};
+use tidewater_proto::{coprocessor, kvrpcpb, tipb};
 
 use crate::error::CommandError;
 use answer::Answer;
@@ -252,10 +252,13 @@ impl Task {
         let scanned = (!drained || self.source.lock().is_stopped()).then(|| self.scanned_part()).flatten();
         let cuts = if scanned.is_some() { self.cuts()? } else { Vec::new() };
         let range_counts = self.source.lock().range_counts().to_vec();
+        let read =
+            kvrpcpb::ScanDetailV2 { processed_versions: self.source.lock().given(), ..Default::default() };
         let answer = Answer { dag: &self.dag, pipeline: &self.pipeline, range_counts };
         Ok(coprocessor::Response {
             data: answer.encode(chunks)?.into(),
             can_be_cached: scanned.is_none(),
+            exec_details_v2: Some(kvrpcpb::ExecDetailsV2 { scan_detail_v2: Some(read) }),
             range: scanned,
             cuts,
             ..coprocessor::Response::default()

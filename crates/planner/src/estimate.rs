@@ -284,15 +284,15 @@ fn source_ndv(source: &DataSource, scan: &ScanColumn) -> f64 {
     }
 }
 
-/// The share of a table's rows that fulfil conditions: column by column with the histograms, as if columns were
-/// independent; what no histogram can tell by rule of thumb.
+/// The share of a table's rows that fulfil conditions: column by column with the histograms, corrected where the
+/// columns go together; what no histogram can tell by rule of thumb.
 pub(crate) fn source_selectivity(source: &DataSource, conditions: &[Expr], estimator: &Estimator<'_>) -> f64 {
     let rows = source.stats.row_count;
     if rows <= 0.0 {
         return 0.0;
     }
     let mut used = vec![false; conditions.len()];
-    let mut share = 1.0;
+    let (mut share, mut least, mut restricted) = (1.0, 1.0_f64, Vec::new());
     let facts: Vec<Facts> = conditions.iter().map(Facts::of).collect();
     let mut by_column: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
     for (position, fact) in facts.iter().enumerate() {
@@ -320,11 +320,14 @@ pub(crate) fn source_selectivity(source: &DataSource, conditions: &[Expr], estim
         let found =
             source.stats.column_rows(info.columns[*offset].id, &derived.ranges, &column.field_type, unique);
         // Statistics are a sample of the past: only a contradiction is known to have no row.
-        share *= (if derived.ranges.is_empty() { 0.0 } else { found.max(1.0) } / rows).min(1.0);
+        let kept = (if derived.ranges.is_empty() { 0.0 } else { found.max(1.0) } / rows).min(1.0);
+        (share, least) = (share * kept, least.min(kept));
         for (position, is_used) in own.iter().zip(&derived.used) {
             used[*position] |= is_used;
         }
+        restricted.push((info.columns[*offset].id, derived.ranges, &column.field_type));
     }
+    share = (share * source.stats.correlation(&restricted)).min(least);
     for (position, condition) in conditions.iter().enumerate() {
         if used[position] {
             continue;

@@ -88,6 +88,7 @@ pub struct Database {
     auto_ids: Arc<AutoIds>,
     pub(crate) sequences: tidewater_table::Sequences,
     pub(crate) table_locks: Arc<crate::table_locks::TableLocks>,
+    pub(crate) regressions: Arc<crate::regressions::Regressions>,
     accounts: ArcSwap<Accounts>,
     /// Global plan bindings.
     bindings: ArcSwap<Bindings>,
@@ -131,6 +132,7 @@ impl Database {
             auto_ids,
             sequences,
             table_locks: Arc::default(),
+            regressions: Arc::default(),
             accounts: ArcSwap::from_pointee(Accounts::default()),
             bindings: ArcSwap::default(),
             locked_stats: ArcSwap::default(),

@@ -224,7 +224,7 @@ impl Session {
         }
         self.arguments = if statement.is_plannable() { Vec::new() } else { arguments.values.clone() };
         let ok = match statement {
-            Statement::Query(_) => return on_heap(|| self.run_query(statement, arguments)).await,
+            Statement::Query(_) => return on_heap(|| self.run_query(statement, Some(sql), arguments)).await,
             Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
                 on_heap(|| self.run_dml(statement, arguments)).await?
             }

@@ -18,7 +18,7 @@ use tidewater_codec::{DbId, PhysicalTableId, TableId};
 use tidewater_types::{Datum, SqlError, TimeZone};
 
 use crate::database::Database;
-use crate::privileges::Privileges;
+use crate::privileges::{Privileges, Rights};
 use crate::processes::ProcessInfo;
 use crate::variables::Values;
 
@@ -63,7 +63,7 @@ pub(crate) struct Source {
 /// Adds the virtual databases to a schema under construction.
 pub(crate) fn add_to(builder: &mut InfoSchemaBuilder) {
     let information_schema =
-        [definitions::INFORMATION_SCHEMA, definitions::ALWAYS_EMPTY, definitions::OF_TIDB].concat();
+        [definitions::INFORMATION_SCHEMA, definitions::OF_MYSQL, definitions::OF_TIDB].concat();
     let databases = [
         ("information_schema", VirtualKind::InformationSchema, &information_schema[..]),
         ("performance_schema", VirtualKind::PerformanceSchema, definitions::PERFORMANCE_SCHEMA),
@@ -99,6 +99,9 @@ pub(crate) async fn ask_rows(
     match cluster_tables::ClusterTable::from_name(table.name.lower()) {
         Some(of_cluster) => of_cluster.rows(source, database).await,
         None if table.name.matches("ddl_jobs") => jobs::rows(source, database).await,
+        None if table.name.matches("plan_regressions") && source.privileges.has_global(Rights::PROCESS) => {
+            Ok(database.regressions.rows())
+        }
         None if table.name.matches("events") => programs::events(source, database).await,
         None => Ok(rows(source, table)),
     }
@@ -112,6 +115,8 @@ pub(crate) fn rows(source: &Source, table: &TableInfo) -> Vec<Row> {
         "sequences" => catalog_tables::sequences(source),
         "st_geometry_columns" => columns::geometry_columns(source),
         "column_privileges" => source.privileges.column_privilege_rows(),
+        "applicable_roles" => source.privileges.applicable_role_rows(),
+        "enabled_roles" => source.privileges.enabled_role_rows(),
         "views" => catalog_tables::views(source),
         "routines" => programs::routines(source),
         "parameters" => programs::parameters(source),

@@ -59,6 +59,7 @@ mod privileges;
 mod processes;
 mod programs;
 mod query;
+mod regressions;
 mod remote_sessions;
 mod result;
 mod sequences;

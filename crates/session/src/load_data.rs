@@ -204,7 +204,7 @@ impl Session {
             .with_plan_context(&schema, context, true, |cx| planner::plan(statement, cx))
             .map_err(|error| crate::error::from_plan(&error))?;
         self.check_access(&plan)?;
-        Ok(Planned { plan: Arc::new(plan), fields: Arc::from([]), schema })
+        Ok(Planned { watch: None, plan: Arc::new(plan), fields: Arc::from([]), schema })
     }
 
     /// Takes a piece of the file.

@@ -104,8 +104,12 @@ impl Session {
         match entry.filter(|entry| entry.versions == versions).map(|entry| &entry.plan) {
             Some(None) => return Ok(None),
             Some(Some(cached)) if cached.written == self.written(&cached.plan) => {
-                let planned =
-                    Planned { plan: Arc::clone(&cached.plan), fields: Arc::clone(&cached.fields), schema };
+                let planned = Planned {
+                    plan: Arc::clone(&cached.plan),
+                    fields: Arc::clone(&cached.fields),
+                    schema,
+                    watch: None,
+                };
                 self.plan_cache.is_hit = true;
                 return Ok(Some(planned));
             }

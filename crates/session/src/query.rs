@@ -39,11 +39,12 @@ pub(crate) struct Planned {
     pub(crate) plan: Arc<Plan>,
     pub(crate) fields: Arc<[ResultField]>,
     pub(crate) schema: Arc<InfoSchema>,
+    pub(crate) watch: Option<Arc<crate::regressions::Watch>>,
 }
 
 impl Planned {
     pub(crate) fn new(plan: Plan, schema: Arc<InfoSchema>) -> Self {
-        Self { fields: result_fields(&plan), plan: Arc::new(plan), schema }
+        Self { fields: result_fields(&plan), plan: Arc::new(plan), schema, watch: None }
     }
 
     /// The tables and views that it reads or writes.
@@ -66,6 +67,7 @@ impl Session {
     pub(crate) async fn run_query(
         &mut self,
         statement: &ast::Statement,
+        sql: Option<&str>,
         arguments: Arguments,
     ) -> Result<StatementResult, SqlError> {
         if self.explicit && self.txn.is_none() && asks_for_start(statement) {
@@ -81,9 +83,9 @@ impl Session {
         {
             return self.run_counted(query, &context).await.map(StatementResult::Rows);
         }
-        let mut rows = self.begin_query(statement, &context).await;
+        let mut rows = self.begin_query(statement, sql, &context).await;
         if rows.is_err() && self.choose_as_of(statement).await? {
-            rows = self.begin_query(statement, &context).await;
+            rows = self.begin_query(statement, sql, &context).await;
         }
         let rows = rows?;
         let ast::Statement::Query(query) = statement else { return Ok(StatementResult::Rows(rows)) };
@@ -100,10 +102,18 @@ impl Session {
     async fn begin_query(
         &mut self,
         statement: &ast::Statement,
+        sql: Option<&str>,
         context: &Statement,
     ) -> Result<RecordSet, SqlError> {
-        self.run_by_newest_schema(context, |session, context| session.plan_statement(statement, context))
-            .await
+        let sql = sql.filter(|_| !self.programs.is_running());
+        self.run_by_newest_schema(context, |session, context| {
+            let planned = session.plan_statement(statement, context)?;
+            Ok(match sql {
+                Some(sql) => session.watched(planned, statement, sql, context),
+                None => planned,
+            })
+        })
+        .await
     }
 
     /// Plans a query and begins to run it; again if a table changed between the plan and the time that it reads at.
@@ -200,7 +210,8 @@ impl Session {
         self.use_up_settings(&plan);
         let snapshot = self.read_snapshot(reads(&plan)).await?;
         self.check_schema(planned, snapshot.ts()).await?;
-        let builder = self.builder(&plan, snapshot, &planned.schema, context);
+        let mut builder = self.builder(&plan, snapshot, &planned.schema, context);
+        builder.read.work = planned.watch.as_ref().map(|watch| Arc::clone(&watch.work));
         let mut operator = builder.build(&plan.root).map_err(from_exec)?;
         if single_key && self.db.ddl().is_one_of_several() {
             // It may have waited for a leader while others changed the table, and reads what is newest.
@@ -224,7 +235,9 @@ impl Session {
                 Source::Inline(operator)
             }
         };
-        Ok(RecordSet::new(Arc::clone(&planned.fields), source, Some(self.statement_end())))
+        let mut end = self.statement_end();
+        end.watch.clone_from(&planned.watch);
+        Ok(RecordSet::new(Arc::clone(&planned.fields), source, Some(end)))
     }
 
     /// A read under autocommit is a transaction of its own: what SET TRANSACTION said was said of it, also where that

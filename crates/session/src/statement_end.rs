@@ -17,11 +17,12 @@ pub(crate) struct StatementEnd {
     finished: bool,
     /// The statement is one of a stored program, with which the session stays busy.
     pub(crate) is_inner: bool,
+    pub(crate) watch: Option<Arc<crate::regressions::Watch>>,
 }
 
 impl StatementEnd {
     pub(crate) fn new(process: Arc<Process>, warnings: WarningList) -> Self {
-        Self { process, warnings, rows: 0, finished: false, is_inner: false }
+        Self { process, warnings, rows: 0, finished: false, is_inner: false, watch: None }
     }
 
     pub(crate) fn count_rows(&mut self, rows: u64) {
@@ -44,6 +45,9 @@ impl StatementEnd {
     pub(crate) fn finish(&mut self, error: Option<SqlError>) {
         if std::mem::replace(&mut self.finished, true) {
             return;
+        }
+        if let Some(watch) = self.watch.take() {
+            watch.finish(self.rows);
         }
         if self.is_inner {
             return self.process.found_rows.store(self.rows, Ordering::Relaxed);

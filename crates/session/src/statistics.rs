@@ -16,6 +16,8 @@ use crate::database::Database;
 pub(crate) struct StatsCache {
     tables: RwLock<HashMap<TableId, Arc<TableStats>>>,
     version: AtomicU64,
+    /// What the newest statistics of each table have replaced.
+    earlier: Mutex<HashMap<TableId, Arc<TableStats>>>,
     /// Rows that transactions of this node have changed since it analyzed their table.
     pub(crate) modified: Mutex<BTreeMap<TableId, u64>>,
 }
@@ -45,8 +47,19 @@ impl StatsCache {
     }
 
     pub(crate) fn put(&self, table: TableId, stats: TableStats) {
-        self.tables.write().insert(table, Arc::new(stats));
+        let version = stats.version;
+        let replaced = self.tables.write().insert(table, Arc::new(stats));
+        self.earlier.lock().extend(replaced.filter(|old| old.version != version).map(|old| (table, old)));
         self.version.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// The newest statistics, those before them, or the guesses from before the first.
+    pub(crate) fn of_version(&self, table: TableId, version: u64) -> Option<Arc<TableStats>> {
+        let earlier = self.earlier.lock().get(&table).cloned();
+        [self.table_stats(table), Arc::new(TableStats::pseudo())]
+            .into_iter()
+            .chain(earlier)
+            .find(|stats| stats.version == version)
     }
 }
 
@@ -63,7 +76,7 @@ impl Database {
     /// Reads the stored statistics.
     pub(crate) async fn load_statistics(self: &Arc<Self>) -> Result<(), SqlError> {
         self.load_locked_stats().await?;
-        let mut loaded = HashMap::new();
+        let mut loaded = BTreeMap::new();
         let mut session = self.internal_session()?;
         let (_, chunks) = session.query("SELECT table_id, stats FROM mysql.table_stats").await?;
         for chunk in chunks {
@@ -71,13 +84,15 @@ impl Database {
                 let Datum::Int(table) = chunk.datum(row, 0, &FieldType::int()) else { continue };
                 let Datum::Bytes(json) = chunk.datum(row, 1, &FieldType::string()) else { continue };
                 match std::str::from_utf8(&json).ok().and_then(|json| TableStats::from_json(json).ok()) {
-                    Some(stats) => drop(loaded.insert(TableId(table), Arc::new(stats))),
+                    Some(stats) => drop(loaded.insert(TableId(table), stats)),
                     None => tracing::warn!(table, "stored statistics cannot be read and are ignored"),
                 }
             }
         }
         session.close().await;
-        *self.stats().tables.write() = loaded;
+        self.stats().tables.write().retain(|table, _| loaded.contains_key(table));
+        self.stats().earlier.lock().retain(|table, _| loaded.contains_key(table));
+        loaded.into_iter().for_each(|(table, stats)| self.stats().put(table, stats));
         self.stats().version.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }

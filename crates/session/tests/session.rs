@@ -30,6 +30,8 @@ mod named_locks;
 mod nodes;
 #[path = "session/outfile.rs"]
 mod outfile;
+#[path = "session/plans.rs"]
+mod plans;
 #[path = "session/programs.rs"]
 mod programs;
 #[path = "session/pushdown.rs"]

@@ -6,11 +6,13 @@
 
 use std::collections::BTreeMap;
 
+use rand::seq::SliceRandom;
 use rand::{Rng, RngExt};
 use tidewater_chunk::Chunk;
 use tidewater_codec::{ColumnId, DecodeError, IndexId, datum::encode_key_datum};
 use tidewater_types::{Datum, FieldType};
 
+use crate::correlation::CELL_ROWS_MAX;
 use crate::{ColumnStats, DistinctSketch, Histogram, TableStats, TopValue};
 
 /// How much detail to keep.
@@ -86,7 +88,8 @@ impl<R: Rng> StatsBuilder<R> {
     }
 
     /// The statistics of all rows taken.
-    pub fn finish(self) -> TableStats {
+    pub fn finish(mut self) -> TableStats {
+        self.sample.shuffle(&mut self.random);
         let total = self.rows as f64;
         let columns = self
             .columns
@@ -97,6 +100,13 @@ impl<R: Rng> StatsBuilder<R> {
                 let mut stats = self.summarize(values, total - self.null_counts[position] as f64);
                 stats.null_count = self.null_counts[position] as f64;
                 stats.ndv = self.sketches[position].estimate().round().min(total);
+                self.add_unseen_values(&mut stats);
+                stats.cells = self
+                    .sample
+                    .iter()
+                    .take(CELL_ROWS_MAX)
+                    .flat_map(|row| stats.cell(row[position].as_deref()))
+                    .collect();
                 stats.avg_size = self.sizes[position] as f64 / total.max(1.0);
                 (*id, stats)
             })
@@ -115,6 +125,7 @@ impl<R: Rng> StatsBuilder<R> {
                 stats.prefix_ndv =
                     sketches.iter().map(|sketch| sketch.estimate().round().min(total)).collect();
                 stats.ndv = stats.prefix_ndv.last().copied().unwrap_or(total);
+                self.add_unseen_values(&mut stats);
                 (*id, stats)
             })
             .collect();
@@ -180,6 +191,20 @@ impl<R: Rng> StatsBuilder<R> {
                 self.options.bucket_count_max,
             ),
             ..ColumnStats::default()
+        }
+    }
+
+    /// A bucket's rows belong also to the values that the sample has missed: one that it saw once is no more frequent
+    /// than these.
+    fn add_unseen_values(&self, stats: &mut ColumnStats) {
+        let scale = (self.rows as f64 / self.sample.len() as f64).max(1.0);
+        let seen: f64 = stats.histogram.buckets.iter().map(|bucket| bucket.ndv).sum();
+        for bucket in &mut stats.histogram.buckets {
+            let factor = ((stats.ndv - stats.top_n.len() as f64) / seen).clamp(1.0, scale);
+            bucket.ndv *= factor;
+            if bucket.repeats < 1.5 * scale {
+                bucket.repeats /= factor;
+            }
         }
     }
 

@@ -20,6 +20,7 @@
 //! ```
 
 mod builder;
+mod correlation;
 mod estimate;
 mod hex_bytes;
 mod histogram;

@@ -49,6 +49,9 @@ pub struct ColumnStats {
     pub histogram: Histogram,
     /// Average bytes of a value.
     pub avg_size: f64,
+    /// Where some rows have their values, the same rows in each column: see [`TableStats::correlation`].
+    #[serde(default, with = "crate::hex_bytes", skip_serializing_if = "Vec::is_empty")]
+    pub cells: Vec<u8>,
     /// For an index: distinct values of each prefix of its columns, the shortest first.
     #[serde(default)]
     pub prefix_ndv: Vec<f64>,

@@ -44,7 +44,7 @@ fn a_skewed_column() {
     let rows = |range| stats.column_rows(ColumnId(1), &[range], &FieldType::int(), false);
     assert_eq!(stats.row_count, 20_000.0);
     assert!((rows(KeyRange::point(vec![Datum::Int(0)])) / 10_000.0 - 1.0).abs() < 0.1);
-    assert!(rows(KeyRange::point(vec![Datum::Int(12_345)])) < 50.0);
+    assert!(rows(KeyRange::point(vec![Datum::Int(12_345)])) < 2.0);
     assert!((rows(range(1, 9_999)) / 5_000.0 - 1.0).abs() < 0.15);
     assert!((stats.ndv(ColumnId(1), false) / 10_001.0 - 1.0).abs() < 0.05);
 }

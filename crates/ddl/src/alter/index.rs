@@ -56,13 +56,24 @@ impl Planner<'_> {
         let rest = self.table.index(index.lower()).map(|index| {
             let mut rest = index.clone();
             rest.columns.retain(|part| part.name != *column);
+            // Hidden columns go with the old index, and come again with the new one.
+            let hidden = rest
+                .columns
+                .iter()
+                .filter_map(|part| self.table.column(part.name.lower()))
+                .filter(|column| column.hidden);
+            rest.expressions = hidden.cloned().collect();
             let kept = index.columns.iter().enumerate().filter(|(_, part)| part.name != *column).enumerate();
             rest.descending =
                 kept.filter(|(_, (old, _))| index.descending.contains(old)).map(|(new, _)| new).collect();
             rest
         });
         self.drop_index(index.as_str(), false)?;
-        if let Some(mut rest) = rest.filter(|rest| !rest.columns.is_empty()) {
+        if let Some(mut rest) = rest.filter(|rest| !rest.declared_columns().is_empty()) {
+            let is_gone =
+                |hidden: &&tidewater_catalog::ColumnInfo| self.table.column(hidden.name.lower()).is_none();
+            let gone: Vec<_> = rest.expressions.iter().filter(is_gone).cloned().collect();
+            self.table.columns.extend(gone);
             rest.id = IndexId(0);
             rest.backfill_state = Some(0);
             self.job(JobKind::AddIndex { index: Box::new(rest.clone()) });

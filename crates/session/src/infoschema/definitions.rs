@@ -38,7 +38,7 @@ impl Column {
     }
 }
 
-pub(super) use more::{ALWAYS_EMPTY, DDL_JOBS, OF_TIDB};
+pub(super) use more::{DDL_JOBS, OF_MYSQL, OF_TIDB};
 
 use Column::{DateTime, Double, Int, Json, Long, UInt};
 

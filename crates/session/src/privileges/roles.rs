@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::Accounts;
+use crate::infoschema::{Row, text};
 
 /// An account's or role's name and host.
 pub(crate) type AccountName = (String, String);
@@ -49,5 +50,39 @@ impl Accounts {
             }
         }
         holders
+    }
+}
+
+impl super::Privileges {
+    /// The rows of `information_schema.applicable_roles`.
+    pub(crate) fn applicable_role_rows(&self) -> Vec<Row> {
+        let Some(account) = &self.account else { return Vec::new() };
+        let all = Self::new(self.accounts.clone(), self.account.clone(), &self.accounts.roles_of(account));
+        let mut rows = Vec::new();
+        for grantee in &all.holders {
+            for role in self.accounts.roles_of(grantee) {
+                let names =
+                    [account, grantee, &role].into_iter().flat_map(|(name, host)| [name.as_str(), host]);
+                rows.push(names.chain(["NO", self.is_default(&role), "NO"]).map(text).collect());
+            }
+        }
+        rows
+    }
+
+    /// The rows of `information_schema.enabled_roles`.
+    pub(crate) fn enabled_role_rows(&self) -> Vec<Row> {
+        let granted = self.account.iter().flat_map(|account| self.accounts.roles_of(account));
+        granted
+            .filter(|role| self.holders.contains(role))
+            .map(|role| [role.0.as_str(), &role.1, self.is_default(&role), "NO"].map(text).into())
+            .collect()
+    }
+
+    fn is_default(&self, role: &AccountName) -> &'static str {
+        if self.account.iter().any(|account| self.accounts.default_roles_of(account).contains(role)) {
+            "YES"
+        } else {
+            "NO"
+        }
     }
 }

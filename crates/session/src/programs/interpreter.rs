@@ -158,7 +158,7 @@ impl Session {
             }
             Instruction::Open(cursor) => {
                 if let StatementResult::Rows(rows) =
-                    Box::pin(self.run_query(&program.body.cursors[*cursor], arguments(self))).await?
+                    Box::pin(self.run_query(&program.body.cursors[*cursor], None, arguments(self))).await?
                 {
                     cursors[*cursor] = Some(self.buffered(rows).await?);
                 }

@@ -15,7 +15,7 @@ use tidewater_types::{Datum, ErrorCode, Failure, FieldType, SqlError, TimeZone};
 
 use super::admin::inconsistent;
 use super::rows_of;
-use crate::error::from_table;
+use crate::error::{from_expr, from_table};
 use crate::result::StatementResult;
 use crate::session::Session;
 use crate::show::Table;
@@ -56,9 +56,7 @@ impl Session {
         let (mut repaired, mut scanned) = (0, 0);
         for (mut start, end) in ranges {
             loop {
-                self.eval_context()
-                    .check_killed()
-                    .map_err(|_| SqlError::with(ErrorCode::QueryInterrupted, &[]))?;
+                self.eval_context().check_killed().map_err(|error| from_expr(&error))?;
                 let options = TxnOptions { kind: TxnKind::Optimistic, ..TxnOptions::default() };
                 let mut txn = self.db.client().begin(options).await.map_err(told)?;
                 // Writers of rows do not check index entries: they must find themselves above this.

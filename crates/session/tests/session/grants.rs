@@ -85,3 +85,20 @@ async fn a_grant_on_a_routine_is_for_that_routine_only() {
     must(&mut admin, "DROP PROCEDURE p; CREATE PROCEDURE p() DO 2").await;
     assert_eq!(code(&mut caller, "CALL p()").await, 1370);
 }
+
+#[tokio::test]
+async fn an_account_sees_its_roles() {
+    let database = open(Regions::One).await;
+    must(
+        &mut root(&database),
+        "CREATE USER u; CREATE ROLE a, b, c; GRANT SELECT ON test.* TO u; GRANT a, b TO u; GRANT c TO b",
+    )
+    .await;
+    let mut user = account(&database, "u");
+    let applicable = "SELECT grantee, role_name FROM information_schema.applicable_roles ORDER BY 2";
+    assert_eq!(values(&mut user, applicable).await, "u a u b b c");
+    assert_eq!(
+        values(&mut user, "SET ROLE b; SELECT role_name FROM information_schema.enabled_roles").await,
+        "b"
+    );
+}

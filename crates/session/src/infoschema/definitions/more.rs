@@ -1,10 +1,10 @@
-//! Tables beside the standard's: those of MySQL 8 that clients read and that are empty here, and TiDB's own.
+//! Tables beside the standard's: those of MySQL 8 that clients read, and TiDB's own.
 
-use super::Column::{self, DateTime, Double, Int, Json, Long, UInt};
+use super::Column::{DateTime, Double, Int, Json, Long, UInt};
 use super::{NAME, Tables, vc};
 
-/// Tables of MySQL that have no rows: what they list does not exist here.
-pub(in super::super) const ALWAYS_EMPTY: Tables = &[
+/// Tables of MySQL that have no rows, but for those of applicable and enabled roles.
+pub(in super::super) const OF_MYSQL: Tables = &[
     ("ADMINISTRABLE_ROLE_AUTHORIZATIONS", ROLE_AUTHORIZATIONS),
     ("APPLICABLE_ROLES", ROLE_AUTHORIZATIONS),
     (
@@ -118,6 +118,16 @@ const ROLE_AUTHORIZATIONS: super::Columns = &[
 pub(in super::super) const OF_TIDB: Tables = &[
     ("DDL_JOBS", DDL_JOBS),
     (
+        "PLAN_REGRESSIONS",
+        &[
+            ("DIGEST", NAME),
+            ("DIGEST_TEXT", Long),
+            ("BAD_PLAN", Long),
+            ("GOOD_PLAN", Long),
+            ("DESCRIPTION", Long),
+        ],
+    ),
+    (
         "SEQUENCES",
         &[
             ("TABLE_CATALOG", vc(512)),
@@ -179,7 +189,7 @@ pub(in super::super) const OF_TIDB: Tables = &[
     ),
 ];
 
-pub(in super::super) const DDL_JOBS: &[(&str, Column)] = &[
+pub(in super::super) const DDL_JOBS: super::Columns = &[
     ("JOB_ID", Int),
     ("DB_NAME", NAME),
     ("TABLE_NAME", NAME),

@@ -111,6 +111,7 @@ pub(super) const WORKING: &[Definition] = &[
     var("tidb_use_plan_baselines", Both, Bool, "ON"),
     var("tidewater_analyze_rows", Global, Bool, "OFF"),
     var("tidewater_tmp_storage_quota", Global, Int(-1, BIG), "-1"),
+    var("tidewater_undo_plan_regressions", Both, Bool, "ON"),
     var("time_zone", Both, Kind::TimeZone, "SYSTEM"),
     var("timestamp", Session, Kind::Seconds(0.0, 2_147_483_647.0), "0"),
     var("transaction_isolation", Both, Enum(ISOLATION), "REPEATABLE-READ"),

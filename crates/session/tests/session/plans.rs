@@ -1,0 +1,56 @@
+//! Statistics at work: estimates, and plans that they have made worse.
+
+use tidewater_session::Session;
+
+use crate::harness::{Regions, open, root};
+use crate::nodes::{must, values};
+
+/// 3,000 rows: `a` tells them apart, `b` is the same in all, a city has one land, and `other` has to do with neither.
+async fn filled() -> Session {
+    let mut session = root(&open(Regions::One).await);
+    let rows: Vec<_> = (0..3000).map(|n| format!("({n}, 1, {}, {}, {})", n % 50, n % 10, n % 7)).collect();
+    let table = "SET GLOBAL tidb_enable_auto_analyze = OFF;
+        CREATE TABLE t (a INT, b INT, city INT, land INT, other INT, KEY (a), KEY (b))";
+    must(&mut session, &format!("{table}; INSERT INTO t VALUES {}; ANALYZE TABLE t", rows.join(", "))).await;
+    session
+}
+
+#[tokio::test]
+async fn estimates_know_which_columns_go_together() {
+    let mut session = filled().await;
+    for (condition, rows) in [
+        ("city = 13 AND land = 3", 50.0..70.0),
+        ("city < 5 AND land > 4", 0.0..3.0),
+        ("land = 3 AND other = 3", 35.0..50.0),
+    ] {
+        let plan = values(&mut session, &format!("EXPLAIN SELECT * FROM t WHERE {condition}")).await;
+        assert!(rows.contains(&plan.split(' ').nth(1).unwrap().parse::<f64>().unwrap()), "{plan}");
+    }
+}
+
+#[tokio::test]
+async fn a_plan_that_got_worse_is_undone_by_its_third_run() {
+    let mut session = filled().await;
+    let query = |a: u32| format!("SELECT SQL_NO_CACHE city FROM t WHERE a = {a} AND b = 1");
+    let reports = "SELECT good_plan LIKE '%index:a%' FROM information_schema.plan_regressions";
+    assert_eq!(values(&mut session, &query(2)).await, "2");
+    // Statistics of a moment in which the columns were the other way round.
+    let swap = "UPDATE t SET other = a, a = b, b = other";
+    must(&mut session, &format!("{swap}; ANALYZE TABLE t; {swap}")).await;
+    for reported in ["", "", "1", "1"] {
+        assert_eq!(values(&mut session, &query(1)).await, "1");
+        assert_eq!(values(&mut session, reports).await, reported);
+    }
+}
+
+#[tokio::test]
+async fn more_data_is_no_regression() {
+    let mut session = filled().await;
+    let query = "SELECT SQL_NO_CACHE COUNT(city) FROM t WHERE a = 1";
+    must(&mut session, query).await;
+    must(&mut session, "UPDATE t SET a = 1; ANALYZE TABLE t").await;
+    for _ in 0..4 {
+        assert_eq!(values(&mut session, query).await, "3000");
+    }
+    assert_eq!(values(&mut session, "SELECT COUNT(*) FROM information_schema.plan_regressions").await, "0");
+}

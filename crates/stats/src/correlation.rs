@@ -1,0 +1,78 @@
+//! Conditions on several columns together.
+//!
+//! Each column keeps, for the same few rows, the *cell* that its value lies in: NULL, a frequent value, or a bucket. So
+//! any set of columns can be asked how often their ranges meet in a row, without statistics declared for that set.
+
+use tidewater_codec::ColumnId;
+use tidewater_types::FieldType;
+
+use crate::{ColumnStats, KeyRange, TableStats};
+
+/// Rows whose cells are kept.
+pub(crate) const CELL_ROWS_MAX: usize = 2048;
+/// A column with more ranges counts as independent.
+const RANGES_MAX: usize = 64;
+
+impl ColumnStats {
+    /// The cell of a value's key bytes, as it is stored.
+    pub(crate) fn cell(&self, value: Option<&[u8]>) -> [u8; 2] {
+        let cell = value.map_or(0, |value| {
+            let in_histogram = || {
+                self.top_n.len() + self.histogram.buckets.partition_point(|bucket| bucket.upper[..] < *value)
+            };
+            1 + self.top_n.iter().position(|top| top.value == value).unwrap_or_else(in_histogram)
+        });
+        u16::try_from(cell).unwrap_or(u16::MAX).to_le_bytes()
+    }
+
+    /// For each cell, whether one of the ranges reaches into it.
+    fn cells_met(&self, ranges: &[KeyRange], field_type: &FieldType) -> Option<Vec<bool>> {
+        let (buckets, first_bucket) = (&self.histogram.buckets, 1 + self.top_n.len());
+        let mut met = vec![false; first_bucket + buckets.len()];
+        for range in ranges {
+            let (start, end) = range.encode(std::slice::from_ref(field_type)).ok()?;
+            let is_below_end = |value: &[u8]| end.as_ref().is_none_or(|end| *value < end[..]);
+            let mut has_value = false;
+            for (cell, value) in
+                [&[0][..]].into_iter().chain(self.top_n.iter().map(|top| &top.value[..])).enumerate()
+            {
+                if start[..] <= *value && is_below_end(value) {
+                    (met[cell], has_value) = (true, true);
+                }
+            }
+            if !(has_value && range.is_point()) {
+                let reached = buckets.partition_point(|bucket| bucket.upper < start)
+                    ..buckets.partition_point(|bucket| is_below_end(&bucket.lower));
+                reached.for_each(|bucket| met[first_bucket + bucket] = true);
+            }
+        }
+        Some(met)
+    }
+}
+
+impl TableStats {
+    /// How many times as many rows lie in the ranges of all these columns as would if the columns were independent; 1
+    /// where the sample cannot tell.
+    pub fn correlation(&self, columns: &[(ColumnId, Vec<KeyRange>, &FieldType)]) -> f64 {
+        if columns.len() < 2 {
+            return 1.0;
+        }
+        let (mut in_all, mut rows, mut share) = ([true; CELL_ROWS_MAX], 0, 1.0);
+        for (id, ranges, field_type) in columns.iter().filter(|(_, ranges, _)| ranges.len() <= RANGES_MAX) {
+            let Some(stats) = self.columns.get(id).filter(|stats| stats.cells.len() >= 2) else { continue };
+            let Some(met) = stats.cells_met(ranges, field_type) else { continue };
+            let mut count = 0;
+            for (in_all, cell) in in_all.iter_mut().zip(stats.cells.as_chunks().0) {
+                let is_met = met.get(usize::from(u16::from_le_bytes(*cell))) == Some(&true);
+                *in_all &= is_met;
+                count += u32::from(is_met);
+            }
+            rows = CELL_ROWS_MAX.min(stats.cells.len() / 2);
+            share *= f64::from(count) / rows as f64;
+        }
+        let (found, expected) =
+            (in_all[..rows].iter().filter(|is_in| **is_in).count() as f64, share * rows as f64);
+        // Chance makes up to three standard deviations.
+        if (found - expected).abs() > 3.0 * expected.sqrt() + 1.0 { found.max(0.5) / expected } else { 1.0 }
+    }
+}

@@ -37,6 +37,8 @@ enum Task {
     Metrics(metrics::Options),
     /// Play seeds of the simulated cluster, and check what its clients saw.
     Sim(sim::Options),
+    /// Install real applications, and run each against a fresh server.
+    Applications(measure::Options),
     /// Check drivers of other languages against a server.
     Clients(measure::Options),
     /// Run the test suites of TiKV's own clients against a cluster of ours.
@@ -59,6 +61,7 @@ fn main() -> anyhow::Result<()> {
         Task::Tidy => tidy::run(),
         Task::Metrics(options) => metrics::run(&options),
         Task::Sim(options) => sim::run(&options),
+        Task::Applications(options) => measure::run("applications", &options),
         Task::Clients(options) => measure::run("clients", &options),
         Task::Conformance(options) => measure::run("conformance", &options),
         Task::Chaos(options) => measure::run("chaos", &options),

@@ -84,7 +84,8 @@ pub enum JobState {
     Cancelled,
     /// Somebody asked to stop it.
     Cancelling,
-}
+    /// Its long work waits. Lists of jobs show this; it is never stored.
+    Paused, }
 
 impl JobState {
     /// Whether nothing more will happen.
@@ -102,7 +103,7 @@ impl JobState {
     /// The words `ADMIN SHOW DDL JOBS` prints.
     pub fn name(self) -> &'static str {
         match self {
-            JobState::Queueing => "queueing",
+            JobState::Queueing => "queueing", JobState::Paused => "paused",
             JobState::Running => "running",
             JobState::Rollingback => "rollingback",
             JobState::RollbackDone => "rollback done",

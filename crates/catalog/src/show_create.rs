@@ -125,12 +125,10 @@ impl Printer<'_> {
                 self.name(&column.name)
             ));
         }
-        // MySQL prints the primary key first, then the others in order of creation.
-        lines
-            .extend(self.table.public_indices().filter(|index| index.primary).map(|index| self.index(index)));
-        lines.extend(
-            self.table.public_indices().filter(|index| !index.primary).map(|index| self.index(index)),
-        );
+        // In the order that CREATE TABLE gives them, so that a dump of a loaded dump is the same.
+        let mut indices: Vec<_> = self.table.public_indices().collect();
+        indices.sort_by_key(|index| (!index.primary, !index.unique));
+        lines.extend(indices.into_iter().map(|index| self.index(index)));
         let keys = self.table.foreign_keys.iter().filter(|key| key.state.is_public());
         lines.extend(
             keys.map(|key| format!("  {}", key.definition(self.database, ",", &|name| self.name(name)))),

@@ -39,6 +39,8 @@ const BACKDATED_BYTES: usize = 8 << 20;
 const BATCH_ROWS_MIN: usize = 8;
 /// Warnings of a job that are kept.
 const WARNINGS_MAX: usize = 64;
+/// How often a paused job looks whether it may go on.
+const PAUSE_POLL: std::time::Duration = std::time::Duration::from_millis(100);
 /// Tries of one batch.
 const TRIES_MAX: usize = 64;
 
@@ -165,7 +167,13 @@ async fn batches(
             txn.rollback().await?;
             return Err(error);
         }
-        let rows = next_rows(&txn, &ranges, &start, batch_rows).await?;
+        if Meta::new(&mut txn).is_paused(job.id).await? {
+            txn.rollback().await?;
+            if ddl.is_stopped() { return Err(DdlError::Stopped); }
+            tokio::time::sleep(PAUSE_POLL).await;
+            continue;
+        }
+let rows = next_rows(&txn, &ranges, &start, batch_rows).await?;
         let Some((last, _)) = rows.last() else {
             txn.rollback().await?;
             if job.snapshot_ver == 0 {

@@ -22,6 +22,8 @@ const DELETE_RANGES: &[u8] = b"DDLDeleteRanges";
 const GLOBAL_VARIABLES: &[u8] = b"GlobalVariables";
 /// Jobs whose long work is to end, by id.
 const CANCELLATIONS: &[u8] = b"DDLCancellations";
+/// Jobs whose long work waits.
+const PAUSES: &[u8] = b"TidewaterDDLPauses";
 /// Records of SQL nodes, by id.
 const NODES: &[u8] = b"SqlNodes";
 /// Under the empty field: the number that was given to a node last.
@@ -258,6 +260,7 @@ impl<'t> Meta<'t> {
     pub fn finish_job(&mut self, job: &Job) -> Result<(), DdlError> {
         self.txn.delete(job_key(QUEUE, job.id))?;
         self.txn.delete(job_key(CANCELLATIONS, job.id))?;
+        self.txn.delete(job_key(PAUSES, job.id))?;
         self.put_json(job_key(HISTORY, job.id), job)
     }
 
@@ -282,7 +285,18 @@ impl<'t> Meta<'t> {
         Ok(self.txn.get(&job_key(CANCELLATIONS, id)).await?.is_some())
     }
 
-    /// The waiting and running jobs in order.
+    /// Lets a job's long work wait, or go on.
+    pub fn set_paused(&mut self, id: i64, paused: bool) -> Result<(), DdlError> {
+        let key = job_key(PAUSES, id);
+        Ok(if paused { self.txn.put(key, b"1".to_vec()) } else { self.txn.delete(key) }?)
+    }
+
+    /// Whether a job's long work has to wait.
+    pub async fn is_paused(&mut self, id: i64) -> Result<bool, DdlError> {
+        Ok(self.txn.get(&job_key(PAUSES, id)).await?.is_some())
+    }
+
+/// The waiting and running jobs in order.
     pub async fn jobs(&mut self) -> Result<Vec<Job>, DdlError> {
         self.scan_json(meta_key::hash_prefix(QUEUE), |_| true).await
     }

@@ -28,7 +28,7 @@ impl Ddl {
         let is_queued =
             || self.with_meta(move |meta| Box::pin(async move { Ok(meta.job(id).await?.is_some()) }));
         if !is_queued().await? {
-            return Err(reject(ErrorCode::DdlJobNotFound, format!("DDL Job:{id} not found")));
+            return Err(job_not_found(id));
         }
         if self.is_owner() {
             self.cancellation(id).store(true, Ordering::Relaxed);
@@ -39,6 +39,14 @@ impl Ddl {
             self.cancellations.lock().remove(&id);
         }
         Ok(())
+    }
+
+    /// Halts a job before its next batch of rows, across restarts, or lets it go on.
+    pub async fn set_paused(&self, id: i64, paused: bool) -> Result<(), DdlError> {
+        self.with_meta(move |meta| Box::pin(async move {
+            meta.job(id).await?.ok_or_else(|| job_not_found(id))?;
+            meta.set_paused(id, paused)
+        })).await
     }
 
     /// Queues a job and waits for its end.
@@ -196,6 +204,9 @@ impl Ddl {
             Box::pin(async move {
                 let mut jobs = meta.jobs().await?;
                 jobs.reverse();
+                for job in &mut jobs {
+                    if meta.is_paused(job.id).await? { job.state = tidewater_catalog::JobState::Paused; }
+                }
                 jobs.extend(meta.history(history).await?);
                 Ok(jobs)
             })
@@ -223,3 +234,6 @@ pub(crate) async fn give_way(tries: u32) {
         tokio::time::sleep(Duration::from_millis(u64::from(tries.min(20)))).await;
     }
 }
+
+
+fn job_not_found(id: i64) -> DdlError { reject(ErrorCode::DdlJobNotFound, format!("DDL Job:{id} not found")) }

@@ -3,6 +3,7 @@
 //! A program of its own, because its libraries take minutes to compile and `cargo xtask run` and `cargo xtask ci` must
 //! not wait for them. `cargo xtask <task>` starts it.
 
+mod applications;
 mod bench;
 mod chaos;
 mod clients;
@@ -25,6 +26,8 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Task {
+    /// Install real applications, and run each against a fresh server.
+    Applications(applications::Options),
     /// Check drivers of other languages against a server.
     Clients(clients::Options),
     /// Run the test suites of TiKV's own clients against a cluster of ours.
@@ -41,6 +44,7 @@ enum Task {
 
 fn main() -> anyhow::Result<()> {
     match Arguments::parse().task {
+        Task::Applications(options) => applications::run(&options),
         Task::Clients(options) => clients::run(&options),
         Task::Conformance(options) => conformance::run(&options),
         Task::Chaos(options) => chaos::run(&options),

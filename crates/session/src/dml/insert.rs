@@ -126,7 +126,9 @@ impl Session {
             next_row: 0,
             undrawn: Vec::new(),
             start_ts: self.txn.as_ref().map_or(0, |open| open.txn.start_ts().into_inner()),
+            // Dumps set this mode, and bring their keys.
             refuses_explicit: info.auto_random().is_some()
+                && !self.vars.hot.sql_mode.contains(tidewater_types::SqlMode::NO_AUTO_VALUE_ON_ZERO)
                 && self.vars.by_name("allow_auto_random_explicit_insert") != "ON",
             process: self.process.clone(),
         })

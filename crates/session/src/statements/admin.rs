@@ -189,10 +189,14 @@ impl Session {
                     .collect();
                 Ok(StatementResult::Rows(rows_of(self, Table::of_text(&["QUERY"], rows))))
             }
-            Admin::CancelDdlJobs(ids) => {
+            Admin::CancelDdlJobs(ids) | Admin::PauseDdlJobs(ids) | Admin::ResumeDdlJobs(ids) => {
                 let mut rows = Vec::new();
                 for id in ids {
-                    let outcome = match self.db.ddl().cancel(*id as i64).await {
+                    let asked = match admin {
+                        Admin::CancelDdlJobs(_) => self.db.ddl().cancel(*id as i64).await,
+                        _ => self.db.ddl().set_paused(*id as i64, matches!(admin, Admin::PauseDdlJobs(_))).await,
+                    };
+                    let outcome = match asked {
                         Ok(()) => "successful".to_owned(),
                         Err(error) => format!("error: {}", from_ddl(error).message),
                     };
@@ -205,8 +209,6 @@ impl Session {
                 self.repair_index(table, index, Repair::RemoveStray).await
             }
             Admin::ChecksumTable(_)
-            | Admin::PauseDdlJobs(_)
-            | Admin::ResumeDdlJobs(_)
             | Admin::ShowNextRowId(_) => Err(unsupported("this ADMIN statement")),
             Admin::Other(_) => Ok(StatementResult::Ok(self.ok())),
         }

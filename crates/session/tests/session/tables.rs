@@ -111,3 +111,24 @@ fn a_damaged_index_is_repaired() {
         assert_eq!(values(&mut session, "ADMIN CHECK TABLE t; SELECT k FROM t ORDER BY k").await, "1 2");
     });
 }
+
+#[test]
+fn a_paused_job_waits_while_clients_write() {
+    simulate(4, async {
+        let nodes = two_nodes("CREATE TABLE t (v INT); INSERT INTO t VALUES (1)").await;
+        let mut admin = nodes[1].session();
+        for (verb, outcome) in [("CANCEL", Some(1317)), ("RESUME", None)] {
+            let (change, mut job) = (nodes[0].spawn("CREATE INDEX v ON t (v)"), String::new());
+            while job.is_empty() {
+                job = values(&mut admin, "ADMIN SHOW DDL JOBS 0").await.split(' ').take(1).collect();
+            }
+            must(&mut admin, &format!("ADMIN PAUSE DDL JOBS {job}")).await;
+            sleep(Duration::from_secs(5)).await;
+            let listed = values(&mut admin, "INSERT INTO t VALUES (2); ADMIN SHOW DDL JOBS WHERE state = 'paused'").await;
+            assert!(listed.starts_with(&job) && listed.ends_with("paused"), "{listed}");
+            must(&mut admin, &format!("ADMIN {verb} DDL JOBS {job}")).await;
+            assert_eq!(change.await.unwrap().err().map(|error| error.code), outcome);
+        }
+        assert_eq!(values(&mut admin, "ADMIN CHECK TABLE t; SELECT v FROM t FORCE INDEX (v) ORDER BY v").await, "1 2 2");
+    });
+}

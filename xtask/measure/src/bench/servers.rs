@@ -23,6 +23,7 @@ pub struct Server {
     /// From start to the first answer.
     pub start_time: Duration,
     child: Child,
+    command: Command,
     folder: PathBuf,
 }
 
@@ -78,18 +79,31 @@ impl Server {
             .stderr(log)
             .spawn()
             .with_context(|| format!("cannot start {name}"))?;
-        let mut server = Self { name, port, start_time: Duration::ZERO, child, folder };
-        while !greets(port) {
-            if let Some(status) = server.child.try_wait()? {
-                bail!("{name} stopped while starting ({status}):\n{}", server.log());
+        let mut server = Self { name, port, start_time: Duration::ZERO, child, command, folder };
+        server.wait_for_greeting(begun)?;
+        Ok(server)
+    }
+
+    /// Kills it, and starts it on the same data.
+    pub fn restart(&mut self) -> anyhow::Result<()> {
+        self.child.kill()?;
+        self.child.wait()?;
+        self.child = self.command.spawn()?;
+        self.wait_for_greeting(now())
+    }
+
+    fn wait_for_greeting(&mut self, begun: Instant) -> anyhow::Result<()> {
+        while !greets(self.port) {
+            if let Some(status) = self.child.try_wait()? {
+                bail!("{} stopped while starting ({status}):\n{}", self.name, self.log());
             }
             if begun.elapsed() > START_TIME_MAX {
-                bail!("{name} does not answer:\n{}", server.log());
+                bail!("{} does not answer:\n{}", self.name, self.log());
             }
             std::thread::yield_now();
         }
-        server.start_time = begun.elapsed();
-        Ok(server)
+        self.start_time = begun.elapsed();
+        Ok(())
     }
 
     fn log(&self) -> String {

@@ -85,7 +85,8 @@ pub enum JobState {
     /// Somebody asked to stop it.
     Cancelling,
     /// Its long work waits. Lists of jobs show this; it is never stored.
-    Paused, }
+    Paused,
+}
 
 impl JobState {
     /// Whether nothing more will happen.
@@ -94,6 +95,7 @@ impl JobState {
             JobState::RollbackDone | JobState::Synced | JobState::Cancelled => true,
             JobState::Queueing
             | JobState::Running
+            | JobState::Paused
             | JobState::Rollingback
             | JobState::Done
             | JobState::Cancelling => false,
@@ -103,7 +105,8 @@ impl JobState {
     /// The words `ADMIN SHOW DDL JOBS` prints.
     pub fn name(self) -> &'static str {
         match self {
-            JobState::Queueing => "queueing", JobState::Paused => "paused",
+            JobState::Queueing => "queueing",
+            JobState::Paused => "paused",
             JobState::Running => "running",
             JobState::Rollingback => "rollingback",
             JobState::RollbackDone => "rollback done",

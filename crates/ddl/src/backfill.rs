@@ -169,11 +169,13 @@ async fn batches(
         }
         if Meta::new(&mut txn).is_paused(job.id).await? {
             txn.rollback().await?;
-            if ddl.is_stopped() { return Err(DdlError::Stopped); }
+            if ddl.is_stopped() {
+                return Err(DdlError::Stopped);
+            }
             tokio::time::sleep(PAUSE_POLL).await;
             continue;
         }
-let rows = next_rows(&txn, &ranges, &start, batch_rows).await?;
+        let rows = next_rows(&txn, &ranges, &start, batch_rows).await?;
         let Some((last, _)) = rows.last() else {
             txn.rollback().await?;
             if job.snapshot_ver == 0 {

@@ -296,7 +296,7 @@ impl<'t> Meta<'t> {
         Ok(self.txn.get(&job_key(PAUSES, id)).await?.is_some())
     }
 
-/// The waiting and running jobs in order.
+    /// The waiting and running jobs in order.
     pub async fn jobs(&mut self) -> Result<Vec<Job>, DdlError> {
         self.scan_json(meta_key::hash_prefix(QUEUE), |_| true).await
     }

@@ -43,10 +43,13 @@ impl Ddl {
 
     /// Halts a job before its next batch of rows, across restarts, or lets it go on.
     pub async fn set_paused(&self, id: i64, paused: bool) -> Result<(), DdlError> {
-        self.with_meta(move |meta| Box::pin(async move {
-            meta.job(id).await?.ok_or_else(|| job_not_found(id))?;
-            meta.set_paused(id, paused)
-        })).await
+        self.with_meta(move |meta| {
+            Box::pin(async move {
+                meta.job(id).await?.ok_or_else(|| job_not_found(id))?;
+                meta.set_paused(id, paused)
+            })
+        })
+        .await
     }
 
     /// Queues a job and waits for its end.
@@ -205,7 +208,9 @@ impl Ddl {
                 let mut jobs = meta.jobs().await?;
                 jobs.reverse();
                 for job in &mut jobs {
-                    if meta.is_paused(job.id).await? { job.state = tidewater_catalog::JobState::Paused; }
+                    if meta.is_paused(job.id).await? {
+                        job.state = tidewater_catalog::JobState::Paused;
+                    }
                 }
                 jobs.extend(meta.history(history).await?);
                 Ok(jobs)
@@ -235,5 +240,6 @@ pub(crate) async fn give_way(tries: u32) {
     }
 }
 
-
-fn job_not_found(id: i64) -> DdlError { reject(ErrorCode::DdlJobNotFound, format!("DDL Job:{id} not found")) }
+fn job_not_found(id: i64) -> DdlError {
+    reject(ErrorCode::DdlJobNotFound, format!("DDL Job:{id} not found"))
+}

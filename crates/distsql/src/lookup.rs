@@ -39,6 +39,8 @@ pub struct IndexLookUpReader {
     skip: u64,
     take: u64,
     batch_rows: usize,
+    /// In order, which a limit mostly asks for, the first batch goes alone.
+    batches_ahead: usize,
     pending: Vec<RowPlace>,
     index_done: bool,
     /// Where a row may have several entries: the rows so far, and their charge.
@@ -107,6 +109,7 @@ impl IndexLookUpReader {
             skip,
             take,
             batch_rows: BATCH_ROWS_FIRST.min(ctx.lookup_batch_rows.max(1)),
+            batches_ahead: if plan.keep_order { 1 } else { ctx.lookup_concurrency.max(1) },
             pending: Vec::new(),
             index_done: false,
             seen: (!plan.index_scan.index.is_ordered())
@@ -291,7 +294,7 @@ impl Operator for IndexLookUpReader {
             // What is there comes first: to read on in the index may take long.
             let batch = match self.in_flight.next().now_or_never() {
                 Some(Some(batch)) => Some(batch),
-                _ if !finished && self.in_flight.len() < self.ctx.lookup_concurrency.max(1) => {
+                _ if !finished && self.in_flight.len() < self.batches_ahead => {
                     self.send_batch().await?;
                     continue;
                 }
@@ -299,6 +302,7 @@ impl Operator for IndexLookUpReader {
             };
             match batch {
                 Some(batch) => {
+                    self.batches_ahead = self.ctx.lookup_concurrency.max(1);
                     for chunk in batch?.chunks {
                         self.memory.grow(chunk.memory_size())?;
                         self.ready.push_back(chunk);

@@ -4,6 +4,8 @@
 //! plan, because their ranges and conditions depend on the bound values. Neighbouring outer rows with equal values
 //! share one run; an uncorrelated inner plan runs once.
 
+mod streaming;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -138,21 +140,14 @@ impl NestedLoopApply {
 
     /// The inner plan's rows for one outer row.
     async fn run_inner(&mut self, outer: &Chunk, row: usize) -> Result<Arc<Vec<Chunk>>, ExecError> {
-        let bound: Vec<Datum> = self
-            .spec
-            .correlated
-            .iter()
-            .map(|correlation| outer.datum(row, correlation.column, &self.outer_schema[correlation.column]))
-            .collect();
+        let bound = self.bound(outer, row);
         if let Some(run) = &self.last_run
             && run.bound == bound
         {
             return Ok(Arc::clone(&run.chunks));
         }
         self.last_run = None;
-        let mut ctx = self.ctx.clone();
-        ctx.eval.correlated = self.bind(&bound);
-        let mut inner = (self.factory)(&ctx)?;
+        let mut inner = self.make_inner(&bound)?;
         let mut memory = self.ctx.memory.child("Apply").reservation();
         let mut chunks = Vec::new();
         // EXISTS is answered by the first row.
@@ -171,6 +166,21 @@ impl NestedLoopApply {
         let chunks = Arc::new(chunks);
         self.last_run = Some(Run { bound, chunks: Arc::clone(&chunks), _memory: memory });
         Ok(chunks)
+    }
+
+    /// The values of an outer row that the inner plan sees.
+    fn bound(&self, outer: &Chunk, row: usize) -> Vec<Datum> {
+        self.spec
+            .correlated
+            .iter()
+            .map(|seen| outer.datum(row, seen.column, &self.outer_schema[seen.column]))
+            .collect()
+    }
+
+    fn make_inner(&mut self, bound: &[Datum]) -> Result<BoxedOperator, ExecError> {
+        let mut ctx = self.ctx.clone();
+        ctx.eval.correlated = self.bind(bound);
+        (self.factory)(&ctx)
     }
 
     /// The slots of enclosing applies, with ours filled in.

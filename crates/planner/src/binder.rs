@@ -165,6 +165,10 @@ impl<'a> Binder<'a> {
         self.next_id
     }
 
+    pub(crate) fn slot_count(&self) -> usize {
+        self.slots.len()
+    }
+
     /// Column ids below are taken.
     pub(crate) fn set_next_column_id(&mut self, next: u64) {
         self.next_id = next;

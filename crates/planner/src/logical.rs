@@ -631,6 +631,22 @@ pub(crate) fn place_scan_columns(table: &TableSource) -> Vec<ScanColumn> {
 }
 
 impl Join {
+    /// An inner join that may be reordered.
+    pub(crate) fn inner(left: Logical, right: Logical, conditions: Vec<Expr>) -> Logical {
+        let kind = JoinKind::Inner;
+        Logical::Join(Box::new(Join {
+            kind,
+            left,
+            right,
+            conditions,
+            null_aware: Vec::new(),
+            mark: None,
+            apply: false,
+            straight: false,
+            subquery: None,
+        }))
+    }
+
     /// The columns of the right side that are compared as they are grouped, each with what it has to equal.
     pub(crate) fn right_keys(&self) -> Vec<(Expr, ColumnRef)> {
         let key = |(left, right, null_safe, position): (Expr, Expr, bool, usize)| {

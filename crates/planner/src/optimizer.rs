@@ -109,7 +109,11 @@ impl<'a> Optimizer<'a> {
         plan.for_each(&mut |node| {
             asks_twice |= matches!(
                 node,
-                Logical::Join(_) | Logical::Sort { .. } | Logical::TopN { .. } | Logical::Window(_)
+                Logical::Join(_)
+                    | Logical::Sort { .. }
+                    | Logical::TopN { .. }
+                    | Logical::Window(_)
+                    | Logical::Aggregation(_)
             );
         });
         Optimizer {
@@ -174,8 +178,10 @@ impl<'a> Optimizer<'a> {
                 self.or_index_merge(source, order, single)
             }
             Logical::Selection { child, conditions } => {
-                let task = self.best(child, order)?;
                 let rows = self.estimator.rows(plan);
+                let rows_wanted =
+                    order.rows_wanted.map(|_| self.estimator.rows(child) * order.share_of(rows));
+                let task = self.best(child, &Order { rows_wanted, ..order.clone() })?;
                 self.select(task, conditions, rows)
             }
             Logical::Projection { child, exprs, schema } => self.project(child, exprs, schema, order),

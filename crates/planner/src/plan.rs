@@ -72,7 +72,13 @@ fn search(
     required: BTreeSet<u64>,
 ) -> Result<Arc<PhysicalPlan>, PlanError> {
     let cx = binder.cx;
-    let mut rules = RuleContext { eval: cx.eval, vars: &cx.vars, next_id: binder.next_column_id(), required };
+    let mut rules = RuleContext {
+        eval: cx.eval,
+        vars: &cx.vars,
+        next_id: binder.next_column_id(),
+        slot_count: binder.slot_count(),
+        required,
+    };
     let plan = rewrite(plan, &mut rules)?;
     let mut optimizer = Optimizer::new(&plan, cx.eval, &cx.vars, rules.next_id);
     let root = optimizer.optimize(&plan)?;

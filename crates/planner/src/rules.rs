@@ -8,6 +8,7 @@ mod eliminate_aggregation;
 mod eliminate_max_min;
 mod eliminate_projection;
 mod eliminate_sort;
+mod join_by_range;
 mod outer_to_anti;
 mod outer_to_inner;
 mod prune_columns;
@@ -34,6 +35,8 @@ pub(crate) struct RuleContext<'a> {
     pub(crate) eval: &'a EvalContext,
     pub(crate) vars: &'a PlannerVars,
     pub(crate) next_id: u64,
+    /// Slots of correlated columns that are taken.
+    pub(crate) slot_count: usize,
     /// The columns the statement needs of the plan.
     pub(crate) required: BTreeSet<u64>,
 }
@@ -54,6 +57,7 @@ pub(crate) const RULES: &[Rule] = &[
     ("semi_to_inner", semi_to_inner::apply),
     ("reorder_joins", reorder_joins::apply),
     ("push_down_filter", push_down_filter::apply),
+    ("join_by_range", join_by_range::apply),
     ("eliminate_sort", eliminate_sort::apply),
     ("push_down_limit", push_down_limit::apply),
     ("prune_columns", prune_columns::apply),

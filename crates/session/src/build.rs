@@ -400,7 +400,10 @@ impl Builder {
         };
         let (builder, inner) = (self.alone(), Arc::clone(&node.inner));
         let factory = Box::new(move |ctx: &ExecContext| builder.with_exec(ctx).build(&inner));
-        Ok(Box::new(NestedLoopApply::new(self.ctx(), outer, factory, spec)?))
+        let apply = NestedLoopApply::new(self.ctx(), outer, factory, spec)?;
+        let is_table = node.inner.children().is_empty()
+            || matches!(*node.inner, PhysicalPlan::UnionScan(_) | PhysicalPlan::Selection(_));
+        Ok(if is_table && !node.correlated.is_empty() { apply.streaming() } else { Box::new(apply) })
     }
 
     fn recursion(

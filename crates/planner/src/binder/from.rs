@@ -127,7 +127,7 @@ impl Binder<'_> {
             // Its user could put own rows in the place of a table by which the view filters.
             return Err(PlanError::Sql(SqlError::with(ErrorCode::ViewSelectTmptable, &[&info.name])));
         }
-let info = Arc::clone(info);
+        let info = Arc::clone(info);
         self.note_table(&database, info.name.as_str(), TableAccess::Select);
         if info.is_view() && factor.partitions.is_empty() {
             return self.bind_view(&database, &info, factor);

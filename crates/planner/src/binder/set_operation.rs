@@ -103,7 +103,9 @@ impl Binder<'_> {
         let mut schema = Vec::new();
         let mut exprs = Vec::new();
         for (column, field_type) in operand.columns.into_iter().zip(types) {
-            let expr = cast_operand(Expr::Column(column.column), field_type);
+            let fits = holds_as_it_is(field_type, &column.column.field_type);
+            let expr = Expr::Column(column.column);
+            let expr = if fits { expr } else { cast_operand(expr, field_type) };
             schema.push(self.computed_column(expr.field_type()));
             exprs.push(expr);
         }
@@ -255,5 +257,20 @@ fn shown_by(mut plan: &Logical, column: &tidewater_expr::ColumnRef) -> Expr {
             }
             _ => return Expr::Column(column.clone()),
         };
+    }
+}
+
+/// Whether a cast would change no value. It would still hide the column from its indexes.
+fn holds_as_it_is(to: &FieldType, from: &FieldType) -> bool {
+    use tidewater_types::TypeCode::{Date, DateTime, Int24, Long, LongLong, Short, Tiny, VarChar, VarString};
+    match (from.code, to.code) {
+        (Tiny | Short | Int24 | Long, Long) | (Tiny | Short | Int24 | Long | LongLong, LongLong) => {
+            from.is_unsigned() == to.is_unsigned()
+        }
+        (VarChar, VarChar | VarString) => {
+            from.collation == to.collation && (0..=to.length).contains(&from.length)
+        }
+        (Date, Date) | (DateTime, DateTime) => from.fsp() == to.fsp(),
+        _ => false,
     }
 }

@@ -20,6 +20,9 @@ impl Optimizer<'_> {
         order: &Order,
     ) -> Result<Task, PlanError> {
         let (groups, hint) = (self.estimator.rows(plan), agg.child.streams());
+        let hashed = self.best(&agg.child, &Order::none())?;
+        let hashed = self.group(hashed, agg, groups, plan.schema())?;
+        let hashed = self.enforce(hashed, order)?;
         // A stream uses one core and no store, so it competes only where a limit ends it early.
         if hint.unwrap_or(order.rows_wanted.is_some())
             && let Some(mut below) = input_order(agg, order)
@@ -27,18 +30,15 @@ impl Optimizer<'_> {
             let (share, all) = (order.share_of(groups), self.estimator.rows(&agg.child));
             below.rows_wanted = order.rows_wanted.map(|_| all * share);
             let task = self.best(&agg.child, &below)?;
-            if hint.is_some() || !has_sort(&task) {
-                let total =
-                    task.cost_at_root() + cost::hash_aggregate(all * share, 0.0, agg.aggregates.len());
+            let total = task.cost_at_root() + cost::hash_aggregate(all * share, 0.0, agg.aggregates.len());
+            if hint.is_some() || (!has_sort(&task) && total < hashed.cost) {
                 return Ok(Task::root(
                     PhysicalPlan::StreamAgg(whole(task, agg, groups * share, plan.schema())),
                     total,
                 ));
             }
         }
-        let task = self.best(&agg.child, &Order::none())?;
-        let task = self.group(task, agg, groups, plan.schema())?;
-        self.enforce(task, order)
+        Ok(hashed)
     }
 
     /// Groups the rows of a task.

@@ -30,7 +30,7 @@ impl Optimizer<'_> {
         join: &Join,
         order: &Order,
     ) -> Result<Option<Task>, PlanError> {
-        if !join.null_aware.is_empty() || join.kind.has_mark() || join.apply {
+        if !join.null_aware.is_empty() || join.apply {
             return Ok(None);
         }
         let mut best: Option<Task> = None;
@@ -109,7 +109,9 @@ impl Optimizer<'_> {
             inner = self.group(inner, agg, outer_rows, inner_side.schema())?;
         }
         let rows = self.estimator.rows(plan) * share;
-        let total = outer.cost_at_root()
+        // A reader that is asked for an order has counted only the rows wanted.
+        let outer_share = if order.is_none() && matches!(outer.node, Node::Reader(_)) { share } else { 1.0 };
+        let total = outer.cost_at_root() * outer_share
             + outer_rows * 2.0
             + inner.cost_at_root()
             + cost::hash_join(matched, outer_rows, rows);

@@ -32,7 +32,7 @@ impl Optimizer<'_> {
             allowed = [true; 3];
         }
         let [by_hash, by_merge, by_index] = allowed;
-        if !order.is_none() {
+        if *order != Order::none() {
             let unordered = self.best(plan, &Order::none())?;
             let sorted = self.enforce(unordered, order)?;
             let ordered = if by_index && order.rows_wanted.is_some() {

@@ -22,7 +22,7 @@ impl Optimizer<'_> {
             return self.enforce(task, order);
         }
         let wanted = offset.saturating_add(count);
-        let task = self.best(child, order)?;
+        let task = self.best(child, &Order { rows_wanted: Some(wanted as f64), ..Order::none() })?;
         Ok(self.limit_task(task, offset, count, wanted))
     }
 

@@ -1,58 +1,75 @@
-//! `SELECT max(a) FROM t`: the aggregate of the first row in order of `a`, when an index has that order.
+//! `SELECT max(a) FROM t`: the aggregate of the first row in order of `a`, when an index has that order. Several
+//! such aggregates read the table each for itself.
 
-use tidewater_expr::{AggregateFunction, Expr};
+use tidewater_expr::{AggregateCall, AggregateFunction, Expr};
+use tidewater_types::TypeCode;
 
 use super::{RuleContext, apply_below};
 use crate::PlanError;
-use crate::expr_tools::call;
-use crate::logical::{DataSource, Logical};
+use crate::expr_tools::{as_call, call, covered_by, has_columns};
+use crate::logical::{Aggregation, DataSource, Join, Logical};
 use crate::physical::{ScanColumn, SortItem};
 
 pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
     apply_below(&mut plan, cx, apply)?;
-    let Logical::Aggregation(agg) = &mut plan else {
-        return Ok(plan);
-    };
-    let ([(aggregate, _)], true) = (agg.aggregates.as_slice(), agg.group_by.is_empty()) else {
-        return Ok(plan);
-    };
-    let desc = match aggregate.function {
-        AggregateFunction::Max => true,
-        AggregateFunction::Min => false,
-        _ => return Ok(plan),
-    };
-    let ([Expr::Column(column)], Logical::DataSource(source)) = (aggregate.args.as_slice(), &agg.child)
-    else {
-        return Ok(plan);
-    };
-    if !leads_an_index(source, column.unique_id) {
-        return Ok(plan);
-    }
-    let column = Expr::Column(column.clone());
-    let is_null = call("isnull", vec![column.clone()], cx.eval)?;
-    let not_null = call("not", vec![is_null], cx.eval)?;
-    let nullable = !column.field_type().is_not_null();
-    agg.child.replace_with(|child| {
-        let child = match child {
-            Logical::DataSource(mut source) if nullable => {
-                source.conditions.push(not_null);
-                Logical::DataSource(source)
-            }
-            other => other,
+    let Logical::Aggregation(agg) = &plan else { return Ok(plan) };
+    let (Logical::DataSource(source), []) = (&agg.child, &agg.group_by[..]) else { return Ok(plan) };
+    let ends: Option<Vec<_>> =
+        agg.aggregates.iter().map(|(call, _)| end_of_index(source, call, agg.aggregates.len() > 1)).collect();
+    let mut parts = Vec::new();
+    for (aggregate, end) in agg.aggregates.iter().zip(ends.unwrap_or_default()) {
+        let mut source = source.clone();
+        if !end.expr.field_type().is_not_null() {
+            source.conditions.push(call(
+                "not",
+                vec![call("isnull", vec![end.expr.clone()], cx.eval)?],
+                cx.eval,
+            )?);
+        }
+        let child = Logical::TopN {
+            child: Box::new(Logical::DataSource(source)),
+            by: vec![end],
+            offset: 0,
+            count: 1,
         };
-        let by = vec![SortItem { expr: column, desc }];
-        Logical::TopN { child: Box::new(child), by, offset: 0, count: 1 }
-    });
-    Ok(plan)
+        parts.push(Logical::Aggregation(Box::new(Aggregation {
+            child,
+            group_by: Vec::new(),
+            aggregates: vec![aggregate.clone()],
+        })));
+    }
+    Ok(parts.into_iter().reduce(|left, right| Join::inner(left, right, Vec::new())).unwrap_or(plan))
 }
 
-fn leads_an_index(source: &DataSource, id: u64) -> bool {
-    let is = |offset: usize| {
-        source.column(&ScanColumn::Column(offset)).is_some_and(|column| column.unique_id == id)
+/// The order whose first row has the aggregate's value, if an index has it behind the columns that conditions fix. For
+/// one of `several` that index must answer all conditions, or each would scan.
+fn end_of_index(source: &DataSource, aggregate: &AggregateCall, several: bool) -> Option<SortItem> {
+    let (AggregateFunction::Max | AggregateFunction::Min, [Expr::Column(column)]) =
+        (aggregate.function, &aggregate.args[..])
+    else {
+        return None;
+    };
+    // These sort by number, and are aggregated as text.
+    if matches!(column.field_type.code, TypeCode::Enum | TypeCode::Set) {
+        return None;
+    }
+    let id = |offset: usize| source.column(&ScanColumn::Column(offset)).map(|column| column.unique_id);
+    let is_fixed = |id: &u64| {
+        source.conditions.iter().any(|own| matches!(as_call(own), Some(("eq", [Expr::Column(own), value])) if own.unique_id == *id && !has_columns(value)))
+    };
+    let serves = |key: Vec<u64>| {
+        let Some(at) = key.iter().position(|id| *id == column.unique_id) else { return false };
+        let answers =
+            |own: &Expr| own.is_deterministic() && covered_by(own, &key[..=at].iter().copied().collect());
+        key[..at].iter().all(is_fixed) && (!several || source.conditions.iter().all(answers))
     };
     let info = &source.table.info;
-    info.handle_column().is_some_and(|column| is(column.offset))
-        || info.ordered_indices().any(|index| {
-            index.columns.first().is_some_and(|part| !part.is_prefix() && is(part.offset)) && !index.invisible
-        })
+    let keys = info.ordered_indices().filter(|index| !index.invisible).map(|index| {
+        index.columns.iter().map_while(|part| id(part.offset).filter(|_| !part.is_prefix())).collect()
+    });
+    let mut keys = keys.chain(info.handle_column().map(|handle| id(handle.offset).into_iter().collect()));
+    keys.any(serves).then(|| SortItem {
+        expr: Expr::Column(column.clone()),
+        desc: aggregate.function == AggregateFunction::Max,
+    })
 }

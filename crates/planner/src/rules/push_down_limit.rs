@@ -32,6 +32,13 @@ fn push(plan: Logical) -> Logical {
             other => push_limit(other, offset, count),
         },
         Logical::TopN { child, by, offset, count } => push_top_n(*child, by, offset, count),
+        // EXISTS is answered by one row.
+        Logical::Join(mut join)
+            if join.kind.is_semi() && join.conditions.is_empty() && join.null_aware.is_empty() =>
+        {
+            join.right = Logical::Limit { child: Box::new(join.right), offset: 0, count: 1 };
+            Logical::Join(join)
+        }
         other => other,
     };
     for child in plan.children_mut() {
@@ -66,7 +73,7 @@ fn push_limit_here(plan: Logical, offset: u64, count: u64) -> Logical {
             let children = children.into_iter().map(|child| push_limit(child, 0, wanted)).collect();
             Logical::Limit { child: Box::new(Logical::Union { children, schema }), offset, count }
         }
-        Logical::Join(mut join) if join.kind == JoinKind::LeftOuter => {
+        Logical::Join(mut join) if (join.kind == JoinKind::LeftOuter || join.kind.has_mark()) => {
             // Every left row comes out at least once.
             join.left = push_limit(join.left, 0, wanted);
             Logical::Limit { child: Box::new(Logical::Join(join)), offset, count }
@@ -114,7 +121,7 @@ fn push_top_n_here(plan: Logical, mut by: Vec<SortItem>, offset: u64, count: u64
             Logical::TopN { child: Box::new(Logical::Union { children, schema }), by, offset, count }
         }
         Logical::Join(mut join)
-            if join.kind == JoinKind::LeftOuter && {
+            if (join.kind == JoinKind::LeftOuter || join.kind.has_mark()) && {
                 let left = join.left.column_ids();
                 by.iter().all(|item| covered_by(&item.expr, &left))
             } =>

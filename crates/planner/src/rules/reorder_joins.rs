@@ -335,17 +335,7 @@ fn build(tree: &Tree, leaves: &mut [Option<Logical>], conditions: &mut [Option<(
                 .filter_map(Option::take)
                 .map(|(expr, _)| expr)
                 .collect();
-            Logical::Join(Box::new(Join {
-                kind: JoinKind::Inner,
-                left,
-                right,
-                conditions: own,
-                null_aware: Vec::new(),
-                mark: None,
-                apply: false,
-                straight: false,
-                subquery: None,
-            }))
+            Join::inner(left, right, own)
         }
     }
 }

@@ -194,7 +194,12 @@ impl Session {
                 for id in ids {
                     let asked = match admin {
                         Admin::CancelDdlJobs(_) => self.db.ddl().cancel(*id as i64).await,
-                        _ => self.db.ddl().set_paused(*id as i64, matches!(admin, Admin::PauseDdlJobs(_))).await,
+                        _ => {
+                            self.db
+                                .ddl()
+                                .set_paused(*id as i64, matches!(admin, Admin::PauseDdlJobs(_)))
+                                .await
+                        }
                     };
                     let outcome = match asked {
                         Ok(()) => "successful".to_owned(),
@@ -208,8 +213,7 @@ impl Session {
             Admin::CleanupIndex { table, index } => {
                 self.repair_index(table, index, Repair::RemoveStray).await
             }
-            Admin::ChecksumTable(_)
-            | Admin::ShowNextRowId(_) => Err(unsupported("this ADMIN statement")),
+            Admin::ChecksumTable(_) | Admin::ShowNextRowId(_) => Err(unsupported("this ADMIN statement")),
             Admin::Other(_) => Ok(StatementResult::Ok(self.ok())),
         }
     }

@@ -124,11 +124,16 @@ fn a_paused_job_waits_while_clients_write() {
             }
             must(&mut admin, &format!("ADMIN PAUSE DDL JOBS {job}")).await;
             sleep(Duration::from_secs(5)).await;
-            let listed = values(&mut admin, "INSERT INTO t VALUES (2); ADMIN SHOW DDL JOBS WHERE state = 'paused'").await;
+            let listed =
+                values(&mut admin, "INSERT INTO t VALUES (2); ADMIN SHOW DDL JOBS WHERE state = 'paused'")
+                    .await;
             assert!(listed.starts_with(&job) && listed.ends_with("paused"), "{listed}");
             must(&mut admin, &format!("ADMIN {verb} DDL JOBS {job}")).await;
             assert_eq!(change.await.unwrap().err().map(|error| error.code), outcome);
         }
-        assert_eq!(values(&mut admin, "ADMIN CHECK TABLE t; SELECT v FROM t FORCE INDEX (v) ORDER BY v").await, "1 2 2");
+        assert_eq!(
+            values(&mut admin, "ADMIN CHECK TABLE t; SELECT v FROM t FORCE INDEX (v) ORDER BY v").await,
+            "1 2 2"
+        );
     });
 }

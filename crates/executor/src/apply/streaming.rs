@@ -1,0 +1,71 @@
+//! An inner join by apply that holds no inner rows, for inner sides that may be whole tables.
+
+use async_trait::async_trait;
+use tidewater_chunk::Chunk;
+use tidewater_expr::filter_mask;
+use tidewater_types::FieldType;
+
+use super::NestedLoopApply;
+use crate::error::ExecError;
+use crate::join_spec::JoinKind;
+use crate::operator::{BoxedOperator, Operator};
+
+struct StreamingApply {
+    apply: NestedLoopApply,
+    /// The outer rows that are left of a chunk; `inner` runs for the first of them.
+    rows: Chunk,
+    inner: Option<BoxedOperator>,
+}
+
+impl NestedLoopApply {
+    /// An inner join hands each inner chunk on at once, and shares no runs. Other kinds stay as they are.
+    pub fn streaming(self) -> BoxedOperator {
+        if self.spec.kind != JoinKind::Inner {
+            return Box::new(self);
+        }
+        Box::new(StreamingApply { rows: Chunk::empty(&self.outer_schema), apply: self, inner: None })
+    }
+}
+
+#[async_trait]
+impl Operator for StreamingApply {
+    fn schema(&self) -> &[FieldType] {
+        self.apply.schema()
+    }
+
+    async fn open(&mut self) -> Result<(), ExecError> {
+        self.apply.open().await
+    }
+
+    async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
+        let Self { apply, rows, inner } = self;
+        loop {
+            apply.ctx.kill.check()?;
+            if let Some(running) = inner {
+                let Some(chunk) = running.next().await? else {
+                    running.close().await;
+                    (*inner, *rows) = (None, rows.slice(1, rows.num_rows() - 1));
+                    continue;
+                };
+                let pairs = apply.pair(rows, 0, &chunk);
+                let pairs = pairs.filter(&filter_mask(&apply.spec.conditions, &apply.ctx.eval, &pairs)?);
+                if pairs.num_rows() > 0 {
+                    return Ok(Some(pairs));
+                }
+            } else if rows.num_rows() > 0 {
+                let made = apply.make_inner(&apply.bound(rows, 0))?;
+                inner.insert(made).open().await?;
+            } else {
+                let Some(next) = apply.outer.next().await? else { return Ok(None) };
+                *rows = next;
+            }
+        }
+    }
+
+    async fn close(&mut self) {
+        if let Some(mut inner) = self.inner.take() {
+            inner.close().await;
+        }
+        self.apply.close().await;
+    }
+}

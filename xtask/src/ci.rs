@@ -27,7 +27,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     steps.time("format", || command::run(command::cargo().args(["fmt", "--all", "--check"])))?;
     steps.time("tidy", tidy::run)?;
     let library =
-        options.unity_rocksdb.then(|| steps.time("RocksDB", rocksdb::environment)).unwrap_or_default();
+        if options.unity_rocksdb { steps.time("RocksDB", rocksdb::environment) } else { Default::default() };
     let cargo = || {
         let mut cargo = command::cargo();
         cargo.envs(library.clone());

@@ -35,8 +35,8 @@ struct Unit {
     files: Vec<PathBuf>,
 }
 
-/// The variables that have a build link the library, unless the user has named another. If it cannot be made, the build script compiles
-/// RocksDB its own way.
+/// The variables that have a build link the library, unless the user has named another. If it cannot be made, the build
+/// script compiles RocksDB its own way.
 pub fn environment() -> Vec<(&'static str, std::ffi::OsString)> {
     if std::env::var_os("ROCKSDB_LIB_DIR").is_some() {
         return Vec::new();

@@ -79,8 +79,8 @@ impl IndexJoin {
         }
     }
 
-    /// Gives its rows in the order that the outer rows have, told over the join's columns. Each batch is sorted, since a
-    /// hash join gives unmatched and spilled rows last.
+    /// Gives its rows in the order that the outer rows have, told over the join's columns. Each batch is sorted, since
+    /// a hash join gives unmatched and spilled rows last.
     pub fn keeping_order(self, order: Vec<SortKey>) -> IndexJoin {
         IndexJoin { order, ..self }
     }

@@ -747,14 +747,23 @@ impl TidewaterDialect {
                 Keyword::IN | Keyword::BETWEEN | Keyword::LIKE | Keyword::REGEXP | Keyword::RLIKE => {
                     binding::PREDICATE
                 }
+                // The word is not reserved: where an item of the select list ends, it is an alias.
+                Keyword::ILIKE => match &parser.peek_nth_token_ref(1).token {
+                    Token::Comma | Token::RParen | Token::EOF => 0,
+                    next if is_keyword(next, Keyword::FROM) || is_keyword(next, Keyword::UNION) => 0,
+                    _ => binding::PREDICATE,
+                },
                 Keyword::MEMBER if is_keyword(&parser.peek_nth_token_ref(1).token, Keyword::OF) => {
                     binding::PREDICATE
                 }
                 Keyword::NOT => match &parser.peek_nth_token_ref(1).token {
                     Token::Word(word) => match word.keyword {
-                        Keyword::IN | Keyword::BETWEEN | Keyword::LIKE | Keyword::REGEXP | Keyword::RLIKE => {
-                            binding::PREDICATE
-                        }
+                        Keyword::ILIKE
+                        | Keyword::IN
+                        | Keyword::BETWEEN
+                        | Keyword::LIKE
+                        | Keyword::REGEXP
+                        | Keyword::RLIKE => binding::PREDICATE,
                         _ => 0,
                     },
                     _ => 0,

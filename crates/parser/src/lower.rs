@@ -460,6 +460,11 @@ impl Lowering<'_, '_> {
                 },
                 negated,
             },
+            U::ILike { negated, any: false, expr, pattern, escape_char } => {
+                let args = [expr, pattern].into_iter().chain(escape_char).map(|arg| *arg).collect();
+                let call = Expr::call("ilike", self.exprs(args, below)?);
+                if negated { Expr::Unary { op: UnaryOp::Not, expr: Box::new(call) } } else { call }
+            }
             U::RLike { negated, expr, pattern, regexp: _ } => Expr::Regexp {
                 expr: self.boxed(*expr, below)?,
                 pattern: self.boxed(*pattern, below)?,

@@ -294,6 +294,7 @@ static KEYWORDS: &[(&str, Keyword)] = &[
     ("HAVING", Keyword::HAVING),
     ("HIGH_PRIORITY", Keyword::HIGH_PRIORITY),
     ("IGNORE", Keyword::IGNORE),
+    ("ILIKE", Keyword::ILIKE),
     ("IN", Keyword::IN),
     ("INDEX", Keyword::INDEX),
     ("INNER", Keyword::INNER),
@@ -416,6 +417,7 @@ pub(crate) fn is_reserved_keyword(keyword: Keyword) -> bool {
             | Keyword::FIRST
             | Keyword::FOLLOWING
             | Keyword::LANGUAGE
+            | Keyword::ILIKE
             | Keyword::MEMBER
             | Keyword::MODE
             | Keyword::NULLS

@@ -322,6 +322,15 @@ pub(crate) fn on_heap<F: Future>(make: impl FnOnce() -> F) -> Pin<Box<F>> {
 /// Statements that ask about the warnings of the one before, and must not sweep them away.
 pub(crate) fn keeps_diagnostics(statement: &Statement) -> bool {
     use tidewater_parser::ast::{Expr, QueryBody, SelectItem, ShowKind};
+    fn counts(expr: &Expr) -> bool {
+        match expr {
+            Expr::SystemVariable(variable) => {
+                matches!(variable.name.as_str(), "warning_count" | "error_count")
+                    && variable.scope != Some(VariableScope::Global)
+            }
+            _ => expr.children().into_iter().any(|child| tidewater_types::deeper(|| counts(child))),
+        }
+    }
     match statement {
         Statement::GetDiagnostics(_) => true,
         Statement::Show(show) => matches!(
@@ -332,11 +341,9 @@ pub(crate) fn keeps_diagnostics(statement: &Statement) -> bool {
                 | ShowKind::ErrorCount
         ),
         Statement::Query(query) => match &query.body {
-            QueryBody::Select(select) if select.from.is_empty() => select.items.iter().any(|item| {
-                matches!(item, SelectItem::Expr { expr: Expr::SystemVariable(variable), .. }
-                    if matches!(variable.name.as_str(), "warning_count" | "error_count")
-                        && variable.scope != Some(VariableScope::Global))
-            }),
+            QueryBody::Select(select) if select.from.is_empty() => {
+                select.items.iter().any(|item| matches!(item, SelectItem::Expr { expr, .. } if counts(expr)))
+            }
             _ => false,
         },
         _ => false,

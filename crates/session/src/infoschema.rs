@@ -54,7 +54,9 @@ pub(crate) struct Source {
     pub(crate) time_zone: TimeZone,
     /// Rows of tables by statistics, `None` when unknown.
     pub(crate) row_counts: Box<dyn Fn(TableId) -> Option<u64> + Send + Sync>,
-    /// The same for one partition.
+    /// Their statistics, or guesses.
+    pub(crate) stats: Arc<dyn tidewater_stats::StatsProvider + Send + Sync>,
+    /// Rows of one partition.
     pub(crate) partition_rows: Box<dyn Fn(TableId, PhysicalTableId) -> Option<u64> + Send + Sync>,
     /// The next AUTO_INCREMENT value of tables, as far as this node knows.
     pub(crate) next_auto_increment: Box<dyn Fn(TableId) -> Option<u64> + Send + Sync>,

@@ -320,6 +320,7 @@ impl Session {
             status: self.status_lines(),
             now_micros: self.db.options.clock.now_micros(),
             time_zone: self.vars.hot.time_zone.clone(),
+            stats: self.db.stats(),
             row_counts: Box::new(move |table| counts.stats().row_count(table)),
             partition_rows: Box::new(move |table, partition| {
                 partition_counts.stats().partition_rows(table, partition)

@@ -1,8 +1,9 @@
 //! Undoes plans that new statistics have made worse.
 //!
-//! Each form of query remembers the statistics under which it ran well, and its cost: keys read for a row of the result.
-//! After two much dearer runs under newer statistics, one run is planned by the former ones. If that is cheaper, the
-//! query keeps them until its tables are analyzed again. Statistics are kept and not plans, so constants may differ.
+//! Each form of query remembers the statistics under which it ran well, and its cost: keys read for a row of the
+//! result. After two much dearer runs under newer statistics, one run is planned by the former ones. If that is
+//! cheaper, the query keeps them until its tables are analyzed again. Statistics are kept and not plans, so constants
+//! may differ.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -1,8 +1,9 @@
 //! The locks of LOCK TABLES, among the sessions of one SQL node.
 //!
 //! A transaction *claims* the tables that it writes until it ends, and a lock waits for these claims. Readers claim
-//! nothing, since they keep their snapshots; they only wait while a table is locked for writing. A session takes all its
-//! locks at once and never waits while it has any, so there are no deadlocks. Tables go by name: TRUNCATE keeps a lock.
+//! nothing, since they keep their snapshots; they only wait while a table is locked for writing. A session takes all
+//! its locks at once and never waits while it has any, so there are no deadlocks. Tables go by name: TRUNCATE keeps a
+//! lock.
 //!
 //! Hot path: without locks a reader loads one number, and a writer takes one mutex to claim and one to let go.
 

@@ -4,7 +4,8 @@
 //!
 //! # Invariants
 //! * **Cells are a stored format**: equal geometries have equal [`cells`] on every machine and in every release.
-//! * Distances, lengths and areas on the globe are geodesic. Relations take edges as straight in longitude and latitude.
+//! * Distances, lengths and areas on the globe are geodesic. Relations take edges as straight in longitude and
+//!   latitude.
 //!
 //! # Tour
 //! [`from_wkt`] and [`from_geojson`] make geometries, [`part`] takes them apart, [`measure`] measures, [`Relation`]

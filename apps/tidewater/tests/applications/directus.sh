@@ -5,7 +5,7 @@ export SECRET=secret ADMIN_EMAIL=admin@example.org ADMIN_PASSWORD=secret TELEMET
 install() {
     conda_install nodejs=22
     # Native modules are compiled against the headers of this Node.
-    CPATH=$PREFIX/include npm_config_nodedir=$PREFIX \
+    CFLAGS=-O0 CXXFLAGS=-O0 CPATH=$PREFIX/include LIBRARY_PATH=$PREFIX/lib npm_config_nodedir=$PREFIX \
         npm install --prefix "$PREFIX" --no-audit --no-fund directus@11 mysql2
 }
 

@@ -5,8 +5,8 @@ use tidewater_codec::ColumnId;
 
 use tidewater_parser::ast::{self, ColumnDef, Expr, IndexKind};
 use tidewater_types::{
-    ConvertContext, Datum, ErrorCode, FieldType, SqlError, SqlMode, TimeZone, TypeCode, TypeFlags, convert,
-    deeper,
+    ConvertContext, Datum, ErrorCode, FieldType, SqlError, SqlMode, TimeZone, TypeCode, TypeFlags,
+    convert_from, deeper,
 };
 
 use super::{Planner, unknown_column};
@@ -368,11 +368,16 @@ fn set_origin_default(ctx: &DefineContext<'_>, column: &mut ColumnInfo) -> Resul
         }
         DefaultValue::Missing => set_implicit_origin_default(column),
         DefaultValue::Expression(text) => {
-            let value = computed_default(ctx, text)?;
+            let (value, from) = computed_default(ctx, text)?;
             let context =
                 ConvertContext { column: column.name.as_str().into(), row: 1, ..ctx.convert.clone() };
-            let mut value = convert(&value, &column.field_type, &context)
-                .map_err(|error| DdlError::Rejected(error.to_sql_error(&context.column, context.row)))?;
+            let mut value = convert_from(
+                &value,
+                Some(&from).filter(|from| !from.is_string()),
+                &column.field_type,
+                &context,
+            )
+            .map_err(|error| DdlError::Rejected(error.to_sql_error(&context.column, context.row)))?;
             if let (Datum::Time(local), TypeCode::Timestamp) = (&value, column.field_type.code) {
                 let in_utc = ctx.convert.time_zone.local_to_timestamp(*local);
                 value = Datum::Time(in_utc.map_err(|_| refuse(ErrorCode::InvalidDefault, &[&column.name]))?);
@@ -390,7 +395,10 @@ fn set_origin_default(ctx: &DefineContext<'_>, column: &mut ColumnInfo) -> Resul
 }
 
 /// The one value that a DEFAULT has for all rows that are there: 1674 if it has another one for each.
-fn computed_default(ctx: &DefineContext<'_>, text: &str) -> Result<Datum, DdlError> {
+fn computed_default(
+    ctx: &DefineContext<'_>,
+    text: &str,
+) -> Result<(Datum, tidewater_types::FieldType), DdlError> {
     let expr = parse_expression(text).ok_or_else(|| refuse(ErrorCode::InvalidDefault, &[&text]))?;
     if varies(&expr) {
         let message = "Statement is unsafe because it uses a system function that may return a different value on the slave";
@@ -399,7 +407,7 @@ fn computed_default(ctx: &DefineContext<'_>, text: &str) -> Result<Datum, DdlErr
             ..SqlError::new(ErrorCode::UnknownError, message)
         }));
     }
-    Ok(evaluate(ctx, &expr)?.0)
+    evaluate(ctx, &expr)
 }
 
 /// Whether an expression has another value for each row, or for each who asks.

@@ -125,6 +125,10 @@ fn sleep(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     const SLICE: Duration = Duration::from_millis(20);
     let seconds = match args[0] {
         Datum::Double(seconds) if seconds >= 0.0 => seconds.min(31_536_000.0),
+        _ if call.eval.ignore_errors || !call.eval.sql_mode.is_strict() => {
+            call.eval.warn(1210, "Incorrect arguments to sleep".to_owned());
+            return Ok(Datum::Int(0));
+        }
         _ => return Err(ExprError::WrongArguments { function: "sleep".to_owned() }),
     };
     let Some(sleeper) = &call.eval.sleeper else { return Ok(Datum::Int(0)) };

@@ -12,7 +12,7 @@ impl Cursor<'_> {
         if !self.at_end() {
             loop {
                 // PARTITION BY and REMOVE PARTITIONING follow the other actions without a comma.
-                let action = self.alter_action()?;
+                let action = self.alter_actions(&mut actions)?;
                 let repartitions = matches!(action, AlterAction::PartitionBy(_));
                 actions.push(action);
                 if repartitions && self.eat_words(&["UPDATE", "INDEXES"]) {
@@ -26,6 +26,22 @@ impl Cursor<'_> {
             }
         }
         Ok(Statement::AlterTable(AlterTable { table, actions }))
+    }
+
+    /// MariaDB's `ADD COLUMN IF NOT EXISTS (a .., b ..)` is an action for each column: all but the last join `before`.
+    fn alter_actions(&mut self, before: &mut Vec<AlterAction>) -> Result<AlterAction> {
+        let start = self.position;
+        if self.eat_words(&["ADD", "COLUMN", "IF", "NOT", "EXISTS"]) && self.is(Kind::LeftParen) {
+            let add = |column| AlterAction::AddColumn {
+                if_not_exists: true,
+                column: Box::new(column),
+                position: None,
+            };
+            before.extend(self.parenthesised(Self::column_def)?.into_iter().map(add));
+            return before.pop().map_or_else(|| self.fail(), Ok);
+        }
+        self.position = start;
+        self.alter_action()
     }
 
     fn alter_action(&mut self) -> Result<AlterAction> {

@@ -152,9 +152,7 @@ impl Binder<'_> {
 
     fn is_inlined(&self, common: &CommonTable) -> bool {
         let is_hinted = first_hints(&common.definition.query).iter().any(|hint| hint.name == "merge");
-        (is_hinted || self.cx.vars.inline_common_tables)
-            && !common.recursive
-            && self.steps < INLINED_STEPS_MAX
+        (is_hinted || self.cx.vars.inline_common_tables) && self.steps < INLINED_STEPS_MAX
     }
 
     /// The table's own query. It sees the tables before it only, and the blocks around its WITH.

@@ -11,7 +11,8 @@ use crate::physical::JoinKind;
 use crate::query_blocks::first_hints;
 
 impl Binder<'_> {
-    /// Notes the hints of a block at the tables of its FROM clause. Those for its subqueries wait until these are bound.
+    /// Notes the hints of a block at the tables of its FROM clause. Those for its subqueries wait until these are
+    /// bound.
     pub(super) fn follow_hints(&mut self, hints: &[Hint], from: &mut From) {
         for hint in hints.iter().filter(|hint| !is_for_joins(hint)) {
             let outcome = self.try_hint(hint, from);

@@ -1,5 +1,5 @@
-//! `t.id > (SELECT ..)` and `t.id BETWEEN u.low AND u.high` have no key to hash. With few rows on the other side the join
-//! becomes an apply, whose table reads one range for each of them.
+//! `t.id > (SELECT ..)` and `t.id BETWEEN u.low AND u.high` have no key to hash. With few rows on the other side the
+//! join becomes an apply, whose table reads one range for each of them.
 
 use std::collections::BTreeSet;
 

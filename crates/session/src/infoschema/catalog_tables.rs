@@ -32,6 +32,7 @@ pub(super) fn tables(source: &Source) -> Vec<Row> {
             let number = |value: u64| if stored { Datum::UInt(value) } else { Datum::Null };
 
             let rows = (source.row_counts)(table.id).unwrap_or(0);
+            let (row_bytes, entry_bytes) = sizes(table, &source.stats.table_stats(table.id));
             let has_auto_increment = table.auto_increment_column().is_some();
             let auto_increment = if has_auto_increment {
                 Datum::UInt((source.next_auto_increment)(table.id).unwrap_or(table.auto_inc_id.max(1) as u64))
@@ -47,10 +48,10 @@ pub(super) fn tables(source: &Source) -> Vec<Row> {
                 number(10),
                 if stored { text("Compact") } else { Datum::Null },
                 number(rows),
+                number(row_bytes),
+                number(rows * row_bytes),
                 number(0),
-                number(0),
-                number(0),
-                number(0),
+                number(rows * entry_bytes),
                 number(0),
                 auto_increment,
                 table_time(table.update_ts, &source.time_zone),
@@ -70,6 +71,21 @@ pub(super) fn tables(source: &Source) -> Vec<Row> {
             ]
         })
         .collect()
+}
+
+/// The bytes of an average row's values, and of those in its index entries, before compression.
+fn sizes(table: &TableInfo, stats: &tidewater_stats::TableStats) -> (u64, u64) {
+    let size =
+        |offset: usize| stats.columns.get(&table.columns[offset].id).map_or(0.0, |column| column.avg_size);
+    let stored = table.public_columns().filter(|column| !column.is_virtual_generated());
+    let indexed = table
+        .public_indices()
+        .filter(|index| !(index.primary && table.is_clustered()))
+        .flat_map(|index| &index.columns);
+    (
+        stored.map(|column| size(column.offset)).sum::<f64>() as u64,
+        indexed.map(|part| size(part.offset)).sum::<f64>() as u64,
+    )
 }
 
 /// How row ids are spread, in TiDB's words.

@@ -152,6 +152,9 @@ impl Scanner<'_> {
                 3 => self.skip_date_time_separator(),
                 _ => self.skip_punctuation(),
             };
+            // Between delimiters a field may have any number of leading zeros.
+            let zeros = self.rest.iter().take_while(|digit| **digit == b'0').count();
+            self.rest = &self.rest[zeros.min(digit_run(self.rest).saturating_sub(2))..];
             let number = if found { self.number(2) } else { None };
             let Some((value, _)) = number else {
                 self.rest = before;

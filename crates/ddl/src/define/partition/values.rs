@@ -82,7 +82,11 @@ impl Values<'_> {
         let fits = match field_type.code {
             TypeCode::Date | TypeCode::DateTime | TypeCode::Duration => is_text && !is_hex(expr),
             _ if field_type.is_integer() => from.is_integer() && !is_hex(expr),
-            _ => is_text || is_hex(expr) || (from.is_integer() && self.info.method == tidewater_catalog::PartitionMethod::List),
+            _ => {
+                is_text
+                    || is_hex(expr)
+                    || (from.is_integer() && self.info.method == tidewater_catalog::PartitionMethod::List)
+            }
         };
         if !fits {
             return Err(wrong_type());

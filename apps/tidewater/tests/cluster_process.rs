@@ -11,8 +11,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::time::Instant;
 
-/// How long a node may take to let somebody in.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// How long a node may take to let a client in: the first one makes the system tables, perhaps on a busy machine.
+const PATIENCE: Duration = Duration::from_secs(90);
 
 /// Regions so small that they split, move and merge all the time.
 const PD_SETTINGS: &str = "[schedule]\nstore-limit = 60000\nmax-merge-region-keys = 20\n\

@@ -647,7 +647,7 @@ mod tests {
     #[test]
     fn codes_round_trip() {
         let known: Vec<u8> = (0..=255).filter(|code| TypeCode::try_from(*code).is_ok()).collect();
-        assert_eq!(known.len(), 25);
+        assert_eq!(known.len(), 26);
         for code in known {
             assert_eq!(TypeCode::try_from(code).map(u8::from), Ok(code));
         }

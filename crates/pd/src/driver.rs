@@ -8,6 +8,7 @@ mod opening;
 mod plans;
 mod region_commands;
 mod regions;
+mod rules;
 mod safe_points;
 mod service;
 pub(crate) mod stores;

@@ -143,6 +143,13 @@ pub trait PdService: Send + Sync {
     ) -> Result<pdpb::GetOperatorResponse, PdError> {
         Ok(pdpb::GetOperatorResponse { region_id: request.region_id, ..Default::default() })
     }
+    /// Replaces a group of placement rules.
+    async fn set_rule_group(
+        &self,
+        _: pdpb::SetRuleGroupRequest,
+    ) -> Result<pdpb::SetRuleGroupResponse, PdError> {
+        Err(PdError::InvalidValue { reason: "this driver knows no placement rules".to_owned() })
+    }
     /// Has regions cut at encoded keys, and waits for it.
     async fn split_regions(
         &self,

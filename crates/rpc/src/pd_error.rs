@@ -25,7 +25,7 @@ headed! {
         UpdateGcSafePointResponse UpdateServiceGcSafePointResponse GetGcStateResponse GetAllKeyspacesGcStatesResponse
         AdvanceTxnSafePointResponse AdvanceGcSafePointResponse SetGcBarrierResponse DeleteGcBarrierResponse
         SetGlobalGcBarrierResponse DeleteGlobalGcBarrierResponse GetMinTsResponse
-        GetClusterConfigResponse;
+        GetClusterConfigResponse SetRuleGroupResponse;
     keyspacepb: LoadKeyspaceResponse GetAllKeyspacesResponse CreateKeyspaceResponse;
 }
 

@@ -9,11 +9,9 @@ use super::PlacementDriver;
 use super::checks::invalid;
 use super::plans::Plans;
 use crate::cluster::Update;
-use crate::schedule::{
-    self, OperatorKind, OperatorResult, PlacementRule, ReplicaRole, Rest, SchedulerKind, Step,
-};
+use crate::schedule::{self, OperatorKind, OperatorResult, ReplicaRole, Rest, SchedulerKind, Step};
 use crate::settings::{SettingSection, SettingValue, Settings};
-use crate::{OperatorError, ReplicationConfig, ScheduleConfig};
+use crate::{ReplicationConfig, ScheduleConfig};
 
 /// A peer of a region.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -304,41 +302,6 @@ impl PlacementDriver {
         let (mut plans, cluster) = (self.plans.lock(), self.cluster.read());
         plans.take_settings(&cluster.settings);
         plans.coordinator.note_change(self.clock.now_micros());
-        Ok(())
-    }
-
-    /// The placement rules, by name. What no rule for voters holds follows [`ReplicationConfig`].
-    pub fn placement_rules(&self) -> Vec<PlacementRule> {
-        self.cluster.read().rules.all().cloned().collect()
-    }
-
-    /// Adds a placement rule, or replaces the one of its name; kept over restarts.
-    pub async fn set_placement_rule(&self, rule: PlacementRule) -> Result<(), PdError> {
-        if !self.schedule_config().replicated {
-            return Err(invalid(format!(
-                "placement rules mean nothing here: {}",
-                OperatorError::NotReplicated
-            )));
-        }
-        if let Some(fault) = rule.fault() {
-            return Err(invalid(format!("the placement rule {:?} is refused: {fault}", rule.id)));
-        }
-        self.update(move |cluster| {
-            if cluster.rules.all().len() >= schedule::RULES_MAX && !cluster.rules.contains(&rule.id) {
-                return Err(invalid(format!("there are {} placement rules already", schedule::RULES_MAX)));
-            }
-            Ok((vec![Update::Rule { id: rule.id.clone(), rule: Some(rule) }], ()))
-        })
-        .await?;
-        self.note_change();
-        Ok(())
-    }
-
-    /// Removes a placement rule; it need not exist.
-    pub async fn remove_placement_rule(&self, id: &str) -> Result<(), PdError> {
-        let id = id.to_owned();
-        self.update(move |_| Ok((vec![Update::Rule { id, rule: None }], ()))).await?;
-        self.note_change();
         Ok(())
     }
 

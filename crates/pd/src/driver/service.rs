@@ -65,6 +65,7 @@ service! {
     report_batch_split(ReportBatchSplitRequest) -> ReportBatchSplitResponse by take_split;
 
     scatter_region(ScatterRegionRequest) -> ScatterRegionResponse by answer_scatter;
+    set_rule_group(SetRuleGroupRequest) -> SetRuleGroupResponse by take_rule_group;
     get_operator(GetOperatorRequest) -> GetOperatorResponse by answer_operator;
     split_regions(SplitRegionsRequest) -> SplitRegionsResponse by answer_split;
     split_and_scatter_regions(SplitAndScatterRegionsRequest) -> SplitAndScatterRegionsResponse by answer_split_and_scatter;

@@ -111,6 +111,7 @@ service! {
     read region_heartbeat(pdpb::RegionHeartbeatRequest) -> pdpb::RegionHeartbeatResponse;
     write ask_batch_split(pdpb::AskBatchSplitRequest) -> pdpb::AskBatchSplitResponse;
     write report_batch_split(pdpb::ReportBatchSplitRequest) -> pdpb::ReportBatchSplitResponse;
+    write set_rule_group(pdpb::SetRuleGroupRequest) -> pdpb::SetRuleGroupResponse;
     write scatter_region(pdpb::ScatterRegionRequest) -> pdpb::ScatterRegionResponse;
     read get_operator(pdpb::GetOperatorRequest) -> pdpb::GetOperatorResponse;
     write split_regions(pdpb::SplitRegionsRequest) -> pdpb::SplitRegionsResponse;

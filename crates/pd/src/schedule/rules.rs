@@ -13,7 +13,7 @@ use tidewater_proto::metapb;
 use crate::ReplicationConfig;
 
 /// Most rules of a cluster: they are gone through for each region.
-pub(crate) const RULES_MAX: usize = 64;
+pub(crate) const RULES_MAX: usize = 512;
 /// Most peers that one rule may ask for.
 pub(crate) const RULE_COUNT_MAX: usize = 9;
 /// Most labels that tell where a store is.
@@ -190,10 +190,6 @@ impl Rules {
 
     pub(crate) fn all(&self) -> impl ExactSizeIterator<Item = &PlacementRule> {
         self.by_id.values()
-    }
-
-    pub(crate) fn contains(&self, id: &str) -> bool {
-        self.by_id.contains_key(id)
     }
 
     /// What a region that starts at `key` should have: voters first, the pickiest first.

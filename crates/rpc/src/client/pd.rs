@@ -537,6 +537,13 @@ impl PdService for GrpcPd {
         call!(self, pd, scatter_region, request)
     }
 
+    async fn set_rule_group(
+        &self,
+        request: pdpb::SetRuleGroupRequest,
+    ) -> Result<pdpb::SetRuleGroupResponse, PdError> {
+        call!(self, pd, set_rule_group, request)
+    }
+
     async fn get_operator(
         &self,
         request: pdpb::GetOperatorRequest,

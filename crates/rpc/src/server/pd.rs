@@ -336,6 +336,13 @@ impl Pd for PdEndpoint {
         pass!(self, request, scatter_region)
     }
 
+    async fn set_rule_group(
+        &self,
+        request: Request<pdpb::SetRuleGroupRequest>,
+    ) -> Answered<pdpb::SetRuleGroupResponse> {
+        pass!(self, request, set_rule_group)
+    }
+
     async fn get_operator(
         &self,
         request: Request<pdpb::GetOperatorRequest>,

@@ -172,6 +172,7 @@ forward! {
     region_heartbeat(request: pdpb::RegionHeartbeatRequest) -> pdpb::RegionHeartbeatResponse, Repeat::Always;
     ask_batch_split(request: pdpb::AskBatchSplitRequest) -> pdpb::AskBatchSplitResponse, Repeat::Always;
     report_batch_split(request: pdpb::ReportBatchSplitRequest) -> pdpb::ReportBatchSplitResponse, Repeat::Always;
+    set_rule_group(request: pdpb::SetRuleGroupRequest) -> pdpb::SetRuleGroupResponse, Repeat::Always;
     scatter_region(request: pdpb::ScatterRegionRequest) -> pdpb::ScatterRegionResponse, Repeat::Always;
     get_operator(request: pdpb::GetOperatorRequest) -> pdpb::GetOperatorResponse, Repeat::Always;
     get_gc_safe_point(request: pdpb::GetGcSafePointRequest) -> pdpb::GetGcSafePointResponse, Repeat::Always;

@@ -27,6 +27,7 @@ mod histogram;
 mod range;
 mod sketch;
 mod table_stats;
+mod tidb_dump;
 
 pub use builder::{BuildOptions, StatsBuilder};
 pub use estimate::{DEFAULT_SELECTIVITY, PSEUDO_BETWEEN_RATE, PSEUDO_EQUAL_RATE, PSEUDO_LESS_RATE};
@@ -36,3 +37,4 @@ pub use sketch::DistinctSketch;
 pub use table_stats::{
     ColumnStats, PSEUDO_ROW_COUNT, PseudoStats, StatsError, StatsProvider, TableStats, TopValue,
 };
+pub use tidb_dump::TidbDump;

@@ -9,6 +9,7 @@ use tidewater_kv::NodeError;
 use tidewater_rpc::{Security, StatusPages, StatusServer, install_metrics};
 use tidewater_server::{Server, ServerOptions, TlsSettings, status_report};
 use tidewater_sql_server::FirstStart;
+use tidewater_types::machine;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -36,6 +37,9 @@ pub struct Options {
     /// Most clients at the same time.
     #[arg(long, default_value_t = 4096)]
     max_connections: usize,
+    /// Memory for blocks of the data files, such as `4GiB`; a quarter of the machine's if it is not given.
+    #[arg(long, value_name = "SIZE", conflicts_with_all = ["in_memory", "cluster"])]
+    cache_size: Option<tidewater_daemon::Size>,
     /// Certificate chain in PEM; without it the server makes one for itself.
     #[arg(long, requires = "tls_key")]
     tls_cert: Option<PathBuf>,
@@ -83,7 +87,10 @@ async fn serve(options: Options, compute: Handle, stop: CancellationToken) -> an
     );
     let metrics = install_metrics();
     let path = (!options.in_memory).then(|| options.data.clone());
-    let open = OpenOptions { path, compute: Some(compute), ..OpenOptions::default() };
+    let cache_bytes =
+        options.cache_size.map(|size| size.as_u64()).or(machine::memory_bytes().map(|all| all / 4));
+    let cache_bytes = cache_bytes.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
+    let open = OpenOptions { path, compute: Some(compute), cache_bytes, ..OpenOptions::default() };
     let first_start = FirstStart::new(options.mysql_defaults)?;
     let database = match Database::open_or_make(open, first_start.database()).await {
         Ok(database) => database,

@@ -1,11 +1,14 @@
-//! Stores say where they are when they start, and keep what was said of them meanwhile.
+//! Stores say where they are when they start, and keep what was said of them meanwhile. Policies go by it.
 
 use std::process::Command;
+use std::time::{Duration, Instant};
 
+use mysql_async::prelude::Queryable;
 use serde_json::json;
 
 use crate::cluster_process::{Part, free_address};
 use crate::ctl::{Ctl, until};
+use crate::server_process::ServerProcess;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stores_say_where_they_are() {
@@ -56,4 +59,40 @@ async fn stores_say_where_they_are() {
     assert!(join("zone").contains("a label is KEY=VALUE"));
     let refusal = join("zone=a b");
     assert!(refusal.contains("\"zone\" = \"a b\" is refused"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_placement_policy_moves_a_table() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let ((pd, pd_port), (_, store_port)) = (free_address(), free_address());
+    let options = ["--cluster", "--pd-port", &pd_port, "--store-port", &store_port, "--labels", "disk=hdd"];
+    let server = ServerProcess::start_with(&folder.path().join("data"), &options);
+    let data = folder.path().join("second");
+    let join = ["join", "--pd", &pd, "--data", data.to_str().expect("a plain path"), "--labels", "disk=ssd"];
+    let _second = Part::start_plain("second", &join);
+    let ctl = Ctl(pd.clone());
+    // However full the disk of this machine is.
+    ctl.text(&["config", "set", "low-space-ratio", "1.0"]);
+    let mut conn = server.connect().await;
+    for sql in [
+        "CREATE PLACEMENT POLICY fast CONSTRAINTS = '[+disk=ssd]' FOLLOWERS = 0",
+        "CREATE TABLE test.t (id INT PRIMARY KEY) PLACEMENT POLICY = fast",
+        "INSERT INTO test.t VALUES (1), (2)",
+    ] {
+        conn.query_drop(sql).await.expect(sql);
+    }
+    let begun = Instant::now();
+    loop {
+        let row: Option<(String, String, String)> =
+            conn.query_first("SHOW PLACEMENT FOR TABLE test.t").await.expect("its placement");
+        if row.is_some_and(|(.., state)| state == "SCHEDULED") {
+            break;
+        }
+        assert!(begun.elapsed() < Duration::from_secs(90), "{}", ctl.text(&["regions"]));
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+    assert_eq!(conn.query_first("SELECT COUNT(*) FROM test.t").await.expect("its rows"), Some(2));
+    assert!(ctl.text(&["rules"]).contains("sql-"));
+    conn.query_drop("DROP TABLE test.t").await.expect("it is dropped");
+    until("its rule is gone", || !ctl.text(&["rules"]).contains("sql-")).await;
 }

@@ -22,6 +22,9 @@ pub struct DbInfo {
     pub collation: String,
     /// State of an online change.
     pub state: SchemaState,
+    /// The placement policy that new tables get.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub placement_policy: Option<CiName>,
     /// Whether its tables are computed, not stored (`information_schema` and the like).
     #[serde(skip)]
     pub is_virtual: bool,
@@ -37,6 +40,7 @@ impl DbInfo {
             charset: collation.charset().name().to_owned(),
             collation: collation.name().to_owned(),
             state: SchemaState::Public,
+            placement_policy: None,
             is_virtual: false,
         }
     }

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use tidewater_codec::{DbId, TableId};
 
-use crate::{CiName, DbInfo, ForeignKeyInfo, ProgramInfo, ProgramKind, TableInfo};
+use crate::{CiName, DbInfo, ForeignKeyInfo, PlacementPolicy, ProgramInfo, ProgramKind, TableInfo};
 
 /// Tables are found by id through this many buckets; a change copies one bucket.
 const ID_BUCKETS: usize = 256;
 
-/// Everything that exists at one schema version. Cloning costs three reference counts.
+/// Everything that exists at one schema version. Cloning costs four reference counts.
 ///
 /// A statement holds one snapshot from binding to its end. [`InfoSchemaBuilder`] makes the next version out of the
 /// last one and shares all that did not change.
@@ -21,6 +21,7 @@ pub struct InfoSchema {
     by_id: Arc<Vec<Arc<Bucket>>>,
     /// The tables with a foreign key to a table of this name, in whichever database.
     children: Arc<BTreeMap<CiName, BTreeSet<TableId>>>,
+    policies: Arc<BTreeMap<CiName, PlacementPolicy>>,
 }
 
 /// One database of a snapshot: its description and its tables by name.
@@ -39,6 +40,7 @@ impl Default for InfoSchema {
             version: 0,
             databases: Arc::default(),
             children: Arc::default(),
+            policies: Arc::default(),
             by_id: Arc::new(vec![Arc::default(); ID_BUCKETS]),
         }
     }
@@ -83,6 +85,16 @@ impl InfoSchema {
     /// The tables and views of a database by name; none if there is no such database.
     pub fn tables(&self, database: &str) -> impl Iterator<Item = &Arc<TableInfo>> {
         self.entry(database).into_iter().flat_map(|database| database.tables.values())
+    }
+
+    /// The placement policy of this name, in any case.
+    pub fn policy(&self, name: &CiName) -> Option<&PlacementPolicy> {
+        self.policies.get(name)
+    }
+
+    /// All placement policies by name.
+    pub fn policies(&self) -> impl Iterator<Item = &PlacementPolicy> {
+        self.policies.values()
     }
 
     /// The foreign keys that refer to a table, each with its own table and the name of that one's database.
@@ -219,6 +231,16 @@ impl InfoSchemaBuilder {
                 None => programs.remove(&key),
             };
         }
+        self
+    }
+
+    /// Adds or replaces the placement policy of a name; `None` removes it.
+    pub fn set_policy(&mut self, name: CiName, policy: Option<PlacementPolicy>) -> &mut Self {
+        let policies = Arc::make_mut(&mut self.schema.policies);
+        match policy {
+            Some(policy) => policies.insert(name, policy),
+            None => policies.remove(&name),
+        };
         self
     }
 

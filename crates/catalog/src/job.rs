@@ -164,6 +164,18 @@ pub enum JobKind {
         /// New default collation.
         collation: String,
     },
+    /// ALTER DATABASE .. PLACEMENT POLICY.
+    PlaceDatabase {
+        /// What its new tables get.
+        policy: Option<CiName>,
+    },
+    /// CREATE, ALTER and DROP PLACEMENT POLICY.
+    ChangePolicy {
+        /// The policy as the statement found it.
+        old: Option<crate::PlacementPolicy>,
+        /// What it becomes.
+        new: Option<crate::PlacementPolicy>,
+    },
     /// CREATE TABLE.
     CreateTable {
         /// The table.
@@ -375,9 +387,17 @@ impl JobKind {
             JobKind::ChangeSetting { setting: crate::TableSetting::Ttl(_) } => "alter table ttl",
             JobKind::ChangeSetting { setting: crate::TableSetting::ShardRowIdBits(_) } => "shard row ID",
             JobKind::ChangeSetting { setting: crate::TableSetting::Sequence(_) } => "alter sequence",
+            JobKind::ChangeSetting { setting: crate::TableSetting::Placement(_) } => "alter table placement",
+            JobKind::ChangeSetting { setting: crate::TableSetting::PartitionPlacement(..) } => {
+                "alter table partition placement"
+            }
             JobKind::CreateView { .. } => "create view",
             JobKind::DropTable => "drop table",
             JobKind::RebuildTable { .. } => "rebuild table",
+            JobKind::PlaceDatabase { .. } => "modify schema default placement",
+            JobKind::ChangePolicy { old: None, .. } => "create placement policy",
+            JobKind::ChangePolicy { new: None, .. } => "drop placement policy",
+            JobKind::ChangePolicy { .. } => "alter placement policy",
             JobKind::ChangeProgram { old: None, .. } => "create stored program",
             JobKind::ChangeProgram { new: None, .. } => "drop stored program",
             JobKind::ChangeProgram { .. } => "alter stored program",

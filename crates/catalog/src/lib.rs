@@ -39,6 +39,7 @@ mod info_schema;
 mod job;
 mod name;
 mod partition;
+mod placement;
 mod program;
 mod settings;
 mod show_create;
@@ -60,6 +61,7 @@ pub use partition::{
     MapCell, PartitionChange, PartitionDefinition, PartitionInfo, PartitionMap, PartitionMethod,
     PartitionValue, Storage, partition_value_text,
 };
+pub use placement::{PLACEMENT_OPTIONS, PlacementPolicy, Replicas, named_policy};
 pub use program::{Period, ProgramInfo, ProgramKind, ProgramParameter, Schedule};
 pub use settings::{SequenceInfo, Sharding, TableSetting, TtlInfo};
 pub use show_create::{

@@ -64,6 +64,9 @@ pub struct PartitionDefinition {
     /// Its comment.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub comment: String,
+    /// Its placement policy, if it does not follow its table's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub placement_policy: Option<CiName>,
     /// Whether it takes no rows yet: in the version between the one without it and the one with it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_closed: bool,
@@ -181,6 +184,7 @@ impl PartitionDefinition {
             less_than: Vec::new(),
             in_values: Vec::new(),
             comment: String::new(),
+            placement_policy: None,
             is_closed: false,
         }
     }

@@ -16,6 +16,10 @@ pub enum TableSetting {
     ShardRowIdBits(u64),
     /// ALTER SEQUENCE.
     Sequence(Option<SequenceInfo>),
+    /// PLACEMENT POLICY.
+    Placement(Option<crate::CiName>),
+    /// That of the partition of this name.
+    PartitionPlacement(crate::CiName, Option<crate::CiName>),
 }
 
 impl TableSetting {
@@ -26,6 +30,12 @@ impl TableSetting {
             Self::Ttl(ttl) => Self::Ttl(replace(&mut table.ttl, ttl)),
             Self::ShardRowIdBits(bits) => Self::ShardRowIdBits(replace(&mut table.shard_row_id_bits, bits)),
             Self::Sequence(sequence) => Self::Sequence(replace(&mut table.sequence, sequence)),
+            Self::Placement(policy) => Self::Placement(replace(&mut table.placement_policy, policy)),
+            Self::PartitionPlacement(name, policy) => {
+                let mut all = table.partition.iter_mut().flat_map(|info| &mut info.definitions);
+                let own = all.find(|definition| definition.name == name);
+                Self::PartitionPlacement(name, own.and_then(|own| replace(&mut own.placement_policy, policy)))
+            }
         }
     }
 }

@@ -47,8 +47,14 @@ pub fn show_create_database(database: &DbInfo, if_not_exists: bool) -> String {
     if collation != charset.default_collation() {
         let _ = write!(text, " COLLATE {}", collation.name());
     }
-    text.push_str(" */");
-    text
+    text + " */" + &placement(database.placement_policy.as_ref(), '`')
+}
+
+fn placement(policy: Option<&CiName>, quote: char) -> String {
+    let clause = |name: &CiName| {
+        format!(" /*T![placement] PLACEMENT POLICY={} */", quote_identifier(name.as_str(), quote))
+    };
+    policy.map(clause).unwrap_or_default()
 }
 
 /// The statement that makes `view`.
@@ -182,6 +188,7 @@ impl Printer<'_> {
             let _ = write!(text, " /*T! {} */", given.join(" "));
         }
         text.push_str(&comment(self.table));
+        text.push_str(&placement(self.table.placement_policy.as_ref(), self.options.quote()));
         if let Some(ttl) = &self.table.ttl {
             let _ = write!(
                 text,

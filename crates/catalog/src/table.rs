@@ -112,6 +112,9 @@ pub struct TableInfo {
     /// Its values, if this is a sequence.
     #[serde(rename = "sequence_of", default, skip_serializing_if = "Option::is_none")]
     pub sequence: Option<crate::SequenceInfo>,
+    /// Its placement policy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub placement_policy: Option<CiName>,
     /// What computes the rows, when they are not stored.
     #[serde(skip)]
     pub virtual_kind: Option<VirtualKind>,
@@ -297,6 +300,7 @@ impl TableInfo {
             pre_split_regions: 0,
             ttl: None,
             sequence: None,
+            placement_policy: None,
             virtual_kind: None,
         }
     }

@@ -132,6 +132,17 @@ pub(crate) fn scaled_from_mysql_bin(bytes: &[u8], precision: u8, scale: u8) -> O
     let (frac_groups, tail) = (frac_digits / 9, frac_digits % 9);
     let len = GROUP_BYTES[lead] + 4 * (int_groups + frac_groups) + GROUP_BYTES[tail];
     let bytes = bytes.get(..len)?;
+    if let (Some(first), Some(last), ..=8) = (bytes.first_chunk(), bytes.last_chunk(), len) {
+        // The usual money column, as one word: its two halves may overlap.
+        let word = u64::from(u32::from_be_bytes(*first) ^ 1 << 31) << (8 * (len - 4))
+            | u64::from(u32::from_be_bytes(*last)) & !(u64::MAX << (8 * (len - 4)));
+        let negative = first[0] & 0x80 == 0;
+        let word = if negative { !word & u64::MAX >> (64 - 8 * len) } else { word };
+        let (groups, rest) = (word >> (8 * GROUP_BYTES[tail]), word & !(u64::MAX << (8 * GROUP_BYTES[tail])));
+        let whole = (groups >> 32) * POW10[9] + (groups & u64::from(u32::MAX));
+        let value = i128::from(whole) * i128::from(POW10[tail]) + i128::from(rest);
+        return Some(if negative { -value } else { value });
+    }
     let negative = bytes.first()? & 0x80 == 0;
     let invert: u32 = if negative { u32::MAX } else { 0 };
     let mut at = 0;
@@ -147,7 +158,7 @@ pub(crate) fn scaled_from_mysql_bin(bytes: &[u8], precision: u8, scale: u8) -> O
         u64::from((value ^ invert) & mask)
     };
     if precision <= 18 {
-        // Everything fits 64 bits: the usual money column.
+        // Everything fits 64 bits.
         let mut value = if lead > 0 { group(GROUP_BYTES[lead]) } else { 0 };
         for _ in 0..int_groups + frac_groups {
             value = value * POW10[9] + group(4);
@@ -189,6 +200,24 @@ mod tests {
         assert_eq!(scaled_from_mysql_bin(&[0x81], 1, 0), Some(1));
         assert_eq!(scaled_from_mysql_bin(&[], 1, 0), None);
         assert_eq!(scaled_from_mysql_bin(&bytes[..6], 14, 4), None);
+    }
+
+    #[test]
+    fn every_shape_is_read_as_the_general_way_reads_it() {
+        for precision in 1..=DECIMAL128_DIGITS {
+            for scale in 0..=precision.min(30) {
+                let largest = 10_i128.pow(u32::from(precision)) - 1;
+                for scaled in [0, 1, -1, largest, -largest, largest / 7, -largest / 13] {
+                    let mut bytes = Vec::new();
+                    Decimal::from_i128(scaled, scale).write_mysql_bin(precision, scale, &mut bytes).unwrap();
+                    assert_eq!(
+                        scaled_from_mysql_bin(&bytes, precision, scale),
+                        Some(scaled),
+                        "({precision}, {scale})"
+                    );
+                }
+            }
+        }
     }
 
     #[test]

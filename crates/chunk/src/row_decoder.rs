@@ -7,7 +7,7 @@
 //!
 //! Hot path: nothing here may allocate per row, build a `Datum`, or search for a column whose head is known.
 
-use tidewater_codec::{ColumnId, HandleRef, datum};
+use tidewater_codec::{ColumnId, HandleRef, datum, number};
 use tidewater_types::{Datum, FieldType, TimeZone, TypeCode};
 
 use crate::builder::ColumnBuilder;
@@ -270,13 +270,20 @@ fn append_handle_part(
 ) -> Result<(), RowDecodeError> {
     let HandleRef::Common(mut rest) = handle else { return Err(RowDecodeError::WrongHandle) };
     for _ in 0..position {
-        datum::skip_key_datum(&mut rest).map_err(|_| RowDecodeError::WrongHandle)?;
+        match rest.split_first_chunk::<9>() {
+            Some(([datum::INT_FLAG, ..], behind)) => rest = behind,
+            _ => drop(datum::skip_key_datum(&mut rest).map_err(|_| RowDecodeError::WrongHandle)?),
+        }
+    }
+    if let [datum::INT_FLAG, digits @ ..] = rest
+        && field_type.is_integer()
+        && let Ok(value) = number::read_i64(&mut { digits })
+    {
+        builder.append_i64(value);
+        return Ok(());
     }
     let value = datum::decode_key_datum(&mut rest, field_type).map_err(|_| RowDecodeError::WrongHandle)?;
     match value {
-        Datum::Int(value) if !field_type.is_unsigned() && field_type.is_integer() => {
-            builder.append_i64(value)
-        }
         Datum::Time(stored) if field_type.code == TypeCode::Timestamp && !stored.is_zero() => {
             builder.append(&Datum::Time(time_zone.timestamp_to_local(stored)));
         }

@@ -25,6 +25,7 @@ pub const fn encoded_len(len: usize) -> usize {
 }
 
 /// Reads what [`write_bytes`] wrote and appends it to `out`.
+#[inline]
 pub fn read_bytes(input: &mut &[u8], out: &mut Vec<u8>) -> Result<(), DecodeError> {
     loop {
         let (group, rest) =
@@ -38,11 +39,13 @@ pub fn read_bytes(input: &mut &[u8], out: &mut Vec<u8>) -> Result<(), DecodeErro
         if pad > GROUP {
             return Err(DecodeError::Invalid("byte string"));
         }
-        let (data, padding) = group[..GROUP].split_at(GROUP - pad);
-        if padding.iter().any(|&byte| byte != 0) {
+        let [data @ .., _] = *group;
+        if u64::from_le_bytes(data) >> (8 * (GROUP - pad)) != 0 {
             return Err(DecodeError::Invalid("byte string"));
         }
-        out.extend_from_slice(data);
+        // A copy of fixed length needs no call.
+        out.extend_from_slice(&data);
+        out.truncate(out.len() - pad);
         return Ok(());
     }
 }

@@ -5,23 +5,29 @@
 use crate::DecodeError;
 
 const SIGN: u64 = 1 << 63;
+/// The bits of eight bytes of a variable-length integer that say that more follows.
+const CONTINUED: u64 = 0x8080_8080_8080_8080;
 
 /// Appends an integer so that bytes order as integers do.
+#[inline]
 pub fn write_i64(value: i64, out: &mut Vec<u8>) {
     out.extend_from_slice(&((value as u64) ^ SIGN).to_be_bytes());
 }
 
 /// Reads what [`write_i64`] wrote.
+#[inline]
 pub fn read_i64(input: &mut &[u8]) -> Result<i64, DecodeError> {
     Ok((read_u64(input)? ^ SIGN) as i64)
 }
 
 /// Appends an unsigned integer so that bytes order as integers do.
+#[inline]
 pub fn write_u64(value: u64, out: &mut Vec<u8>) {
     out.extend_from_slice(&value.to_be_bytes());
 }
 
 /// Reads what [`write_u64`] wrote.
+#[inline]
 pub fn read_u64(input: &mut &[u8]) -> Result<u64, DecodeError> {
     let (head, rest) = input.split_first_chunk::<8>().ok_or(DecodeError::UnexpectedEnd("64-bit integer"))?;
     *input = rest;
@@ -29,11 +35,13 @@ pub fn read_u64(input: &mut &[u8]) -> Result<u64, DecodeError> {
 }
 
 /// Appends an unsigned integer so that bytes order inversely.
+#[inline]
 pub fn write_u64_desc(value: u64, out: &mut Vec<u8>) {
     write_u64(!value, out);
 }
 
 /// Reads what [`write_u64_desc`] wrote.
+#[inline]
 pub fn read_u64_desc(input: &mut &[u8]) -> Result<u64, DecodeError> {
     Ok(!read_u64(input)?)
 }
@@ -60,7 +68,18 @@ pub fn write_var_u64(mut value: u64, out: &mut Vec<u8>) {
 }
 
 /// Reads what [`write_var_u64`] wrote.
+#[inline]
 pub fn read_var_u64(input: &mut &[u8]) -> Result<u64, DecodeError> {
+    // Every timestamp of this century has nine bytes.
+    if let Some(([head @ .., last @ 0..0x80], rest)) = input.split_first_chunk::<9>()
+        && u64::from_le_bytes(*head) & CONTINUED == CONTINUED
+    {
+        let word = u64::from_le_bytes(*head);
+        *input = rest;
+        return Ok(
+            (0..8).fold(u64::from(*last) << 56, |value, byte| value | (word >> byte) & (0x7f << (7 * byte)))
+        );
+    }
     let mut value = 0u64;
     for (position, &byte) in input.iter().enumerate().take(10) {
         let bits = u64::from(byte & 0x7f);

@@ -136,6 +136,7 @@ pub enum TableKeyKind<'a> {
 }
 
 /// Takes apart a key of a table.
+#[inline]
 pub fn decode_table_key(key: &[u8]) -> Result<(PhysicalTableId, TableKeyKind<'_>), DecodeError> {
     let mut input = key.strip_prefix(&[TABLE_PREFIX]).ok_or(DecodeError::Invalid("table key"))?;
     let table = PhysicalTableId(number::read_i64(&mut input)?);
@@ -163,6 +164,7 @@ pub fn decode_row_key(key: &[u8]) -> Result<(PhysicalTableId, Handle), DecodeErr
 }
 
 /// Takes apart a row's key without copying.
+#[inline]
 pub fn decode_row_key_ref(key: &[u8]) -> Result<(PhysicalTableId, HandleRef<'_>), DecodeError> {
     match decode_table_key(key)? {
         (table, TableKeyKind::Row { handle }) => Ok((table, decode_handle_ref(handle)?)),
@@ -183,6 +185,7 @@ pub fn decode_handle(bytes: &[u8]) -> Result<Handle, DecodeError> {
     decode_handle_ref(bytes).map(HandleRef::to_handle)
 }
 
+#[inline]
 fn decode_handle_ref(mut bytes: &[u8]) -> Result<HandleRef<'_>, DecodeError> {
     match bytes.len() {
         8 => Ok(HandleRef::Int(number::read_i64(&mut bytes)?)),

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use tidewater_catalog::{
     CheckInfo, CiName, ColumnInfo, DbInfo, ForeignKeyInfo, JobKind, SubJob, TableInfo, TableRename,
-    TableSetting,
+    TableSetting, named_policy,
 };
 use tidewater_codec::DbId;
 use tidewater_parser::ast::{self, AlterAction, IndexDef, IndexKind, TableConstraint, TableOption};
@@ -251,6 +251,14 @@ impl Planner<'_> {
             AlterAction::PartitionBy(by) => self.partition_by(by),
             AlterAction::Tablespace(_) => Err(refuse(ErrorCode::UnsupportedDdlOperation, &[&"TABLESPACE"])),
             AlterAction::UpdateIndexes(indexes) => self.update_indexes(indexes),
+            AlterAction::PlacePartition { partition, policy } => {
+                if self.table.partition.is_none() {
+                    return Err(refuse(ErrorCode::PartitionMgmtOnNonpartitioned, &[]));
+                }
+                self.table.named_partitions([partition.as_str()]).map_err(DdlError::Rejected)?;
+                self.set(TableSetting::PartitionPlacement(partition.as_str().into(), named_policy(policy)));
+                Ok(())
+            }
             AlterAction::RemoveTtl => {
                 self.set(TableSetting::Ttl(None));
                 Ok(())
@@ -383,6 +391,7 @@ impl Planner<'_> {
                     self.job(JobKind::RebaseAutoIncrement { next: *next })
                 }
                 TableOption::AutoIncrement(next) => self.job(JobKind::RebaseAutoIncrement { next: *next }),
+                TableOption::PlacementPolicy(name) => self.set(TableSetting::Placement(named_policy(name))),
                 TableOption::Charset(name) => charset = Some(name.as_str()),
                 TableOption::Collate(name) => collation = Some(name.as_str()),
                 TableOption::Engine(_)
@@ -392,7 +401,6 @@ impl Planner<'_> {
                 | TableOption::PreSplitRegions(_)
                 | TableOption::RowFormat(_)
                 | TableOption::KeyBlockSize(_)
-                | TableOption::PlacementPolicy(_)
                 | TableOption::Other { .. } => {}
             }
         }

@@ -5,7 +5,7 @@
 //! writes to the same index entry (removing it, if nothing else) or to the row, and so is in conflict with the batch,
 //! which runs again. The rows need no locks of their own, which would leave a record on each.
 //!
-//! Entries of an index that is not unique need no check at all. They are *backdated* to the batch's snapshot, below
+//! Entries of an index that is not unique need no check at all. They are *backdated* to before the batch's snapshot, below
 //! whatever writers have done since, and only the job's progress is a transaction.
 
 use std::collections::BTreeSet;
@@ -15,12 +15,10 @@ use std::sync::atomic::Ordering;
 
 use futures::future::BoxFuture;
 use tidewater_catalog::{Job, JobError, JobKind, PartitionInfo, Storage, TableInfo};
-use tidewater_codec::{
-    Handle, IndexId, Key, PhysicalTableId, RowPlace, StartTs, TableId, index_value, physical_key,
-};
+use tidewater_codec::{Handle, IndexId, Key, PhysicalTableId, RowPlace, TableId, index_value, physical_key};
 use tidewater_expr::Expr;
 use tidewater_table::{GeneratedColumns, Partitioner, RowConverter, TableError, TableLayout, mutation};
-use tidewater_txn::{Transaction, TxnClient, TxnError};
+use tidewater_txn::{ReservedMoment, Transaction, TxnClient, TxnError};
 use tidewater_types::{ErrorCode, TimeZone};
 
 use crate::define::refuse;
@@ -132,8 +130,8 @@ impl Rows {
 
 struct Batch<'b> {
     client: &'b TxnClient,
-    /// A timestamp of the batch's own, below that of `txn`.
-    earlier: StartTs,
+    /// Just before the snapshot of `txn`.
+    earlier: ReservedMoment,
     is_backdated: bool,
     txn: &'b mut Transaction,
     layout: &'b mut TableLayout,
@@ -159,7 +157,7 @@ async fn batches(
         if cancelled.load(Ordering::Relaxed) {
             return Err(DdlError::Cancelled);
         }
-        let earlier = StartTs(ddl.client.current_timestamp().await?);
+        let earlier = ddl.client.reserve_moment().await?;
         let mut txn = begin_unless(&ddl.client, &cancelled).await?;
         // Writers of rows do not check index entries: they must find themselves above this.
         txn.commit_in_two_phases();
@@ -300,7 +298,7 @@ impl Batch<'_> {
             }
             tokio::task::yield_now().await;
         }
-        Ok(self.client.backdate(entries, self.earlier, self.txn.start_ts()).await?)
+        Ok(self.client.backdate(entries, self.earlier).await?)
     }
 
     async fn fill_index(&mut self, id: IndexId) -> Result<(), DdlError> {

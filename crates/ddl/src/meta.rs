@@ -1,5 +1,6 @@
 //! The schema in storage: TiDB's meta keys, seen through a transaction.
 
+mod policies;
 mod programs;
 
 use serde::{Deserialize, Serialize};
@@ -49,6 +50,9 @@ pub struct SchemaDiff {
     /// Procedures, functions and events made, changed or dropped.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub programs: Vec<(DbId, ProgramKind, CiName)>,
+    /// Placement policies made, changed or dropped.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub policies: Vec<CiName>,
 }
 
 /// Counters of changes beside the schema that every SQL node keeps a copy of.

@@ -97,6 +97,10 @@ impl SchemaCache {
                 let program = meta.program(database, kind, &name).await?;
                 builder.set_program(database, (kind, name), program);
             }
+            for name in diff.policies {
+                let policy = meta.policy(&name).await?;
+                builder.set_policy(name, policy);
+            }
             for (database, table) in diff.tables {
                 match meta.table(database, table).await? {
                     Some(info) => builder.put_table(database, info),
@@ -140,6 +144,9 @@ async fn read_all(
     extend(&mut builder);
     let mut meta = Meta::new(txn);
     let version = meta.schema_version().await?;
+    for policy in meta.policies().await? {
+        builder.set_policy(policy.name.clone(), Some(policy));
+    }
     for database in meta.databases().await? {
         let id = database.id;
         builder.put_database(database);

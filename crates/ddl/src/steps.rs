@@ -7,6 +7,7 @@ mod foreign_key;
 mod index;
 mod multi;
 mod partition;
+mod policy;
 mod program;
 mod rebuild;
 mod table;
@@ -32,7 +33,16 @@ pub(crate) async fn apply(
     match kind {
         JobKind::CreateDatabase { database } => database::create(meta, schema, &database).await,
         JobKind::DropDatabase => database::drop(meta, schema, job).await,
-        JobKind::AlterDatabase { charset, collation } => database::alter(meta, job, charset, collation).await,
+        JobKind::AlterDatabase { charset, collation } => {
+            database::alter(meta, job, |database| {
+                (database.charset, database.collation) = (charset, collation)
+            })
+            .await
+        }
+        JobKind::PlaceDatabase { policy } => {
+            database::alter(meta, job, |database| database.placement_policy = policy).await
+        }
+        JobKind::ChangePolicy { old, new } => policy::change(meta, schema, old, new).await,
         JobKind::CreateTable { table } => table::create(meta, schema, job, &table).await,
         JobKind::CreateView { view, replaces } => {
             table::create_view(meta, schema, job, &view, replaces).await
@@ -157,6 +167,8 @@ pub(crate) async fn roll_back(
         JobKind::CreateDatabase { .. }
         | JobKind::DropDatabase
         | JobKind::AlterDatabase { .. }
+        | JobKind::PlaceDatabase { .. }
+        | JobKind::ChangePolicy { .. }
         | JobKind::CreateTable { .. }
         | JobKind::CreateView { .. }
         | JobKind::ChangeProgram { .. }

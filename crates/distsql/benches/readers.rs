@@ -14,7 +14,7 @@ use tidewater_executor::ExecContext;
 use tidewater_expr::{ColumnRef, Expr};
 use tidewater_kv::{MemoryEngine, Node, NodeConfig, ScanStep, Scanner, ScannerOptions};
 use tidewater_pd::{MemoryStorage, PdConfig, PlacementDriver};
-use tidewater_planner::{
+use tidewater_plan::{
     PhysicalPlan, PlanBase, PointAccess, PointGet, Ranges, ScanColumn, Schema, TableReader, TableScan,
     TableSource,
 };

@@ -3,7 +3,7 @@
 use tidewater_catalog::TableInfo;
 use tidewater_codec::TableId;
 use tidewater_distsql::{physical_index_ranges, physical_row_ranges};
-use tidewater_planner::KeyRange;
+use tidewater_plan::KeyRange;
 use tidewater_types::{Datum, FieldType, TimeZone, TypeFlags};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {

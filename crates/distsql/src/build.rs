@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tidewater_catalog::{HandleKind, IndexInfo, TableInfo};
 use tidewater_codec::{Key, PhysicalTableId};
 use tidewater_executor::{BoxedOperator, ExecError};
-use tidewater_planner::{KeyRange, PhysicalPlan, PointAccess, TableSource, key_offsets};
+use tidewater_plan::{KeyRange, PhysicalPlan, PointAccess, TableSource, key_offsets};
 use tidewater_types::Datum;
 
 use crate::context::ReadContext;

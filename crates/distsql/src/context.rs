@@ -10,7 +10,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tidewater_codec::Key;
 use tidewater_executor::ExecContext;
-use tidewater_planner::{LockWait, PushdownTarget};
+use tidewater_plan::{LockWait, PushdownTarget};
 use tidewater_txn::{Snapshot, TxnClient, TxnError, WriteBuffer, WrittenValues};
 
 use crate::result_cache::ResultCache;

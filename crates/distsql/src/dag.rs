@@ -9,7 +9,7 @@ use tidewater_catalog::{
 use tidewater_codec::datum;
 use tidewater_executor::ExecContext;
 use tidewater_expr::{Expr, pushdown};
-use tidewater_planner::{CopNode, CopOp, IndexScan, PushdownTarget, ScanColumn, SortItem, TableScan};
+use tidewater_plan::{CopNode, CopOp, IndexScan, PushdownTarget, ScanColumn, SortItem, TableScan};
 use tidewater_proto::tipb;
 use tidewater_types::{
     Collation, ConvertContext, FieldType, SqlMode, TimeZone, TypeCode, TypeFlags, Warnings,

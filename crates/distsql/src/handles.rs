@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tidewater_catalog::{HandleKind, IndexColumn, IndexInfo, TableInfo};
 use tidewater_chunk::Chunk;
 use tidewater_codec::{Handle, PhysicalTableId, RowPlace, datum};
-use tidewater_planner::HandlePositions;
+use tidewater_plan::HandlePositions;
 use tidewater_types::{Collation, Datum, FieldType, TimeZone};
 
 use crate::error::ReadError;

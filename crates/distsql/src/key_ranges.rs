@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use tidewater_catalog::{HandleKind, IndexInfo, TableInfo};
 use tidewater_codec::{Handle, IndexId, Key, PhysicalTableId, RowPlace, physical_key};
-use tidewater_planner::KeyRange;
+use tidewater_plan::KeyRange;
 use tidewater_types::{Datum, FieldType, TimeZone, TypeCode};
 
 use crate::error::ReadError;

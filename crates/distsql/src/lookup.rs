@@ -13,7 +13,7 @@ use futures::{FutureExt, StreamExt};
 use tidewater_chunk::Chunk;
 use tidewater_codec::RowPlace;
 use tidewater_executor::{ExecError, MemoryReservation, Operator};
-use tidewater_planner::{HandlePositions, IndexLookUp, ScanColumn, TableScan};
+use tidewater_plan::{HandlePositions, IndexLookUp, ScanColumn, TableScan};
 use tidewater_types::FieldType;
 
 use crate::context::ReadContext;

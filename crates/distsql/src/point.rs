@@ -14,9 +14,7 @@ use tidewater_chunk::Chunk;
 use tidewater_codec::{Handle, Key, PhysicalTableId, RowPlace, datum, index_value, physical_key};
 use tidewater_executor::{ExecError, Operator};
 use tidewater_expr::Expr;
-use tidewater_planner::{
-    BatchPointGet, LockWait, PointAccess, PointGet, ScanColumn, TableSource, key_offsets,
-};
+use tidewater_plan::{BatchPointGet, LockWait, PointAccess, PointGet, ScanColumn, TableSource, key_offsets};
 use tidewater_types::{Datum, FieldType};
 
 use crate::context::ReadContext;

@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use tidewater_chunk::Chunk;
 use tidewater_codec::PhysicalTableId;
 use tidewater_executor::{ExecError, Operator};
-use tidewater_planner::{CopNode, CopOp, IndexReader, TableReader, TableSource};
+use tidewater_plan::{CopNode, CopOp, IndexReader, TableReader, TableSource};
 use tidewater_types::FieldType;
 
 use crate::context::ReadContext;
@@ -113,9 +113,9 @@ pub(crate) fn stored_in(table: &TableSource, ctx: &ReadContext) -> Result<Vec<Ph
 
 /// The plan's ranges for the bound parameters and outer row.
 pub(crate) fn resolve<'a>(
-    ranges: &'a tidewater_planner::Ranges,
+    ranges: &'a tidewater_plan::Ranges,
     ctx: &ReadContext,
-) -> Result<std::borrow::Cow<'a, [tidewater_planner::KeyRange]>, ExecError> {
+) -> Result<std::borrow::Cow<'a, [tidewater_plan::KeyRange]>, ExecError> {
     ranges.resolve(&ctx.exec.eval).map_err(ExecError::leaf)
 }
 

@@ -5,7 +5,7 @@ use tidewater_catalog::{HandleKind, TableInfo};
 use tidewater_chunk::{Chunk, ColumnBuilder, ColumnToDecode, RowDecoder};
 use tidewater_codec::RowPlace;
 use tidewater_executor::ExecContext;
-use tidewater_planner::ScanColumn;
+use tidewater_plan::ScanColumn;
 use tidewater_types::{ConvertContext, FieldType};
 
 use crate::dag::lenient;

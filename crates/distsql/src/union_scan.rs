@@ -12,7 +12,7 @@ use tidewater_executor::{
     BoxedOperator, ExecContext, ExecError, Merge, Operator, Sort, SortKey, SortOrder, Values,
 };
 use tidewater_expr::{Expr, filter_mask};
-use tidewater_planner::UnionScan;
+use tidewater_plan::UnionScan;
 use tidewater_types::FieldType;
 
 use crate::context::ReadContext;

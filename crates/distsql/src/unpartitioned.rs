@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tidewater_catalog::{IndexInfo, TableInfo};
 use tidewater_chunk::Chunk;
 use tidewater_codec::{Handle, IndexId, Key, PhysicalTableId, RowPlace, TableId};
-use tidewater_planner::KeyRange;
+use tidewater_plan::KeyRange;
 use tidewater_types::{FieldType, TimeZone};
 
 use crate::{HandleReader, KeyRanges, ReadError, RowReader};

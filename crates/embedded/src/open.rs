@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tidewater_kv::{
-    DiskWatch, Engine, EngineError, FolderDisk, MemoryEngine, Node, NodeConfig, NodeError, RocksEngine,
+    DiskWatch, Engine, EngineError, FolderDisk, MemoryEngine, Node, NodeConfig, NodeError, RocksConfig,
+    RocksEngine,
 };
 use tidewater_pd::{FileStorage, MemoryStorage, PdConfig, PlacementDriver, Storage, StorageError};
 use tidewater_proto::PdService;
 use tidewater_session::{DatabaseOptions, NewDatabase, Session, SessionOptions, TableSplit, ThreadSleeper};
-use tidewater_txn::{TxnClient, TxnConfig};
+use tidewater_txn::{OnePhaseCommit, TxnClient, TxnConfig};
 use tidewater_types::SqlError;
 use tidewater_types::clock::{SystemClock, WallClock};
 use tokio::runtime::Handle;
@@ -37,12 +38,14 @@ const CLOSING_PAUSE: Duration = Duration::from_millis(20);
 static OPENED: Mutex<Option<HashSet<PathBuf>>> = Mutex::new(None);
 
 /// Opens the engine of a folder.
-async fn open_engine(path: &Path) -> Result<RocksEngine, EngineError> {
+async fn open_engine(path: &Path, cache_bytes: Option<usize>) -> Result<RocksEngine, EngineError> {
+    let mut config = RocksConfig::default();
+    config.block_cache_bytes = cache_bytes.unwrap_or(config.block_cache_bytes);
     let folder = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let is_new = OPENED.lock().get_or_insert_default().insert(folder);
     let deadline = Instant::now() + CLOSING_PATIENCE;
     loop {
-        match RocksEngine::open(path.join("kv")) {
+        match RocksEngine::open_with(path.join("kv"), &config) {
             Err(EngineError::Failed { .. }) if !is_new && Instant::now() < deadline => {
                 tokio::time::sleep(CLOSING_PAUSE).await;
             }
@@ -58,6 +61,8 @@ pub struct OpenOptions {
     pub path: Option<PathBuf>,
     /// The runtime for scans, joins and other work that would hold up the network; `None` takes the current one.
     pub compute: Option<Handle>,
+    /// Memory for blocks of the data files; `None` is 512 MiB.
+    pub cache_bytes: Option<usize>,
     /// Seed of everything random that is no secret; 0 takes one from the clock.
     pub seed: u64,
     /// Settings of the store.
@@ -99,7 +104,10 @@ impl KeyValueStore {
     pub async fn open(options: OpenOptions) -> Result<Self, OpenError> {
         let clock: Arc<dyn WallClock> = Arc::new(SystemClock);
         let (engine, storage): (Arc<dyn Engine>, Arc<dyn Storage>) = match &options.path {
-            Some(path) => (Arc::new(open_engine(path).await?), Arc::new(FileStorage::open(path.join("pd"))?)),
+            Some(path) => (
+                Arc::new(open_engine(path, options.cache_bytes).await?),
+                Arc::new(FileStorage::open(path.join("pd"))?),
+            ),
             None => (Arc::new(MemoryEngine::new()), Arc::new(MemoryStorage::new())),
         };
         let pd = PlacementDriver::open(PdConfig::default(), storage, clock)?;
@@ -117,9 +125,13 @@ impl KeyValueStore {
             disk: options.store.disk.or(options.path.as_ref().map(watch)),
             ..options.store
         };
+        let one_phase_commit = match store.raft {
+            None => OnePhaseCommit::AcrossRegions,
+            Some(_) => OnePhaseCommit::WhenPossible,
+        };
         let node = Node::open(store, engine, pd.clone() as Arc<dyn PdService>).await?;
         let connector = Arc::new(DirectConnector(node.clone()));
-        let config = TxnConfig { seed: options.seed, ..TxnConfig::default() };
+        let config = TxnConfig { seed: options.seed, one_phase_commit, ..TxnConfig::default() };
         let client = TxnClient::new(pd.clone(), connector, config);
         Ok(Self { client, pd, node })
     }

@@ -8,7 +8,10 @@
 //!
 //! Each input and each worker is a task. Rows with equal keys go to the same worker, so that the workers know nothing
 //! of each other: a group, or the matches of a row, are whole in one of them. Rows of one input that go to the same
-//! worker keep their order. Workers that sort take chunks in turn, and their rows are merged.
+//! worker keep their order.
+//!
+//! Distributing by keys copies every row, so chunks go to the workers in turn where the operator allows it: to sorts,
+//! whose rows are merged; to partial aggregations; and to joins with a small build side, which is broadcast.
 //!
 //! The first rows are only collected. If the inputs end there, the operator runs on the caller's task as it would
 //! without an exchange: a statement with little to do pays for no task.
@@ -26,7 +29,7 @@ use tokio::task::JoinSet;
 
 use crate::context::ExecContext;
 use crate::error::ExecError;
-use crate::join_spec::{HashJoinSpec, JoinKey, SideKeys, compile_keys};
+use crate::join_spec::{BuildSide, HashJoinSpec, JoinKey, JoinKind, SideKeys, compile_keys};
 use crate::memory::MemoryReservation;
 use crate::merge::Merge;
 use crate::operator::{BoxedOperator, Operator};
@@ -37,10 +40,12 @@ use crate::values::Values;
 
 /// Rows that an input gives before the work is worth several tasks.
 const FEW_ROWS: usize = 16 * 1024;
+/// A build side of fewer rows is hashed by every worker.
+const BROADCAST_ROWS_MAX: usize = 256 * 1024;
 /// These rows cannot spill, so they are also no more than about this part of what the quota has left.
 const FIRST_ROWS_SHARE: u64 = 16;
 /// Chunks that wait for a busy worker, from each input.
-const CHUNKS_AHEAD: usize = 4;
+const CHUNKS_AHEAD: usize = 16;
 
 /// Builds a worker's operator over its share of each input.
 type WorkerFactory = Box<dyn Fn(&ExecContext, Vec<BoxedOperator>) -> Result<BoxedOperator, ExecError> + Send>;
@@ -64,6 +69,8 @@ pub struct Exchange {
     workers: usize,
     /// The order of each worker's rows, if it is wanted of all.
     order: Vec<SortKey>,
+    /// The input that every worker may get all of, if it turns out small.
+    broadcast: Option<usize>,
     schema: Vec<FieldType>,
     state: State,
 }
@@ -91,6 +98,8 @@ enum Distribution {
     ByKeys(SideKeys),
     /// A chunk to each in turn; this is whose turn it is.
     InTurn(usize),
+    /// Every chunk to all.
+    Broadcast,
 }
 
 /// The running tasks; they end when this is dropped.
@@ -136,6 +145,16 @@ impl Exchange {
         Self::new(ctx, vec![(child, Distribution::ByKeys(keys))], workers, factory(worker))
     }
 
+    /// An operator that may get any of the rows, such as a partial aggregation.
+    pub fn in_turn(
+        ctx: &ExecContext,
+        child: BoxedOperator,
+        workers: usize,
+        worker: impl Fn(&ExecContext, [BoxedOperator; 1]) -> Result<BoxedOperator, ExecError> + Send + 'static,
+    ) -> Result<Exchange, ExecError> {
+        Self::new(ctx, vec![(child, Distribution::InTurn(0))], workers, factory(worker))
+    }
+
     /// Whether rows that several workers have sorted by these keys can be merged.
     pub fn can_merge_by(keys: &[SortKey]) -> bool {
         SortKeys::new(keys.to_vec()).comparable_across_batches()
@@ -156,8 +175,7 @@ impl Exchange {
         let worker = move |ctx: &ExecContext, [child]: [BoxedOperator; 1]| {
             Ok(Box::new(Sort::new(ctx, child, keys.clone())) as BoxedOperator)
         };
-        let exchange = Self::new(ctx, vec![(child, Distribution::InTurn(0))], workers, factory(worker))?;
-        Ok(Exchange { order, ..exchange })
+        Ok(Exchange { order, ..Self::in_turn(ctx, child, workers, worker)? })
     }
 
     /// A join whose matches all have equal keys: one with keys of its own, and none that is aware of NULL.
@@ -175,7 +193,14 @@ impl Exchange {
         );
         let (left_keys, right_keys) = compile_keys(&spec.keys)?;
         let (left_keys, right_keys) = (Distribution::ByKeys(left_keys), Distribution::ByKeys(right_keys));
-        Self::new(ctx, vec![(left, left_keys), (right, right_keys)], workers, factory(worker))
+        // Only a worker that has seen all of the other side could tell that a row has no match.
+        let broadcast = match (spec.kind, spec.build) {
+            (JoinKind::LeftOuter, BuildSide::Left) | (JoinKind::RightOuter, BuildSide::Right) => None,
+            (JoinKind::Inner | JoinKind::RightOuter, BuildSide::Left) => Some(0),
+            _ => Some(1),
+        };
+        let inputs = vec![(left, left_keys), (right, right_keys)];
+        Ok(Exchange { broadcast, ..Self::new(ctx, inputs, workers, factory(worker))? })
     }
 
     fn new(
@@ -194,16 +219,31 @@ impl Exchange {
             is_finished: false,
         };
         let inputs = inputs.into_iter().map(input).collect();
-        let order = Vec::new();
-        Ok(Exchange { ctx: ctx.clone(), inputs, factory, workers, order, schema, state: State::Collecting })
+        let (order, broadcast) = (Vec::new(), None);
+        Ok(Exchange {
+            ctx: ctx.clone(),
+            inputs,
+            factory,
+            workers,
+            order,
+            broadcast,
+            schema,
+            state: State::Collecting,
+        })
     }
 
     /// Reads the first rows, and decides by them.
     async fn start(&mut self) -> Result<State, ExecError> {
-        for input in &mut self.inputs {
-            input.collect().await?;
+        for (position, input) in self.inputs.iter_mut().enumerate() {
+            input
+                .collect(if self.broadcast == Some(position) { BROADCAST_ROWS_MAX } else { FEW_ROWS })
+                .await?;
         }
         let mut inputs = std::mem::take(&mut self.inputs);
+        if let Some(small) = self.broadcast.filter(|position| inputs[*position].is_finished) {
+            inputs[small].distribution = Distribution::Broadcast;
+            inputs[1 - small].distribution = Distribution::InTurn(0);
+        }
         if inputs.iter().all(|input| input.is_finished) {
             let known = inputs.iter_mut().map(|input| {
                 let first = input.take_first();
@@ -268,9 +308,9 @@ fn values(ctx: &ExecContext, schema: &[FieldType], chunks: Vec<Chunk>) -> BoxedO
 
 impl Input {
     /// Reads until it is clear whether there is much to do.
-    async fn collect(&mut self) -> Result<(), ExecError> {
+    async fn collect(&mut self, rows_max: usize) -> Result<(), ExecError> {
         let mut rows = 0;
-        while rows < FEW_ROWS && !self.memory.is_under_pressure(self.memory.bytes() * FIRST_ROWS_SHARE) {
+        while rows < rows_max && !self.memory.is_under_pressure(self.memory.bytes() * FIRST_ROWS_SHARE) {
             let Some(chunk) = self.operator.next().await? else {
                 self.is_finished = true;
                 break;
@@ -308,6 +348,11 @@ impl Input {
                 Distribution::InTurn(worker) => {
                     let _ = workers[*worker].send(Some(chunk)).await;
                     *worker = (*worker + 1) % workers.len();
+                }
+                Distribution::Broadcast => {
+                    for worker in workers {
+                        let _ = worker.send(Some(chunk.clone())).await;
+                    }
                 }
                 Distribution::ByKeys(keys) => {
                     for (worker, rows) in workers.iter().zip(shares(ctx, keys, &chunk, workers.len())?) {

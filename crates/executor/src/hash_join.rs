@@ -28,7 +28,7 @@ use crate::operator::{BoxedOperator, Operator};
 use crate::semi_output::{any_row_not_false, semi_output};
 
 /// The most that a [`JoinTable`] takes for a row.
-const INDEX_BYTES_PER_ROW: usize = 28;
+const INDEX_BYTES_PER_ROW: usize = 36;
 
 /// Join by hash table; see the module documentation.
 pub struct HashJoin {
@@ -91,10 +91,10 @@ struct Built {
 struct Probe {
     chunk: Chunk,
     keys: KeyBatch,
-    hashes: Vec<u64>,
-    /// Where pairing stands: this row, and the build row to look at next.
+    /// For each row the next build row to pair it with.
+    matches: Vec<u32>,
+    /// Where pairing stands.
     row: usize,
-    candidate: u32,
     matched: Vec<bool>,
     /// How many pairs may stand in one chunk.
     pairs_max: usize,
@@ -188,7 +188,7 @@ impl HashJoin {
             Some(keys) => keys,
             None => self.core.build_keys.encode(&self.ctx, &Chunk::empty(&self.core.build_schema))?,
         };
-        let table = JoinTable::build(held, keys, hashes, &self.ctx.kill)?;
+        let table = JoinTable::build(held, keys, &hashes, &self.ctx.kill)?;
         let matched = self.core.preserves_build().then(|| vec![false; rows]);
         let null_rows = match self.core.null_aware {
             Some(_) => (0..rows as u32).filter(|row| table.has_null(*row as usize)).collect(),
@@ -247,12 +247,11 @@ impl JoinCore {
 
     fn start_probe(&self, built: &Built, chunk: Chunk) -> Result<Probe, ExecError> {
         let keys = self.probe_keys.encode(&self.ctx, &chunk)?;
-        let mut hashes = Vec::with_capacity(chunk.num_rows());
-        keys.hashes(&mut hashes);
+        let matches = built.table.first_matches(&keys);
         let matched = vec![false; chunk.num_rows()];
         let pairs_max =
             rows_per_chunk(built.table.rows.rows_per_chunk(self.ctx.max_chunk_rows), row_bytes_max(&chunk));
-        Ok(Probe { chunk, keys, hashes, row: 0, candidate: NO_ROW, matched, pairs_max })
+        Ok(Probe { chunk, keys, matches, row: 0, matched, pairs_max })
     }
 
     /// The next output chunk of this probe chunk; `None` when it is used up.
@@ -261,7 +260,9 @@ impl JoinCore {
         while probe.row < rows {
             self.ctx.kill.check()?;
             if self.kind.is_semi() && self.other_conditions.is_empty() {
-                self.mark_first_matches(built, probe);
+                // One match is enough, and no pairs are needed.
+                probe.matched = probe.matches.iter().map(|row| *row != NO_ROW).collect();
+                probe.row = rows;
                 break;
             }
             let (probe_rows, build_rows) = self.next_pairs(built, probe);
@@ -280,49 +281,22 @@ impl JoinCore {
         Ok(None)
     }
 
-    /// A semi join without further conditions needs one match per row and no pairs.
-    fn mark_first_matches(&self, built: &Built, probe: &mut Probe) {
-        for row in 0..probe.chunk.num_rows() {
-            if probe.keys.has_null(row) {
-                continue;
-            }
-            let hash = probe.hashes[row];
-            let mut candidate = built.table.first(hash);
-            while candidate != NO_ROW && !built.table.key_equals(candidate, &probe.keys, hash, row) {
-                candidate = built.table.after(candidate);
-            }
-            probe.matched[row] = candidate != NO_ROW;
-        }
-        probe.row = probe.chunk.num_rows();
-    }
-
     /// Up to one output chunk of pairs with equal keys.
     fn next_pairs(&self, built: &Built, probe: &mut Probe) -> (Vec<u32>, Vec<u32>) {
         let capacity = probe.pairs_max;
         let (mut probe_rows, mut build_rows) = (Vec::with_capacity(capacity), Vec::with_capacity(capacity));
-        let rows = probe.chunk.num_rows();
-        let table = &built.table;
-        let mut candidate = probe.candidate;
-        while probe.row < rows {
-            let row = probe.row;
-            let hash = probe.hashes[row];
-            if candidate == NO_ROW && !probe.keys.has_null(row) {
-                candidate = table.first(hash);
-            }
-            while candidate != NO_ROW {
-                if table.key_equals(candidate, &probe.keys, hash, row) {
-                    if probe_rows.len() == capacity {
-                        probe.candidate = candidate;
-                        return (probe_rows, build_rows);
-                    }
-                    probe_rows.push(row as u32);
-                    build_rows.push(candidate);
+        for (row, next) in probe.matches.iter_mut().enumerate().skip(probe.row) {
+            while *next != NO_ROW {
+                if probe_rows.len() == capacity {
+                    probe.row = row;
+                    return (probe_rows, build_rows);
                 }
-                candidate = table.after(candidate);
+                probe_rows.push(row as u32);
+                build_rows.push(*next);
+                *next = built.table.after(*next);
             }
-            probe.row += 1;
         }
-        probe.candidate = NO_ROW;
+        probe.row = probe.matches.len();
         (probe_rows, build_rows)
     }
 
@@ -373,8 +347,12 @@ impl JoinCore {
         probe_rows: &UInt32Array,
         build_rows: &UInt32Array,
     ) -> Chunk {
-        let (probe, build) = (probe.take(probe_rows), build.take(build_rows));
-        self.side_by_side(probe, build)
+        // Along a foreign key each row has one match.
+        let is_whole = probe_rows.values().iter().copied().eq(0..probe.num_rows() as u32);
+        self.side_by_side(
+            if is_whole { probe.clone() } else { probe.take(probe_rows) },
+            build.take(build_rows),
+        )
     }
 
     fn side_by_side(&self, probe: Chunk, build: Chunk) -> Chunk {

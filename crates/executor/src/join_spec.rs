@@ -4,67 +4,12 @@ use arrow::array::ArrayRef;
 use arrow_buffer::NullBuffer;
 use tidewater_chunk::Chunk;
 use tidewater_expr::{ColumnRef, Expr, build_cast};
+pub use tidewater_plan::{BuildSide, JoinKind};
 use tidewater_types::{Collation, EvalType, FieldType};
 
 use crate::context::ExecContext;
 use crate::error::ExecError;
 use crate::keys::{EncodedRows, KeyBatch, KeyKind};
-
-/// Which rows a join gives.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum JoinKind {
-    /// Matching pairs.
-    Inner,
-    /// Matching pairs, and left rows without a match, padded with NULL.
-    LeftOuter,
-    /// Matching pairs, and right rows without a match, padded with NULL.
-    RightOuter,
-    /// Left rows with a match (EXISTS, IN).
-    Semi,
-    /// Left rows without a match (NOT EXISTS, NOT IN).
-    AntiSemi,
-    /// All left rows with a further column: 1 with a match, 0 without, NULL when that is unknown (IN in an expression).
-    LeftOuterSemi,
-    /// All left rows with the negated column of [`JoinKind::LeftOuterSemi`].
-    AntiLeftOuterSemi,
-}
-
-impl JoinKind {
-    /// True when only the left side's columns come out, and each left row at most once.
-    pub fn is_semi(self) -> bool {
-        match self {
-            JoinKind::Semi | JoinKind::AntiSemi | JoinKind::LeftOuterSemi | JoinKind::AntiLeftOuterSemi => {
-                true
-            }
-            JoinKind::Inner | JoinKind::LeftOuter | JoinKind::RightOuter => false,
-        }
-    }
-
-    /// True when a mark column is added.
-    pub fn has_mark(self) -> bool {
-        matches!(self, JoinKind::LeftOuterSemi | JoinKind::AntiLeftOuterSemi)
-    }
-
-    /// The columns that come out.
-    pub fn schema(self, left: &[FieldType], right: &[FieldType]) -> Vec<FieldType> {
-        let mut schema = left.to_vec();
-        if self.has_mark() {
-            schema.push(FieldType::int());
-        } else if !self.is_semi() {
-            schema.extend_from_slice(right);
-        }
-        schema
-    }
-}
-
-/// Which child is put into the hash table.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BuildSide {
-    /// The left child; not for the semi kinds.
-    Left,
-    /// The right child.
-    Right,
-}
 
 /// What NULL means in a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

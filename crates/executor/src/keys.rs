@@ -179,6 +179,21 @@ impl KeyBatch {
         }
     }
 
+    /// Whether a row has the same key as one of another batch of the same kinds.
+    #[inline]
+    pub(crate) fn equals(&self, row: usize, other: &KeyBatch, other_row: usize) -> bool {
+        match (self, other) {
+            (KeyBatch::One { words, .. }, KeyBatch::One { words: others, .. }) => {
+                words[row] == others[other_row]
+            }
+            (KeyBatch::Two { words }, KeyBatch::Two { words: others }) => words[row] == others[other_row],
+            (KeyBatch::General { rows, .. }, KeyBatch::General { rows: others, .. }) => {
+                rows.row(row) == others.row(other_row)
+            }
+            _ => unreachable!("the same kinds give the same layout"),
+        }
+    }
+
     /// True when some key column of the row is NULL (such a row never equals another in a join).
     #[inline]
     pub(crate) fn has_null(&self, row: usize) -> bool {
@@ -268,6 +283,9 @@ impl EncodedRows {
         columns: &[ArrayRef],
         rows: usize,
     ) -> EncodedRows {
+        if let Some(words) = columns.iter().map(ordered_words).collect::<Option<Vec<_>>>() {
+            return EncodedRows::of_words(&words, descending, rows);
+        }
         let mut out = EncodedRows { bytes: Vec::with_capacity(rows * 16), ends: Vec::with_capacity(rows) };
         let columns: Vec<Column<'_>> = columns.iter().map(Column::of).collect();
         let mut scratch = Vec::new();
@@ -285,6 +303,35 @@ impl EncodedRows {
         }
         out
     }
+
+    /// What [`EncodedRows::ordered`] gives for columns of [`ordered_words`], a column at a time.
+    fn of_words(columns: &[Vec<u64>], descending: &[bool], rows: usize) -> EncodedRows {
+        const WIDTH: usize = 1 + size_of::<u64>();
+        let width = WIDTH * columns.len();
+        let mut bytes = vec![0; rows * width];
+        for (column, (words, descending)) in columns.iter().zip(descending).enumerate() {
+            let (tag, turn) = if *descending { (!1, u64::MAX) } else { (1, 0) };
+            for (row, word) in bytes.chunks_exact_mut(width).zip(words) {
+                let part = &mut row[column * WIDTH..][..WIDTH];
+                part[0] = tag;
+                part[1..].copy_from_slice(&(word ^ turn).to_be_bytes());
+            }
+        }
+        EncodedRows { bytes, ends: (1..=rows).map(|row| row * width).collect() }
+    }
+}
+
+/// Words that are in the order of the values, for an eight-byte column without NULL.
+pub(crate) fn ordered_words(array: &ArrayRef) -> Option<Vec<u64>> {
+    if array.null_count() > 0 {
+        return None;
+    }
+    Some(match Column::of(array) {
+        Column::Int(array) => array.values().iter().map(|value| *value as u64 ^ (1 << 63)).collect(),
+        Column::UInt(array) => array.values().to_vec(),
+        Column::Double(array) => array.values().iter().map(|value| ordered_real(*value)).collect(),
+        Column::Float(_) | Column::Decimal(..) | Column::BigDecimal(..) | Column::Bytes(_) => return None,
+    })
 }
 
 /// A column with its type looked up once.
@@ -391,9 +438,11 @@ impl<'a> Column<'a> {
                 out.extend_from_slice(&((array.value(row) as u64) ^ (1 << 63)).to_be_bytes())
             }
             Column::UInt(array) => out.extend_from_slice(&array.value(row).to_be_bytes()),
-            Column::Float(array) => write_ordered_real(f64::from(array.value(row)), out),
-            Column::Double(array) => write_ordered_real(array.value(row), out),
-            Column::Decimal(array, _) => write_ordered_decimal(i256::from_i128(array.value(row)), out),
+            Column::Float(array) => {
+                out.extend_from_slice(&ordered_real(f64::from(array.value(row))).to_be_bytes())
+            }
+            Column::Double(array) => out.extend_from_slice(&ordered_real(array.value(row)).to_be_bytes()),
+            Column::Decimal(array, _) => write_ordered_narrow_decimal(array.value(row), out),
             Column::BigDecimal(array, _) => write_ordered_decimal(array.value(row), out),
             Column::Bytes(array) => {
                 scratch.clear();
@@ -496,10 +545,20 @@ fn power_of_ten(exponent: i32) -> Option<i256> {
     u32::try_from(exponent).ok().and_then(|exponent| i256::from_i128(10).checked_pow(exponent))
 }
 
-fn write_ordered_real(value: f64, out: &mut Vec<u8>) {
+#[inline]
+fn ordered_real(value: f64) -> u64 {
     let bits = real_bits(value);
-    let ordered = if bits >> 63 == 0 { bits ^ (1 << 63) } else { !bits };
-    out.extend_from_slice(&ordered.to_be_bytes());
+    if bits >> 63 == 0 { bits ^ (1 << 63) } else { !bits }
+}
+
+/// [`write_ordered_decimal`] for 128 bits.
+fn write_ordered_narrow_decimal(value: i128, out: &mut Vec<u8>) {
+    let magnitude = if value < 0 { !value } else { value };
+    let length = (16 - magnitude.leading_zeros() as usize / 8).max(1);
+    out.push(if value < 0 { 0x80 - length as u8 } else { 0x80 + length as u8 });
+    // A copy of fixed length needs no call.
+    out.extend_from_slice(&(value << (8 * (16 - length))).to_be_bytes());
+    out.truncate(out.len() - (16 - length));
 }
 
 /// Length byte (0x80 + n for values ≥ 0, 0x80 - n below) and the n significant bytes of the two's complement: short for
@@ -546,4 +605,33 @@ pub(crate) fn json_ranks(array: &ArrayRef) -> ArrayRef {
         ranks[order[index].1] = Some(rank);
     }
     std::sync::Arc::new(UInt64Array::from(ranks))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn narrow_and_wide_decimals_have_the_same_keys() {
+        for power in 0..126 {
+            for value in [-1, 0, 1].map(|near| (1_i128 << power) + near).into_iter().flat_map(|v| [v, -v]) {
+                let (mut narrow, mut wide) = (Vec::new(), Vec::new());
+                write_ordered_narrow_decimal(value, &mut narrow);
+                write_ordered_decimal(i256::from_i128(value), &mut wide);
+                assert_eq!(narrow, wide, "{value}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_null_in_a_batch_leaves_the_keys_of_its_other_rows_alone() {
+        for descending in [[false, true], [true, false]] {
+            let keys = |last: Option<i64>| {
+                let ints: ArrayRef = std::sync::Arc::new(Int64Array::from(vec![Some(-7), last]));
+                let reals: ArrayRef = std::sync::Arc::new(Float64Array::from(vec![-0.5, 1.0]));
+                EncodedRows::ordered(&[Collation::Binary; 2], &descending, &[ints, reals], 2)
+            };
+            assert_eq!(keys(None).row(0), keys(Some(1)).row(0));
+        }
+    }
 }

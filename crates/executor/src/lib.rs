@@ -1,7 +1,7 @@
 //! Vectorised operators over chunks, memory tracking, run-time statistics.
 //!
-//! Sits above `chunk` and `expr`; used by the SQL node (`session` builds operator trees with `distsql` readers as
-//! leaves) AND by the store's coprocessor, which drives the same operators over a scan.
+//! Sits above `plan`. A SQL node gives [`Builder`] a plan and its readers as [`Leaves`]; the store's coprocessor puts
+//! the same operators over a scan with [`build_step`].
 //!
 //! # Invariants
 //! * **No network, no tables, no clock** in here: `async` exists only because leaves wait. Time is used by
@@ -35,6 +35,7 @@
 mod aggregate_states;
 mod apply;
 mod buffer;
+mod build;
 mod context;
 mod deep;
 mod error;
@@ -65,6 +66,7 @@ mod semi_output;
 mod shared_table;
 mod sort;
 mod sort_key;
+mod sort_order;
 mod spill;
 mod stream_aggregate;
 mod time_slice;
@@ -74,6 +76,7 @@ mod values;
 mod window;
 
 pub use apply::{ApplySpec, Correlation, InnerFactory, NestedLoopApply};
+pub use build::{Builder, Leaves, NodeStats, Workers, WorkingRows, build_step};
 pub use context::{ChunkSizer, ExecContext};
 pub use deep::Deep;
 pub use error::ExecError;

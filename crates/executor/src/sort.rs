@@ -17,7 +17,8 @@ use crate::keys::EncodedRows;
 use crate::merge::Merge;
 use crate::operator::{BoxedOperator, Operator};
 use crate::pieces::in_pieces;
-use crate::sort_key::{ENTRY_BYTES, SortKey, SortKeys, smallest};
+use crate::sort_key::{SortKey, SortKeys};
+use crate::sort_order::{ENTRY_BYTES, smallest};
 use crate::spill::{Run, RunWriter};
 
 /// So many runs of one size are merged into one, which bounds the open files and the blocks in memory.

@@ -1,10 +1,9 @@
-//! ORDER BY items, and row positions in their order.
+//! ORDER BY items, and the keys that they make of rows.
 
-use std::cmp::Ordering;
-use std::panic::AssertUnwindSafe;
-
-use arrow::array::{Array, ArrayRef};
-use tidewater_chunk::{Chunk, concat_arrays};
+use arrow::array::{Array, ArrayRef, AsArray};
+use arrow::buffer::BooleanBuffer;
+use arrow::datatypes::{ArrowPrimitiveType, DataType, Decimal128Type, Float64Type, Int64Type, UInt64Type};
+use tidewater_chunk::{Chunk, concat_arrays, mask_of};
 use tidewater_expr::Expr;
 use tidewater_types::{Collation, EvalType};
 
@@ -12,7 +11,6 @@ use crate::buffer::HeldRows;
 use crate::context::ExecContext;
 use crate::error::ExecError;
 use crate::keys::{EncodedRows, json_ranks};
-use crate::kill::KillFlag;
 use crate::pieces::in_pieces;
 
 /// ASC or DESC.
@@ -110,6 +108,23 @@ impl SortKeys {
         Ok(self.encode_columns(pieces.iter().map(whole).collect(), rows.num_rows()))
     }
 
+    /// Leaves out rows that their first key alone puts behind the one row of `bar`, where that needs no encoding.
+    pub(crate) fn not_behind(&self, chunk: Chunk, bar: &Chunk) -> Chunk {
+        let Some(SortKey { expr: Expr::Column(column), order }) = self.keys.first() else { return chunk };
+        let (values, bar) = (chunk.column(column.index), bar.column(column.index));
+        if values.null_count() + bar.null_count() > 0 || values.data_type() != bar.data_type() {
+            return chunk;
+        }
+        let mask = match values.data_type() {
+            DataType::Int64 => up_to::<Int64Type>(values, bar, *order),
+            DataType::UInt64 => up_to::<UInt64Type>(values, bar, *order),
+            DataType::Float64 => up_to::<Float64Type>(values, bar, *order),
+            DataType::Decimal128(..) => up_to::<Decimal128Type>(values, bar, *order),
+            _ => return chunk,
+        };
+        if mask.count_set_bits() == 0 { Chunk::rows_only(0) } else { chunk.filter(&mask.into()) }
+    }
+
     /// The values to sort a chunk by.
     fn columns(&self, ctx: &ExecContext, chunk: &Chunk) -> Result<Vec<ArrayRef>, ExecError> {
         let column = |key: &SortKey| Ok(key.expr.eval(&ctx.eval, chunk)?);
@@ -127,79 +142,11 @@ impl SortKeys {
     }
 }
 
-/// Positions of the `count` smallest rows, in order; equal keys keep their input order.
-pub(crate) fn smallest(rows: &EncodedRows, count: usize, kill: &KillFlag) -> Result<Vec<u32>, ExecError> {
-    if count == 0 {
-        return Ok(Vec::new());
+/// Which values do not come after the bar.
+fn up_to<T: ArrowPrimitiveType>(values: &ArrayRef, bar: &ArrayRef, order: SortOrder) -> BooleanBuffer {
+    let (values, bar) = (values.as_primitive::<T>().values(), bar.as_primitive::<T>().value(0));
+    match order {
+        SortOrder::Ascending => mask_of(values, |value| value <= bar),
+        SortOrder::Descending => mask_of(values, |value| value >= bar),
     }
-    // The first 16 bytes decide almost all comparisons without touching the arena.
-    let mut entries: Vec<(u128, u32)> =
-        (0..rows.len()).map(|row| (prefix(rows.row(row)), row as u32)).collect();
-    let all_in_prefix = (0..rows.len()).all(|row| rows.row(row).len() <= PREFIX_BYTES);
-    let compare = |left: &(u128, u32), right: &(u128, u32)| {
-        let order = left.0.cmp(&right.0);
-        if all_in_prefix || order.is_ne() {
-            return order.then(left.1.cmp(&right.1));
-        }
-        rows.row(left.1 as usize).cmp(rows.row(right.1 as usize)).then(left.1.cmp(&right.1))
-    };
-    if rows.len() <= ROWS_BETWEEN_CHECKS {
-        sort_smallest(&mut entries, count, compare);
-    } else {
-        let mut compared = 0_usize;
-        interruptible(|| {
-            sort_smallest(&mut entries, count, |left, right| {
-                compared += 1;
-                if compared.is_multiple_of(COMPARISONS_BETWEEN_CHECKS) && kill.check().is_err() {
-                    std::panic::resume_unwind(Box::new(Interrupted));
-                }
-                compare(left, right)
-            });
-        });
-        kill.check()?;
-    }
-    Ok(entries.into_iter().map(|(_, row)| row).collect())
-}
-
-/// So many rows are sorted within a millisecond.
-const ROWS_BETWEEN_CHECKS: usize = 8 * 1024;
-const COMPARISONS_BETWEEN_CHECKS: usize = 64 * 1024;
-
-fn sort_smallest(
-    entries: &mut Vec<(u128, u32)>,
-    count: usize,
-    mut compare: impl FnMut(&(u128, u32), &(u128, u32)) -> Ordering,
-) {
-    if count < entries.len() {
-        entries.select_nth_unstable_by(count - 1, &mut compare);
-        entries.truncate(count);
-    }
-    entries.sort_unstable_by(compare);
-}
-
-/// What a comparison is unwound with.
-struct Interrupted;
-
-/// Runs a sort that its comparisons may end. The standard library's sorts cannot be stopped in another way: they want
-/// an answer to each comparison, and a consistent one. Unwinding leaves the entries in some order, which is then not
-/// used.
-fn interruptible(sort: impl FnOnce()) {
-    if let Err(payload) = std::panic::catch_unwind(AssertUnwindSafe(sort))
-        && !payload.is::<Interrupted>()
-    {
-        std::panic::resume_unwind(payload);
-    }
-}
-
-const PREFIX_BYTES: usize = size_of::<u128>();
-/// What [`smallest`] needs for each row while it works.
-pub(crate) const ENTRY_BYTES: usize = size_of::<(u128, u32)>();
-
-/// Zero padding cannot make unequal keys equal: every encoded column ends its keys unambiguously, so no key is a proper
-/// prefix of another one of the same columns.
-fn prefix(key: &[u8]) -> u128 {
-    let mut bytes = [0; PREFIX_BYTES];
-    let length = key.len().min(PREFIX_BYTES);
-    bytes[..length].copy_from_slice(&key[..length]);
-    u128::from_be_bytes(bytes)
 }

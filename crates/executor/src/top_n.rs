@@ -17,7 +17,8 @@ use crate::error::ExecError;
 use crate::limit::Limit;
 use crate::operator::{BoxedOperator, Operator};
 use crate::sort::Sort;
-use crate::sort_key::{SortKey, SortKeys, smallest};
+use crate::sort_key::{SortKey, SortKeys};
+use crate::sort_order::smallest;
 use crate::spill::RunWriter;
 use crate::values::Values;
 
@@ -33,7 +34,8 @@ pub struct TopN {
     /// Offset + count.
     wanted: usize,
     buffer: ChunkBuffer,
-    bar: Option<Vec<u8>>,
+    /// The largest of the N smallest rows so far, and its key.
+    bar: Option<(Chunk, Vec<u8>)>,
     /// Without it the child gives the result.
     output: Option<OrderedOutput>,
     done: bool,
@@ -61,6 +63,9 @@ impl TopN {
         while let Some(chunk) = self.child.next().await? {
             self.ctx.kill.check()?;
             let chunk = self.under_the_bar(chunk)?;
+            if chunk.is_empty() {
+                continue;
+            }
             if self.keys.comparable_across_batches() && self.buffer.must_spill(&self.ctx, chunk.memory_size())
             {
                 let is_mostly_slack = self.buffer.rows() / 2 >= self.wanted;
@@ -69,9 +74,7 @@ impl TopN {
                 }
                 self.cut_back()?;
             }
-            if chunk.num_rows() > 0 {
-                self.buffer.push(chunk)?;
-            }
+            self.buffer.push(chunk)?;
             if self.buffer.rows() > capacity {
                 self.cut_back()?;
             }
@@ -102,9 +105,13 @@ impl TopN {
     }
 
     fn under_the_bar(&self, chunk: Chunk) -> Result<Chunk, ExecError> {
-        let Some(bar) = &self.bar else {
+        let Some((row, bar)) = &self.bar else {
             return Ok(chunk);
         };
+        let chunk = self.keys.not_behind(chunk, row);
+        if chunk.is_empty() {
+            return Ok(chunk);
+        }
         let keys = self.keys.encode(&self.ctx, &chunk)?;
         // A row equal to the bar comes after the rows that are already here.
         let mask: Vec<bool> = (0..keys.len()).map(|row| keys.row(row) < bar.as_slice()).collect();
@@ -118,7 +125,7 @@ impl TopN {
         if self.keys.comparable_across_batches()
             && let Some(last) = order.last()
         {
-            self.bar = Some(keys.row(*last as usize).to_vec());
+            self.bar = Some((rows.take(&vec![*last].into()), keys.row(*last as usize).to_vec()));
         }
         self.buffer.keep(&rows, &order.into())
     }

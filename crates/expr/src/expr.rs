@@ -372,6 +372,18 @@ impl Expr {
         }
     }
 
+    /// The operands that calls of `name` join at the top of the expression, from left to right.
+    pub fn operands(&self, name: &str) -> Vec<&Expr> {
+        let (mut found, mut left) = (Vec::new(), vec![self]);
+        while let Some(expr) = left.pop() {
+            match expr.as_call(name) {
+                Some(call) => left.extend(call.args.iter().rev()),
+                None => found.push(expr),
+            }
+        }
+        found
+    }
+
     /// The conditions joined by AND at the top of this one.
     pub fn split_conjunction(self) -> Vec<Expr> {
         let mut conditions = Vec::new();

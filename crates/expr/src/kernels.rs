@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use arrow::array::{ArrayRef, BooleanArray, Float64Array, Int64Array, PrimitiveArray, UInt64Array};
-use arrow::buffer::{BooleanBuffer, NullBuffer};
+use arrow::buffer::NullBuffer;
 use arrow::datatypes::ArrowPrimitiveType;
+use tidewater_chunk::{mask_of, mask_of_pairs};
 
 use crate::error::ExprError;
 use crate::value::{Operand, Value, constant_mask};
@@ -18,19 +19,13 @@ pub fn compare<A: Copy, B: Copy>(
 ) -> BooleanArray {
     match (a, b) {
         (Operand::Column(av, an), Operand::Column(bv, bn)) => {
-            let (av, bv) = (&av[..rows], &bv[..rows]);
-            BooleanArray::new(
-                BooleanBuffer::collect_bool(rows, |i| test(av[i], bv[i])),
-                NullBuffer::union(an, bn),
-            )
+            BooleanArray::new(mask_of_pairs(&av[..rows], bv, test), NullBuffer::union(an, bn))
         }
         (Operand::Column(av, an), Operand::Constant(Some(b))) => {
-            let av = &av[..rows];
-            BooleanArray::new(BooleanBuffer::collect_bool(rows, |i| test(av[i], b)), an.cloned())
+            BooleanArray::new(mask_of(&av[..rows], move |a| test(a, b)), an.cloned())
         }
         (Operand::Constant(Some(a)), Operand::Column(bv, bn)) => {
-            let bv = &bv[..rows];
-            BooleanArray::new(BooleanBuffer::collect_bool(rows, |i| test(a, bv[i])), bn.cloned())
+            BooleanArray::new(mask_of(&bv[..rows], move |b| test(a, b)), bn.cloned())
         }
         (Operand::Constant(Some(a)), Operand::Constant(Some(b))) => constant_mask(Some(test(a, b)), rows),
         _ => BooleanArray::new_null(rows),

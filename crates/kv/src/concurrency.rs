@@ -9,7 +9,7 @@
 
 use std::{
     collections::BTreeMap,
-    ops::Bound,
+    ops::{Bound, RangeBounds},
     sync::{
         Arc,
         atomic::{AtomicU64, AtomicUsize, Ordering},
@@ -28,16 +28,25 @@ use crate::{
 /// The locks on a key: one, but for the case above.
 type Published = SmallVec<[(u64, Lock); 1]>;
 
+/// One lock that stands for those of many keys.
+struct SharedLock {
+    /// Ascending.
+    keys: Vec<DataKey>,
+    lock: Lock,
+}
+
 #[derive(Default)]
 pub(crate) struct ConcurrencyManager {
     /// The greatest safe point for which garbage collection has begun.
     collected: AtomicU64,
     max_ts: AtomicU64,
-    /// How many locks `locks` holds: readers look at the map only when there are any.
+    /// How many locks there are: readers look at the maps only when there are any.
     lock_count: AtomicUsize,
     /// With the numbers of their guards: where the outcome of a write is unknown its lock stays, and whoever tries the
     /// key again has one beside it.
     locks: RwLock<BTreeMap<DataKey, Published>>,
+    /// The locks of large one-phase commits, by the numbers of their guards.
+    shared: RwLock<BTreeMap<u64, SharedLock>>,
     guards: AtomicU64,
     /// Readers do not look: a fault that simulations make.
     is_blind: bool,
@@ -92,6 +101,9 @@ impl ConcurrencyManager {
         if self.is_blind || self.lock_count.load(Ordering::SeqCst) == 0 {
             return Ok(());
         }
+        for shared in self.shared.read().values().filter(|shared| shared.keys.binary_search(key).is_ok()) {
+            check_memory_lock(&shared.lock, key.raw().as_bytes(), read_ts, passable)?;
+        }
         match self.locks.read().get(key) {
             Some(published) => {
                 let raw = key.raw();
@@ -121,7 +133,15 @@ impl ConcurrencyManager {
         {
             return Ok(());
         }
-        for (key, published) in self.locks.read().range((Bound::Included(start), end)) {
+        let range = (Bound::Included(start), end);
+        for SharedLock { keys, lock } in self.shared.read().values() {
+            let first = keys.partition_point(|key| !(range.0.as_ref(), Bound::Unbounded).contains(key));
+            // Of two keys one is not the primary, for which some readers do not wait.
+            for key in keys[first..].iter().take(2).filter(|key| range.contains(key)) {
+                check_memory_lock(lock, key.raw().as_bytes(), read_ts, passable)?;
+            }
+        }
+        for (key, published) in self.locks.read().range(range) {
             for (_, lock) in published {
                 check_memory_lock(lock, key.raw().as_bytes(), read_ts, passable)?;
             }
@@ -131,7 +151,8 @@ impl ConcurrencyManager {
 
     /// The start of the oldest transaction with a lock in memory.
     pub(crate) fn oldest_lock(&self) -> Option<StartTs> {
-        self.locks.read().values().flatten().map(|(_, lock)| lock.start_ts).min()
+        let shared = self.shared.read().values().map(|shared| shared.lock.start_ts).min();
+        self.locks.read().values().flatten().map(|(_, lock)| lock.start_ts).chain(shared).min()
     }
 
     /// Publishes locks, then returns `max_ts` as it was when all of them could be seen, and a guard that withdraws
@@ -144,17 +165,42 @@ impl ConcurrencyManager {
         finish: impl FnOnce(TimeStamp) -> TimeStamp,
     ) -> (TimeStamp, MemoryLockGuard) {
         let mut table = self.locks.write();
-        self.lock_count.fetch_add(locks.len(), Ordering::SeqCst);
+        let (min_commit_ts, mut guard) = self.announce(locks.len(), finish);
+        guard.keys = locks.iter().map(|(key, _)| key.clone()).collect();
+        for (key, mut lock) in locks.drain(..) {
+            lock.min_commit_ts = min_commit_ts;
+            table.entry(key).or_default().push((guard.guard, lock));
+        }
+        (min_commit_ts, guard)
+    }
+
+    /// [`Self::publish`] of the same lock on many keys, which costs nothing for each.
+    pub(crate) fn publish_shared(
+        self: &Arc<Self>,
+        mut keys: Vec<DataKey>,
+        lock: Lock,
+        finish: impl FnOnce(TimeStamp) -> TimeStamp,
+    ) -> (TimeStamp, MemoryLockGuard) {
+        keys.sort_unstable();
+        let mut table = self.shared.write();
+        let (min_commit_ts, mut guard) = self.announce(1, finish);
+        guard.is_shared = true;
+        table.insert(guard.guard, SharedLock { keys, lock: Lock { min_commit_ts, ..lock } });
+        (min_commit_ts, guard)
+    }
+
+    /// The caller holds the table that the locks go into: readers that see the count wait for it.
+    fn announce(
+        self: &Arc<Self>,
+        locks: usize,
+        finish: impl FnOnce(TimeStamp) -> TimeStamp,
+    ) -> (TimeStamp, MemoryLockGuard) {
+        self.lock_count.fetch_add(locks, Ordering::SeqCst);
         let max_ts = self.max_ts();
         let min_commit_ts = finish(max_ts);
         assert!(min_commit_ts > max_ts, "a commit at {min_commit_ts} would change what was read at {max_ts}");
         let guard = self.guards.fetch_add(1, Ordering::Relaxed);
-        let keys = locks.iter().map(|(key, _)| key.clone()).collect();
-        for (key, mut lock) in locks.drain(..) {
-            lock.min_commit_ts = min_commit_ts;
-            table.entry(key).or_default().push((guard, lock));
-        }
-        (min_commit_ts, MemoryLockGuard { manager: self.clone(), guard, keys })
+        (min_commit_ts, MemoryLockGuard { manager: self.clone(), guard, keys: Vec::new(), is_shared: false })
     }
 }
 
@@ -163,10 +209,17 @@ pub(crate) struct MemoryLockGuard {
     manager: Arc<ConcurrencyManager>,
     guard: u64,
     keys: Vec<DataKey>,
+    is_shared: bool,
 }
 
 impl Drop for MemoryLockGuard {
     fn drop(&mut self) {
+        if self.is_shared {
+            // Its keys are freed after the table is open again.
+            let _withdrawn = self.manager.shared.write().remove(&self.guard);
+            self.manager.lock_count.fetch_sub(1, Ordering::SeqCst);
+            return;
+        }
         let mut table = self.manager.locks.write();
         for key in &self.keys {
             // A request may have named a key twice.
@@ -222,6 +275,30 @@ mod tests {
         drop(guard);
         assert!(manager.check_key(&DataKey::from_raw(b"k"), ts(21), &passable).is_ok());
         assert_eq!(manager.lock_count.load(Ordering::SeqCst), 0);
+    }
+
+    #[test]
+    fn a_shared_lock_stops_the_readers_of_its_keys_only() {
+        let (manager, passable) = (ConcurrencyManager::new(TimeStamp::new(5)), PassableLocks::default());
+        let lock = Lock::new(LockType::Put, b"b".to_vec(), StartTs::new(4), 0);
+        let keys = [b"d", b"b"].map(|key| DataKey::from_raw(key)).to_vec();
+        let (_, guard) = manager.publish_shared(keys, lock, |max_ts| max_ts.next());
+        let stops = |start: &str, end: &str, ts| {
+            manager.check_range(start.as_bytes(), end.as_bytes(), ts, &passable).is_err()
+        };
+        let now = TimeStamp::new(9);
+        assert_eq!(
+            [stops("a", "b", now), stops("b", "c", now), stops("c", "d", now), stops("c", "", now)],
+            [false, true, false, true]
+        );
+        assert!(stops("", "", TimeStamp::MAX) && !stops("", "", TimeStamp::new(5)));
+        assert_eq!(
+            [b"c", b"d"].map(|key| manager.check_key(&DataKey::from_raw(key), now, &passable).is_err()),
+            [false, true]
+        );
+        assert_eq!(manager.oldest_lock(), Some(StartTs::new(4)));
+        drop(guard);
+        assert!(!stops("", "", now));
     }
 
     #[test]

@@ -207,6 +207,9 @@ impl IteratorOptions {
     }
 }
 
+/// An entry that an iterator stands on.
+type KeyAndValue<'a> = (&'a [u8], &'a [u8]);
+
 /// An ordered walk. Not positioned until the first seek; every move tells whether it stands on an entry.
 pub trait EngineIterator: Send {
     /// To the first entry at or after `key`.
@@ -217,6 +220,10 @@ pub trait EngineIterator: Send {
     fn seek_to_last(&mut self) -> Result<bool, EngineError>;
     /// To the next entry; must stand on one.
     fn next(&mut self) -> Result<bool, EngineError>;
+    /// [`Self::next`], with the key and the value that it comes to: one call for each entry of a scan.
+    fn next_entry(&mut self) -> Result<Option<KeyAndValue<'_>>, EngineError> {
+        Ok(self.next()?.then(|| (self.key(), self.value())))
+    }
     /// To the previous entry; must stand on one.
     fn prev(&mut self) -> Result<bool, EngineError>;
     /// Whether it stands on an entry.

@@ -364,19 +364,32 @@ pub(crate) struct Written {
 impl Written {
     pub(crate) fn of(batch: &WriteBatch) -> Self {
         let mut written = Self::default();
+        batch.ops().iter().for_each(|op| written.add(op));
+        written
+    }
+
+    /// What a batch of transactional data adds to each of some regions, which are in key order and hold all of it.
+    pub(crate) fn by_region(batch: &WriteBatch, regions: &[Arc<Region>]) -> Vec<Self> {
+        let starts: Vec<_> = regions.iter().skip(1).map(|region| region.data_range().0).collect();
+        let mut written = vec![Self::default(); regions.len()];
         for op in batch.ops() {
-            match op {
-                WriteOp::Put { cf: cf @ (Cf::Write | Cf::Default), key, value } => {
-                    written.bytes += (key.len() + value.len()) as u64;
-                    written.keys += u64::from(*cf == Cf::Write || is_raw(key));
-                }
-                WriteOp::Delete { cf: cf @ (Cf::Write | Cf::Default), key } => {
-                    written.keys_removed += u64::from(*cf == Cf::Write || is_raw(key));
-                }
-                WriteOp::Put { .. } | WriteOp::Delete { .. } => {}
-            }
+            let (WriteOp::Put { key, .. } | WriteOp::Delete { key, .. }) = op;
+            written[starts.partition_point(|start| start <= key)].add(op);
         }
         written
+    }
+
+    fn add(&mut self, op: &WriteOp) {
+        match op {
+            WriteOp::Put { cf: cf @ (Cf::Write | Cf::Default), key, value } => {
+                self.bytes += (key.len() + value.len()) as u64;
+                self.keys += u64::from(*cf == Cf::Write || is_raw(key));
+            }
+            WriteOp::Delete { cf: cf @ (Cf::Write | Cf::Default), key } => {
+                self.keys_removed += u64::from(*cf == Cf::Write || is_raw(key));
+            }
+            WriteOp::Put { .. } | WriteOp::Delete { .. } => {}
+        }
     }
 }
 
@@ -564,6 +577,29 @@ impl RegionTable {
             next.and_then(|(_, id)| regions.by_id.get(id))
         })?;
         RegionGuard::enter(region)
+    }
+
+    /// The regions of ascending keys, in their order, as far as this node has the only copy of each.
+    pub(crate) fn enter_unreplicated<'k>(
+        &self,
+        keys: impl Iterator<Item = &'k [u8]>,
+    ) -> Result<Vec<RegionGuard>, RegionError> {
+        let regions = self.regions.read();
+        let mut entered: Vec<RegionGuard> = Vec::new();
+        for key in keys {
+            let last = entered.last();
+            if last.is_some_and(|region| region.contains(key)) {
+                continue;
+            }
+            let mut before = regions.by_start.range::<[u8], _>((Bound::Unbounded, Bound::Included(key)));
+            let region = before.next_back().and_then(|(_, id)| regions.by_id.get(id));
+            let follows = |region: &Region| last.is_none_or(|last| last.raw_start < region.raw_start);
+            match region.filter(|region| region.contains(key) && region.lead.is_none() && follows(region)) {
+                Some(region) => entered.push(RegionGuard::enter(region)?),
+                None => break,
+            }
+        }
+        Ok(entered)
     }
 
     /// Whether a request means this region, which is not in the table, as it is.

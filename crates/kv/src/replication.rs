@@ -1,8 +1,10 @@
 //! How a batch becomes durable: the local way, one copy, group-committed.
 //!
 //! On a device all batches go through one writer thread. It takes whatever is queued, writes it as one engine batch
-//! with one fsync, and answers everyone: a hundred small transactions cost one device round trip. In memory a write is
-//! a few microseconds and happens inline, without threads, so that simulations are single-threaded.
+//! with one fsync, and answers everyone: a hundred small transactions cost one device round trip. A client that has
+//! been alone for a while has no fsync to share, and writes on its own thread: waking another one, and being woken by
+//! it, takes as long as a fast device. In memory a write is a few microseconds and happens inline, without threads, so
+//! that simulations are single-threaded.
 //!
 //! A write that fails leaves the engine in an unknown state. The callers are told so, and from then on nothing is
 //! written: what was acknowledged stays true, and reads go on.
@@ -10,7 +12,7 @@
 use std::{
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     thread::JoinHandle,
 };
@@ -34,6 +36,9 @@ use crate::{
 const GROUP_BATCHES_MAX: usize = 1024;
 /// Bytes joined into one engine write, at most (one batch may be larger).
 const GROUP_BYTES_MAX: usize = 4 << 20;
+
+/// After so many writes that met no other, their client counts as alone.
+const LONE_WRITES_MIN: usize = 8;
 
 /// How long a leader may be without a lease before those who wait for its writes are told that nobody knows. Leases are
 /// lost for moments, when a machine is busy.
@@ -70,6 +75,47 @@ pub(crate) struct LocalReplication {
     failure: Arc<Failure>,
     /// Present when writes wait for a device.
     writer: Option<Writer>,
+    traffic: Traffic,
+}
+
+/// Whether writes come one at a time.
+#[derive(Default)]
+struct Traffic {
+    under_way: AtomicUsize,
+    /// Writes in a row that met no other.
+    alone: AtomicUsize,
+}
+
+/// A write under way.
+struct Passage<'t>(&'t Traffic);
+
+impl Traffic {
+    /// Counts a write, and tells whether it is one of a lone client.
+    fn enter(&self) -> (Passage<'_>, bool) {
+        let is_lone = match self.under_way.fetch_add(1, Ordering::Relaxed) {
+            0 => self.alone.fetch_add(1, Ordering::Relaxed) >= LONE_WRITES_MIN,
+            _ => {
+                self.alone.store(0, Ordering::Relaxed);
+                false
+            }
+        };
+        (Passage(self), is_lone)
+    }
+}
+
+impl Drop for Passage<'_> {
+    fn drop(&mut self) {
+        self.0.under_way.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// How the caller of a write may wait for the device.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Waiting {
+    /// Its task has other things to do, or its thread cannot be spared.
+    Asleep,
+    /// Its task only waits, on a runtime that can go on with another thread.
+    MayBlock,
 }
 
 /// The first failure, which closes the store for writing.
@@ -205,7 +251,7 @@ impl LocalReplication {
             WriteCost::Memory => None,
             WriteCost::Device => Some(Writer::start(engine.clone(), failure.clone())?),
         };
-        Ok(Self { engine, failure, writer })
+        Ok(Self { engine, failure, writer, traffic: Traffic::default() })
     }
 
     /// Whether writes are still accepted.
@@ -220,6 +266,17 @@ impl LocalReplication {
         durability: Durability,
         release: Release,
     ) -> Result<(), WriteError> {
+        self.write_waiting(batch, durability, release, Waiting::Asleep).await
+    }
+
+    /// [`Self::write`] for a caller that says how it may wait.
+    pub(crate) async fn write_waiting(
+        &self,
+        batch: WriteBatch,
+        durability: Durability,
+        release: Release,
+        waiting: Waiting,
+    ) -> Result<(), WriteError> {
         if let Err(error) = self.failure.check() {
             release(Outcome::Refused);
             return Err(WriteError::Refused(error));
@@ -229,19 +286,32 @@ impl LocalReplication {
             return Ok(());
         }
         let Some(queue) = self.writer.as_ref().and_then(|writer| writer.queue.as_ref()) else {
-            let result = self.engine.write(batch, durability).map_err(|error| {
-                self.failure.note(&error);
-                WriteError::Unknown(error)
-            });
-            release(Outcome::of(&result));
-            return result;
+            return self.write_here(batch, durability, release);
         };
+        let (_passage, is_lone) = self.traffic.enter();
+        if is_lone && waiting == Waiting::MayBlock {
+            return tokio::task::block_in_place(|| self.write_here(batch, durability, release));
+        }
         let (done, result) = oneshot::channel();
         if let Err(error) = queue.send(Job { batch, durability, release, done }) {
             (error.0.release)(Outcome::Refused);
             return Err(WriteError::Refused(stopped()));
         }
         result.await.unwrap_or_else(|_| Err(WriteError::Unknown(stopped())))
+    }
+
+    fn write_here(
+        &self,
+        batch: WriteBatch,
+        durability: Durability,
+        release: Release,
+    ) -> Result<(), WriteError> {
+        let result = self.engine.write(batch, durability).map_err(|error| {
+            self.failure.note(&error);
+            WriteError::Unknown(error)
+        });
+        release(Outcome::of(&result));
+        result
     }
 }
 
@@ -312,8 +382,6 @@ fn write_groups(engine: &dyn Engine, failure: &Failure, jobs: &Receiver<Job>) {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::AtomicUsize;
-
     use bytes::Bytes;
     use futures::FutureExt;
     use parking_lot::Mutex;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use smallvec::SmallVec;
 use tokio::time::{Duration, Instant, timeout_at};
 
 use crate::{
@@ -18,7 +19,7 @@ use crate::{
     pessimistic::PessimisticLocks,
     raw::EarliestExpiry,
     region::{Region, Written},
-    replication::{LocalReplication, Outcome, Release, WriteError, replicate},
+    replication::{LocalReplication, Outcome, Release, Waiting, WriteError, replicate},
     row_cache::RowCache,
 };
 
@@ -57,10 +58,25 @@ impl Scheduler {
         region: &Arc<Region>,
         command: &C,
     ) -> Result<C::Answer, CommandError> {
+        self.run_across(std::slice::from_ref(region), command, Waiting::Asleep).await
+    }
+
+    /// [`Self::run`] for a command whose keys lie in these regions, in key order. One batch of the engine is atomic, so
+    /// there may be several as long as none has replicas.
+    pub(crate) async fn run_across<C: WriteCommand>(
+        &self,
+        regions: &[Arc<Region>],
+        command: &C,
+        waiting: Waiting,
+    ) -> Result<C::Answer, CommandError> {
+        assert!(
+            regions.len() == 1 || regions.iter().all(|region| region.lead.is_none()),
+            "each log has its own entries"
+        );
         self.replication.check_writable()?;
         let latches = self.latches.acquire(command.keys().map(DataKey::as_bytes)).await;
         let (txn, answer) = self.execute(command)?;
-        self.submit(region, txn, latches, C::DURABILITY).await?;
+        self.submit(regions, txn, latches, C::DURABILITY, waiting).await?;
         Ok(answer)
     }
 
@@ -78,7 +94,14 @@ impl Scheduler {
             let latches = self.latches.acquire(command.keys().map(DataKey::as_bytes)).await;
             let (locked, holder) = match (self.execute(command), deadline) {
                 (Ok((txn, values)), _) => {
-                    self.submit(region, txn, latches, PessimisticLock::DURABILITY).await?;
+                    self.submit(
+                        std::slice::from_ref(region),
+                        txn,
+                        latches,
+                        PessimisticLock::DURABILITY,
+                        Waiting::Asleep,
+                    )
+                    .await?;
                     if let Some((_, ticket)) = ticket {
                         ticket.settle();
                     }
@@ -119,21 +142,28 @@ impl Scheduler {
 
     async fn submit(
         &self,
-        region: &Arc<Region>,
+        regions: &[Arc<Region>],
         txn: MvccTxn,
         latches: LatchGuard,
         durability: Durability,
+        waiting: Waiting,
     ) -> Result<(), CommandError> {
         if txn.is_empty() {
             // What was read while this node waited for latches may be out of date: another may lead by now, and have
             // written.
-            return region.check_service().map_err(CommandError::Region);
+            return regions
+                .iter()
+                .try_for_each(|region| region.check_service())
+                .map_err(CommandError::Region);
         }
         let MvccTxn { batch, pessimistic, released, acquired, memory_locks, newest_ts } = txn;
         let (locks, waits) = (self.pessimistic.clone(), self.waits.clone());
-        let (at, region, written) = (region.clone(), region.clone(), Written::of(&batch));
+        let region = regions[0].clone();
         let flight = self.rows.begin(&batch);
-        let mark = region.version.begin(newest_ts);
+        let shares = regions.iter().zip(Written::by_region(&batch, regions));
+        let shares: SmallVec<[_; 2]> = shares
+            .map(|(region, written)| (region.clone(), written, region.version.begin(newest_ts)))
+            .collect();
         let release = Box::new(move |outcome: Outcome| {
             match (outcome, &region.lead) {
                 (Outcome::Visible, _) => flight.finish(true),
@@ -141,8 +171,10 @@ impl Scheduler {
                 (Outcome::Refused, _) | (Outcome::Unknown, Some(_)) => flight.forget(),
             }
             if outcome == Outcome::Visible {
-                region.note_written(written);
-                mark.done();
+                for (region, written, mark) in shares {
+                    region.note_written(written);
+                    mark.done();
+                }
                 locks.apply(pessimistic, || region.may_lock());
                 waits.acquired(&acquired);
                 waits.released(&released);
@@ -155,7 +187,11 @@ impl Scheduler {
             // Last: whoever gets the latches sees everything above.
             drop(latches);
         });
-        Ok(self.write(&at, batch, durability, release).await?)
+        let written = match &regions[0].lead {
+            None => self.replication.write_waiting(batch, durability, release, waiting).await,
+            Some(lead) => replicate(lead, &regions[0], batch, release).await,
+        };
+        Ok(written?)
     }
 
     /// Makes a batch visible in its region, as durable as asked at least. `release` runs in any case, also when the

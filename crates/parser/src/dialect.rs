@@ -847,7 +847,7 @@ impl Dialect for TidewaterDialect {
 
     fn is_column_alias(&self, keyword: &Keyword, parser: &mut Parser) -> bool {
         // The word has been consumed already: if it is no alias, it is what is wrong, and else what follows it may be.
-        let is_alias = !words::is_reserved_keyword(*keyword);
+        let is_alias = !words::is_reserved_keyword(*keyword) && *keyword != Keyword::TABLESAMPLE;
         let next = parser.index() - usize::from(!is_alias);
         self.furthest.set(self.furthest.get().max(next));
         is_alias

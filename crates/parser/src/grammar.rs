@@ -14,6 +14,7 @@ mod compound;
 mod condition;
 mod dml;
 mod json_table;
+mod placement;
 mod program;
 mod schema;
 mod sequence;
@@ -24,14 +25,15 @@ mod table;
 pub(crate) use clause::time_unit;
 
 use crate::ast::{
-    Call, Completion, Execute, ExplainTarget, Kill, Prepare, PrepareSource, Statement, StatsAction, Temporary,
+    Call, Completion, Execute, ExplainTarget, Kill, PolicyVerb, Prepare, PrepareSource, Statement,
+    StatsAction, Temporary,
 };
 use crate::cursor::{Cursor, Result};
 use crate::error::ParseError;
 use crate::lexer::Kind;
 
 /// What MySQL and TiDB create and drop, and we do not.
-const FOREIGN_OBJECTS: &[&str] = &["TABLESPACE", "SERVER", "PLACEMENT", "RESOURCE"];
+const FOREIGN_OBJECTS: &[&str] = &["TABLESPACE", "SERVER", "RESOURCE"];
 
 /// EXPLAIN of EXPLAIN of .. ends here.
 const STATEMENT_DEPTH_MAX: usize = 8;
@@ -73,6 +75,7 @@ impl Cursor<'_> {
             "REPLACE" => self.insert(true),
             "UPDATE" => self.update(None),
             "DELETE" => self.delete(None),
+            "LOAD" if self.eat_word("STATS") => Ok(Statement::LoadStats(self.string()?)),
             "LOAD" => self.load_data(),
             "CALL" => {
                 let name = self.object_name()?;
@@ -310,6 +313,13 @@ impl Cursor<'_> {
         if is_view {
             return self.create_view(or_replace, false);
         }
+        if self.eat_words(&["PLACEMENT", "POLICY"]) {
+            return self.change_policy(if or_replace {
+                PolicyVerb::CreateOrReplace
+            } else {
+                PolicyVerb::Create
+            });
+        }
         if or_replace {
             return self.fail();
         }
@@ -354,6 +364,9 @@ impl Cursor<'_> {
         }
         if let Some(scope) = self.binding_scope() {
             return self.drop_binding(scope);
+        }
+        if self.eat_words(&["PLACEMENT", "POLICY"]) {
+            return self.change_policy(PolicyVerb::Drop);
         }
         if self.eat_word("STATS") {
             return self.alter_stats(StatsAction::Drop);
@@ -416,11 +429,14 @@ impl Cursor<'_> {
         if self.eat_word("SEQUENCE") {
             return self.sequence_definition(&["IF", "EXISTS"]).map(Statement::AlterSequence);
         }
+        if self.eat_words(&["PLACEMENT", "POLICY"]) {
+            return self.change_policy(PolicyVerb::Alter);
+        }
         self.eat_one_of(&["ONLINE", "IGNORE"]);
         if self.eat_word("TABLE") {
             return self.alter_table();
         }
-        const OTHERS: &[&str] = &["INSTANCE", "PLACEMENT", "RESOURCE"];
+        const OTHERS: &[&str] = &["INSTANCE", "RESOURCE"];
         match self.eat_one_of(OTHERS) {
             Some(what) => self.unsupported(format!("ALTER {what}")),
             None => self.fail(),

@@ -285,6 +285,12 @@ impl Cursor<'_> {
                 converted.push(index, Token::Word(name));
                 return Ok(());
             }
+            11 if self.is_word("TABLESAMPLE")
+                && self.at(index + 1).is_one_of(&["REGIONS", "SYSTEM", "BERNOULLI"])
+                && self.kind_at(2) == Kind::LeftParen =>
+            {
+                return self.convert_sample(converted);
+            }
             _ => {}
         }
         converted.push(
@@ -303,6 +309,27 @@ impl Cursor<'_> {
         converted.push(index, Token::LParen);
         converted.tokens.extend(self.at(first).convert(self.position)?.tokens);
         converted.push(self.position - 1, Token::RParen);
+        Ok(())
+    }
+
+    /// `TABLESAMPLE REGIONS()` is `TABLESAMPLE BLOCK (0)`; any other method loses its arguments.
+    fn convert_sample(&mut self, converted: &mut Converted) -> Result<()> {
+        let index = self.position;
+        converted.push(index, operator_word("TABLESAMPLE", Keyword::TABLESAMPLE));
+        if self.is_word_at(1, "REGIONS") {
+            converted.push(index, operator_word("BLOCK", Keyword::BLOCK));
+        }
+        self.position += 3;
+        if self.eat(Kind::Integer) || self.eat(Kind::Decimal) {
+            self.eat_one_of(&["PERCENT", "ROWS"]);
+        }
+        self.expect(Kind::RightParen)?;
+        if self.eat_word("REPEATABLE") {
+            self.parenthesised(Self::unsigned)?;
+        }
+        for token in [Token::LParen, Token::Number("0".to_owned(), false), Token::RParen] {
+            converted.push(index, token);
+        }
         Ok(())
     }
 

@@ -46,6 +46,7 @@ fn long_statements(criterion: &mut Criterion) {
         ("left_join_6", statements::joins(6, "LEFT JOIN")),
         ("left_join_60", statements::joins(60, "LEFT JOIN")),
         ("inner_join_6", statements::joins(6, "JOIN")),
+        ("inner_join_10", statements::joins(10, "JOIN")),
         ("inner_join_60", statements::joins(60, "JOIN")),
         ("where_join_60", statements::comma_joins(60)),
         ("in_list_10000", statements::in_list("id", 10_000)),

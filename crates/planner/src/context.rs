@@ -3,7 +3,7 @@
 use tidewater_catalog::InfoSchema;
 use tidewater_codec::TableId;
 use tidewater_expr::EvalContext;
-use tidewater_expr::pushdown::Dialect;
+use tidewater_plan::PushdownTarget;
 use tidewater_stats::StatsProvider;
 use tidewater_types::{Charset, Collation, Datum, FieldType, SqlMode, TimeZone};
 
@@ -92,26 +92,6 @@ pub type SystemVariables<'a> = dyn Fn(Option<VariableScope>, &str) -> Option<(Da
 
 pub use tidewater_parser::ast::VariableScope;
 
-/// What the stores are.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub enum PushdownTarget {
-    /// Ours: they evaluate all that we do.
-    #[default]
-    Tidewater,
-    /// Any TiKV: they evaluate what has a public signature.
-    Tikv,
-}
-
-impl PushdownTarget {
-    /// How expressions are written for them.
-    pub fn dialect(self) -> Dialect {
-        match self {
-            PushdownTarget::Tidewater => Dialect::Tidewater,
-            PushdownTarget::Tikv => Dialect::Public,
-        }
-    }
-}
-
 /// Settings of the planner.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PlannerVars {
@@ -124,7 +104,7 @@ pub struct PlannerVars {
     pub share_reads: bool,
     /// The time of AS OF TIMESTAMP has been chosen: the schema is that of then.
     pub reads_past: bool,
-    /// `tidb_opt_agg_push_down` and its kin: whether the store takes part.
+    /// Whether the stores filter and group.
     pub cop_push_down: bool,
     /// What the stores are: it decides what they can evaluate.
     pub pushdown: PushdownTarget,
@@ -136,6 +116,8 @@ pub struct PlannerVars {
     pub inline_common_tables: bool,
     /// Whether a subquery with few rows may be grouped and lead the join.
     pub subqueries_lead: bool,
+    /// Whether rows are grouped before a join wherever that is right, and not only where it is expected to pay.
+    pub groups_before_joins: bool,
     /// Whether an OR may read several indexes without a hint.
     pub index_merge: bool,
 }
@@ -153,6 +135,7 @@ impl Default for PlannerVars {
             select_limit: u64::MAX,
             inline_common_tables: false,
             subqueries_lead: true,
+            groups_before_joins: false,
             index_merge: true,
         }
     }

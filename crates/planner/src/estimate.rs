@@ -4,13 +4,13 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 
 use tidewater_expr::{EvalContext, Expr};
+use tidewater_plan::{JoinKind, ScanColumn};
 use tidewater_stats::{DEFAULT_SELECTIVITY, PSEUDO_BETWEEN_RATE, PSEUDO_EQUAL_RATE, PSEUDO_LESS_RATE};
-use tidewater_types::{Datum, deeper};
+use tidewater_types::deeper;
 
-use crate::expr_tools::{as_call, column_ids, operands, visit};
+use crate::expr_tools::{as_call, column_ids, visit};
 use crate::logical::{DataSource, Join, Logical};
-use crate::physical::{JoinKind, ScanColumn};
-use crate::ranges::{RangeColumn, derive};
+use crate::ranges::{RangeColumn, derive, is_open_like};
 
 /// So many rounds are expected of a recursion, each with as many rows as the first.
 const ROUNDS_EXPECTED: f64 = 10.0;
@@ -77,13 +77,13 @@ impl<'a> Estimator<'a> {
                     }
                 }
             }
+            Logical::WorkingTable { ndv, .. } => self.ndv.extend(ndv.iter().copied()),
             Logical::Union { children, schema } => {
                 for (position, column) in schema.iter().enumerate() {
-                    let sum = children
-                        .iter()
-                        .filter_map(|child| self.ndv.get(&child.schema().get(position)?.unique_id).copied())
-                        .sum();
-                    self.ndv.insert(column.unique_id, sum);
+                    let of = |child: &Logical| self.column_ndv(child.schema().get(position)?.unique_id);
+                    if let Some(sum) = children.iter().filter_map(of).reduce(|sum, ndv| sum + ndv) {
+                        self.ndv.insert(column.unique_id, sum);
+                    }
                 }
             }
             _ => {}
@@ -197,9 +197,12 @@ impl<'a> Estimator<'a> {
                     _ => None,
                 })
                 .collect();
-            if let Logical::DataSource(source) = side
-                && side.unique_keys().iter().any(|key| key.is_subset(&joined))
-            {
+            let keys = match side {
+                Logical::DataSource(source) => source.stats.row_count,
+                Logical::Aggregation(_) => self.rows(side),
+                _ => continue,
+            };
+            if side.unique_keys().iter().any(|key| key.is_subset(&joined)) {
                 let others: Vec<Expr> = join
                     .conditions
                     .iter()
@@ -207,7 +210,7 @@ impl<'a> Estimator<'a> {
                     .filter(|(position, _)| !equalities.iter().any(|(_, _, _, at)| at == position))
                     .map(|(_, condition)| condition.clone())
                     .collect();
-                let by_key = self.conjunction_selectivity(&others) / source.stats.row_count.max(1.0);
+                let by_key = self.conjunction_selectivity(&others) / keys.max(1.0);
                 least = least.max(by_key);
             }
         }
@@ -235,9 +238,9 @@ impl<'a> Estimator<'a> {
         };
         match (name, args) {
             ("and", _) => {
-                operands(condition, "and").into_iter().map(|operand| self.selectivity(operand)).product()
+                condition.operands("and").into_iter().map(|operand| self.selectivity(operand)).product()
             }
-            ("or", _) => any_of(&operands(condition, "or"), |operand| self.selectivity(operand)),
+            ("or", _) => any_of(&condition.operands("or"), |operand| self.selectivity(operand)),
             ("not", [arg]) => 1.0 - deeper(|| self.selectivity(arg)),
             ("eq" | "nulleq", [left, right]) => {
                 let ndv = |expr: &Expr| if column_ids(expr).is_empty() { None } else { self.expr_ndv(expr) };
@@ -377,23 +380,13 @@ fn any_of(alternatives: &[&Expr], share: impl Fn(&Expr) -> f64) -> f64 {
     1.0 - none.max(0.0).powf(alternatives.len() as f64 / looked_at.max(1) as f64)
 }
 
-/// `LIKE '%..'`: no range says anything of it.
-pub(crate) fn is_open_like(condition: &Expr) -> bool {
-    match as_call(condition) {
-        Some(("like", [_, Expr::Literal { value: Datum::Bytes(pattern), .. }, ..])) => {
-            matches!(pattern.first(), Some(b'%' | b'_'))
-        }
-        _ => false,
-    }
-}
-
 /// An OR over several columns: each alternative by the histograms.
 fn alternatives_selectivity(source: &DataSource, condition: &Expr, estimator: &Estimator<'_>) -> f64 {
     if !matches!(as_call(condition), Some(("or", _))) {
         return estimator.selectivity(condition);
     }
-    any_of(&operands(condition, "or"), |alternative| {
-        let parts: Vec<Expr> = operands(alternative, "and").into_iter().cloned().collect();
+    any_of(&condition.operands("or"), |alternative| {
+        let parts: Vec<Expr> = alternative.operands("and").into_iter().cloned().collect();
         deeper(|| source_selectivity(source, &parts, estimator))
     })
 }

@@ -3,10 +3,10 @@
 use std::fmt::Write;
 
 use tidewater_expr::{AggregateCall, AggregateMode, Expr, datum_text};
+use tidewater_plan::*;
 use tidewater_stats::KeyRange;
 use tidewater_types::{Datum, deeper};
 
-use crate::physical::*;
 use crate::ranges::Ranges;
 
 /// One row of EXPLAIN.

@@ -96,18 +96,6 @@ pub(crate) fn split_and(expr: Expr, out: &mut Vec<Expr>) {
     expr.split_into("and", out);
 }
 
-/// The operands that calls of `name` join at the top of the expression, from left to right.
-pub(crate) fn operands<'e>(expr: &'e Expr, name: &str) -> Vec<&'e Expr> {
-    let (mut found, mut left) = (Vec::new(), vec![expr]);
-    while let Some(expr) = left.pop() {
-        match as_call(expr) {
-            Some((own, args)) if own == name => left.extend(args.iter().rev()),
-            _ => found.push(expr),
-        }
-    }
-    found
-}
-
 /// The function's name and arguments.
 pub(crate) fn as_call(expr: &Expr) -> Option<(&'static str, &[Expr])> {
     match expr {
@@ -145,6 +133,30 @@ fn balanced(name: &str, mut exprs: Vec<Expr>, ctx: &EvalContext) -> Result<Expr,
     let right = exprs.split_off(exprs.len() / 2);
     let both = vec![balanced(name, exprs, ctx)?, balanced(name, right, ctx)?];
     call(name, both, ctx)
+}
+
+/// Whether it may be computed for rows that the statement would not have looked at: it gives neither errors nor warnings.
+pub(crate) fn never_fails(expr: &Expr) -> bool {
+    match (expr, as_call(expr)) {
+        (Expr::Column(_) | Expr::Literal { .. }, _) => true,
+        (_, Some(("plus" | "minus" | "mul" | "cast", args))) => {
+            let is_exact = |expr: &Expr| {
+                let field_type = expr.field_type();
+                field_type.is_integer() || field_type.code == tidewater_types::TypeCode::NewDecimal
+            };
+            // A cast that a user wrote may be too narrow, and so may a type of the most digits.
+            let own = expr.field_type();
+            let whole_digits = |of: &tidewater_types::FieldType| of.length - of.decimals.max(0);
+            own.code == tidewater_types::TypeCode::NewDecimal
+                && own.length < 65
+                && args.iter().all(|arg| {
+                    is_exact(arg)
+                        && whole_digits(&arg.field_type()) <= whole_digits(&own)
+                        && deeper(|| never_fails(arg))
+                })
+        }
+        _ => false,
+    }
 }
 
 /// An integer constant.

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use tidewater_catalog::{InfoSchemaBuilder, PartitionInfo, TableInfo};
 use tidewater_expr::{EvalContext, Expr};
 use tidewater_parser::ast;
+use tidewater_plan::PlanError;
+use tidewater_plan::{Assignment, TableSource, WriteTable};
 use tidewater_stats::PseudoStats;
 use tidewater_types::{Datum, FieldType};
 
 use crate::binder::Binder;
 use crate::context::{PlanContext, PlannerVars};
-use crate::error::PlanError;
-use crate::physical::{Assignment, TableSource, WriteTable};
 
 /// The expressions of a table's generated columns. In them a column's `index` is its offset in the table.
 pub fn generated_columns(table: &Arc<TableInfo>) -> Result<Vec<Assignment>, PlanError> {

@@ -1,6 +1,6 @@
 //! The query planner: a parsed statement, a catalog snapshot and statistics in; an immutable physical plan out.
 //!
-//! Sits above `expr`, `catalog` and `stats`, below `session`. One way in: [`plan`].
+//! Sits above `plan`, whose names it repeats, and below `session`. One way in: [`plan`].
 //! [`explain`] prints what came out.
 //!
 //! # Invariants
@@ -17,9 +17,6 @@
 //! `binder` turns names into columns and the syntax tree into a logical plan; `rules` rewrite that, one file each, in
 //! the order of one list; `optimizer` chooses access paths, join algorithms and what the store computes, and gives
 //! columns their positions. [`ranges`] turns conditions into key ranges, at planning or (for parameters) at run time.
-//!
-//! # Not here
-//! Intersections of indexes, and hints that choose the order of joins other than STRAIGHT_JOIN.
 //!
 //! # Example
 //! ```
@@ -50,7 +47,6 @@
 
 mod binder;
 mod context;
-mod error;
 mod estimate;
 mod explain;
 mod expr_tools;
@@ -58,12 +54,9 @@ mod generated;
 mod hints;
 mod logical;
 mod optimizer;
-mod partitions;
-mod physical;
 mod plan;
 mod point_plan;
 mod query_blocks;
-pub mod ranges;
 mod rules;
 mod traits;
 
@@ -72,18 +65,12 @@ use std::sync::Arc;
 use tidewater_codec::TableId;
 use tidewater_types::FieldType;
 
-pub use context::{
-    PlanContext, PlannerSettings, PlannerVars, PushdownTarget, SystemVariables, VariableScope,
-};
-pub use error::PlanError;
+pub use context::{PlanContext, PlannerSettings, PlannerVars, SystemVariables, VariableScope};
 pub use explain::{ExplainRow, explain};
 pub use generated::{constant, generated_columns, partition_values, write_table};
-pub use partitions::{Partitions, PartitionsLeft, Pruner, key_offsets};
-pub use physical::*;
 pub use plan::plan;
 pub use point_plan::point_plan;
-pub use ranges::{DynamicRanges, RangeColumn, Ranges};
-pub use tidewater_stats::KeyRange;
+pub use tidewater_plan::*;
 pub use traits::PlanTraits;
 
 /// A planned statement.

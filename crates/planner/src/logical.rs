@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tidewater_expr::{AggregateCall, ColumnRef, Expr, TableFunction, WindowCall};
+use tidewater_plan::{JoinKind, LockWait, ScanColumn, SortItem, TableSource};
 use tidewater_stats::TableStats;
 use tidewater_types::{TypeFlags, deeper};
 
 use crate::expr_tools::{column_ids, same};
 use crate::hints::{AccessHints, SubqueryHint};
-use crate::physical::{JoinKind, LockWait, ScanColumn, SortItem, TableSource};
 
 /// More keys than this are not followed through joins.
 const KEYS_MAX: usize = 16;
@@ -67,6 +67,8 @@ pub(crate) enum Logical {
         rows: f64,
         /// Sets of columns whose values no two rows share.
         keys: Vec<BTreeSet<u64>>,
+        /// Distinct values by column id, as far as they are known.
+        ndv: Vec<(u64, f64)>,
     },
     /// WITH, of whose tables several places read some.
     With(Box<With>),
@@ -104,6 +106,8 @@ pub(crate) struct DataSource {
     pub hints: AccessHints,
     /// The current transaction wrote to it.
     pub dirty: bool,
+    /// TABLESAMPLE: only the first stored row of each region is read.
+    pub is_sample: bool,
     /// Its statistics.
     pub stats: Arc<TableStats>,
     /// A locking read that finds its row by key may lock at once.
@@ -262,12 +266,13 @@ impl Logical {
             }
             Self::Expand(expand) => Self::Expand(expand.clone()),
             Self::Recursion(recursion) => Self::Recursion(recursion.clone()),
-            Self::WorkingTable { table, schema, positions, rows, keys } => Self::WorkingTable {
+            Self::WorkingTable { table, schema, positions, rows, keys, ndv } => Self::WorkingTable {
                 table: *table,
                 schema: schema.clone(),
                 positions: positions.clone(),
                 rows: *rows,
                 keys: keys.clone(),
+                ndv: ndv.clone(),
             },
             Self::With(with) => Self::With(with.clone()),
             Self::Generate(generate) => Self::Generate(generate.clone()),

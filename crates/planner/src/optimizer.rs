@@ -13,6 +13,7 @@ mod aggregation;
 mod computed;
 mod cost;
 mod fulltext;
+mod index_intersection;
 mod index_join;
 mod index_merge;
 mod join;
@@ -28,13 +29,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use tidewater_expr::{AggregateCall, AggregateFunction, ColumnRef, EvalContext, Expr, pushdown};
+use tidewater_plan::{self as physical, *};
 use tidewater_types::{Datum, deeper};
 
 use crate::PlanError;
 use crate::estimate::Estimator;
 use crate::expr_tools::visit;
 use crate::logical::{self, Expand, Logical, Recursion};
-use crate::physical::{self, *};
 use crate::{PlannerVars, PushdownTarget};
 
 use memo::Memo;
@@ -173,9 +174,14 @@ impl<'a> Optimizer<'a> {
 
     fn search(&mut self, plan: &Logical, order: &Order) -> Result<Task, PlanError> {
         match plan {
+            Logical::DataSource(source) if source.is_sample => {
+                let task = self.sample(source)?;
+                self.enforce(task, order)
+            }
             Logical::DataSource(source) => {
                 let single = self.best_access(source, order)?;
-                self.or_index_merge(source, order, single)
+                let best = self.or_intersection(source, order, single)?;
+                self.or_index_merge(source, order, best)
             }
             Logical::Selection { child, conditions } => {
                 let rows = self.estimator.rows(plan);

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use tidewater_expr::{ColumnRef, Expr};
 use tidewater_parser::ast;
+use tidewater_plan::*;
 use tidewater_types::deeper;
 
 use crate::binder::{Binder, Bound, BoundDml, BoundSource, DmlKind, WriteTarget};
 use crate::logical::Logical;
 use crate::optimizer::{Optimizer, base, bind_all, handle_positions, internal};
-use crate::physical::*;
 use crate::rules::{RuleContext, rewrite};
 use crate::{Plan, PlanContext, PlanError};
 

@@ -1,8 +1,8 @@
 //! Plans that read or change one row.
 
 use tidewater_parser::ast;
+use tidewater_plan::PhysicalPlan;
 
-use crate::physical::PhysicalPlan;
 use crate::{Plan, PlanContext, PlanError};
 
 /// The statement's [`plan`](crate::plan) if it reads, locks, updates or deletes at most one row, found by all columns

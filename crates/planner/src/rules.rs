@@ -12,9 +12,11 @@ mod join_by_range;
 mod outer_to_anti;
 mod outer_to_inner;
 mod prune_columns;
+mod push_down_aggregation;
 mod push_down_filter;
 mod push_down_limit;
 mod reorder_joins;
+mod restrict_shared_tables;
 mod semi_to_inner;
 mod simplify;
 mod split_distinct;
@@ -51,6 +53,7 @@ pub(crate) const RULES: &[Rule] = &[
     ("decorrelate", decorrelate::apply),
     ("eliminate_aggregation", eliminate_aggregation::apply),
     ("push_down_filter", push_down_filter::apply),
+    ("restrict_shared_tables", restrict_shared_tables::apply),
     ("outer_to_anti", outer_to_anti::apply),
     ("eliminate_max_min", eliminate_max_min::apply),
     ("prune_columns", prune_columns::apply),
@@ -63,6 +66,7 @@ pub(crate) const RULES: &[Rule] = &[
     ("prune_columns", prune_columns::apply),
     ("split_distinct", split_distinct::apply),
     ("eliminate_projection", eliminate_projection::apply),
+    ("push_down_aggregation", push_down_aggregation::apply),
 ];
 
 /// Runs all rules.

@@ -2,9 +2,8 @@
 
 use tidewater_codec::TableId;
 use tidewater_expr::{Expr, TableFunction};
+use tidewater_plan::{PhysicalPlan, PointAccess, TableSource};
 use tidewater_types::deeper;
-
-use crate::physical::{PhysicalPlan, PointAccess, TableSource};
 
 /// Facts about a whole plan, by which a session chooses its snapshot, its locks and the thread to run it on.
 #[derive(Clone, Debug, Default)]

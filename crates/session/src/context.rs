@@ -162,6 +162,7 @@ impl Session {
             pushdown: self.db.options.protocol.target,
             inline_common_tables: self.vars.by_name("tidb_opt_force_inline_cte") == "ON",
             subqueries_lead: self.vars.by_name("tidb_opt_insubq_to_join_and_agg") == "ON",
+            groups_before_joins: self.vars.by_name("tidb_opt_agg_push_down") == "ON",
             index_merge: self.vars.by_name("tidb_enable_index_merge") == "ON",
             ..PlannerVars::default()
         }

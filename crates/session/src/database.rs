@@ -168,6 +168,7 @@ impl Database {
             crate::gc::spawn_claims(self);
             crate::programs::spawn_scheduler(self);
             crate::ttl::spawn(self);
+            crate::placement::spawn(self);
             if let Some(compute) = &self.options.compute {
                 crate::auto_analyze::spawn(self, compute);
             }

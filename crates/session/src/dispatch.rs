@@ -299,6 +299,8 @@ impl Session {
             Statement::DropBinding(drop) => on_heap(|| self.drop_binding(drop)).await?,
             Statement::SetBinding(set) => on_heap(|| self.set_binding(set)).await?,
             Statement::AlterStats(alter) => on_heap(|| self.alter_stats(alter)).await?,
+            Statement::LoadStats(file) => return self.ask_for_stats(file).map(StatementResult::LocalInfile),
+            Statement::ChangePolicy(change) => on_heap(|| self.change_policy(change, sql)).await?,
             Statement::Shutdown => {
                 self.require_admin("SHUTDOWN")?;
                 return Err(unsupported("SHUTDOWN"));

@@ -371,11 +371,11 @@ impl Session {
         let snapshot = open.writer_snapshot();
         let mut builder = self.builder(&planned.plan, snapshot, &planned.schema, context);
         let changes = matches!(&*planned.plan.root, PhysicalPlan::Update(_) | PhysicalPlan::Delete(_));
-        builder.read.lock_points = changes.then_some(LockWait::Default);
-        let mut locks_at_once = builder.lock_at_once();
+        builder.leaves.read.lock_points = changes.then_some(LockWait::Default);
+        let mut locks_at_once = builder.leaves.lock_at_once();
         let mut calls = Calls::of(&mut builder, planned, Host::Writer);
         let operator = builder.build(plan)?;
-        let memory = builder.read.exec.memory.child("rows to write").reservation();
+        let memory = builder.leaves.read.exec.memory.child("rows to write").reservation();
         let mut reading = std::pin::pin!(all_rows(operator, memory));
         let rows = loop {
             tokio::select! {
@@ -390,7 +390,7 @@ impl Session {
                 }
             }
         };
-        let mut noted = builder.locks.take();
+        let mut noted = builder.leaves.locks.take();
         // Each locking clause says for itself how long to wait.
         while let Some(wait) = noted.first().map(|(_, wait)| *wait) {
             let (own, others): (Vec<_>, Vec<_>) = noted.into_iter().partition(|(_, other)| *other == wait);
@@ -544,11 +544,11 @@ impl Session {
 }
 
 /// Whether foreign keys may have the statement look at other rows, which it has to see as they are now.
-fn has_relatives(planned: &Planned) -> bool {
+pub(crate) fn has_relatives(planned: &Planned) -> bool {
     planned.tables().any(|table| writer::has_relatives(&planned.schema, table.id))
 }
 
-fn runs_programs(planned: &Planned) -> bool {
+pub(crate) fn runs_programs(planned: &Planned) -> bool {
     planned.plan.traits.calls_functions || planned.tables().any(|table| !table.triggers.is_empty())
 }
 

@@ -1,4 +1,4 @@
-//! `LOAD DATA LOCAL INFILE`: the file comes from the client, through the server, in pieces.
+//! `LOAD DATA LOCAL INFILE` and `LOAD STATS`: the file comes from the client, through the server, in pieces.
 
 use crate::load_data::Loader;
 
@@ -8,7 +8,14 @@ use crate::load_data::Loader;
 /// still read the client's packets to the end, and then sends the error.
 pub struct LocalInfile {
     pub(crate) file_name: String,
-    pub(crate) loader: Box<Loader>,
+    pub(crate) destination: Destination,
+}
+
+/// What takes the pieces of a file.
+pub(crate) enum Destination {
+    Rows(Box<Loader>),
+    /// The file so far.
+    Statistics(Vec<u8>),
 }
 
 impl std::fmt::Debug for LocalInfile {

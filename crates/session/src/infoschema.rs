@@ -114,6 +114,7 @@ pub(crate) fn rows(source: &Source, table: &TableInfo) -> Vec<Row> {
     match table.name.lower() {
         "schemata" => catalog_tables::schemata(source),
         "tables" => catalog_tables::tables(source),
+        "placement_policies" => catalog_tables::placement_policies(source),
         "sequences" => catalog_tables::sequences(source),
         "st_geometry_columns" => columns::geometry_columns(source),
         "column_privileges" => source.privileges.column_privilege_rows(),

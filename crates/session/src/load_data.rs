@@ -4,6 +4,7 @@
 //! every batch is a transaction of its own (MySQL would take one for the whole file); within a transaction all rows
 //! belong to that.
 
+mod batches;
 mod decoder;
 mod first_look;
 mod format;
@@ -12,20 +13,20 @@ use std::io::Read;
 use std::sync::Arc;
 
 use tidewater_parser::ast::{self, Expr, LoadConflict, LoadData, LoadTarget};
-use tidewater_planner::{self as planner, InsertSource, PhysicalPlan};
-use tidewater_txn::{LockOptions, Remedy};
+use tidewater_planner as planner;
 use tidewater_types::{Charset, Datum, ErrorCode, FieldType, SqlError};
 
 use crate::context::Statement;
-use crate::dml::{Counts, DmlError, OnDuplicate};
-use crate::error::{from_txn, sql_error, unsupported};
-use crate::infile::LocalInfile;
+use crate::dml::{Counts, has_relatives, runs_programs};
+use crate::error::{sql_error, unsupported};
+use crate::infile::{Destination, LocalInfile};
 use crate::prepared::Parameter;
 use crate::privileges::Rights;
 use crate::query::Planned;
 use crate::result::{OkResult, StatementResult};
 use crate::session::Session;
 
+use batches::Committing;
 use decoder::Decoder;
 use format::LineFormat;
 
@@ -37,8 +38,6 @@ const ONE_PHASE_BYTES: usize = 512 << 10;
 
 /// Bytes read from a file on the server at a time.
 const READ_BYTES: usize = 1 << 20;
-/// Times a batch that met another transaction is run again.
-const TRIES_MAX: u32 = 32;
 
 /// Parses the file's bytes and writes rows.
 pub(crate) struct Loader {
@@ -56,6 +55,9 @@ pub(crate) struct Loader {
     row_bytes: usize,
     /// Whether rows have index entries, which lie in other regions.
     is_indexed: bool,
+    /// Whether a row can be made without a look at others: the table has no triggers and no foreign keys.
+    has_lone_rows: bool,
+    committing: Option<Committing>,
     statement: ast::Statement,
     /// How many fields a line should have.
     fields: usize,
@@ -79,14 +81,12 @@ impl Session {
         self.refuse_writes_in_stale_read()?;
         let mut loader = self.loader(load)?;
         if load.local {
-            if self.db.global_variable("local_infile").as_deref() != Some("ON") || !self.options.local_files {
-                return Err(sql_error(
-                    ErrorCode::NotAllowedCommand,
-                    "Loading local data is disabled; this must be enabled on both the client and server sides",
-                ));
-            }
-            let loader = Box::new(loader);
-            return Ok(StatementResult::LocalInfile(LocalInfile { file_name: load.path.clone(), loader }));
+            self.check_local_files()?;
+            let destination = Destination::Rows(Box::new(loader));
+            return Ok(StatementResult::LocalInfile(LocalInfile {
+                file_name: load.path.clone(),
+                destination,
+            }));
         }
         self.privileges().check_global(Rights::FILE, "FILE")?;
         let unreadable = |error: std::io::Error| {
@@ -103,6 +103,17 @@ impl Session {
             self.load_feed(&mut loader, &piece[..read]).await?;
         }
         Ok(StatementResult::Ok(self.load_finish(loader).await?))
+    }
+
+    /// Refuses to ask the client for a file, unless both sides allow it.
+    pub(crate) fn check_local_files(&self) -> Result<(), SqlError> {
+        if self.db.global_variable("local_infile").as_deref() == Some("ON") && self.options.local_files {
+            return Ok(());
+        }
+        Err(sql_error(
+            ErrorCode::NotAllowedCommand,
+            "Loading local data is disabled; this must be enabled on both the client and server sides",
+        ))
     }
 
     fn loader(&mut self, load: &LoadData) -> Result<Loader, SqlError> {
@@ -161,6 +172,8 @@ impl Session {
             rows: Vec::new(),
             row_bytes: 0,
             is_indexed: table.indices.len() > usize::from(table.is_common_handle),
+            has_lone_rows: false,
+            committing: None,
             statement,
             fields: targets.len(),
             plain,
@@ -182,7 +195,9 @@ impl Session {
         shape.param_types = vec![FieldType::string(); loader.fields].into();
         shape.eval.params = vec![Datum::Null; loader.fields].into();
         let statement = std::mem::replace(&mut loader.statement, ast::Statement::Empty);
-        self.plan_insert(&statement, &shape)?;
+        let planned = self.plan_insert(&statement, &shape)?;
+        loader.has_lone_rows =
+            !has_relatives(&planned) && !runs_programs(&planned) && !table.id.is_temporary();
         loader.statement = statement;
         Ok(loader)
     }
@@ -262,6 +277,7 @@ impl Session {
         }
         self.feed(&mut loader, &[], true).await?;
         self.flush(&mut loader).await?;
+        self.finish_batches(&mut loader).await?;
         let mut ok = self.ok();
         ok.affected_rows = loader.affected;
         ok.info = format!(
@@ -273,164 +289,17 @@ impl Session {
         );
         Ok(ok)
     }
-
-    /// Writes the rows read so far.
-    async fn flush(&mut self, loader: &mut Loader) -> Result<(), SqlError> {
-        if loader.rows.is_empty() {
-            return Ok(());
-        }
-        let mut tries = 0;
-        let warned = self.warnings.shared().count();
-        let counts = loop {
-            self.warnings.shared().rewind(warned);
-            let autocommit = !self.locks_reads();
-            loader.met_duplicate |= !autocommit;
-            let open = self.open_transaction().await?;
-            if open.is_pessimistic() {
-                open.txn.refresh_for_update_ts().await.map_err(|error| from_txn(&error))?;
-            }
-            let error = match self.write_batch(loader).await {
-                Ok(counts) if !autocommit => break counts,
-                Ok(counts) => {
-                    let Some(mut open) = self.txn.take() else { break counts };
-                    match self.commit(&mut open).await {
-                        Ok(()) => break counts,
-                        Err(error) if error.remedy() == Remedy::RestartTransaction && tries < TRIES_MAX => {
-                            tries += 1;
-                            continue;
-                        }
-                        // The key was there, or another transaction brought it meanwhile: look, or look again.
-                        Err(tidewater_txn::TxnError::KeyExists { .. })
-                            if loader.on_duplicate != LoadConflict::Error && tries < TRIES_MAX =>
-                        {
-                            loader.met_duplicate = true;
-                            tries += 1;
-                            continue;
-                        }
-                        Err(error) => return Err(self.commit_error(&open, error)),
-                    }
-                }
-                Err(error) => error,
-            };
-            if autocommit {
-                let open = self.txn.take();
-                if let Some(mut open) = open {
-                    if let Err(error) = open.txn.rollback().await {
-                        tracing::debug!(%error, "rollback");
-                    }
-                    let is_changing =
-                        matches!(&error, DmlError::Txn(tidewater_txn::TxnError::CommitRefused { .. }));
-                    if is_changing && tries < TRIES_MAX {
-                        self.until_writable(&open).await?;
-                        tries += 1;
-                        continue;
-                    }
-                }
-            }
-            if !autocommit && error.may_retry(false) && tries < TRIES_MAX {
-                tries += 1;
-                continue;
-            }
-            if matches!(error, DmlError::Constraint(_)) && loader.presumes_new_keys() {
-                loader.met_duplicate = true;
-                continue;
-            }
-            return Err(self.reported(None, error));
-        };
-        loader.records += loader.rows.len() as u64;
-        loader.affected += counts.affected;
-        match loader.on_duplicate {
-            LoadConflict::Replace => loader.deleted += counts.duplicates,
-            LoadConflict::Ignore | LoadConflict::Error => loader.duplicates += counts.duplicates,
-        }
-        loader.rows.clear();
-        loader.row_bytes = 0;
-        Ok(())
-    }
-
-    async fn write_batch(&mut self, loader: &Loader) -> Result<Counts, DmlError> {
-        let context = self.load_context(loader);
-        let planned = self.plan_insert(&loader.statement, &context)?;
-        let PhysicalPlan::Insert(node) = &*planned.plan.root else {
-            return Err(sql_error(ErrorCode::UnknownError, "LOAD DATA has no plan").into());
-        };
-        let InsertSource::Values(exprs) = &node.source else {
-            return Err(sql_error(ErrorCode::UnknownError, "LOAD DATA has no values").into());
-        };
-        let mode = match loader.on_duplicate {
-            _ if loader.presumes_new_keys() => OnDuplicate::Fail,
-            LoadConflict::Error => OnDuplicate::Fail,
-            LoadConflict::Ignore => OnDuplicate::Skip,
-            LoadConflict::Replace => OnDuplicate::Replace,
-        };
-        self.enter_tables_of(&planned.plan).await?;
-        let mut target = self.insert_target(&node.table, &context, mode)?;
-        let mut rows = Vec::with_capacity(loader.rows.len());
-        for (index, fields) in loader.rows.iter().enumerate() {
-            let line = loader.records + index as u64 + 1;
-            self.check_width(loader, fields.len(), line, &context)?;
-            let given = fields.len().min(loader.fields);
-            let row = if loader.plain {
-                // Columns without a field take their defaults.
-                let columns = &node.columns[..given.min(node.columns.len())];
-                target.row_of_fields(columns, &fields[..given], line)?
-            } else {
-                let mut values = fields[..given].to_vec();
-                values.resize(loader.fields, Datum::Null);
-                target.maker.eval.params = values.into();
-                target.row_of_exprs(&node.columns, &exprs[0], true)?
-            };
-            rows.push(row);
-        }
-        self.check_writer()?;
-        // A batch that fails undoes itself, and nothing before it.
-        let Some(stage) = self.txn.as_mut().map(|open| open.txn.savepoint()) else {
-            return Ok(target.counts);
-        };
-        let mut result = self.insert_rows(&mut target, rows).await;
-        let Some(open) = &mut self.txn else { return Ok(target.counts) };
-        if result.is_ok() {
-            let locked = open.txn.lock_written_since(stage, LockOptions::default());
-            result = self.process.unless_killed(locked).await.map(drop);
-        }
-        match result {
-            Ok(()) => {
-                open.txn.release(stage);
-                Ok(target.counts)
-            }
-            Err(error) => {
-                open.txn.rollback_to(stage);
-                Err(error)
-            }
-        }
-    }
-
-    fn check_width(
-        &self,
-        loader: &Loader,
-        width: usize,
-        line: u64,
-        context: &Statement,
-    ) -> Result<(), DmlError> {
-        let (code, message) = if width < loader.fields {
-            (ErrorCode::WarnTooFewRecords, format!("Row {line} doesn't contain data for all columns"))
-        } else if width > loader.fields {
-            (
-                ErrorCode::WarnTooManyRecords,
-                format!("Row {line} was truncated; it contained more data than there were input columns"),
-            )
-        } else {
-            return Ok(());
-        };
-        if !loader.forgiving && context.eval.sql_mode.is_strict() {
-            return Err(sql_error(code, message).into());
-        }
-        context.eval.warn(code.number(), message);
-        Ok(())
-    }
 }
 
 impl Loader {
+    fn count(&mut self, counts: &Counts) {
+        self.affected += counts.affected;
+        match self.on_duplicate {
+            LoadConflict::Replace => self.deleted += counts.duplicates,
+            LoadConflict::Ignore | LoadConflict::Error => self.duplicates += counts.duplicates,
+        }
+    }
+
     fn is_batch_full(&self) -> bool {
         if self.is_indexed || self.records == 0 {
             return self.rows.len() >= BATCH_ROWS;

@@ -70,21 +70,6 @@ impl fmt::Display for MemoryLimit {
     }
 }
 
-/// The memory that this process may use: the machine's, or less where its control group says so.
-pub(crate) fn total_bytes() -> Option<u64> {
-    let read = |path: &str| std::fs::read_to_string(path).ok();
-    let machine = read("/proc/meminfo").and_then(|text| {
-        let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-        Some(line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()? * 1024)
-    });
-    // Within a container its own group is at the root of the mount; `max` is no number.
-    let group = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"]
-        .into_iter()
-        .filter_map(|path| read(path)?.trim().parse::<u64>().ok())
-        .min();
-    machine.into_iter().chain(group).min()
-}
-
 /// The memory that this process has from the system now, without what files share with the page cache.
 pub(crate) fn resident_bytes() -> Option<u64> {
     let text = std::fs::read_to_string("/proc/self/status").ok()?;
@@ -111,7 +96,8 @@ mod tests {
 
     #[test]
     fn the_system_tells_what_there_is() {
-        let (total, resident) = (total_bytes().expect("Linux"), resident_bytes().expect("Linux"));
+        let (total, resident) =
+            (tidewater_types::machine::memory_bytes().expect("Linux"), resident_bytes().expect("Linux"));
         assert!(resident > 0 && resident < total, "{resident} of {total}");
     }
 }

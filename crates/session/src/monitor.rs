@@ -16,9 +16,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tidewater_executor::MemoryTracker;
+use tidewater_types::machine;
 
 use crate::database::Database;
-use crate::memory_limit::{MemoryLimit, resident_bytes, total_bytes};
+use crate::memory_limit::{MemoryLimit, resident_bytes};
 use crate::processes::Process;
 
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -91,7 +92,7 @@ impl Database {
             victim.looks += 1;
         }
         let limit = MemoryLimit::parse(values.by_name("tidb_server_memory_limit"))
-            .and_then(|limit| limit.bytes(total_bytes()));
+            .and_then(|limit| limit.bytes(machine::memory_bytes()));
         let (Some(limit), Some(resident)) = (limit, resident_bytes()) else {
             self.memory.set_quota(u64::MAX);
             return;

@@ -1,6 +1,5 @@
 //! Queries: plan, build operators, stream.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::FutureExt;
@@ -9,7 +8,7 @@ use tidewater_catalog::{InfoSchema, TableInfo};
 use tidewater_chunk::Chunk;
 use tidewater_codec::TableId;
 use tidewater_distsql::ReadContext;
-use tidewater_executor::{BoxedOperator, ExecError, TimeSliced};
+use tidewater_executor::{BoxedOperator, ExecError, TimeSliced, Workers};
 
 use tidewater_parser::ast::{self, SelectInto, Target};
 use tidewater_planner::{self as planner, PhysicalPlan, Plan};
@@ -17,13 +16,14 @@ use tidewater_txn::Snapshot;
 use tidewater_types::{Datum, ErrorCode, Failure, FieldType, Remedy, SqlError};
 use tokio::sync::mpsc;
 
-use crate::build::{Builder, Level, LockList, VirtualRows, Workers};
 use crate::context::{Arguments, Statement};
 use crate::dispatch::on_heap;
 use crate::error::{SCHEMA_CHANGED, from_exec, from_expr, from_plan, sql_error, tidb_error};
 use crate::infoschema::{self, Row, Source as VirtualSource};
+use crate::leaves::{Builder, StatementLeaves, VirtualRows};
 use crate::prepared::Parameter;
 use crate::result::{RecordSet, ResultField, Source, StatementResult};
+use crate::row_locks::LockList;
 use crate::session::Session;
 use crate::transaction::{NextTransaction, Reads};
 
@@ -211,7 +211,7 @@ impl Session {
         let snapshot = self.read_snapshot(reads(&plan)).await?;
         self.check_schema(planned, snapshot.ts()).await?;
         let mut builder = self.builder(&plan, snapshot, &planned.schema, context);
-        builder.read.work = planned.watch.as_ref().map(|watch| Arc::clone(&watch.work));
+        builder.leaves.read.work = planned.watch.as_ref().map(|watch| Arc::clone(&watch.work));
         let mut operator = builder.build(&plan.root).map_err(from_exec)?;
         if single_key && self.db.ddl().is_one_of_several() {
             // It may have waited for a leader while others changed the table, and reads what is newest.
@@ -227,7 +227,12 @@ impl Session {
         let source = match (&self.db.options.compute, heavy) {
             (Some(compute), true) => {
                 let (sender, receiver) = mpsc::channel(CHUNKS_AHEAD);
-                compute.spawn(TimeSliced::new(Box::pin(drive(operator, sender))));
+                let mut rows = Box::pin(drive(operator, sender));
+                // What a range of parameters holds was a guess, and mostly it is so little that one turn will do.
+                let is_guess = !context.eval.params.is_empty() && !plan.traits.may_wait;
+                if !is_guess || futures::poll!(&mut rows).is_pending() {
+                    compute.spawn(TimeSliced::new(rows));
+                }
                 Source::Task(receiver)
             }
             _ => {
@@ -279,16 +284,7 @@ impl Session {
             });
             provider
         });
-        Builder {
-            read,
-            virtual_rows,
-            locks,
-            calls: None,
-            stats: None,
-            working_tables: BTreeMap::new(),
-            workers: self.workers(),
-            level: Level::default(),
-        }
+        Builder::new(StatementLeaves { read, virtual_rows, locks, calls: None }, self.workers())
     }
 
     /// No more than there are threads to compute on: with one, tasks would only take turns.
@@ -353,7 +349,7 @@ impl Session {
         let snapshot = self.db.client().snapshot(Snapshot::LATEST);
         let mut builder = self.builder(&plan, snapshot, &schema, &context);
         let rows = Arc::new(rows);
-        builder.virtual_rows = Some(Arc::new(move |_| ready(Ok(rows.as_ref().clone())).boxed()));
+        builder.leaves.virtual_rows = Some(Arc::new(move |_| ready(Ok(rows.as_ref().clone())).boxed()));
         let mut operator = builder.build(&plan.root).map_err(from_exec)?;
         let types = plan.root.field_types();
         let chunks = tidewater_executor::collect(&mut *operator).await.map_err(from_exec)?;

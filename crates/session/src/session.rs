@@ -18,7 +18,7 @@ use crate::batch::Batch;
 use crate::bindings::Bindings;
 use crate::database::Database;
 use crate::error::{no_database, no_such_table, sql_error, unknown_database};
-use crate::infile::LocalInfile;
+use crate::infile::{Destination, LocalInfile};
 use crate::plan_cache::PlanCache;
 use crate::prepared::{Parameter, PreparedStatements};
 use crate::privileges::{AccountName, Privileges, Rights};
@@ -275,13 +275,21 @@ impl Session {
         infile: &'a mut LocalInfile,
         data: Bytes,
     ) -> BoxFuture<'a, Result<(), SqlError>> {
-        Box::pin(async move { self.load_feed(&mut infile.loader, &data).await })
+        Box::pin(async move {
+            match &mut infile.destination {
+                Destination::Rows(loader) => self.load_feed(loader, &data).await,
+                Destination::Statistics(json) => crate::statements::append_stats(json, &data),
+            }
+        })
     }
 
     /// Ends a `LOAD DATA LOCAL`.
     pub fn infile_finish(&mut self, infile: LocalInfile) -> BoxFuture<'_, Result<OkResult, SqlError>> {
         Box::pin(async move {
-            let result = self.load_finish(*infile.loader).await;
+            let result = match infile.destination {
+                Destination::Rows(loader) => self.load_finish(*loader).await,
+                Destination::Statistics(json) => self.load_stats(json).await,
+            };
             self.after_statement(result.as_ref().err());
             result
         })

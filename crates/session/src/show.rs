@@ -2,6 +2,7 @@
 
 mod catalog;
 mod columns;
+mod placement;
 mod programs;
 mod server;
 mod stats;
@@ -73,9 +74,7 @@ pub(crate) async fn compute(
         ShowKind::CreateTrigger(name) => programs::create(session, source, ProgramKind::Trigger, name),
         ShowKind::CreateEvent(name) => programs::create(session, source, ProgramKind::Event, name),
         ShowKind::CreateSequence(name) => catalog::create_sequence(session, name),
-        ShowKind::CreatePlacementPolicy(name) => {
-            Err(crate::error::unsupported(&format!("SHOW CREATE PLACEMENT POLICY {}", name.as_str())))
-        }
+        ShowKind::CreatePlacementPolicy(name) => placement::create(source, name),
         ShowKind::Variables { scope } => Ok(server::variables(session, source, *scope)),
         ShowKind::Status { .. } => Ok(server::status(source)),
         ShowKind::Warnings { limit } => server::warnings(session, limit.as_ref(), false),
@@ -118,7 +117,12 @@ pub(crate) async fn compute(
         }
         ShowKind::Stats(what) => stats::stats(session, source, what),
         ShowKind::Config => Ok(Table::empty(&["Type", "Instance", "Name", "Value"])),
-        ShowKind::Placement => Ok(Table::empty(&["Target", "Placement", "Scheduling_State"])),
+        ShowKind::Placement => placement::all(session, source).await,
+        ShowKind::PlacementLabels => placement::labels(session, source).await,
+        ShowKind::PlacementOfDatabase(name) => placement::of_database(session, source, name).await,
+        ShowKind::PlacementOfTable { table, partition } => {
+            placement::of_table(session, source, table, partition.as_ref()).await
+        }
         ShowKind::Bindings { scope } => Ok(session.show_bindings(*scope)),
     }
 }

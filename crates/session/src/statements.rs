@@ -8,6 +8,7 @@ mod check;
 mod explain;
 mod grants;
 mod kill;
+mod load_stats;
 mod locks;
 mod password_history;
 mod prepare;
@@ -23,5 +24,6 @@ mod transactions;
 mod use_database;
 mod users;
 
+pub(crate) use load_stats::append_stats;
 pub(crate) use show::{rows_of, run_show};
 pub(crate) use users::quoted;

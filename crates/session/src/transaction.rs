@@ -110,6 +110,27 @@ const WRITE_BYTES: usize = 256;
 const LONG_COMMIT_KEYS: usize = 4096;
 
 impl OpenTransaction {
+    /// [`Session::commit`] for a task that has no session.
+    pub(crate) async fn commit(
+        &mut self,
+        db: &Arc<Database>,
+        process: &Arc<Process>,
+    ) -> Result<(), TxnError> {
+        if self.txn.is_readonly() {
+            self.txn.keep_own_rows();
+            return self.txn.rollback().await;
+        }
+        let gate =
+            SchemaGate { db: Arc::clone(db), touched: self.touched.clone(), process: Arc::clone(process) };
+        self.txn.set_commit_gate(Arc::new(gate));
+        if self.txn.buffer().len() > LONG_COMMIT_KEYS {
+            begin_long_computation();
+        }
+        self.txn.commit().await?;
+        db.stats().count_modified(&self.modified);
+        Ok(())
+    }
+
     /// Charges the session for what the transaction has written by now.
     pub(crate) fn charge_writes(&mut self) -> Result<(), ExecError> {
         let buffer = self.txn.buffer();
@@ -534,22 +555,7 @@ impl Session {
 
     /// Commits a transaction, unless the schema has changed under it.
     pub(crate) async fn commit(&self, open: &mut OpenTransaction) -> Result<(), TxnError> {
-        if open.txn.is_readonly() {
-            open.txn.keep_own_rows();
-            return open.txn.rollback().await;
-        }
-        let gate = SchemaGate {
-            db: Arc::clone(&self.db),
-            touched: open.touched.clone(),
-            process: Arc::clone(&self.process),
-        };
-        open.txn.set_commit_gate(Arc::new(gate));
-        if open.txn.buffer().len() > LONG_COMMIT_KEYS {
-            begin_long_computation();
-        }
-        open.txn.commit().await?;
-        self.db.stats().count_modified(&open.modified);
-        Ok(())
+        open.commit(&self.db, &self.process).await
     }
 
     /// The error of a commit, with duplicates told in values.

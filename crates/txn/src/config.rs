@@ -69,6 +69,9 @@ pub struct Patience {
 pub enum OnePhaseCommit {
     /// When all writes go to one region in one request.
     WhenPossible,
+    /// Whatever regions the writes go to, up to sixteen times the size of a request. Only for a lone
+    /// store of ours without replicas, where one batch of the engine is atomic.
+    AcrossRegions,
     /// Always two phases; for tests and comparisons.
     Never,
 }

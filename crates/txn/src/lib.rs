@@ -97,6 +97,7 @@ mod stores;
 mod transaction;
 mod wire_keys;
 
+pub use backdate::ReservedMoment;
 pub use backoff::Pause;
 pub use buffer::{Locking, Presumption, Stage, Write, WriteBuffer, WrittenValues};
 pub use client::{RegionTask, TxnClient};

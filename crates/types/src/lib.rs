@@ -47,6 +47,7 @@ mod geometry;
 mod human;
 mod interval;
 mod json;
+pub mod machine;
 pub mod number;
 mod recursion;
 mod sql_mode;

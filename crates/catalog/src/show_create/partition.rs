@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::{escape, quote_identifier};
+use super::{escape, placement, quote_identifier};
 use crate::{CiName, PartitionDefinition, PartitionInfo, PartitionMethod};
 
 /// The clause on lines of its own.
@@ -30,10 +30,9 @@ pub(super) fn clause(info: &PartitionInfo, quote: char) -> String {
 
 /// Whether `PARTITIONS n` makes the same definitions.
 fn has_usual_names(info: &PartitionInfo) -> bool {
-    info.definitions
-        .iter()
-        .enumerate()
-        .all(|(number, own)| own.comment.is_empty() && own.name.as_str() == format!("p{number}"))
+    info.definitions.iter().enumerate().all(|(number, own)| {
+        own.comment.is_empty() && own.placement_policy.is_none() && own.name.as_str() == format!("p{number}")
+    })
 }
 
 fn line(method: PartitionMethod, definition: &PartitionDefinition, quote: char) -> String {
@@ -53,7 +52,7 @@ fn line(method: PartitionMethod, definition: &PartitionDefinition, quote: char) 
     if !definition.comment.is_empty() {
         let _ = write!(text, " COMMENT '{}'", escape(definition.comment.as_bytes()));
     }
-    text
+    text + &placement(definition.placement_policy.as_ref(), quote)
 }
 
 /// The values of a LIST partition, rows in parentheses.

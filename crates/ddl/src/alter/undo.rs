@@ -65,6 +65,8 @@ impl Planner<'_> {
             JobKind::CreateDatabase { .. }
             | JobKind::DropDatabase
             | JobKind::AlterDatabase { .. }
+            | JobKind::PlaceDatabase { .. }
+            | JobKind::ChangePolicy { .. }
             | JobKind::CreateTable { .. }
             | JobKind::CreateView { .. }
             | JobKind::RebuildTable { .. }

@@ -332,6 +332,8 @@ fn named(ctx: &DefineContext<'_>, definition: &PartitionDef) -> Result<Partition
                 return Err(refuse(ErrorCode::TooLongTablePartitionComment, &[&name, &COMMENT_LENGTH_MAX]));
             }
             made.comment.clone_from(comment);
+        } else if let TableOption::PlacementPolicy(name) = option {
+            made.placement_policy = tidewater_catalog::named_policy(name);
         }
     }
     if !definition.subpartitions.is_empty() {

@@ -251,13 +251,15 @@ fn apply_options(table: &mut TableInfo, options: &[TableOption]) {
                 table.auto_inc_id = i64::try_from(*next).unwrap_or(i64::MAX)
             }
             TableOption::AutoIdCache(size) => table.auto_id_cache = i64::try_from(*size).unwrap_or(0),
+            TableOption::PlacementPolicy(name) => {
+                table.placement_policy = tidewater_catalog::named_policy(name)
+            }
             TableOption::Comment(comment) => table.comment.clone_from(comment),
             TableOption::Engine(_)
             | TableOption::Charset(_)
             | TableOption::Collate(_)
             | TableOption::RowFormat(_)
             | TableOption::KeyBlockSize(_)
-            | TableOption::PlacementPolicy(_)
             | TableOption::Other { .. } => {}
         }
     }

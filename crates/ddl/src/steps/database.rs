@@ -25,12 +25,10 @@ pub(super) async fn create(
 pub(super) async fn alter(
     meta: &mut Meta<'_>,
     job: &Job,
-    charset: String,
-    collation: String,
+    change: impl FnOnce(&mut DbInfo),
 ) -> Result<Changes, DdlError> {
     let mut database = stored(meta, job).await?;
-    database.charset = charset;
-    database.collation = collation;
+    change(&mut database);
     meta.put_database(&database)?;
     Ok(changed(job.schema_id))
 }

@@ -12,7 +12,7 @@ use tidewater_executor::{BoxedOperator, ExecContext, collect};
 use tidewater_expr::{ColumnRef, Expr, build_function};
 use tidewater_kv::{MemoryEngine, Node, NodeConfig};
 use tidewater_pd::{MemoryStorage, PdConfig, PlacementDriver};
-use tidewater_planner::{PlanBase, ScanColumn, Schema, TableSource};
+use tidewater_plan::{PlanBase, ScanColumn, Schema, TableSource};
 use tidewater_proto::{PdService, StoreConnector, StoreRequest, StoreResponse, StoreService, TransportError};
 use tidewater_table::TableLayout;
 use tidewater_txn::{Transaction, TxnClient, TxnConfig, TxnOptions};

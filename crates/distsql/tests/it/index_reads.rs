@@ -2,7 +2,7 @@ use std::sync::Arc;
 
 use tidewater_distsql::{CopReader, IndexLookUpReader, ReadContext};
 use tidewater_expr::Expr;
-use tidewater_planner::{
+use tidewater_plan::{
     CopNode, CopOp, HandlePositions, IndexLookUp, IndexReader, IndexScan, KeyRange, Ranges, TableScan,
 };
 use tidewater_types::Datum;

@@ -1,6 +1,6 @@
 use tidewater_distsql::{PointReader, ReadContext};
 use tidewater_expr::Expr;
-use tidewater_planner::{BatchPointGet, PointAccess, PointGet};
+use tidewater_plan::{BatchPointGet, PointAccess, PointGet};
 use tidewater_types::{Datum, FieldType};
 
 use crate::cluster::{Row, TestCluster, base, row_of, run, scan_columns};

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tidewater_codec::StartTs;
 use tidewater_distsql::{CopReader, ReadContext, ResultCache};
 use tidewater_expr::Expr;
-use tidewater_planner::{CopNode, CopOp, Ranges, TableReader, TableScan};
+use tidewater_plan::{CopNode, CopOp, Ranges, TableReader, TableScan};
 use tidewater_txn::Isolation;
 use tidewater_types::Datum;
 use tokio::time::Duration;

@@ -4,7 +4,7 @@ use prost::Message;
 use tidewater_distsql::{AnswerEncoding, CopReader, CopStats, DagBuilder, ReadContext, StoreProtocol};
 use tidewater_executor::HashAggregate;
 use tidewater_expr::{AggregateCall, AggregateFunction, Expr};
-use tidewater_planner::{CopNode, CopOp, KeyRange, PushdownTarget, Ranges, SortItem, TableReader, TableScan};
+use tidewater_plan::{CopNode, CopOp, KeyRange, PushdownTarget, Ranges, SortItem, TableReader, TableScan};
 use tidewater_txn::{TxnClient, TxnConfig};
 use tidewater_types::Datum;
 
@@ -108,7 +108,7 @@ async fn an_aggregation_is_split_between_store_and_node() {
                 name: "p".into(),
             })
             .collect();
-    let partial_schema: tidewater_planner::Schema = partial_schema.into();
+    let partial_schema: tidewater_plan::Schema = partial_schema.into();
     let op =
         CopOp::Aggregation { aggregates: vec![count_part, max_part], group_by: vec![name], streamed: false };
     let plan = TableReader {

@@ -3,7 +3,7 @@ use std::sync::Arc;
 use proptest::prelude::*;
 use tidewater_distsql::{CopReader, UnionScanReader};
 use tidewater_expr::Expr;
-use tidewater_planner::{
+use tidewater_plan::{
     CopNode, CopOp, HandlePositions, PhysicalPlan, Ranges, TableReader, TableScan, UnionScan,
 };
 

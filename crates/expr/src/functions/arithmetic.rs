@@ -3,11 +3,11 @@
 //! Integers overflow into error 1690, decimals widen from 128 to 256 bits and then fail, doubles fail when they become
 //! infinite. Division by zero gives NULL and what the SQL mode says.
 
-use arrow::array::{Array, Float64Array, Int64Array, UInt64Array};
+use arrow::array::{Array, Int64Array, UInt64Array};
 use arrow::buffer::NullBuffer;
 use arrow::datatypes::{Float64Type, Int64Type, UInt64Type};
 use arrow_buffer::NullBufferBuilder;
-use tidewater_chunk::{DecimalVec, fits_decimal128};
+use tidewater_chunk::{DecimalVec, fits_decimal128, map_pairs};
 use tidewater_types::{Datum, Decimal, DecimalError, EvalType, FieldType, SqlMode};
 
 use crate::display::sql_text;
@@ -200,7 +200,7 @@ fn out_of_range(call: &CallContext<'_>) -> ExprError {
     ExprError::OutOfRange { type_name, expression: sql_text(&Expr::Function(Box::new(call.call.clone()))) }
 }
 
-/// A checked integer operation of one signedness: one wrapping pass that also says whether anything overflowed.
+/// A checked operation on doubles, or on integers of one signedness: one pass that also says whether anything overflowed.
 fn checked<T: Copy, R: arrow::datatypes::ArrowPrimitiveType>(
     call: &CallContext<'_>,
     a: Operand<'_, T>,
@@ -213,20 +213,20 @@ where
     let rows = call.rows;
     let (values, nulls, overflowed) = match (a, b) {
         (Operand::Column(av, an), Operand::Column(bv, bn)) => {
-            let (values, overflowed) = collect(av[..rows].iter().zip(&bv[..rows]).map(|(a, b)| op(*a, *b)));
+            let (values, overflowed) = map_pairs(&av[..rows], bv, &op);
             (values, NullBuffer::union(an, bn), overflowed)
         }
         (Operand::Column(av, an), Operand::Constant(Some(b))) => {
-            let (values, overflowed) = collect(av[..rows].iter().map(|a| op(*a, b)));
+            let (values, overflowed) = map_pairs(&av[..rows], av, |a, _| op(a, b));
             (values, an.cloned(), overflowed)
         }
         (Operand::Constant(Some(a)), Operand::Column(bv, bn)) => {
-            let (values, overflowed) = collect(bv[..rows].iter().map(|b| op(a, *b)));
+            let (values, overflowed) = map_pairs(&bv[..rows], bv, |b, _| op(a, b));
             (values, bn.cloned(), overflowed)
         }
         (Operand::Constant(Some(a)), Operand::Constant(Some(b))) => {
-            let (values, overflowed) = collect(std::iter::repeat_n(op(a, b), rows));
-            (values, None, overflowed)
+            let (value, overflowed) = op(a, b);
+            (vec![value; rows], None, overflowed)
         }
         _ => return Ok(Value::NULL),
     };
@@ -241,17 +241,6 @@ where
         }
     }
     Ok(Value::Array(std::sync::Arc::new(arrow::array::PrimitiveArray::<R>::new(values.into(), nulls))))
-}
-
-fn collect<N: Copy>(items: impl Iterator<Item = (N, bool)>) -> (Vec<N>, bool) {
-    let mut overflowed = false;
-    let values = items
-        .map(|(value, over)| {
-            overflowed |= over;
-            value
-        })
-        .collect();
-    (values, overflowed)
 }
 
 /// Operands of mixed signedness, exactly.
@@ -351,7 +340,7 @@ fn mul(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
         EvalType::Decimal => {
             let scale = call.field_type().decimals as u8;
             let exact = |a: u8, b: u8| if a + b == scale { Some((1, 1)) } else { None };
-            decimal2(call, args, exact, |a, b| a.checked_mul(b), Decimal::checked_mul)
+            decimal2(call, args, exact, product, Decimal::checked_mul)
         }
         _ => real(call, args, |a, b| a * b),
     }
@@ -448,34 +437,28 @@ fn narrow_loop(
     op: &impl Fn(i128, i128) -> Option<i128>,
 ) -> Option<Value> {
     let rows = call.rows;
-    let mut values = Vec::with_capacity(rows);
-    let mut fits = true;
-    let mut one = |a: i128, b: i128| {
-        let a = if fa == 1 { Some(a) } else { a.checked_mul(fa) };
-        let b = if fb == 1 { Some(b) } else { b.checked_mul(fb) };
+    let one = |a: i128, b: i128| {
+        let a = if fa == 1 { Some(a) } else { product(a, fa) };
+        let b = if fb == 1 { Some(b) } else { product(b, fb) };
         let result = a.zip(b).and_then(|(a, b)| op(a, b)).filter(|v| fits_decimal128(*v));
-        fits &= result.is_some();
-        values.push(result.unwrap_or(0));
+        (result.unwrap_or(0), result.is_none())
     };
-    let nulls = match (&a, &b) {
+    let ((values, overflowed), nulls) = match (a, b) {
         (Scaled::Column(av, an), Scaled::Column(bv, bn)) => {
-            av[..rows].iter().zip(&bv[..rows]).for_each(|(a, b)| one(*a, *b));
-            NullBuffer::union(*an, *bn)
+            (map_pairs(&av[..rows], bv, one), NullBuffer::union(an, bn))
         }
         (Scaled::Column(av, an), Scaled::Constant(b)) => {
-            av[..rows].iter().for_each(|a| one(*a, *b));
-            an.cloned()
+            (map_pairs(&av[..rows], av, |a, _| one(a, b)), an.cloned())
         }
         (Scaled::Constant(a), Scaled::Column(bv, bn)) => {
-            bv[..rows].iter().for_each(|b| one(*a, *b));
-            bn.cloned()
+            (map_pairs(&bv[..rows], bv, |b, _| one(a, b)), bn.cloned())
         }
         (Scaled::Constant(a), Scaled::Constant(b)) => {
-            (0..rows).for_each(|_| one(*a, *b));
-            None
+            let (value, overflowed) = one(a, b);
+            ((vec![value; rows], overflowed), None)
         }
     };
-    if !fits {
+    if overflowed {
         return None;
     }
     let array = arrow::array::Decimal128Array::new(values.into(), nulls);
@@ -483,16 +466,25 @@ fn narrow_loop(
     Some(Value::Array(std::sync::Arc::new(array)))
 }
 
-fn real(call: &CallContext<'_>, args: &[Value], op: impl Fn(f64, f64) -> f64) -> Result<Value, ExprError> {
-    let result = kernels::map2::<f64, f64, Float64Type>(args[0].doubles(), args[1].doubles(), call.rows, op);
-    finite(call, result)
+/// A checked product. That of 128 bits takes many instructions, and nearly all values have no more than 64.
+#[inline(always)]
+fn product(a: i128, b: i128) -> Option<i128> {
+    match (i64::try_from(a), i64::try_from(b)) {
+        (Ok(a), Ok(b)) => Some(i128::from(a) * i128::from(b)),
+        _ => wide_product(a, b),
+    }
 }
 
-fn finite(call: &CallContext<'_>, result: Float64Array) -> Result<Value, ExprError> {
-    if result.values().iter().all(|v| v.is_finite()) || result.iter().flatten().all(f64::is_finite) {
-        return Ok(kernels::doubles(result));
-    }
-    Err(out_of_range(call))
+#[cold]
+fn wide_product(a: i128, b: i128) -> Option<i128> {
+    a.checked_mul(b)
+}
+
+fn real(call: &CallContext<'_>, args: &[Value], op: impl Fn(f64, f64) -> f64) -> Result<Value, ExprError> {
+    checked::<f64, Float64Type>(call, args[0].doubles(), args[1].doubles(), |a, b| {
+        let result = op(a, b);
+        (result, !result.is_finite())
+    })
 }
 
 fn div(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {

@@ -19,7 +19,7 @@ const AGE_MS_MAX: u64 = 60_000;
 
 pub(crate) struct Backdate {
     pub pairs: Vec<(DataKey, Vec<u8>)>,
-    /// Neither timestamp is the start of a transaction that writes these keys.
+    /// No other transaction begins or commits at either, so no record is overwritten.
     pub start_ts: StartTs,
     pub commit_ts: CommitTs,
 }
@@ -41,10 +41,6 @@ impl WriteCommand for Backdate {
             return Ok((txn, false));
         }
         for (key, value) in &self.pairs {
-            // A commit whose timestamp a store has chosen may have the slot. The snapshot has seen it, so it agrees.
-            if context.reader.has_write(key, self.commit_ts)? {
-                continue;
-            }
             let is_short = value.len() <= SHORT_VALUE_LEN_MAX;
             if !is_short {
                 txn.put_value(key, self.start_ts, value.clone());

@@ -24,6 +24,9 @@ use crate::{
     mvcc::{CommitRecord, DataKey, MvccReader, MvccTxn},
 };
 
+/// So many keys of a one-phase commit share one lock in memory. Every reader looks at each such lock.
+const SHARED_LOCK_KEYS_MIN: usize = 256;
+
 pub(crate) struct Prewrite {
     pub mutations: Vec<Mutation>,
     pub primary: Key,
@@ -512,9 +515,19 @@ impl Prewrite {
         for new in &new_locks {
             min_commit_ts = min_commit_ts.max(new.lock.min_commit_ts);
         }
-        let published = new_locks.iter().map(|new| (new.key.clone(), new.lock.clone())).collect();
-        let (min_commit_ts, guard) =
-            context.concurrency.publish(published, |max_ts| min_commit_ts.max(max_ts.next()));
+        let above_reads = |max_ts: TimeStamp| min_commit_ts.max(max_ts.next());
+        let (min_commit_ts, guard) = if path == Path::OnePhase && new_locks.len() >= SHARED_LOCK_KEYS_MIN {
+            let changed = new_locks.iter().filter(|new| new.lock.lock_type != LockType::Lock);
+            let lock = Lock { lock_type: LockType::Put, short_value: None, ..new_locks[0].lock.clone() };
+            context.concurrency.publish_shared(
+                changed.map(|new| new.key.clone()).collect(),
+                lock,
+                above_reads,
+            )
+        } else {
+            let published = new_locks.iter().map(|new| (new.key.clone(), new.lock.clone())).collect();
+            context.concurrency.publish(published, above_reads)
+        };
         assert!(
             min_commit_ts > self.start_ts.0 && min_commit_ts > self.for_update_ts,
             "the transaction of {} would commit at {min_commit_ts}, below what it has read",
@@ -590,7 +603,8 @@ fn write_versions(txn: &mut MvccTxn, new_locks: Vec<NewLock>, commit_ts: CommitT
             txn.put_value(&key, lock.start_ts, value);
         }
         if replaces_pessimistic {
-            txn.unlock(&key, &Lock { lock_type: LockType::Pessimistic, ..lock.clone() });
+            txn.released.push(key.clone());
+            txn.forget_pessimistic(&key);
         }
         let write_type = match lock.lock_type {
             LockType::Put => WriteType::Put,

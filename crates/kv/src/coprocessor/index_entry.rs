@@ -3,7 +3,7 @@
 use tidewater_chunk::ColumnBuilder;
 use tidewater_codec::index_value::IndexLayout;
 use tidewater_codec::row::RowView;
-use tidewater_codec::{DecodeError, Handle, datum, index_value, physical_key, row};
+use tidewater_codec::{DecodeError, Handle, HandleRef, datum, index_value, number, physical_key, row};
 use tidewater_types::{Datum, FieldType, TimeZone, TypeCode};
 
 use super::columns::ScanColumn;
@@ -141,13 +141,16 @@ impl IndexDecoder {
         }
         if self.wants_handle {
             let handle = match &value.handle {
-                Some(handle) => handle.clone(),
+                Some(handle) => HandleRef::from(handle),
                 // A clustered key of one YEAR looks like an integer handle.
-                None if !self.primary.is_empty() => Handle::Common(rest.into()),
-                None => physical_key::decode_index_handle(rest)?,
+                None if !self.primary.is_empty() => HandleRef::Common(rest),
+                None => match physical_key::decode_index_handle(rest)? {
+                    Handle::Int(handle) => HandleRef::Int(handle),
+                    Handle::Common(_) => HandleRef::Common(rest),
+                },
             };
             match &handle {
-                Handle::Int(handle) => {
+                HandleRef::Int(handle) => {
                     for output in &self.handle_outputs {
                         builders[*output].append_i64(*handle);
                     }
@@ -155,7 +158,7 @@ impl IndexDecoder {
                         return Err(DecodeError::Invalid("clustered handle").into());
                     }
                 }
-                Handle::Common(bytes) => {
+                HandleRef::Common(bytes) => {
                     let mut input: &[u8] = bytes;
                     for column in &self.primary {
                         column.append(
@@ -207,6 +210,13 @@ impl KeyColumn {
         builder: &mut ColumnBuilder,
     ) -> Result<(), ScanError> {
         let field_type = &self.column.field_type;
+        if let [datum::INT_FLAG, digits @ ..] = *input
+            && field_type.is_integer()
+        {
+            *input = digits;
+            builder.append_i64(number::read_i64(input)?);
+            return Ok(());
+        }
         let kept = match self.text {
             Text::Exact => None,
             Text::Trimmed | Text::Weights => {

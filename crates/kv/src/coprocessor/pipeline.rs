@@ -5,10 +5,10 @@ use std::sync::Arc;
 use tidewater_chunk::arrow_type;
 use tidewater_codec::TimeStamp;
 use tidewater_executor::{
-    BoxedOperator, ExecContext, HashAggregate, KillFlag, Limit, MemoryTracker, Projection, RuntimeStats,
-    Selection, SortKey, SortOrder, StreamAggregate, TopN, instrument,
+    BoxedOperator, ExecContext, KillFlag, MemoryTracker, RuntimeStats, Values, build_step, instrument,
 };
 use tidewater_expr::{AggregateCall, EvalContext, Expr, pushdown};
+use tidewater_plan::{CopOp, SortItem};
 use tidewater_proto::tipb;
 use tidewater_types::{FieldType, SqlMode, TimeZone};
 
@@ -205,58 +205,52 @@ impl Pipeline {
             .ok_or_else(|| CoprocessorError::invalid(format!("unsupported executor {}", kind(executor))))?;
         // A column must hold what the expression takes it for.
         let input = Input(self.root.schema().to_vec());
-        let child =
-            std::mem::replace(&mut self.root, Box::new(tidewater_executor::Values::dual(&self.ctx, 0)));
-        let ctx = &self.ctx;
-        self.root = match tp {
+        let step = match tp {
             tipb::ExecType::TypeSelection => {
-                let selection = executor.selection.as_ref().ok_or_else(missing)?;
-                Box::new(Selection::new(ctx, child, input.exprs(&selection.conditions)?))
+                CopOp::Selection(input.exprs(&executor.selection.as_ref().ok_or_else(missing)?.conditions)?)
             }
             tipb::ExecType::TypeProjection => {
-                let projection = executor.projection.as_ref().ok_or_else(missing)?;
-                Box::new(Projection::new(ctx, child, input.exprs(&projection.exprs)?))
+                CopOp::Projection(input.exprs(&executor.projection.as_ref().ok_or_else(missing)?.exprs)?)
             }
             tipb::ExecType::TypeLimit => {
                 let limit = executor.limit.as_ref().ok_or_else(missing)?.limit;
                 self.limit = Some(self.limit.map_or(limit, |other| other.min(limit)));
-                Box::new(Limit::new(ctx, child, 0, limit))
+                CopOp::Limit(limit)
             }
             tipb::ExecType::TypeTopN => {
                 let top_n = executor.top_n.as_ref().ok_or_else(missing)?;
-                self.is_streaming = false;
-                let mut keys = Vec::with_capacity(top_n.order_by.len());
+                let mut by = Vec::with_capacity(top_n.order_by.len());
                 for item in &top_n.order_by {
-                    let expr = item.expr.as_ref().ok_or_else(missing)?;
-                    let order = if item.desc { SortOrder::Descending } else { SortOrder::Ascending };
-                    keys.push(SortKey { expr: input.expr(expr)?, order });
+                    by.push(SortItem {
+                        expr: input.expr(item.expr.as_ref().ok_or_else(missing)?)?,
+                        desc: item.desc,
+                    });
                 }
-                Box::new(TopN::new(ctx, child, keys, 0, top_n.limit))
+                CopOp::TopN { by, limit: top_n.limit }
             }
-            tp @ (tipb::ExecType::TypeAggregation | tipb::ExecType::TypeStreamAgg) => {
+            tipb::ExecType::TypeAggregation | tipb::ExecType::TypeStreamAgg => {
                 let aggregation = executor.aggregation.as_ref().ok_or_else(missing)?;
-                self.is_streaming = false;
-                let group_by = input.exprs(&aggregation.group_by)?;
-                let mut aggregates = Vec::with_capacity(aggregation.agg_func.len());
-                for function in &aggregation.agg_func {
-                    aggregates.push(input.aggregate(function)?);
-                }
-                if tp == tipb::ExecType::TypeStreamAgg || aggregation.streamed {
-                    Box::new(StreamAggregate::new(ctx, child, group_by, aggregates)?)
-                } else {
-                    Box::new(HashAggregate::new(ctx, child, group_by, aggregates)?)
+                let aggregates = aggregation.agg_func.iter().map(|function| input.aggregate(function));
+                CopOp::Aggregation {
+                    group_by: input.exprs(&aggregation.group_by)?,
+                    aggregates: aggregates.collect::<Result<_, _>>()?,
+                    streamed: tp == tipb::ExecType::TypeStreamAgg || aggregation.streamed,
                 }
             }
             _ => return Err(CoprocessorError::invalid(format!("unsupported executor {}", kind(executor)))),
         };
+        self.is_streaming &= !matches!(step, CopOp::TopN { .. } | CopOp::Aggregation { .. });
+        self.root = build_step(&self.ctx.clone(), self.take_root(), step)?;
         Ok(())
+    }
+
+    fn take_root(&mut self) -> BoxedOperator {
+        std::mem::replace(&mut self.root, Box::new(Values::dual(&self.ctx, 0)))
     }
 
     fn instrument(&mut self, executor: &tipb::Executor) {
         let stats = Arc::new(RuntimeStats::default());
-        let child =
-            std::mem::replace(&mut self.root, Box::new(tidewater_executor::Values::dual(&self.ctx, 0)));
-        self.root = instrument(child, Arc::clone(&stats));
+        self.root = instrument(self.take_root(), Arc::clone(&stats));
         self.stats.push((executor.executor_id.clone(), stats));
     }
 

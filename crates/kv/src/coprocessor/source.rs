@@ -11,7 +11,12 @@ use tidewater_proto::coprocessor::KeyRange;
 
 use crate::Snapshot;
 use crate::error::CommandError;
-use crate::mvcc::{Direction, IsolationLevel, PassableLocks, PointGetter, ScanStep, Scanner, ScannerOptions};
+use crate::mvcc::{
+    Direction, IsolationLevel, PassableLocks, PointGetter, ScanStep, Scanner, ScannerOptions, decode_raw,
+};
+
+/// So many point reads look for locks with one seek.
+const SURVEY_POINTS_MIN: usize = 16;
 
 /// What a request reads: a state of the engine, and which versions of it.
 #[derive(Clone)]
@@ -38,6 +43,8 @@ pub(super) struct RangeSource {
     first_key: Vec<u8>,
     /// The last key given out.
     last_key: Vec<u8>,
+    /// For keys that are being decoded.
+    key_buffer: Vec<u8>,
     given: u64,
     /// Whoever takes the rows of ranges does not need their keys.
     without_keys: bool,
@@ -67,6 +74,7 @@ impl RangeSource {
             in_range: false,
             first_key: Vec::new(),
             last_key: Vec::new(),
+            key_buffer: Vec::new(),
             given: 0,
             without_keys: false,
             stop_after: u64::MAX,
@@ -169,6 +177,13 @@ impl RangeSource {
         let view = &self.view;
         let mut getter =
             PointGetter::new(&view.snapshot, view.read_ts, view.isolation, &view.passable, view.fill_cache);
+        if let Some(last) = self
+            .ranges
+            .get(rows.min(self.ranges.len()) - 1)
+            .filter(|_| self.ranges.len() >= SURVEY_POINTS_MIN)
+        {
+            getter.survey_locks(&self.ranges[0].start, &last.start)?;
+        }
         while count < rows
             && let Some(range) = self.ranges.front()
             && is_point(range, self.int_handles)
@@ -231,7 +246,8 @@ impl RangeSource {
         let Some(scanner) = &mut self.scanner else {
             return Ok(0);
         };
-        for count in 0..rows {
+        let (mut count, key) = (0, &mut self.key_buffer);
+        while count < rows {
             if scanner.next()? == ScanStep::End {
                 self.in_range = false;
                 return Ok(count);
@@ -245,6 +261,14 @@ impl RangeSource {
             if self.first_key.is_empty() {
                 self.first_key.extend_from_slice(scanner.key()?);
             }
+            count += 1;
+            count += scanner.take_plain(rows - count, |data_key, value| {
+                if !self.without_keys {
+                    key.clear();
+                    decode_raw(data_key, key).map_err(CommandError::from)?;
+                }
+                take(key, value)
+            })?;
         }
         self.last_key.clear();
         self.last_key.extend_from_slice(scanner.key()?);

@@ -119,6 +119,8 @@ fn family_options(cf: Cf, config: &RocksConfig, cache: &Cache) -> Options {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
     table.set_block_size(if cf == Cf::Lock { 16 << 10 } else { 32 << 10 });
+    // A seek walks from the last restart point, and misses the cache at each row on the way.
+    table.set_block_restart_interval(8);
     table.set_bloom_filter(10.0, false);
     table.set_optimize_filters_for_memory(true);
     table.set_cache_index_and_filter_blocks(true);
@@ -373,7 +375,7 @@ struct Entry {
 unsafe impl Send for RocksIterator {}
 
 impl RocksIterator {
-    #[inline]
+    #[inline(always)]
     fn landed(&mut self) -> Result<bool, EngineError> {
         self.entry = self.iterator.item().map(|(key, value)| Entry {
             key: (key.as_ptr(), key.len()),

@@ -52,6 +52,7 @@ impl DataKey {
 }
 
 /// Appends the user key of a data key without timestamp.
+#[inline]
 pub(crate) fn decode_raw(data_key: &[u8], out: &mut Vec<u8>) -> Result<(), DecodeError> {
     let mut input = data_key.strip_prefix(&[DATA_PREFIX]).ok_or(DecodeError::Invalid("data key"))?;
     bytes::read_bytes(&mut input, out)?;
@@ -59,6 +60,7 @@ pub(crate) fn decode_raw(data_key: &[u8], out: &mut Vec<u8>) -> Result<(), Decod
 }
 
 /// Splits a versioned engine key.
+#[inline]
 pub(crate) fn split_ts(versioned: &[u8]) -> Result<(&[u8], TimeStamp), DecodeError> {
     let at = versioned.len().checked_sub(8).ok_or(DecodeError::UnexpectedEnd("versioned key"))?;
     let (key, mut ts) = versioned.split_at(at);

@@ -1,6 +1,7 @@
 //! Reads of single keys. HOT: one lock check, one seek; the only allocations are the engine key, the iterator and the
 //! value.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -30,6 +31,8 @@ pub struct PointGetter<'a> {
     passable: &'a PassableLocks,
     fill_cache: bool,
     writes: Option<Box<dyn EngineIterator>>,
+    /// Keys that are known to have no lock.
+    unlocked: Option<RangeInclusive<DataKey>>,
 }
 
 impl<'a> PointGetter<'a> {
@@ -41,7 +44,17 @@ impl<'a> PointGetter<'a> {
         passable: &'a PassableLocks,
         fill_cache: bool,
     ) -> Self {
-        Self { snapshot, read_ts, isolation, passable, fill_cache, writes: None }
+        Self { snapshot, read_ts, isolation, passable, fill_cache, writes: None, unlocked: None }
+    }
+
+    /// Looks once for locks between two keys, in either order, so that reads of the keys in between need not.
+    pub(crate) fn survey_locks(&mut self, one: &[u8], other: &[u8]) -> Result<(), CommandError> {
+        let (first, last) = (DataKey::from_raw(one.min(other)), DataKey::from_raw(one.max(other)));
+        let range = IteratorOptions::range(first.to_vec(), Some(last.with_ts(TimeStamp::ZERO)));
+        if !self.snapshot.iterator(Cf::Lock, range).seek(first.as_bytes())? {
+            self.unlocked = Some(first..=last);
+        }
+        Ok(())
     }
 
     /// The value of `raw_key`, or the lock in the way.
@@ -53,6 +66,7 @@ impl<'a> PointGetter<'a> {
     pub(crate) fn read(&mut self, key: &DataKey, raw_key: &[u8]) -> Result<Found, CommandError> {
         let mut lock_free = false;
         if self.isolation.minds_locks()
+            && !self.unlocked.as_ref().is_some_and(|unlocked| unlocked.contains(key))
             && let Some(lock) = self.snapshot.get(Cf::Lock, key.as_bytes())?
         {
             let lock = Lock::decode(&lock)?;

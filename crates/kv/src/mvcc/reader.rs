@@ -19,6 +19,8 @@ use crate::{
 
 /// For fewer keys a survey costs more than it can save.
 const SURVEY_KEYS_MIN: usize = 64;
+/// A survey seeks so often at most.
+const SURVEY_STEPS: usize = 64;
 
 /// What the `write` family tells about a transaction on a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,8 +41,8 @@ pub(crate) struct MvccReader<'a> {
     pessimistic: &'a PessimisticLocks,
     rows: &'a RowCache,
     writes: Option<Box<dyn EngineIterator>>,
-    /// Keys of which the engine holds no lock and no version.
-    vacant: Option<RangeInclusive<DataKey>>,
+    /// Keys of which the engine holds no lock and no version, in order.
+    vacant: Vec<RangeInclusive<DataKey>>,
 }
 
 impl<'a> MvccReader<'a> {
@@ -49,38 +51,43 @@ impl<'a> MvccReader<'a> {
         pessimistic: &'a PessimisticLocks,
         rows: &'a RowCache,
     ) -> Self {
-        Self { snapshot, pessimistic, rows, writes: None, vacant: None }
+        Self { snapshot, pessimistic, rows, writes: None, vacant: Vec::new() }
     }
 
-    /// Looks once whether anything lies between the first and the last of many keys. Loads and dumps append, and then
-    /// need no lookup for each key.
+    /// Looks for gaps in the engine that many of the keys fall into. Loads and dumps append to a table, and often to its
+    /// indexes, and then need no lookup for each key.
     pub(crate) fn survey<'k>(&mut self, keys: impl Iterator<Item = &'k DataKey>) -> Result<(), CommandError> {
         if keys.size_hint().0 < SURVEY_KEYS_MIN {
             return Ok(());
         }
-        let span =
-            keys.map(|key| (key, key)).reduce(|(first, last), (key, _)| (first.min(key), last.max(key)));
-        let Some((first, last)) = span else { return Ok(()) };
-        let mut end = last.with_ts(TimeStamp::ZERO);
-        end.push(0);
-        // Versions first: where there are none, there are few tombstones of locks to pass.
-        for cf in [Cf::Write, Cf::Lock] {
-            let range = IteratorOptions::range(first.as_bytes().to_vec(), Some(end.clone()));
-            if self.snapshot.iterator(cf, range).seek(first.as_bytes())? {
-                return Ok(());
+        let mut keys: Vec<&DataKey> = keys.collect();
+        keys.sort_unstable();
+        let behind = |key: &DataKey| [key.with_ts(TimeStamp::ZERO), vec![0]].concat();
+        let open = |cf, first: &DataKey, last: &DataKey| {
+            self.snapshot.iterator(cf, IteratorOptions::range(first.to_vec(), Some(behind(last))))
+        };
+        let mut versions = open(Cf::Write, keys[0], keys[keys.len() - 1]);
+        let (mut rest, stride) = (&keys[..], SURVEY_KEYS_MIN.max(keys.len() / SURVEY_STEPS));
+        while let [first, ..] = rest {
+            let count = match versions.seek(first.as_bytes())? {
+                true => {
+                    let (next, _) = split_ts(versions.key())?;
+                    rest.partition_point(|key| key.as_bytes() < next)
+                }
+                false => rest.len(),
+            };
+            // Where there are no versions, there are few tombstones of locks to pass.
+            if count >= SURVEY_KEYS_MIN && !open(Cf::Lock, first, rest[count - 1]).seek(first.as_bytes())? {
+                self.vacant.push((*first).clone()..=rest[count - 1].clone());
             }
+            rest = &rest[count.max(stride).min(rest.len())..];
         }
-        self.vacant = Some(first.clone()..=last.clone());
         Ok(())
     }
 
     fn is_vacant(&self, key: &DataKey) -> bool {
-        self.vacant.as_ref().is_some_and(|vacant| vacant.contains(key))
-    }
-
-    /// Whether a key has a record at exactly this timestamp.
-    pub(crate) fn has_write(&self, key: &DataKey, at: CommitTs) -> Result<bool, CommandError> {
-        Ok(!self.is_vacant(key) && self.snapshot.get(Cf::Write, &key.with_ts(at.0))?.is_some())
+        let at = self.vacant.partition_point(|gap| gap.end() < key);
+        self.vacant.get(at).is_some_and(|gap| gap.start() <= key)
     }
 
     /// The newest version of a key without lock, if it is in memory. It stays what it is while the caller holds the

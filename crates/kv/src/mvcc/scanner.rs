@@ -167,6 +167,44 @@ impl Scanner {
         }
     }
 
+    /// Hands up to `rows` of the rows that follow to `take`, with their data keys, for as long as they are plain: each
+    /// is the newest version of its key, is short, and has no lock. Nearly all rows are. [`Self::next`] goes on from
+    /// there. Gives how many there were; the last one is the scanner's key, but not its value.
+    pub(crate) fn take_plain<E: From<CommandError>>(
+        &mut self,
+        rows: usize,
+        mut take: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
+    ) -> Result<usize, E> {
+        if self.state != State::OnKey || self.options.direction != Direction::Forward || self.options.key_only
+        {
+            return Ok(0);
+        }
+        self.value = Value::None;
+        self.forget_key();
+        let stop = (!self.stop.is_empty()).then_some(self.stop.as_slice());
+        let end = stop.into_iter().chain(self.locks.as_ref().map(|locks| locks.key())).min();
+        let (mut count, mut passed) = (0, 0);
+        let mut entry = self.writes.valid().then(|| (self.writes.key(), self.writes.value()));
+        while let Some((key, record)) = entry.filter(|_| count < rows && passed < STEPS_BEFORE_SEEK) {
+            let (key, commit_ts) = split_ts(key).map_err(CommandError::from)?;
+            if key == self.current {
+                passed += 1;
+            } else {
+                let write = WriteRef::parse(record).map_err(CommandError::from)?;
+                let (WriteType::Put, Some(value)) = (write.write_type, write.short_value) else { break };
+                if commit_ts > self.options.read_ts || end.is_some_and(|end| key >= end) {
+                    break;
+                }
+                self.current.clear();
+                self.current.extend_from_slice(key);
+                take(key, value)?;
+                (count, passed) = (count + 1, 0);
+            }
+            entry = self.writes.next_entry().map_err(CommandError::from)?;
+        }
+        Ok(count)
+    }
+
     /// The user key of the row. It is decoded when it is first asked for: most scans want values only.
     #[inline]
     pub fn key(&mut self) -> Result<&[u8], CommandError> {

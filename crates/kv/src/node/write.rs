@@ -6,8 +6,10 @@ use std::{
     time::Duration,
 };
 
+use smallvec::SmallVec;
 use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp};
 use tidewater_proto::kvrpcpb;
+use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::{Node, convert, try_command, try_region};
 use crate::{
@@ -30,6 +32,7 @@ use crate::{
     error::{CommandError, lock_info},
     mvcc::DataKey,
     region::Region,
+    replication::Waiting,
 };
 
 /// Locks resolved under one set of latches.
@@ -86,12 +89,22 @@ impl Node {
         if !request.backdated.is_empty() {
             return self.backdate(&region, request).await;
         }
+        let keys = request.mutations.iter().map(|mutation| &mutation.key[..]);
+        let others = match request.across_regions && !keys.clone().all(|key| region.contains(key)) {
+            true => try_region!(self.regions.enter_unreplicated(keys)),
+            false => Vec::new(),
+        };
+        let regions: SmallVec<[Arc<Region>; 2]> = match others.is_empty() {
+            true => [Arc::clone(&region)].into_iter().collect(),
+            false => others.iter().map(|region| Arc::clone(region)).collect(),
+        };
         let path = commit_path(&request);
         let is_pessimistic = request.for_update_ts != 0;
         let mut mutations = Vec::with_capacity(request.mutations.len());
         let assertions = try_command!(convert::assertion_level(request.assertion_level));
         for (index, mutation) in request.mutations.into_iter().enumerate() {
-            try_region!(region.check_key(&mutation.key));
+            let behind = regions.partition_point(|region| region.raw_start[..] <= mutation.key[..]);
+            try_region!(regions[behind.saturating_sub(1)].check_key(&mutation.key));
             let action = request.pessimistic_actions.get(index).copied();
             let action = action.filter(|_| is_pessimistic || request.guarded);
             mutations.push(try_command!(convert::mutation(mutation, action, is_pessimistic)));
@@ -110,7 +123,15 @@ impl Node {
             is_retry: request.context.as_ref().is_some_and(|context| context.is_retry_request),
             assertions,
         };
-        let answer = try_command!(self.run(&region, &command).await);
+        // Such a request is a whole commit of a client in this process. A runtime for computing tells of a server, whose
+        // tasks are not bound to their threads.
+        let may_block = request.across_regions
+            && self.config.compute.is_some()
+            && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
+        let waiting = if may_block { Waiting::MayBlock } else { Waiting::Asleep };
+        let answer = self.scheduler.run_across(&regions, &command, waiting).await;
+        regions.iter().for_each(|region| self.request_split_check(region));
+        let answer = try_command!(answer);
         let mut errors: Vec<_> = answer.locked.iter().map(CommandError::to_key_error).collect();
         if is_pessimistic && !request.guarded {
             // Who holds the rows has locked them before; what stands on other keys is in the way of nobody but those

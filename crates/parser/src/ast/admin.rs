@@ -209,8 +209,19 @@ pub enum ShowKind {
     Stats(String),
     /// SHOW CONFIG.
     Config,
-    /// SHOW PLACEMENT \[LABELS].
+    /// SHOW PLACEMENT.
     Placement,
+    /// SHOW PLACEMENT LABELS.
+    PlacementLabels,
+    /// SHOW PLACEMENT FOR DATABASE.
+    PlacementOfDatabase(Ident),
+    /// SHOW PLACEMENT FOR TABLE.
+    PlacementOfTable {
+        /// The table.
+        table: ObjectName,
+        /// One of its partitions.
+        partition: Option<Ident>,
+    },
     /// SHOW \[GLOBAL | SESSION] BINDINGS.
     Bindings {
         scope: Option<VariableScope>,

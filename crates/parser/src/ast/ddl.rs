@@ -619,6 +619,13 @@ pub enum AlterAction {
     Tablespace(bool),
     /// SET TIFLASH REPLICA n.
     TiFlashReplica(u64),
+    /// PARTITION p PLACEMENT POLICY.
+    PlacePartition {
+        /// The partition.
+        partition: Ident,
+        /// Its policy, or DEFAULT.
+        policy: String,
+    },
     /// CACHE (true) or NOCACHE.
     Cache(bool),
     /// PARTITION BY.

@@ -197,12 +197,23 @@ pub struct TableFactor {
     pub alias: Option<Ident>,
     /// USE, FORCE, IGNORE INDEX.
     pub index_hints: Vec<IndexHint>,
+    /// TABLESAMPLE.
+    pub sample: Option<SampleMethod>,
+}
+
+/// Which rows TABLESAMPLE takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SampleMethod {
+    /// `REGIONS()`: the first one of each region.
+    Regions,
+    /// SYSTEM, BERNOULLI or no method, which TiDB reads and refuses. Their arguments are not kept.
+    Other,
 }
 
 impl TableFactor {
     /// A table without anything else.
     pub fn new(name: ObjectName) -> Self {
-        Self { name, partitions: Vec::new(), as_of: None, alias: None, index_hints: Vec::new() }
+        Self { name, partitions: Vec::new(), as_of: None, alias: None, index_hints: Vec::new(), sample: None }
     }
 }
 

@@ -56,6 +56,8 @@ pub enum Statement {
     AlterProgram(Box<ProgramDefinition>),
     /// DROP PROCEDURE, FUNCTION, TRIGGER, EVENT.
     DropProgram(DropProgram),
+    /// CREATE, ALTER, DROP PLACEMENT POLICY.
+    ChangePolicy(ChangePolicy),
     /// SIGNAL, RESIGNAL.
     Signal(Signal),
     /// GET DIAGNOSTICS.
@@ -145,6 +147,8 @@ pub enum Statement {
     SetBinding(SetBinding),
     /// LOCK, UNLOCK and DROP STATS.
     AlterStats(AlterStats),
+    /// LOAD STATS, with the name of the client's file.
+    LoadStats(String),
     /// SHUTDOWN.
     Shutdown,
     /// A text of comments only.
@@ -183,6 +187,7 @@ impl Statement {
             | Self::CreateProgram(_)
             | Self::AlterProgram(_)
             | Self::DropProgram(_)
+            | Self::ChangePolicy(_)
             | Self::CreateUser(_)
             | Self::AlterUser(_)
             | Self::DropUser(_)
@@ -232,6 +237,7 @@ impl Statement {
             | Self::DropBinding(_)
             | Self::SetBinding(_)
             | Self::AlterStats(_)
+            | Self::LoadStats(_)
             | Self::Shutdown
             | Self::Empty => false,
         }

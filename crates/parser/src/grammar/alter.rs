@@ -155,6 +155,14 @@ impl Cursor<'_> {
             "PARTITION" if self.is_word_at(1, "BY") => {
                 Ok(AlterAction::PartitionBy(Box::new(self.partition_by()?)))
             }
+            "PARTITION" if self.is_word_at(2, "PLACEMENT") => {
+                self.advance();
+                let partition = self.ident()?;
+                self.expect_words(&["PLACEMENT", "POLICY"])?;
+                self.eat(Kind::Eq);
+                self.eat_word("SET");
+                Ok(AlterAction::PlacePartition { partition, policy: self.ident_or_text()? })
+            }
             "REMOVE" => {
                 self.advance();
                 if self.eat_word("TTL") {

@@ -221,7 +221,7 @@ impl Cursor<'_> {
     /// Behind LOAD.
     pub fn load_data(&mut self) -> Result<Statement> {
         if !self.eat_word("DATA") {
-            return match self.eat_one_of(&["XML", "STATS", "INDEX"]) {
+            return match self.eat_one_of(&["XML", "INDEX"]) {
                 Some(what) => self.unsupported(format!("LOAD {what}")),
                 None => self.fail(),
             };

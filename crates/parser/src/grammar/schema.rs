@@ -50,6 +50,7 @@ impl Cursor<'_> {
                 options.push(DatabaseOption::Encryption(self.string()?));
             } else if self.eat_words(&["PLACEMENT", "POLICY"]) {
                 self.eat(Kind::Eq);
+                self.eat_word("SET");
                 options.push(DatabaseOption::PlacementPolicy(self.ident_or_text()?));
             } else if self.eat_words(&["READ", "ONLY"]) {
                 self.eat(Kind::Eq);

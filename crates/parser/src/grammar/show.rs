@@ -172,10 +172,16 @@ impl Cursor<'_> {
             }
             "BUILTINS" => ShowKind::Builtins,
             "CONFIG" => ShowKind::Config,
-            "PLACEMENT" => {
-                self.eat_word("LABELS");
-                ShowKind::Placement
+            "PLACEMENT" if self.eat_word("LABELS") => ShowKind::PlacementLabels,
+            "PLACEMENT" if self.eat_words(&["FOR", "DATABASE"]) => {
+                ShowKind::PlacementOfDatabase(self.ident()?)
             }
+            "PLACEMENT" if self.eat_words(&["FOR", "TABLE"]) => {
+                let table = self.object_name()?;
+                let partition = if self.eat_word("PARTITION") { Some(self.ident()?) } else { None };
+                ShowKind::PlacementOfTable { table, partition }
+            }
+            "PLACEMENT" => ShowKind::Placement,
             "ANALYZE" => {
                 self.expect_word("STATUS")?;
                 ShowKind::Stats("analyze_status".to_owned())

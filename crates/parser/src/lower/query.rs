@@ -570,18 +570,14 @@ impl Lowering<'_, '_> {
                 sample,
                 index_hints,
             } => {
-                if args.is_some()
-                    || !with_hints.is_empty()
-                    || with_ordinality
-                    || json_path.is_some()
-                    || sample.is_some()
-                {
+                if args.is_some() || !with_hints.is_empty() || with_ordinality || json_path.is_some() {
                     return self.refuse("table functions");
                 }
                 if let Some((document, rows)) = self.json_table_named(&name) {
                     let Some(alias) = alias else { return Err(ParseError::DerivedTableWithoutAlias) };
                     let (alias, columns) = self.alias(alias)?;
-                    if !columns.is_empty() || version.is_some() || !index_hints.is_empty() {
+                    if !columns.is_empty() || version.is_some() || sample.is_some() || !index_hints.is_empty()
+                    {
                         return self.cursor.fail();
                     }
                     return Ok(TableRef::Json(Box::new(JsonTable { document, rows, alias })));
@@ -610,9 +606,23 @@ impl Lowering<'_, '_> {
                 let partitions = self.idents(partitions)?;
                 let index_hints =
                     index_hints.into_iter().map(|hint| self.index_hint(hint)).collect::<Result<_>>()?;
-                Ok(TableRef::Table(Box::new(TableFactor { name, partitions, as_of, alias, index_hints })))
+                let sample = sample.map(|sample| match sample {
+                    sqlparser::ast::TableSampleKind::AfterTableAlias(sample) if sample.name.is_some() => {
+                        crate::ast::SampleMethod::Regions
+                    }
+                    _ => crate::ast::SampleMethod::Other,
+                });
+                Ok(TableRef::Table(Box::new(TableFactor {
+                    name,
+                    partitions,
+                    as_of,
+                    alias,
+                    index_hints,
+                    sample,
+                })))
             }
-            U::Derived { lateral, subquery, alias, sample: _ } => {
+            U::Derived { sample: Some(_), .. } => self.refuse("TABLESAMPLE of a subquery"),
+            U::Derived { lateral, subquery, alias, sample: None } => {
                 let query = self.query(*subquery, depth + 1)?;
                 let Some(alias) = alias else { return Err(ParseError::DerivedTableWithoutAlias) };
                 let (alias, columns) = self.alias(alias)?;

@@ -232,6 +232,12 @@ impl Display for ShowKind {
             Self::Stats(name) => f.write_str(&name.to_uppercase()),
             Self::Config => f.write_str("CONFIG"),
             Self::Placement => f.write_str("PLACEMENT"),
+            Self::PlacementLabels => f.write_str("PLACEMENT LABELS"),
+            Self::PlacementOfDatabase(name) => write!(f, "PLACEMENT FOR DATABASE {name}"),
+            Self::PlacementOfTable { table, partition } => {
+                write!(f, "PLACEMENT FOR TABLE {table}")?;
+                write_some(f, " PARTITION ", partition.as_ref())
+            }
         }
     }
 }

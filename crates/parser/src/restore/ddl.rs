@@ -490,6 +490,9 @@ impl Display for AlterAction {
             Self::Tablespace(import) => {
                 f.write_str(if *import { "IMPORT TABLESPACE" } else { "DISCARD TABLESPACE" })
             }
+            Self::PlacePartition { partition, policy } => {
+                write!(f, "PARTITION {partition} PLACEMENT POLICY = {}", Quoted(policy))
+            }
             Self::TiFlashReplica(count) => write!(f, "SET TIFLASH REPLICA {count}"),
             Self::Cache(cache) => f.write_str(if *cache { "CACHE" } else { "NOCACHE" }),
             Self::PartitionBy(partition) => partition.fmt(f),

@@ -130,7 +130,11 @@ impl Display for TableRef {
                 for hint in &table.index_hints {
                     write!(f, " {hint}")?;
                 }
-                Ok(())
+                f.write_str(match table.sample {
+                    Some(crate::ast::SampleMethod::Regions) => " TABLESAMPLE REGIONS()",
+                    Some(crate::ast::SampleMethod::Other) => " TABLESAMPLE SYSTEM()",
+                    None => "",
+                })
             }
             Self::Json(table) => {
                 write!(f, "JSON_TABLE({}, {}) AS {}", table.document, table.rows, table.alias)

@@ -48,6 +48,8 @@ struct SharedTable {
     /// Keys by positions of columns.
     keys: Vec<Vec<usize>>,
     rows: f64,
+    /// Distinct values of each column.
+    ndv: Vec<Option<f64>>,
     plan: Logical,
 }
 
@@ -200,6 +202,11 @@ impl Binder<'_> {
             positions: (0..schema.len()).collect(),
             rows: table.rows,
             keys,
+            ndv: schema
+                .iter()
+                .zip(&table.ndv)
+                .filter_map(|(column, ndv)| Some((column.unique_id, (*ndv)?)))
+                .collect(),
             schema,
         };
         Ok(Bound { plan, columns })
@@ -219,8 +226,9 @@ impl Binder<'_> {
         let mut estimator = Estimator::new(self.cx.eval);
         estimator.note_columns(&plan);
         let rows = estimator.rows(&plan);
+        let ndv = ids.iter().map(|id| Some(estimator.column_ndv(*id)?.min(rows))).collect();
         let number = self.next_column_id();
         self.set_next_column_id(number + 1);
-        Ok(SharedTable { definition: Rc::clone(&common.definition), number, columns, keys, rows, plan })
+        Ok(SharedTable { definition: Rc::clone(&common.definition), number, columns, keys, rows, ndv, plan })
     }
 }

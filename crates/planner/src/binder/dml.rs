@@ -10,6 +10,7 @@ use std::sync::Arc;
 use tidewater_catalog::{ColumnInfo, DefaultValue, Storage, TableInfo};
 use tidewater_expr::{ColumnRef, Expr, hex_as_number};
 use tidewater_parser::{ParserOptions, ast, parse_one};
+use tidewater_plan::{Assignment, SortItem, TableSource, WriteTable};
 use tidewater_types::{ConvertContext, Datum, ErrorCode, EvalType, FieldType, TypeCode};
 
 use super::common_table::Mentions;
@@ -19,7 +20,6 @@ use super::on_duplicate::{DuplicateReads, further_columns, with_items};
 use super::scope::column_text;
 use super::{Binder, Bound, Env, Scope, ScopeColumn};
 use crate::logical::Logical;
-use crate::physical::{Assignment, SortItem, TableSource, WriteTable};
 use crate::{PlanError, TableAccess};
 
 /// A bound statement that writes.
@@ -685,7 +685,7 @@ fn refuse_moves_under_two_names(targets: &[WriteTarget]) -> Result<(), PlanError
 
 /// Whether a column may be NULL because an outer join padded its row.
 fn is_padded(plan: &Logical, id: u64) -> bool {
-    use crate::physical::JoinKind;
+    use tidewater_plan::JoinKind;
     if let Logical::Join(join) = plan {
         let right = join.right.column_ids().contains(&id);
         let (side, padded) = if right {
@@ -701,10 +701,10 @@ fn is_padded(plan: &Logical, id: u64) -> bool {
 /// The column ids of a stored table, by offset.
 pub(super) fn source_note(
     table: &TableSource,
-    columns: &[(crate::physical::ScanColumn, ColumnRef)],
+    columns: &[(tidewater_plan::ScanColumn, ColumnRef)],
     computed: &[(usize, u64)],
 ) -> SourceNote {
-    use crate::physical::ScanColumn;
+    use tidewater_plan::ScanColumn;
     let mut by_offset = vec![None; table.info.columns.len()];
     for (scan, column) in columns {
         if let ScanColumn::Column(offset) = scan {

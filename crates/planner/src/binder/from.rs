@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tidewater_catalog::{PARTITION_ID_NAME, ROW_ID_NAME, SchemaState, TableInfo};
 use tidewater_expr::{ColumnRef, Expr};
 use tidewater_parser::{ParserOptions, ast, parse_one};
+use tidewater_plan::{JoinKind, ScanColumn, TableSource};
 use tidewater_types::{Collation, ErrorCode, FieldType, SqlError, deeper};
 
 use super::dml::source_note;
@@ -13,7 +14,6 @@ use super::subquery::refers_to;
 use super::{Binder, Env, OuterBlock, Scope, ScopeColumn};
 use crate::hints::AccessHints;
 use crate::logical::{ComputedColumn, DataSource, Join, Logical};
-use crate::physical::{JoinKind, ScanColumn, TableSource};
 use crate::{PlanError, TableAccess};
 
 /// A bound FROM clause.
@@ -105,6 +105,9 @@ impl Binder<'_> {
             && let Some(position) =
                 self.common_tables.iter().rposition(|common| factor.name.name.eq_ignore_case(&common.name))
         {
+            if factor.sample.is_some() {
+                return Err(invalid_sample("Unsupported TABLESAMPLE in common table expressions"));
+            }
             let writing = std::mem::take(&mut self.writing);
             let bound = self.bind_common_table(position, factor.alias.as_ref().unwrap_or(&factor.name.name));
             self.writing = writing;
@@ -129,6 +132,9 @@ impl Binder<'_> {
         }
         let info = Arc::clone(info);
         self.note_table(&database, info.name.as_str(), TableAccess::Select);
+        if let Some(method) = factor.sample {
+            check_sample(method, &info)?;
+        }
         if info.is_view() && factor.partitions.is_empty() {
             return self.bind_view(&database, &info, factor);
         }
@@ -141,7 +147,16 @@ impl Binder<'_> {
         let hints = access_hints(&info, &factor.index_hints)?;
         let source = TableSource { database, alias, info, partitions: None };
         let source = self.with_partitions(source, &factor.partitions)?;
-        self.data_source(source, hints)
+        let mut from = self.data_source(source, hints)?;
+        let stored = if let Logical::Projection { child, .. } = &mut from.plan {
+            &mut **child
+        } else {
+            &mut from.plan
+        };
+        if let Logical::DataSource(source) = stored {
+            source.is_sample = factor.sample.is_some();
+        }
+        Ok(from)
     }
 
     /// The database a table's name is looked up in.
@@ -243,6 +258,7 @@ impl Binder<'_> {
             } else {
                 self.cx.stats.table_stats(info.id)
             },
+            is_sample: false,
             lock: None,
             table,
         };
@@ -601,4 +617,18 @@ fn access_hints(info: &TableInfo, hints: &[ast::IndexHint]) -> Result<AccessHint
         }
     }
     Ok(access)
+}
+
+fn check_sample(method: ast::SampleMethod, table: &TableInfo) -> Result<(), PlanError> {
+    Err(invalid_sample(match table {
+        _ if method != ast::SampleMethod::Regions => "Only supports REGIONS sampling method",
+        _ if table.is_view() => "Unsupported TABLESAMPLE in views",
+        _ if !table.is_base_table() => "Unsupported TABLESAMPLE in virtual tables",
+        _ if table.id.is_temporary() => "Unsupported TABLESAMPLE in temporary tables",
+        _ => return Ok(()),
+    }))
+}
+
+fn invalid_sample(reason: &str) -> PlanError {
+    PlanError::Sql(SqlError::with(ErrorCode::InvalidTableSample, &[&reason]))
 }

@@ -9,13 +9,13 @@
 use std::collections::BTreeSet;
 
 use tidewater_expr::{ColumnRef, Expr};
+use tidewater_plan::JoinKind;
 use tidewater_types::{SqlMode, deeper};
 
 use super::Scope;
 use crate::PlanError;
 use crate::expr_tools::{as_call, column_ids, covered_by, same};
 use crate::logical::Logical;
-use crate::physical::JoinKind;
 use crate::rules::rejects_nulls;
 
 /// What is known of a block's groups.

@@ -1,13 +1,13 @@
 //! Optimizer hints in comments. A hint changes cost only, so one that cannot be followed is a warning.
 
 use tidewater_parser::ast::{Hint, HintArg, Query};
+use tidewater_plan::JoinKind;
 use tidewater_types::deeper;
 
 use super::Binder;
 use super::from::From;
 use crate::hints::{JoinHint, JoinMethod, OPTIMIZER_WARNING, SubqueryHint};
 use crate::logical::{DataSource, Logical};
-use crate::physical::JoinKind;
 use crate::query_blocks::first_hints;
 
 impl Binder<'_> {

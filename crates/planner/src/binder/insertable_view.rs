@@ -9,10 +9,10 @@ use std::sync::Arc;
 use tidewater_catalog::{SchemaState, TableInfo};
 use tidewater_expr::Expr;
 use tidewater_parser::{ParserOptions, ast, parse_one};
+use tidewater_plan::TableSource;
 
 use super::{Binder, Env};
 use crate::PlanError;
-use crate::physical::TableSource;
 
 /// What an INSERT names, resolved.
 pub(super) struct Insertable {

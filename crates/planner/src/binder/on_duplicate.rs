@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use tidewater_expr::{ColumnRef, Expr};
 use tidewater_parser::ast;
+use tidewater_plan::{Assignment, TableSource};
 
 use super::dml::{generated, stored};
 use super::scope::column_text;
@@ -18,7 +19,6 @@ use super::{Binder, Env, ScopeColumn};
 use crate::PlanError;
 use crate::expr_tools::collect_columns;
 use crate::logical::Logical;
-use crate::physical::{Assignment, TableSource};
 
 /// What the subqueries of the assignments give.
 pub(crate) struct DuplicateReads {
@@ -88,6 +88,7 @@ impl Binder<'_> {
         let number = self.next_column_id();
         self.set_next_column_id(number + 1);
         let plan = Logical::WorkingTable {
+            ndv: Vec::new(),
             table: number,
             positions: (0..row.len()).collect(),
             rows: 1.0,

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use tidewater_catalog::PartitionInfo;
 use tidewater_expr::Expr;
 use tidewater_parser::ast;
+use tidewater_plan::TableSource;
+use tidewater_plan::{Partitions, PartitionsLeft};
 
 use super::{Binder, Env};
 use crate::PlanError;
-use crate::partitions::{Partitions, PartitionsLeft};
-use crate::physical::TableSource;
 
 impl Binder<'_> {
     /// The values that assign rows, over a row of the table: a column's index is its offset.

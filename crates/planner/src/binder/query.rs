@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use tidewater_expr::Expr;
 use tidewater_parser::ast;
+use tidewater_plan::{LockWait, SortItem};
 use tidewater_types::{Datum, ErrorCode, SqlError};
 
 use super::common_table::Mentions;
 use super::{Binder, Env, Scope, ScopeColumn};
 use crate::logical::{LockTarget, Logical, place_scan_columns};
-use crate::physical::{LockWait, SortItem};
 use crate::{PlanError, TableAccess};
 
 /// A bound query.

@@ -134,6 +134,7 @@ impl Binder<'_> {
         let columns = schema.iter().cloned().zip(names);
         let columns = columns.map(|(column, name)| ScopeColumn::computed(column, name)).collect();
         let plan = Logical::WorkingTable {
+            ndv: Vec::new(),
             table: working.table,
             positions: (0..schema.len()).collect(),
             rows: ROUND_ROWS_EXPECTED,

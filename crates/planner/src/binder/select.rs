@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use tidewater_expr::{AggregateCall, AggregateFunction, ColumnRef, Expr};
 use tidewater_parser::ast;
+use tidewater_plan::SortItem;
 use tidewater_types::{ErrorCode, SqlMode, deeper};
 
 use super::aggregate::find_aggregates;
@@ -18,7 +19,6 @@ use super::{Binder, BlockAggregates, Bound, BoundAggregate, Env, Scope, ScopeCol
 use crate::PlanError;
 use crate::expr_tools::same;
 use crate::logical::{Aggregation, Logical};
-use crate::physical::SortItem;
 
 /// Longest name of a result column in bytes.
 const COLUMN_NAME_BYTES_MAX: usize = 256;

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use tidewater_catalog::ProgramKind;
 use tidewater_expr::{ColumnRef, Expr, StoredFunction, TableFunction};
 use tidewater_parser::ast;
+use tidewater_plan::JoinKind;
 use tidewater_types::{ErrorCode, SqlError};
 
 use super::{Binder, Env};
 use crate::PlanError;
 use crate::expr_tools::{column_ids, same, visit};
 use crate::logical::{Generate, Logical};
-use crate::physical::JoinKind;
 
 /// A call in GROUP BY, whose column the same call in later clauses reads.
 pub(super) struct GroupedCall {

@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 
 use tidewater_expr::{AggregateCall, AggregateFunction, ColumnRef, Expr, as_condition};
 use tidewater_parser::ast;
+use tidewater_plan::JoinKind;
 use tidewater_types::{Datum, FieldType, TypeFlags};
 
 use super::constant_rows::is_long_row_list;
@@ -23,7 +24,6 @@ use super::{Binder, Bound, Env, OuterBlock};
 use crate::PlanError;
 use crate::expr_tools::{correlated_ids, split_and};
 use crate::logical::{Aggregation, Join, Logical};
-use crate::physical::JoinKind;
 
 impl Binder<'_> {
     /// Binds a condition and filters `env.plan` by it. Conjuncts that are subquery predicates become semi joins.

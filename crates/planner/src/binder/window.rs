@@ -5,6 +5,7 @@ mod frame;
 
 use tidewater_expr::{ColumnRef, Expr, WindowCall, build_cast};
 use tidewater_parser::ast;
+use tidewater_plan::SortItem;
 use tidewater_types::{Datum, ErrorCode, SqlError, deeper};
 
 use super::grouping::Grouping;
@@ -13,7 +14,6 @@ use super::{Binder, Env};
 use crate::PlanError;
 use crate::expr_tools::{is_deferred, same};
 use crate::logical::{Logical, Window};
-use crate::physical::SortItem;
 use definition::Definition;
 
 /// Most windows of one block, as in MySQL.

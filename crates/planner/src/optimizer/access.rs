@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tidewater_expr::{ColumnRef, Expr};
+use tidewater_plan::PartitionsLeft;
+use tidewater_plan::*;
 
 use super::paths::Path;
 use super::reader::{Node, OpenReader, ReaderKind, Task, scan_columns};
@@ -14,8 +16,6 @@ use super::{Optimizer, Order, base, bind_all, cost, handle_positions};
 use crate::PlanError;
 use crate::expr_tools::covered_by;
 use crate::logical::{DataSource, place_scan_columns};
-use crate::partitions::PartitionsLeft;
-use crate::physical::*;
 use crate::ranges::Ranges;
 
 /// More keys than this are read by a scan of ranges.
@@ -79,6 +79,17 @@ impl Optimizer<'_> {
             }
         }
         best.ok_or_else(|| super::internal("a table without access paths"))
+    }
+
+    /// The first row of each region: every request has a limit of one row, and their results have none.
+    pub(super) fn sample(&mut self, source: &DataSource) -> Result<Task, PlanError> {
+        let mut whole = DataSource { conditions: Vec::new(), ..source.clone() };
+        self.add_handle(source, &mut whole.columns);
+        // In order, since stores cut no such request into pieces.
+        let mut reader = table_reader(&whole, &self.table_path(&whole), &whole.columns, true, false);
+        reader.push_limit(1);
+        let rows = Task { node: Node::Reader(Box::new(reader)), cost: 0.0 }.close();
+        self.select(Task::root(rows, cost::REQUEST), &source.conditions, 1.0)
     }
 
     fn virtual_scan(&mut self, source: &DataSource) -> Result<Task, PlanError> {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tidewater_expr::{AggregateCall, AggregateMode, ColumnRef, Expr, SortItem as ArgumentOrder};
+use tidewater_plan::*;
 use tidewater_types::TypeCode;
 
 use super::limit::has_sort;
@@ -10,7 +11,6 @@ use super::reader::{Node, Task};
 use super::{Optimizer, Order, base, bind, bind_all, cost};
 use crate::PlanError;
 use crate::logical::{Aggregation as LogicalAggregation, Logical};
-use crate::physical::*;
 
 impl Optimizer<'_> {
     pub(crate) fn aggregate(

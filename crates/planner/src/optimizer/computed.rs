@@ -5,13 +5,13 @@
 
 use tidewater_catalog::IndexInfo;
 use tidewater_expr::Expr;
+use tidewater_plan::ScanColumn;
 use tidewater_types::{EvalType, TypeCode, deeper};
 
 use super::Optimizer;
 use super::paths::{Path, key_of};
-use crate::expr_tools::{as_call, operands, same, visit};
+use crate::expr_tools::{as_call, same, visit};
 use crate::logical::{ComputedColumn, DataSource};
-use crate::physical::ScanColumn;
 
 impl Optimizer<'_> {
     /// `None` unless the conditions repeat those of the partial index.
@@ -28,7 +28,7 @@ impl Optimizer<'_> {
         let key = key_of(source, index);
         let applies = !key.is_empty()
             && !depends_on_zone(condition)
-            && operands(condition, "and").into_iter().all(is_said);
+            && condition.operands("and").into_iter().all(is_said);
         applies.then(|| self.path(source, Some(index.clone()), key, false))
     }
 

@@ -3,6 +3,7 @@
 use tidewater_catalog::IndexInfo;
 use tidewater_expr::fulltext::{Search, Term, WORD_MAX};
 use tidewater_expr::{ColumnRef, Expr};
+use tidewater_plan::ScanColumn;
 use tidewater_types::{Datum, FieldType};
 
 use super::Optimizer;
@@ -11,7 +12,6 @@ use crate::PlanError;
 use crate::estimate::FOUND_SHARE;
 use crate::expr_tools::{as_call, call, disjunction};
 use crate::logical::DataSource;
-use crate::physical::ScanColumn;
 use crate::ranges::{RangeColumn, Ranges, derive};
 
 impl Optimizer<'_> {

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use tidewater_expr::{Expr, build_cast};
+use tidewater_plan::*;
 use tidewater_types::FieldType;
 
 use super::access::{covers, index_columns, index_reader, source_width, table_reader};
@@ -19,7 +20,6 @@ use crate::PlanError;
 use crate::expr_tools::as_call;
 use crate::hints::{JoinHint, JoinMethod};
 use crate::logical::{DataSource, Join, Logical};
-use crate::physical::*;
 use crate::ranges::{RangeColumn, Ranges};
 
 impl Optimizer<'_> {
@@ -44,6 +44,7 @@ impl Optimizer<'_> {
             let Some(source) = table_of(inner) else { continue };
             if !possible
                 || source.table.info.is_virtual()
+                || source.is_sample
                 || !(order.is_none() || super::can_order(outer, order))
             {
                 continue;
@@ -134,7 +135,7 @@ impl Optimizer<'_> {
     }
 
     /// The reader of the inner side, with ranges to be filled in.
-    fn inner_reader(&mut self, source: &DataSource, path: &Path) -> Result<Task, PlanError> {
+    pub(super) fn inner_reader(&mut self, source: &DataSource, path: &Path) -> Result<Task, PlanError> {
         let mut columns = source.columns.clone();
         let only_counts = columns.is_empty() && !source.dirty;
         if source.dirty || only_counts {

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tidewater_expr::{ColumnRef, Expr};
+use tidewater_plan::{PhysicalPlan, UnionAll};
 
 use super::reader::Task;
 use super::{Optimizer, Order, base};
 use crate::PlanError;
-use crate::expr_tools::{call, column_ids, disjunction, operands, split_and};
+use crate::expr_tools::{call, column_ids, disjunction, split_and};
 use crate::logical::DataSource;
-use crate::physical::{PhysicalPlan, UnionAll};
 
 /// Most parts of one read: each checks the conditions of all before it.
 const PARTS_MAX: usize = 8;
@@ -81,7 +81,7 @@ impl Optimizer<'_> {
 fn parts(condition: &Expr) -> Option<Vec<Vec<&Expr>>> {
     condition.as_call("or")?;
     let mut parts: Vec<(BTreeSet<u64>, Vec<&Expr>)> = Vec::new();
-    for alternative in operands(condition, "or") {
+    for alternative in condition.operands("or") {
         let columns = column_ids(alternative);
         match parts.iter().position(|(known, _)| *known == columns) {
             Some(position) => parts[position].1.push(alternative),

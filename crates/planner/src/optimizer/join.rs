@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tidewater_expr::{ColumnRef, Expr};
+use tidewater_plan::*;
 use tidewater_types::{Collation, TypeCode};
 
 use super::reader::Task;
@@ -11,7 +12,6 @@ use crate::PlanError;
 use crate::expr_tools::call;
 use crate::hints::{JoinHint, JoinMethod};
 use crate::logical::{Join, Logical, make_nullable};
-use crate::physical::*;
 
 /// In TiDB's words, which its clients know.
 const CONFLICT: &str = "Join hints are conflict, you can only specify one type of join";

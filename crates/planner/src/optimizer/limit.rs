@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use tidewater_plan::*;
+
 use super::reader::{Node, Task};
 use super::{Optimizer, Order, base, bind_items, can_order, cost};
 use crate::PlanError;
 use crate::logical::Logical;
-use crate::physical::*;
 
 impl Optimizer<'_> {
     pub(crate) fn limit(

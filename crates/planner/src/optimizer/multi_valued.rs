@@ -3,14 +3,14 @@
 
 use tidewater_catalog::IndexInfo;
 use tidewater_expr::{Expr, array_keys};
+use tidewater_plan::ScanColumn;
 use tidewater_types::{Datum, JsonType};
 
 use super::Optimizer;
 use super::computed::depends_on_zone;
 use super::paths::{Path, key_of};
-use crate::expr_tools::{as_call, call, operands, same};
+use crate::expr_tools::{as_call, call, same};
 use crate::logical::{ComputedColumn, DataSource};
-use crate::physical::ScanColumn;
 
 impl Optimizer<'_> {
     /// `None` unless a condition asks for an element: rows with empty arrays have no entries.
@@ -18,8 +18,8 @@ impl Optimizer<'_> {
         let part = index.columns.iter().find(|part| source.table.info.columns[part.offset].is_array)?;
         let array =
             source.computed.iter().find(|own| own.offset == part.offset && !depends_on_zone(&own.expr))?;
-        let any_of = |condition| {
-            operands(condition, "or").into_iter().map(|one| elements(one, array)).collect::<Option<Vec<_>>>()
+        let any_of = |condition: &Expr| {
+            condition.operands("or").into_iter().map(|one| elements(one, array)).collect::<Option<Vec<_>>>()
         };
         let keys =
             source.conditions.iter().filter_map(any_of).map(|keys| keys.concat()).min_by_key(Vec::len)?;

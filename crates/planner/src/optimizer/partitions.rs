@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use tidewater_expr::Expr;
+use tidewater_plan::{Partitions, PartitionsLeft, Pruner, partition_map};
+use tidewater_plan::{ScanColumn, TableSource};
 
 use super::Optimizer;
 use crate::PlanError;
 use crate::expr_tools::is_deferred;
 use crate::logical::DataSource;
-use crate::partitions::{Partitions, PartitionsLeft, Pruner, partition_map};
-use crate::physical::{ScanColumn, TableSource};
 
 impl Optimizer<'_> {
     /// The source with the partitions that its conditions leave; `None` if it has none, or they leave all.

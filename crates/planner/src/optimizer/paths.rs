@@ -2,6 +2,7 @@
 
 use tidewater_catalog::{HandleKind, IndexInfo};
 use tidewater_expr::Expr;
+use tidewater_plan::ScanColumn;
 use tidewater_stats::KeyRange;
 use tidewater_types::FieldType;
 
@@ -10,7 +11,6 @@ use super::access::BATCH_POINTS_MAX;
 use crate::estimate::source_selectivity;
 use crate::expr_tools::{column_ids, is_deferred};
 use crate::logical::{DataSource, handle_scan_columns};
-use crate::physical::ScanColumn;
 use crate::ranges::{DynamicRanges, RangeColumn, Ranges, derive, shape};
 
 /// One way into a table, restricted by the conditions that its key can use.

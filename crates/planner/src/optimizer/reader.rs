@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use tidewater_expr::{ColumnRef, Expr};
+use tidewater_plan::*;
 
 use super::{base, bind_all, bind_items};
-use crate::physical::*;
 
 /// A planned subtree and its cost.
 #[derive(Clone)]

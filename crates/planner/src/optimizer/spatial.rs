@@ -3,6 +3,7 @@
 
 use tidewater_catalog::IndexInfo;
 use tidewater_expr::Expr;
+use tidewater_plan::ScanColumn;
 use tidewater_spatial::{Relation, cell_ranges};
 use tidewater_stats::KeyRange;
 use tidewater_types::{Datum, Geometry};
@@ -12,7 +13,6 @@ use super::paths::Path;
 use crate::estimate::FOUND_SHARE;
 use crate::expr_tools::as_call;
 use crate::logical::DataSource;
-use crate::physical::ScanColumn;
 use crate::ranges::Ranges;
 
 impl Optimizer<'_> {

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidewater_expr::{AggregateFunction, ColumnRef, EvalContext, Expr};
+use tidewater_plan::JoinKind;
 use tidewater_types::{TypeFlags, deeper};
 
 use super::outer_to_inner::is_null_with;
@@ -15,7 +16,6 @@ use crate::PlanError;
 use crate::expr_tools::{call, correlated_ids, covered_by, has_columns, rewrite, substitute, truth};
 use crate::hints::SubqueryHint;
 use crate::logical::{Aggregation, Join, Logical, make_nullable};
-use crate::physical::JoinKind;
 
 pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
     apply_below(&mut plan, cx, apply)?;

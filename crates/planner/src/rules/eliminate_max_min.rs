@@ -2,13 +2,13 @@
 //! such aggregates read the table each for itself.
 
 use tidewater_expr::{AggregateCall, AggregateFunction, Expr};
+use tidewater_plan::{ScanColumn, SortItem};
 use tidewater_types::TypeCode;
 
 use super::{RuleContext, apply_below};
 use crate::PlanError;
 use crate::expr_tools::{as_call, call, covered_by, has_columns};
 use crate::logical::{Aggregation, DataSource, Join, Logical};
-use crate::physical::{ScanColumn, SortItem};
 
 pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
     apply_below(&mut plan, cx, apply)?;

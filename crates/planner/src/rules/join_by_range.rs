@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 
 use tidewater_expr::Expr;
+use tidewater_plan::JoinKind;
 
 use super::{RuleContext, apply_below};
 use crate::PlanError;
 use crate::estimate::Estimator;
 use crate::expr_tools::{as_call, covered_by};
 use crate::logical::{DataSource, Logical};
-use crate::physical::JoinKind;
 
 /// With fewer inner rows for each outer one, comparing all pairs is cheap enough.
 const INNER_ROWS_MIN: f64 = 1000.0;

@@ -5,13 +5,13 @@
 use std::collections::BTreeSet;
 
 use tidewater_expr::Expr;
+use tidewater_plan::JoinKind;
 use tidewater_types::deeper;
 
 use super::RuleContext;
 use crate::PlanError;
 use crate::expr_tools::{as_call, collect_columns, correlated_ids};
 use crate::logical::{Join, Logical};
-use crate::physical::JoinKind;
 
 pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
     let required = cx.required.clone();

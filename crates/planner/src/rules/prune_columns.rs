@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use tidewater_expr::{AggregateCall, AggregateFunction, EvalContext, Expr};
+use tidewater_plan::JoinKind;
 use tidewater_types::deeper;
 
 use super::RuleContext;
 use crate::PlanError;
 use crate::expr_tools::{collect_columns, correlated_ids};
 use crate::logical::{Join, Logical};
-use crate::physical::JoinKind;
 
 pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
     let required = cx.required.clone();

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidewater_expr::{ColumnRef, EvalContext, Expr};
+use tidewater_plan::JoinKind;
 use tidewater_types::deeper;
 
 use super::outer_to_inner::rejects_nulls;
@@ -15,11 +16,9 @@ use super::simplify::simplify_expr;
 use super::{RuleContext, empty};
 use crate::PlanError;
 use crate::expr_tools::{
-    ExprSet, as_call, conjunction, covered_by, disjunction, is_constant, operands, same, split_and,
-    substitute, truth,
+    ExprSet, as_call, conjunction, covered_by, disjunction, is_constant, same, split_and, substitute, truth,
 };
 use crate::logical::{Join, Logical};
-use crate::physical::JoinKind;
 
 pub(crate) fn apply(plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
     push(plan, Vec::new(), cx.eval)
@@ -344,9 +343,10 @@ fn alternatives_of(condition: &Expr) -> Vec<Vec<Expr>> {
     if !matches!(as_call(condition), Some(("or", _))) {
         return Vec::new();
     }
-    operands(condition, "or")
+    condition
+        .operands("or")
         .into_iter()
-        .map(|alternative| operands(alternative, "and").into_iter().cloned().collect())
+        .map(|alternative| alternative.operands("and").into_iter().cloned().collect())
         .collect()
 }
 

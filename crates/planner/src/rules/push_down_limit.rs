@@ -7,13 +7,13 @@
 use std::collections::BTreeMap;
 
 use tidewater_expr::Expr;
+use tidewater_plan::{JoinKind, LockWait, SortItem};
 use tidewater_types::deeper;
 
 use super::{RuleContext, empty};
 use crate::PlanError;
 use crate::expr_tools::{covered_by, is_constant, same, substitute};
 use crate::logical::Logical;
-use crate::physical::{JoinKind, LockWait, SortItem};
 
 pub(crate) fn apply(plan: Logical, _: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
     Ok(push(plan))

@@ -4,32 +4,39 @@
 //! programming over sets of leaves (Moerkotte, Neumann: "Analysis of two existing and one new dynamic programming
 //! algorithm for the generation of optimal bushy join trees", VLDB 2006, algorithm DPsub) for few leaves, greedily for
 //! many. The cost of a tree is the number of rows all its joins give; sets without a condition between them are joined
-//! last.
+//! last, however few rows they are expected to have: where that estimate is wrong, a product grows with its square.
+//! A projection between joins, as views and decorrelation leave them, moves above the chain.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidewater_expr::Expr;
+use tidewater_expr::{ColumnRef, Expr};
+use tidewater_plan::JoinKind;
 use tidewater_types::deeper;
 
 use super::{RuleContext, apply_below};
 use crate::PlanError;
 use crate::estimate::Estimator;
-use crate::expr_tools::{as_call, column_ids};
+use crate::expr_tools::{as_call, column_ids, never_fails, substitute};
 use crate::logical::{Join, Logical};
-use crate::physical::JoinKind;
 
 /// A set of leaves is a bit mask, so there are at most this many. In a longer chain the last joins stay as they are.
 const LEAVES_MAX: usize = 60;
 
 pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
     if is_movable(&plan) && leaves(&plan) <= LEAVES_MAX {
-        let mut group = Group { leaves: Vec::new(), conditions: Vec::new() };
+        let schema = plan.schema();
+        let mut group = Group::default();
         group.collect(plan);
         for leaf in &mut group.leaves {
             let inner = deeper(|| apply(leaf.take(), cx))?;
             *leaf = inner;
         }
-        return Ok(group.join(cx));
+        let shown = group.shown(&schema);
+        let joined = group.join(cx);
+        return Ok(match shown {
+            Some(exprs) => Logical::Projection { child: Box::new(joined), exprs, schema },
+            None => joined,
+        });
     }
     apply_below(&mut plan, cx, apply)?;
     Ok(plan)
@@ -42,6 +49,7 @@ fn leaves(plan: &Logical) -> usize {
             deeper(|| leaves(&join.left)) + deeper(|| leaves(&join.right))
         }
         Logical::Selection { child, .. } if is_movable(child) => leaves(child),
+        Logical::Projection { child, exprs, schema } if can_lift(child, exprs, schema) => leaves(child),
         _ => 1,
     }
 }
@@ -50,14 +58,30 @@ fn is_movable(plan: &Logical) -> bool {
     matches!(plan, Logical::Join(join) if join.kind == JoinKind::Inner && !join.straight && !join.apply)
 }
 
+/// Whether a projection above a join may be computed later. Only columns that it hands on and arithmetic on decimals
+/// qualify: anything else might warn or fail for rows that the join would have dropped.
+fn can_lift(child: &Logical, exprs: &[Expr], schema: &[ColumnRef]) -> bool {
+    let is_its_type = |(expr, column): (&Expr, &ColumnRef)| {
+        let (own, shown) = (expr.field_type(), &column.field_type);
+        (own.code, own.decimals, own.collation, own.is_unsigned())
+            == (shown.code, shown.decimals, shown.collation, shown.is_unsigned())
+    };
+    is_movable(child) && exprs.iter().all(never_fails) && exprs.iter().zip(schema).all(is_its_type)
+}
+
+#[derive(Default)]
 struct Group {
     leaves: Vec<Logical>,
     conditions: Vec<Expr>,
+    /// What the columns of lifted projections stand for, in terms of the leaves.
+    lifted: BTreeMap<u64, Expr>,
 }
 
 /// A tree over some leaves.
 #[derive(Clone)]
 struct Candidate {
+    /// Its joins without a condition.
+    products: usize,
     cost: f64,
     rows: f64,
     /// The two sets it joins; none for a leaf.
@@ -77,8 +101,28 @@ impl Group {
                 self.conditions.extend(conditions);
                 self.collect(*child);
             }
+            Logical::Projection { child, exprs, schema } if can_lift(&child, &exprs, &schema) => {
+                let by: BTreeMap<u64, Expr> =
+                    schema.iter().map(|column| column.unique_id).zip(exprs).collect();
+                self.conditions
+                    .iter_mut()
+                    .chain(self.lifted.values_mut())
+                    .for_each(|expr| substitute(expr, &by));
+                for (id, expr) in by {
+                    self.lifted.entry(id).or_insert(expr);
+                }
+                self.collect(*child);
+            }
             other => self.leaves.push(other),
         }
+    }
+
+    /// What gives the columns of the chain, if projections were lifted out of it.
+    fn shown(&self, schema: &[ColumnRef]) -> Option<Vec<Expr>> {
+        let expr = |column: &ColumnRef| {
+            self.lifted.get(&column.unique_id).cloned().unwrap_or_else(|| Expr::Column(column.clone()))
+        };
+        (!self.lifted.is_empty()).then(|| schema.iter().map(expr).collect())
     }
 
     /// Several equalities between the same two leaves are not independent when they make up a key of one: then each row
@@ -230,36 +274,31 @@ fn exhaustive(leaf_rows: &[f64], edges: &[(u64, f64)]) -> Tree {
     let all = (1u64 << count) - 1;
     let mut best: Vec<Option<Candidate>> = vec![None; 1 << count];
     for leaf in 0..count {
-        best[1 << leaf] = Some(Candidate { cost: 0.0, rows: leaf_rows[leaf], parts: None });
+        best[1 << leaf] = Some(Candidate { products: 0, cost: 0.0, rows: leaf_rows[leaf], parts: None });
     }
-    // Cartesian products only where nothing else joins the set.
     for set in 1..=all {
         if set.count_ones() < 2 {
             continue;
         }
         let rows = rows_of(set, leaf_rows, edges);
-        let mut found: Option<(bool, Candidate)> = None;
+        let mut found: Option<Candidate> = None;
         let mut left = (set - 1) & set;
         while left != 0 {
             let right = set & !left;
             if left > right
                 && let (Some(l), Some(r)) = (&best[left as usize], &best[right as usize])
             {
-                let is_connected = connected(left, right, edges);
+                let products = l.products + r.products + usize::from(!connected(left, right, edges));
                 let cost = l.cost + r.cost + rows + 0.01 * (l.rows + r.rows);
-                let better = match &found {
-                    None => true,
-                    Some((was, candidate)) => (!is_connected, cost) < (!*was, candidate.cost),
-                };
-                if better {
+                if found.as_ref().is_none_or(|found| (products, cost) < (found.products, found.cost)) {
                     // The smaller side on the right, where hash joins build.
                     let parts = if l.rows >= r.rows { (left, right) } else { (right, left) };
-                    found = Some((is_connected, Candidate { cost, rows, parts: Some(parts) }));
+                    found = Some(Candidate { products, cost, rows, parts: Some(parts) });
                 }
             }
             left = (left - 1) & set;
         }
-        best[set as usize] = found.map(|(_, candidate)| candidate);
+        best[set as usize] = found;
     }
     fn tree(set: u64, best: &[Option<Candidate>]) -> Tree {
         match best[set as usize].as_ref().and_then(|candidate| candidate.parts) {

@@ -6,6 +6,7 @@
 //! Any other right side is grouped to that end if it has few rows and an index of the left side can look them up.
 
 use tidewater_expr::{ColumnRef, Expr};
+use tidewater_plan::JoinKind;
 use tidewater_types::EvalType;
 
 use super::{RuleContext, apply_below};
@@ -13,7 +14,6 @@ use crate::PlanError;
 use crate::estimate::Estimator;
 use crate::hints::SubqueryHint;
 use crate::logical::{Aggregation, Join, Logical};
-use crate::physical::JoinKind;
 
 /// Looking a row up costs about as much as scanning so many.
 const ROWS_PER_LOOKUP: f64 = 8.0;

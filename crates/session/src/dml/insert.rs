@@ -5,17 +5,18 @@ use std::sync::Arc;
 use tidewater_catalog::IndexInfo;
 use tidewater_chunk::ChunkBuilder;
 use tidewater_codec::{Handle, RowPlace};
+use tidewater_executor::WorkingRows;
 use tidewater_expr::Expr;
 use tidewater_planner::{self as planner, InsertSource, PhysicalPlan};
 use tidewater_table::{AutoId, AutoIdKind, NewPlace, TableLayout, mutation};
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlMode, TypeCode};
 
-use crate::build::{Builder, WorkingRows};
 use crate::context::Statement;
 use crate::dml::existing::{Conflict, Existing};
 use crate::dml::writer::{Change, RowWriter};
 use crate::dml::{Counts, DmlError, RowMaker, RowsRead, layout_of, same};
 use crate::error::{from_table, sql_error};
+use crate::leaves::Builder;
 use crate::processes::Process;
 use crate::programs::{Calls, Host, has_trigger};
 use crate::query::Planned;
@@ -79,7 +80,8 @@ impl RowReads {
         let mut builder = self.builder.clone();
         let mut chunk = ChunkBuilder::new(&self.row_types, 1);
         chunk.push_row(row);
-        let row = tidewater_executor::Run::of(&builder.read.exec, self.row_types.clone(), chunk.finish());
+        let row =
+            tidewater_executor::Run::of(&builder.leaves.read.exec, self.row_types.clone(), chunk.finish());
         builder.working_tables.insert(self.row, WorkingRows::Known(row));
         let mut operator = builder.build(&self.plan)?;
         let chunks =

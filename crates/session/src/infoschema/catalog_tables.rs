@@ -1,6 +1,8 @@
 //! SCHEMATA, TABLES, VIEWS, PARTITIONS.
 
-use tidewater_catalog::{PartitionMethod, TableInfo, partition_description, quote_identifier};
+use tidewater_catalog::{
+    CiName, PartitionMethod, PlacementPolicy, TableInfo, partition_description, quote_identifier,
+};
 use tidewater_codec::TimeStamp;
 use tidewater_types::{Datum, TimeZone};
 
@@ -20,6 +22,7 @@ pub(super) fn schemata(source: &Source) -> Vec<Row> {
                 text(collation.name()),
                 Datum::Null,
                 text("NO"),
+                optional(database.placement_policy.as_ref().map(CiName::as_str)),
             ]
         })
         .collect()
@@ -68,6 +71,7 @@ pub(super) fn tables(source: &Source) -> Vec<Row> {
                 Datum::Int(if table.partition.is_some() { table.id.0 } else { table.whole().0 }),
                 optional(sharding(table)),
                 optional(handle_kind(table)),
+                optional(table.placement_policy.as_ref().map(CiName::as_str)),
             ]
         })
         .collect()
@@ -136,6 +140,29 @@ pub(super) fn sequences(source: &Source) -> Vec<Row> {
     rows.collect()
 }
 
+pub(super) fn placement_policies(source: &Source) -> Vec<Row> {
+    const TEXTS: [&str; 7] = [
+        "PRIMARY_REGION",
+        "REGIONS",
+        "CONSTRAINTS",
+        "LEADER_CONSTRAINTS",
+        "FOLLOWER_CONSTRAINTS",
+        "LEARNER_CONSTRAINTS",
+        "SCHEDULE",
+    ];
+    let row = |policy: &PlacementPolicy| {
+        let all = policy.replicas().unwrap_or_default();
+        let count = |are_learners: bool| -> i64 {
+            all.iter().filter(|own| own.are_learners == are_learners).map(|own| i64::from(own.count)).sum()
+        };
+        let mut row = vec![Datum::Int(policy.id), text("def"), text(policy.name.as_str())];
+        row.extend(TEXTS.map(|name| text(policy.option(name).unwrap_or_default())));
+        row.extend([count(false) - 1, count(true)].map(Datum::Int));
+        row
+    };
+    source.schema.policies().map(row).collect()
+}
+
 pub(super) fn views(source: &Source) -> Vec<Row> {
     visible_tables(source)
         .filter_map(|(database, table)| {
@@ -194,6 +221,7 @@ pub(super) fn partitions(source: &Source) -> Vec<Row> {
             row[12] = Datum::Int(count.unwrap_or(0) as i64);
             row[22] = text(definition.comment.as_str());
             row[25] = Datum::Int(definition.id.0);
+            row[26] = optional(definition.placement_policy.as_ref().map(CiName::as_str));
             rows.push(row);
         }
     }

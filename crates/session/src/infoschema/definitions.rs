@@ -437,6 +437,7 @@ pub(super) const INFORMATION_SCHEMA: Tables = &[
             ("DEFAULT_COLLATION_NAME", NAME),
             ("SQL_PATH", vc(512)),
             ("DEFAULT_ENCRYPTION", vc(3)),
+            ("TIDB_PLACEMENT_POLICY_NAME", NAME),
         ],
     ),
     (
@@ -503,6 +504,7 @@ pub(super) const INFORMATION_SCHEMA: Tables = &[
             ("TIDB_TABLE_ID", Int),
             ("TIDB_ROW_ID_SHARDING_INFO", vc(255)),
             ("TIDB_PK_TYPE", NAME),
+            ("TIDB_PLACEMENT_POLICY_NAME", NAME),
         ],
     ),
     (

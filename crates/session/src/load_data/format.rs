@@ -18,6 +18,8 @@ pub(super) struct LineFormat {
     line_end: Vec<u8>,
     /// Whether the statement says how lines end.
     names_line_end: bool,
+    /// Which bytes may begin something other than text.
+    special: [bool; 256],
 }
 
 /// A field, where the next one begins, and whether that is on the next line.
@@ -48,10 +50,12 @@ impl LineFormat {
             line_start: bytes(&lines.starting, ""),
             line_end: bytes(&lines.terminated, "\n"),
             names_line_end: lines.terminated.is_some(),
+            special: [false; 256],
         };
         if format.line_end == format.field_end {
             format.line_end.clear();
         }
+        format.note_special();
         (!format.field_end.is_empty() || format.enclosed.is_some()).then_some(format)
     }
 
@@ -68,6 +72,7 @@ impl LineFormat {
     /// Lines end so from now on.
     pub(super) fn set_line_end(&mut self, line_end: &[u8]) {
         self.line_end = line_end.to_vec();
+        self.note_special();
     }
 
     /// How fields end.
@@ -126,6 +131,14 @@ impl LineFormat {
     }
 
     fn field(&self, data: &[u8], start: usize, at_end: bool) -> Option<Field> {
+        let rest = data.get(start..).unwrap_or_default();
+        // Most fields hold nothing that could mean something.
+        if let Some(length) = rest.iter().position(|byte| self.is_special(*byte))
+            && ![self.escape, self.enclosed].contains(&Some(rest[length]))
+            && let Some((end, ends_line)) = self.end(data, start + length, at_end)?
+        {
+            return Some(self.ended(rest[..length].to_vec(), false, false, start + length + end, ends_line));
+        }
         let mut text = Vec::new();
         let quote = self.enclosed.filter(|quote| data.get(start) == Some(quote));
         let mut at = start + usize::from(quote.is_some());
@@ -185,10 +198,13 @@ impl LineFormat {
     }
 
     fn is_special(&self, byte: u8) -> bool {
-        self.field_end.first() == Some(&byte)
-            || self.line_end.first() == Some(&byte)
-            || self.escape == Some(byte)
-            || self.enclosed == Some(byte)
+        self.special[usize::from(byte)]
+    }
+
+    fn note_special(&mut self) {
+        let bytes =
+            [self.field_end.first().copied(), self.line_end.first().copied(), self.escape, self.enclosed];
+        self.special = std::array::from_fn(|byte| bytes.contains(&Some(byte as u8)));
     }
 
     /// The length of the terminator that stands here, if one does, and whether it ends the line. `None`: the next piece
@@ -213,10 +229,11 @@ impl LineFormat {
     }
 }
 
+/// Compares byte by byte: terminators are too short for a call of `memcmp`.
 fn found(data: &[u8], terminator: &[u8], at_end: bool) -> Found {
     if terminator.is_empty() {
         Found::No
-    } else if data.starts_with(terminator) {
+    } else if data.len() >= terminator.len() && terminator.iter().zip(data).all(|(one, other)| one == other) {
         Found::Yes
     } else if !at_end && data.len() < terminator.len() && terminator.starts_with(data) {
         Found::Maybe

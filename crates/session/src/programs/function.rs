@@ -12,10 +12,10 @@ use tidewater_types::{Datum, FieldType, SqlError};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Host, no_such_program};
-use crate::build::Builder;
 use crate::context::Statement;
 use crate::dml::DmlError;
 use crate::error::from_exec;
+use crate::leaves::Builder;
 use crate::prepared::Parameter;
 use crate::privileges::Rights;
 use crate::query::Planned;
@@ -45,7 +45,7 @@ impl Calls {
             return Self { receiver: None, host, tables: Vec::new() };
         }
         let (sender, receiver) = mpsc::unbounded_channel();
-        builder.calls = Some(sender);
+        builder.leaves.calls = Some(sender);
         Self { receiver: Some(receiver), host, tables: planned.tables().map(|table| table.id).collect() }
     }
 

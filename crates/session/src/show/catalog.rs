@@ -112,7 +112,7 @@ pub(super) fn create_table(session: &Session, source: &Source, name: &ObjectName
         return create_sequence(session, name);
     }
     let next = (source.next_auto_increment)(table.id).unwrap_or(0);
-    let options = ShowCreateOptions { next_auto_increment: next, ..ShowCreateOptions::default() };
+    let options = ShowCreateOptions { next_auto_increment: next, ..options_of(session) };
     let context = session.convert_context(&session.eval_context());
     Ok(Table::of_text(
         &["Table", "Create Table"],
@@ -121,6 +121,11 @@ pub(super) fn create_table(session: &Session, source: &Source, name: &ObjectName
             text(show_create_table_of(&database, &table, options, &context)),
         ]],
     ))
+}
+
+fn options_of(session: &Session) -> ShowCreateOptions {
+    let ansi_quotes = session.vars.hot.sql_mode.contains(tidewater_types::SqlMode::ANSI_QUOTES);
+    ShowCreateOptions { ansi_quotes, ..ShowCreateOptions::default() }
 }
 
 pub(super) fn create_sequence(session: &Session, name: &ObjectName) -> Result<Table, SqlError> {
@@ -139,7 +144,7 @@ pub(super) fn create_view(session: &Session, name: &ObjectName) -> Result<Table,
         &["View", "Create View", "character_set_client", "collation_connection"],
         vec![vec![
             text(table.name.as_str()),
-            text(show_create_view(&table, ShowCreateOptions::default())),
+            text(show_create_view(&table, options_of(session))),
             text(table.default_collation().charset().name()),
             text(table.default_collation().name()),
         ]],

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use rand::SeedableRng;
+use tidewater_codec::TableId;
 use tidewater_parser::ast::{self, AnalyzeTable};
-use tidewater_stats::{BuildOptions, StatsBuilder};
+use tidewater_stats::{BuildOptions, StatsBuilder, TableStats};
 use tidewater_types::{ErrorCode, SqlError, Warning, WarningLevel};
 
 use crate::error::sql_error;
@@ -115,14 +116,23 @@ impl Session {
         }
         let mut stats = builder.finish();
         stats.partition_rows = partition_rows;
+        self.store_stats(table.id, stats).await
+    }
+
+    /// Makes these the statistics of a table, on all nodes.
+    pub(super) async fn store_stats(
+        &mut self,
+        table: TableId,
+        mut stats: TableStats,
+    ) -> Result<(), SqlError> {
         let version = self.current_ts().await?.into_inner();
         stats.version = version;
         let json = stats.to_json();
-        self.db.stats().put(table.id, stats);
+        self.db.stats().put(table, stats);
         let mut session = self.db.internal_session()?;
         let quoted = json.replace('\\', "\\\\").replace('\'', "\\'");
         session
-            .query(&format!("REPLACE INTO mysql.table_stats VALUES ({}, {version}, '{quoted}')", table.id))
+            .query(&format!("REPLACE INTO mysql.table_stats VALUES ({table}, {version}, '{quoted}')"))
             .await?;
         session.close().await;
         self.db.notify(|notices| notices.statistics += 1).await

@@ -92,7 +92,7 @@ impl Session {
             let mut builder = self.builder(&planned.plan, snapshot, &planned.schema, context);
             builder.stats = Some(Arc::default());
             let cop_stats = CopStats::default();
-            builder.read.cop_stats = Some(cop_stats.clone());
+            builder.leaves.read.cop_stats = Some(cop_stats.clone());
             let mut operator = builder.build(&plan).map_err(from_exec)?;
             let run = async {
                 operator.open().await?;

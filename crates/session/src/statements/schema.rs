@@ -8,6 +8,7 @@ mod create;
 mod database;
 mod drop;
 mod options;
+mod policy;
 mod program;
 mod schedule;
 mod sequence;
@@ -180,6 +181,12 @@ impl Session {
         self.check_right(&database, table.name.lower(), Rights::ALTER, "ALTER")?;
         if alter.actions.iter().any(removes_rows) {
             self.check_right(&database, table.name.lower(), Rights::DROP, "DROP")?;
+        }
+        self.check_policies_of(&alter.actions)?;
+        let is_placement = |option: &ast::TableOption| matches!(option, ast::TableOption::PlacementPolicy(_));
+        let places = |action: &ast::AlterAction| matches!(action, ast::AlterAction::Options(all) if all.iter().any(is_placement));
+        if table.id.is_temporary() && alter.actions.iter().any(places) {
+            return Err(crate::temporary::unsupported_on_temporary("placement"));
         }
         let alter = &*self.with_new_collations_named(alter);
         let steps = {

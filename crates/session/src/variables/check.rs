@@ -3,7 +3,7 @@
 use tidewater_types::{Charset, Collation, Datum, ErrorCode, FieldType, SqlError, SqlMode, TimeZone};
 
 use super::{Definition, Kind};
-use crate::memory_limit::{self, MemoryLimit, SERVER_LIMIT_MIN_BYTES, SESSION_MIN_SIZE_MIN_BYTES};
+use crate::memory_limit::{MemoryLimit, SERVER_LIMIT_MIN_BYTES, SESSION_MIN_SIZE_MIN_BYTES};
 
 /// A value that `SET` may store. `truncated` is the text of warning 1292 where the value was brought into bounds.
 #[derive(Debug)]
@@ -103,8 +103,9 @@ pub(crate) fn check(definition: &Definition, value: &Datum, text: &str) -> Resul
             let limit = MemoryLimit::parse(text).ok_or_else(|| {
                 SqlError::new(ErrorCode::TruncatedWrongValue, truncated_text(definition, text))
             })?;
-            let is_small =
-                limit.bytes(memory_limit::total_bytes()).is_some_and(|bytes| bytes < SERVER_LIMIT_MIN_BYTES);
+            let is_small = limit
+                .bytes(tidewater_types::machine::memory_bytes())
+                .is_some_and(|bytes| bytes < SERVER_LIMIT_MIN_BYTES);
             let value = if is_small { "512MB".to_owned() } else { limit.to_string() };
             return Ok(Checked { value, truncated: truncated(definition, text, is_small) });
         }

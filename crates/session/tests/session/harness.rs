@@ -15,7 +15,7 @@ use tidewater_session::{
     TableSplit,
 };
 use tidewater_txn::fault::{Faults, FaultyConnector};
-use tidewater_txn::{TxnClient, TxnConfig};
+use tidewater_txn::{OnePhaseCommit, TxnClient, TxnConfig};
 use tidewater_types::clock::{ManualClock, WallClock};
 use tidewater_types::{Datum, FieldType, SqlError};
 use tokio::time::Instant;
@@ -31,6 +31,9 @@ pub enum Regions {
     One,
     /// Every table is cut into many.
     Many,
+    /// Every table is cut into many, in a server of one process: commits take one phase, and some work runs beside that
+    /// of its session.
+    Alone,
     /// Every table is cut into many, the store is behind a network that loses, delays, repeats and reorders; for paused
     /// time.
     Faulty,
@@ -100,7 +103,7 @@ pub async fn open_behind(
         PlacementDriver::open(PdConfig::default(), Arc::new(MemoryStorage::new()), driver_clock).expect("pd");
     let (pd, connector): (Arc<dyn PdService>, Arc<dyn StoreConnector>) = match regions {
         Regions::Remote => remote_cluster(pd, clock.clone()).await,
-        Regions::One | Regions::Many | Regions::Faulty => {
+        Regions::One | Regions::Many | Regions::Alone | Regions::Faulty => {
             let node = Node::open(NodeConfig::default(), engine, pd.clone() as Arc<dyn PdService>)
                 .await
                 .expect("node");
@@ -111,11 +114,15 @@ pub async fn open_behind(
             }
         }
     };
-    let txn = TxnClient::new(pd, wrap(connector), TxnConfig::default());
+    let mut config = TxnConfig::default();
+    if regions == Regions::Alone {
+        config.one_phase_commit = OnePhaseCommit::AcrossRegions;
+    }
+    let txn = TxnClient::new(pd, wrap(connector), config);
     Database::open(DatabaseOptions {
         txn: Arc::new(txn),
         clock,
-        compute: None,
+        compute: (regions == Regions::Alone).then(tokio::runtime::Handle::current),
         seed: 1,
         server_version: "8.0.11-Tidewater-test".to_owned(),
         split_tables: if regions == Regions::One { TableSplit::Never } else { TableSplit::Tiny },

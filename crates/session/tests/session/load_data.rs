@@ -114,3 +114,55 @@ async fn within_a_transaction_rows_can_be_rolled_back() {
     assert_eq!(rows(&mut session, "SELECT id FROM t").await, [["7000"]]);
     database.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn batches_that_commit_beside_the_next_ones_lose_nothing() {
+    let database = open(Regions::Alone).await;
+    let mut session = root(&database);
+    // The repeated key is in a batch that is committed, that is being committed, or in the same one.
+    for (at, repeated) in [(11_000, 10), (5_100, 4_900), (5_200, 5_100), (15_999, 15_000)] {
+        table(&mut session).await;
+        let row = |id| match id {
+            _ if id == at => (repeated, "again"),
+            7000 => (20_000, "much too long"),
+            id => (id, "new"),
+        };
+        let ok = load(&mut session, "LOAD DATA LOCAL INFILE 'f' INTO TABLE t", &lines((1..=16_000).map(row)))
+            .await;
+        assert_eq!(ok.unwrap().info, "Records: 16000  Deleted: 0  Skipped: 1  Warnings: 2", "{at}");
+        assert_eq!(rows(&mut session, "SELECT COUNT(*), SUM(name = 'again') FROM t").await, [["16000", "0"]]);
+        run(&mut session, "ADMIN CHECK TABLE t").await.expect("indexes agree with rows");
+    }
+    database.close().await;
+}
+
+#[tokio::test]
+async fn statistics_of_tidb_are_loaded() {
+    let mut session = root(&open(Regions::One).await);
+    run(&mut session, "CREATE TABLE t (n INT, day DATE, other INT)").await.unwrap();
+    // `n` has 300,000 times the key of 7, and the rest from "100" to "199"; `day` runs through 2024.
+    let dump = r#"{"database_name": "test", "table_name": "t", "count": 1000000, "partitions": null, "indices": {},
+        "columns": {
+            "n": {"stats_ver": 2, "cm_sketch": {"top_n": [{"data": "A4AAAAAAAAAH", "count": 300000}]},
+                "histogram": {"ndv": 101,
+                    "buckets": [{"count": 700000, "lower_bound": "MTAw", "upper_bound": "MTk5", "repeats": 7000}]}},
+            "day": {"null_count": 400000, "cm_sketch": null, "histogram": {"ndv": 366,
+                "buckets": [{"count": 600000, "lower_bound": "MjAyNC0wMS0wMQ==", "upper_bound": "MjAyNC0xMi0zMQ=="}]}},
+            "other": {"histogram": {"ndv": 1, "buckets": [{"count": 5, "lower_bound": "eA==", "upper_bound": "eA=="}]}}
+        }}"#;
+    assert_eq!(load(&mut session, "LOAD STATS 'f'", dump).await.unwrap().warnings, 1, "'x' is no INT");
+    for (condition, expected) in [
+        ("n = 7", "300000.00"),
+        ("n = 150", "7000.00"),
+        ("day IS NULL", "400000.00"),
+        ("day > '2023-06-01'", "600000.00"),
+    ] {
+        let plan = rows(&mut session, &format!("EXPLAIN SELECT * FROM t WHERE {condition}")).await;
+        assert_eq!(plan[0][1], expected, "{condition}");
+    }
+    for (file, code) in
+        [("", 1105), ("[1, 2]", 1105), (r#"{"database_name": "test", "table_name": "u"}"#, 1146)]
+    {
+        assert_eq!(load(&mut session, "LOAD STATS 'f'", file).await.unwrap_err().code, code, "{file}");
+    }
+}

@@ -54,3 +54,15 @@ async fn more_data_is_no_regression() {
     }
     assert_eq!(values(&mut session, "SELECT COUNT(*) FROM information_schema.plan_regressions").await, "0");
 }
+
+#[tokio::test]
+async fn indexes_are_intersected_where_each_leaves_many_rows() {
+    let mut session = root(&open(Regions::One).await);
+    let rows: Vec<_> = (0..40_000).map(|n| format!("({}, {}, {n})", n % 40, n % 41)).collect();
+    let table = "CREATE TABLE t (a INT, b INT, c INT, KEY (a), KEY (b))";
+    must(&mut session, &format!("{table}; INSERT INTO t VALUES {}; ANALYZE TABLE t", rows.join(", "))).await;
+    let query = "SELECT COUNT(c), MIN(c) FROM t WHERE a = 1 AND b = 2";
+    let plan = format!("{:?}", crate::harness::run(&mut session, &format!("EXPLAIN {query}")).await);
+    assert!(plan.contains("index:a(a)") && plan.contains("index:b(b)"), "{plan}");
+    assert_eq!(values(&mut session, query).await, "24 1601");
+}

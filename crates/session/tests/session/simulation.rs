@@ -14,7 +14,7 @@ use tidewater_pd::{MemoryStorage, PdConfig, PlacementDriver};
 use tidewater_proto::PdService;
 use tidewater_session::{Database, DatabaseOptions, TableSplit};
 use tidewater_txn::fault::{Faults, FaultyConnector};
-use tidewater_txn::{TxnClient, TxnConfig};
+use tidewater_txn::{OnePhaseCommit, TxnClient, TxnConfig};
 use tidewater_types::clock::WallClock;
 use tokio::runtime::{Builder, RngSeed};
 
@@ -58,7 +58,11 @@ fn simulate(seed: u64) -> History {
         };
         let network = FaultyConnector::new(Arc::new(Direct(node)), faults, seed);
         let trace = network.trace();
-        let txn = TxnClient::new(pd, Arc::new(network), TxnConfig { seed, ..TxnConfig::default() });
+        // Half of the seeds commit as a server of one process does.
+        let one_phase_commit =
+            [OnePhaseCommit::WhenPossible, OnePhaseCommit::AcrossRegions][seed as usize % 2];
+        let config = TxnConfig { seed, one_phase_commit, ..TxnConfig::default() };
+        let txn = TxnClient::new(pd, Arc::new(network), config);
         let database = Database::open(DatabaseOptions {
             txn: Arc::new(txn),
             clock,

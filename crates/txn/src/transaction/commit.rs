@@ -1,7 +1,7 @@
 //! Commit.
 //!
 //! ```text
-//!  all writes in one request of one region:   Prewrite(try_one_pc) ──> committed
+//!  all writes in one request of one region, or of a lone store:   Prewrite(try_one_pc) ──> committed
 //!  few keys:   Prewrite(use_async_commit) of all regions ══ committed ══> Commit(all), in the background    (see `async_commit`)
 //!  else:   Prewrite of all regions ──> commit timestamp ──> Commit(primary) ══ committed ══> Commit(others), in the background
 //! ```
@@ -38,6 +38,9 @@ use crate::cluster::{Cluster, Sent};
 use crate::config::OnePhaseCommit;
 use crate::grouping::{Batch, Done, Keyed};
 use crate::key_error::{KeyFailure, rolled_back};
+
+/// A request to a lone store crosses no network and enters no log, so it may be as large as so many others.
+const LONE_STORE_REQUESTS: usize = 16;
 
 /// One key of a commit.
 #[derive(Debug, Clone)]
@@ -147,9 +150,11 @@ impl Transaction {
         self.state = State::Prewriting(two_phase.clone());
         let mut backoff = self.cluster.backoff(self.cluster.config.patience.prewrite);
         backoff.interrupt.clone_from(&self.interrupt);
-        let mut batches = two_phase.cluster.batches(two_phase.mutations.clone(), &mut backoff).await?;
-        let one_phase =
-            self.cluster.config.one_phase_commit == OnePhaseCommit::WhenPossible && !self.two_phases;
+        let one_phase = self.cluster.config.one_phase_commit != OnePhaseCommit::Never && !self.two_phases;
+        let mut batches = match one_phase {
+            true => two_phase.fewest_batches(&mut backoff).await?,
+            false => two_phase.cluster.batches(two_phase.mutations.clone(), &mut backoff).await?,
+        };
         let mut floor = None;
         if one_phase && batches.len() == 1 {
             let floor = *floor.insert(two_phase.floor().await?);
@@ -270,6 +275,21 @@ impl Transaction {
 }
 
 impl TwoPhase {
+    /// The writes in one batch, if they may be committed so.
+    async fn fewest_batches(&self, backoff: &mut Backoff) -> Result<Vec<Batch<Mutation>>, TxnError> {
+        let config = &self.cluster.config;
+        let fits = config.one_phase_commit == OnePhaseCommit::AcrossRegions
+            && self.mutations.len() <= config.request_keys_max.saturating_mul(LONE_STORE_REQUESTS)
+            && self.bytes <= config.request_bytes_max.saturating_mul(LONE_STORE_REQUESTS);
+        match self.mutations.first().filter(|_| fits) {
+            Some(first) => {
+                let region = self.cluster.locate(&first.key, backoff).await?;
+                Ok(vec![Batch { region, items: self.mutations[..].into() }])
+            }
+            None => self.cluster.batches(self.mutations.clone(), backoff).await,
+        }
+    }
+
     /// Tries to commit in one phase. After an error, [`Backoff::lost_answers`] tells whether it may have happened all
     /// the same.
     async fn one_phase(
@@ -291,13 +311,14 @@ impl TwoPhase {
             let asked = Instant::now();
             let command = |max_commit_ts| kvrpcpb::PrewriteRequest {
                 try_one_pc: true,
+                across_regions: self.cluster.config.one_phase_commit == OnePhaseCommit::AcrossRegions,
                 min_commit_ts: floor.at_least.into_inner(),
                 max_commit_ts,
                 ..self.prewrite_command(&batch.items)
             };
             let sent = self.send_to_commit(&batch.region, backoff, CommitAt::Above(floor), command).await?;
             let Sent::Answer(response) = sent else {
-                batches = self.cluster.batches(self.mutations.clone(), backoff).await?;
+                batches = self.fewest_batches(backoff).await?;
                 continue;
             };
             let locks = match self.read_prewrite_errors(response.errors) {

@@ -640,6 +640,7 @@ error_codes! {
     PrivilegeCheckFail = 8121, "HY000", "privilege check for '%s' fail";
     InvalidWildCard = 8122, "HY000", "Wildcard fields without any table name appears in wrong place";
     MixOfGroupFuncAndFieldsIncompatible = 8123, "HY000", "In aggregated query without GROUP BY, expression #%d of SELECT list contains nonaggregated column '%s'; this is incompatible with sql_mode=only_full_group_by";
+    InvalidTableSample = 8128, "HY000", "Invalid TABLESAMPLE: %s";
     AsOf = 8135, "HY000", "invalid as of timestamp: %s";
     UnsupportedColumnInTtlConfig = 8148, "HY000", "Field '%-.192s' is of a not supported type for TTL config, expect DATETIME, DATE or TIMESTAMP";
     TtlColumnCannotDrop = 8149, "HY000", "Cannot drop column '%-.192s': needed in TTL config";
@@ -655,6 +656,10 @@ error_codes! {
     DdlJobNotFound = 8224, "HY000", "DDL Job:%d not found";
     CannotCancelDdlJob = 8226, "HY000", "This job:%d is almost finished, can't be cancelled now";
     SequenceUnsupportedTableOption = 8227, "HY000", "Unsupported sequence table-option %s";
+    InvalidPlacementSpec = 8234, "HY000", "Invalid placement policy '%s': %s";
+    PlacementPolicyExists = 8238, "HY000", "Placement policy '%-.192s' already exists";
+    PlacementPolicyNotExists = 8239, "HY000", "Unknown placement policy '%-.192s'";
+    PlacementPolicyInUse = 8241, "HY000", "Placement policy '%-.192s' is still in use";
     GlobalIndexNotExplicitlySet = 8264, "HY000", "Global Index is needed for index '%-.192s', since the unique index is not including all partitioning columns, and GLOBAL is not given as IndexOption";
     PdServerTimeout = 9001, "HY000", "PD server timeout: %s";
     TikvServerTimeout = 9002, "HY000", "TiKV server timeout";

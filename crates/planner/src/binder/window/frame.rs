@@ -2,12 +2,12 @@
 
 use tidewater_expr::{Expr, Frame, FrameBound, build_cast, datum_text};
 use tidewater_parser::ast;
+use tidewater_plan::SortItem;
 use tidewater_types::{Datum, ErrorCode, EvalType, FieldType, IntervalUnit, TypeCode};
 
 use super::Definition;
 use crate::PlanError;
 use crate::binder::Binder;
-use crate::physical::SortItem;
 
 impl Binder<'_> {
     pub(super) fn bind_frame(

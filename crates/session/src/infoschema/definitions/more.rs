@@ -118,6 +118,23 @@ const ROLE_AUTHORIZATIONS: super::Columns = &[
 pub(in super::super) const OF_TIDB: Tables = &[
     ("DDL_JOBS", DDL_JOBS),
     (
+        "PLACEMENT_POLICIES",
+        &[
+            ("POLICY_ID", Int),
+            ("CATALOG_NAME", vc(512)),
+            ("POLICY_NAME", NAME),
+            ("PRIMARY_REGION", vc(1024)),
+            ("REGIONS", vc(1024)),
+            ("CONSTRAINTS", vc(1024)),
+            ("LEADER_CONSTRAINTS", vc(1024)),
+            ("FOLLOWER_CONSTRAINTS", vc(1024)),
+            ("LEARNER_CONSTRAINTS", vc(1024)),
+            ("SCHEDULE", vc(20)),
+            ("FOLLOWERS", Int),
+            ("LEARNERS", Int),
+        ],
+    ),
+    (
         "PLAN_REGRESSIONS",
         &[
             ("DIGEST", NAME),

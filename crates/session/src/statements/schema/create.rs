@@ -89,6 +89,7 @@ impl Session {
         if create.temporary {
             table.ttl = None;
         }
+        self.place_new_table(&mut table, create, &database)?;
         if is_local {
             self.add_temporary_table(&database, table)?;
             return Ok(self.ok());
@@ -102,6 +103,28 @@ impl Session {
         self.run_job(kind, &database, Some(&table), sql).await?;
         self.split_new_table(id).await?;
         Ok(self.ok())
+    }
+
+    /// A table that names no placement policy gets that of its database.
+    fn place_new_table(
+        &self,
+        table: &mut TableInfo,
+        create: &ast::CreateTable,
+        home: &DbInfo,
+    ) -> Result<(), SqlError> {
+        let named = create.options.iter().rev().find_map(|option| match option {
+            ast::TableOption::PlacementPolicy(name) => Some(name),
+            _ => None,
+        });
+        match named {
+            _ if create.temporary && table.placement_policy.is_some() => {
+                return Err(unsupported_on_temporary("placement"));
+            }
+            Some(name) => table.placement_policy = tidewater_catalog::named_policy(name),
+            None if create.like.is_some() || create.temporary => {}
+            None => table.placement_policy.clone_from(&home.placement_policy),
+        }
+        self.check_policies(table.placement_policies())
     }
 
     fn define_table(&self, database: &DbInfo, create: &ast::CreateTable) -> Result<TableInfo, SqlError> {
@@ -173,6 +196,7 @@ impl Session {
             }
             return filled;
         }
+        self.place_new_table(&mut table, create, database)?;
         self.number_table(&mut table, create.scope()).await?;
         let kind = JobKind::CreateTable { table: Box::new(table.clone()) };
         self.run_job(kind, database, Some(&table), sql).await?;

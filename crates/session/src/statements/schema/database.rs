@@ -1,6 +1,6 @@
 //! CREATE, ALTER and DROP DATABASE.
 
-use tidewater_catalog::{DbInfo, JobKind};
+use tidewater_catalog::{CiName, DbInfo, JobKind, named_policy};
 use tidewater_codec::DbId;
 use tidewater_ddl::define::resolve_charset;
 use tidewater_ddl::foreign_keys;
@@ -63,6 +63,8 @@ impl Session {
         let mut database = DbInfo::new(DbId(self.new_id().await?), create.name.as_str());
         database.charset = collation.charset().name().to_owned();
         database.collation = collation.name().to_owned();
+        database.placement_policy = options_policy(&create.options).flatten();
+        self.check_policies(database.placement_policy.iter())?;
         self.run_job(JobKind::CreateDatabase { database: database.clone() }, &database, None, sql).await?;
         let mut ok = self.ok();
         ok.affected_rows = 1;
@@ -93,6 +95,10 @@ impl Session {
         self.privileges().check_database(database.name.lower(), Rights::ALTER)?;
         let options = self.with_collation_named(&alter.options);
         let collation = options_collation(&options, database.default_collation())?;
+        if let Some(policy) = options_policy(&options).filter(|policy| *policy != database.placement_policy) {
+            self.check_policies(policy.iter())?;
+            self.run_job(JobKind::PlaceDatabase { policy }, &database, None, sql).await?;
+        }
         let kind = JobKind::AlterDatabase {
             charset: collation.charset().name().to_owned(),
             collation: collation.name().to_owned(),
@@ -154,6 +160,14 @@ impl Session {
         ok.affected_rows = tables;
         Ok(ok)
     }
+}
+
+/// What options say of the placement policy, if anything.
+fn options_policy(options: &[DatabaseOption]) -> Option<Option<CiName>> {
+    options.iter().rev().find_map(|option| match option {
+        DatabaseOption::PlacementPolicy(name) => Some(named_policy(name)),
+        _ => None,
+    })
 }
 
 fn options_collation(options: &[DatabaseOption], default: Collation) -> Result<Collation, SqlError> {

@@ -23,7 +23,6 @@ impl Session {
                         "PRE_SPLIT_REGIONS other than {}",
                         table.pre_split_regions
                     )),
-                TableOption::PlacementPolicy(_) => self.warn_without_effect("PLACEMENT POLICY"),
                 TableOption::Other { name, value }
                     if name == "encryption" && value.eq_ignore_ascii_case("y") =>
                 {

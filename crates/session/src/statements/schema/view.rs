@@ -32,7 +32,7 @@ impl Session {
         let database = self.writable_database(&schema, create.name.schema.as_deref())?;
         self.check_right(&database, &create.name.name, Rights::CREATE_VIEW, "CREATE VIEW")?;
         let old = schema.table(database.name.lower(), &create.name.name);
-        if old.is_some() && (create.or_replace || create.alter) {
+        if create.or_replace || create.alter {
             self.check_right(&database, &create.name.name, Rights::DROP, "DROP")?;
         }
         let replaces = match old {

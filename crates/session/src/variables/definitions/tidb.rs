@@ -228,7 +228,6 @@ pub(super) const TIDB: &[Definition] = &[
     idle("tidb_non_prepared_plan_cache_size", Both, Int(1, 100_000), "100"),
     idle("tidb_nontransactional_ignore_error", Both, Bool, "OFF"),
     idle("tidb_opt_advanced_join_hint", Both, Bool, "ON"),
-    idle("tidb_opt_agg_push_down", Both, Bool, "OFF"),
     idle("tidb_opt_always_keep_join_key", Both, Bool, "ON"),
     idle("tidb_opt_broadcast_cartesian_join", Both, Int(0, 2), "1"),
     idle("tidb_opt_cartesian_join_order_threshold", Both, Float(0.0, f64::MAX), "0"),

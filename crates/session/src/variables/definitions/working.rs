@@ -91,6 +91,7 @@ pub(super) const WORKING: &[Definition] = &[
     var("tidb_mem_oom_action", Global, Enum(&["CANCEL", "LOG"]), "CANCEL"),
     var("tidb_mem_quota_query", Both, Int(-1, BIG), "1073741824"),
     var("tidb_opt_force_inline_cte", Both, Bool, "OFF"),
+    var("tidb_opt_agg_push_down", Both, Bool, "OFF"),
     var("tidb_opt_insubq_to_join_and_agg", Both, Bool, "ON"),
     var("tidb_read_staleness", Session, Int(-2_147_483_648, 0), "0"),
     var("tidb_replica_read", Both, Enum(REPLICA_READ), "leader"),

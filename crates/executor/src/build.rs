@@ -1,84 +1,92 @@
-//! Plan to operators: leaves are `distsql`'s readers, the rest are the executor's.
+//! Plans to operators, for SQL nodes ([`Builder`]) and for the fragments that stores run ([`build_step`]).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use arrow::array::BooleanArray;
-use async_trait::async_trait;
-use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use tidewater_catalog::TableInfo;
-use tidewater_chunk::{Chunk, ChunkBuilder};
-use tidewater_codec::{Key, physical_key};
-use tidewater_distsql::{
-    HandleReader, KeyLocker, ReadContext, UnionScanReader, build_lookup_reader, build_reader,
-};
-use tidewater_executor::{
+use tidewater_chunk::ChunkBuilder;
+use tidewater_expr::{AggregateCall, AggregateFunction, AggregateMode, Expr, StoredFunction, TableFunction};
+use tidewater_plan::{self as plan, CopOp, PhysicalPlan};
+use tidewater_types::{Datum, EvalType, FieldType, deeper};
+
+use crate::{
     ApplySpec, BoxedOperator, BuildSide, Correlation, Deep, Exchange, ExecContext, ExecError, Expand,
-    Generate, HashAggregate, HashJoin, HashJoinSpec, IndexJoin, IndexJoinSpec, JoinKey, JoinKind, KeyNulls,
-    Limit, MaxOneRow, MergeJoin, NestedLoopApply, Operator, Projection, RecursionSpec, RecursiveUnion, Run,
-    RuntimeStats, Selection, SharedScan, SharedTable, Sort, SortKey, SortOrder, StreamAggregate, TopN,
-    UnionAll, Values, Window, WindowSpec, instrument,
+    Generate, HashAggregate, HashJoin, HashJoinSpec, IndexJoin, IndexJoinSpec, JoinKey, KeyNulls, Limit,
+    MaxOneRow, MergeJoin, NestedLoopApply, Projection, RecursionSpec, RecursiveUnion, Run, RuntimeStats,
+    Selection, SharedScan, SharedTable, Sort, SortKey, SortOrder, StreamAggregate, TopN, UnionAll, Values,
+    Window, WindowSpec, instrument,
 };
-use tidewater_expr::TableFunction;
-use tidewater_planner::{self as planner, LockWait, PhysicalPlan, ScanColumn};
-use tidewater_txn::TxnError;
-use tidewater_types::{Datum, FieldType, SqlError, deeper};
-use tokio::sync::{mpsc, oneshot};
-
-use crate::infoschema::Row;
-use crate::programs::{CallFunction, CallSender};
-
-/// Computes the rows of virtual tables, for which others may have to be asked.
-pub(crate) type VirtualRows = Arc<dyn Fn(&Arc<TableInfo>) -> AskedRows + Send + Sync>;
-
-/// Rows that are on their way.
-type AskedRows = BoxFuture<'static, Result<Vec<Row>, SqlError>>;
 
 /// Run-time statistics by plan node.
-pub(crate) type NodeStats = Arc<Mutex<BTreeMap<u32, Arc<RuntimeStats>>>>;
+pub type NodeStats = Arc<Mutex<BTreeMap<u32, Arc<RuntimeStats>>>>;
 
 /// Operators that are expected to get fewer rows than this work alone. Those that get more decide by the rows that
 /// come.
 const SHARED_ROWS_MIN: f64 = 1_000.0;
 
+/// With so many rows in a group it costs less to merge the groups of all workers than to distribute rows by their keys.
+const ROWS_PER_GROUP_MIN: f64 = 64.0;
+
 /// After so many levels of a plan its operators may go on with a new piece of stack.
 const LEVELS_PER_STACK: usize = 8;
 
+/// The nodes of a plan that reach beyond the executor: to stores, to the transaction, to the session.
+pub trait Leaves: Clone + Send + 'static {
+    /// The statement's surroundings.
+    fn exec(&self) -> &ExecContext;
+    /// The same leaves in other surroundings: an apply binds its outer row into them.
+    fn with_exec(&self, exec: &ExecContext) -> Self;
+    /// The operator of a node that reads a table; `None` for any other node.
+    fn reader(&self, plan: &PhysicalPlan) -> Result<Option<BoxedOperator>, ExecError>;
+    /// The same below an index join, restricted to rows whose key begins with one of `keys`.
+    fn lookup(&self, plan: &PhysicalPlan, keys: &[Vec<Datum>]) -> Result<Option<BoxedOperator>, ExecError>;
+    /// Merges the transaction's own writes into `rows`.
+    fn union_scan(&self, node: &plan::UnionScan, rows: BoxedOperator) -> BoxedOperator;
+    /// Locks `rows`, of which no more than `wanted` will be taken.
+    fn select_lock(&self, node: &plan::SelectLock, rows: BoxedOperator, wanted: u64) -> BoxedOperator;
+    /// Adds the result of a stored function to each of `rows`.
+    fn call_function(
+        &self,
+        ctx: &ExecContext,
+        node: &plan::Generate,
+        function: &Arc<StoredFunction>,
+        rows: BoxedOperator,
+    ) -> Result<BoxedOperator, ExecError>;
+}
+
 /// Builds the operators of one statement. Cheap to clone: applies keep one for their inner side.
 #[derive(Clone)]
-pub(crate) struct Builder {
-    pub(crate) read: ReadContext,
-    pub(crate) virtual_rows: Option<VirtualRows>,
-    /// Keys that locking reads have seen; locked when the statement has run.
-    pub(crate) locks: Arc<LockList>,
-    /// Where calls of stored functions go.
-    pub(crate) calls: Option<CallSender>,
-    /// For EXPLAIN ANALYZE.
-    pub(crate) stats: Option<NodeStats>,
+pub struct Builder<L> {
+    /// Where rows come from.
+    pub leaves: L,
+    /// Collects what EXPLAIN ANALYZE shows, if it is there.
+    pub stats: Option<NodeStats>,
     /// What the plan's working tables are, by their numbers.
-    pub(crate) working_tables: BTreeMap<u64, WorkingRows>,
-    pub(crate) workers: Workers,
-    pub(crate) level: Level,
+    pub working_tables: BTreeMap<u64, WorkingRows>,
+    workers: Workers,
+    level: Level,
 }
 
 /// Tasks that may share the work of one operator.
-#[derive(Clone, Copy)]
-pub(crate) struct Workers {
-    pub(crate) joins: usize,
-    pub(crate) aggregates: usize,
-    pub(crate) sorts: usize,
+#[derive(Clone, Copy, Debug)]
+pub struct Workers {
+    /// Of a join by hash.
+    pub joins: usize,
+    /// Of an aggregation by hash.
+    pub aggregates: usize,
+    /// Of a sort or a window.
+    pub sorts: usize,
 }
 
 impl Workers {
     /// For plans that are built and run again and again.
-    const ONE: Self = Self { joins: 1, aggregates: 1, sorts: 1 };
+    pub const ONE: Self = Self { joins: 1, aggregates: 1, sorts: 1 };
 }
 
 /// What a working table reads.
 #[derive(Clone)]
-pub(crate) enum WorkingRows {
+pub enum WorkingRows {
     /// What a recursion around found in the round before, or the one row that a plan is for.
     Known(Arc<Run>),
     /// A common table of a WITH around.
@@ -87,7 +95,7 @@ pub(crate) enum WorkingRows {
 
 /// How many nodes stand above the one that is built; in a copy of the builder, above what that builds.
 #[derive(Default)]
-pub(crate) struct Level(AtomicUsize);
+struct Level(AtomicUsize);
 
 impl Clone for Level {
     fn clone(&self) -> Self {
@@ -95,81 +103,14 @@ impl Clone for Level {
     }
 }
 
-/// Keys to be locked once the statement's rows are known. Where locked rows are to be left out that is too late: then
-/// the statement waits until they are locked, if there is somebody who does that.
-#[derive(Default)]
-pub(crate) struct LockList {
-    noted: Mutex<Vec<(Key, LockWait)>>,
-    at_once: Option<mpsc::UnboundedSender<LockAtOnce>>,
-}
-
-/// Keys to be locked before the statement goes on.
-pub(crate) struct LockAtOnce {
-    pub(crate) keys: Vec<Key>,
-    /// Wants those that were left out.
-    pub(crate) skipped: oneshot::Sender<Vec<Key>>,
-}
-
-impl LockList {
-    pub(crate) fn take(&self) -> Vec<(Key, LockWait)> {
-        std::mem::take(&mut self.noted.lock())
-    }
-}
-
-#[async_trait]
-impl KeyLocker for LockList {
-    async fn lock(&self, keys: Vec<Key>, wait: LockWait) -> Result<Vec<Key>, TxnError> {
-        let Some(at_once) = self.at_once.as_ref().filter(|_| wait == LockWait::SkipLocked) else {
-            self.noted.lock().extend(keys.into_iter().map(|key| (key, wait)));
-            return Ok(Vec::new());
-        };
-        let (skipped, answer) = oneshot::channel();
-        // Who does not answer has ended the statement.
-        at_once.send(LockAtOnce { keys, skipped }).map_err(|_| TxnError::Interrupted)?;
-        answer.await.map_err(|_| TxnError::Interrupted)
-    }
-}
-
-/// Gives the rows of a virtual table; they are asked for when it is opened.
-struct VirtualScan {
-    ctx: ExecContext,
-    columns: Arc<[ScanColumn]>,
-    /// Until it is opened.
-    asked: Option<AskedRows>,
-    values: Values,
-}
-
-#[async_trait]
-impl Operator for VirtualScan {
-    fn schema(&self) -> &[FieldType] {
-        self.values.schema()
+impl<L: Leaves> Builder<L> {
+    /// A builder over these leaves.
+    pub fn new(leaves: L, workers: Workers) -> Self {
+        Builder { leaves, stats: None, working_tables: BTreeMap::new(), workers, level: Level::default() }
     }
 
-    async fn open(&mut self) -> Result<(), ExecError> {
-        let Some(asked) = self.asked.take() else { return Ok(()) };
-        let cell = |row: &Row, column: &ScanColumn| match column {
-            ScanColumn::Column(offset) => row.get(*offset).cloned().unwrap_or(Datum::Null),
-            ScanColumn::RowId | ScanColumn::Partition => Datum::Null,
-        };
-        let rows = asked.await.map_err(ExecError::Sql)?;
-        let rows = rows.iter().map(|row| self.columns.iter().map(|column| cell(row, column)).collect());
-        let rows = rows.collect();
-        self.values = Values::from_rows(&self.ctx, self.values.schema().to_vec(), rows);
-        self.values.open().await
-    }
-
-    async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
-        self.values.next().await
-    }
-
-    async fn close(&mut self) {
-        self.values.close().await;
-    }
-}
-
-impl Builder {
     /// The operators of a plan.
-    pub(crate) fn build(&self, plan: &PhysicalPlan) -> Result<BoxedOperator, ExecError> {
+    pub fn build(&self, plan: &PhysicalPlan) -> Result<BoxedOperator, ExecError> {
         let level = self.level.0.fetch_add(1, Ordering::Relaxed);
         let operator = deeper(|| self.node(plan));
         self.level.0.fetch_sub(1, Ordering::Relaxed);
@@ -184,22 +125,12 @@ impl Builder {
         instrument(operator, node)
     }
 
-    /// Has keys that must be locked before the statement goes on sent to whoever receives them.
-    pub(crate) fn lock_at_once(&mut self) -> mpsc::UnboundedReceiver<LockAtOnce> {
-        let (sender, receiver) = mpsc::unbounded_channel();
-        self.locks = Arc::new(LockList { at_once: Some(sender), ..LockList::default() });
-        if let Some(locker) = &mut self.read.locker {
-            *locker = Arc::clone(&self.locks) as Arc<dyn KeyLocker>;
-        }
-        receiver
-    }
-
     fn ctx(&self) -> &ExecContext {
-        &self.read.exec
+        self.leaves.exec()
     }
 
     fn node(&self, plan: &PhysicalPlan) -> Result<BoxedOperator, ExecError> {
-        if let Some(reader) = build_reader(&self.read, plan)? {
+        if let Some(reader) = self.leaves.reader(plan)? {
             return Ok(reader);
         }
         let measured = self
@@ -208,11 +139,7 @@ impl Builder {
             .map(|stats| stats.lock().entry(plan.base().id).or_default().context(self.ctx()));
         let ctx = measured.as_ref().unwrap_or(self.ctx());
         Ok(match plan {
-            PhysicalPlan::UnionScan(node) => {
-                let child = self.build(&node.child)?;
-                Box::new(UnionScanReader::new(&self.read, node, child))
-            }
-            PhysicalPlan::VirtualTableScan(node) => self.virtual_scan(node),
+            PhysicalPlan::UnionScan(node) => self.leaves.union_scan(node, self.build(&node.child)?),
             PhysicalPlan::Selection(node) => {
                 Box::new(Selection::new(ctx, self.build(&node.child)?, node.conditions.clone()))
             }
@@ -245,7 +172,8 @@ impl Builder {
                 let child = match &*node.child {
                     PhysicalPlan::SelectLock(lock) => {
                         let wanted = node.offset.saturating_add(node.count);
-                        self.measured(&node.child, self.select_lock(lock, wanted)?)
+                        let rows = self.build(&lock.child)?;
+                        self.measured(&node.child, self.leaves.select_lock(lock, rows, wanted))
                     }
                     child => self.build(child)?,
                 };
@@ -290,21 +218,11 @@ impl Builder {
             }
             PhysicalPlan::Generate(node) => {
                 let child = self.build(&node.child)?;
-                let (function, args) = (node.function.clone(), node.args.clone());
-                let TableFunction::Stored(function) = function else {
+                let TableFunction::Stored(function) = &node.function else {
+                    let (function, args) = (node.function.clone(), node.args.clone());
                     return Ok(Box::new(Generate::new(ctx, child, function, args, node.outer)));
                 };
-                let session = self.calls.clone().ok_or_else(|| {
-                    ExecError::Sql(crate::error::unsupported("stored functions in this statement"))
-                })?;
-                Box::new(CallFunction {
-                    ctx: ctx.clone(),
-                    child,
-                    schema: node.base.field_types(),
-                    function,
-                    args,
-                    session,
-                })
+                self.leaves.call_function(ctx, node, function, child)?
             }
             PhysicalPlan::Window(node) => {
                 let spec = WindowSpec {
@@ -316,16 +234,21 @@ impl Builder {
             }
             PhysicalPlan::TableDual(node) => dual(ctx, node),
             PhysicalPlan::MaxOneRow(node) => Box::new(MaxOneRow::new(ctx, self.build(&node.child)?)),
-            PhysicalPlan::SelectLock(node) => self.select_lock(node, u64::MAX)?,
+            PhysicalPlan::SelectLock(node) => {
+                self.leaves.select_lock(node, self.build(&node.child)?, u64::MAX)
+            }
             PhysicalPlan::PointGet(_)
             | PhysicalPlan::BatchPointGet(_)
             | PhysicalPlan::TableReader(_)
             | PhysicalPlan::IndexReader(_)
-            | PhysicalPlan::IndexLookUp(_) => unreachable!("readers were built above"),
+            | PhysicalPlan::IndexLookUp(_)
+            | PhysicalPlan::VirtualTableScan(_) => {
+                return Err(ExecError::InvalidPlan { reason: "a table has no reader" });
+            }
             PhysicalPlan::Insert(_) | PhysicalPlan::Update(_) | PhysicalPlan::Delete(_) => {
-                return Err(ExecError::Sql(crate::error::unsupported(
-                    "statements that write inside of queries",
-                )));
+                return Err(ExecError::InvalidPlan {
+                    reason: "a statement that writes stands inside of a query",
+                });
             }
         })
     }
@@ -333,7 +256,7 @@ impl Builder {
     fn hash_aggregate(
         &self,
         ctx: &ExecContext,
-        node: &planner::Aggregation,
+        node: &plan::Aggregation,
     ) -> Result<BoxedOperator, ExecError> {
         let child = self.build(&node.child)?;
         let (group_by, aggregates) = (node.group_by.clone(), node.aggregates.clone());
@@ -345,6 +268,9 @@ impl Builder {
         if !is_shared {
             return Ok(Box::new(HashAggregate::new(ctx, child, group_by, aggregates)?));
         }
+        if node.base.rows * ROWS_PER_GROUP_MIN <= node.child.rows() && may_group_in_any_order(node) {
+            return in_two_steps(ctx, child, group_by, aggregates, self.workers.aggregates);
+        }
         let keys = group_by.clone();
         let worker = move |ctx: &ExecContext, [child]: [BoxedOperator; 1]| {
             let worker = HashAggregate::new(ctx, child, group_by.clone(), aggregates.clone())?;
@@ -353,7 +279,7 @@ impl Builder {
         Ok(Box::new(Exchange::by_groups(ctx, child, &keys, self.workers.aggregates, worker)?))
     }
 
-    fn hash_join(&self, ctx: &ExecContext, node: &planner::HashJoin) -> Result<BoxedOperator, ExecError> {
+    fn hash_join(&self, ctx: &ExecContext, node: &plan::HashJoin) -> Result<BoxedOperator, ExecError> {
         let (left, right) = (self.build(&node.left)?, self.build(&node.right)?);
         let spec = hash_join_spec(node);
         let is_shared = self.workers.joins > 1
@@ -375,20 +301,10 @@ impl Builder {
         Ok(Box::new(Exchange::by_join_keys(ctx, left, right, &spec, self.workers.joins, worker)?))
     }
 
-    fn virtual_scan(&self, node: &planner::VirtualTableScan) -> BoxedOperator {
-        let schema = node.base.field_types();
-        Box::new(VirtualScan {
-            ctx: self.ctx().clone(),
-            columns: node.columns.clone(),
-            asked: self.virtual_rows.as_ref().map(|provider| provider(&node.table.info)),
-            values: Values::empty(self.ctx(), schema),
-        })
-    }
-
-    fn apply(&self, node: &planner::Apply) -> Result<BoxedOperator, ExecError> {
+    fn apply(&self, node: &plan::Apply) -> Result<BoxedOperator, ExecError> {
         let outer = self.build(&node.outer)?;
         let spec = ApplySpec {
-            kind: join_kind(node.kind),
+            kind: node.kind,
             inner_schema: node.inner.field_types(),
             correlated: node
                 .correlated
@@ -406,11 +322,7 @@ impl Builder {
         Ok(if is_table && !node.correlated.is_empty() { apply.streaming() } else { Box::new(apply) })
     }
 
-    fn recursion(
-        &self,
-        ctx: &ExecContext,
-        node: &planner::RecursiveUnion,
-    ) -> Result<BoxedOperator, ExecError> {
+    fn recursion(&self, ctx: &ExecContext, node: &plan::RecursiveUnion) -> Result<BoxedOperator, ExecError> {
         let first = self.build(&node.first)?;
         let spec = RecursionSpec {
             schema: node.base.field_types(),
@@ -431,16 +343,16 @@ impl Builder {
     }
 
     fn with_exec(&self, exec: &ExecContext) -> Self {
-        Self { read: self.read.with_exec(exec.clone()), ..self.clone() }
+        Self { leaves: self.leaves.with_exec(exec), ..self.clone() }
     }
 
-    fn index_join(&self, node: &planner::IndexJoin) -> Result<BoxedOperator, ExecError> {
+    fn index_join(&self, node: &plan::IndexJoin) -> Result<BoxedOperator, ExecError> {
         let outer = self.build(&node.outer)?;
         let spec = IndexJoinSpec {
             inner_schema: node.inner.field_types(),
             lookup_keys: node.lookup_keys.clone(),
             join: HashJoinSpec {
-                kind: join_kind(node.kind),
+                kind: node.kind,
                 build: if node.outer_is_left { BuildSide::Right } else { BuildSide::Left },
                 keys: join_keys(&node.keys),
                 null_aware_keys: Vec::new(),
@@ -457,7 +369,7 @@ impl Builder {
     /// The inner side of an index join: a reader restricted to the batch's keys, perhaps under selections,
     /// projections, an aggregation and a union scan.
     fn lookup_side(&self, plan: &PhysicalPlan, keys: &[Vec<Datum>]) -> Result<BoxedOperator, ExecError> {
-        if let Some(reader) = build_lookup_reader(&self.read, plan, keys)? {
+        if let Some(reader) = self.leaves.lookup(plan, keys)? {
             return Ok(reader);
         }
         let ctx = self.ctx();
@@ -469,7 +381,7 @@ impl Builder {
                 Box::new(Projection::new(ctx, self.lookup_side(&node.child, keys)?, node.exprs.clone()))
             }
             PhysicalPlan::UnionScan(node) => {
-                Box::new(UnionScanReader::new(&self.read, node, self.lookup_side(&node.child, keys)?))
+                self.leaves.union_scan(node, self.lookup_side(&node.child, keys)?)
             }
             PhysicalPlan::HashAgg(node) => Box::new(HashAggregate::new(
                 ctx,
@@ -480,112 +392,71 @@ impl Builder {
             other => self.build(other)?,
         })
     }
-
-    fn select_lock(&self, node: &planner::SelectLock, wanted: u64) -> Result<BoxedOperator, ExecError> {
-        let targets = node
-            .targets
-            .iter()
-            .map(|target| {
-                let time_zone = &self.ctx().eval.time_zone;
-                HandleReader::new(&target.table.info, target.handle.clone(), time_zone)
-            })
-            .collect();
-        Ok(Box::new(LockRows {
-            child: self.build(&node.child)?,
-            schema: node.base.field_types(),
-            targets,
-            wait: node.wait,
-            locks: Arc::clone(&self.locks),
-            left: wanted,
-            unseen: None,
-        }))
-    }
 }
 
-/// Locks the rows that pass. Those that others have locked do not pass if they are to be left out; then no more are
-/// locked than are wanted.
-struct LockRows {
+/// Whether partial results can be merged, and the answer is the same whichever row of a group comes first.
+fn may_group_in_any_order(node: &plan::Aggregation) -> bool {
+    use AggregateFunction::{Avg, BitAnd, BitOr, BitXor, Count, Max, Min, Sum};
+    let is_exact = |value: &FieldType| match value.eval_type() {
+        EvalType::String => value.collation.is_bin(),
+        EvalType::Real | EvalType::Json => false,
+        _ => true,
+    };
+    let merges = |call: &AggregateCall| {
+        matches!(call.function, Count | Sum | Avg | Min | Max | BitAnd | BitOr | BitXor)
+            && call.mode == AggregateMode::Complete
+            && call.can_split()
+            && is_exact(&call.field_type)
+    };
+    node.aggregates.iter().all(merges) && node.group_by.iter().all(|key| is_exact(key.field_type_ref()))
+}
+
+/// Workers aggregate the chunks that they get, and the caller merges their groups.
+fn in_two_steps(
+    ctx: &ExecContext,
     child: BoxedOperator,
-    schema: Vec<FieldType>,
-    targets: Vec<HandleReader>,
-    wait: LockWait,
-    locks: Arc<LockList>,
-    /// Rows that are wanted still.
-    left: u64,
-    /// Rows behind those that were wanted when they were read.
-    unseen: Option<Chunk>,
+    group_by: Vec<Expr>,
+    mut aggregates: Vec<AggregateCall>,
+    workers: usize,
+) -> Result<BoxedOperator, ExecError> {
+    let mut positions = 0..;
+    let mut column = |field_type| Expr::column(positions.next().unwrap_or_default(), field_type, "partial");
+    let mut merge = |call: &AggregateCall| AggregateCall {
+        mode: AggregateMode::Final,
+        args: call.partial_types().into_iter().map(&mut column).collect(),
+        ..call.clone()
+    };
+    let finals = aggregates.iter().map(&mut merge).collect();
+    let keys = group_by.iter().map(|key| column(key.field_type())).collect();
+    aggregates.iter_mut().for_each(|call| call.mode = AggregateMode::Partial);
+    let worker = move |ctx: &ExecContext, [child]: [BoxedOperator; 1]| {
+        Ok(Box::new(HashAggregate::new(ctx, child, group_by.clone(), aggregates.clone())?) as BoxedOperator)
+    };
+    Ok(Box::new(HashAggregate::new(
+        ctx,
+        Box::new(Exchange::in_turn(ctx, child, workers, worker)?),
+        keys,
+        finals,
+    )?))
 }
 
-impl LockRows {
-    /// The next rows that may be wanted.
-    async fn candidates(&mut self) -> Result<Option<Chunk>, ExecError> {
-        let chunk = match self.unseen.take() {
-            Some(chunk) => chunk,
-            None => match self.child.next().await? {
-                Some(chunk) => chunk,
-                None => return Ok(None),
-            },
-        };
-        let rows = chunk.num_rows();
-        let wanted = usize::try_from(self.left).map_or(rows, |left| left.min(rows));
-        if wanted < rows {
-            self.unseen = Some(chunk.slice(wanted, rows - wanted));
+/// The operator of one step of a fragment.
+pub fn build_step(ctx: &ExecContext, child: BoxedOperator, step: CopOp) -> Result<BoxedOperator, ExecError> {
+    Ok(match step {
+        CopOp::Selection(conditions) => Box::new(Selection::new(ctx, child, conditions)),
+        CopOp::Projection(exprs) => Box::new(Projection::new(ctx, child, exprs)),
+        CopOp::Aggregation { aggregates, group_by, streamed: true } => {
+            Box::new(StreamAggregate::new(ctx, child, group_by, aggregates)?)
         }
-        Ok(Some(chunk.slice(0, wanted)))
-    }
-
-    /// The rows that nobody else has locked.
-    async fn lock(&mut self, chunk: Chunk) -> Result<Chunk, ExecError> {
-        let mut keys = Vec::with_capacity(chunk.num_rows() * self.targets.len());
-        for reader in &self.targets {
-            for row in 0..chunk.num_rows() {
-                let place = reader.place(&chunk, row, self.child.schema())?;
-                keys.extend(place.map(|place| (row, physical_key::row_key(place.table, &place.handle))));
-            }
+        CopOp::Aggregation { aggregates, group_by, streamed: false } => {
+            Box::new(HashAggregate::new(ctx, child, group_by, aggregates)?)
         }
-        let wanted = keys.iter().map(|(_, key)| key.clone()).collect();
-        let skipped = self.locks.lock(wanted, self.wait).await.map_err(ExecError::leaf)?;
-        if skipped.is_empty() {
-            return Ok(chunk);
-        }
-        let skipped: BTreeSet<Key> = skipped.into_iter().collect();
-        let mut is_free = vec![true; chunk.num_rows()];
-        for (row, key) in &keys {
-            is_free[*row] &= !skipped.contains(key);
-        }
-        Ok(chunk.filter(&BooleanArray::from(is_free)))
-    }
+        CopOp::TopN { by, limit } => Box::new(TopN::new(ctx, child, sort_keys(&by), 0, limit)),
+        CopOp::Limit(limit) => Box::new(Limit::new(ctx, child, 0, limit)),
+    })
 }
 
-#[async_trait]
-impl Operator for LockRows {
-    fn schema(&self) -> &[FieldType] {
-        &self.schema
-    }
-
-    async fn open(&mut self) -> Result<(), ExecError> {
-        self.child.open().await
-    }
-
-    async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
-        while self.left > 0
-            && let Some(chunk) = self.candidates().await?
-        {
-            let locked = self.lock(chunk).await?;
-            self.left -= locked.num_rows() as u64;
-            if locked.num_rows() > 0 {
-                return Ok(Some(locked));
-            }
-        }
-        Ok(None)
-    }
-
-    async fn close(&mut self) {
-        self.child.close().await;
-    }
-}
-
-fn dual(ctx: &ExecContext, node: &planner::TableDual) -> BoxedOperator {
+fn dual(ctx: &ExecContext, node: &plan::TableDual) -> BoxedOperator {
     let types = node.base.field_types();
     let rows = usize::try_from(node.count).unwrap_or(usize::MAX);
     if types.is_empty() {
@@ -602,7 +473,7 @@ fn dual(ctx: &ExecContext, node: &planner::TableDual) -> BoxedOperator {
     Box::new(Values::new(ctx, types, vec![builder.finish()]))
 }
 
-fn sort_keys(by: &[planner::SortItem]) -> Vec<SortKey> {
+fn sort_keys(by: &[plan::SortItem]) -> Vec<SortKey> {
     by.iter()
         .map(|item| SortKey {
             expr: item.expr.clone(),
@@ -611,20 +482,17 @@ fn sort_keys(by: &[planner::SortItem]) -> Vec<SortKey> {
         .collect()
 }
 
-fn hash_join_spec(node: &planner::HashJoin) -> HashJoinSpec {
+fn hash_join_spec(node: &plan::HashJoin) -> HashJoinSpec {
     HashJoinSpec {
-        kind: join_kind(node.kind),
-        build: match node.build {
-            planner::BuildSide::Left => BuildSide::Left,
-            planner::BuildSide::Right => BuildSide::Right,
-        },
+        kind: node.kind,
+        build: node.build,
         keys: join_keys(&node.keys),
         null_aware_keys: join_keys(&node.null_aware_keys),
         other_conditions: node.other_conditions.clone(),
     }
 }
 
-fn join_keys(keys: &[planner::JoinKey]) -> Vec<JoinKey> {
+fn join_keys(keys: &[plan::JoinKey]) -> Vec<JoinKey> {
     keys.iter()
         .map(|key| JoinKey {
             left: key.left.clone(),
@@ -633,16 +501,4 @@ fn join_keys(keys: &[planner::JoinKey]) -> Vec<JoinKey> {
             nulls: if key.null_safe { KeyNulls::Equal } else { KeyNulls::Reject },
         })
         .collect()
-}
-
-fn join_kind(kind: planner::JoinKind) -> JoinKind {
-    match kind {
-        planner::JoinKind::Inner => JoinKind::Inner,
-        planner::JoinKind::LeftOuter => JoinKind::LeftOuter,
-        planner::JoinKind::RightOuter => JoinKind::RightOuter,
-        planner::JoinKind::Semi => JoinKind::Semi,
-        planner::JoinKind::AntiSemi => JoinKind::AntiSemi,
-        planner::JoinKind::LeftOuterSemi => JoinKind::LeftOuterSemi,
-        planner::JoinKind::AntiLeftOuterSemi => JoinKind::AntiLeftOuterSemi,
-    }
 }

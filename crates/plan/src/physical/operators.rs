@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tidewater_expr::{AggregateCall, ColumnRef, Expr, TableFunction, WindowCall};
-use tidewater_types::Collation;
+use tidewater_types::{Collation, FieldType};
 
 use super::{HandlePositions, PhysicalPlan, PlanBase, TableSource};
 
@@ -134,6 +134,17 @@ impl JoinKind {
     /// Whether a mark column is added.
     pub fn has_mark(self) -> bool {
         matches!(self, Self::LeftOuterSemi | Self::AntiLeftOuterSemi)
+    }
+
+    /// The columns that come out.
+    pub fn schema(self, left: &[FieldType], right: &[FieldType]) -> Vec<FieldType> {
+        let mut schema = left.to_vec();
+        if self.has_mark() {
+            schema.push(FieldType::int());
+        } else if !self.is_semi() {
+            schema.extend_from_slice(right);
+        }
+        schema
     }
 }
 

@@ -111,12 +111,12 @@ impl TableSource {
     }
 
     /// Whether rows may come from several partitions: then they have no common order.
-    pub(crate) fn is_read_in_parts(&self) -> bool {
+    pub fn is_read_in_parts(&self) -> bool {
         self.partitions.as_ref().is_some_and(|partitions| self.most_read(partitions) > 1)
     }
 
     /// The share of the partitions that is read.
-    pub(crate) fn share_read(&self) -> f64 {
+    pub fn share_read(&self) -> f64 {
         let Some(partitions) = &self.partitions else { return 1.0 };
         self.most_read(partitions) as f64 / self.info.physical_tables().count().max(1) as f64
     }
@@ -130,7 +130,7 @@ impl TableSource {
     }
 
     /// The names of the partitions that are read, for EXPLAIN: `all`, `dual` if there are none.
-    pub(crate) fn partition_names(&self) -> Option<String> {
+    pub fn partition_names(&self) -> Option<String> {
         let (partitions, info) = (self.partitions.as_ref()?, self.info.partition.as_ref()?);
         let names = |positions: &[usize]| -> String {
             let names: Vec<_> =
@@ -157,7 +157,8 @@ pub fn key_offsets(table: &TableInfo, access: &PointAccess) -> Vec<usize> {
     }
 }
 
-pub(crate) fn partition_map(table: &TableInfo) -> Result<&Arc<PartitionMap>, PlanError> {
+/// What assigns the rows of a partitioned table to its partitions.
+pub fn partition_map(table: &TableInfo) -> Result<&Arc<PartitionMap>, PlanError> {
     let map = table.partition.as_ref().and_then(|info| info.map(table));
     map.ok_or_else(|| {
         let message = format!("the partitions of table '{}' cannot be read", table.name);

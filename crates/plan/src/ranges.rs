@@ -18,8 +18,8 @@ use tidewater_types::FieldType;
 
 use crate::PlanError;
 
-pub(crate) use derive::derive;
-pub(crate) use shape::shape;
+pub use derive::{Derived, derive};
+pub use shape::{Shape, is_open_like, shape};
 
 /// The ranges of a scan.
 #[derive(Clone, Debug)]

@@ -1,28 +1,28 @@
 //! What ranges will look like when constants are not known yet.
 
 use tidewater_expr::{Expr, FunctionCall};
-use tidewater_types::EvalType;
+use tidewater_types::{Datum, EvalType};
 
 use super::RangeColumn;
 use super::condition::{comparable, is_column};
 
 /// What conditions with parameters or outer columns will say about a key.
 #[derive(Clone, Debug)]
-pub(crate) struct Shape {
+pub struct Shape {
     /// For each condition: whether it restricts the key.
-    pub(crate) used: Vec<bool>,
+    pub used: Vec<bool>,
     /// For each condition: whether the ranges will say all it says, whatever the value.
-    pub(crate) exact: Vec<bool>,
+    pub exact: Vec<bool>,
     /// How many leading columns are equal to one value.
-    pub(crate) equal_columns: usize,
+    pub equal_columns: usize,
     /// How many conditions bound the column behind those.
-    pub(crate) bounds: usize,
+    pub bounds: usize,
     /// The value of each of the equal columns.
-    pub(crate) values: Vec<Expr>,
+    pub values: Vec<Expr>,
 }
 
 /// The shape of the ranges of a key of `columns`.
-pub(crate) fn shape(columns: &[RangeColumn], conditions: &[Expr]) -> Shape {
+pub fn shape(columns: &[RangeColumn], conditions: &[Expr]) -> Shape {
     let mut shape = Shape {
         used: vec![false; conditions.len()],
         exact: vec![false; conditions.len()],
@@ -70,7 +70,7 @@ fn is_list_or_pattern(condition: &Expr, column: &RangeColumn) -> bool {
     let [operand, values @ ..] = call.args.as_slice() else { return false };
     let restricts = match call.function.name {
         "in" => true,
-        "like" => column.field_type.is_string() && !crate::estimate::is_open_like(condition),
+        "like" => column.field_type.is_string() && !is_open_like(condition),
         _ => false,
     };
     restricts
@@ -113,4 +113,12 @@ fn is_exact(value: &Expr, column: &RangeColumn) -> bool {
             }
             _ => false,
         }
+}
+
+/// Whether a condition is `LIKE '%..'`, of which no range says anything.
+pub fn is_open_like(condition: &Expr) -> bool {
+    matches!(
+        condition.as_call("like").and_then(|call| call.args.get(1)),
+        Some(Expr::Literal { value: Datum::Bytes(pattern), .. }) if matches!(pattern.first(), Some(b'%' | b'_'))
+    )
 }

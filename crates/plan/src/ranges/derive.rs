@@ -11,7 +11,6 @@ use tidewater_types::{Datum, FieldType};
 use super::RangeColumn;
 use super::condition::restrict;
 use super::interval::{Interval, intersect_all};
-use crate::expr_tools::operands;
 
 /// More ranges than this are not made from one set of conditions: a further column is left to the filter.
 const RANGES_MAX: usize = 4096;
@@ -25,26 +24,26 @@ fn ranges_max(are_points: bool) -> usize {
 
 /// What conditions say about a key.
 #[derive(Clone, Debug)]
-pub(crate) struct Derived {
+pub struct Derived {
     /// Sorted and disjoint; none means that nothing can match.
-    pub(crate) ranges: Vec<KeyRange>,
+    pub ranges: Vec<KeyRange>,
     /// For each condition: whether the ranges make use of it.
-    pub(crate) used: Vec<bool>,
+    pub used: Vec<bool>,
     /// For each condition: whether the ranges say all it says, so that it need not be checked again.
-    pub(crate) exact: Vec<bool>,
+    pub exact: Vec<bool>,
     /// How many leading columns are restricted to points.
-    pub(crate) point_columns: usize,
+    pub point_columns: usize,
 }
 
 impl Derived {
     /// Whether every key is inside.
-    pub(crate) fn is_full(&self) -> bool {
+    pub fn is_full(&self) -> bool {
         self.ranges.len() == 1 && self.ranges[0].is_full()
     }
 }
 
 /// The ranges of a key of `columns` that `conditions` leave.
-pub(crate) fn derive(columns: &[RangeColumn], conditions: &[Expr], ctx: &EvalContext) -> Derived {
+pub fn derive(columns: &[RangeColumn], conditions: &[Expr], ctx: &EvalContext) -> Derived {
     let derived = derive_conjunction(columns, conditions, ctx);
     if !derived.is_full() {
         return derived;
@@ -125,13 +124,13 @@ fn derive_alternatives(
     condition: &Expr,
     ctx: &EvalContext,
 ) -> Option<(Vec<KeyRange>, bool)> {
-    let alternatives = operands(condition, "or");
+    let alternatives = condition.operands("or");
     if alternatives.len() < 2 {
         return None;
     }
     let (mut ranges, mut all_points, mut exact) = (Vec::new(), true, true);
     for alternative in alternatives {
-        let conjuncts: Vec<Expr> = operands(alternative, "and").into_iter().cloned().collect();
+        let conjuncts: Vec<Expr> = alternative.operands("and").into_iter().cloned().collect();
         let derived = derive_conjunction(columns, &conjuncts, ctx);
         all_points &= derived.ranges.iter().all(KeyRange::is_point);
         exact &= derived.exact.iter().all(|exact| *exact);

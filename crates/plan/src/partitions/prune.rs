@@ -10,7 +10,6 @@ use tidewater_expr::{ColumnRef, EvalContext, Expr};
 use tidewater_stats::KeyRange;
 use tidewater_types::{Datum, Duration, FieldType, TypeCode};
 
-use crate::expr_tools::column_ids;
 use crate::ranges::{RangeColumn, derive};
 
 /// Stands for the value of the expression that assigns rows.
@@ -34,7 +33,7 @@ pub struct Pruner {
 
 impl Pruner {
     /// `values` are over the columns that `conditions` name. `None` if these say nothing of partitions.
-    pub(crate) fn new(values: Vec<Expr>, conditions: &[Expr]) -> Option<Pruner> {
+    pub fn new(values: Vec<Expr>, conditions: &[Expr]) -> Option<Pruner> {
         let mut columns: Vec<RangeColumn> = Vec::new();
         for value in &values {
             value.columns(&mut |column| {
@@ -45,8 +44,8 @@ impl Pruner {
             });
         }
         let concerns = |condition: &&Expr| {
-            let ids = column_ids(condition);
-            columns.iter().any(|column| ids.contains(&column.unique_id))
+            let is_own = |read: &ColumnRef| columns.iter().any(|column| column.unique_id == read.unique_id);
+            condition.contains(&|expr| matches!(expr, Expr::Column(read) if is_own(read)))
         };
         let conditions: Vec<Expr> = conditions.iter().filter(concerns).cloned().collect();
         if conditions.is_empty() || columns.is_empty() {
@@ -60,7 +59,7 @@ impl Pruner {
     }
 
     /// The conditions that count.
-    pub(crate) fn conditions(&self) -> &[Expr] {
+    pub fn conditions(&self) -> &[Expr] {
         &self.conditions
     }
 
@@ -70,7 +69,7 @@ impl Pruner {
     }
 
     /// For each partition, whether it may hold rows that fulfil the conditions.
-    pub(crate) fn marks(&self, map: &PartitionMap, ctx: &EvalContext) -> Vec<bool> {
+    pub fn marks(&self, map: &PartitionMap, ctx: &EvalContext) -> Vec<bool> {
         let mut marks = self.by_columns(map, ctx);
         if let ([field_type], false) = (map.types(), self.value_conditions.is_empty()) {
             let column = RangeColumn { unique_id: VALUE_COLUMN, field_type: field_type.clone(), length: -1 };

@@ -1,4 +1,4 @@
-//! Physical plans: what the session builds operators from.
+//! Physical plans: what the executor builds operators from.
 //!
 //! A plan is an immutable tree of [`PhysicalPlan`] nodes behind `Arc`, so that the plan cache may share it. Every
 //! expression in it has its column indexes resolved: [`ColumnRef::index`] is the position in the *input chunk* of the

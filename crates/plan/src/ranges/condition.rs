@@ -5,7 +5,6 @@ use tidewater_types::{Collation, Datum, EvalType, FieldType, TypeCode};
 
 use super::RangeColumn;
 use super::interval::{Bound, Interval, Set, intersect_all, union};
-use crate::expr_tools::operands;
 
 /// A set, and whether it says exactly what the condition says (else the condition must be checked again).
 pub(crate) struct Restriction {
@@ -32,7 +31,7 @@ pub(crate) fn restrict(condition: &Expr, column: &RangeColumn, ctx: &EvalContext
     match call.function.name {
         "and" => {
             let (mut sets, mut exact) = (Vec::new(), true);
-            for operand in operands(condition, "and") {
+            for operand in condition.operands("and") {
                 let restriction = restrict(operand, column, ctx);
                 exact &= restriction.as_ref().is_some_and(|restriction| restriction.exact);
                 sets.extend(restriction.map(|restriction| restriction.set));
@@ -41,7 +40,7 @@ pub(crate) fn restrict(condition: &Expr, column: &RangeColumn, ctx: &EvalContext
         }
         "or" => {
             let (mut intervals, mut exact) = (Vec::new(), true);
-            for operand in operands(condition, "or") {
+            for operand in condition.operands("or") {
                 let next = restrict(operand, column, ctx)?;
                 intervals.extend(next.set);
                 exact &= next.exact;

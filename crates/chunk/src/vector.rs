@@ -1,0 +1,93 @@
+//! Loops over columns that are compiled twice: for any processor, and for those with AVX2.
+//!
+//! Each loop is a function that is always inlined, and one that calls it with the instructions switched on. The
+//! standard library finds out once which of them this processor runs.
+
+use arrow::buffer::{BooleanBuffer, Buffer};
+
+/// Rows of one word of a mask.
+const WORD_ROWS: usize = u64::BITS as usize;
+
+/// Runs `work`, which is inlined here, with the best instructions there are.
+#[inline(always)]
+fn with_best_instructions<R>(work: impl FnOnce() -> R) -> R {
+    #[cfg(target_arch = "x86_64")]
+    if std::arch::is_x86_feature_detected!("avx2") {
+        #[target_feature(enable = "avx2")]
+        fn with_avx2<R>(work: impl FnOnce() -> R) -> R {
+            work()
+        }
+        // SAFETY: the processor has these instructions.
+        return unsafe { with_avx2(work) };
+    }
+    work()
+}
+
+/// Which values pass a test.
+pub fn mask_of<T: Copy>(values: &[T], test: impl Fn(T) -> bool) -> BooleanBuffer {
+    mask_of_pairs(values, values, move |value, _| test(value))
+}
+
+/// Which pairs of values pass a test; `right` is as long as `left`, or longer.
+pub fn mask_of_pairs<A: Copy, B: Copy>(
+    left: &[A],
+    right: &[B],
+    test: impl Fn(A, B) -> bool,
+) -> BooleanBuffer {
+    let mut words = vec![0_u64; left.len().div_ceil(WORD_ROWS)];
+    let pieces = left.chunks(WORD_ROWS).zip(right[..left.len()].chunks(WORD_ROWS));
+    with_best_instructions(
+        #[inline(always)]
+        || {
+            for (word, (left, right)) in words.iter_mut().zip(pieces) {
+                let mut bits = 0;
+                for bit in 0..left.len().min(right.len()) {
+                    bits |= u64::from(test(left[bit], right[bit])) << bit;
+                }
+                *word = bits.to_le();
+            }
+        },
+    );
+    BooleanBuffer::new(Buffer::from_vec(words), 0, left.len())
+}
+
+/// The results of an operation on pairs of values, and whether it has flagged any of them; `right` is as long as
+/// `left`, or longer.
+pub fn map_pairs<A: Copy, B: Copy, R: Copy + Default>(
+    left: &[A],
+    right: &[B],
+    operation: impl Fn(A, B) -> (R, bool),
+) -> (Vec<R>, bool) {
+    let right = &right[..left.len()];
+    let mut results = vec![R::default(); left.len()];
+    let is_flagged = with_best_instructions(
+        #[inline(always)]
+        || {
+            let (results, mut is_flagged) = (&mut results[..left.len()], false);
+            for row in 0..left.len() {
+                let (result, flag) = operation(left[row], right[row]);
+                results[row] = result;
+                is_flagged |= flag;
+            }
+            is_flagged
+        },
+    );
+    (results, is_flagged)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_row_counts_whatever_the_length() {
+        for rows in [0, 1, 63, 64, 65, 200] {
+            let values: Vec<i64> = (0..rows).collect();
+            let mask = mask_of(&values, |value| value % 3 == 1);
+            assert!(mask.iter().eq(values.iter().map(|value| value % 3 == 1)), "{rows} rows");
+            let (sums, is_flagged) = map_pairs(&values, &values, |a, b| (a + b, a == 64));
+            assert!(sums.into_iter().eq(values.iter().map(|value| value * 2)));
+            assert_eq!(is_flagged, rows > 64);
+        }
+    }
+}

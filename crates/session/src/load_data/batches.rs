@@ -1,0 +1,238 @@
+//! Rows of a file into transactions.
+//!
+//! Under autocommit a batch is committed on another core while the next one is made, as long as no row depends on what
+//! is stored. Commits still come in the order of the file, and a batch whose commit fails is written again before the
+//! one behind it.
+
+use std::sync::Arc;
+
+use tidewater_parser::ast::LoadConflict;
+use tidewater_planner::{InsertSource, PhysicalPlan};
+use tidewater_txn::{LockOptions, Remedy, TxnError};
+use tidewater_types::{Datum, ErrorCode, SqlError};
+use tokio::task::JoinHandle;
+
+use super::Loader;
+use crate::context::Statement;
+use crate::dml::{Counts, DmlError, OnDuplicate};
+use crate::error::{from_txn, sql_error};
+use crate::session::Session;
+
+/// Times a batch that met another transaction is run again.
+const TRIES_MAX: u32 = 32;
+
+/// The fields of some lines.
+struct Batch {
+    rows: Vec<Vec<Datum>>,
+    lines_before: u64,
+}
+
+/// A batch whose commit is under way.
+pub(super) struct Committing {
+    batch: Batch,
+    counts: Counts,
+    /// How many warnings there were before it.
+    warned: usize,
+    commit: JoinHandle<Result<(), TxnError>>,
+}
+
+impl Session {
+    /// Writes the rows read so far; their commit may go on until the next call, or [`Self::finish_batches`].
+    pub(super) async fn flush(&mut self, loader: &mut Loader) -> Result<(), SqlError> {
+        if loader.rows.is_empty() {
+            return Ok(());
+        }
+        let batch = Batch { rows: std::mem::take(&mut loader.rows), lines_before: loader.records };
+        loader.records += batch.rows.len() as u64;
+        loader.row_bytes = 0;
+        let overlaps = loader.has_lone_rows && !loader.met_duplicate && !self.locks_reads();
+        let Some(compute) = self.db.options.compute.clone().filter(|_| overlaps) else {
+            self.finish_batches(loader).await?;
+            return self.write_to_the_end(loader, &batch).await;
+        };
+        let warned = self.warnings.shared().count();
+        self.open_transaction().await?;
+        let counts = self.write_batch(loader, &batch).await;
+        let open = self.txn.take();
+        let was_written_again = self.finish_batches(loader).await?;
+        let (Ok(counts), Some(mut open), false) = (counts, open, was_written_again) else {
+            if !was_written_again {
+                self.warnings.shared().rewind(warned);
+            }
+            return self.write_to_the_end(loader, &batch).await;
+        };
+        let (db, process) = (Arc::clone(&self.db), Arc::clone(&self.process));
+        let commit = compute.spawn(async move { open.commit(&db, &process).await });
+        loader.committing = Some(Committing { batch, counts, warned, commit });
+        Ok(())
+    }
+
+    /// Waits for the commit under way, if there is one. Gives whether its batch had to be written again, which takes
+    /// back the warnings since.
+    pub(super) async fn finish_batches(&mut self, loader: &mut Loader) -> Result<bool, SqlError> {
+        let Some(Committing { batch, counts, warned, commit }) = loader.committing.take() else {
+            return Ok(false);
+        };
+        let lost = |_| {
+            sql_error(ErrorCode::UnknownError, "the task that commits rows has failed: see the server's log")
+        };
+        match commit.await.map_err(lost)? {
+            Ok(()) => {
+                loader.count(&counts);
+                Ok(false)
+            }
+            Err(error)
+                if error.remedy() == Remedy::RestartTransaction
+                    || matches!(error, TxnError::KeyExists { .. }) =>
+            {
+                self.warnings.shared().rewind(warned);
+                self.write_to_the_end(loader, &batch).await.map(|()| true)
+            }
+            Err(error) => Err(from_txn(&error)),
+        }
+    }
+
+    /// Writes a batch, commits it under autocommit, and tries again where that helps.
+    async fn write_to_the_end(&mut self, loader: &mut Loader, batch: &Batch) -> Result<(), SqlError> {
+        let mut tries = 0;
+        let warned = self.warnings.shared().count();
+        let counts = loop {
+            self.warnings.shared().rewind(warned);
+            let autocommit = !self.locks_reads();
+            loader.met_duplicate |= !autocommit;
+            let open = self.open_transaction().await?;
+            if open.is_pessimistic() {
+                open.txn.refresh_for_update_ts().await.map_err(|error| from_txn(&error))?;
+            }
+            let error = match self.write_batch(loader, batch).await {
+                Ok(counts) if !autocommit => break counts,
+                Ok(counts) => {
+                    let Some(mut open) = self.txn.take() else { break counts };
+                    match self.commit(&mut open).await {
+                        Ok(()) => break counts,
+                        Err(error) if error.remedy() == Remedy::RestartTransaction && tries < TRIES_MAX => {
+                            tries += 1;
+                            continue;
+                        }
+                        // The key was there, or another transaction brought it meanwhile: look, or look again.
+                        Err(TxnError::KeyExists { .. })
+                            if loader.on_duplicate != LoadConflict::Error && tries < TRIES_MAX =>
+                        {
+                            loader.met_duplicate = true;
+                            tries += 1;
+                            continue;
+                        }
+                        Err(error) => return Err(self.commit_error(&open, error)),
+                    }
+                }
+                Err(error) => error,
+            };
+            if autocommit {
+                let open = self.txn.take();
+                if let Some(mut open) = open {
+                    if let Err(error) = open.txn.rollback().await {
+                        tracing::debug!(%error, "rollback");
+                    }
+                    let is_changing = matches!(&error, DmlError::Txn(TxnError::CommitRefused { .. }));
+                    if is_changing && tries < TRIES_MAX {
+                        self.until_writable(&open).await?;
+                        tries += 1;
+                        continue;
+                    }
+                }
+            }
+            if !autocommit && error.may_retry(false) && tries < TRIES_MAX {
+                tries += 1;
+                continue;
+            }
+            if matches!(error, DmlError::Constraint(_)) && loader.presumes_new_keys() {
+                loader.met_duplicate = true;
+                continue;
+            }
+            return Err(self.reported(None, error));
+        };
+        loader.count(&counts);
+        Ok(())
+    }
+
+    async fn write_batch(&mut self, loader: &Loader, batch: &Batch) -> Result<Counts, DmlError> {
+        let context = self.load_context(loader);
+        let planned = self.plan_insert(&loader.statement, &context)?;
+        let PhysicalPlan::Insert(node) = &*planned.plan.root else {
+            return Err(sql_error(ErrorCode::UnknownError, "LOAD DATA has no plan").into());
+        };
+        let InsertSource::Values(exprs) = &node.source else {
+            return Err(sql_error(ErrorCode::UnknownError, "LOAD DATA has no values").into());
+        };
+        let mode = match loader.on_duplicate {
+            _ if loader.presumes_new_keys() => OnDuplicate::Fail,
+            LoadConflict::Error => OnDuplicate::Fail,
+            LoadConflict::Ignore => OnDuplicate::Skip,
+            LoadConflict::Replace => OnDuplicate::Replace,
+        };
+        self.enter_tables_of(&planned.plan).await?;
+        let mut target = self.insert_target(&node.table, &context, mode)?;
+        let mut rows = Vec::with_capacity(batch.rows.len());
+        for (index, fields) in batch.rows.iter().enumerate() {
+            let line = batch.lines_before + index as u64 + 1;
+            self.check_width(loader, fields.len(), line, &context)?;
+            let given = fields.len().min(loader.fields);
+            let row = if loader.plain {
+                // Columns without a field take their defaults.
+                let columns = &node.columns[..given.min(node.columns.len())];
+                target.row_of_fields(columns, &fields[..given], line)?
+            } else {
+                let mut values = fields[..given].to_vec();
+                values.resize(loader.fields, Datum::Null);
+                target.maker.eval.params = values.into();
+                target.row_of_exprs(&node.columns, &exprs[0], true)?
+            };
+            rows.push(row);
+        }
+        self.check_writer()?;
+        // A batch that fails undoes itself, and nothing before it.
+        let Some(stage) = self.txn.as_mut().map(|open| open.txn.savepoint()) else {
+            return Ok(target.counts);
+        };
+        let mut result = self.insert_rows(&mut target, rows).await;
+        let Some(open) = &mut self.txn else { return Ok(target.counts) };
+        if result.is_ok() {
+            let locked = open.txn.lock_written_since(stage, LockOptions::default());
+            result = self.process.unless_killed(locked).await.map(drop);
+        }
+        match result {
+            Ok(()) => {
+                open.txn.release(stage);
+                Ok(target.counts)
+            }
+            Err(error) => {
+                open.txn.rollback_to(stage);
+                Err(error)
+            }
+        }
+    }
+
+    fn check_width(
+        &self,
+        loader: &Loader,
+        width: usize,
+        line: u64,
+        context: &Statement,
+    ) -> Result<(), DmlError> {
+        let (code, message) = if width < loader.fields {
+            (ErrorCode::WarnTooFewRecords, format!("Row {line} doesn't contain data for all columns"))
+        } else if width > loader.fields {
+            (
+                ErrorCode::WarnTooManyRecords,
+                format!("Row {line} was truncated; it contained more data than there were input columns"),
+            )
+        } else {
+            return Ok(());
+        };
+        if !loader.forgiving && context.eval.sql_mode.is_strict() {
+            return Err(sql_error(code, message).into());
+        }
+        context.eval.warn(code.number(), message);
+        Ok(())
+    }
+}

@@ -9,9 +9,11 @@ mod idle;
 mod ladder;
 mod load;
 mod oltp;
+mod operators;
 mod replica;
 mod servers;
 mod start;
+mod tpcds;
 mod tpch_queries;
 
 use std::path::PathBuf;
@@ -50,7 +52,7 @@ pub struct Options {
     /// With `--db-ps-mode=disable`: statements as text.
     #[arg(long)]
     text: bool,
-    /// Scale factor of TPC-H.
+    /// Scale factor of TPC-H and TPC-DS.
     #[arg(long, default_value_t = 0.1)]
     scale: f64,
     /// A program to measure in place of a fresh release build.
@@ -65,6 +67,12 @@ enum What {
     Oltp,
     /// The 22 TPC-H queries, seconds; the answers of both servers are compared.
     Tpch,
+    /// The TPC-DS queries, seconds beside DuckDB; the answers of both are compared.
+    Tpcds,
+    /// Microseconds that statements of many shapes take to be planned.
+    Plans,
+    /// One query for each operator over Arrow data in memory, beside DuckDB and DataFusion.
+    Operators,
     /// `LOAD DATA LOCAL INFILE` of lineitem, rows per second.
     Load,
     /// Statements per second on one process, on one store apart, and on three stores with three replicas; syncs of the
@@ -81,18 +89,27 @@ enum What {
 /// Builds what is to be measured, and measures it.
 pub fn run(options: Options) -> anyhow::Result<()> {
     system::ensure_build_packages()?;
-    if !matches!(options.what, What::Idle | What::Ladder | What::Replica) {
+    if !matches!(options.what, What::Idle | What::Ladder | What::Replica | What::Operators | What::Plans) {
         system::ensure_bench_packages()?;
     }
-    let program = command::release_program(options.program.as_deref())?;
+    let program = || command::release_program(options.program.as_deref());
     match options.what {
-        What::Oltp => oltp::run(&options, &program),
-        What::Tpch => tpch_queries::run(&options, &program),
-        What::Load => load::run(&options, &program),
-        What::Ladder => ladder::run(&options, &program),
-        What::Replica => replica::run(&program),
-        What::Idle => idle::run(&program),
-        What::Start => start::run(&program),
+        What::Oltp => oltp::run(&options, &program()?),
+        What::Tpch => tpch_queries::run(&options, &program()?),
+        What::Tpcds => tpcds::run(&options, &program()?),
+        What::Plans => command::run(command::cargo().args([
+            "bench",
+            "--package",
+            "tidewater-planner",
+            "--bench",
+            "planning",
+        ])),
+        What::Operators => operators::run(options.program.as_deref()),
+        What::Load => load::run(&options, &program()?),
+        What::Ladder => ladder::run(&options, &program()?),
+        What::Replica => replica::run(&program()?),
+        What::Idle => idle::run(&program()?),
+        What::Start => start::run(&program()?),
     }
 }
 

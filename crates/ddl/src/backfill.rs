@@ -5,8 +5,8 @@
 //! writes to the same index entry (removing it, if nothing else) or to the row, and so is in conflict with the batch,
 //! which runs again. The rows need no locks of their own, which would leave a record on each.
 //!
-//! Entries of an index that is not unique need no check at all. They are *backdated* to before the batch's snapshot, below
-//! whatever writers have done since, and only the job's progress is a transaction.
+//! Entries of an index that is not unique need no check at all. They are *backdated* to before the batch's snapshot,
+//! below whatever writers have done since, and only the job's progress is a transaction.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

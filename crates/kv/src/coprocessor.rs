@@ -22,6 +22,7 @@ mod answer;
 mod checksum;
 mod columns;
 mod cuts;
+mod hot_range;
 mod index_entry;
 mod pipeline;
 mod scan;

@@ -135,7 +135,8 @@ fn balanced(name: &str, mut exprs: Vec<Expr>, ctx: &EvalContext) -> Result<Expr,
     call(name, both, ctx)
 }
 
-/// Whether it may be computed for rows that the statement would not have looked at: it gives neither errors nor warnings.
+/// Whether it may be computed for rows that the statement would not have looked at: it gives neither errors nor
+/// warnings.
 pub(crate) fn never_fails(expr: &Expr) -> bool {
     match (expr, as_call(expr)) {
         (Expr::Column(_) | Expr::Literal { .. }, _) => true,

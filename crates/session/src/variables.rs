@@ -7,7 +7,8 @@ mod check;
 mod definitions;
 mod hot;
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, LazyLock};
 
 use arc_swap::ArcSwap;
 use tidewater_types::{Charset, Collation, ErrorCode, SqlError};
@@ -130,7 +131,10 @@ pub(crate) fn find(name: &str) -> Option<VariableId> {
 }
 
 fn find_exactly(name: &str) -> Option<VariableId> {
-    definitions().binary_search_by(|definition| definition.name.cmp(name)).ok().map(VariableId)
+    // Every statement asks for some.
+    static BY_NAME: LazyLock<HashMap<&str, VariableId>> =
+        LazyLock::new(|| all().map(|(id, definition)| (definition.name, id)).collect());
+    BY_NAME.get(name).copied()
 }
 
 /// 1193.

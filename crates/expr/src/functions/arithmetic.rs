@@ -200,7 +200,8 @@ fn out_of_range(call: &CallContext<'_>) -> ExprError {
     ExprError::OutOfRange { type_name, expression: sql_text(&Expr::Function(Box::new(call.call.clone()))) }
 }
 
-/// A checked operation on doubles, or on integers of one signedness: one pass that also says whether anything overflowed.
+/// A checked operation on doubles, or on integers of one signedness: one pass that also says whether anything
+/// overflowed.
 fn checked<T: Copy, R: arrow::datatypes::ArrowPrimitiveType>(
     call: &CallContext<'_>,
     a: Operand<'_, T>,

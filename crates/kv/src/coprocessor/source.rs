@@ -9,11 +9,13 @@ use bytes::Bytes;
 use tidewater_codec::TimeStamp;
 use tidewater_proto::coprocessor::KeyRange;
 
+use super::hot_range::{self, INT_ROW_KEY_LEN};
 use crate::Snapshot;
 use crate::error::CommandError;
 use crate::mvcc::{
     Direction, IsolationLevel, PassableLocks, PointGetter, ScanStep, Scanner, ScannerOptions, decode_raw,
 };
+use crate::row_cache::RowCache;
 
 /// So many point reads look for locks with one seek.
 const SURVEY_POINTS_MIN: usize = 16;
@@ -26,6 +28,8 @@ pub(crate) struct ReadView {
     pub(crate) isolation: IsolationLevel,
     pub(crate) passable: PassableLocks,
     pub(crate) fill_cache: bool,
+    /// The newest versions of hot keys, where the read may go by them.
+    pub(crate) hot_rows: Option<Arc<RowCache>>,
 }
 
 /// Rows of many ranges, in order (or backwards).
@@ -39,6 +43,8 @@ pub(super) struct RangeSource {
     scanner: Option<Scanner>,
     /// A range is being read.
     in_range: bool,
+    /// What is left of a range that is read from the row cache instead.
+    hot: VecDeque<hot_range::Probed>,
     /// The first key given out.
     first_key: Vec<u8>,
     /// The last key given out.
@@ -72,6 +78,7 @@ impl RangeSource {
             ranges,
             scanner: None,
             in_range: false,
+            hot: VecDeque::new(),
             first_key: Vec::new(),
             last_key: Vec::new(),
             key_buffer: Vec::new(),
@@ -134,7 +141,7 @@ impl RangeSource {
 
     /// True when nothing is left.
     pub(super) fn is_finished(&self) -> bool {
-        !self.in_range && self.ranges.is_empty()
+        !self.in_range && self.hot.is_empty() && self.ranges.is_empty()
     }
 
     /// Hands up to `rows` rows to `take`.
@@ -148,8 +155,15 @@ impl RangeSource {
             return Ok(count);
         }
         while count < rows {
+            if !self.hot.is_empty() {
+                count += self.read_hot_range(rows - count, &mut take)?;
+                continue;
+            }
             if !self.in_range {
                 count += self.read_points(rows - count, &mut take)?;
+                if count < rows && self.start_hot_range() {
+                    continue;
+                }
                 if count == rows || !self.start_scanner() {
                     break;
                 }
@@ -199,6 +213,47 @@ impl RangeSource {
             self.last_key.clear();
             self.last_key.extend_from_slice(&range.start);
             self.ranges.pop_front();
+        }
+        Ok(count)
+    }
+
+    /// Takes the range at the front, if it is hot.
+    fn start_hot_range(&mut self) -> bool {
+        let (Some(cache), Some(range), true) = (&self.view.hot_rows, self.ranges.front(), self.int_handles)
+        else {
+            return false;
+        };
+        let Some(mut keys) = hot_range::probe(cache, range, self.view.read_ts) else { return false };
+        if self.direction == Direction::Backward {
+            keys.reverse();
+        }
+        self.hot = keys.into();
+        self.ranges.pop_front();
+        self.range_counts.iter_mut().for_each(|counts| counts.push(0));
+        true
+    }
+
+    fn read_hot_range<E: From<CommandError>>(
+        &mut self,
+        rows: usize,
+        take: &mut impl FnMut(&[u8], &[u8]) -> Result<(), E>,
+    ) -> Result<usize, E> {
+        let view = &self.view;
+        let mut getter =
+            PointGetter::new(&view.snapshot, view.read_ts, view.isolation, &view.passable, view.fill_cache);
+        let mut count = 0;
+        while count < rows
+            && let Some(probed) = self.hot.pop_front()
+        {
+            if let Some(value) = probed.value.map_or_else(|| getter.get(&probed.key), Ok)? {
+                take(&probed.key, &value)?;
+                count += 1;
+            }
+            self.last_key.clear();
+            self.last_key.extend_from_slice(&probed.key);
+        }
+        if let Some(counted) = self.range_counts.as_mut().and_then(|counts| counts.last_mut()) {
+            *counted += count as i64;
         }
         Ok(count)
     }
@@ -282,9 +337,6 @@ pub(super) fn is_point(range: &KeyRange, int_handles: bool) -> bool {
     let is_next = end.len() == start.len() + 1 && end.ends_with(&[0]) && end.starts_with(start);
     is_next || (int_handles && start.len() == INT_ROW_KEY_LEN && is_successor(start, end))
 }
-
-/// `t`, table id, `_r`, handle.
-const INT_ROW_KEY_LEN: usize = 1 + 8 + 2 + 8;
 
 /// True when `end` is `start` plus one, read as a number.
 fn is_successor(start: &Bytes, end: &Bytes) -> bool {

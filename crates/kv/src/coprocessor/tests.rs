@@ -70,6 +70,7 @@ fn engine() -> MemoryEngine {
 
 fn view(engine: &MemoryEngine, read_ts: u64) -> ReadView {
     ReadView {
+        hot_rows: None,
         snapshot: engine.snapshot(),
         read_ts: TimeStamp::new(read_ts),
         isolation: IsolationLevel::Snapshot,

@@ -54,8 +54,8 @@ impl<'a> MvccReader<'a> {
         Self { snapshot, pessimistic, rows, writes: None, vacant: Vec::new() }
     }
 
-    /// Looks for gaps in the engine that many of the keys fall into. Loads and dumps append to a table, and often to its
-    /// indexes, and then need no lookup for each key.
+    /// Looks for gaps in the engine that many of the keys fall into. Loads and dumps append to a table, and often to
+    /// its indexes, and then need no lookup for each key.
     pub(crate) fn survey<'k>(&mut self, keys: impl Iterator<Item = &'k DataKey>) -> Result<(), CommandError> {
         if keys.size_hint().0 < SURVEY_KEYS_MIN {
             return Ok(());

@@ -209,6 +209,7 @@ impl Node {
         let version = version.filter(|_| options.passable.resolved.is_empty() && region.version.is_quiet());
         let view = coprocessor::ReadView {
             snapshot: self.scheduler.engine.snapshot(),
+            hot_rows: (!options.is_follower).then(|| Arc::clone(&self.scheduler.rows)),
             read_ts: options.read_ts,
             isolation: options.isolation,
             passable: options.passable,

@@ -123,8 +123,8 @@ impl Node {
             is_retry: request.context.as_ref().is_some_and(|context| context.is_retry_request),
             assertions,
         };
-        // Such a request is a whole commit of a client in this process. A runtime for computing tells of a server, whose
-        // tasks are not bound to their threads.
+        // Such a request is a whole commit of a client in this process. A runtime for computing tells of a server,
+        // whose tasks are not bound to their threads.
         let may_block = request.across_regions
             && self.config.compute.is_some()
             && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;

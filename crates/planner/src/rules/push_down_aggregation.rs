@@ -1,8 +1,8 @@
 //! Rows are grouped before they are joined, where that leaves far fewer of them (Yan, Larson: "Eager aggregation and
 //! lazy aggregation", VLDB 1995).
 //!
-//! `SELECT c.name, SUM(s.price) FROM sales s JOIN customers c .. GROUP BY c.name` sums the sales of each customer on the
-//! stores, and joins the sums. The side is grouped by all its columns that are needed above, so the rows of a group
+//! `SELECT c.name, SUM(s.price) FROM sales s JOIN customers c .. GROUP BY c.name` sums the sales of each customer on
+//! the stores, and joins the sums. The side is grouped by all its columns that are needed above, so the rows of a group
 //! meet the same rows of the other side.
 
 use std::collections::BTreeSet;

@@ -53,13 +53,21 @@ impl Session {
         Ok(())
     }
 
-    /// Refuses the name of a policy that is not there.
+    /// Refuses the name of a policy that is not there. A server without any policies only warns, so that dumps of
+    /// clusters load there.
     pub(super) fn check_policies<'n>(
         &self,
         mut names: impl Iterator<Item = &'n CiName>,
     ) -> Result<(), SqlError> {
         let schema = self.db.schema();
-        names.find(|name| schema.policy(name).is_none()).map_or(Ok(()), |name| Err(unknown_policy(name)))
+        let Some(error) = names.find(|name| schema.policy(name).is_none()).map(unknown_policy) else {
+            return Ok(());
+        };
+        if schema.policies().next().is_some() {
+            return Err(error);
+        }
+        self.warnings.push(Warning::new(ErrorCode::PlacementPolicyNotExists, error.message));
+        Ok(())
     }
 
     /// The same for those that the actions of an ALTER TABLE name.

@@ -1,10 +1,11 @@
 //! Stores say where they are when they start, and keep what was said of them meanwhile. Policies go by it.
 
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use mysql_async::prelude::Queryable;
 use serde_json::json;
+use tokio::time::Instant;
 
 use crate::cluster_process::{Part, free_address};
 use crate::ctl::{Ctl, until};

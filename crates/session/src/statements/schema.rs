@@ -51,6 +51,12 @@ fn removes_rows(action: &ast::AlterAction) -> bool {
     )
 }
 
+/// Whether an action sets the table's own placement policy.
+fn places_table(action: &ast::AlterAction) -> bool {
+    let ast::AlterAction::Options(options) = action else { return false };
+    options.iter().any(|option| matches!(option, ast::TableOption::PlacementPolicy(_)))
+}
+
 /// Counts how often a statement was planned.
 #[derive(Default)]
 struct Plans(u32);
@@ -183,9 +189,7 @@ impl Session {
             self.check_right(&database, table.name.lower(), Rights::DROP, "DROP")?;
         }
         self.check_policies_of(&alter.actions)?;
-        let is_placement = |option: &ast::TableOption| matches!(option, ast::TableOption::PlacementPolicy(_));
-        let places = |action: &ast::AlterAction| matches!(action, ast::AlterAction::Options(all) if all.iter().any(is_placement));
-        if table.id.is_temporary() && alter.actions.iter().any(places) {
+        if table.id.is_temporary() && alter.actions.iter().any(places_table) {
             return Err(crate::temporary::unsupported_on_temporary("placement"));
         }
         let alter = &*self.with_new_collations_named(alter);

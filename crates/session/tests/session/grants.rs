@@ -102,3 +102,20 @@ async fn an_account_sees_its_roles() {
         "b"
     );
 }
+
+#[tokio::test]
+async fn replacing_a_view_and_making_a_policy_take_their_own_rights() {
+    let database = open(Regions::One).await;
+    let mut admin = root(&database);
+    for sql in ["CREATE USER viewer", "GRANT CREATE VIEW ON test.* TO viewer"] {
+        assert_eq!(code(&mut admin, sql).await, 0, "{sql}");
+    }
+    for (sql, refusal, grant) in [
+        ("CREATE OR REPLACE VIEW v AS SELECT 1", 1142, "GRANT DROP ON test.* TO viewer"),
+        ("CREATE PLACEMENT POLICY p FOLLOWERS = 1", 1227, "GRANT PLACEMENT_ADMIN ON *.* TO viewer"),
+    ] {
+        assert_eq!(code(&mut account(&database, "viewer"), sql).await, refusal, "{sql}");
+        assert_eq!(code(&mut admin, grant).await, 0, "{grant}");
+        assert_eq!(code(&mut account(&database, "viewer"), sql).await, 0, "{sql}");
+    }
+}

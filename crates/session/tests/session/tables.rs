@@ -6,7 +6,7 @@ use futures::future::join_all;
 use tidewater_codec::{Handle, IndexId, PhysicalTableId, physical_key};
 use tokio::time::sleep;
 
-use crate::harness::code;
+use crate::harness::{Regions, code, open, root};
 use crate::nodes::{Cluster, Sql, calm, must, simulate, values};
 
 async fn two_nodes(setup: &str) -> [Sql; 2] {
@@ -136,4 +136,12 @@ fn a_paused_job_waits_while_clients_write() {
             "1 2 2"
         );
     });
+}
+
+#[tokio::test]
+async fn definitions_are_shown_with_the_quotes_of_the_sql_mode() {
+    let mut session = root(&open(Regions::One).await);
+    must(&mut session, "SET sql_mode = 'ANSI_QUOTES'; CREATE TABLE t (a INT)").await;
+    let shown = values(&mut session, "SHOW CREATE TABLE t").await;
+    assert!(shown.contains("CREATE TABLE \"t\" (\n  \"a\" int"), "{shown}");
 }

@@ -39,16 +39,16 @@ impl Histogram {
         let depth = (total / bucket_count_max.max(1) as f64).max(1.0);
         let mut buckets: Vec<Bucket> = Vec::new();
         let mut cumulative = 0.0;
-        let mut filled = 0.0;
         for (value, rows) in values {
+            // The n-th bucket ends with the value that fills n times the depth.
+            let has_room = cumulative < buckets.len() as f64 * depth || buckets.len() == bucket_count_max;
             cumulative += rows;
             match buckets.last_mut() {
-                Some(bucket) if filled + rows <= depth => {
+                Some(bucket) if has_room => {
                     bucket.upper = value;
                     bucket.cumulative = cumulative;
                     bucket.repeats = rows;
                     bucket.ndv += 1.0;
-                    filled += rows;
                 }
                 _ => {
                     buckets.push(Bucket {
@@ -58,7 +58,6 @@ impl Histogram {
                         repeats: rows,
                         ndv: 1.0,
                     });
-                    filled = rows;
                 }
             }
         }
@@ -142,7 +141,7 @@ mod tests {
     #[test]
     fn a_uniform_column_is_estimated_within_a_bucket() {
         let histogram = uniform(10_000);
-        assert!(histogram.buckets.len() <= 65);
+        assert_eq!(histogram.buckets.len(), 64);
         for bound in [0u64, 1, 77, 5_000, 9_999] {
             let estimate = histogram.rows_below(&bound.to_be_bytes());
             assert!((estimate - bound as f64).abs() < 2.0, "{bound}: {estimate}");
@@ -153,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_heavy_value_fills_a_bucket_alone() {
+    fn a_heavy_value_ends_a_bucket() {
         let values = (0u8..10).map(|value| (vec![value], if value == 5 { 1000.0 } else { 1.0 }));
         let histogram = Histogram::build(values, 1009.0, 10);
         assert_eq!(histogram.rows_equal(&[5]), 1000.0);

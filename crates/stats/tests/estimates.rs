@@ -1,6 +1,7 @@
 //! Estimates against counting.
 
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tidewater_chunk::ChunkBuilder;
@@ -110,7 +111,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 64, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
     fn estimates_are_numbers_of_rows_and_grow_with_their_range(
@@ -122,7 +123,8 @@ proptest! {
         for step in steps {
             high += step;
             let rows = stats.column_rows(ColumnId(1), &[range(low, high)], &FieldType::int(), false);
-            prop_assert!(rows >= before - 1e-6 && rows <= values.len().max(1) as f64 + 1e-6, "{before}, then {rows} up to {high}");
+            let possible = before - 1e-6..=values.len().max(1) as f64 + 1e-6;
+            prop_assert!(possible.contains(&rows), "{before}, then {rows} up to {high}");
             before = rows;
         }
     }

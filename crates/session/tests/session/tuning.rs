@@ -5,7 +5,7 @@ use std::time::Duration;
 use tidewater_session::Session;
 use tokio::time::sleep;
 
-use crate::harness::{Regions, account, code, open, root};
+use crate::harness::{Answer, Regions, account, code, open, root};
 use crate::load_data::load;
 use crate::nodes::{Cluster, calm, must, simulate, values};
 use crate::plans::fill;
@@ -102,6 +102,7 @@ async fn sessions_share_plans_but_not_rights_or_temporary_tables() {
     let mut second = root(&database);
     assert_eq!(values(&mut second, run).await, "8");
     assert_eq!(values(&mut second, hit).await, "1");
+    assert_eq!(values(&mut second, "SHOW STATUS LIKE 'Plan_cache_hits'").await, "Plan_cache_hits 1");
     assert_eq!(code(&mut account(&database, "ann"), run).await, 1143);
     let mut third = root(&database);
     must(&mut third, "CREATE TEMPORARY TABLE t (a INT, city INT); INSERT INTO t VALUES (8, 80)").await;
@@ -139,4 +140,36 @@ fn the_changes_of_all_nodes_and_new_indexes_have_a_table_analyzed() {
             node.database.close().await;
         }
     });
+}
+
+#[tokio::test]
+async fn analyze_keeps_to_its_options_and_statistics_to_their_quota() {
+    let mut session = fill(root(&open(Regions::Many).await)).await;
+    must(&mut session, "ANALYZE TABLE t WITH 4 BUCKETS, 0 TOPN, 100 SAMPLES").await;
+    let status = values(&mut session, "SHOW ANALYZE STATUS").await;
+    assert!(status.starts_with("test t "), "{status}");
+    assert!(
+        status.contains("with 4 buckets, 0 topn, 100 samples 3000 ") && status.contains(" finished "),
+        "{status}"
+    );
+    let Answer::Rows(buckets) = must(&mut session, "SHOW STATS_BUCKETS WHERE column_name = 'city'").await
+    else {
+        panic!("no rows")
+    };
+    assert!((1..=4).contains(&buckets.len()), "{buckets:?}");
+    must(&mut session, "SET GLOBAL tidb_stats_cache_mem_quota = 1; ANALYZE TABLE t").await;
+    assert_eq!(values(&mut session, "SHOW STATS_BUCKETS").await, "");
+    // The numbers of rows and of distinct values stay.
+    let plan = values(&mut session, "EXPLAIN SELECT * FROM t WHERE city = 3").await;
+    assert_eq!(plan.split(' ').nth(1), Some("60.00"), "{plan}");
+}
+
+#[tokio::test]
+async fn a_trace_shows_the_rules_that_ran() {
+    let mut session = fill(root(&open(Regions::One).await)).await;
+    let trace = "TRACE PLAN SELECT MAX(a) FROM t";
+    assert!(values(&mut session, trace).await.contains("eliminate_max_min"));
+    must(&mut session, "SET tidewater_opt_disabled_rules = 'eliminate_max_min'").await;
+    let steps = values(&mut session, trace).await;
+    assert!(steps.starts_with("bind ") && !steps.contains("eliminate_max_min"), "{steps}");
 }

@@ -22,7 +22,10 @@ pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logic
 fn complete_order(plan: &mut Logical, mut keys: Vec<Expr>) {
     let items = |keys: Vec<Expr>| keys.into_iter().map(|expr| SortItem { expr, desc: false });
     match plan {
-        Logical::Sort { by, .. } | Logical::TopN { by, .. } => by.extend(items(keys)),
+        Logical::Sort { by, .. } | Logical::TopN { by, .. } => {
+            keys.retain(|key| by.iter().all(|item| item.expr != *key));
+            by.extend(items(keys));
+        }
         Logical::Projection { child, exprs, schema } => {
             let shown: BTreeMap<u64, Expr> =
                 schema.iter().map(|column| column.unique_id).zip(exprs.clone()).collect();

@@ -1,9 +1,9 @@
 //! The search for the cheapest tree of joins, top down (Graefe: "The Cascades framework for query optimization", 1995;
 //! DeHaan, Tompa: "Optimal top-down join enumeration", SIGMOD 2007).
 //!
-//! A *group* is a connected set of leaves. Its rows are estimated once. Its alternatives are its cuts into two connected
-//! parts, each with a hash join and with index joins. It keeps a *winner* for each property that is required of it: all
-//! rows, or the first rows of an order, which a top-N above the other winner can enforce.
+//! A *group* is a connected set of leaves. Its rows are estimated once. Its alternatives are its cuts into two
+//! connected parts, each with a hash join and with index joins. It keeps a *winner* for each property that is required
+//! of it: all rows, or the first rows of an order, which a top-N above the other winner can enforce.
 //!
 //! A greedy tree gives each of its groups a first winner. An alternative is dropped as soon as its own work and what is
 //! known of its parts costs more than the winner so far. When the budget is spent, the winners so far stand. The budget

@@ -79,8 +79,6 @@ pub fn plan_alter(
     table: &TableInfo,
     actions: &[AlterAction],
 ) -> Result<Vec<AlterStep>, DdlError> {
-    let mut planner =
-        Planner { ctx, database, table: table.clone(), steps: Vec::new(), rebuilds: false, clusters: None };
     let is_change = |action: &&AlterAction| {
         !matches!(
             action,
@@ -94,18 +92,10 @@ pub fn plan_alter(
         let what = "multi schema change for partitions";
         return Err(refuse(ErrorCode::UnsupportedDdlOperation, &[&what]));
     }
-    // UPDATE INDEXES says which indexes the PARTITION BY before it finds.
-    let (scopes, others): (Vec<_>, Vec<_>) =
-        actions.iter().partition(|action| matches!(action, AlterAction::UpdateIndexes(_)));
-    for action in scopes.into_iter().chain(others) {
-        planner.action(action)?;
-    }
+    let mut planner = Planner::after(ctx, database, table, actions)?;
     check_ttl(&planner.table)?;
     if !planner.rebuilds {
         check_auto_random(&planner.table)?;
-    }
-    if planner.table.public_columns().next().is_none() {
-        return Err(refuse(ErrorCode::CantRemoveAllFields, &[]));
     }
     if planner.table.searches_handle() {
         planner.rebuild();
@@ -154,7 +144,34 @@ enum Planned {
     Other(AlterStep),
 }
 
-impl Planner<'_> {
+impl<'a> Planner<'a> {
+    /// With all actions of a statement planned.
+    fn after(
+        ctx: &'a AlterContext<'a>,
+        database: &'a DbInfo,
+        table: &TableInfo,
+        actions: &[AlterAction],
+    ) -> Result<Self, DdlError> {
+        let mut planner = Planner {
+            ctx,
+            database,
+            table: table.clone(),
+            steps: Vec::new(),
+            rebuilds: false,
+            clusters: None,
+        };
+        // UPDATE INDEXES says which indexes the PARTITION BY before it finds.
+        let (scopes, others): (Vec<_>, Vec<_>) =
+            actions.iter().partition(|action| matches!(action, AlterAction::UpdateIndexes(_)));
+        for action in scopes.into_iter().chain(others) {
+            planner.action(action)?;
+        }
+        if planner.table.public_columns().next().is_none() {
+            return Err(refuse(ErrorCode::CantRemoveAllFields, &[]));
+        }
+        Ok(planner)
+    }
+
     /// Plans a change of the table as it is in `self.table`: to be called before that is brought up to date.
     fn job(&mut self, kind: JobKind) {
         let undo = self.undo_of(&kind);

@@ -17,7 +17,8 @@
 //! * **Dropped data goes later**: ranges are noted and removed once no snapshot needs them ([`DeleteRange`]).
 //!
 //! # What it does not do yet
-//! Parallel backfill of unique indexes. Several actions of one ALTER TABLE become visible one after the other, not together.
+//! Parallel backfill of unique indexes. Several actions of one ALTER TABLE become visible one after the other,
+//! not together.
 
 #![recursion_limit = "256"]
 

@@ -142,7 +142,11 @@ fn page(rule: &PlacementRule) -> Value {
     json!({
         "group_id": GROUP, "id": rule.id,
         "start_key": hex::encode_upper(&rule.start_key), "end_key": hex::encode_upper(&rule.end_key),
-        "role": match rule.role { ReplicaRole::Voter => "voter", ReplicaRole::Learner => "learner", ReplicaRole::Leader => "leader" },
+        "role": match rule.role {
+            ReplicaRole::Voter => "voter",
+            ReplicaRole::Learner => "learner",
+            ReplicaRole::Leader => "leader",
+        },
         "count": rule.count,
         "label_constraints": rule.constraints.iter().map(constraint).collect::<Vec<_>>(),
         "location_labels": rule.location_labels, "isolation_level": rule.isolation_level.as_deref().unwrap_or_default(),

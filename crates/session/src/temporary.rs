@@ -231,14 +231,12 @@ impl Session {
         Ok(true)
     }
 
-    /// Error 8200 for statements that change the description of a table, if it is one of the session itself.
-    pub(crate) fn refuse_temporary(&self, name: &ObjectName, statement: &str) -> Result<(), SqlError> {
+    /// Error 8200 for RENAME TABLE of a table of the session itself.
+    pub(crate) fn refuse_temporary_rename(&self, name: &ObjectName) -> Result<(), SqlError> {
         let Ok(database) = self.database_name(name.schema.as_deref()) else { return Ok(()) };
         match self.temporary.find(&database, &name.name) {
             None => Ok(()),
-            Some(_) => {
-                Err(tidb_error(8200, format!("TiDB doesn't support {statement} for local temporary table")))
-            }
+            Some(_) => Err(tidb_error(8200, "TiDB doesn't support RENAME TABLE for local temporary table")),
         }
     }
 }

@@ -84,12 +84,7 @@ pub fn plan_copy(
     table: &TableInfo,
     actions: &[AlterAction],
 ) -> Result<AlteredCopy, DdlError> {
-    let mut planner =
-        Planner { ctx, database, table: table.clone(), steps: Vec::new(), rebuilds: false, clusters: None };
-    actions.iter().try_for_each(|action| planner.action(action))?;
-    if planner.table.public_columns().next().is_none() {
-        return Err(refuse(ErrorCode::CantRemoveAllFields, &[]));
-    }
+    let mut planner = Planner::after(ctx, database, table, actions)?;
     planner.rebuild();
     let table = planner.rebuilt(table)?;
     let notes = planner.steps.into_iter().filter_map(|step| match step {

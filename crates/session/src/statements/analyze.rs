@@ -195,7 +195,10 @@ impl Session {
         let mut rows = self.run_planned(&planned, &context).await?;
         let mut memory = self.process.statement_memory.reservation();
         while let Some(chunk) = rows.next().await? {
-            let take = |row| matches!(chunk.datum(row, 0, &sample_type()), Datum::Bytes(bytes) if builder.merge(bytes.clone().into()));
+            let take = |row| match chunk.datum(row, 0, &sample_type()) {
+                Datum::Bytes(bytes) => builder.merge(bytes.into()),
+                _ => false,
+            };
             if !is_sampled {
                 builder
                     .push(&chunk)

@@ -369,7 +369,7 @@ impl Session {
         let mut renames: Vec<TableRename> = Vec::new();
         let mut first = None;
         for (from, to) in &rename.renames {
-            self.refuse_temporary(from, "RENAME TABLE")?;
+            self.refuse_temporary_rename(from)?;
             let source = self.writable_database(&schema, from.schema.as_deref())?;
             let target = self.writable_database(&schema, to.schema.as_deref())?;
             // A name that an earlier pair of the statement has made.

@@ -18,24 +18,30 @@ use crate::command;
 const DEFINES: &str = "NDEBUG LZ4 ZSTD HAVE_ALIGNED_NEW HAVE_UINT128_EXTENSION OS_LINUX ROCKSDB_PLATFORM_POSIX \
     ROCKSDB_LIB_IO_POSIX ROCKSDB_SCHED_GETCPU_PRESENT ROCKSDB_AUXV_GETAUXVAL_PRESENT ROCKSDB_FALLOCATE_PRESENT \
     ROCKSDB_RANGESYNC_PRESENT NPERF_CONTEXT NIOSTATS_CONTEXT";
-/// Sources that run once for every key or block. They are fully optimised.
-const PER_KEY: &str = "db/arena_wrapped_db_iter.cc db/db_iter.cc db/dbformat.cc db/memtable.cc db/write_batch.cc \
-    db/compaction/compaction_iterator.cc db/compaction/compaction_outputs.cc db/output_validator.cc memory/arena.cc \
-    db/wide/read_path_blob_resolver.cc memory/concurrent_arena.cc memtable/skiplistrep.cc \
-    table/block_based/block.cc table/block_based/block_builder.cc \
-    table/block_based/block_based_table_iterator.cc table/block_based/flush_block_policy.cc table/get_context.cc \
-    table/merging_iterator.cc table/compaction_merging_iterator.cc util/cleanable.cc util/coding.cc util/comparator.cc \
-    util/crc32c util/hash.cc util/xxhash.cc util/random.cc util/slice.cc util/status.cc util/thread_local.cc";
+/// Sources of a step of a scan, which goes through six iterators. With GCC's own limits their small functions are not
+/// inlined, and a step takes twice as long.
+const PER_STEP: &str = "db/arena_wrapped_db_iter.cc db/db_iter.cc db/dbformat.cc db/memtable.cc \
+    db/wide/read_path_blob_resolver.cc memtable/skiplistrep.cc table/block_based/block.cc \
+    table/block_based/block_based_table_iterator.cc table/merging_iterator.cc util/comparator.cc";
+const INLINING: &str = "-O3 --param inline-unit-growth=200 --param large-function-growth=400 \
+    --param max-inline-insns-single=400 --param max-inline-insns-auto=60";
+/// Other sources that run once for every key or block. They are fully optimised.
+const PER_KEY: &str = "cache/lru_cache.cc db/compaction/compaction.cc db/compaction/compaction_iterator.cc \
+    db/compaction/compaction_outputs.cc db/compaction/subcompaction_state.cc db/output_validator.cc \
+    db/table_properties_collector.cc db/version_edit.cc db/version_set.cc db/write_batch.cc memory/arena.cc \
+    memory/concurrent_arena.cc table/block_based/block_based_table_builder.cc \
+    table/block_based/block_based_table_reader.cc table/block_based/block_builder.cc table/block_based/filter_ \
+    table/block_based/flush_block_policy.cc table/block_based/full_filter_block.cc \
+    table/compaction_merging_iterator.cc table/get_context.cc table/meta_blocks.cc util/cleanable.cc util/coding.cc \
+    util/crc32c util/hash.cc util/random.cc util/slice.cc util/status.cc util/thread_local.cc util/xxhash.cc";
 /// Sources that run once for every request, or do little for a key. They get the optimisations that take little time.
 /// All others open, configure and schedule, or serve features that we do not use: they are not optimised.
-const PER_REQUEST: &str = "cache/cache_key.cc cache/clock_cache.cc cache/lru_cache.cc db/builder.cc db/c.cc \
-    db/column_family.cc db/compaction/compaction_job.cc db/compaction/subcompaction_state.cc db/db_impl/db_impl.cc \
-    db/db_impl/db_impl_write.cc db/file_indexer.cc db/log_writer.cc db/memtable_list.cc db/range_ db/table_cache.cc \
-    db/version_set.cc db/write_thread.cc file/random_access_file_reader.cc file/writable_file_writer.cc \
-    monitoring/instrumented_mutex.cc port/port_posix.cc table/block_based/binary_search_index_reader.cc \
-    table/block_based/block_based_table_builder.cc table/block_based/block_based_table_reader.cc \
-    table/block_based/block_prefetcher.cc table/block_based/filter_ table/block_based/full_filter_block.cc \
-    table/block_based/index_ table/block_fetcher.cc table/format.cc table/sst_file_writer.cc";
+const PER_REQUEST: &str = "cache/cache_key.cc cache/clock_cache.cc db/builder.cc db/c.cc db/column_family.cc \
+    db/compaction/compaction_job.cc db/db_impl/db_impl.cc db/db_impl/db_impl_write.cc db/file_indexer.cc \
+    db/log_writer.cc db/memtable_list.cc db/range_ db/table_cache.cc db/write_thread.cc \
+    file/random_access_file_reader.cc file/writable_file_writer.cc monitoring/instrumented_mutex.cc port/port_posix.cc \
+    table/block_based/binary_search_index_reader.cc table/block_based/block_prefetcher.cc table/block_based/index_ \
+    table/block_fetcher.cc table/format.cc table/sst_file_writer.cc";
 /// Bytes of source in a unit, which then takes the compiler about 2 GB.
 const UNIT_BYTES: u64 = 2_300_000;
 /// Compilers at once, for the sake of memory.
@@ -117,7 +123,7 @@ fn units(package: &Path) -> anyhow::Result<Vec<Unit>> {
     let names = list.split_whitespace().filter(|name| *name != "util/build_version.cc");
     let names: Vec<_> = names.chain(["../build_version.cc"]).collect();
     let mut units = Vec::new();
-    for optimisation in ["-O2", "-O1", "-O0"] {
+    for optimisation in [INLINING, "-O2", "-O1", "-O0"] {
         let (mut files, mut bytes) = (Vec::new(), 0);
         for name in names.iter().filter(|name| optimisation_of(name) == optimisation) {
             if bytes >= UNIT_BYTES {
@@ -135,11 +141,8 @@ fn units(package: &Path) -> anyhow::Result<Vec<Unit>> {
 
 fn optimisation_of(source: &str) -> &'static str {
     let is_in = |prefixes: &str| prefixes.split_whitespace().any(|prefix| source.starts_with(prefix));
-    match (is_in(PER_KEY), is_in(PER_REQUEST)) {
-        (true, _) => "-O2",
-        (false, true) => "-O1",
-        (false, false) => "-O0",
-    }
+    let tiers = [(PER_STEP, INLINING), (PER_KEY, "-O2"), (PER_REQUEST, "-O1")];
+    tiers.into_iter().find(|(sources, _)| is_in(sources)).map_or("-O0", |(_, optimisation)| optimisation)
 }
 
 fn flags(includes: &[PathBuf]) -> Vec<String> {
@@ -166,7 +169,11 @@ fn compile(units: &[Unit], flags: &[String], folder: &Path) -> anyhow::Result<()
             unit.files.iter().map(|file| format!("#include \"{}\"\n", file.display())).collect();
         fs::write(&source, lines.concat())?;
         command::output(
-            Command::new("g++").current_dir(folder).args(flags).arg(unit.optimisation).arg(source),
+            Command::new("g++")
+                .current_dir(folder)
+                .args(flags)
+                .args(unit.optimisation.split_whitespace())
+                .arg(source),
         )?;
     };
     let count = std::thread::available_parallelism().map_or(1, |cores| cores.get().min(COMPILERS_MAX));

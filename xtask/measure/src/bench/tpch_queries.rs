@@ -58,7 +58,8 @@ fn fastest(server: &Server, query: &str) -> anyhow::Result<(String, f64)> {
         query_s = query_s.min(elapsed.as_secs_f64());
         answer = rows;
     }
-    Ok((answer, (query_s - nothing_s).max(1e-4)))
+    // The start of a client varies by more than a short query takes.
+    Ok((answer, (query_s - nothing_s).max(query_s / 4.0)))
 }
 
 /// Equal texts, but for trailing zeros of numbers: engines differ in the scale they print.

@@ -59,19 +59,21 @@ pub fn map_pairs<A: Copy, B: Copy, R: Copy + Default>(
     operation: impl Fn(A, B) -> (R, bool),
 ) -> (Vec<R>, bool) {
     let right = &right[..left.len()];
-    let mut results = vec![R::default(); left.len()];
+    let mut results = Vec::with_capacity(left.len());
     let is_flagged = with_best_instructions(
         #[inline(always)]
         || {
-            let (results, mut is_flagged) = (&mut results[..left.len()], false);
+            let (room, mut is_flagged) = (&mut results.spare_capacity_mut()[..left.len()], false);
             for row in 0..left.len() {
                 let (result, flag) = operation(left[row], right[row]);
-                results[row] = result;
+                room[row].write(result);
                 is_flagged |= flag;
             }
             is_flagged
         },
     );
+    // SAFETY: the loop has written so many.
+    unsafe { results.set_len(left.len()) };
     (results, is_flagged)
 }
 

@@ -363,7 +363,7 @@ impl<'a> Column<'a> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn is_null(&self, row: usize) -> bool {
         match self {
             Column::Int(array) => array.is_null(row),

@@ -79,7 +79,7 @@ struct DecimalSum {
 }
 
 impl DecimalSum {
-    #[inline]
+    #[inline(always)]
     fn add(&mut self, group: u32, value: i128) -> Result<(), ExprError> {
         let sum = &mut self.sums[group as usize];
         match sum.checked_add(value) {
@@ -92,6 +92,7 @@ impl DecimalSum {
         Ok(())
     }
 
+    #[cold]
     fn add_wide(&mut self, group: u32, value: Decimal) -> Result<(), ExprError> {
         let total = self.wide.entry(group).or_default();
         *total = total.checked_add(value).map_err(|_| too_large())?;
@@ -121,6 +122,14 @@ impl DecimalSum {
                 for row in (0..rows).filter(|row| valid(*row)) {
                     self.add(group(row), i128::from(values[row]))?;
                     self.counts[group(row) as usize] += i64::from(count);
+                }
+            }
+            DataType::Decimal128(_, scale) if *scale as u8 == self.scale && nulls.is_none() => {
+                for (row, value) in array.as_primitive::<Decimal128Type>().values()[..rows].iter().enumerate()
+                {
+                    let group = group(row);
+                    self.add(group, *value)?;
+                    self.counts[group as usize] += i64::from(count);
                 }
             }
             DataType::Decimal128(_, scale) if *scale as u8 == self.scale => {
@@ -158,11 +167,12 @@ impl DecimalSum {
             }
             DataType::Decimal128(_, scale) if *scale as u8 == self.scale && array.null_count() == 0 => {
                 let values = array.as_primitive::<Decimal128Type>().values();
-                // 2^64 values below 10^18 cannot overflow 128 bits.
-                if !values.iter().all(|v| v.unsigned_abs() < 10u128.pow(18)) {
-                    return Ok(false);
-                }
-                values.iter().sum::<i128>()
+                // Values of 64 bits cannot overflow 128.
+                let add = |(sum, is_wide): (i128, bool), value: &i128| {
+                    (sum.wrapping_add(*value), is_wide | (i128::from(*value as i64) != *value))
+                };
+                let (sum, false) = values.iter().fold((0, false), add) else { return Ok(false) };
+                sum
             }
             _ => return Ok(false),
         };

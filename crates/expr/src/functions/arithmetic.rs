@@ -341,7 +341,8 @@ fn mul(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
         EvalType::Decimal => {
             let scale = call.field_type().decimals as u8;
             let exact = |a: u8, b: u8| if a + b == scale { Some((1, 1)) } else { None };
-            decimal2(call, args, exact, product, Decimal::checked_mul)
+            let small = |a, b, _, _| i128::from(a) * i128::from(b);
+            decimal2(call, args, exact, small, product, Decimal::checked_mul)
         }
         _ => real(call, args, |a, b| a * b),
     }
@@ -360,7 +361,10 @@ fn additive(
             10i128.checked_pow(u32::from(scale.checked_sub(b)?))?,
         ))
     };
-    decimal2(call, args, factors, narrow, general)
+    let small = |a, b, fa, fb| {
+        narrow(i128::from(a) * i128::from(fa), i128::from(b) * i128::from(fb)).unwrap_or_default()
+    };
+    decimal2(call, args, factors, small, &narrow, general)
 }
 
 /// A result in the call's scale. One that has not room for all its digits in 65 fails: MySQL would drop digits of the
@@ -371,6 +375,7 @@ fn exactly(call: &CallContext<'_>, result: Result<Decimal, DecimalError>) -> Res
 }
 
 /// A scaled view of a decimal argument of at most 38 digits.
+#[derive(Clone, Copy)]
 enum Scaled<'a> {
     Column(&'a [i128], Option<&'a NullBuffer>),
     Constant(i128),
@@ -390,7 +395,9 @@ impl Scaled<'_> {
     }
 }
 
-/// Decimal arithmetic: a 128-bit loop with checks, and value by value where a row does not fit.
+/// Decimal arithmetic: a loop without checks, a 128-bit loop with checks, and value by value where a row does not fit.
+///
+/// `small` takes operands and factors of 64 bits, of which no result has more than 38 digits.
 ///
 /// `factors` tells what the scaled operands are to be multiplied with, given their scales, so that `narrow` gives the
 /// result in the call's scale; `None`: take the general way.
@@ -398,6 +405,7 @@ fn decimal2(
     call: &CallContext<'_>,
     args: &[Value],
     factors: impl Fn(u8, u8) -> Option<(i128, i128)>,
+    small: impl Fn(i64, i64, i64, i64) -> i128,
     narrow: impl Fn(i128, i128) -> Option<i128>,
     general: impl Fn(Decimal, Decimal) -> Result<Decimal, DecimalError>,
 ) -> Result<Value, ExprError> {
@@ -407,9 +415,19 @@ fn decimal2(
     }
     if let (Some((sa, scale_a)), Some((sb, scale_b))) = (Scaled::of(&a), Scaled::of(&b))
         && let Some((fa, fb)) = factors(scale_a, scale_b)
-        && let Some(value) = narrow_loop(call, sa, sb, fa, fb, &narrow)
     {
-        return Ok(value);
+        let unchecked = i64::try_from(fa).ok().zip(i64::try_from(fb).ok()).and_then(|(fa, fb)| {
+            let is_wide = |value: i128| i128::from(value as i64) != value;
+            narrow_loop(call, sa, sb, |a, b| (small(a as i64, b as i64, fa, fb), is_wide(a) | is_wide(b)))
+        });
+        let checked = |a: i128, b: i128| {
+            let operands = product(a, fa).zip(product(b, fb));
+            let result = operands.and_then(|(a, b)| narrow(a, b)).filter(|v| fits_decimal128(*v));
+            (result.unwrap_or(0), result.is_none())
+        };
+        if let Some(value) = unchecked.or_else(|| narrow_loop(call, sa, sb, checked)) {
+            return Ok(value);
+        }
     }
     let mut values = DecimalVec::new(call.field_type().decimals as u8, call.rows);
     let mut nulls = NullBufferBuilder::new(call.rows);
@@ -433,17 +451,9 @@ fn narrow_loop(
     call: &CallContext<'_>,
     a: Scaled<'_>,
     b: Scaled<'_>,
-    fa: i128,
-    fb: i128,
-    op: &impl Fn(i128, i128) -> Option<i128>,
+    one: impl Fn(i128, i128) -> (i128, bool),
 ) -> Option<Value> {
     let rows = call.rows;
-    let one = |a: i128, b: i128| {
-        let a = if fa == 1 { Some(a) } else { product(a, fa) };
-        let b = if fb == 1 { Some(b) } else { product(b, fb) };
-        let result = a.zip(b).and_then(|(a, b)| op(a, b)).filter(|v| fits_decimal128(*v));
-        (result.unwrap_or(0), result.is_none())
-    };
     let ((values, overflowed), nulls) = match (a, b) {
         (Scaled::Column(av, an), Scaled::Column(bv, bn)) => {
             (map_pairs(&av[..rows], bv, one), NullBuffer::union(an, bn))

@@ -87,8 +87,9 @@ fn decode(c: &mut Criterion) {
                 |mut builders| {
                     let mut decoder = RowDecoder::new(wanted(&picked), TimeZone::utc());
                     for row in &rows {
-                        decoder.decode_row(&Handle::Int(1), row, &mut builders).expect("a good row");
+                        decoder.stage_row((&Handle::Int(1)).into(), row, &mut builders).expect("a good row");
                     }
+                    decoder.decode_staged(&mut builders).expect("good rows");
                     builders.into_iter().for_each(|b| drop(black_box(b.finish())))
                 },
                 BatchSize::SmallInput,

@@ -8,7 +8,7 @@ use arrow_buffer::NullBufferBuilder;
 use tidewater_types::{Datum, Decimal, Duration, FieldType, Time, TimeZone, TypeCode};
 
 use crate::batch::Chunk;
-use crate::decimal::{DecimalVec, decimal_scale, scaled_from_mysql_bin, upscale};
+use crate::decimal::{DecimalVec, ShortDecimal, decimal_scale, scaled_from_mysql_bin, upscale};
 use crate::row_decoder::RowDecodeError;
 use crate::value::{arrow_type, datum_at};
 
@@ -263,6 +263,34 @@ impl ColumnBuilder {
         Ok(())
     }
 
+    /// [`Self::append_encoded`] for many values: the column's type is looked at once.
+    pub(crate) fn extend_encoded(
+        &mut self,
+        values: &[&[u8]],
+        field_type: &FieldType,
+        time_zone: &TimeZone,
+    ) -> Result<(), RowDecodeError> {
+        match &mut self.values {
+            Values::Int(v) => extend(v, values, signed)?,
+            Values::UInt(v) => extend(v, values, unsigned)?,
+            Values::Time(v) if field_type.code != TypeCode::Timestamp => extend(v, values, unsigned)?,
+            Values::Double(v) => extend(v, values, comparable_f64)?,
+            Values::Decimal(v) => extend_decimals(v, values)?,
+            Values::Bytes { offsets, data } => extend(offsets, values, |bytes| {
+                match bytes {
+                    [one] => data.push(*one),
+                    bytes => data.extend_from_slice(bytes),
+                }
+                i32::try_from(data.len()).map_err(|_| RowDecodeError::TooLong)
+            })?,
+            _ => {
+                return values.iter().try_for_each(|bytes| self.append_encoded(bytes, field_type, time_zone));
+            }
+        }
+        self.nulls.append_n_non_nulls(values.len());
+        Ok(())
+    }
+
     /// Appends one value of an array of the column's type.
     pub fn append_from(&mut self, array: &dyn arrow::array::Array, row: usize, field_type: &FieldType) {
         self.append(&datum_at(array, row, field_type));
@@ -363,6 +391,33 @@ fn unsigned(bytes: &[u8]) -> Result<u64, RowDecodeError> {
 fn comparable_f64(bytes: &[u8]) -> Result<f64, RowDecodeError> {
     let bits = u64::from_be_bytes(bytes.try_into().map_err(|_| RowDecodeError::Malformed("double"))?);
     Ok(f64::from_bits(if bits >> 63 == 1 { bits & !(1 << 63) } else { !bits }))
+}
+
+#[inline(always)]
+fn extend<T>(
+    column: &mut Vec<T>,
+    values: &[&[u8]],
+    mut decode: impl FnMut(&[u8]) -> Result<T, RowDecodeError>,
+) -> Result<(), RowDecodeError> {
+    for bytes in values {
+        column.push(decode(bytes)?);
+    }
+    Ok(())
+}
+
+/// Nearly always all values have the precision of the first.
+fn extend_decimals(column: &mut DecimalVec, values: &[&[u8]]) -> Result<(), RowDecodeError> {
+    let head =
+        values.first().and_then(|bytes| bytes.first_chunk::<2>()).filter(|head| head[1] == column.scale());
+    let short = head.and_then(|head| ShortDecimal::of(head[0], head[1]));
+    for bytes in values {
+        let digits = bytes.split_first_chunk::<2>().filter(|(own, _)| Some(*own) == head);
+        match short.zip(digits).and_then(|(short, (_, digits))| short.read(digits)) {
+            Some(scaled) => column.push_i128(scaled),
+            None => append_decimal_bytes(column, bytes)?,
+        }
+    }
+    Ok(())
 }
 
 /// Precision, scale, MySQL's binary form.

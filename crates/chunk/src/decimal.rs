@@ -12,6 +12,11 @@ pub const DECIMAL128_DIGITS: u8 = 38;
 
 const DECIMAL128_LIMIT: i128 = 10i128.pow(38);
 
+/// Bytes of a group of so many digits in MySQL's binary form.
+const GROUP_BYTES: [usize; 10] = [0, 1, 1, 2, 2, 3, 3, 4, 4, 4];
+const POW10: [u64; 10] =
+    [1, 10, 100, 1_000, 10_000, 100_000, 1_000_000, 10_000_000, 100_000_000, 1_000_000_000];
+
 /// The scale of a `DECIMAL` column's array; an unspecified one is 0.
 pub fn decimal_scale(field_type: &FieldType) -> u8 {
     field_type.decimals.clamp(0, 30) as u8
@@ -120,9 +125,6 @@ impl DecimalVec {
 /// all bytes inverted for negative values.
 #[inline]
 pub(crate) fn scaled_from_mysql_bin(bytes: &[u8], precision: u8, scale: u8) -> Option<i128> {
-    const GROUP_BYTES: [usize; 10] = [0, 1, 1, 2, 2, 3, 3, 4, 4, 4];
-    const POW10: [u64; 10] =
-        [1, 10, 100, 1_000, 10_000, 100_000, 1_000_000, 10_000_000, 100_000_000, 1_000_000_000];
     if precision > DECIMAL128_DIGITS || scale > precision {
         return None;
     }
@@ -132,16 +134,8 @@ pub(crate) fn scaled_from_mysql_bin(bytes: &[u8], precision: u8, scale: u8) -> O
     let (frac_groups, tail) = (frac_digits / 9, frac_digits % 9);
     let len = GROUP_BYTES[lead] + 4 * (int_groups + frac_groups) + GROUP_BYTES[tail];
     let bytes = bytes.get(..len)?;
-    if let (Some(first), Some(last), ..=8) = (bytes.first_chunk(), bytes.last_chunk(), len) {
-        // The usual money column, as one word: its two halves may overlap.
-        let word = u64::from(u32::from_be_bytes(*first) ^ 1 << 31) << (8 * (len - 4))
-            | u64::from(u32::from_be_bytes(*last)) & !(u64::MAX << (8 * (len - 4)));
-        let negative = first[0] & 0x80 == 0;
-        let word = if negative { !word & u64::MAX >> (64 - 8 * len) } else { word };
-        let (groups, rest) = (word >> (8 * GROUP_BYTES[tail]), word & !(u64::MAX << (8 * GROUP_BYTES[tail])));
-        let whole = (groups >> 32) * POW10[9] + (groups & u64::from(u32::MAX));
-        let value = i128::from(whole) * i128::from(POW10[tail]) + i128::from(rest);
-        return Some(if negative { -value } else { value });
+    if let Some(value) = ShortDecimal::of(precision, scale).and_then(|short| short.read(bytes)) {
+        return Some(value);
     }
     let negative = bytes.first()? & 0x80 == 0;
     let invert: u32 = if negative { u32::MAX } else { 0 };
@@ -178,6 +172,46 @@ pub(crate) fn scaled_from_mysql_bin(bytes: &[u8], precision: u8, scale: u8) -> O
             value.checked_mul(i128::from(POW10[tail]))?.checked_add(i128::from(group(GROUP_BYTES[tail])))?;
     }
     Some(if negative { -value } else { value })
+}
+
+/// The binary form of the usual money column, which is read as one word.
+#[derive(Clone, Copy)]
+pub(crate) struct ShortDecimal {
+    /// From 4 to 8.
+    len: usize,
+    /// Of the last group, if that is not whole: its bits, and ten to the power of its digits.
+    tail_bits: usize,
+    tail_factor: u64,
+}
+
+impl ShortDecimal {
+    #[inline]
+    pub(crate) fn of(precision: u8, scale: u8) -> Option<Self> {
+        let (whole, fraction) = (usize::from(precision.checked_sub(scale)?), usize::from(scale));
+        let tail = fraction % 9;
+        let len = GROUP_BYTES[whole % 9] + 4 * (whole / 9 + fraction / 9) + GROUP_BYTES[tail];
+        (4..=8).contains(&len).then(|| Self {
+            len,
+            tail_bits: 8 * GROUP_BYTES[tail],
+            tail_factor: POW10[tail],
+        })
+    }
+
+    /// The scaled value; `None` if there are too few bytes.
+    #[inline(always)]
+    pub(crate) fn read(self, bytes: &[u8]) -> Option<i128> {
+        let (len, bytes) = (self.len, bytes.get(..self.len)?);
+        let (first, last) = (bytes.first_chunk()?, bytes.last_chunk()?);
+        // The two halves may overlap.
+        let word = u64::from(u32::from_be_bytes(*first) ^ 1 << 31) << (8 * (len - 4))
+            | u64::from(u32::from_be_bytes(*last)) & !(u64::MAX << (8 * (len - 4)));
+        let negative = first[0] & 0x80 == 0;
+        let word = if negative { !word & u64::MAX >> (64 - 8 * len) } else { word };
+        let (groups, rest) = (word >> self.tail_bits, word & !(u64::MAX << self.tail_bits));
+        let whole = (groups >> 32) * POW10[9] + (groups & u64::from(u32::MAX));
+        let value = i128::from(whole) * i128::from(self.tail_factor) + i128::from(rest);
+        Some(if negative { -value } else { value })
+    }
 }
 
 /// `value * 10^(to - from)` where that is a multiplication and fits 38 digits.

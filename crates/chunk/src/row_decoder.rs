@@ -5,6 +5,9 @@
 //! NULL), so the decoder remembers, for the last few heads it saw, where each wanted column stands. A row then costs
 //! one comparison of its head and one append per wanted column.
 //!
+//! A long scan *stages* its rows, and decodes some dozens of them a column at a time: a branch on each value's type
+//! costs more than a copy of the row.
+//!
 //! Hot path: nothing here may allocate per row, build a `Datum`, or search for a column whose head is known.
 
 use tidewater_codec::{ColumnId, HandleRef, datum, number};
@@ -55,6 +58,10 @@ impl ColumnToDecode {
     pub fn with_handle_part(self, position: usize) -> Self {
         Self { handle_part: Some(position), ..self }
     }
+
+    fn may_be_in_key(&self) -> bool {
+        self.is_handle || self.is_table || self.handle_part.is_some()
+    }
 }
 
 /// Why a stored row cannot be read. All of these mean corrupt data or a wrong schema.
@@ -85,6 +92,11 @@ pub struct RowDecoder {
     layouts: Vec<Layout>,
     recent: usize,
     table: i64,
+    /// The columns whose values may come from a row's key. They are never staged.
+    of_key: Vec<usize>,
+    /// Rows whose other columns are not decoded yet: their bytes, and for each its layout and its end.
+    staged_bytes: Vec<u8>,
+    staged: Vec<(usize, usize)>,
 }
 
 /// Where the wanted columns stand in rows with one head.
@@ -111,11 +123,17 @@ const FORMAT_V2: u8 = 128;
 const FLAG_BIG: u8 = 1;
 /// Heads remembered. A table has one for each combination of NULLs that occurs.
 const LAYOUTS_MAX: usize = 16;
+/// Staged rows stay in the processor's first cache.
+const STAGED_BYTES_MAX: usize = 16 << 10;
+/// A longer row is not worth a copy.
+const STAGED_ROW_BYTES_MAX: usize = 512;
 
 impl RowDecoder {
     /// A decoder of these columns. TIMESTAMPs are turned into `time_zone`.
     pub fn new(columns: Vec<ColumnToDecode>, time_zone: TimeZone) -> Self {
-        Self { columns, time_zone, layouts: Vec::new(), recent: 0, table: 0 }
+        let of_key = (0..columns.len()).filter(|at| columns[*at].may_be_in_key()).collect();
+        let (staged_bytes, staged) = (Vec::new(), Vec::new());
+        Self { columns, time_zone, layouts: Vec::new(), recent: 0, table: 0, of_key, staged_bytes, staged }
     }
 
     /// The rows that follow are of this table, or partition.
@@ -130,7 +148,7 @@ impl RowDecoder {
 
     /// Whether some column's value may be in the key. If not, any handle will do.
     pub fn needs_handle(&self) -> bool {
-        self.columns.iter().any(|column| column.is_handle || column.is_table || column.handle_part.is_some())
+        !self.of_key.is_empty()
     }
 
     /// Builders for this decoder's columns.
@@ -145,30 +163,96 @@ impl RowDecoder {
         value: &[u8],
         builders: &mut [ColumnBuilder],
     ) -> Result<(), RowDecodeError> {
-        let handle = handle.into();
-        let layout = match self.layouts.get(self.recent) {
-            Some(layout) if value.starts_with(&layout.head) => layout,
-            _ => {
-                self.recent = self.find_layout(value)?;
-                &self.layouts[self.recent]
-            }
+        self.decode_staged(builders)?;
+        if !self.layouts.get(self.recent).is_some_and(|layout| value.starts_with(&layout.head)) {
+            self.recent = self.find_layout(value)?;
+        }
+        self.decode_columns(0..self.columns.len(), handle.into(), value, builders)
+    }
+
+    /// As [`Self::decode_row`], but the builders are complete only after [`Self::decode_staged`].
+    #[inline]
+    pub fn stage_row(
+        &mut self,
+        handle: HandleRef<'_>,
+        value: &[u8],
+        builders: &mut [ColumnBuilder],
+    ) -> Result<(), RowDecodeError> {
+        let fits = |layout: &Layout| value.starts_with(&layout.head);
+        let known = match self.layouts.get(self.recent) {
+            Some(layout) if fits(layout) => Some(self.recent),
+            _ => self.layouts.iter().position(fits),
         };
-        let offsets = value.get(layout.head.len()..layout.values_start).ok_or(RowDecodeError::Truncated)?;
-        let values = &value[layout.values_start..];
-        for ((slot, column), builder) in layout.slots.iter().zip(&self.columns).zip(builders) {
-            match *slot {
-                Slot::Value(index) => {
-                    let (start, end) = bounds(offsets, layout.offset_width, index as usize);
-                    let bytes = values.get(start..end).ok_or(RowDecodeError::Truncated)?;
-                    builder.append_encoded(bytes, &column.field_type, &self.time_zone)?;
+        let Some(layout) = known.filter(|_| value.len() <= STAGED_ROW_BYTES_MAX) else {
+            return self.decode_row(handle, value, builders);
+        };
+        self.recent = layout;
+        if !self.of_key.is_empty() {
+            self.decode_columns(self.of_key.iter().copied(), handle, value, builders)?;
+        }
+        if self.of_key.len() < self.columns.len() {
+            self.staged_bytes.extend_from_slice(value);
+            self.staged.push((layout, self.staged_bytes.len()));
+        }
+        if self.staged_bytes.len() < STAGED_BYTES_MAX { Ok(()) } else { self.decode_staged(builders) }
+    }
+
+    /// Appends what is missing of the staged rows.
+    pub fn decode_staged(&mut self, builders: &mut [ColumnBuilder]) -> Result<(), RowDecodeError> {
+        if self.staged.is_empty() {
+            return Ok(());
+        }
+        let decoded = self.decode_staged_columns(builders);
+        self.staged.clear();
+        self.staged_bytes.clear();
+        decoded
+    }
+
+    fn decode_staged_columns(&self, builders: &mut [ColumnBuilder]) -> Result<(), RowDecodeError> {
+        let (mut rows, mut values, mut start) = (Vec::new(), Vec::new(), 0);
+        for run in self.staged.chunk_by(|one, other| one.0 == other.0) {
+            let layout = &self.layouts[run[0].0];
+            rows.clear();
+            rows.extend(
+                run.iter().map(|(_, end)| &self.staged_bytes[std::mem::replace(&mut start, *end)..*end]),
+            );
+            for ((slot, column), builder) in layout.slots.iter().zip(&self.columns).zip(&mut *builders) {
+                match *slot {
+                    _ if column.may_be_in_key() => {}
+                    Slot::Value(index) => {
+                        layout.values_of(&rows, index, &mut values)?;
+                        builder.extend_encoded(&values, &column.field_type, &self.time_zone)?;
+                    }
+                    Slot::Null => rows.iter().for_each(|_| builder.append_null()),
+                    _ => rows.iter().for_each(|_| builder.append(&column.default)),
                 }
-                Slot::Null => builder.append_null(),
-                Slot::Handle => match handle {
-                    HandleRef::Int(handle) => builder.append_i64(handle),
-                    HandleRef::Common(_) => return Err(RowDecodeError::WrongHandle),
-                },
-                Slot::Table => builder.append_i64(self.table),
-                Slot::HandlePart(position) => {
+            }
+        }
+        Ok(())
+    }
+
+    /// Some columns of a row that has the recent layout.
+    #[inline]
+    fn decode_columns(
+        &self,
+        columns: impl Iterator<Item = usize>,
+        handle: HandleRef<'_>,
+        value: &[u8],
+        builders: &mut [ColumnBuilder],
+    ) -> Result<(), RowDecodeError> {
+        let layout = &self.layouts[self.recent];
+        let parts = layout.parts(value)?;
+        for at in columns {
+            let (column, builder) = (&self.columns[at], &mut builders[at]);
+            match (layout.slots[at], handle) {
+                (Slot::Value(index), _) => {
+                    builder.append_encoded(parts.value(index)?, &column.field_type, &self.time_zone)?;
+                }
+                (Slot::Null, _) => builder.append_null(),
+                (Slot::Handle, HandleRef::Int(handle)) => builder.append_i64(handle),
+                (Slot::Handle, HandleRef::Common(_)) => return Err(RowDecodeError::WrongHandle),
+                (Slot::Table, _) => builder.append_i64(self.table),
+                (Slot::HandlePart(position), _) => {
                     append_handle_part(
                         handle,
                         position as usize,
@@ -177,7 +261,7 @@ impl RowDecoder {
                         builder,
                     )?;
                 }
-                Slot::Default => builder.append(&column.default),
+                (Slot::Default, _) => builder.append(&column.default),
             }
         }
         Ok(())
@@ -199,6 +283,44 @@ impl RowDecoder {
 }
 
 impl Layout {
+    /// The n-th value of each row.
+    fn values_of<'a>(
+        &self,
+        rows: &[&'a [u8]],
+        index: u32,
+        values: &mut Vec<&'a [u8]>,
+    ) -> Result<(), RowDecodeError> {
+        values.clear();
+        if self.offset_width != 2 {
+            return rows
+                .iter()
+                .try_for_each(|row| self.parts(row)?.value(index).map(|value| values.push(value)));
+        }
+        // The end of the value before, and its own. Before the first offset stands the head.
+        let (at, start_mask) =
+            (self.head.len() + 2 * index as usize - 2, if index == 0 { 0 } else { u16::MAX });
+        let value = |row: &'a [u8]| {
+            let (offsets, values) = row.split_at_checked(self.values_start)?;
+            let [a, b, c, d] = *offsets.get(at..)?.first_chunk()?;
+            values.get(
+                usize::from(u16::from_le_bytes([a, b]) & start_mask)..usize::from(u16::from_le_bytes([c, d])),
+            )
+        };
+        let mut is_whole = true;
+        values.extend(rows.iter().map(|row| {
+            let value = value(row);
+            is_whole &= value.is_some();
+            value.unwrap_or_default()
+        }));
+        if is_whole { Ok(()) } else { Err(RowDecodeError::Truncated) }
+    }
+
+    #[inline(always)]
+    fn parts<'a>(&self, row: &'a [u8]) -> Result<Parts<'a>, RowDecodeError> {
+        let offsets = row.get(self.head.len()..self.values_start).ok_or(RowDecodeError::Truncated)?;
+        Ok(Parts { offsets, offset_width: self.offset_width, values: &row[self.values_start..] })
+    }
+
     fn of(value: &[u8], columns: &[ColumnToDecode]) -> Result<Self, RowDecodeError> {
         let [format, flags, a, b, c, d, ..] = *value else { return Err(RowDecodeError::Truncated) };
         if format != FORMAT_V2 {
@@ -244,10 +366,19 @@ impl Layout {
     }
 }
 
-/// Start and end of the n-th value. The offsets' length was checked against the layout.
-#[inline]
-fn bounds(offsets: &[u8], width: usize, index: usize) -> (usize, usize) {
-    (if index == 0 { 0 } else { end_of(offsets, width, index - 1) }, end_of(offsets, width, index))
+/// What follows the head of a row. The offsets' length was checked against the layout.
+struct Parts<'a> {
+    offsets: &'a [u8],
+    offset_width: usize,
+    values: &'a [u8],
+}
+
+impl<'a> Parts<'a> {
+    #[inline(always)]
+    fn value(&self, index: u32) -> Result<&'a [u8], RowDecodeError> {
+        let end = |index: u32| end_of(self.offsets, self.offset_width, index as usize);
+        self.values.get(index.checked_sub(1).map_or(0, end)..end(index)).ok_or(RowDecodeError::Truncated)
+    }
 }
 
 #[inline(always)]

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use tidewater_chunk::{
     Chunk, ChunkBuilder, ColumnBuilder, ColumnToDecode, RowDecodeError, RowDecoder, from_ipc, to_ipc,
 };
-use tidewater_codec::{ColumnId, Handle, row::RowEncoder};
+use tidewater_codec::{ColumnId, Handle, HandleRef, row::RowEncoder};
 use tidewater_types::{Datum, Decimal, Duration, FieldType, Json, Time, TimeZone};
 
 fn types() -> Vec<FieldType> {
@@ -63,14 +63,22 @@ fn encode(values: &[Datum], types: &[FieldType]) -> Vec<u8> {
 
 proptest! {
     #[test]
-    fn decoded_rows_are_the_encoded_ones(rows in rows()) {
+    fn decoded_rows_are_the_encoded_ones(rows in rows(), direct_every in 1..100_usize) {
+        // Only a row with a known head is staged.
+        let rows: Vec<_> = rows.iter().flat_map(|row| [row; 3]).chain(&rows).cloned().collect();
         let types = types();
         let wanted = types.iter().enumerate().map(|(i, t)| ColumnToDecode::new(ColumnId(i as i64 + 1), t.clone())).collect();
         let mut decoder = RowDecoder::new(wanted, TimeZone::utc());
         let mut builders = decoder.builders(rows.len());
-        for row in &rows {
-            decoder.decode_row(&Handle::Int(1), &encode(row, &types), &mut builders).expect("a row of our own");
+        for (number, row) in rows.iter().enumerate() {
+            let (handle, bytes) = (HandleRef::Int(1), encode(row, &types));
+            let decoded = match number % direct_every {
+                0 => decoder.decode_row(handle, &bytes, &mut builders),
+                _ => decoder.stage_row(handle, &bytes, &mut builders),
+            };
+            decoded.expect("a row of our own");
         }
+        decoder.decode_staged(&mut builders).expect("rows of our own");
         let chunk = Chunk::new(builders.into_iter().map(ColumnBuilder::finish).collect(), rows.len());
         for (number, row) in rows.iter().enumerate() {
             prop_assert_eq!(&chunk.row(number, &types), row);
@@ -98,7 +106,9 @@ proptest! {
         let wanted = types.iter().enumerate().map(|(i, t)| ColumnToDecode::new(ColumnId(i as i64 + 1), t.clone())).collect();
         let mut decoder = RowDecoder::new(wanted, TimeZone::utc());
         let mut builders = decoder.builders(1);
-        let _ = decoder.decode_row(&Handle::Int(1), &bytes, &mut builders);
+        let decoded = decoder.decode_row(&Handle::Int(1), &bytes, &mut builders);
+        let staged = decoder.stage_row(HandleRef::Int(1), &bytes, &mut builders);
+        prop_assert!(decoded.is_err() || staged.and_then(|()| decoder.decode_staged(&mut builders)).is_ok());
     }
 
     #[test]

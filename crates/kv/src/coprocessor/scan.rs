@@ -66,7 +66,7 @@ impl EntryDecoder {
                         handle
                     }
                 };
-                Ok(decoder.decode_row(handle, value, builders)?)
+                Ok(decoder.stage_row(handle, value, builders)?)
             }
             EntryDecoder::Index(decoder) => decoder.decode(key, value, builders),
         }
@@ -106,6 +106,9 @@ impl Scan {
         let count = self.source.lock().read(rows, |key, value| -> Result<(), ScanError> {
             decoder.decode(key, value, &mut builders)
         })?;
+        if let EntryDecoder::Row(decoder) = decoder {
+            decoder.decode_staged(&mut builders)?;
+        }
         if count == 0 {
             return Ok(None);
         }

@@ -197,6 +197,9 @@ impl RangeSource {
             .filter(|_| self.ranges.len() >= SURVEY_POINTS_MIN)
         {
             getter.survey_locks(&self.ranges[0].start, &last.start)?;
+            if let (Some(last), Direction::Forward) = (self.ranges.back(), self.direction) {
+                getter.expect_ascending(&last.end);
+            }
         }
         while count < rows
             && let Some(range) = self.ranges.front()

@@ -12,8 +12,8 @@ use tidewater_codec::{
 };
 
 use super::{
-    DataKey, IsolationLevel, LockVerdict, PassableLocks, check_younger, judge_lock, key::split_ts,
-    lock_error, record::WriteRef,
+    DataKey, IsolationLevel, LockVerdict, PassableLocks, check_younger, data_range, judge_lock,
+    key::split_ts, lock_error, record::WriteRef,
 };
 use crate::{
     Cf, EngineError, EngineIterator, IteratorOptions, IteratorUse, Snapshot, error::CommandError,
@@ -33,6 +33,8 @@ pub struct PointGetter<'a> {
     writes: Option<Box<dyn EngineIterator>>,
     /// Keys that are known to have no lock.
     unlocked: Option<RangeInclusive<DataKey>>,
+    /// For a cursor that sees all keys: the last one that was looked for.
+    passed: Option<Vec<u8>>,
 }
 
 impl<'a> PointGetter<'a> {
@@ -44,7 +46,26 @@ impl<'a> PointGetter<'a> {
         passable: &'a PassableLocks,
         fill_cache: bool,
     ) -> Self {
-        Self { snapshot, read_ts, isolation, passable, fill_cache, writes: None, unlocked: None }
+        Self {
+            snapshot,
+            read_ts,
+            isolation,
+            passable,
+            fill_cache,
+            writes: None,
+            unlocked: None,
+            passed: None,
+        }
+    }
+
+    /// Prepares for many keys below `end` that mostly exist and ascend. Filters would cost more than they save, and a
+    /// key that lies before the cursor needs no seek.
+    pub(crate) fn expect_ascending(&mut self, end: &[u8]) {
+        let (lower, upper) = data_range(&[], end);
+        let options =
+            IteratorOptions { fill_cache: self.fill_cache, ..IteratorOptions::range(lower, Some(upper)) };
+        self.writes = Some(self.snapshot.iterator(Cf::Write, options));
+        self.passed = Some(Vec::new());
     }
 
     /// Looks once for locks between two keys, in either order, so that reads of the keys in between need not.
@@ -90,7 +111,10 @@ impl<'a> PointGetter<'a> {
         });
         let key_len = key.as_bytes().len();
         let mut seek = key.with_ts(TimeStamp::MAX);
-        let mut valid = writes.seek(&seek)?;
+        let follows = self.passed.as_ref().is_some_and(|passed| !passed.is_empty() && *passed < seek);
+        let is_there = follows && (!writes.valid() || writes.key() >= seek.as_slice());
+        let mut valid = if is_there { writes.valid() } else { writes.seek(&seek)? };
+        self.passed.iter_mut().for_each(|passed| passed.clone_from(&seek));
         let (mut steps, mut is_topmost) = (0, true);
         // The newest version may be remembered: hence this begins at the top, not at the reader's timestamp.
         let mut is_newest = lock_free;

@@ -13,7 +13,7 @@ pub(crate) struct WriteRef<'a> {
 }
 
 impl<'a> WriteRef<'a> {
-    #[inline]
+    #[inline(always)]
     pub(crate) fn parse(record: &'a [u8]) -> Result<Self, DecodeError> {
         let (&flag, mut rest) = record.split_first().ok_or(DecodeError::UnexpectedEnd("write record"))?;
         let write_type = match flag {

@@ -35,6 +35,7 @@ mod key;
 pub mod meta_key;
 pub mod mvcc;
 pub mod number;
+mod pairs;
 pub mod physical_key;
 pub mod row;
 #[deprecated(note = "a table may have partitions: use `physical_key`")]
@@ -46,4 +47,5 @@ mod timestamp;
 pub use error::DecodeError;
 pub use ids::{ColumnId, DbId, Handle, HandleRef, IndexId, PhysicalTableId, RowPlace, TableId};
 pub use key::{EncodedKey, Key};
+pub use pairs::{Pair, Pairs};
 pub use timestamp::{CommitTs, StartTs, TimeStamp};

@@ -236,3 +236,31 @@ async fn joins_and_groups_on_several_cores_give_what_one_gives() {
         assert_eq!(answers[0], answers[1], "{query}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_index_is_built_beside_a_writer_and_stays() {
+    let folder = tempfile::tempdir().unwrap();
+    let database = Database::open(folder.path()).await.unwrap();
+    let (mut builder, mut writer) = (database.connect().unwrap(), database.connect().unwrap());
+    // Entries of the longer texts have values that do not fit a record.
+    let fill = "USE test; SET cte_max_recursion_depth = 40000;
+        CREATE TABLE t (id INT PRIMARY KEY, s VARCHAR(400) COLLATE utf8mb4_general_ci);
+        INSERT INTO t WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 30000)
+        SELECT i, RPAD(MD5(i), IF(i % 3, 32, 300), 'x') FROM n";
+    builder.execute(fill, ()).await.unwrap();
+    let building = tokio::spawn(async move { builder.execute("CREATE INDEX by_s ON t (s)", ()).await });
+    let mut changes = 0_i64;
+    while !building.is_finished() && changes < 2000 {
+        changes += 1;
+        writer.execute("UPDATE test.t SET s = 'changed' WHERE id = ?", (changes * 13,)).await.unwrap();
+    }
+    building.await.unwrap().unwrap();
+    drop(writer);
+    database.close().await;
+    let database = Database::open(folder.path()).await.unwrap();
+    let mut connection = database.connect().unwrap();
+    connection.execute("ADMIN CHECK TABLE test.t", ()).await.unwrap();
+    let count = "SELECT COUNT(*) FROM test.t FORCE INDEX (by_s) WHERE s = 'CHANGED'";
+    assert_eq!(connection.query_one::<i64>(count, ()).await.unwrap(), changes);
+    database.close().await;
+}

@@ -13,6 +13,7 @@ mod rocks;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tidewater_codec::Pairs;
 
 pub use memory::MemoryEngine;
 #[cfg(feature = "rocksdb")]
@@ -129,6 +130,12 @@ impl WriteBatch {
     /// An empty batch.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    fn of_pairs(cf: Cf, pairs: &Pairs) -> Self {
+        let put =
+            |(key, value): (&[u8], &[u8])| WriteOp::Put { cf, key: key.to_vec(), value: value.to_vec() };
+        Self { ops: pairs.iter().map(put).collect() }
     }
 
     /// Sets a key; later steps win.
@@ -250,6 +257,10 @@ pub trait Engine: Send + Sync {
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
     /// Applies a batch atomically.
     fn write(&self, batch: WriteBatch, durability: Durability) -> Result<(), EngineError>;
+    /// Sets many keys, which are in ascending order, atomically and durably.
+    fn ingest(&self, cf: Cf, run: &Pairs) -> Result<(), EngineError> {
+        self.write(WriteBatch::of_pairs(cf, run), Durability::Sync)
+    }
     /// Removes all keys in `start..end` for good, without regard to snapshots of it.
     fn delete_range(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<(), EngineError>;
     /// Makes everything written so far durable and compact on the device.

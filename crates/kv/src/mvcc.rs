@@ -14,7 +14,7 @@ mod txn;
 pub use point::PointGetter;
 pub use scanner::{Direction, ScanStep, Scanner, ScannerOptions};
 
-pub(crate) use key::{DataKey, data_range, decode_raw, split_ts};
+pub(crate) use key::{DataKey, data_range, decode_raw, split_ts, write_data_key};
 pub(crate) use reader::{CommitRecord, MvccReader};
 pub(crate) use record::WriteRef;
 pub(crate) use txn::{MvccTxn, PessimisticChange};

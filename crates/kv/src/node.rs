@@ -4,6 +4,7 @@
 //! or an allocation besides the future itself, the engine key, the iterator and the value.
 
 mod admin;
+mod backdate;
 mod consistency;
 mod convert;
 mod damage;

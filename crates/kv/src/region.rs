@@ -379,6 +379,12 @@ impl Written {
         written
     }
 
+    /// What long values and write records add.
+    pub(crate) fn of_runs(values: &tidewater_codec::Pairs, records: &tidewater_codec::Pairs) -> Self {
+        let bytes = (values.size() + records.size()) as u64;
+        Self { bytes, keys: records.iter().count() as u64, keys_removed: 0 }
+    }
+
     fn add(&mut self, op: &WriteOp) {
         match op {
             WriteOp::Put { cf: cf @ (Cf::Write | Cf::Default), key, value } => {

@@ -182,15 +182,24 @@ impl RowCache {
 
     /// Announces writes; the caller holds the latches of their keys.
     pub(crate) fn begin(self: &Arc<Self>, batch: &WriteBatch) -> Flight {
+        self.announce(batch.ops().iter().filter_map(Change::of))
+    }
+
+    /// Announces writes after which the engine has to be asked for these keys.
+    pub(crate) fn begin_forgetting<'k>(self: &Arc<Self>, keys: impl Iterator<Item = &'k [u8]>) -> Flight {
+        self.announce(keys.map(|key| (key, Change::Forget)))
+    }
+
+    fn announce<'k>(self: &Arc<Self>, changes: impl Iterator<Item = (&'k [u8], Change)>) -> Flight {
         let mut flight = Flight { cache: self.clone(), stripes: SmallVec::new(), changes: Vec::new() };
         if self.is_off() {
             return flight;
         }
-        for op in batch.ops() {
-            let Some((key, change)) = Change::of(op) else { continue };
+        let mut entered = [false; STRIPES];
+        for (key, change) in changes {
             let index = self.stripe_of(key);
             let mut stripe = self.stripes[index].lock();
-            if !flight.stripes.contains(&(index as u8)) {
+            if !std::mem::replace(&mut entered[index], true) {
                 flight.stripes.push(index as u8);
                 stripe.in_flight += 1;
             }

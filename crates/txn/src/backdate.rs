@@ -1,16 +1,31 @@
 //! Writing derived keys below all that was committed since a snapshot, in one step and without locks.
 
-use tidewater_codec::{Key, TimeStamp};
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tidewater_codec::{Key, Pairs, TimeStamp};
 use tidewater_proto::kvrpcpb::{Mutation, PrewriteRequest};
 
 use crate::backoff::Backoff;
 use crate::cluster::Sent;
 use crate::grouping::{Batch, Done, Keyed};
-use crate::{TxnClient, TxnError};
+use crate::{OnePhaseCommit, TxnClient, TxnError};
+
+/// Bytes of a sorted run in one request, of which a store makes a file.
+const RUN_BYTES_MAX: usize = 32 << 20;
+/// Runs that are written at a time.
+const RUNS_PARALLEL_MAX: usize = 2;
 
 /// A timestamp at which no transaction begins or commits.
 #[derive(Debug, Clone, Copy)]
 pub struct ReservedMoment(TimeStamp);
+
+impl ReservedMoment {
+    fn request(self) -> PrewriteRequest {
+        let (start_version, min_commit_ts) = (self.0.prev().into_inner(), self.0.into_inner());
+        PrewriteRequest { start_version, min_commit_ts, ..Default::default() }
+    }
+}
 
 #[derive(Clone)]
 struct Pair(Mutation);
@@ -62,9 +77,7 @@ impl TxnClient {
         let write = |batch: Batch<Pair>, mut backoff: Backoff| async move {
             let command = || PrewriteRequest {
                 backdated: batch.items.iter().map(|pair| pair.0.clone()).collect(),
-                start_version: moment.0.prev().into_inner(),
-                min_commit_ts: moment.0.into_inner(),
-                ..Default::default()
+                ..moment.request()
             };
             let done = cluster.send(&batch.region, &mut backoff, command).await.map(|sent| match sent {
                 Sent::Answer(response) => Done::Answer(response.backdated),
@@ -73,5 +86,58 @@ impl TxnClient {
             (done, backoff)
         };
         Ok(!cluster.for_each_batch(batches, &mut backoff, write).await?.contains(&false))
+    }
+
+    /// Whether its store makes files of sorted runs: then [`Self::backdate_runs`] is the faster the more it is given.
+    pub fn ingests_runs(&self) -> bool {
+        let config = &self.cluster.config;
+        config.one_phase_commit == OnePhaseCommit::AcrossRegions && config.keyspace.is_none()
+    }
+
+    /// [`Self::backdate`] for very many pairs, in runs that are each sorted.
+    pub async fn backdate_runs(&self, runs: &[Pairs], moment: ReservedMoment) -> Result<bool, TxnError> {
+        let mut merged = Pairs::merged(runs);
+        if !self.ingests_runs() {
+            let pairs = Vec::from_iter(merged.map(|(key, value)| (Key::new(key), value.to_vec())));
+            return self.backdate(pairs, moment).await;
+        }
+        let (mut writes, mut written) = (FuturesUnordered::new(), Ok(true));
+        // No request may outlive the call, whatever becomes of the others.
+        loop {
+            while matches!(written, Ok(true)) && writes.len() < RUNS_PARALLEL_MAX {
+                let mut run = Pairs::default();
+                while let Some((key, value)) = (run.size() < RUN_BYTES_MAX).then(|| merged.next()).flatten() {
+                    run.push(key, value);
+                }
+                if run.size() == 0 {
+                    break;
+                }
+                writes.push(self.send_run(run, moment));
+            }
+            let Some(one) = writes.next().await else { return written };
+            written = written.and_then(|all| Ok(all & one?));
+        }
+    }
+
+    /// Region by region.
+    async fn send_run(&self, mut run: Pairs, moment: ReservedMoment) -> Result<bool, TxnError> {
+        let cluster = &self.cluster;
+        let mut backoff = cluster.backoff(cluster.config.patience.prewrite);
+        loop {
+            let Some(first) = run.iter().next().map(|(key, _)| key.to_vec()) else { return Ok(true) };
+            let region = cluster.locate(&first, &mut backoff).await?;
+            let rest = run.split_while(|key| region.contains(key));
+            let bytes = Bytes::from(run.into_bytes());
+            let command = || PrewriteRequest { backdated_run: bytes.clone(), ..moment.request() };
+            run = match cluster.send(&region, &mut backoff, command).await? {
+                Sent::Answer(response) if response.backdated => rest,
+                Sent::Answer(_) => return Ok(false),
+                Sent::RegionChanged => {
+                    let mut all = Pairs::from_bytes(bytes.into()).expect("it was made of pairs");
+                    all.append(&rest);
+                    all
+                }
+            };
+        }
     }
 }

@@ -2,6 +2,8 @@
 //! rows, below whatever writers have done since, and only the job's progress is a transaction.
 //!
 //! A batch is read in pieces. While the next one is read, tasks make, sort and write the entries of those before it.
+//! For a store that ingests sorted runs they only make and sort them, and all of a batch are merged at its end: files
+//! that overlap would have to be compacted.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -9,10 +11,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use tidewater_catalog::Job;
-use tidewater_codec::{IndexId, Key};
+use tidewater_codec::{IndexId, Key, Pairs};
 use tidewater_table::TableLayout;
 use tidewater_txn::{ReservedMoment, Transaction, TxnClient};
 use tokio::task::JoinSet;
+use tokio::time::{Duration, Instant};
 
 use super::{BATCH_ROWS, Rows, TRIES_MAX, begin_batch, next_rows, place_of};
 use crate::error::{DdlError, outdated};
@@ -22,8 +25,12 @@ use crate::worker::{Ddl, may_retry};
 /// Rows and bytes up to which pieces grow. The larger they are, the closer together are their sorted entries.
 const PIECE_ROWS_MAX: usize = 64 * 1024;
 const PIECE_BYTES_MAX: usize = 8 << 20;
-/// Pieces of a batch, once they have their full size.
+/// A batch ends when its pieces have their full size and it has taken so long. Their entries must not get too old, and
+/// only between batches is a job paused and its progress noted.
+const BATCH_TIME_MAX: Duration = Duration::from_secs(15);
+/// It also ends with so many pieces whose entries are written at once, or so many bytes of collected entries.
 const PIECES_MAX: usize = 8;
+const RUNS_BYTES_MAX: usize = 320 << 20;
 /// Pieces that are written at a time.
 const WRITES_MAX: usize = 2;
 
@@ -37,14 +44,11 @@ pub(super) async fn fill(ddl: &Ddl, job: &mut Job, rows: Rows, index: IndexId) -
     loop {
         let earlier = ddl.client.reserve_moment().await?;
         let Some(mut txn) = begin_batch(ddl, job, &cancelled).await? else { continue };
-        let (mut moved, mut writes) = (job.clone(), JoinSet::new());
-        let spawn =
-            |writes: &mut JoinSet<_>, rows| drop(writes.spawn(Arc::clone(&writer).write(rows, earlier)));
-        let mut is_written = reader.batch(&txn, &mut moved, &cancelled, &mut writes, spawn).await;
-        // No write may outlive the batch: a job that fails removes its entries.
-        while let Some(written) = writes.join_next().await {
-            is_written = is_written.and_then(|before| Ok(before & written.map_err(|_| DdlError::Stopped)??));
-        }
+        let mut moved = job.clone();
+        let mut writes =
+            Writes { writer: Arc::clone(&writer), earlier, tasks: JoinSet::new(), runs: Vec::new() };
+        let is_read = reader.batch(&txn, &mut moved, &cancelled, &mut writes).await;
+        let is_written = writes.finish(is_read).await;
         if !matches!(is_written, Ok(true)) {
             txn.rollback().await?;
             return is_written;
@@ -72,8 +76,54 @@ pub(super) async fn fill(ddl: &Ddl, job: &mut Job, rows: Rows, index: IndexId) -
     }
 }
 
-/// Each gives whether the stores took its entries.
-type Writes = JoinSet<Result<bool, DdlError>>;
+/// The entries of one batch on their way.
+struct Writes {
+    writer: Arc<Writer>,
+    earlier: ReservedMoment,
+    /// Each gives the entries that it has not written; `None` if a store declined them.
+    tasks: JoinSet<Result<Option<Pairs>, DdlError>>,
+    runs: Vec<Pairs>,
+}
+
+impl Writes {
+    /// Gives `false` if earlier entries were declined.
+    async fn start(&mut self, rows: Vec<(Key, Bytes)>) -> Result<bool, DdlError> {
+        if self.tasks.len() == WRITES_MAX && !self.join_one().await? {
+            return Ok(false);
+        }
+        let (writer, earlier) = (Arc::clone(&self.writer), self.earlier);
+        self.tasks.spawn(async move {
+            let entries = writer.entries(rows).await?.sorted();
+            if writer.client.ingests_runs() {
+                return Ok(Some(entries));
+            }
+            Ok(writer.client.backdate_runs(&[entries], earlier).await?.then(Pairs::default))
+        });
+        Ok(true)
+    }
+
+    async fn join_one(&mut self) -> Result<bool, DdlError> {
+        let Some(joined) = self.tasks.join_next().await else { return Ok(true) };
+        let entries = joined.map_err(|_| DdlError::Stopped)??;
+        Ok(entries.map(|entries| self.runs.push(entries)).is_some())
+    }
+
+    fn is_full(&self) -> bool {
+        match self.writer.client.ingests_runs() {
+            true => self.runs.iter().map(Pairs::size).sum::<usize>() >= RUNS_BYTES_MAX,
+            false => self.runs.len() + self.tasks.len() >= PIECES_MAX,
+        }
+    }
+
+    /// Writes what is left, if all went well so far. No write outlives this: a job that fails removes its entries.
+    async fn finish(mut self, mut so_far: Result<bool, DdlError>) -> Result<bool, DdlError> {
+        while !self.tasks.is_empty() {
+            let joined = self.join_one().await;
+            so_far = so_far.and_then(|before| Ok(before & joined?));
+        }
+        Ok(so_far? && self.writer.client.backdate_runs(&self.runs, self.earlier).await?)
+    }
+}
 
 struct Reader {
     ranges: Vec<Range<Key>>,
@@ -89,9 +139,9 @@ impl Reader {
         job: &mut Job,
         cancelled: &AtomicBool,
         writes: &mut Writes,
-        spawn: impl Fn(&mut Writes, Vec<(Key, Bytes)>),
     ) -> Result<bool, DdlError> {
-        for _ in 0..PIECES_MAX {
+        let began = Instant::now();
+        while began.elapsed() < BATCH_TIME_MAX {
             let start = Key::new(job.backfill_position.clone().unwrap_or_default());
             let rows = next_rows(txn, &self.ranges, &start, self.piece_rows).await?;
             self.is_at_end = rows.len() < self.piece_rows;
@@ -102,14 +152,11 @@ impl Reader {
             let full = (PIECE_BYTES_MAX / row_bytes.max(1)).clamp(BATCH_ROWS, PIECE_ROWS_MAX);
             let is_small = 2 * self.piece_rows <= full;
             self.piece_rows = (2 * self.piece_rows).min(full);
-            if writes.len() == WRITES_MAX
-                && let Some(written) = writes.join_next().await
-                && !written.map_err(|_| DdlError::Stopped)??
-            {
+            if !writes.start(rows).await? {
                 return Ok(false);
             }
-            spawn(writes, rows);
-            if self.is_at_end || is_small || cancelled.load(Ordering::Relaxed) {
+            let is_full = is_small || writes.is_full();
+            if self.is_at_end || is_full || cancelled.load(Ordering::Relaxed) {
                 break;
             }
         }
@@ -124,28 +171,23 @@ struct Writer {
 }
 
 impl Writer {
-    async fn write(
-        self: Arc<Self>,
-        rows: Vec<(Key, Bytes)>,
-        earlier: ReservedMoment,
-    ) -> Result<bool, DdlError> {
+    async fn entries(&self, rows: Vec<(Key, Bytes)>) -> Result<Pairs, DdlError> {
         let info = &self.layout.info;
         let index = info.index_by_id(self.index).ok_or_else(outdated)?;
         let mut is_wanted = vec![info.columns.iter().any(|column| column.is_generated()); info.columns.len()];
         for part in info.primary_index().into_iter().chain([index]).flat_map(|index| &index.columns) {
             is_wanted[part.offset] = true;
         }
-        let mut entries = Vec::with_capacity(rows.len());
+        let mut entries = Pairs::default();
         for rows in rows.chunks(BATCH_ROWS) {
             for (key, value) in rows {
                 let place = place_of(key)?;
                 let row = self.layout.decode_columns(&place.handle, value, |offset| is_wanted[offset])?;
                 let own = self.layout.entries_at(index, &row, &place)?;
-                entries.extend(own.into_iter().map(|entry| (entry.key, entry.value)));
+                own.iter().for_each(|entry| entries.push(entry.key.as_bytes(), &entry.value));
             }
             tokio::task::yield_now().await;
         }
-        drop(rows);
-        Ok(self.client.backdate(entries, earlier).await?)
+        Ok(entries)
     }
 }

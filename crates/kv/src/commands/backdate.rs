@@ -11,6 +11,7 @@ use tidewater_codec::{CommitTs, StartTs};
 
 use super::{CommandContext, WriteCommand};
 use crate::Durability;
+use crate::concurrency::ConcurrencyManager;
 use crate::error::CommandError;
 use crate::mvcc::{DataKey, MvccTxn};
 
@@ -35,9 +36,8 @@ impl WriteCommand for Backdate {
     }
 
     fn execute(&self, context: &mut CommandContext<'_>) -> Result<(MvccTxn, bool), CommandError> {
-        let (mut txn, at) = (MvccTxn::default(), self.commit_ts.0);
-        let age_ms = context.concurrency.max_ts().physical_ms().saturating_sub(at.physical_ms());
-        if at <= self.start_ts.0 || at <= context.concurrency.collected() || age_ms > AGE_MS_MAX {
+        let mut txn = MvccTxn::default();
+        if !may_backdate(self.start_ts, self.commit_ts, context.concurrency) {
             return Ok((txn, false));
         }
         for (key, value) in &self.pairs {
@@ -53,4 +53,10 @@ impl WriteCommand for Backdate {
         }
         Ok((txn, true))
     }
+}
+
+/// Whether no deletion that lies above this commit can have been collected.
+pub(crate) fn may_backdate(start_ts: StartTs, commit_ts: CommitTs, concurrency: &ConcurrencyManager) -> bool {
+    let age_ms = concurrency.max_ts().physical_ms().saturating_sub(commit_ts.0.physical_ms());
+    commit_ts.0 > start_ts.0 && commit_ts.0 > concurrency.collected() && age_ms <= AGE_MS_MAX
 }

@@ -157,6 +157,19 @@ fn ranges_are_deleted_and_measured(engine: &dyn Engine) {
     assert_eq!(left[50].0, b"k150");
 }
 
+fn runs_of_any_size_are_ingested(engine: &dyn Engine) {
+    for (prefix, count) in [("none", 0), ("few", 10), ("many", 20_000)] {
+        let keys: Vec<_> = (0..count).map(|number| format!("z{prefix}{number:012}").into_bytes()).collect();
+        let before = engine.snapshot();
+        engine.ingest(Cf::Write, &keys.iter().map(|key| (&key[..], &[7; 100][..])).collect()).unwrap();
+        let range =
+            || IteratorOptions::range(format!("z{prefix}").into(), Some(format!("z{prefix}:").into()));
+        let found = forward(&*engine.snapshot(), Cf::Write, range());
+        assert!(found.into_iter().eq(keys.into_iter().map(|key| (key, vec![7; 100]))), "{prefix}");
+        assert_eq!(forward(&*before, Cf::Write, range()), []);
+    }
+}
+
 fn conforms(open: impl Fn() -> Arc<dyn Engine>) {
     for check in [
         families_are_apart_and_batches_are_whole,
@@ -164,6 +177,7 @@ fn conforms(open: impl Fn() -> Arc<dyn Engine>) {
         iterators_keep_their_bounds_and_turn,
         version_iterators_find_all_versions_of_a_key,
         ranges_are_deleted_and_measured,
+        runs_of_any_size_are_ingested,
     ] {
         check(&*open());
     }

@@ -4,6 +4,8 @@
 //! the key without its timestamp on `write` (an iterator opened for [`IteratorUse::Versions`] asks it), index and
 //! filter blocks of level 0 kept in the cache. Scans read in total order and ignore the filters.
 
+mod ingest;
+
 use std::{
     mem::ManuallyDrop,
     path::Path,
@@ -19,7 +21,9 @@ use rocksdb::{
     DBRawIteratorWithThreadMode, DBRecoveryMode, DBWithThreadMode, LogLevel, MultiThreaded, Options, Range,
     ReadOptions, SliceTransform, SnapshotWithThreadMode, WriteOptions,
 };
+use tidewater_codec::Pairs;
 
+use self::ingest::Ingester;
 use super::{
     Cf, Durability, Engine, EngineError, EngineIterator, IteratorOptions, IteratorUse, Snapshot, WriteBatch,
     WriteCost, WriteOp,
@@ -59,6 +63,7 @@ impl Default for RocksConfig {
 /// The engine on disk.
 pub struct RocksEngine {
     db: Arc<OpenDb>,
+    ingester: Ingester,
 }
 
 impl RocksEngine {
@@ -84,8 +89,9 @@ impl RocksEngine {
         let cache = Cache::new_lru_cache(config.block_cache_bytes);
         let families =
             Cf::ALL.map(|cf| ColumnFamilyDescriptor::new(cf.name(), family_options(cf, config, &cache)));
-        let db = Db::open_cf_descriptors(&options, path, families).map_err(failed("open the database"))?;
-        Ok(Self { db: OpenDb::new(db)? })
+        let db = Db::open_cf_descriptors(&options, &path, families).map_err(failed("open the database"))?;
+        let ingester = Ingester::new(path.as_ref(), Cf::ALL.map(|cf| family_options(cf, config, &cache)));
+        Ok(Self { db: OpenDb::new(db)?, ingester })
     }
 
     /// A plain iterator over a family, for comparisons: what the engine itself can do.
@@ -223,6 +229,13 @@ impl Engine for RocksEngine {
         let mut options = WriteOptions::default();
         options.set_sync(durability == Durability::Sync);
         self.db.db.write_opt(writes, &options).map_err(failed("write"))
+    }
+
+    fn ingest(&self, cf: Cf, run: &Pairs) -> Result<(), EngineError> {
+        match run.size() < ingest::FILE_BYTES_MIN {
+            true => self.write(WriteBatch::of_pairs(cf, run), Durability::Sync),
+            false => self.ingester.ingest(&self.db, cf, run),
+        }
     }
 
     fn delete_range(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<(), EngineError> {

@@ -12,8 +12,7 @@ pub(crate) struct DataKey(Vec<u8>);
 impl DataKey {
     pub(crate) fn from_raw(raw: &[u8]) -> Self {
         let mut out = Vec::with_capacity(1 + bytes::encoded_len(raw.len()) + 8);
-        out.push(DATA_PREFIX);
-        bytes::write_bytes(raw, &mut out);
+        write_data_key(raw, &mut out);
         Self(out)
     }
 
@@ -49,6 +48,12 @@ impl DataKey {
         decode_raw(&self.0, &mut out).expect("a data key decodes");
         Key::new(out)
     }
+}
+
+/// Appends the data key of a user key.
+pub(crate) fn write_data_key(raw: &[u8], out: &mut Vec<u8>) {
+    out.push(DATA_PREFIX);
+    bytes::write_bytes(raw, out);
 }
 
 /// Appends the user key of a data key without timestamp.

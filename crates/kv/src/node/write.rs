@@ -16,7 +16,6 @@ use crate::{
     api::{self, KeyMode},
     commands::{
         WriteCommand,
-        backdate::Backdate,
         check_secondary_locks::{CheckSecondaryLocks, SecondaryStatus},
         check_txn_status::{CheckTxnStatus, TxnStatus},
         cleanup::Cleanup,
@@ -39,7 +38,7 @@ use crate::{
 const RESOLVE_LOCKS_PER_BATCH: usize = 256;
 
 impl Node {
-    async fn run<C: WriteCommand + Sync>(
+    pub(super) async fn run<C: WriteCommand + Sync>(
         &self,
         region: &Arc<Region>,
         command: &C,
@@ -49,29 +48,11 @@ impl Node {
         answer
     }
 
-    async fn backdate(
-        &self,
-        region: &Arc<Region>,
-        request: kvrpcpb::PrewriteRequest,
-    ) -> kvrpcpb::PrewriteResponse {
-        let mut pairs = Vec::with_capacity(request.backdated.len());
-        for mutation in request.backdated {
-            try_region!(region.check_key(&mutation.key));
-            pairs.push((DataKey::from_raw(&mutation.key), mutation.value.to_vec()));
-        }
-        let command = Backdate {
-            pairs,
-            start_ts: StartTs::new(request.start_version),
-            commit_ts: CommitTs::new(request.min_commit_ts),
-        };
-        kvrpcpb::PrewriteResponse {
-            backdated: try_command!(self.run(region, &command).await),
-            ..Default::default()
-        }
-    }
-
     pub(super) async fn prewrite(&self, request: kvrpcpb::PrewriteRequest) -> kvrpcpb::PrewriteResponse {
         let region = try_region!(self.regions.check(request.context.as_ref()));
+        if !request.backdated_run.is_empty() {
+            return self.backdate_run(region, request).await;
+        }
         let grows = |mutation: &kvrpcpb::Mutation| {
             matches!(kvrpcpb::Op::try_from(mutation.op), Ok(kvrpcpb::Op::Put | kvrpcpb::Op::Insert))
         };

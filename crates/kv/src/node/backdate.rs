@@ -1,0 +1,109 @@
+//! Requests that write below what was committed since: see [`Backdate`].
+//!
+//! A sorted run for a region without replicas goes past the scheduler, straight into the engine. It reads nothing, so
+//! it needs no latches.
+
+use std::sync::Arc;
+
+use tidewater_codec::mvcc::{SHORT_VALUE_LEN_MAX, Write, WriteType};
+use tidewater_codec::{CommitTs, Pairs, StartTs, number};
+use tidewater_proto::kvrpcpb;
+
+use super::{Node, try_command, try_region};
+use crate::api::{self, KeyMode};
+use crate::commands::backdate::{Backdate, may_backdate};
+use crate::mvcc::{DataKey, write_data_key};
+use crate::region::{Region, RegionGuard, Written};
+use crate::{Cf, EngineError, WriteCost};
+
+impl Node {
+    pub(super) async fn backdate(
+        &self,
+        region: &Arc<Region>,
+        request: kvrpcpb::PrewriteRequest,
+    ) -> kvrpcpb::PrewriteResponse {
+        let mut pairs = Vec::with_capacity(request.backdated.len());
+        for mutation in request.backdated {
+            try_region!(region.check_key(&mutation.key));
+            pairs.push((DataKey::from_raw(&mutation.key), mutation.value.to_vec()));
+        }
+        let command = Backdate {
+            pairs,
+            start_ts: StartTs::new(request.start_version),
+            commit_ts: CommitTs::new(request.min_commit_ts),
+        };
+        kvrpcpb::PrewriteResponse {
+            backdated: try_command!(self.run(region, &command).await),
+            ..Default::default()
+        }
+    }
+
+    pub(super) async fn backdate_run(
+        &self,
+        region: RegionGuard,
+        request: kvrpcpb::PrewriteRequest,
+    ) -> kvrpcpb::PrewriteResponse {
+        let (start_ts, commit_ts) =
+            (StartTs::new(request.start_version), CommitTs::new(request.min_commit_ts));
+        let pairs = try_command!(Pairs::from_bytes(request.backdated_run.into()));
+        let keys = || pairs.iter().map(|(key, _)| key);
+        try_region!(self.check_room(request.context.as_ref()));
+        try_command!(api::check_keys(request.context.as_ref(), KeyMode::Txn, keys()));
+        try_command!(pairs.iter().try_for_each(|pair| self.config.limits().check([pair])));
+        try_region!(keys().take(1).chain(keys().last()).try_for_each(|key| region.check_key(key)));
+        try_command!(self.scheduler.replication.check_writable());
+        if region.lead.is_some()
+            || !keys().is_sorted_by(|one, other| one < other)
+            || !may_backdate(start_ts, commit_ts, &self.scheduler.concurrency)
+        {
+            return kvrpcpb::PrewriteResponse::default();
+        }
+        let (engine, rows) = (Arc::clone(&self.scheduler.engine), Arc::clone(&self.scheduler.rows));
+        // It owns the guard: the region stays as it is, even if the client goes away.
+        let ingest = move || {
+            let (values, records) = versions(&pairs, start_ts, commit_ts);
+            drop(pairs);
+            let flight = rows.begin_forgetting(records.iter().map(|(key, _)| &key[..key.len() - TS_LEN]));
+            let mark = region.version.begin(commit_ts.0);
+            let mut runs = [(Cf::Default, &values), (Cf::Write, &records)].into_iter();
+            let ingested =
+                runs.try_for_each(|(cf, run)| if run.size() > 0 { engine.ingest(cf, run) } else { Ok(()) });
+            flight.forget();
+            ingested?;
+            region.note_written(Written::of_runs(&values, &records));
+            mark.done();
+            Ok(region)
+        };
+        let region = try_command!(match self.scheduler.engine.write_cost() {
+            WriteCost::Memory => ingest(),
+            WriteCost::Device => tokio::task::spawn_blocking(ingest).await.unwrap_or_else(|error| {
+                Err(EngineError::Failed { operation: "ingest a sorted run", reason: error.to_string() })
+            }),
+        });
+        self.request_split_check(&region);
+        kvrpcpb::PrewriteResponse { backdated: true, ..Default::default() }
+    }
+}
+
+const TS_LEN: usize = size_of::<u64>();
+
+/// What the families `default` and `write` get.
+fn versions(pairs: &Pairs, start_ts: StartTs, commit_ts: CommitTs) -> (Pairs, Pairs) {
+    let (mut values, mut records) = (Pairs::default(), Pairs::default());
+    let (mut key, mut record) = (Vec::new(), Vec::new());
+    for (raw, value) in pairs.iter() {
+        key.clear();
+        write_data_key(raw, &mut key);
+        let is_short = value.len() <= SHORT_VALUE_LEN_MAX;
+        if !is_short {
+            number::write_u64_desc(start_ts.into_inner(), &mut key);
+            values.push(&key, value);
+            key.truncate(key.len() - TS_LEN);
+        }
+        number::write_u64_desc(commit_ts.into_inner(), &mut key);
+        record.clear();
+        Write::new(WriteType::Put, start_ts, is_short.then(|| value.to_vec())).encode(&mut record);
+        records.push(&key, &record);
+    }
+    (values, records)
+}

@@ -98,7 +98,7 @@ pub struct PlannerVars {
     /// Keep `?` as parameters instead of planning with their values, so that the plan may be used again. Where a value
     /// decides more than a range (LIMIT ?, a select list), the plan says that it is not cacheable.
     pub keep_parameters: bool,
-    /// Locking reads need no locks (autocommit, or an optimistic transaction).
+    /// Locking reads need no locks (autocommit), unless they say what is to happen where a row is locked.
     pub ignore_locks: bool,
     /// Reads without a locking clause lock as FOR SHARE does: they are part of a SERIALIZABLE transaction.
     pub share_reads: bool,

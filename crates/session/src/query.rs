@@ -18,6 +18,7 @@ use tokio::sync::mpsc;
 
 use crate::context::{Arguments, Statement};
 use crate::dispatch::on_heap;
+use crate::dml::RowsRead;
 use crate::error::{SCHEMA_CHANGED, from_exec, from_expr, from_plan, sql_error, tidb_error};
 use crate::infoschema::{self, Row, Source as VirtualSource};
 use crate::leaves::{Builder, StatementLeaves, VirtualRows};
@@ -197,9 +198,9 @@ impl Session {
         context: &Statement,
     ) -> Result<RecordSet, SqlError> {
         let plan = Arc::clone(&planned.plan);
-        if self.locks_reads() && plan.traits.takes_locks {
+        if plan.traits.takes_locks {
             self.refuse_writes_in_stale_read()?;
-            let rows = on_heap(|| self.run_locking(planned, context)).await?;
+            let rows = on_heap(|| self.run_locking_query(planned, context)).await?;
             let source = Source::Held { chunks: rows.chunks.into(), _memory: rows.memory };
             return Ok(RecordSet::new(Arc::clone(&planned.fields), source, Some(self.statement_end())));
         }
@@ -252,6 +253,26 @@ impl Session {
         Ok(RecordSet::new(Arc::clone(&planned.fields), source, Some(end)))
     }
 
+    /// Under autocommit NOWAIT and SKIP LOCKED have a transaction of their own, in which they meet the locks of others.
+    async fn run_locking_query(
+        &mut self,
+        planned: &Planned,
+        context: &Statement,
+    ) -> Result<RowsRead, SqlError> {
+        if self.locks_reads() {
+            return self.run_locking(planned, context).await;
+        }
+        self.next_transaction.pessimistic = Some(true);
+        let rows = self.run_locking(planned, context).await;
+        // Only a stored function can have written.
+        if rows.is_ok() && planned.plan.traits.calls_functions {
+            self.commit_open().await?;
+        } else {
+            self.rollback_open().await;
+        }
+        rows
+    }
+
     /// A read under autocommit is a transaction of its own: what SET TRANSACTION said was said of it, also where that
     /// changes nothing for a read. Queries without tables open no transaction and leave it to the next statement.
     pub(crate) fn use_up_settings(&mut self, plan: &Plan) {
@@ -278,7 +299,11 @@ impl Session {
         read.scan_concurrency = self.vars.hot.scan_concurrency;
         let locks = Arc::new(LockList::default());
         read.dirty = self.own_rows(&plan.traits.stored_tables);
-        if self.txn.is_some() && self.locks_reads() {
+        let writes = matches!(
+            &*plan.root,
+            PhysicalPlan::Insert(_) | PhysicalPlan::Update(_) | PhysicalPlan::Delete(_)
+        );
+        if self.txn.is_some() && (self.locks_reads() || (plan.traits.takes_locks && !writes)) {
             let locker: Arc<LockList> = Arc::clone(&locks);
             read.locker = Some(locker);
         }

@@ -19,8 +19,6 @@ DatabaseFeatures.django_test_expected_failures = {
     "schema.tests.SchemaTests.test_add_text_field_with_db_default",
     "schema.tests.SchemaTests.test_db_default_equivalent_sql_noop",
     "schema.tests.SchemaTests.test_db_default_output_field_resolving",
-    # FOR UPDATE NOWAIT asks for no locks outside a transaction.
-    "select_for_update.tests.SelectForUpdateTests.test_raw_lock_not_available",
     # PyMySQL quotes otherwise than mysqlclient.
     "backends.mysql.test_schema.SchemaEditorTests.test_quote_value",
 }

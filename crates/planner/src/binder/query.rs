@@ -202,7 +202,7 @@ impl Binder<'_> {
             let (database, table) = (Arc::clone(&target.table.database), Arc::clone(&target.table.info));
             self.note_table(&database, table.name.as_str(), TableAccess::Lock);
         }
-        if targets.is_empty() || self.cx.vars.ignore_locks {
+        if targets.is_empty() || (self.cx.vars.ignore_locks && wait == LockWait::Default) {
             return Ok(plan);
         }
         Ok(Logical::Lock { child: Box::new(plan), targets, wait, shared })

@@ -1,7 +1,7 @@
 //! How many rows a logical plan gives, and how many of them a condition keeps.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use tidewater_codec::ColumnId;
@@ -13,7 +13,7 @@ use tidewater_stats::{
 };
 use tidewater_types::deeper;
 
-use crate::expr_tools::{as_call, column_ids, visit};
+use crate::expr_tools::{as_call, column_ids, covered_by, visit};
 use crate::logical::{DataSource, Join, Logical};
 use crate::ranges::{RangeColumn, derive, is_open_like};
 
@@ -31,6 +31,9 @@ const LISTED_MAX: usize = 1024;
 
 /// Of an OR of more alternatives than this, the first ones stand for all.
 const ALTERNATIVES_MAX: usize = 256;
+
+/// What is computed from a column, as a prefix or a remainder is, mostly has far fewer values than the column.
+const COMPUTED_VALUES_MAX: f64 = 200.0;
 
 /// Estimates, with what is known of the columns noted on the way.
 pub(crate) struct Estimator<'a> {
@@ -257,7 +260,9 @@ impl<'a> Estimator<'a> {
     fn join_selectivity(&self, join: &Join) -> f64 {
         let product = self.conjunction_selectivity(&join.conditions);
         let equalities = join.equalities();
-        if equalities.len() < 2 {
+        // The rows of a product are no references to a key: most of its pairs have no match.
+        let is_product = |side: &Logical| matches!(side, Logical::Join(own) if own.conditions.is_empty());
+        if equalities.len() < 2 || is_product(&join.left) || is_product(&join.right) {
             return product;
         }
         let mut least = product;
@@ -323,19 +328,47 @@ impl<'a> Estimator<'a> {
                 let ndv = |expr: &Expr| if column_ids(expr).is_empty() { None } else { self.expr_ndv(expr) };
                 match (ndv(left), ndv(right)) {
                     (Some(left), Some(right)) => 1.0 / left.max(right).max(1.0),
-                    (Some(ndv), None) | (None, Some(ndv)) => 1.0 / ndv.clamp(1.0, PSEUDO_EQUAL_RATE * 1000.0),
+                    (Some(_), None) => self.share_of_value(left),
+                    (None, Some(_)) => self.share_of_value(right),
                     (None, None) => 1.0 / PSEUDO_EQUAL_RATE,
                 }
             }
             ("lt" | "le" | "gt" | "ge", _) => 1.0 / PSEUDO_LESS_RATE,
-            ("in", [left, list @ ..]) => {
-                let each = self.expr_ndv(left).map_or(1.0 / PSEUDO_EQUAL_RATE, |ndv| 1.0 / ndv.max(1.0));
-                (each * list.len() as f64).min(1.0)
-            }
+            ("in", [left, list @ ..]) => (self.share_of_value(left) * list.len() as f64).min(1.0),
             ("isnull", _) => 1.0 / PSEUDO_EQUAL_RATE,
             ("like", _) => 0.1,
             _ => DEFAULT_SELECTIVITY,
         }
+    }
+
+    /// The share of rows in which an expression has one given value.
+    fn share_of_value(&self, expr: &Expr) -> f64 {
+        let is_column = |expr: &Expr| matches!(expr, Expr::Column(_));
+        let keeps_values = is_column(expr)
+            || matches!(as_call(expr), Some(("cast" | "lower" | "upper", [inner])) if is_column(inner));
+        let most = if keeps_values { PSEUDO_EQUAL_RATE * 1000.0 } else { COMPUTED_VALUES_MAX };
+        1.0 / self.expr_ndv(expr).map_or(PSEUDO_EQUAL_RATE, |ndv| ndv.clamp(1.0, most))
+    }
+
+    /// The share of a condition between inputs with these columns. Of an OR each input has checked its own part
+    /// already, which must not count twice.
+    pub(crate) fn share_between<'c>(
+        &self,
+        condition: &Expr,
+        inputs: impl Iterator<Item = &'c BTreeSet<u64>>,
+    ) -> f64 {
+        let share = self.selectivity(condition);
+        if condition.as_call("or").is_none() {
+            return share;
+        }
+        let alternatives = condition.operands("or");
+        let own_part = |ids: &BTreeSet<u64>| {
+            any_of(&alternatives, |alternative| {
+                let parts = alternative.operands("and").into_iter();
+                parts.filter(|part| covered_by(part, ids)).map(|part| self.selectivity(part)).product()
+            })
+        };
+        (share / inputs.map(own_part).product::<f64>().max(f64::MIN_POSITIVE)).min(1.0)
     }
 
     pub(crate) fn eval(&self) -> &'a EvalContext {

@@ -14,6 +14,7 @@ mod order_results;
 mod outer_to_anti;
 mod outer_to_inner;
 mod prune_columns;
+mod pull_up_aggregation;
 mod push_down_aggregation;
 mod push_down_filter;
 mod push_down_limit;
@@ -66,6 +67,7 @@ pub(crate) const RULES: &[Rule] = &[
     ("eliminate_max_min", eliminate_max_min::apply),
     ("prune_columns", prune_columns::apply),
     ("semi_to_inner", semi_to_inner::apply),
+    ("pull_up_aggregation", pull_up_aggregation::apply),
     ("reorder_joins", reorder_joins::apply),
     ("push_down_filter", push_down_filter::apply),
     ("join_by_range", join_by_range::apply),

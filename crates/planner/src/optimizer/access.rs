@@ -193,7 +193,9 @@ impl Optimizer<'_> {
                     )?;
                     let fetched = (found * part).max(0.0);
                     let fetch = cost::network(fetched, 16.0)
-                        + cost::fetch(fetched, table_width) * self.factor(Priced::TableRowIdScan);
+                        + (cost::fetch(fetched, table_width)
+                            + fetched * cost::cache_misses(source.stats.row_count))
+                            * self.factor(Priced::TableRowIdScan);
                     if let ReaderKind::LookUp { index_scan, index_cop, .. } = &mut reader.kind {
                         index_scan.base.cost = scan_cost;
                         index_cop.iter_mut().for_each(|step| step.base.cost = scan_cost);

@@ -23,6 +23,12 @@ pub(crate) fn fetch(rows: f64, width: f64) -> f64 {
     rows * 8.0 + scan(rows, width)
 }
 
+/// What a seek costs more in a table of so many rows, whose blocks are not in the processor's caches: nothing at 10,000
+/// rows, and twice the seek itself from a million on.
+pub(crate) fn cache_misses(table_rows: f64) -> f64 {
+    8.0 * (table_rows / 10_000.0).max(1.0).log10().min(2.0)
+}
+
 /// One request to a store.
 pub(crate) const REQUEST: f64 = 20.0;
 

@@ -281,13 +281,13 @@ fn is_covering(source: &DataSource, path: &Path) -> bool {
 
 /// What a store spends on each key, and on each of its rows.
 fn read_costs(source: &DataSource, path: &Path) -> (f64, f64) {
-    let width = source_width(source);
+    let (width, misses) = (source_width(source), cost::cache_misses(source.stats.row_count));
     let row_cost = match path.index {
         None => cost::scan(1.0, width),
         Some(_) if is_covering(source, path) => cost::scan(1.0, 32.0),
-        Some(_) => cost::scan(1.0, 32.0) + cost::fetch(1.0, width),
+        Some(_) => cost::scan(1.0, 32.0) + cost::fetch(1.0, width) + misses,
     };
-    (cost::fetch(1.0, 0.0), row_cost)
+    (cost::fetch(1.0, 0.0) + misses, row_cost)
 }
 
 /// The one table of an inner side.

@@ -8,7 +8,7 @@ use tidewater_planner::RuleSet;
 use tidewater_session::Session;
 
 use crate::harness::{Answer, Regions, open, root, run};
-use crate::nodes::must;
+use crate::nodes::{must, values};
 
 const QUERIES: usize = 240;
 const TABLES: [&str; 5] = ["a", "b", "c", "d", "e"];
@@ -71,7 +71,7 @@ impl Dice {
         let from = format!("FROM {} WHERE TRUE{conditions}", self.from(tables));
         let [first, second] = [self.column(tables), self.column(tables)];
         let (direction, limit) = (self.of(&["", "DESC"]), self.0.random_range(1..9));
-        match self.0.random_range(0..7) {
+        match self.0.random_range(0..8) {
             0 => {
                 format!("SELECT {first}, COUNT(*), SUM({second}), COUNT(DISTINCT {second}) {from} GROUP BY 1")
             }
@@ -84,6 +84,11 @@ impl Dice {
             4 => format!(
                 "WITH w AS (SELECT {first} p, COUNT({second}) q {from} GROUP BY 1)
                  SELECT * FROM w LEFT JOIN w v ON v.p = w.q AND v.p < 3 WHERE w.p < {limit}"
+            ),
+            5 => format!(
+                "SELECT * FROM a o JOIN (SELECT {}.x p, {first} r, COUNT({second}) q {from} GROUP BY 1, 2) g
+                 ON g.p = o.x AND g.q >= o.y WHERE o.id = {limit}",
+                self.of(tables)
             ),
             _ => format!("SELECT {first}, {second} {from}"),
         }
@@ -118,7 +123,7 @@ async fn rules_keep_results() {
     must(&mut session, "ANALYZE TABLE a, b, d; SET tidb_opt_agg_push_down = ON, query_cache_type = OFF")
         .await;
     let all: Vec<&str> = RuleSet::names().collect();
-    let mut with_rows = 0;
+    let (mut with_rows, mut pulled_up) = (0, 0);
     for rule in all.iter().cycle().take(QUERIES) {
         let sql = dice.query();
         let expected = rows(&mut session, &all, &sql).await;
@@ -126,7 +131,10 @@ async fn rules_keep_results() {
         for disabled in [&[][..], &[*rule], &others] {
             assert_eq!(rows(&mut session, disabled, &sql).await, expected, "without {disabled:?}: {sql}");
         }
+        must(&mut session, "SET tidewater_opt_disabled_rules = ''").await;
+        pulled_up +=
+            usize::from(values(&mut session, &format!("TRACE PLAN {sql}")).await.contains("pull_up"));
         with_rows += usize::from(!expected.is_empty());
     }
-    assert!(with_rows > QUERIES / 2, "{with_rows}");
+    assert!(with_rows > QUERIES / 2 && pulled_up > 0, "{with_rows} {pulled_up}");
 }

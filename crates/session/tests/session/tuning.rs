@@ -173,3 +173,29 @@ async fn a_trace_shows_the_rules_that_ran() {
     let steps = values(&mut session, trace).await;
     assert!(steps.starts_with("bind ") && !steps.contains("eliminate_max_min"), "{steps}");
 }
+
+#[tokio::test]
+async fn a_new_index_is_estimated_by_its_columns_from_its_first_use() {
+    let mut session = fill(root(&open(Regions::One).await)).await;
+    must(&mut session, "CREATE INDEX by_place ON t (land, city)").await;
+    for (condition, rows) in [("land = 3", 300.0), ("land = 3 AND city = 13", 60.0), ("land > 7", 600.0)] {
+        let plan = values(&mut session, &format!("EXPLAIN SELECT city FROM t WHERE {condition}")).await;
+        let (_, scan) = plan.rsplit_once("IndexRangeScan").unwrap_or_else(|| panic!("{plan}"));
+        let expected: f64 = scan.split(' ').nth(1).unwrap().parse().unwrap();
+        assert!((0.8..1.25).contains(&(expected / rows)), "{plan}");
+    }
+}
+
+#[tokio::test]
+async fn beyond_the_threshold_joins_are_ordered_greedily() {
+    let mut session = fill(root(&open(Regions::One).await)).await;
+    let joins: String = (1..7).map(|n| format!(" JOIN t t{n} ON t{n}.a = t0.a")).collect();
+    let mut groups = Vec::new();
+    for threshold in [7, 6] {
+        must(&mut session, &format!("SET tidb_opt_join_reorder_threshold = {threshold}")).await;
+        let trace = values(&mut session, &format!("TRACE PLAN SELECT 1 FROM t t0{joins}")).await;
+        let (_, search) = trace.split_once("7 inputs, ").unwrap_or_else(|| panic!("{trace}"));
+        groups.push(search.split(' ').next().unwrap().parse::<u32>().unwrap());
+    }
+    assert!(groups[0] > groups[1], "{groups:?}");
+}

@@ -2,6 +2,9 @@
 
 Arguments: the port of an empty server on 127.0.0.1, the scale factor, and numbers of queries if not all are wanted.
 `TPCDS_EXTENSION` names the extension's file where DuckDB cannot download it.
+
+At scale 0.1 the plans are compared with `tpcds.plans` beside this file, which `UPDATE_GOLDEN=1` records. Statistics
+are made anew, so a plan or two may differ by chance: differences are shown, and do not fail the run.
 """
 
 import datetime
@@ -28,6 +31,7 @@ MYSQL_ONLY = [
 FOREIGN = re.compile(r"FULL\s+OUTER", re.IGNORECASE)
 # MySQL keeps four more digits of a quotient of decimals, DuckDB makes it a double.
 TOLERANCE = 1e-4
+PLANS, PLANS_SCALE = os.path.join(os.path.dirname(__file__), "tpcds.plans"), 0.1
 
 
 def rewritten(text, rules):
@@ -48,7 +52,7 @@ def load(peer, cursor):
             file = os.path.join(folder, table)
             peer.execute(f"COPY {table} TO '{file}' (DELIMITER '\t', NULL '\\N', HEADER false, QUOTE '')")
             cursor.execute(f"LOAD DATA LOCAL INFILE %s INTO TABLE {table}", (file,))
-            cursor.execute(f"ANALYZE TABLE {table}")
+            cursor.execute(f"ANALYZE TABLE {table} WITH 2000000 SAMPLES")
 
 
 def plain(value):
@@ -78,6 +82,26 @@ def same_rows(ours, theirs):
     return not left
 
 
+def shape(cursor, text):
+    """The joins, groupings and tables of a plan from the root down, each with its depth."""
+    cursor.execute("EXPLAIN FORMAT = 'brief' " + text)
+    parts = []
+    for name, _, task, source, _ in cursor.fetchall():
+        indent, operator = re.match(r"(\W*)(\w+)", name).groups()
+        if source or task == "root" and operator.endswith(("Join", "Agg", "Apply")):
+            parts.append(f"{len(indent) // 2}:{source.removeprefix('table:') or operator}")
+    return " ".join(parts)
+
+
+def changed_plans(plans):
+    if os.environ.get("UPDATE_GOLDEN"):
+        with open(PLANS, "w") as file:
+            file.writelines(f"{number} {plan}\n" for number, plan in plans.items())
+    with open(PLANS) as file:
+        golden = dict(line.rstrip().split(" ", 1) for line in file)
+    return [number for number, plan in plans.items() if golden.get(str(number)) != plan]
+
+
 def timed(run):
     start = time.perf_counter()
     return run(), time.perf_counter() - start
@@ -91,7 +115,7 @@ def main():
     cursor = pymysql.connect(host="127.0.0.1", port=port, user="root", local_infile=True, autocommit=True).cursor()
     load(peer, cursor)
     cursor.execute("SET div_precision_increment = 12, max_execution_time = 60000")
-    ratios, wrong, foreign, empty = [], [], [], 0
+    ratios, wrong, foreign, empty, plans = [], [], [], 0, {}
     for number, text in peer.execute("FROM tpcds_queries()").fetchall():
         if wanted and number not in wanted:
             continue
@@ -107,6 +131,7 @@ def main():
             wrong.append(number)
             continue
         is_right = same_rows(cursor.fetchall(), theirs)
+        plans[number] = shape(cursor, rewritten(text, MYSQL_ONLY))
         verdict = "" if is_right else ", ANOTHER ANSWER"
         print(f"query {number}: {len(theirs)} rows, {our_time:.3f} s, DuckDB {their_time:.3f} s{verdict}", flush=True)
         wrong += [] if is_right else [number]
@@ -115,6 +140,8 @@ def main():
     mean = math.exp(sum(map(math.log, ratios)) / max(len(ratios), 1))
     print(f"{len(ratios)} with DuckDB's answer ({empty} of them without rows), in {mean:.1f} times its time (geomean)")
     print(f"not MySQL's dialect: {foreign}; wrong or refused: {wrong}")
+    changed = changed_plans(plans) if scale == PLANS_SCALE else []
+    print(f"plans that differ from the recorded ones: {changed}")
     sys.exit(bool(wrong))
 
 

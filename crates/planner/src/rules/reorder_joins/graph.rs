@@ -133,7 +133,8 @@ impl Graph {
             .filter(|at| self.nodes[*at].attached.is_none())
             .fold(0, |set, at| set | 1 << at);
         for (condition, needs) in chain.conditions.iter().filter(|(_, needs)| needs.count_ones() > 1) {
-            *edges.entry(*needs).or_insert(1.0) *= estimator.selectivity(condition);
+            let inputs = members(*needs).map(|leaf| &chain.leaves[leaf].ids);
+            *edges.entry(*needs).or_insert(1.0) *= estimator.share_between(condition, inputs);
             let is_key = add_key(condition, plain);
             if needs.count_ones() == 2 || is_key {
                 self.connect(*needs, is_key);

@@ -13,7 +13,8 @@
 //!
 //! # Tour
 //! [`number`] and [`bytes`] are the letters, [`datum`] the words. [`physical_key`] and [`meta_key`] make keys, [`row`]
-//! and [`index_value`] values, [`mvcc`] the records that wrap both in a transaction.
+//! and [`index_value`] values, [`mvcc`] the records that wrap both in a transaction. [`Pairs`] holds many of them in
+//! one buffer.
 //!
 //! ```
 //! use tidewater_codec::physical_key::{decode_row_key, row_key};

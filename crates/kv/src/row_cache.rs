@@ -5,9 +5,9 @@
 //! right by writers.
 //!
 //! # Why it is never stale
-//! * All writes to data keys go through the scheduler, under the latches of their keys. [`RowCache::begin`] is called
+//! * Writes to data keys go through the scheduler, under the latches of their keys. [`RowCache::begin`] is called
 //!   before the engine is written and [`Flight::finish`] after the write is visible and before anybody is told: entries
-//!   change at that moment.
+//!   change at that moment. Sorted runs take no latches, so they only have entries forgotten.
 //! * A reader takes a [`Ticket`] *before* its snapshot and offers what it found *after*. The offer is declined when any
 //!   write to the key's stripe was under way or has finished since: its snapshot may be older.
 //! * An entry is served only while no lock of a transaction lies on the key. Locks in memory (one-phase and async

@@ -160,6 +160,13 @@ pub(crate) fn never_fails(expr: &Expr) -> bool {
     }
 }
 
+/// Whether the values of a column that fall into one group cannot be told apart. Texts that are equal may still differ,
+/// as 'a' and 'A' do, and so do 0.0 and -0.0.
+pub(crate) fn groups_identical_values(column: &ColumnRef) -> bool {
+    use tidewater_types::TypeCode::{Date, DateTime, NewDecimal};
+    column.field_type.is_integer() || matches!(column.field_type.code, NewDecimal | Date | DateTime)
+}
+
 /// An integer constant.
 pub(crate) fn int_literal(value: i64) -> Expr {
     Expr::Literal { value: Datum::Int(value), field_type: FieldType::int().not_null() }

@@ -299,6 +299,7 @@ impl Session {
         read.scan_concurrency = self.vars.hot.scan_concurrency;
         let locks = Arc::new(LockList::default());
         read.dirty = self.own_rows(&plan.traits.stored_tables);
+        // Under autocommit a statement that writes does not lock while it reads, whatever its plan says.
         let writes = matches!(
             &*plan.root,
             PhysicalPlan::Insert(_) | PhysicalPlan::Update(_) | PhysicalPlan::Delete(_)

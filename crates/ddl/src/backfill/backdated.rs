@@ -155,8 +155,10 @@ impl Reader {
             if !writes.start(rows).await? {
                 return Ok(false);
             }
-            let is_full = is_small || writes.is_full();
-            if self.is_at_end || is_full || cancelled.load(Ordering::Relaxed) {
+            if cancelled.load(Ordering::Relaxed) {
+                return Err(DdlError::Cancelled);
+            }
+            if self.is_at_end || is_small || writes.is_full() {
                 break;
             }
         }

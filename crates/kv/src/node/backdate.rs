@@ -12,7 +12,7 @@ use tidewater_proto::kvrpcpb;
 use super::{Node, try_command, try_region};
 use crate::api::{self, KeyMode};
 use crate::commands::backdate::{Backdate, may_backdate};
-use crate::mvcc::{DataKey, write_data_key};
+use crate::mvcc::{DataKey, split_ts, write_data_key};
 use crate::region::{Region, RegionGuard, Written};
 use crate::{Cf, EngineError, WriteCost};
 
@@ -63,7 +63,8 @@ impl Node {
         let ingest = move || {
             let (values, records) = versions(&pairs, start_ts, commit_ts);
             drop(pairs);
-            let flight = rows.begin_forgetting(records.iter().map(|(key, _)| &key[..key.len() - TS_LEN]));
+            let flight =
+                rows.begin_forgetting(records.iter().flat_map(|(key, _)| split_ts(key)).map(|(key, _)| key));
             let mark = region.version.begin(commit_ts.0);
             let mut runs = [(Cf::Default, &values), (Cf::Write, &records)].into_iter();
             let ingested =
@@ -85,8 +86,6 @@ impl Node {
     }
 }
 
-const TS_LEN: usize = size_of::<u64>();
-
 /// What the families `default` and `write` get.
 fn versions(pairs: &Pairs, start_ts: StartTs, commit_ts: CommitTs) -> (Pairs, Pairs) {
     let (mut values, mut records) = (Pairs::default(), Pairs::default());
@@ -94,11 +93,12 @@ fn versions(pairs: &Pairs, start_ts: StartTs, commit_ts: CommitTs) -> (Pairs, Pa
     for (raw, value) in pairs.iter() {
         key.clear();
         write_data_key(raw, &mut key);
+        let key_len = key.len();
         let is_short = value.len() <= SHORT_VALUE_LEN_MAX;
         if !is_short {
             number::write_u64_desc(start_ts.into_inner(), &mut key);
             values.push(&key, value);
-            key.truncate(key.len() - TS_LEN);
+            key.truncate(key_len);
         }
         number::write_u64_desc(commit_ts.into_inner(), &mut key);
         record.clear();

@@ -9,12 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidewater_expr::{AggregateCall, AggregateFunction, ColumnRef, Expr};
 use tidewater_plan::JoinKind;
-use tidewater_types::{TypeCode, deeper};
+use tidewater_types::deeper;
 
 use super::{RuleContext, apply_below};
 use crate::PlanError;
 use crate::estimate::Estimator;
-use crate::expr_tools::{covered_by, substitute};
+use crate::expr_tools::{covered_by, groups_identical_values, substitute};
 use crate::logical::{Aggregation, Join, Logical};
 
 /// So many groups must be expected for each row of the other side.
@@ -91,19 +91,16 @@ fn key_of_other(join: &Join, is_right: bool, cx: &RuleContext<'_>) -> Option<BTr
         return None;
     }
     let exact: BTreeSet<u64> =
-        other.schema().iter().filter(|own| is_exact(own)).map(|own| own.unique_id).collect();
+        other.schema().iter().filter(|own| groups_identical_values(own)).map(|own| own.unique_id).collect();
     other.unique_keys().into_iter().find(|key| key.is_subset(&exact))
-}
-
-/// Whether values that are grouped together cannot be told apart, as 'a' and 'A' can.
-fn is_exact(column: &ColumnRef) -> bool {
-    column.field_type.is_integer()
-        || matches!(column.field_type.code, TypeCode::NewDecimal | TypeCode::Date | TypeCode::DateTime)
 }
 
 /// The keys on which a condition holds for all rows of a group or for none, by the columns that show them.
 fn stored_keys(agg: &Aggregation) -> BTreeMap<u64, Expr> {
-    let plain = agg.group_by.iter().filter(|(key, _)| matches!(key, Expr::Column(key) if is_exact(key)));
+    let plain = agg
+        .group_by
+        .iter()
+        .filter(|(key, _)| matches!(key, Expr::Column(key) if groups_identical_values(key)));
     plain.map(|(key, shown)| (shown.unique_id, key.clone())).collect()
 }
 

@@ -9,12 +9,11 @@ use std::collections::BTreeSet;
 
 use tidewater_expr::{AggregateCall, AggregateFunction as Function, AggregateMode, ColumnRef, Expr};
 use tidewater_plan::JoinKind;
-use tidewater_types::TypeCode;
 
 use super::{RuleContext, apply_below};
 use crate::PlanError;
 use crate::estimate::Estimator;
-use crate::expr_tools::{collect_columns, covered_by, never_fails};
+use crate::expr_tools::{collect_columns, covered_by, groups_identical_values, never_fails};
 use crate::logical::{Aggregation, Logical};
 
 /// For fewer rows a second operator costs more than it can save.
@@ -60,11 +59,6 @@ fn keys_of_side(agg: &Aggregation, is_left: bool, cx: &RuleContext<'_>) -> Optio
     }
     let mut keys = side.schema();
     keys.retain(|column| needed.contains(&column.unique_id));
-    // Texts that are equal may still differ, as 'a' and 'A' do, and so do 0.0 and -0.0.
-    let is_exact = |key: &ColumnRef| {
-        key.field_type.is_integer()
-            || matches!(key.field_type.code, TypeCode::NewDecimal | TypeCode::Date | TypeCode::DateTime)
-    };
     let pays = || {
         let estimator = Estimator::of_finished(&agg.child, cx.eval);
         let (rows, exprs) = (estimator.rows(side), Vec::from_iter(keys.iter().cloned().map(Expr::Column)));
@@ -74,7 +68,8 @@ fn keys_of_side(agg: &Aggregation, is_left: bool, cx: &RuleContext<'_>) -> Optio
             && groups * ROWS_PER_GROUP_MIN <= rows
             && estimator.rows(&agg.child) >= rows * KEPT_MIN
     };
-    (!keys.is_empty() && keys.iter().all(is_exact) && (cx.vars.groups_before_joins || pays())).then_some(keys)
+    (!keys.is_empty() && keys.iter().all(groups_identical_values) && (cx.vars.groups_before_joins || pays()))
+        .then_some(keys)
 }
 
 /// Whether the side with these columns can work out a part of an aggregate, in one column.

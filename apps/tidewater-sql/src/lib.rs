@@ -2,6 +2,7 @@
 
 mod first_start;
 mod settings;
+mod version;
 
 use std::sync::Arc;
 
@@ -20,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use first_start::FirstStart;
 pub use settings::Settings;
+pub use version::parse_server_version;
 
 /// What `@@version` answers: clients look for MySQL's version in front.
 const SERVER_VERSION: &str = concat!("8.0.11-Tidewater-v", env!("CARGO_PKG_VERSION"));
@@ -66,6 +68,10 @@ pub fn serve(
     stop: CancellationToken,
 ) -> BoxFuture<'static, anyhow::Result<()>> {
     Box::pin(async move {
+        let server_version = match settings.server_version.as_str() {
+            "" => SERVER_VERSION.to_owned(),
+            own => parse_server_version(own).map_err(anyhow::Error::msg)?,
+        };
         let metrics = install_metrics();
         let channels = ChannelOptions { security: settings.security.cluster(), ..ChannelOptions::default() };
         let endpoints: Vec<String> = settings.path.split(',').map(|each| each.trim().to_owned()).collect();
@@ -80,7 +86,7 @@ pub fn serve(
             clock,
             compute: Some(compute),
             seed,
-            server_version: SERVER_VERSION.to_owned(),
+            server_version,
             split_tables: if settings.split_table { TableSplit::Apart } else { TableSplit::Never },
             gc: true,
             protocol: Default::default(),

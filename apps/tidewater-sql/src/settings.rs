@@ -25,6 +25,8 @@ pub struct Settings {
     pub mysql_defaults: bool,
     /// The folder that statements may read files from and write them to; empty: any folder, `NULL`: none.
     pub secure_file_priv: String,
+    /// The version that clients are told, such as `8.4.0`; empty: Tidewater's own, which begins with 8.0.11.
+    pub server_version: String,
     /// Logs.
     pub log: LogSettings,
     /// Status and metrics over HTTP.
@@ -69,6 +71,7 @@ impl Default for Settings {
             split_table: true,
             mysql_defaults: false,
             secure_file_priv: String::new(),
+            server_version: String::new(),
             log: LogSettings::default(),
             status: Status::default(),
             security: SqlSecurity::default(),

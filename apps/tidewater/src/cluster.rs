@@ -8,7 +8,7 @@ use clap::Args;
 use futures::future::{BoxFuture, FutureExt};
 use tidewater_pd_server::Settings as PdSettings;
 use tidewater_rpc::Security;
-use tidewater_sql_server::Settings as SqlSettings;
+use tidewater_sql_server::{Settings as SqlSettings, parse_server_version};
 use tidewater_store_server::{Settings as StoreSettings, parse_label};
 use tokio::net::UdpSocket;
 use tokio::runtime::Handle;
@@ -64,6 +64,9 @@ pub struct Join {
     /// Serve MySQL clients, too, on this port of the same address; 0 takes a free one.
     #[arg(long)]
     sql_port: Option<u16>,
+    /// The version that these clients are told; see `tidewater serve --help`.
+    #[arg(long, value_name = "VERSION", value_parser = parse_server_version, requires = "sql_port")]
+    server_version: Option<String>,
     #[command(flatten)]
     tls: ClusterTls,
     /// What to log, such as `info` or `tidewater_kv=debug,info`.
@@ -87,6 +90,8 @@ pub struct SqlPlace {
     pub mysql_defaults: bool,
     /// `secure_file_priv`.
     pub secure_file_priv: String,
+    /// The version that clients are told, if not Tidewater's own.
+    pub server_version: Option<String>,
 }
 
 /// Runs `tidewater join` until Ctrl-C or SIGTERM.
@@ -116,6 +121,7 @@ pub fn run_join(options: Join) -> anyhow::Result<()> {
                 tls: None,
                 mysql_defaults: false,
                 secure_file_priv: String::new(),
+                server_version: options.server_version,
             };
             sql_settings(place, &options.pd, &security)
         });
@@ -205,6 +211,7 @@ fn sql_settings(place: SqlPlace, pd: &[String], security: &Security) -> SqlSetti
         max_server_connections: place.max_connections,
         mysql_defaults: place.mysql_defaults,
         secure_file_priv: place.secure_file_priv,
+        server_version: place.server_version.unwrap_or_default(),
         ..SqlSettings::default()
     };
     settings.status.status_port = place.status_port;

@@ -8,7 +8,7 @@ use tidewater::{Database, OpenError, OpenOptions};
 use tidewater_kv::NodeError;
 use tidewater_rpc::{Security, StatusPages, StatusServer, install_metrics};
 use tidewater_server::{Server, ServerOptions, TlsSettings, status_report};
-use tidewater_sql_server::FirstStart;
+use tidewater_sql_server::{FirstStart, parse_server_version};
 use tidewater_types::machine;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
@@ -54,6 +54,9 @@ pub struct Options {
     /// that is any folder, with NULL none.
     #[arg(long, value_name = "FOLDER", default_value = "", hide_default_value = true)]
     secure_file_priv: String,
+    /// The version that clients are told, such as `8.4.0`, for applications that refuse MySQL 8.0.11.
+    #[arg(long, value_name = "VERSION", value_parser = parse_server_version, env = "TIDEWATER_SERVER_VERSION")]
+    server_version: Option<String>,
     #[command(flatten)]
     cluster: ClusterOptions,
     /// What to log, such as `info` or `tidewater_kv=debug,info`.
@@ -78,6 +81,7 @@ async fn serve(options: Options, compute: Handle, stop: CancellationToken) -> an
             tls,
             mysql_defaults: options.mysql_defaults,
             secure_file_priv: options.secure_file_priv,
+            server_version: options.server_version,
         };
         return cluster::serve(options.cluster, &options.data, sql, compute, stop).await;
     }
@@ -90,7 +94,9 @@ async fn serve(options: Options, compute: Handle, stop: CancellationToken) -> an
     let cache_bytes =
         options.cache_size.map(|size| size.as_u64()).or(machine::memory_bytes().map(|all| all / 4));
     let cache_bytes = cache_bytes.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
-    let open = OpenOptions { path, compute: Some(compute), cache_bytes, ..OpenOptions::default() };
+    let server_version = options.server_version;
+    let open =
+        OpenOptions { path, compute: Some(compute), cache_bytes, server_version, ..OpenOptions::default() };
     let first_start = FirstStart::new(options.mysql_defaults)?;
     let database = match Database::open_or_make(open, first_start.database()).await {
         Ok(database) => database,

@@ -67,3 +67,16 @@ async fn a_library_without_the_old_plugin_is_asked_for_what_it_has() {
         assert!(read_packet(&mut socket).await.starts_with(b"\x01-----BEGIN PUBLIC KEY"), "{user}");
     }
 }
+
+#[tokio::test]
+async fn clients_are_told_the_version_that_the_operator_names() {
+    use mysql_async::prelude::Queryable;
+
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let server = ServerProcess::start_with(folder.path(), &["--server-version", "8.4.3-ours"]);
+    let mut conn = server.connect().await;
+    assert_eq!(conn.server_version(), (8, 4, 3));
+    let told: Option<(String, String)> =
+        conn.query_first("SELECT VERSION(), @@version").await.expect("a row");
+    assert_eq!(told, Some(("8.4.3-ours".to_owned(), "8.4.3-ours".to_owned())));
+}

@@ -63,6 +63,8 @@ pub struct OpenOptions {
     pub compute: Option<Handle>,
     /// Memory for blocks of the data files; `None` is 512 MiB.
     pub cache_bytes: Option<usize>,
+    /// What `@@version` answers; `None` is Tidewater's own, which begins with MySQL's 8.0.11.
+    pub server_version: Option<String>,
     /// Seed of everything random that is no secret; 0 takes one from the clock.
     pub seed: u64,
     /// Settings of the store.
@@ -168,13 +170,14 @@ impl Database {
         let seed = if options.seed == 0 { clock.now_micros().unsigned_abs() } else { options.seed };
         let current = Handle::try_current().ok().filter(|runtime| runtime.metrics().num_workers() > 1);
         let compute = options.compute.clone().or(current);
+        let server_version = options.server_version.clone().unwrap_or_else(|| SERVER_VERSION.to_owned());
         let KeyValueStore { client, pd, node } = KeyValueStore::open(OpenOptions { seed, ..options }).await?;
         let database_options = DatabaseOptions {
             txn: Arc::new(client.clone()),
             clock,
             compute,
             seed,
-            server_version: SERVER_VERSION.to_owned(),
+            server_version,
             split_tables: TableSplit::Never,
             gc: true,
             protocol: Default::default(),

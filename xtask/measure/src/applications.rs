@@ -69,7 +69,9 @@ fn check(name: &str, program: &Path) -> anyhow::Result<()> {
         std::fs::remove_dir_all(&work)?;
     }
     std::fs::create_dir_all(&work)?;
-    let (mut server, log) = (Server::tidewater(program)?, std::fs::File::create(&log_path)?);
+    // Django refuses older versions of MySQL.
+    let options: &[&str] = if name == "django" { &["--server-version", "8.4.0"] } else { &[] };
+    let (mut server, log) = (Server::tidewater_with(program, options)?, std::fs::File::create(&log_path)?);
     server.sql("", SETUP)?;
     for step in ["install", "work", "verify"] {
         if step == "verify" {

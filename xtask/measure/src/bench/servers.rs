@@ -30,11 +30,16 @@ pub struct Server {
 impl Server {
     /// Starts our program.
     pub fn tidewater(program: &Path) -> anyhow::Result<Self> {
+        Self::tidewater_with(program, &[])
+    }
+
+    /// The same with further options of `tidewater serve`.
+    pub fn tidewater_with(program: &Path, options: &[&str]) -> anyhow::Result<Self> {
         let folder = fresh_folder("tidewater")?;
         let (port, status_port) = (free_port()?, free_port()?);
         let mut start = Command::new(program);
         start.arg("serve").arg("--data").arg(folder.join("data")).args(["--host", "127.0.0.1"]);
-        start.args(["--port", &port.to_string(), "--status-port", &status_port.to_string()]);
+        start.args(["--port", &port.to_string(), "--status-port", &status_port.to_string()]).args(options);
         Self::start("tidewater", port, folder, start)
     }
 

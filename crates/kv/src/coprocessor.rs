@@ -24,6 +24,7 @@ mod columns;
 mod cuts;
 mod hot_range;
 mod index_entry;
+mod loose_scan;
 mod pipeline;
 mod scan;
 mod source;

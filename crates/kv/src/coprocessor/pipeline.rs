@@ -15,6 +15,7 @@ use tidewater_types::{FieldType, SqlMode, TimeZone};
 use super::CoprocessorError;
 use super::columns::ScanColumn;
 use super::index_entry::IndexDecoder;
+use super::loose_scan::LooseScan;
 use super::scan::{EntryDecoder, Scan, SharedSource};
 use crate::mvcc::Direction;
 
@@ -121,6 +122,8 @@ impl Layout {
         source: SharedSource,
     ) -> Result<Pipeline, CoprocessorError> {
         let mut skip = 1;
+        // Of an index: which of its columns each output is.
+        let mut positions = Vec::new();
         let (decoder, schema) = match &self.leaf {
             Leaf::Table(scan) => {
                 let columns = ScanColumn::parse_all(&scan.columns)?;
@@ -147,10 +150,11 @@ impl Layout {
                 let time_zone = ctx.eval.time_zone.clone();
                 let decoder = IndexDecoder::new(columns, &scan.primary_column_ids, &wanted, time_zone)
                     .counting_spaces(scan.counts_spaces);
+                positions = picked;
                 (EntryDecoder::Index(decoder), schema)
             }
         };
-        let scan: BoxedOperator = Box::new(Scan::new(ctx, source, decoder, schema));
+        let scan: BoxedOperator = Box::new(Scan::new(ctx, Arc::clone(&source), decoder, schema));
         let mut pipeline = Pipeline {
             root: scan,
             ctx: ctx.clone(),
@@ -162,7 +166,14 @@ impl Layout {
         };
         for (index, executor) in dag.executors.iter().enumerate() {
             if index >= skip {
-                pipeline.push(executor)?;
+                let step = pipeline.parse_step(executor)?;
+                if let (CopOp::Aggregation { group_by, aggregates, .. }, Leaf::Index(_)) = (&step, &self.leaf)
+                    && index == skip
+                    && let Some(loose) = LooseScan::below(group_by, aggregates, &positions)
+                {
+                    source.lock().scan_loosely(loose);
+                }
+                pipeline.push(step)?;
             }
             if dag.collect_execution_summaries {
                 pipeline.instrument(executor);
@@ -199,24 +210,20 @@ fn picked_columns(executor: &tipb::Executor) -> Result<Option<Vec<usize>>, Copro
 }
 
 impl Pipeline {
-    fn push(&mut self, executor: &tipb::Executor) -> Result<(), CoprocessorError> {
+    fn parse_step(&self, executor: &tipb::Executor) -> Result<CopOp, CoprocessorError> {
         let missing = || CoprocessorError::invalid(format!("{} without its description", kind(executor)));
         let tp = known_type(executor)
             .ok_or_else(|| CoprocessorError::invalid(format!("unsupported executor {}", kind(executor))))?;
         // A column must hold what the expression takes it for.
         let input = Input(self.root.schema().to_vec());
-        let step = match tp {
+        Ok(match tp {
             tipb::ExecType::TypeSelection => {
                 CopOp::Selection(input.exprs(&executor.selection.as_ref().ok_or_else(missing)?.conditions)?)
             }
             tipb::ExecType::TypeProjection => {
                 CopOp::Projection(input.exprs(&executor.projection.as_ref().ok_or_else(missing)?.exprs)?)
             }
-            tipb::ExecType::TypeLimit => {
-                let limit = executor.limit.as_ref().ok_or_else(missing)?.limit;
-                self.limit = Some(self.limit.map_or(limit, |other| other.min(limit)));
-                CopOp::Limit(limit)
-            }
+            tipb::ExecType::TypeLimit => CopOp::Limit(executor.limit.as_ref().ok_or_else(missing)?.limit),
             tipb::ExecType::TypeSample => {
                 let sample = executor.sample.as_ref().ok_or_else(missing)?;
                 let indices =
@@ -249,7 +256,13 @@ impl Pipeline {
                 }
             }
             _ => return Err(CoprocessorError::invalid(format!("unsupported executor {}", kind(executor)))),
-        };
+        })
+    }
+
+    fn push(&mut self, step: CopOp) -> Result<(), CoprocessorError> {
+        if let CopOp::Limit(limit) = step {
+            self.limit = Some(self.limit.map_or(limit, |other| other.min(limit)));
+        }
         self.is_streaming &=
             !matches!(step, CopOp::TopN { .. } | CopOp::Aggregation { .. } | CopOp::Sample { .. });
         self.root = build_step(&self.ctx.clone(), self.take_root(), step)?;

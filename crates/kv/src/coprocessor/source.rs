@@ -6,10 +6,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tidewater_codec::TimeStamp;
+use tidewater_codec::{Key, TimeStamp};
 use tidewater_proto::coprocessor::KeyRange;
 
 use super::hot_range::{self, INT_ROW_KEY_LEN};
+use super::loose_scan::{LooseScan, STEP_ROWS};
 use crate::Snapshot;
 use crate::error::CommandError;
 use crate::mvcc::{
@@ -30,6 +31,22 @@ pub(crate) struct ReadView {
     pub(crate) fill_cache: bool,
     /// The newest versions of hot keys, where the read may go by them.
     pub(crate) hot_rows: Option<Arc<RowCache>>,
+}
+
+impl ReadView {
+    fn scanner(&self, start: Vec<u8>, end: Vec<u8>, direction: Direction) -> Scanner {
+        let options = ScannerOptions {
+            start,
+            end,
+            direction,
+            read_ts: self.read_ts,
+            isolation: self.isolation,
+            passable: self.passable.clone(),
+            key_only: false,
+            fill_cache: self.fill_cache,
+        };
+        Scanner::new(&self.snapshot, options)
+    }
 }
 
 /// Rows of many ranges, in order (or backwards).
@@ -58,6 +75,10 @@ pub(super) struct RangeSource {
     stop_after: u64,
     /// Rows of each range so far, in the order of reading, if they are counted.
     range_counts: Option<Vec<i64>>,
+    /// Which entries of an index may be left out.
+    loose: Option<LooseScan>,
+    /// The end of the range being read.
+    range_end: Bytes,
 }
 
 impl RangeSource {
@@ -86,6 +107,8 @@ impl RangeSource {
             without_keys: false,
             stop_after: u64::MAX,
             range_counts: None,
+            loose: None,
+            range_end: Bytes::new(),
         }
     }
 
@@ -117,6 +140,11 @@ impl RangeSource {
     /// Rows of ranges come with an empty key from now on.
     pub(super) fn leave_keys_out(&mut self) {
         self.without_keys = true;
+    }
+
+    /// Leaves out entries that an aggregation does not need.
+    pub(super) fn scan_loosely(&mut self, loose: LooseScan) {
+        self.loose = (self.direction == Direction::Forward).then_some(loose);
     }
 
     /// Counts the rows of each range from now on.
@@ -168,7 +196,11 @@ impl RangeSource {
                     break;
                 }
             }
-            let read = self.read_range(rows - count, &mut take)?;
+            let step = if self.loose.is_some() { STEP_ROWS.min(rows - count) } else { rows - count };
+            let mut read = self.read_range(step, &mut take)?;
+            if self.in_range && count + read < rows {
+                read += self.pass_run(&mut take)?;
+            }
             if let Some(counted) = self.range_counts.as_mut().and_then(|counts| counts.last_mut()) {
                 *counted += read as i64;
             }
@@ -266,6 +298,7 @@ impl RangeSource {
             return false;
         };
         self.in_range = true;
+        self.range_end = range.end.clone();
         if let Some(counts) = &mut self.range_counts {
             counts.push(0);
         }
@@ -278,22 +311,38 @@ impl RangeSource {
         }
         // One pair of cursors serves all ranges that follow.
         let last = self.ranges.back().filter(|_| forward).unwrap_or(&range);
-        let options = ScannerOptions {
-            start: range.start.to_vec(),
-            end: last.end.to_vec(),
-            direction: self.direction,
-            read_ts: self.view.read_ts,
-            isolation: self.view.isolation,
-            passable: self.view.passable.clone(),
-            key_only: false,
-            fill_cache: self.view.fill_cache,
-        };
-        let mut scanner = Scanner::new(&self.view.snapshot, options);
+        let mut scanner = self.view.scanner(range.start.to_vec(), last.end.to_vec(), self.direction);
         if forward && !self.ranges.is_empty() {
             scanner.restart(&range.start, &range.end);
         }
         self.scanner = Some(scanner);
         true
+    }
+
+    /// In a long run of a loose scan: gives its last entry if that is needed, and goes on behind it.
+    fn pass_run<E: From<CommandError>>(
+        &mut self,
+        take: &mut impl FnMut(&[u8], &[u8]) -> Result<(), E>,
+    ) -> Result<usize, E> {
+        let (Some(loose), Some(scanner)) = (&mut self.loose, &mut self.scanner) else { return Ok(0) };
+        let Some(run) = loose.long_run(&self.last_key) else { return Ok(0) };
+        let mut end = Key::new(run).prefix_next().into_bytes();
+        if self.range_end.is_empty() || end[..] < self.range_end[..] {
+            scanner.restart(&end, &self.range_end);
+        } else {
+            (end, self.in_range) = (self.range_end.to_vec(), false);
+        }
+        if !loose.needs_ends {
+            return Ok(0);
+        }
+        let mut rest = self.view.scanner([&self.last_key[..], &[0]].concat(), end, Direction::Backward);
+        if rest.next()? == ScanStep::End {
+            return Ok(0);
+        }
+        let (key, value) = rest.key_and_value()?;
+        take(key, value)?;
+        key.clone_into(&mut self.last_key);
+        Ok(1)
     }
 
     fn read_range<E: From<CommandError>>(

@@ -6,7 +6,7 @@ use tidewater_catalog::{HandleKind, IndexInfo, TableInfo};
 use tidewater_codec::{Key, PhysicalTableId};
 use tidewater_executor::{BoxedOperator, ExecError};
 use tidewater_plan::{KeyRange, PhysicalPlan, PointAccess, TableSource, key_offsets};
-use tidewater_types::Datum;
+use tidewater_types::{Datum, FieldType};
 
 use crate::context::ReadContext;
 use crate::error::ReadError;
@@ -71,16 +71,20 @@ fn in_partitions(
 ) -> Result<KeyRanges, ExecError> {
     let width = keys.first().map_or(0, Vec::len).min(offsets.len());
     let offsets = &offsets[..width];
-    if table.partitions.is_none() || !table.is_assigned_by(offsets) {
-        let values: Vec<KeyRange> = keys.iter().cloned().map(KeyRange::point).collect();
+    // A table without a key of its own has numbers for one.
+    let last =
+        offsets.last().map_or_else(FieldType::int, |offset| table.info.columns[*offset].field_type.clone());
+    let values: Vec<KeyRange> = keys.iter().filter_map(|key| range_of(key, &last)).collect();
+    if table.partitions.is_none() || !table.is_assigned_by(offsets) || !values.iter().all(KeyRange::is_point)
+    {
         return Ok(sorted(ranges_in(&stored_in(table, ctx)?, &values)?));
     }
     let mut by_partition: BTreeMap<PhysicalTableId, Vec<KeyRange>> = BTreeMap::new();
-    for key in keys {
-        let known: Vec<(usize, Datum)> = offsets.iter().copied().zip(key.iter().cloned()).collect();
+    for key in values {
+        let known: Vec<(usize, Datum)> = offsets.iter().copied().zip(key.low.iter().cloned()).collect();
         let partition = table.physical_table_of(&known, &ctx.exec.eval).map_err(ExecError::leaf)?;
         if let Some(partition) = partition {
-            by_partition.entry(partition).or_default().push(KeyRange::point(key.clone()));
+            by_partition.entry(partition).or_default().push(key);
         }
     }
     let mut ranges = KeyRanges::new();
@@ -88,6 +92,33 @@ fn in_partitions(
         ranges.append(&mut ranges_in(&[partition], &values)?);
     }
     Ok(sorted(ranges))
+}
+
+/// What a key stands for. Its last value may be a double for an integer column, and from 2^53 on several integers equal
+/// one double.
+fn range_of(key: &[Datum], last: &FieldType) -> Option<KeyRange> {
+    let (Some((Datum::Double(value), before)), true) = (key.split_last(), last.is_integer()) else {
+        return Some(KeyRange::point(key.to_vec()));
+    };
+    let (least, most): (i128, i128) =
+        if last.is_unsigned() { (0, u64::MAX.into()) } else { (i64::MIN.into(), i64::MAX.into()) };
+    if value.fract() != 0.0 || !(least as f64..=most as f64).contains(value) {
+        return None;
+    }
+    // Half way to the next double, or one short of that where it rounds to the other.
+    let end = |next: f64| {
+        let (own, step) = (*value as i128, (next - value) as i128 / 2);
+        let end = own + step - if (own + step) as f64 == *value { 0 } else { step.signum() };
+        let end = end.clamp(least, most);
+        [before, &[if last.is_unsigned() { Datum::UInt(end as u64) } else { Datum::Int(end as i64) }]]
+            .concat()
+    };
+    Some(KeyRange {
+        low: end(value.next_down()),
+        low_inclusive: true,
+        high: end(value.next_up()),
+        high_inclusive: true,
+    })
 }
 
 fn offsets_of(index: &IndexInfo) -> Vec<usize> {

@@ -26,6 +26,8 @@ use crate::reader::{order, resolve, rows_wanted, stored_in, summaries};
 
 /// Handles of the first batch.
 const BATCH_ROWS_FIRST: usize = 512;
+/// An order is mostly asked for by a limit: a page of rows, of which a filter drops some.
+const BATCH_ROWS_FIRST_ORDERED: usize = 32;
 
 /// See the module documentation.
 pub struct IndexLookUpReader {
@@ -99,6 +101,9 @@ impl IndexLookUpReader {
         }
         let order = order(plan.index_scan.keep_order || plan.keep_order, plan.index_scan.desc);
         let index_plan = FetchPlan { dag: dag.encode(), ranges, order, rows_wanted: wanted };
+        // A limit of its own is filled at once.
+        let first_rows =
+            if plan.keep_order && wanted.is_none() { BATCH_ROWS_FIRST_ORDERED } else { BATCH_ROWS_FIRST };
         Ok(IndexLookUpReader {
             ctx: ctx.clone(),
             schema: plan.base.field_types(),
@@ -108,7 +113,7 @@ impl IndexLookUpReader {
             table_side: TableSide::new(ctx, plan)?,
             skip,
             take,
-            batch_rows: BATCH_ROWS_FIRST.min(ctx.lookup_batch_rows.max(1)),
+            batch_rows: first_rows.min(ctx.lookup_batch_rows.max(1)),
             batches_ahead: if plan.keep_order { 1 } else { ctx.lookup_concurrency.max(1) },
             pending: Vec::new(),
             index_done: false,

@@ -66,6 +66,8 @@ pub struct Builder<L> {
     pub stats: Option<NodeStats>,
     /// What the plan's working tables are, by their numbers.
     pub working_tables: BTreeMap<u64, WorkingRows>,
+    /// Within the inner side of an index join: the keys of its batch.
+    lookup_keys: Option<Arc<[Vec<Datum>]>>,
     workers: Workers,
     level: Level,
 }
@@ -108,7 +110,14 @@ impl Clone for Level {
 impl<L: Leaves> Builder<L> {
     /// A builder over these leaves.
     pub fn new(leaves: L, workers: Workers) -> Self {
-        Builder { leaves, stats: None, working_tables: BTreeMap::new(), workers, level: Level::default() }
+        Builder {
+            leaves,
+            stats: None,
+            working_tables: BTreeMap::new(),
+            lookup_keys: None,
+            workers,
+            level: Level::default(),
+        }
     }
 
     /// The operators of a plan.
@@ -132,7 +141,11 @@ impl<L: Leaves> Builder<L> {
     }
 
     fn node(&self, plan: &PhysicalPlan) -> Result<BoxedOperator, ExecError> {
-        if let Some(reader) = self.leaves.reader(plan)? {
+        let reader = match self.lookup_keys.as_ref().filter(|_| plan.is_looked_up()) {
+            Some(keys) => self.leaves.lookup(plan, keys)?,
+            None => self.leaves.reader(plan)?,
+        };
+        if let Some(reader) = reader {
             return Ok(reader);
         }
         let measured = self
@@ -362,38 +375,11 @@ impl<L: Leaves> Builder<L> {
                 other_conditions: node.other_conditions.clone(),
             },
         };
-        let (builder, inner) = (self.clone(), Arc::clone(&node.inner));
+        let (builder, inner) = (self.alone(), Arc::clone(&node.inner));
         let factory = Box::new(move |ctx: &ExecContext, keys: Vec<Vec<Datum>>| {
-            builder.with_exec(ctx).lookup_side(&inner, &keys)
+            Self { lookup_keys: Some(keys.into()), ..builder.with_exec(ctx) }.build(&inner)
         });
         Ok(Box::new(IndexJoin::new(self.ctx(), outer, factory, spec).keeping_order(sort_keys(&node.order))))
-    }
-
-    /// The inner side of an index join: a reader restricted to the batch's keys, perhaps under selections,
-    /// projections, an aggregation and a union scan.
-    fn lookup_side(&self, plan: &PhysicalPlan, keys: &[Vec<Datum>]) -> Result<BoxedOperator, ExecError> {
-        if let Some(reader) = self.leaves.lookup(plan, keys)? {
-            return Ok(reader);
-        }
-        let ctx = self.ctx();
-        Ok(match plan {
-            PhysicalPlan::Selection(node) => {
-                Box::new(Selection::new(ctx, self.lookup_side(&node.child, keys)?, node.conditions.clone()))
-            }
-            PhysicalPlan::Projection(node) => {
-                Box::new(Projection::new(ctx, self.lookup_side(&node.child, keys)?, node.exprs.clone()))
-            }
-            PhysicalPlan::UnionScan(node) => {
-                self.leaves.union_scan(node, self.lookup_side(&node.child, keys)?)
-            }
-            PhysicalPlan::HashAgg(node) => Box::new(HashAggregate::new(
-                ctx,
-                self.lookup_side(&node.child, keys)?,
-                node.group_by.clone(),
-                node.aggregates.clone(),
-            )?),
-            other => self.build(other)?,
-        })
     }
 }
 

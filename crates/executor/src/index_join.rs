@@ -26,6 +26,8 @@ pub type LookupFactory =
 /// Rows of the first and of a full batch.
 const BATCH_ROWS_INITIAL: usize = 256;
 const BATCH_ROWS_MAX: usize = 16 * 1024;
+/// An order is kept only under a limit.
+const BATCH_ROWS_INITIAL_ORDERED: usize = 32;
 
 /// An index join's parameters.
 #[derive(Clone, Debug)]
@@ -49,6 +51,8 @@ pub struct IndexJoin {
     batch_rows: usize,
     order: Vec<SortKey>,
     current: Option<BoxedOperator>,
+    /// What the last batch has left of an outer chunk.
+    rest: Option<Chunk>,
     outer_done: bool,
 }
 
@@ -75,6 +79,7 @@ impl IndexJoin {
             batch_rows: BATCH_ROWS_INITIAL,
             order: Vec::new(),
             current: None,
+            rest: None,
             outer_done: false,
         }
     }
@@ -82,7 +87,8 @@ impl IndexJoin {
     /// Gives its rows in the order that the outer rows have, told over the join's columns. Each batch is sorted, since
     /// a hash join gives unmatched and spilled rows last.
     pub fn keeping_order(self, order: Vec<SortKey>) -> IndexJoin {
-        IndexJoin { order, ..self }
+        let batch_rows = if order.is_empty() { self.batch_rows } else { BATCH_ROWS_INITIAL_ORDERED };
+        IndexJoin { order, batch_rows, ..self }
     }
 
     /// The next batch of outer rows.
@@ -91,8 +97,14 @@ impl IndexJoin {
         let mut rows = 0;
         while rows < self.batch_rows && !self.outer_done {
             self.ctx.kill.check()?;
-            match self.outer.next().await? {
-                Some(chunk) => {
+            let next = if self.rest.is_some() { self.rest.take() } else { self.outer.next().await? };
+            match next {
+                Some(mut chunk) => {
+                    let room = self.batch_rows - rows;
+                    if !self.order.is_empty() && chunk.num_rows() > room {
+                        self.rest = Some(chunk.slice(room, chunk.num_rows() - room));
+                        chunk = chunk.slice(0, room);
+                    }
                     rows += chunk.num_rows();
                     chunks.push(chunk);
                 }

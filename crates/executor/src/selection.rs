@@ -1,8 +1,9 @@
 //! Selection: keeps the rows for which all conditions are true.
 
+use arrow::array::BooleanArray;
 use async_trait::async_trait;
 use tidewater_chunk::Chunk;
-use tidewater_expr::{Expr, filter_mask};
+use tidewater_expr::{Expr, ExprError, filter_mask};
 use tidewater_types::FieldType;
 
 use crate::context::ExecContext;
@@ -15,12 +16,23 @@ pub struct Selection {
     ctx: ExecContext,
     child: BoxedOperator,
     conditions: Vec<Expr>,
+    /// The conditions set user variables, which the next row may read.
+    by_row: bool,
 }
 
 impl Selection {
     /// Rows of `child` for which every condition is true (NULL is not).
     pub fn new(ctx: &ExecContext, child: BoxedOperator, conditions: Vec<Expr>) -> Selection {
-        Selection { ctx: ctx.clone(), child, conditions }
+        let by_row = conditions.iter().any(Expr::sets_variable);
+        Selection { ctx: ctx.clone(), child, conditions, by_row }
+    }
+
+    fn mask(&self, chunk: &Chunk) -> Result<BooleanArray, ExprError> {
+        let mask = |rows: &Chunk| filter_mask(&self.conditions, &self.ctx.eval, rows);
+        if !self.by_row {
+            return mask(chunk);
+        }
+        (0..chunk.num_rows()).map(|row| Ok(Some(mask(&chunk.slice(row, 1))?.value(0)))).collect()
     }
 }
 
@@ -39,8 +51,7 @@ impl Operator for Selection {
             self.ctx.kill.check()?;
             let mut kept = Vec::new();
             in_pieces(chunk, |piece| {
-                let mask = filter_mask(&self.conditions, &self.ctx.eval, &piece)?;
-                kept.push(piece.filter(&mask));
+                kept.push(piece.filter(&self.mask(&piece)?));
                 Ok(())
             })?;
             kept.retain(|piece| piece.num_rows() > 0);

@@ -29,6 +29,7 @@ mod password;
 mod plan_text;
 mod random;
 mod random_data;
+mod refine;
 mod regexp;
 mod rewrite;
 mod services;

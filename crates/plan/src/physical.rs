@@ -146,6 +146,17 @@ impl PhysicalPlan {
         self.base().rows
     }
 
+    /// Whether it is a reader whose ranges are the keys of the [`IndexJoin`] around it.
+    pub fn is_looked_up(&self) -> bool {
+        let ranges = match self {
+            Self::TableReader(node) => &node.scan.ranges,
+            Self::IndexReader(node) => &node.scan.ranges,
+            Self::IndexLookUp(node) => &node.index_scan.ranges,
+            _ => return false,
+        };
+        matches!(ranges, crate::Ranges::Lookup { .. })
+    }
+
     /// The nodes below, left to right.
     pub fn children(&self) -> Vec<&Arc<PhysicalPlan>> {
         match self {

@@ -7,6 +7,7 @@
 mod condition;
 mod derive;
 mod interval;
+mod members;
 mod shape;
 
 use std::borrow::Cow;
@@ -18,6 +19,7 @@ use tidewater_types::FieldType;
 
 use crate::PlanError;
 
+pub use condition::integer_below_cast;
 pub use derive::{Derived, derive};
 pub use shape::{Shape, is_open_like, shape};
 

@@ -11,6 +11,7 @@
 mod access;
 mod aggregate;
 mod common_table;
+mod comparison;
 mod constant_rows;
 mod dml;
 mod expr;
@@ -28,6 +29,7 @@ mod partition;
 mod query;
 mod recursion;
 mod rollup;
+mod row_query;
 mod scope;
 mod select;
 mod sequence;
@@ -35,6 +37,7 @@ mod set_operation;
 mod stored_function;
 mod subquery;
 mod updatable_view;
+mod variables;
 mod window;
 
 use std::collections::BTreeMap;
@@ -50,6 +53,7 @@ use crate::{AccessedTable, PlanContext, PlanError};
 
 use common_table::CommonTable;
 
+pub(crate) use comparison::is_whole;
 pub(crate) use dml::{BoundDml, BoundSource, DmlKind, WriteTarget};
 pub(crate) use literal::type_of_datum;
 pub(crate) use outer_aggregate::{BlockAggregates, OuterBlock};
@@ -85,6 +89,9 @@ pub(crate) struct Binder<'a> {
     has_search_index: bool,
     /// Whether the plan may be used again.
     pub(crate) cacheable: bool,
+    /// Parameters that were taken for integers.
+    pub(crate) whole_parameters: Vec<usize>,
+    pub(crate) variables: variables::Variables,
     /// For TRACE PLAN.
     pub(crate) trace: Option<Vec<crate::TraceStep>>,
     depth: usize,
@@ -151,6 +158,8 @@ impl<'a> Binder<'a> {
             columns: Default::default(),
             has_search_index: false,
             cacheable: true,
+            whole_parameters: Vec::new(),
+            variables: Default::default(),
             trace: None,
             depth: 0,
             steps: 0,

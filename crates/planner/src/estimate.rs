@@ -58,6 +58,11 @@ impl<'a> Estimator<'a> {
         estimator
     }
 
+    /// Takes a node of a finished plan to give so many rows, before anything above it is estimated.
+    pub(crate) fn assume_rows(&self, plan: &Logical, rows: f64) {
+        self.rows.iter().for_each(|known| _ = known.borrow_mut().insert(std::ptr::from_ref(plan), rows));
+    }
+
     /// Notes the distinct values of all columns below.
     pub(crate) fn note_columns(&mut self, plan: &Logical) {
         for child in plan.children() {

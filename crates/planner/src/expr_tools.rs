@@ -80,6 +80,13 @@ pub(crate) fn is_deferred(expr: &Expr) -> bool {
     deferred
 }
 
+/// Whether the value depends on a parameter.
+pub(crate) fn has_parameter(expr: &Expr) -> bool {
+    let mut found = false;
+    visit(expr, &mut |expr| found |= matches!(expr, Expr::Parameter { .. }));
+    found
+}
+
 /// Replaces columns by expressions.
 pub(crate) fn substitute(expr: &mut Expr, by: &BTreeMap<u64, Expr>) {
     rewrite(expr, &mut |expr| {

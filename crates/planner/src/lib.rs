@@ -92,6 +92,8 @@ pub struct Plan {
     /// Whether the plan stays right for other parameter values (of the same types) and later transactions with the same
     /// schema version.
     pub cacheable: bool,
+    /// Parameters of other types that it takes for integers: see [`Plan::takes`].
+    pub whole_parameters: Vec<usize>,
     /// What is read and written, for privileges and caches: (database, table), without duplicates, views included.
     pub tables: Vec<AccessedTable>,
     /// The columns that the statement reads or assigns, each with its table.
@@ -148,4 +150,11 @@ pub struct OutputColumn {
     pub db: Arc<str>,
     /// The type, with the column's flags.
     pub field_type: FieldType,
+}
+
+impl Plan {
+    /// Whether a [`cacheable`](Self::cacheable) plan is right for these values of its parameters.
+    pub fn takes(&self, parameters: &[tidewater_types::Datum]) -> bool {
+        self.whole_parameters.iter().all(|index| parameters.get(*index).is_some_and(binder::is_whole))
+    }
 }

@@ -20,11 +20,13 @@ mod join;
 mod limit;
 mod memo;
 mod multi_valued;
+mod nested_lookup;
 mod partitions;
 mod paths;
 mod reader;
 mod spatial;
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -39,7 +41,7 @@ use crate::expr_tools::visit;
 use crate::logical::{self, Expand, Logical, Recursion};
 use crate::{PlannerVars, PushdownTarget};
 
-pub(crate) use index_join::{Lookup, table_of};
+pub(crate) use index_join::{Lookup, compared_as, looked_up_column, table_of};
 use memo::Memo;
 use reader::{Node, Task};
 
@@ -103,6 +105,12 @@ pub(crate) struct Optimizer<'a> {
     memo: Option<Memo>,
     /// What was said of hints: a node may be searched several times.
     warned: BTreeSet<&'static str>,
+    /// A table could be read by a better path if the values of parameters were known.
+    pub(crate) wants_values: Cell<bool>,
+    /// While the inner side of an index join is searched.
+    looked_up: Option<nested_lookup::LookedUp>,
+    /// Of such inner sides.
+    searches_left: usize,
 }
 
 impl<'a> Optimizer<'a> {
@@ -119,20 +127,23 @@ impl<'a> Optimizer<'a> {
                     | Logical::Aggregation(_)
             );
         });
-        Optimizer {
-            eval,
-            vars,
-            estimator,
-            next_id,
-            memo: asks_twice.then(Memo::default),
-            warned: BTreeSet::new(),
-        }
+        Optimizer { next_id, memo: asks_twice.then(Memo::default), ..Optimizer::of_tables(estimator, vars) }
     }
 
     /// For what [`Optimizer::table_cost`] and [`Optimizer::lookups`] tell of single tables, before the plan is
     /// finished.
     pub(crate) fn of_tables(estimator: Estimator<'a>, vars: &'a PlannerVars) -> Self {
-        Optimizer { eval: estimator.eval(), vars, estimator, next_id: 0, memo: None, warned: BTreeSet::new() }
+        Optimizer {
+            eval: estimator.eval(),
+            vars,
+            estimator,
+            next_id: 0,
+            memo: None,
+            warned: BTreeSet::new(),
+            wants_values: Cell::new(false),
+            looked_up: None,
+            searches_left: nested_lookup::SEARCHES_MAX,
+        }
     }
 
     /// What it costs to bring the rows of a table, or of its groups, to the SQL node in an order.
@@ -192,6 +203,9 @@ impl<'a> Optimizer<'a> {
     }
 
     fn search(&mut self, plan: &Logical, order: &Order) -> Result<Task, PlanError> {
+        if let Some(looked_up) = self.looked_up.as_ref().filter(|own| std::ptr::eq(own.table, plan)) {
+            return self.enforce(looked_up.reader.clone(), order);
+        }
         match plan {
             Logical::DataSource(source) if source.is_sample => {
                 let task = self.sample(source)?;

@@ -34,7 +34,22 @@ pub fn trace(statement: &ast::Statement, cx: &PlanContext<'_>) -> Result<Vec<Tra
     Ok(binder.trace.into_iter().flatten().chain([TraceStep { name: "search", text }]).collect())
 }
 
+/// Conditions take the values that variables have now. Where the statement turns out to change variables, it is planned
+/// again without.
 fn plan_with(binder: &mut Binder<'_>, statement: &ast::Statement) -> Result<Plan, PlanError> {
+    let (cx, warned) = (binder.cx, binder.cx.eval.warnings.count());
+    let plan = plan_statement(binder, statement);
+    if !binder.variables.are_stale() {
+        return plan;
+    }
+    cx.eval.warnings.rewind(warned);
+    let (trace, variables) = (binder.trace.as_ref().map(|_| Vec::new()), binder.variables.for_next_try());
+    *binder = Binder::new(cx);
+    (binder.trace, binder.variables) = (trace, variables);
+    plan_statement(binder, statement)
+}
+
+fn plan_statement(binder: &mut Binder<'_>, statement: &ast::Statement) -> Result<Plan, PlanError> {
     let cx = binder.cx;
     match &*crate::query_blocks::place_hints(statement) {
         ast::Statement::Query(query) => {
@@ -77,6 +92,7 @@ fn finish(binder: &mut Binder<'_>, mut root: Arc<PhysicalPlan>, output: Vec<crat
         root,
         output,
         cacheable: binder.cacheable,
+        whole_parameters: std::mem::take(&mut binder.whole_parameters),
         tables: std::mem::take(&mut binder.tables),
         columns: std::mem::take(&mut binder.columns).into_iter().collect(),
     }
@@ -116,6 +132,7 @@ fn search(
     let mut optimizer = Optimizer::new(&plan, cx.eval, &cx.vars, rules.next_id);
     let root = optimizer.optimize(&plan)?;
     binder.set_next_column_id(optimizer.next_id);
+    binder.cacheable &= !optimizer.wants_values.get();
     Ok(root)
 }
 

@@ -128,13 +128,13 @@ impl Session {
         };
         let versions = (schema.version(), self.db.stats().version());
         let own = self.plan_cache.entries.as_ref().and_then(|(_, entries)| entries.get(&key));
-        let miss = match self.reuse(own, versions, &schema) {
+        let miss = match self.reuse(own, versions, &schema, context) {
             Ok(found) => return Ok(self.count(found)),
             Err(miss) => miss,
         };
         let shared_key = self.shared_key(&key, statement, &schema);
         let shared = shared_key.as_ref().and_then(|key| self.db.shared_plans.entries.get(key));
-        if let (Ok(found), Some(entry)) = (self.reuse(shared.as_ref(), versions, &schema), shared) {
+        if let (Ok(found), Some(entry)) = (self.reuse(shared.as_ref(), versions, &schema, context), shared) {
             self.plan_cache.insert(self.vars.hot.plan_cache_size, key, entry);
             return Ok(self.count(found));
         }
@@ -169,12 +169,14 @@ impl Session {
         entry: Option<&Entry>,
         versions: (i64, u64),
         schema: &Arc<InfoSchema>,
+        context: &Statement,
     ) -> Result<Option<Planned>, &'static str> {
         let entry = entry.ok_or("no plan was kept for these types of values and these settings")?;
         match &entry.plan {
             _ if entry.versions.0 != versions.0 => Err("the schema has changed"),
             _ if entry.versions.1 != versions.1 => Err("statistics have changed"),
             None => Ok(None),
+            Some(CachedPlan { plan, .. }) if !plan.takes(&context.eval.params) => Ok(None),
             Some(CachedPlan { plan, written, .. }) if *written != self.written(plan) => {
                 Err("the transaction has written to other tables")
             }

@@ -26,6 +26,8 @@ mod kill;
 mod load_data;
 #[path = "session/long_statements.rs"]
 mod long_statements;
+#[path = "session/lookups.rs"]
+mod lookups;
 #[path = "session/named_locks.rs"]
 mod named_locks;
 #[path = "session/nodes.rs"]

@@ -6,6 +6,7 @@ use arrow::array::{Array, BooleanArray};
 use arrow::buffer::{BooleanBuffer, NullBuffer};
 use tidewater_types::{Collation, Datum, Decimal, EvalType, FieldType, JsonRef, TypeCode};
 
+use super::refine::refined;
 use crate::cast::cast_datum;
 use crate::context::EvalContext;
 use crate::error::ExprError;
@@ -102,8 +103,11 @@ fn infer(i: &mut Inference<'_>, op: Op) -> Result<FieldType, ExprError> {
     if [0, 1].into_iter().any(|index| is_number(i.arg(index))) {
         i.hex_as_numbers();
     }
-    refine_int_constant(i, 0, 1, op);
-    refine_int_constant(i, 1, 0, op.flip());
+    for (other, op, constant) in [(0, op, 1), (1, op.flip(), 0)] {
+        if let Some(refined) = refined(&i.args[other], op, &i.args[constant]) {
+            i.args[constant] = refined;
+        }
+    }
     widen_year(i, 0, 1);
     widen_year(i, 1, 0);
     let eval_type = compare_type(&i.args[0], &i.args[1]);
@@ -150,45 +154,6 @@ pub(crate) fn cast_for_comparison(arg: Expr, eval_type: EvalType, ctx: &EvalCont
         }
     }
     cast
-}
-
-/// `int_column < 1.5` is `int_column < 2`: keeps the comparison in integers, and usable for index ranges.
-fn refine_int_constant(i: &mut Inference<'_>, column: usize, constant: usize, op: Op) {
-    let is_int = i.arg(column).is_integer() && !i.args[column].is_constant();
-    let Expr::Literal { value, field_type } = &i.args[constant] else { return };
-    if !is_int || !matches!(field_type.eval_type(), EvalType::Decimal | EvalType::Real | EvalType::String) {
-        return;
-    }
-    let exact = match value {
-        Datum::Decimal(d) => Some(*d),
-        Datum::Double(d) => Decimal::from_f64(*d),
-        Datum::Bytes(text) => {
-            let read = tidewater_types::number::parse_decimal(text);
-            if read.truncated || read.overflow { None } else { Some(read.value) }
-        }
-        _ => None,
-    };
-    let Some(exact) = exact else { return };
-    let whole = match op {
-        _ if exact == exact.truncate(0) => exact,
-        Op::Lt | Op::Ge => match exact.ceil() {
-            Ok(v) => v,
-            Err(_) => return,
-        },
-        Op::Gt | Op::Le => match exact.floor() {
-            Ok(v) => v,
-            Err(_) => return,
-        },
-        Op::Eq | Op::Ne | Op::NullEq => return,
-    };
-    let literal = if i.arg(column).is_unsigned() && !whole.is_negative() {
-        whole.to_u64().map(|v| (Datum::UInt(v), FieldType::uint()))
-    } else {
-        whole.to_i64().map(|v| (Datum::Int(v), FieldType::int()))
-    };
-    if let Some((value, field_type)) = literal {
-        i.args[constant] = Expr::Literal { value, field_type: field_type.not_null() };
-    }
 }
 
 fn compare(call: &CallContext<'_>, args: &[Value], op: Op) -> Result<Value, ExprError> {

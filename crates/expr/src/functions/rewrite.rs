@@ -3,6 +3,7 @@
 use tidewater_types::FieldType;
 
 use super::in_list::common_compare_type;
+use super::refine::refined_list;
 use crate::context::EvalContext;
 use crate::error::ExprError;
 use crate::expr::Expr;
@@ -11,6 +12,11 @@ use crate::infer::build_function;
 /// The call as other calls, if it is one of these.
 pub(crate) fn rewrite(name: &str, args: &[Expr], ctx: &EvalContext) -> Result<Option<Expr>, ExprError> {
     let rows = args.iter().any(|arg| row(arg).is_some());
+    if name == "in"
+        && let Some(refined) = refined_list(args)
+    {
+        return build_function("in", refined, ctx).map(Some);
+    }
     Ok(match name {
         "between" | "not_between" => {
             let [value, low, high] = args else {

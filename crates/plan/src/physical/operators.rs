@@ -196,8 +196,8 @@ pub struct HashJoin {
 
 /// Joins by looking batches of outer rows' keys up in the inner table.
 ///
-/// `inner` is a [`TableReader`](super::TableReader), [`IndexReader`](super::IndexReader) or
-/// [`IndexLookUp`](super::IndexLookUp), perhaps under a Selection or Projection, whose scan has
+/// `inner` runs for each batch. Not counting the inner sides of other index joins, it has one
+/// [`TableReader`](super::TableReader), [`IndexReader`](super::IndexReader) or [`IndexLookUp`](super::IndexLookUp) with
 /// [`Ranges::Lookup`](crate::Ranges::Lookup): for each distinct outer key the range is the key (of `lookup_keys`, cast
 /// to the index columns' types) as a prefix of the index's columns.
 #[derive(Clone, Debug)]

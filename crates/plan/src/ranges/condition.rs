@@ -1,7 +1,7 @@
 //! What one condition says about one column: a set of values.
 
 use tidewater_expr::{EvalContext, Expr, FunctionCall};
-use tidewater_types::{Collation, Datum, EvalType, FieldType, TypeCode};
+use tidewater_types::{Collation, Datum, Decimal, EvalType, FieldType, TypeCode};
 
 use super::RangeColumn;
 use super::interval::{Bound, Interval, Set, intersect_all, union};
@@ -28,6 +28,11 @@ pub(crate) fn restrict(condition: &Expr, column: &RangeColumn, ctx: &EvalContext
         // A constant condition, a bare column: left to the filter.
         return None;
     };
+    if column.field_type.code == TypeCode::Enum
+        && let Some(members) = super::members::restrict(condition, column, ctx)
+    {
+        return Some(members);
+    }
     match call.function.name {
         "and" => {
             let (mut sets, mut exact) = (Vec::new(), true);
@@ -56,7 +61,17 @@ pub(crate) fn restrict(condition: &Expr, column: &RangeColumn, ctx: &EvalContext
             }
             _ => None,
         },
-        "in" if is_column(&call.args[0], column) && comparable(call, column) => {
+        "eq" | "in" if goes_by_bytes(call, column) => {
+            let (operand, values) = call.args.split_first()?;
+            let values = match values {
+                _ if is_column(operand, column) => values,
+                [other] if is_column(other, column) => std::slice::from_ref(operand),
+                _ => return None,
+            };
+            let sets = values.iter().map(|value| same_bytes(constant(value, ctx)?, call.collation, column));
+            Some(Restriction { set: union(sets.collect::<Option<Vec<_>>>()?.concat()), exact: false })
+        }
+        "in" if is_operand(&call.args[0], column) && comparable(call, column) => {
             let (mut intervals, mut exact) = (Vec::with_capacity(call.args.len() - 1), true);
             for arg in &call.args[1..] {
                 let next = compare("eq", &constant(arg, ctx)?, column)?;
@@ -70,9 +85,9 @@ pub(crate) fn restrict(condition: &Expr, column: &RangeColumn, ctx: &EvalContext
             let [left, right] = call.args.as_slice() else {
                 return None;
             };
-            if is_column(left, column) {
+            if is_operand(left, column) {
                 compare(name, &constant(right, ctx)?, column)
-            } else if is_column(right, column) {
+            } else if is_operand(right, column) {
                 compare(flip(name), &constant(left, ctx)?, column)
             } else {
                 None
@@ -100,8 +115,57 @@ pub(crate) fn comparable(call: &FunctionCall, column: &RangeColumn) -> bool {
         || (column.field_type.collation == Collation::Binary && call.collation.is_binary_comparable())
 }
 
+/// Whether a column whose index has weights is compared by its bytes, as in `name = BINARY 'x'`. Texts with the same
+/// bytes have the same weights, so the index finds them, among others.
+fn goes_by_bytes(call: &FunctionCall, column: &RangeColumn) -> bool {
+    column.field_type.is_text() && call.collation.is_bin() && !comparable(call, column)
+}
+
+/// Where the texts lie that equal a value by a binary collation.
+fn same_bytes(value: Datum, by: Collation, column: &RangeColumn) -> Option<Set> {
+    match value {
+        // The index tells apart what the comparison does not: spaces at the end.
+        Datum::Bytes(text) if by.pad_space() && !column.field_type.collation.pad_space() => {
+            beginning_with(by.significant(&text).to_vec(), column)
+        }
+        value => Some(compare("eq", &value, column)?.set),
+    }
+}
+
+/// Where the texts with one beginning lie.
+fn beginning_with(prefix: Vec<u8>, column: &RangeColumn) -> Option<Set> {
+    let (Datum::Bytes(prefix), _) = cut_to_prefix(Datum::Bytes(prefix), column) else { return None };
+    let (low, high) = column.field_type.collation.bounds_of_prefix(&prefix);
+    Some(vec![Interval {
+        low: Some(Bound::new(Datum::Bytes(low), &column.field_type, true)?),
+        high: high.and_then(|high| Bound::new(Datum::Bytes(high), &column.field_type, false)),
+    }])
+}
+
 pub(crate) fn is_column(expr: &Expr, column: &RangeColumn) -> bool {
     matches!(expr, Expr::Column(found) if found.unique_id == column.unique_id)
+}
+
+/// The column, or an integer column as the number that it is to another type: `id = 'undefined'`, `id > 2.5 * ?`.
+pub(crate) fn is_operand(expr: &Expr, column: &RangeColumn) -> bool {
+    is_column(integer_below_cast(expr).unwrap_or(expr), column)
+}
+
+/// The integer that an expression casts to a double, or to a decimal with room for all its values.
+pub fn integer_below_cast(expr: &Expr) -> Option<&Expr> {
+    let call = expr.as_call("cast")?;
+    let (integer, to) =
+        (call.args.first().filter(|arg| arg.field_type_ref().is_integer())?, &call.field_type);
+    let digits = match integer.field_type_ref() {
+        from if from.code == TypeCode::LongLong => 19 + i32::from(from.is_unsigned()),
+        _ => 10,
+    };
+    let has_room = match to.code {
+        TypeCode::Double => to.decimals == FieldType::double().decimals,
+        TypeCode::NewDecimal => to.length - to.decimals.max(0) >= digits,
+        _ => false,
+    };
+    has_room.then_some(integer)
 }
 
 fn constant(expr: &Expr, ctx: &EvalContext) -> Option<Datum> {
@@ -119,6 +183,15 @@ enum Place {
     Above(Datum),
     BelowAll,
     AboveAll,
+}
+
+impl Place {
+    fn above_if(self, has_fraction: bool) -> Self {
+        match self {
+            Self::Exact(below) if has_fraction => Self::Above(below),
+            place => place,
+        }
+    }
 }
 
 fn compare(name: &str, value: &Datum, column: &RangeColumn) -> Option<Restriction> {
@@ -186,10 +259,22 @@ fn cut_to_prefix(value: Datum, column: &RangeColumn) -> (Datum, bool) {
     (Datum::Bytes(bytes[..end].to_vec()), true)
 }
 
-/// Finds a constant's place in the column's type. Both are of one evaluation type: the comparison's casts saw to it.
+/// Finds a constant's place in the column's type. The comparison's casts have left few pairs of types.
 fn place(value: &Datum, to: &FieldType) -> Option<Place> {
     match (to.eval_type(), value) {
         (EvalType::Int, Datum::Int(_) | Datum::UInt(_)) => Some(place_int(value, to)),
+        // Further out several integers are one double.
+        (EvalType::Int, Datum::Double(value)) if value.abs() < (1_u64 << f64::MANTISSA_DIGITS) as f64 => {
+            Some(place_int(&Datum::Int(value.floor() as i64), to).above_if(value.fract() != 0.0))
+        }
+        (EvalType::Int, Datum::Decimal(value)) => {
+            let floor = value.floor().ok()?;
+            Some(match floor.to_i64().map(Datum::Int).or_else(|| floor.to_u64().map(Datum::UInt)) {
+                Some(whole) => place_int(&whole, to).above_if(floor != *value),
+                None if value.is_negative() => Place::BelowAll,
+                None => Place::AboveAll,
+            })
+        }
         (EvalType::Real, Datum::Double(value)) if to.code == TypeCode::Float => {
             let single = *value as f32;
             Some(if f64::from(single) == *value {
@@ -218,7 +303,9 @@ fn place(value: &Datum, to: &FieldType) -> Option<Place> {
                 Some(Place::Exact(Datum::Decimal(cut)))
             } else if decimal.is_negative() {
                 // Truncation went up; ranges want the value below.
-                None
+                let below = cut.checked_sub(Decimal::from_i128(1, scale as u8)).ok()?;
+                let least = Decimal::max_value(to.length.clamp(1, 65) as u8, scale as u8).negate();
+                Some(if below < least { Place::BelowAll } else { Place::Above(Datum::Decimal(below)) })
             } else {
                 Some(Place::Above(Datum::Decimal(cut)))
             }
@@ -259,17 +346,21 @@ fn place_int(value: &Datum, to: &FieldType) -> Place {
 
 /// `column LIKE 'x%'`: the strings that start with x.
 fn like(call: &FunctionCall, column: &RangeColumn, ctx: &EvalContext) -> Option<Restriction> {
-    if !is_column(&call.args[0], column) || !column.field_type.is_string() || !comparable(call, column) {
+    let is_own = comparable(call, column);
+    if !is_column(&call.args[0], column)
+        || !column.field_type.is_string()
+        || !(is_own || goes_by_bytes(call, column))
+    {
         return None;
     }
     let Datum::Bytes(pattern) = constant(&call.args[1], ctx)? else {
         return Restriction::nothing();
     };
     let escape = match call.args.get(2) {
-        None => b'\\',
+        None => Some(b'\\'),
         Some(arg) => match constant(arg, ctx)? {
-            Datum::Bytes(text) if text.len() == 1 => text[0],
-            Datum::Int(code) => u8::try_from(code).ok()?,
+            Datum::Bytes(text) if text.len() <= 1 => text.first().copied(),
+            Datum::Int(code) => Some(u8::try_from(code).ok()?),
             _ => return None,
         },
     };
@@ -284,26 +375,25 @@ fn like(call: &FunctionCall, column: &RangeColumn, ctx: &EvalContext) -> Option<
                 only_percent_at_end = byte == b'%' && bytes.as_slice().is_empty();
                 break;
             }
-            byte if byte == escape => prefix.push(bytes.next().copied().unwrap_or(escape)),
+            byte if Some(byte) == escape => prefix.push(bytes.next().copied().unwrap_or(byte)),
             byte => prefix.push(byte),
         }
     }
     let collation = column.field_type.collation;
     if wildcards == 0 {
-        // Without wildcards LIKE still differs from = in trailing spaces.
+        // Without wildcards LIKE still differs from =: in trailing spaces, and in that 'ß' is not 'ss'.
         let mut equal = compare("eq", &Datum::Bytes(prefix), column)?;
-        equal.exact &= !collation.pad_space();
+        equal.exact &= is_own && collation.is_binary_comparable();
         return Some(equal);
     }
     if prefix.is_empty() {
         return Some(Restriction { set: vec![Interval::not_null()], exact: only_percent_at_end });
     }
-    let (Datum::Bytes(prefix), _) = cut_to_prefix(Datum::Bytes(prefix), column) else { return None };
-    let (low, high) = collation.bounds_of_prefix(&prefix);
-    let set = vec![Interval {
-        low: Some(Bound::new(Datum::Bytes(low), &column.field_type, true)?),
-        high: high.and_then(|high| Bound::new(Datum::Bytes(high), &column.field_type, false)),
-    }];
-    let exact = only_percent_at_end && column.length < 0 && collation.is_binary_comparable();
+    // Bytes may end within a character.
+    if !is_own && std::str::from_utf8(&prefix).is_err() {
+        return None;
+    }
+    let set = beginning_with(prefix, column)?;
+    let exact = is_own && only_percent_at_end && column.length < 0 && collation.is_binary_comparable();
     Some(Restriction { set, exact })
 }

@@ -4,7 +4,7 @@ use tidewater_expr::{Expr, FunctionCall};
 use tidewater_types::{Datum, EvalType};
 
 use super::RangeColumn;
-use super::condition::{comparable, is_column};
+use super::condition::{comparable, is_column, is_operand};
 
 /// What conditions with parameters or outer columns will say about a key.
 #[derive(Clone, Debug)]
@@ -64,11 +64,15 @@ pub fn shape(columns: &[RangeColumn], conditions: &[Expr]) -> Shape {
     shape
 }
 
-/// `column IN (values)` or `column LIKE 'pattern'`. A pattern that is not known yet may begin with a wildcard.
+/// `column IN (values)`, the same written with OR, or `column LIKE 'pattern'`. A pattern that is not known yet may
+/// begin with a wildcard.
 fn is_list_or_pattern(condition: &Expr, column: &RangeColumn) -> bool {
     let Expr::Function(call) = condition else { return false };
     let [operand, values @ ..] = call.args.as_slice() else { return false };
     let restricts = match call.function.name {
+        "or" => {
+            return condition.operands("or").iter().all(|one| matches!(side(one, column), Some(("eq", _))));
+        }
         "in" => true,
         "like" => column.field_type.is_string() && !is_open_like(condition),
         _ => false,
@@ -92,9 +96,11 @@ fn side<'e>(condition: &'e Expr, column: &RangeColumn) -> Option<(&'static str, 
     let [left, right] = call.args.as_slice() else {
         return None;
     };
-    if is_column(left, column) && right.is_constant() {
+    // A large double equals several integers, so a column below a cast is never known to have one value.
+    let is_own = |side| if name == "eq" { is_column(side, column) } else { is_operand(side, column) };
+    if is_own(left) && right.is_constant() {
         Some((name, right))
-    } else if is_column(right, column) && left.is_constant() {
+    } else if is_own(right) && left.is_constant() {
         Some((super::condition::flip(name), left))
     } else {
         None

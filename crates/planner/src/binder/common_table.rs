@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use tidewater_expr::Expr;
 use tidewater_parser::ast;
 use tidewater_types::FieldType;
 
@@ -21,6 +22,9 @@ use crate::query_blocks::first_hints;
 
 /// Once a statement has grown to so many expressions, tables are shared whatever hints say.
 const INLINED_STEPS_MAX: usize = 20_000;
+
+/// Fewer rows of a table are computed once, however little that takes.
+const INLINED_ROWS_MIN: f64 = 1000.0;
 
 /// A common table expression in sight.
 #[derive(Clone)]
@@ -182,7 +186,11 @@ impl Binder<'_> {
         let position = match find() {
             Some(position) => position,
             None => {
-                let table = self.share(common)?;
+                let bound = self.bind_definition(common)?;
+                if self.steps < INLINED_STEPS_MAX && self.is_large_and_plain(&bound.plan) {
+                    return Ok(bound);
+                }
+                let table = self.share(common, bound);
                 let mut shared = common.shared.borrow_mut();
                 shared.push(table);
                 shared.len() - 1
@@ -212,9 +220,21 @@ impl Binder<'_> {
         Ok(Bound { plan, columns })
     }
 
-    /// Binds a table for all places that read it.
-    fn share(&mut self, common: &CommonTable) -> Result<SharedTable, PlanError> {
-        let bound = self.bind_definition(common)?;
+    /// Whether it only passes on many rows of one table. A copy of them saves little, and has no indexes.
+    fn is_large_and_plain(&self, plan: &Logical) -> bool {
+        let mut is_plain = true;
+        plan.for_each(&mut |node| {
+            is_plain &= node.exprs().into_iter().all(Expr::is_deterministic)
+                && match node {
+                    Logical::DataSource(source) => !source.stats.pseudo,
+                    node => matches!(node, Logical::Selection { .. } | Logical::Projection { .. }),
+                };
+        });
+        is_plain && Estimator::of_finished(plan, self.cx.eval).rows(plan) >= INLINED_ROWS_MIN
+    }
+
+    /// Keeps a table for all places that read it.
+    fn share(&mut self, common: &CommonTable, bound: Bound) -> SharedTable {
         let columns = bound.columns.clone();
         let types: Vec<FieldType> = columns.iter().map(|column| column.column.field_type.clone()).collect();
         let plan = self.operand(bound, &types);
@@ -229,6 +249,6 @@ impl Binder<'_> {
         let ndv = ids.iter().map(|id| Some(estimator.column_ndv(*id)?.min(rows))).collect();
         let number = self.next_column_id();
         self.set_next_column_id(number + 1);
-        Ok(SharedTable { definition: Rc::clone(&common.definition), number, columns, keys, rows, ndv, plan })
+        SharedTable { definition: Rc::clone(&common.definition), number, columns, keys, rows, ndv, plan }
     }
 }

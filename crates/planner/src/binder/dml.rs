@@ -4,6 +4,7 @@
 //! the written tables' rows, and the expressions of new values. Expressions over *a row of the table* (generated
 //! columns, ON DUPLICATE KEY UPDATE) get their positions right here: a column's index is its offset in the table.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -19,6 +20,7 @@ use super::insertable_view::Insertable;
 use super::on_duplicate::{DuplicateReads, further_columns, with_items};
 use super::scope::column_text;
 use super::{Binder, Bound, Env, Scope, ScopeColumn};
+use crate::expr_tools::collect_columns;
 use crate::logical::Logical;
 use crate::{PlanError, TableAccess};
 
@@ -436,38 +438,20 @@ impl Binder<'_> {
         if matches!(env.plan, Logical::Dual { .. }) {
             return Ok(BoundSource::Values(bound));
         }
-        self.rows_with_subqueries(&info, columns, rows)
-    }
-
-    /// Rows whose values are subqueries are a query: each row a projection of one row.
-    fn rows_with_subqueries(
-        &mut self,
-        info: &TableInfo,
-        columns: &[usize],
-        rows: &[Vec<ast::Expr>],
-    ) -> Result<BoundSource, PlanError> {
-        let mut operands = Vec::new();
-        for row in rows {
-            let mut env = Env::empty("field list");
-            let (mut exprs, mut outputs) = (Vec::new(), Vec::new());
-            for (value, offset) in row.iter().zip(columns) {
-                let expr = match value {
-                    ast::Expr::Default(None) => self.default_value(info, &info.columns[*offset])?,
-                    ast::Expr::Default(Some(name)) => self.named_default(info, name)?,
-                    value => self.bind_expr(&mut env, value)?,
-                };
-                outputs.push(ScopeColumn::computed(self.computed_column(expr.field_type()), ""));
-                exprs.push(expr);
-            }
-            let schema = outputs.iter().map(|column| column.column.clone()).collect();
-            let plan = Logical::Projection { child: Box::new(env.plan), exprs, schema };
-            operands.push(Bound { plan, columns: outputs });
-        }
-        Ok(BoundSource::Query(self.union_all(operands)?))
+        let mut read: BTreeSet<u64> = self.slots.keys().copied().collect();
+        bound.iter().flatten().flatten().for_each(|value| collect_columns(value, &mut read));
+        env.plan
+            .for_each(&mut |node| node.exprs().into_iter().for_each(|expr| collect_columns(expr, &mut read)));
+        let named = env.scope.columns.iter().filter(|own| read.contains(&own.column.unique_id));
+        self.rows_with_subqueries(&info, columns, rows, &Scope { columns: named.cloned().collect() })
     }
 
     /// `DEFAULT(column)` where no row of the table is in sight.
-    fn named_default(&mut self, info: &TableInfo, name: &ast::ColumnName) -> Result<Expr, PlanError> {
+    pub(super) fn named_default(
+        &mut self,
+        info: &TableInfo,
+        name: &ast::ColumnName,
+    ) -> Result<Expr, PlanError> {
         let column = info
             .public_column(&name.name)
             .ok_or_else(|| PlanError::UnknownColumn { column: column_text(name), clause: "field list" })?;

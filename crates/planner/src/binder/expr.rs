@@ -29,17 +29,9 @@ impl Binder<'_> {
         match expr {
             E::Literal(literal) => self.bind_literal(literal),
             E::Column(name) => self.bind_column(env, name),
-            E::UserVariable(name) => {
-                self.cacheable = false;
-                self.bind_user_variable(name)
-            }
+            E::UserVariable(name) => self.bind_user_variable(env, name),
             E::SystemVariable(variable) => self.bind_system_variable(variable),
-            E::Assign { name, value } => {
-                self.cacheable = false;
-                let value = self.bind_expr(env, value)?;
-                let name = self.bind_literal(&ast::Literal::String(ast::StringLiteral::new(name.clone())))?;
-                self.call("setvar", vec![name, value])
-            }
+            E::Assign { name, value } => self.bind_assignment(env, name, value),
             E::Parameter(index) => self.bind_parameter(*index),
             E::Default(Some(name)) => self.bind_default(env, name),
             E::Default(None) => Err(PlanError::Unsupported("DEFAULT in an expression".to_owned())),
@@ -72,7 +64,7 @@ impl Binder<'_> {
                 let value = self.bind_row(env, expr)?;
                 let (low, high) = (self.bind_row(env, low)?, self.bind_row(env, high)?);
                 let inside = if value.len() == 1 && low.len() == 1 && high.len() == 1 {
-                    self.call("between", [value, low, high].concat())?
+                    self.compare("between", [value, low, high].concat())?
                 } else {
                     let above = self.compare_rows(ast::BinaryOp::Ge, value.clone(), low)?;
                     let below = self.compare_rows(ast::BinaryOp::Le, value, high)?;
@@ -194,11 +186,6 @@ impl Binder<'_> {
         }
     }
 
-    fn bind_user_variable(&mut self, name: &str) -> Result<Expr, PlanError> {
-        let name = self.bind_literal(&ast::Literal::String(ast::StringLiteral::new(name)))?;
-        self.call("getvar", vec![name])
-    }
-
     fn bind_system_variable(&mut self, variable: &ast::SystemVariable) -> Result<Expr, PlanError> {
         self.cacheable = false;
         let (value, field_type) = (self.cx.system_variable)(variable.scope, &variable.name)
@@ -273,6 +260,7 @@ impl Binder<'_> {
                 let found = self.call("json_extract", vec![left, right])?;
                 self.call("json_unquote", vec![found])
             }
+            op if op.is_comparison() => self.compare(operator_name(op), vec![left, right]),
             op => self.call(operator_name(op), vec![left, right]),
         }
     }
@@ -303,24 +291,24 @@ impl Binder<'_> {
         match op {
             Op::Eq | Op::NullSafeEq | Op::Ne => {
                 let join = if op == Op::Ne { "or" } else { "and" };
-                let start = self.call(name, vec![first.0, first.1])?;
+                let start = self.compare(name, vec![first.0, first.1])?;
                 pairs.try_fold(start, |all, (l, r)| {
-                    let next = self.call(name, vec![l, r])?;
+                    let next = self.compare(name, vec![l, r])?;
                     self.call(join, vec![all, next])
                 })
             }
             _ => {
                 let rest: Vec<_> = pairs.collect();
                 if rest.is_empty() {
-                    return self.call(name, vec![first.0, first.1]);
+                    return self.compare(name, vec![first.0, first.1]);
                 }
                 let strict = match op {
                     Op::Le => "lt",
                     Op::Ge => "gt",
                     _ => name,
                 };
-                let before = self.call(strict, vec![first.0.clone(), first.1.clone()])?;
-                let tie = self.call("eq", vec![first.0, first.1])?;
+                let before = self.compare(strict, vec![first.0.clone(), first.1.clone()])?;
+                let tie = self.compare("eq", vec![first.0, first.1])?;
                 let (l, r) = rest.into_iter().unzip();
                 let after = self.compare_rows(op, l, r)?;
                 let tie = self.call("and", vec![tie, after])?;
@@ -341,7 +329,7 @@ impl Binder<'_> {
             for item in list {
                 args.push(self.bind_expr(env, item)?);
             }
-            let is_in = if args.len() == 2 { self.call("eq", args)? } else { self.call("in", args)? };
+            let is_in = self.compare(if args.len() == 2 { "eq" } else { "in" }, args)?;
             return self.negate_if(is_in, negated);
         }
         let row = self.bind_row(env, expr)?;

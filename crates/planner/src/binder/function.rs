@@ -42,11 +42,16 @@ impl Binder<'_> {
             name => name,
         };
         let Some(def) = function(name).filter(|_| call.schema.is_none()) else {
+            self.variables.calls_function = true;
             return self.bind_stored_function(env, call, args);
         };
         let changing = FunctionTraits::VOLATILE | FunctionTraits::SESSION | FunctionTraits::SETTINGS;
         if def.traits.intersects(changing) {
             self.cacheable = false;
+        }
+        // `LAST_INSERT_ID(n)` counts from the next statement on.
+        if name == "last_insert_id" && args.is_empty() && env.is_condition() {
+            return self.settle(self.call(name, args)?);
         }
         self.call(name, args)
     }

@@ -57,6 +57,9 @@ impl Binder<'_> {
             | ("qb_name", [_]) => {}
             // These ask for what is always done.
             ("agg_to_cop" | "limit_to_cop", _) => {}
+            ("no_index_hash_join" | "no_index_merge_join", names @ [_, ..]) => {
+                names.iter().try_for_each(|name| table(scope, plan, name).map(drop))?;
+            }
             ("read_from_storage", names) if !names.iter().any(|name| name == "tiflash") => {}
             // The block around follows these.
             ("no_decorrelate" | "semi_join_rewrite" | "merge", []) if self.depth > 0 => {}
@@ -128,7 +131,7 @@ fn join_hint(hint: &Hint) -> Option<JoinHint> {
         "inl_join" | "inl_hash_join" | "inl_merge_join" | "tidb_inlj" => JoinHint::By(JoinMethod::Index),
         "no_merge_join" => JoinHint::NotBy(JoinMethod::Merge),
         "no_hash_join" => JoinHint::NotBy(JoinMethod::Hash),
-        "no_index_join" | "no_index_hash_join" | "no_index_merge_join" => JoinHint::NotBy(JoinMethod::Index),
+        "no_index_join" => JoinHint::NotBy(JoinMethod::Index),
         "hash_join_build" => JoinHint::Build,
         "hash_join_probe" => JoinHint::Probe,
         _ => return None,

@@ -2,16 +2,21 @@
 
 use std::sync::Arc;
 
-use tidewater_expr::{AggregateCall, AggregateMode, ColumnRef, Expr, SortItem as ArgumentOrder};
+use tidewater_expr::{
+    AggregateCall, AggregateFunction, AggregateMode, ColumnRef, Expr, SortItem as ArgumentOrder,
+};
 use tidewater_plan::*;
 use tidewater_types::TypeCode;
 
 use super::limit::has_sort;
-use super::reader::{Node, Task};
+use super::reader::{Node, ReaderKind, Task};
 use super::{Optimizer, Order, base, bind, bind_all, cost};
 use crate::PlanError;
 use crate::cost_factors::Priced;
 use crate::logical::{Aggregation as LogicalAggregation, Logical};
+
+/// Entries that a loose scan reads of a group.
+const LOOSE_GROUP_ROWS: f64 = 128.0;
 
 impl Optimizer<'_> {
     pub(crate) fn aggregate(
@@ -23,7 +28,8 @@ impl Optimizer<'_> {
         let (groups, hint) = (self.estimator.rows(plan), agg.child.streams());
         let hashed = self.best(&agg.child, &Order::none())?;
         let hashed = self.group(hashed, agg, groups, plan.schema())?;
-        let hashed = self.enforce(hashed, order)?;
+        let loose = self.loose_scan(plan, agg)?.filter(|loose| loose.cost < hashed.cost);
+        let hashed = self.enforce(loose.unwrap_or(hashed), order)?;
         // A stream uses one core and no store, so it competes only where a limit ends it early.
         let is_favored = self.factor(Priced::StreamAgg) < self.factor(Priced::HashAgg);
         if hint.unwrap_or(order.rows_wanted.is_some() || is_favored)
@@ -43,6 +49,29 @@ impl Optimizer<'_> {
             }
         }
         Ok(hashed)
+    }
+
+    /// Few groups out of an index in their order, of which the store reads only the ends.
+    fn loose_scan(&mut self, plan: &Logical, agg: &LogicalAggregation) -> Result<Option<Task>, PlanError> {
+        use AggregateFunction::{FirstRow, Max, Min};
+        let groups = self.estimator.rows(plan);
+        let share = groups * LOOSE_GROUP_ROWS / self.estimator.rows(&agg.child).max(1.0);
+        let is_loose = share < 0.5
+            && self.vars.pushdown == crate::PushdownTarget::Tidewater
+            && matches!(agg.child, Logical::DataSource(_))
+            && agg.aggregates.iter().all(|(call, _)| {
+                matches!((call.function, &call.args[..]), (FirstRow | Min | Max, [Expr::Column(_)]))
+            });
+        let Some(order) = input_order(agg, &Order::none()).filter(|_| is_loose) else { return Ok(None) };
+        let mut task = self.best(&agg.child, &order)?;
+        match &mut task.node {
+            Node::Reader(reader) if matches!(reader.kind, ReaderKind::Index(_)) && reader.cop.is_empty() => {
+                reader.rows *= share
+            }
+            _ => return Ok(None),
+        }
+        task.cost *= share;
+        self.group(task, agg, groups, plan.schema()).map(Some)
     }
 
     /// Groups the rows of a task.

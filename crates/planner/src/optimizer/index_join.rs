@@ -3,16 +3,18 @@
 //! Worth it when the outer side is small beside the inner table. The inner side must be a table with an index (or
 //! handle) whose leading columns the join's equalities, and equalities with constants, fix. The table may be grouped by
 //! the joined columns, as a correlated aggregate is after decorrelation: then only the groups that are asked for are
-//! made.
+//! made. Other inner sides are the matter of `nested_lookup`.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use tidewater_expr::{ColumnRef, Expr, build_cast};
 use tidewater_plan::*;
-use tidewater_types::FieldType;
+use tidewater_types::{Collation, FieldType, TypeCode};
 
 use super::access::{covers, index_columns, index_reader, source_width, table_reader};
 use super::join::{bind_keys, both_schemas, output_schema, split_conditions};
+use super::nested_lookup::origin;
 use super::paths::Path;
 use super::reader::{Node, Task};
 use super::{Optimizer, Order, base, bind_all, cost};
@@ -21,10 +23,15 @@ use crate::cost_factors::Priced;
 use crate::expr_tools::as_call;
 use crate::hints::{JoinHint, JoinMethod};
 use crate::logical::{DataSource, Join, Logical};
-use crate::ranges::{RangeColumn, Ranges};
+use crate::ranges::{RangeColumn, Ranges, integer_below_cast};
 
 /// Outer rows of a batch, within which a key is looked up once.
 const BATCH_ROWS: f64 = 16_384.0;
+
+/// A table with fewer rows for each outer one is not worth a second search of the operators around it.
+const NESTED_ROWS_MIN: f64 = 50.0;
+/// These operators run for each batch. Where estimates are too low they run more often, so they have to win clearly.
+const NESTED_MARGIN: f64 = 2.0;
 
 /// What it costs to look up one key of a table.
 #[derive(Clone, Copy, Debug)]
@@ -69,9 +76,9 @@ impl Lookup {
 }
 
 impl KeyPart {
-    /// Whether a value of this type finds what a comparison with the column does.
+    /// Whether a value finds all rows that a comparison with the column keeps; its type is from [`compared_as`].
     pub(crate) fn takes(&self, value: &FieldType) -> bool {
-        is_same_kind(value, &self.column.field_type)
+        finds_all(value, &self.column.field_type)
     }
 }
 
@@ -122,17 +129,16 @@ impl Optimizer<'_> {
                 if outer_is_left { (&join.left, &join.right) } else { (&join.right, &join.left) };
             let is_asked_for = |side: &Logical| side.join_hints().contains(&JoinHint::By(JoinMethod::Index));
             let possible = possible && (is_asked_for(inner) || !is_asked_for(outer));
-            let Some(source) = table_of(inner) else { continue };
-            if !possible
-                || source.table.info.is_virtual()
-                || source.is_sample
-                || !(order.is_none() || super::can_order(outer, order))
-            {
+            if !possible || !(order.is_none() || super::can_order(outer, order)) {
                 continue;
             }
-            let pruned = self.pruned(source)?;
-            let source = pruned.as_ref().unwrap_or(source);
-            if let Some(task) = self.index_join_into(plan, join, source, outer_is_left, order)?
+            // Within a chain of inner joins the order was chosen with its lookups.
+            let is_ordered =
+                join.kind == JoinKind::Inner && matches!(inner, Logical::Join(_)) && self.looked_up.is_none();
+            if is_ordered || (table_of(inner).is_none() && self.searches_left == 0) {
+                continue;
+            }
+            if let Some(task) = self.index_join_into(plan, join, outer_is_left, order)?
                 && best.as_ref().is_none_or(|best| task.cost < best.cost)
             {
                 best = Some(task);
@@ -145,35 +151,46 @@ impl Optimizer<'_> {
         &mut self,
         plan: &Logical,
         join: &Join,
-        source: &DataSource,
         outer_is_left: bool,
         order: &Order,
     ) -> Result<Option<Task>, PlanError> {
         let conditions = split_conditions(join);
-        let inner_side = if outer_is_left { &join.right } else { &join.left };
-        let pairs: Vec<(&Expr, &Expr)> = conditions
-            .keys
-            .iter()
-            .filter(|key| !key.null_safe)
-            .map(|key| if outer_is_left { (&key.left, &key.right) } else { (&key.right, &key.left) })
-            .filter_map(|(outer, inner)| Some((outer, stored_key(inner_side, inner)?)))
-            .collect();
-        if pairs.is_empty() {
-            return Ok(None);
-        }
-        let outer_side = if outer_is_left { &join.left } else { &join.right };
+        let (outer_side, inner_side) =
+            if outer_is_left { (&join.left, &join.right) } else { (&join.right, &join.left) };
+        let pairs: Vec<Pair<'_>> =
+            conditions.keys.iter().filter_map(|key| Pair::of(key, inner_side, outer_is_left)).collect();
         let share = order.share_of(self.estimator.rows(plan));
         let rows = self.estimator.rows(plan) * share;
         let outer_rows = (self.estimator.rows(outer_side) * share).max(1.0);
-        let possible = self.paths(source).into_iter().filter_map(|path| {
-            let (keys, _) = lookup_keys(&path, &pairs, source)?;
-            let lookup = self.lookup(source, &path, keys.len());
-            Some((lookup.cost(outer_rows, rows), path, keys, lookup))
-        });
-        let Some((own, mut path, lookup, priced)) = possible.min_by(|one, other| one.0.total_cmp(&other.0))
+        let is_nested = table_of(inner_side).is_none();
+        let (mut seen, mut possible) = (Vec::new(), Vec::new());
+        for pair in &pairs {
+            let Logical::DataSource(source) = pair.table else { continue };
+            if seen.contains(&std::ptr::from_ref(pair.table))
+                || source.table.info.is_virtual()
+                || source.is_sample
+                || self.looked_up.as_ref().is_some_and(|own| std::ptr::eq(own.table, pair.table))
+                || (is_nested && source.stats.row_count < outer_rows * NESTED_ROWS_MIN)
+            {
+                continue;
+            }
+            seen.push(std::ptr::from_ref(pair.table));
+            let source = self.pruned(source)?.map_or(Cow::Borrowed(&**source), Cow::Owned);
+            let paths = self.paths(&source).into_iter().filter_map(|path| {
+                let (keys, _) = lookup_keys(&path, &pairs, &source)?;
+                let lookup = self.lookup(&source, &path, keys.len());
+                Some((lookup.cost(outer_rows, rows), path, keys, lookup))
+            });
+            let cheapest = paths.min_by(|one, other| one.0.total_cmp(&other.0));
+            possible.extend(cheapest.map(|path| (path, pair.table, source)));
+        }
+        let cheapest = possible.into_iter().min_by(|(one, ..), (other, ..)| one.0.total_cmp(&other.0));
+        let Some(((mut own, mut path, lookup, priced), table, source)) =
+            cheapest.filter(|_| !is_nested || self.can_repeat(inner_side))
         else {
             return Ok(None);
         };
+        let source = &*source;
         let rows_wanted = order.rows_wanted.map(|_| outer_rows);
         let outer = self.best(outer_side, &Order { rows_wanted, ..order.clone() })?;
         let matched = outer_rows * priced.rows;
@@ -183,7 +200,13 @@ impl Optimizer<'_> {
         // The ranges now say nothing of the conditions that had restricted them.
         path.filters = source.conditions.clone();
         let mut inner = self.inner_reader(source, &path, outer_rows)?;
-        if let Logical::Aggregation(agg) = inner_side {
+        if is_nested {
+            inner = self.around_lookup(inner_side, table, inner)?;
+            // Batches begin with some hundred rows, and double.
+            let batches = (outer_rows / 256.0 + 1.0).log2().ceil().max(outer_rows / BATCH_ROWS);
+            own = inner.cost_at_root() * batches * NESTED_MARGIN
+                + cost::hash_join(inner.rows(), outer_rows, rows);
+        } else if let Logical::Aggregation(agg) = inner_side {
             inner = self.group(inner, agg, outer_rows, inner_side.schema())?;
         }
         // A reader that is asked for an order has counted only the rows wanted.
@@ -296,28 +319,53 @@ pub(crate) fn table_of(inner: &Logical) -> Option<&DataSource> {
     if let Logical::DataSource(source) = rows { Some(source) } else { None }
 }
 
-/// A key of the inner side in terms of its table. Of groups only their keys will do: all rows of a group share them.
-fn stored_key<'p>(inner: &'p Logical, key: &'p Expr) -> Option<&'p Expr> {
-    let Logical::Aggregation(agg) = inner else { return Some(key) };
-    let Expr::Column(key) = key else { return None };
-    agg.group_by.iter().find(|(_, column)| column.unique_id == key.unique_id).map(|(expr, _)| expr)
+/// A column of a table of the inner side, and what it has to equal.
+struct Pair<'k> {
+    table: &'k Logical,
+    column: u64,
+    outer: &'k Expr,
+    compared_as: FieldType,
+}
+
+impl<'k> Pair<'k> {
+    fn of(key: &'k JoinKey, inner_side: &'k Logical, outer_is_left: bool) -> Option<Self> {
+        let (outer, inner) = if outer_is_left { (&key.left, &key.right) } else { (&key.right, &key.left) };
+        let (table, column) = origin(inner_side, looked_up_column(inner, key.null_safe)?.unique_id)?;
+        Some(Self { table, column, outer, compared_as: compared_as(outer, key.collation) })
+    }
+}
+
+/// The column that one side of an equality could be looked up by. An integer is cast where the other side is a text.
+pub(crate) fn looked_up_column(side: &Expr, null_safe: bool) -> Option<&ColumnRef> {
+    let Expr::Column(column) = integer_below_cast(side).unwrap_or(side) else { return None };
+    // NULL is never looked up.
+    (!null_safe || column.field_type.is_not_null()).then_some(column)
+}
+
+/// The type of a value in an equality of this collation.
+pub(crate) fn compared_as(value: &Expr, collation: Collation) -> FieldType {
+    let own = value.field_type();
+    if own.is_string() { own.with_collation(collation) } else { own }
 }
 
 /// Values for the leading columns of a path's key, over the outer columns, and how many are joined (not constant).
-fn lookup_keys(path: &Path, pairs: &[(&Expr, &Expr)], source: &DataSource) -> Option<(Vec<Expr>, usize)> {
+fn lookup_keys(path: &Path, pairs: &[Pair<'_>], source: &DataSource) -> Option<(Vec<Expr>, usize)> {
     let mut lookup = Vec::new();
     let mut joined = 0;
     for (_, column) in &path.key {
         if column.length >= 0 {
             break;
         }
-        let pair = pairs.iter().find(|(outer, inner)| {
-            matches!(inner, Expr::Column(own) if own.unique_id == column.unique_id)
-                && is_same_kind(&outer.field_type(), &column.field_type)
-        });
-        if let Some((outer, _)) = pair {
-            lookup.push(as_key((*outer).clone(), &column.field_type));
+        let pair = pairs
+            .iter()
+            .find(|pair| pair.column == column.unique_id && finds_all(&pair.compared_as, &column.field_type));
+        if let Some(pair) = pair {
+            lookup.push(as_key(pair.outer.clone(), &column.field_type));
             joined += 1;
+            // A large double stands for a range of integers, behind which no column counts.
+            if column.field_type.is_integer() && !pair.compared_as.is_integer() {
+                break;
+            }
         } else if let Some(value) = constant_of(column, source) {
             lookup.push(as_key(value, &column.field_type));
         } else {
@@ -331,11 +379,27 @@ fn lookup_keys(path: &Path, pairs: &[(&Expr, &Expr)], source: &DataSource) -> Op
 /// A value of the same kind as the key column. Narrower types need no cast: what does not fit finds nothing, while a
 /// cast would cut it to something that might.
 fn as_key(value: Expr, to: &FieldType) -> Expr {
-    if to.is_integer() && value.field_type().is_unsigned() != to.is_unsigned() {
+    let from = value.field_type_ref();
+    if to.is_integer() && from.is_integer() && from.is_unsigned() != to.is_unsigned() {
         let wide = if to.is_unsigned() { FieldType::uint() } else { FieldType::int() };
         return build_cast(value, wide);
     }
+    // Equal keys are looked up once: equal to the index, that is.
+    if to.is_string() && from.collation != to.collation {
+        return build_cast(value, FieldType::string().with_collation(to.collation));
+    }
     value
+}
+
+/// Whether a value that is compared as this type finds all values of a column that equal it. The join drops others.
+fn finds_all(value: &FieldType, column: &FieldType) -> bool {
+    let (by, own) = (value.collation, column.collation);
+    let has_same_bytes =
+        || by.is_bin() && by.charset() == own.charset() && (own.pad_space() || !by.pad_space());
+    is_same_kind(value, column)
+        || (column.is_integer() && value.code == TypeCode::Double)
+        || (value.is_time() && matches!(column.code, TypeCode::Date | TypeCode::DateTime))
+        || (column.is_string() && value.is_string() && has_same_bytes())
 }
 
 /// The constant a condition makes a column equal to.

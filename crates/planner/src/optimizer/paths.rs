@@ -9,7 +9,7 @@ use tidewater_types::FieldType;
 use super::Optimizer;
 use super::access::BATCH_POINTS_MAX;
 use crate::estimate::source_selectivity;
-use crate::expr_tools::{column_ids, is_deferred};
+use crate::expr_tools::{as_call, column_ids, has_parameter, is_deferred};
 use crate::logical::{DataSource, handle_scan_columns};
 use crate::ranges::{DynamicRanges, RangeColumn, Ranges, derive, shape};
 
@@ -91,6 +91,10 @@ impl Optimizer<'_> {
         let table_allowed = !wants_indexes || (!hints.force && paths.iter().all(|path| !path.is_restricted));
         if table_allowed || paths.is_empty() {
             paths.push(self.table_path(source));
+        }
+        if self.vars.keep_parameters && paths.iter().all(|path| path.points.is_none()) {
+            self.wants_values
+                .set(self.wants_values.get() || paths.iter().any(|path| wants_values(source, path)));
         }
         paths
     }
@@ -264,6 +268,26 @@ impl Optimizer<'_> {
             .collect();
         source_selectivity(source, &used, &self.estimator) * stats.row_count
     }
+}
+
+/// Whether the values of parameters may restrict a path further than their types do: `a = ? OR b = ?`,
+/// `? IS NULL OR a = ?`, `(a, b) > (?, ?)`, `a IN (?, ?) AND b = ?`.
+fn wants_values(source: &DataSource, path: &Path) -> bool {
+    let columns: Vec<RangeColumn> = path.key.iter().map(|(_, column)| column.clone()).collect();
+    let reads = |condition: &Expr, columns: &[RangeColumn]| {
+        let ids = column_ids(condition);
+        columns.iter().any(|column| ids.contains(&column.unique_id))
+    };
+    if !source.conditions.iter().any(|condition| has_parameter(condition) && reads(condition, &columns)) {
+        return false;
+    }
+    let shape = shape(&columns, &source.conditions);
+    let is_list =
+        |(condition, used): (&Expr, &bool)| *used && matches!(as_call(condition), Some(("in" | "or", _)));
+    let conditions = || source.conditions.iter().zip(&shape.used);
+    let next = &columns[shape.equal_columns..];
+    let next = &next[..next.len().min(if conditions().any(is_list) { 2 } else { 1 })];
+    conditions().any(|(condition, used)| !used && reads(condition, next))
 }
 
 /// The leading columns of an index that the source can read.

@@ -12,6 +12,9 @@ pub(crate) fn apply(mut plan: Logical, _: &mut RuleContext<'_>) -> Result<Logica
 }
 
 fn visit(plan: &mut Logical) {
+    if sets_variable(plan) {
+        return;
+    }
     match plan {
         Logical::Join(_) | Logical::Union { .. } | Logical::Aggregation(_) | Logical::Sort { .. } => {
             plan.children_mut().into_iter().for_each(strip);
@@ -28,9 +31,13 @@ fn strip(plan: &mut Logical) {
             *plan = child;
             strip(plan);
         }
-        // It numbers its rows in their order.
-        Logical::Projection { exprs, .. } if exprs.iter().any(tidewater_expr::Expr::sets_variable) => {}
+        _ if sets_variable(plan) => {}
         Logical::Projection { child, .. } | Logical::Selection { child, .. } => strip(child),
         _ => {}
     }
+}
+
+/// It numbers or follows its rows in their order, also in that of a derived table beside `(SELECT @n := 0)`.
+fn sets_variable(plan: &Logical) -> bool {
+    plan.exprs().into_iter().any(tidewater_expr::Expr::sets_variable)
 }

@@ -11,10 +11,10 @@ use super::{Set, members};
 use crate::PlanError;
 use crate::cost_factors::{CostFactors, Priced};
 use crate::estimate::Estimator;
-use crate::expr_tools::{as_call, column_ids};
+use crate::expr_tools::column_ids;
 use crate::hints::JoinMethod;
 use crate::logical::Logical;
-use crate::optimizer::{Lookup, Optimizer, Order, can_order, cost, table_of};
+use crate::optimizer::{Lookup, Optimizer, Order, can_order, compared_as, cost, looked_up_column, table_of};
 use crate::rules::RuleContext;
 
 /// A leaf stays above its written left side unless that costs so much more: a limit passes an outer join on top.
@@ -119,12 +119,17 @@ impl Graph {
         };
         // Tells whether the condition is a key, and notes it for the leaves that may be looked up by it.
         let mut add_key = |condition: &Expr, inner: Set| {
-            let Some((name @ ("eq" | "nulleq"), [one, other])) = as_call(condition) else { return false };
+            let Expr::Function(call) = condition else { return false };
+            let (name @ ("eq" | "nulleq"), [one, other]) = (call.function.name, &call.args[..]) else {
+                return false;
+            };
             let sides = [(one, leaves_of(one)), (other, leaves_of(other))];
             let is_key = sides[0].1 != 0 && sides[1].1 != 0 && sides[0].1 & sides[1].1 == 0;
             for [(own, own_set), (value, set)] in [sides, [sides[1], sides[0]]] {
-                if let (Expr::Column(column), true) = (own, is_key && name == "eq" && own_set & inner != 0) {
-                    keys.entry(column.unique_id).or_default().push((value.field_type(), set));
+                if let Some(column) =
+                    looked_up_column(own, name == "nulleq").filter(|_| is_key && own_set & inner != 0)
+                {
+                    keys.entry(column.unique_id).or_default().push((compared_as(value, call.collation), set));
                 }
             }
             is_key

@@ -1,0 +1,69 @@
+//! Constants that are compared with a number take its type where that changes no result. The comparison then needs no
+//! cast of the other side, and an index can serve it. Drivers send numbers as text (PDO) or as doubles (JavaScript).
+
+use tidewater_types::{Datum, Decimal, EvalType, FieldType};
+
+use super::compare::Op;
+use crate::expr::Expr;
+
+/// Decimals of so many digits have a double of their own.
+const DOUBLE_DIGITS: i32 = 15;
+
+/// The constant of `other op constant` as an integer or a decimal: `int_column < 1.5` is `int_column < 2`.
+pub(super) fn refined(other: &Expr, op: Op, constant: &Expr) -> Option<Expr> {
+    let Expr::Literal { value, field_type } = constant else { return None };
+    let to = other.field_type_ref();
+    match field_type.eval_type() {
+        // A hexadecimal literal: its bytes are a number, not its digits.
+        EvalType::String if field_type.is_unsigned() => None,
+        EvalType::Decimal | EvalType::Real | EvalType::String if to.is_integer() && !other.is_constant() => {
+            integer(exact(value)?, op, to)
+        }
+        EvalType::Real | EvalType::String if to.eval_type() == EvalType::Decimal && !other.is_constant() => {
+            // Several values of the column may be the same double.
+            let limit = 10_f64.powi(DOUBLE_DIGITS - to.decimals);
+            let is_too_long = matches!(value, Datum::Double(value) if value.abs() >= limit);
+            let exact = exact(value).filter(|_| !is_too_long)?;
+            let field_type = FieldType::decimal(tidewater_types::MAX_PRECISION, exact.scale()).not_null();
+            Some(Expr::Literal { value: Datum::Decimal(exact), field_type })
+        }
+        _ => None,
+    }
+}
+
+/// The arguments of IN with their constants refined; `None` if none is.
+pub(super) fn refined_list(args: &[Expr]) -> Option<Vec<Expr>> {
+    let (operand, items) = args.split_first()?;
+    let refine = |item: &Expr| refined(operand, Op::Eq, item);
+    items.iter().find_map(refine)?;
+    let items = items.iter().map(|item| refine(item).unwrap_or_else(|| item.clone()));
+    Some(std::iter::once(operand.clone()).chain(items).collect())
+}
+
+fn exact(value: &Datum) -> Option<Decimal> {
+    match value {
+        Datum::Decimal(value) => Some(*value),
+        // A double that is too small for a decimal is not 0.
+        Datum::Double(value) => Decimal::from_f64(*value).filter(|exact| exact.to_f64() == *value),
+        Datum::Bytes(text) => {
+            let read = tidewater_types::number::parse_decimal(text);
+            (!read.truncated && !read.overflow).then_some(read.value)
+        }
+        _ => None,
+    }
+}
+
+fn integer(exact: Decimal, op: Op, to: &FieldType) -> Option<Expr> {
+    let whole = match op {
+        _ if exact == exact.truncate(0) => exact,
+        Op::Lt | Op::Ge => exact.ceil().ok()?,
+        Op::Gt | Op::Le => exact.floor().ok()?,
+        Op::Eq | Op::Ne | Op::NullEq => return None,
+    };
+    let (value, field_type) = if to.is_unsigned() && !whole.is_negative() {
+        (Datum::UInt(whole.to_u64()?), FieldType::uint())
+    } else {
+        (Datum::Int(whole.to_i64()?), FieldType::int())
+    };
+    Some(Expr::Literal { value, field_type: field_type.not_null() })
+}

@@ -1,0 +1,76 @@
+//! Rows of VALUES with subqueries or stored functions. They are a query: each row a projection of one row.
+
+use std::rc::Rc;
+
+use tidewater_catalog::TableInfo;
+use tidewater_expr::{ColumnRef, Expr, build_column_value};
+use tidewater_parser::ast;
+use tidewater_types::TypeFlags;
+
+use super::{Binder, Bound, BoundSource, Env, Scope, ScopeColumn};
+use crate::PlanError;
+use crate::logical::Logical;
+
+impl Binder<'_> {
+    /// `named` are the columns of the new row that values refer to.
+    pub(super) fn rows_with_subqueries(
+        &mut self,
+        info: &TableInfo,
+        columns: &[usize],
+        rows: &[Vec<ast::Expr>],
+        named: &Scope,
+    ) -> Result<BoundSource, PlanError> {
+        let operands =
+            rows.iter().map(|row| self.row_query(info, columns, row, named)).collect::<Result<_, _>>()?;
+        Ok(BoundSource::Query(self.union_all(operands)?))
+    }
+
+    fn row_query(
+        &mut self,
+        info: &TableInfo,
+        columns: &[usize],
+        row: &[ast::Expr],
+        named: &Scope,
+    ) -> Result<Bound, PlanError> {
+        let mut env = Env { scope: Rc::new(named.clone()), ..Env::empty("field list") };
+        // A column has its default until it is given a value.
+        for column in named.columns.iter().map(|own| &info.columns[own.ordinal]) {
+            let default = self.default_value(info, column).ok().filter(Expr::is_constant);
+            self.give_value(&mut env, info, column.offset, default.unwrap_or_else(Expr::null));
+        }
+        let (mut exprs, mut outputs) = (Vec::new(), Vec::new());
+        for (value, offset) in row.iter().zip(columns) {
+            let mut expr = match value {
+                ast::Expr::Default(None) => self.default_value(info, &info.columns[*offset])?,
+                ast::Expr::Default(Some(name)) => self.named_default(info, name)?,
+                value => self.bind_expr(&mut env, value)?,
+            };
+            if named.columns.iter().any(|own| own.ordinal == *offset) {
+                expr = Expr::Column(self.compute_once(&mut env.plan, expr));
+                self.give_value(&mut env, info, *offset, expr.clone());
+            }
+            outputs.push(ScopeColumn::computed(self.computed_column(expr.field_type()), ""));
+            exprs.push(expr);
+        }
+        let schema = outputs.iter().map(|column| column.column.clone()).collect();
+        Ok(Bound { plan: Logical::Projection { child: Box::new(env.plan), exprs, schema }, columns: outputs })
+    }
+
+    /// Has the name of a column mean this value, as the column would hold it.
+    fn give_value(&mut self, env: &mut Env<'_>, info: &TableInfo, offset: usize, value: Expr) {
+        let mut field_type = info.columns[offset].field_type.clone();
+        field_type.flags.remove(TypeFlags::NOT_NULL);
+        let column = self.compute_once(&mut env.plan, build_column_value(value, field_type));
+        if let Some(own) = Rc::make_mut(&mut env.scope).columns.iter_mut().find(|own| own.ordinal == offset) {
+            own.column = column;
+        }
+    }
+
+    fn compute_once(&mut self, plan: &mut Logical, value: Expr) -> ColumnRef {
+        let (column, mut schema) = (self.computed_column(value.field_type()), plan.schema());
+        let exprs = schema.iter().cloned().map(Expr::Column).chain([value]).collect();
+        schema.push(column.clone());
+        plan.replace_with(|child| Logical::Projection { child: Box::new(child), exprs, schema });
+        column
+    }
+}

@@ -1,0 +1,215 @@
+//! Statements as drivers and ORMs write them find their few rows by an index, and the same rows as without one.
+
+use tidewater_session::Session;
+
+use crate::harness::{Regions, open, root};
+use crate::nodes::{must, values};
+
+/// Each reads `t` or `link` by a key. `u` is small.
+const STATEMENTS: &str = "
+    SELECT id FROM t WHERE id = @number
+    SELECT id FROM t WHERE id IN (@digits, @number + 1) AND a > @number
+    SELECT id FROM t WHERE s = @name
+    SELECT id FROM t WHERE id = LAST_INSERT_ID()
+    SELECT id FROM t WHERE id IN ('5', '6', 7.0, 8e0, NULL)
+    SELECT id FROM t WHERE id IN (0x31, '2')
+    SELECT id FROM t WHERE id = 'undefined'
+    SELECT id FROM t WHERE id BETWEEN '4.5 m' AND '7 m'
+    SELECT id FROM t WHERE id = 10 / 2 OR id IN (6.5, 7)
+    SELECT id FROM t WHERE id > (SELECT MAX(tid) - 2.5 FROM u)
+    SELECT id FROM t WHERE big IN ('9007199254740993', '9007199254740995')
+    SELECT id FROM t WHERE price = '-1.25'
+    SELECT id FROM t WHERE price IN (1.25e0, '2.5')
+    SELECT id FROM t WHERE price BETWEEN -1.555 AND -1.001
+    SELECT id FROM t WHERE state = 'RARE'
+    SELECT id FROM t WHERE state <> 'usual' OR state IS NULL
+    SELECT id FROM t WHERE state = 2 AND a >= 0
+    SELECT id FROM t WHERE s = BINARY 'Name7'
+    SELECT id FROM t WHERE s IN (BINARY 'name7', BINARY 'name8')
+    SELECT id FROM t WHERE s = 'Name7 ' COLLATE utf8mb4_bin
+    SELECT id FROM t WHERE s LIKE BINARY 'Name17%'
+    SELECT id FROM t WHERE s LIKE 'name17%' ESCAPE ''
+    SELECT id FROM t WHERE (5 IS NULL OR a = 5) AND (NULL IS NULL OR s = NULL)
+    SELECT id FROM t WHERE id = COALESCE(NULL, 5, id)
+    SELECT id FROM t WHERE CASE WHEN 5 IS NULL THEN TRUE ELSE a = 5 END
+    SELECT id FROM t WHERE (a = 5) IS TRUE OR (a = 6) = 1
+    SELECT id FROM t WHERE NOT (id NOT IN (1, 2))
+    SELECT u.id, t.id FROM u JOIN t ON t.id = u.text
+    SELECT u.id, t.id FROM u JOIN t ON t.big = u.text
+    SELECT u.id FROM u WHERE u.text IN (SELECT id FROM t)
+    SELECT u.id, t.id FROM u JOIN t ON t.s = u.narrow
+    SELECT u.id, t.id FROM u JOIN t ON t.at = u.day
+    SELECT u.id, t.id FROM u JOIN t ON t.id <=> u.tid
+    SELECT u.id, t.id FROM u JOIN t ON t.id IN (u.tid, u.id) WHERE u.id = 2
+    SELECT u.id, t.id FROM u JOIN t ON t.id = u.tid OR t.id = u.id WHERE u.id = 2
+    SELECT u.id, t.id FROM u LEFT JOIN t ON t.id = u.tid OR t.a = u.tid WHERE u.id = 2
+    SELECT u.id, t.id FROM u LEFT JOIN t ON t.id BETWEEN u.tid AND u.tid + 2 WHERE u.id = 3
+    SELECT u.id FROM u WHERE u.id = 2 AND EXISTS (SELECT 1 FROM t WHERE t.id BETWEEN u.tid AND u.tid + 2)
+    SELECT u.id, x.one FROM u LEFT JOIN (SELECT id, a + 1 AS one FROM t) x ON x.id = u.tid
+    SELECT u.id, t.id, link.id FROM u LEFT JOIN (t JOIN link ON link.tid = t.id) ON t.id = u.tid
+    SELECT u.id, t.id, link.id FROM u LEFT JOIN (t LEFT JOIN link ON link.tid = t.id) ON t.a = u.tid
+    SELECT id FROM u WHERE NOT EXISTS (SELECT 1 FROM link JOIN t ON t.id = link.tid WHERE link.id = u.tid)
+    SELECT id, (SELECT COUNT(*) FROM t JOIN link ON link.tid = t.id WHERE t.a = u.tid) FROM u
+    SELECT id, (SELECT SUM(z.a) FROM t JOIN link l ON l.tid = t.id JOIN t z ON z.id = l.id WHERE z.a = u.tid) FROM u
+    SELECT u.id, n FROM u LEFT JOIN (SELECT a, SUM(id) + 1 AS n FROM t GROUP BY a HAVING n > 3) x ON x.a = u.tid
+    SELECT x.id FROM u JOIN (SELECT id, a, MAX(id) OVER (PARTITION BY a) m FROM t) x ON x.a = u.tid AND m > x.id
+    WITH c AS (SELECT * FROM t) SELECT y.id FROM c x JOIN c y ON y.id = x.a WHERE x.id = 1007";
+
+/// With values, and whether the plan is kept.
+const PREPARED: &[(&str, &str, bool)] = &[
+    ("id = ?", "@digits", true),
+    ("id = ?", "@double", true),
+    ("id IN (?, ?)", "@digits, @double", true),
+    ("id = ? AND state = ?", "@number, @usual", true),
+    ("a = ? AND s <> ?", "@number, @name", false),
+    ("id = ? OR id = ?", "@number, @digits", true),
+    ("id = ? OR a = ?", "@number, @number", false),
+    ("(? IS NULL OR a = ?)", "@number, @number", false),
+    ("a <=> ?", "@number", false),
+    ("(a, id) IN ((?, ?), (?, ?))", "@number, @number, @double, @digits", false),
+    ("price = ?", "@digits", false),
+    ("state = ?", "@rare", false),
+];
+
+/// The same rows in `test`, with indexes, and in `bare`.
+async fn fill(session: &mut Session) {
+    let row = |id: i64| {
+        let state = ["'rare'", "NULL"].get(id as usize % 1000).unwrap_or(&"'usual'");
+        let name = if id % 2 == 0 { "name" } else { "Name" };
+        let (big, price) = ((1 << 53) - 10 + id, id as f64 / 4.0 - 10.0);
+        format!(
+            "({id}, {}, '{name}{}', {big}, {price}, {state}, '2000-01-01' + INTERVAL {id} HOUR)",
+            id % 1000,
+            id / 2
+        )
+    };
+    let rows: Vec<String> = (0..4000).map(row).collect();
+    let links: Vec<String> = (0..4000).map(|id| format!("({id}, {})", id / 2 * 3)).collect();
+    let keys = ", PRIMARY KEY (id), KEY (a), KEY (s), KEY (big), KEY (price), KEY (state), KEY (at)";
+    must(session, "SET GLOBAL tidb_enable_auto_analyze = OFF; CREATE DATABASE bare").await;
+    for (database, keys, link_keys) in [("bare", "", ""), ("test", keys, ", PRIMARY KEY (id), KEY (tid)")] {
+        let tables = format!(
+            "USE {database};
+            CREATE TABLE t (id INT NOT NULL, a INT, s VARCHAR(20), big BIGINT, price DECIMAL(8, 2),
+                state ENUM('usual', 'rare'), at DATETIME {keys}) COLLATE utf8mb4_0900_ai_ci;
+            CREATE TABLE link (id INT, tid INT {link_keys});
+            CREATE TABLE u (id INT PRIMARY KEY, tid INT, text VARCHAR(20), narrow VARCHAR(9) CHARSET latin1, day DATE);
+            INSERT INTO t VALUES {}; INSERT INTO link VALUES {};
+            INSERT INTO u VALUES (1, 6, '7', 'NAME7', '2000-01-02'), (2, 7, '9007199254740993', 'name7', NULL),
+                (3, NULL, '7.5', NULL, '1999-01-01'), (4, 3999, '9007199254740996', 'é', '2000-01-03');
+            ANALYZE TABLE t, link, u",
+            rows.join(", "),
+            links.join(", ")
+        );
+        must(session, &tables).await;
+    }
+    let variables = "SET NAMES utf8mb4 COLLATE utf8mb4_0900_ai_ci;
+        SET @number = 5, @digits = '6', @double = 7e0, @name = 'NAME7', @usual = 'usual', @rare = 'rare';
+        DO LAST_INSERT_ID(9)";
+    must(session, variables).await;
+}
+
+async fn rows(session: &mut Session, database: &str, sql: &str) -> Vec<Vec<String>> {
+    must(session, &format!("USE {database}")).await;
+    let Ok(crate::harness::Answer::Rows(mut rows)) = crate::harness::run(session, sql).await else {
+        panic!("{sql}")
+    };
+    rows.sort();
+    rows
+}
+
+fn scans_all(plan: &str) -> bool {
+    let tables = plan.split("FullScan").skip(1).filter_map(|scan| scan.split_once("table:"));
+    tables.into_iter().any(|(_, table)| !table.starts_with('u'))
+}
+
+#[tokio::test]
+async fn statements_find_their_rows_by_keys() {
+    let mut session = root(&open(Regions::One).await);
+    fill(&mut session).await;
+    let mut scans = Vec::new();
+    for sql in STATEMENTS.trim().lines() {
+        let expected = rows(&mut session, "bare", sql).await;
+        assert!(!expected.is_empty(), "{sql}");
+        assert_eq!(rows(&mut session, "test", sql).await, expected, "{sql}");
+        let plan = values(&mut session, &format!("EXPLAIN {sql}")).await;
+        scans.extend(scans_all(&plan).then(|| format!("{sql}: {plan}")));
+    }
+    assert!(scans.is_empty(), "{scans:#?}");
+    // Rows that the transaction has written reach the inner sides, too.
+    must(&mut session, "BEGIN").await;
+    for database in ["bare", "test"] {
+        let changes = "UPDATE t SET a = 6 WHERE id IN (7, 9); DELETE FROM link WHERE id = 4;
+            INSERT INTO link VALUES (5000, 7)";
+        must(&mut session, &format!("USE {database}; {changes}")).await;
+    }
+    for sql in STATEMENTS.trim().lines().filter(|sql| sql.contains("FROM u")) {
+        assert_eq!(rows(&mut session, "test", sql).await, rows(&mut session, "bare", sql).await, "{sql}");
+    }
+}
+
+#[tokio::test]
+async fn prepared_statements_find_their_rows_by_keys() {
+    let database = open(Regions::One).await;
+    let (mut session, mut watcher) = (root(&database), root(&database));
+    fill(&mut session).await;
+    let explain = format!("EXPLAIN FOR CONNECTION {}", session.id());
+    for (condition, arguments, is_kept) in PREPARED {
+        let run = format!("EXECUTE s USING {arguments}");
+        let prepared = format!("PREPARE s FROM 'SELECT id FROM t WHERE {condition}'; {run}");
+        let expected = rows(&mut session, "bare", &prepared).await;
+        assert!(!expected.is_empty(), "{condition}");
+        assert_eq!(rows(&mut session, "test", &prepared).await, expected, "{condition}");
+        must(&mut session, &run).await;
+        let plan = values(&mut watcher, &explain).await;
+        assert!(!scans_all(&plan), "{condition}: {plan}");
+        let was_kept = values(&mut session, "SELECT @@last_plan_from_cache").await == "1";
+        assert_eq!(was_kept, *is_kept, "{condition}");
+    }
+}
+
+#[tokio::test]
+async fn distinct_values_of_an_index_are_found_without_reading_all_entries() {
+    for regions in [Regions::One, Regions::Many] {
+        let mut session = root(&open(regions).await);
+        // `b` begins with 300 NULLs in each group; the last groups are short.
+        let row = |n: i32| {
+            let b = if n % 2000 < 300 { "NULL".to_owned() } else { (n % 2000 - 1000).to_string() };
+            format!(
+                "({n}, {}, {b}, '{}')",
+                if n < 6000 { n / 2000 } else { n / 10 },
+                ["x", "y"][n as usize % 2]
+            )
+        };
+        let all: Vec<String> = (0..6100).map(row).collect();
+        let table =
+            "CREATE TABLE t (id INT PRIMARY KEY, a INT, b INT, s CHAR(1), KEY ab (a, b), KEY sab (s, a, b))";
+        must(&mut session, &format!("{table}; INSERT INTO t VALUES {}; ANALYZE TABLE t", all.join(", ")))
+            .await;
+        for (sql, is_loose) in [
+            ("SELECT DISTINCT a FROM t", true),
+            ("SELECT a, MIN(b), MAX(b) FROM t FORCE INDEX (ab) GROUP BY a", true),
+            ("SELECT a, MAX(b) FROM t FORCE INDEX (ab) WHERE a IN (0, 2) AND b < 900 GROUP BY a", true),
+            ("SELECT s, MIN(a), MAX(b) FROM t FORCE INDEX (sab) GROUP BY s", true),
+            ("SELECT DISTINCT a FROM t FORCE INDEX (sab)", true),
+            ("SELECT a, MAX(b), COUNT(*) FROM t FORCE INDEX (ab) GROUP BY a", false),
+            ("SELECT DISTINCT a FROM t FORCE INDEX (ab) WHERE b = 500", false),
+            ("SELECT a, MAX(ABS(b - 400)), MIN(ABS(b)) FROM t FORCE INDEX (ab) GROUP BY a", false),
+        ] {
+            let whole = sql
+                .replace("FORCE INDEX (ab)", "")
+                .replace("FORCE INDEX (sab)", "")
+                .replace("FROM t", "FROM t USE INDEX ()");
+            assert_eq!(
+                rows(&mut session, "test", sql).await,
+                rows(&mut session, "test", &whole).await,
+                "{sql}"
+            );
+            if matches!(regions, Regions::One) {
+                let plan = rows(&mut session, "test", &format!("EXPLAIN ANALYZE {sql}")).await;
+                let scan = plan.iter().find(|row| row[0].contains("Scan")).expect("a scan");
+                assert_eq!(scan[2].parse::<u32>().unwrap() < 3000, is_loose, "{sql}: {scan:?}");
+            }
+        }
+    }
+}

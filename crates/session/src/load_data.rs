@@ -8,13 +8,14 @@ mod batches;
 mod decoder;
 mod first_look;
 mod format;
+mod statement;
 
 use std::io::Read;
 use std::sync::Arc;
 
-use tidewater_parser::ast::{self, Expr, LoadConflict, LoadData, LoadTarget};
+use tidewater_parser::ast::{self, LoadConflict, LoadData, LoadTarget};
 use tidewater_planner as planner;
-use tidewater_types::{Charset, Datum, ErrorCode, FieldType, SqlError};
+use tidewater_types::{Charset, Collation, Datum, ErrorCode, FieldType, SqlError};
 
 use crate::context::Statement;
 use crate::dml::{Counts, has_relatives, runs_programs};
@@ -29,6 +30,7 @@ use crate::session::Session;
 use batches::Committing;
 use decoder::Decoder;
 use format::LineFormat;
+use statement::{GeneratedFields, LineVariables, insert_of};
 
 /// Rows of one batch.
 const BATCH_ROWS: usize = 5_000;
@@ -59,7 +61,9 @@ pub(crate) struct Loader {
     has_lone_rows: bool,
     committing: Option<Committing>,
     statement: ast::Statement,
-    /// How many fields a line should have.
+    variables: LineVariables,
+    generated: GeneratedFields,
+    /// How many fields a line should have, beside those of generated columns.
     fields: usize,
     /// Whether values go to columns as they are, without any expression.
     plain: bool,
@@ -121,43 +125,10 @@ impl Session {
             LineFormat::new(&load.fields, &load.lines).ok_or_else(|| unsupported("fixed-size LOAD DATA"))?;
         let schema = self.schema();
         let (_, table) = self.known_table(&schema, &load.table)?;
-        let targets: Vec<LoadTarget> = if load.columns.is_empty() {
-            table
-                .visible_columns()
-                .filter(|column| !column.is_generated())
-                .map(|column| LoadTarget::Column(ast::ColumnName::bare(column.name.as_str())))
-                .collect()
-        } else {
-            load.columns.clone()
-        };
-        let mut columns = Vec::new();
-        let mut values = Vec::new();
-        for (position, target) in targets.iter().enumerate() {
-            let LoadTarget::Column(column) = target else { continue };
-            // A SET of the same column wins.
-            if load.assignments.iter().any(|assignment| assignment.column.name.eq_ignore_case(&column.name)) {
-                continue;
-            }
-            columns.push(column.clone());
-            values.push(Expr::Parameter(position));
-        }
-        for assignment in &load.assignments {
-            columns.push(assignment.column.clone());
-            values.push(with_fields(&assignment.value, &targets));
-        }
-        let plain = load.assignments.is_empty() && columns.len() == targets.len();
-        let statement = ast::Statement::Insert(Box::new(ast::Insert {
-            hints: Vec::new(),
-            replace: load.on_duplicate == LoadConflict::Replace,
-            priority: None,
-            ignore: false,
-            table: load.table.clone(),
-            partitions: load.partitions.clone(),
-            columns: Some(columns),
-            source: ast::InsertSource::Values(vec![values]),
-            row_alias: None,
-            on_duplicate: Vec::new(),
-        }));
+        let (targets, generated) = statement::targets(load, &table);
+        let plain = load.assignments.is_empty()
+            && targets.iter().all(|target| matches!(target, LoadTarget::Column(_)));
+        let collation = Collation::from_name(self.vars.by_name("collation_database")).unwrap_or_default();
         let charset = load.charset.as_deref().unwrap_or_else(|| self.vars.by_name("character_set_database"));
         let charset = Charset::from_name(charset).ok_or_else(|| {
             sql_error(ErrorCode::UnknownCharacterSet, format!("Unknown character set: '{charset}'"))
@@ -174,7 +145,9 @@ impl Session {
             is_indexed: table.indices.len() > usize::from(table.is_common_handle),
             has_lone_rows: false,
             committing: None,
-            statement,
+            statement: insert_of(load, &targets),
+            generated,
+            variables: LineVariables::new(&targets, collation),
             fields: targets.len(),
             plain,
             on_duplicate: match load.on_duplicate {
@@ -194,11 +167,11 @@ impl Session {
         let mut shape = context;
         shape.param_types = vec![FieldType::string(); loader.fields].into();
         shape.eval.params = vec![Datum::Null; loader.fields].into();
-        let statement = std::mem::replace(&mut loader.statement, ast::Statement::Empty);
-        let planned = self.plan_insert(&statement, &shape)?;
+        loader.variables.set(&shape.eval, &[]);
+        let planned = self.plan_insert(&loader.statement, &shape)?;
+        let has_queries = !planned.plan.traits.stored_tables.is_empty();
         loader.has_lone_rows =
-            !has_relatives(&planned) && !runs_programs(&planned) && !table.id.is_temporary();
-        loader.statement = statement;
+            !has_queries && !has_relatives(&planned) && !runs_programs(&planned) && !table.id.is_temporary();
         Ok(loader)
     }
 
@@ -241,13 +214,13 @@ impl Session {
             return Ok(());
         }
         let bytes = std::mem::take(&mut loader.rest);
-        let mut position = 0;
+        let (mut position, width) = (0, loader.fields + loader.generated.count());
         if !loader.has_begun {
             loader.has_begun = true;
             let warnings = self.warnings.shared();
             let head = &bytes[..bytes.len().min(first_look::LOOK_BYTES)];
             let tell = |warning| warnings.push(warning);
-            position = first_look::look(&mut loader.format, head, loader.skip_lines, loader.fields, tell)?;
+            position = first_look::look(&mut loader.format, head, loader.skip_lines, width, tell)?;
         }
         while loader.skip_lines > 0
             && let Some(used) = loader.format.skip_line(&bytes[position..], at_end)
@@ -256,9 +229,10 @@ impl Session {
             loader.skip_lines -= 1;
         }
         while loader.skip_lines == 0
-            && let Some((fields, used)) = loader.format.next_line(&bytes[position..], at_end, loader.fields)
+            && let Some((mut fields, used)) = loader.format.next_line(&bytes[position..], at_end, width)
         {
             position += used;
+            loader.generated.remove_from(&mut fields);
             loader.rows.push(fields);
             loader.row_bytes += used;
             if loader.is_batch_full() {
@@ -310,57 +284,5 @@ impl Loader {
     /// Whether the next batch is written without a look at what is stored.
     fn presumes_new_keys(&self) -> bool {
         !self.met_duplicate && self.on_duplicate != LoadConflict::Error
-    }
-}
-
-/// SET's expressions refer to columns and variables of the line: both are its fields.
-fn with_fields(expr: &Expr, targets: &[LoadTarget]) -> Expr {
-    let field = |matches: &dyn Fn(&LoadTarget) -> bool| targets.iter().position(matches);
-    match expr {
-        Expr::UserVariable(name) => {
-            match field(
-                &|target| matches!(target, LoadTarget::Variable(variable) if variable.eq_ignore_ascii_case(name)),
-            ) {
-                Some(position) => Expr::Parameter(position),
-                None => expr.clone(),
-            }
-        }
-        Expr::Column(column) if column.table.is_none() => {
-            match field(
-                &|target| matches!(target, LoadTarget::Column(other) if other.name.eq_ignore_case(&column.name)),
-            ) {
-                Some(position) => Expr::Parameter(position),
-                None => expr.clone(),
-            }
-        }
-        Expr::Function(call) => {
-            let mut call = call.clone();
-            for arg in &mut call.args {
-                *arg = with_fields(arg, targets);
-            }
-            Expr::Function(call)
-        }
-        Expr::Unary { op, expr } => Expr::Unary { op: *op, expr: Box::new(with_fields(expr, targets)) },
-        Expr::Binary { left, op, right } => Expr::Binary {
-            left: Box::new(with_fields(left, targets)),
-            op: *op,
-            right: Box::new(with_fields(right, targets)),
-        },
-        Expr::IsNull { expr, negated } => {
-            Expr::IsNull { expr: Box::new(with_fields(expr, targets)), negated: *negated }
-        }
-        Expr::Cast { expr, to, array } => {
-            Expr::Cast { expr: Box::new(with_fields(expr, targets)), to: to.clone(), array: *array }
-        }
-        Expr::Case(case) => Expr::Case(Box::new(ast::Case {
-            operand: case.operand.as_ref().map(|operand| with_fields(operand, targets)),
-            branches: case
-                .branches
-                .iter()
-                .map(|(when, then)| (with_fields(when, targets), with_fields(then, targets)))
-                .collect(),
-            otherwise: case.otherwise.as_ref().map(|otherwise| with_fields(otherwise, targets)),
-        })),
-        other => other.clone(),
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tidewater_parser::ast::LoadConflict;
 use tidewater_planner::{InsertSource, PhysicalPlan};
 use tidewater_txn::{LockOptions, Remedy, TxnError};
-use tidewater_types::{Datum, ErrorCode, SqlError};
+use tidewater_types::{Datum, ErrorCode, FieldType, SqlError};
 use tokio::task::JoinHandle;
 
 use super::Loader;
@@ -157,12 +157,10 @@ impl Session {
 
     async fn write_batch(&mut self, loader: &Loader, batch: &Batch) -> Result<Counts, DmlError> {
         let context = self.load_context(loader);
+        loader.variables.set(&context.eval, &[]);
         let planned = self.plan_insert(&loader.statement, &context)?;
         let PhysicalPlan::Insert(node) = &*planned.plan.root else {
             return Err(sql_error(ErrorCode::UnknownError, "LOAD DATA has no plan").into());
-        };
-        let InsertSource::Values(exprs) = &node.source else {
-            return Err(sql_error(ErrorCode::UnknownError, "LOAD DATA has no values").into());
         };
         let mode = match loader.on_duplicate {
             _ if loader.presumes_new_keys() => OnDuplicate::Fail,
@@ -184,8 +182,17 @@ impl Session {
             } else {
                 let mut values = fields[..given].to_vec();
                 values.resize(loader.fields, Datum::Null);
+                loader.variables.set(&context.eval, &values);
                 target.maker.eval.params = values.into();
-                target.row_of_exprs(&node.columns, &exprs[0], true)?
+                match &node.source {
+                    InsertSource::Values(exprs) => target.row_of_exprs(&node.columns, &exprs[0], true)?,
+                    InsertSource::Query(_) => {
+                        let mut context = context.clone();
+                        context.eval.params = target.maker.eval.params.clone();
+                        let (values, types) = Box::pin(self.query_line(loader, &context)).await?;
+                        target.row_of_values(&node.columns, values.iter().zip(&types), true)?
+                    }
+                }
             };
             rows.push(row);
         }
@@ -210,6 +217,22 @@ impl Session {
                 Err(error)
             }
         }
+    }
+
+    /// The values of a line whose SET has subqueries or stored functions. It has a plan of its own, in which its fields
+    /// are constants that indexes can be searched by.
+    async fn query_line(
+        &mut self,
+        loader: &Loader,
+        context: &Statement,
+    ) -> Result<(Vec<Datum>, Vec<FieldType>), DmlError> {
+        let planned = self.plan_statement(&loader.statement, context)?;
+        let none = || sql_error(ErrorCode::UnknownError, "LOAD DATA has no values");
+        let PhysicalPlan::Insert(node) = &*planned.plan.root else { return Err(none().into()) };
+        let InsertSource::Query(query) = &node.source else { return Err(none().into()) };
+        let (rows, types) = (self.read_rows(query, &planned, context).await?, query.field_types());
+        let row = rows.chunks.iter().find(|chunk| chunk.num_rows() > 0).ok_or_else(none)?.row(0, &types);
+        Ok((row, types))
     }
 
     fn check_width(

@@ -166,3 +166,40 @@ async fn statistics_of_tidb_are_loaded() {
         assert_eq!(load(&mut session, "LOAD STATS 'f'", file).await.unwrap_err().code, code, "{file}");
     }
 }
+
+#[tokio::test]
+async fn set_sees_the_fields_in_expressions_of_any_kind() {
+    let mut session = root(&open(Regions::One).await);
+    let tables = "CREATE TABLE t (id INT PRIMARY KEY, v VARCHAR(20));
+        CREATE TABLE kind (id INT PRIMARY KEY, name VARCHAR(9) UNIQUE); INSERT INTO kind VALUES (7, 'b');
+        CREATE FUNCTION twice(n INT) RETURNS INT RETURN 2 * n";
+    run(&mut session, tables).await.unwrap();
+    for (clauses, expected) in [
+        ("(id, @s) SET v = id * 10 + LENGTH(@s) - 1", ["10", "21"]),
+        ("(id, @s) SET v = CONCAT(id, CONVERT(@s USING latin1))", ["1b", "2 c"]),
+        ("(@n, @s) SET id = @n, v = '2000-01-01' + INTERVAL @n DAY", ["2000-01-02", "2000-01-03"]),
+        ("(id, @s) SET v = CONCAT(@s IN ('a', 'b'), @s LIKE '%c', @s BETWEEN 'a' AND 'c')", ["101", "010"]),
+        ("(id, @s) SET v = IF((@s := TRIM(@s)) = 'b', NULL, @s)", ["NULL", "c"]),
+        ("(id, v) SET id = id + 1, v = CONCAT(v, id)", ["b2", " c3"]),
+        ("(id, @s) SET v = (SELECT id FROM kind WHERE name = @s)", ["7", "NULL"]),
+        ("(id, @s) SET v = (SELECT name FROM kind WHERE kind.id = t.id + 5)", ["NULL", "b"]),
+        ("(id, @s) SET v = twice(id)", ["2", "4"]),
+    ] {
+        let sql = format!("LOAD DATA LOCAL INFILE 'f' INTO TABLE t {clauses}");
+        load(&mut session, &sql, "01\tb\n02\t c\n").await.unwrap();
+        assert_eq!(rows(&mut session, "SELECT v FROM t ORDER BY id").await.concat(), expected, "{clauses}");
+        run(&mut session, "DELETE FROM t").await.unwrap();
+    }
+    assert_eq!(rows(&mut session, "SELECT @s").await, [[" c"]]);
+}
+
+#[tokio::test]
+async fn fields_of_generated_columns_are_passed_over() {
+    let mut session = root(&open(Regions::One).await);
+    run(&mut session, "CREATE TABLE t (id INT PRIMARY KEY, twice INT AS (id * 2), s CHAR(1))").await.unwrap();
+    for (columns, file) in [("", "1\t9\tx\n"), ("(twice, id, s)", "9\t1\tx\n"), ("", "1\tx\n")] {
+        let sql = format!("LOAD DATA LOCAL INFILE 'f' REPLACE INTO TABLE t {columns}");
+        assert_eq!(load(&mut session, &sql, file).await.unwrap().warnings, 0, "{file}");
+        assert_eq!(rows(&mut session, "SELECT * FROM t").await, [["1", "2", "x"]], "{file}");
+    }
+}

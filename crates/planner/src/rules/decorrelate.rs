@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidewater_expr::{AggregateFunction, ColumnRef, EvalContext, Expr};
+use tidewater_expr::{AggregateFunction, ColumnRef, EvalContext, Expr, build_cast};
 use tidewater_plan::JoinKind;
-use tidewater_types::{TypeFlags, deeper};
+use tidewater_types::{FieldType, TypeFlags, deeper};
 
 use super::outer_to_inner::is_null_with;
 use super::{RuleContext, apply_below};
@@ -343,10 +343,19 @@ fn group_by_outer(
             has_columns(expr) && covered_by(expr, &inner_ids) && correlated_ids(expr).is_disjoint(&outer_ids)
         };
         let is_outer = |expr: &Expr| !has_columns(expr) && !correlated_ids(expr).is_disjoint(&outer_ids);
+        // Groups are of the texts that the comparison takes for equal.
+        let compared = |side: &Expr| match condition {
+            Expr::Function(call)
+                if side.field_type_ref().is_string() && side.field_type_ref().collation != call.collation =>
+            {
+                build_cast(side.clone(), FieldType::string().with_collation(call.collation))
+            }
+            _ => side.clone(),
+        };
         if is_inner(left) && is_outer(right) {
-            keys.push((left.clone(), right.clone()));
+            keys.push((compared(left), compared(right)));
         } else if is_inner(right) && is_outer(left) {
-            keys.push((right.clone(), left.clone()));
+            keys.push((compared(right), compared(left)));
         } else {
             agg.child = original;
             return Ok(Err(Box::new(agg)));

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use tidewater_expr::{ColumnRef, EvalContext, Expr, build_function};
-use tidewater_types::{Datum, FieldType, deeper};
+use tidewater_expr::{ColumnRef, EvalContext, Expr, build_cast, build_function};
+use tidewater_types::{Collation, Datum, FieldType, deeper};
 
 use crate::PlanError;
 
@@ -172,6 +172,16 @@ pub(crate) fn never_fails(expr: &Expr) -> bool {
 pub(crate) fn groups_identical_values(column: &ColumnRef) -> bool {
     use tidewater_types::TypeCode::{Date, DateTime, NewDecimal};
     column.field_type.is_integer() || matches!(column.field_type.code, NewDecimal | Date | DateTime)
+}
+
+/// A text in the collation of the comparison that it is a side of. It can then be grouped, looked up or compared anew,
+/// also beside a constant, which loses its claim on the collation when it is folded.
+pub(crate) fn in_collation(side: Expr, collation: Collation) -> Expr {
+    let own = side.field_type_ref();
+    if !own.is_string() || own.collation == collation {
+        return side;
+    }
+    build_cast(side, FieldType::string().with_collation(collation))
 }
 
 /// An integer constant.

@@ -2,7 +2,8 @@
 //!
 //! One that is named once is bound in the place of its name, like a derived table. One that is named more often is
 //! bound once, and a [`With`] node around its query computes its rows for all places. Were it bound anew for each, a
-//! chain of tables that each read the one before twice would cost 2^n.
+//! chain of tables that each read the one before twice would cost 2^n. Only one that passes on many rows of a
+//! single table is, so that each place has that table's indexes.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

@@ -154,7 +154,7 @@ impl Binder<'_> {
             if kind == JoinKind::Semi || never_null {
                 conditions.push(equal);
             } else {
-                null_aware.push((l, r));
+                null_aware.push((l, crate::expr_tools::in_collation(r, call.collation)));
             }
         }
         Ok(self.attach(env, inner.plan, kind, conditions, null_aware))

@@ -20,7 +20,7 @@ use super::reader::{Node, Task};
 use super::{Optimizer, Order, base, bind_all, cost};
 use crate::PlanError;
 use crate::cost_factors::Priced;
-use crate::expr_tools::as_call;
+use crate::expr_tools::{as_call, in_collation};
 use crate::hints::{JoinHint, JoinMethod};
 use crate::logical::{DataSource, Join, Logical};
 use crate::ranges::{RangeColumn, Ranges, integer_below_cast};
@@ -385,10 +385,7 @@ fn as_key(value: Expr, to: &FieldType) -> Expr {
         return build_cast(value, wide);
     }
     // Equal keys are looked up once: equal to the index, that is.
-    if to.is_string() && from.collation != to.collation {
-        return build_cast(value, FieldType::string().with_collation(to.collation));
-    }
-    value
+    in_collation(value, to.collation)
 }
 
 /// Whether a value that is compared as this type finds all values of a column that equal it. The join drops others.

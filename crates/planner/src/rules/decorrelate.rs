@@ -6,14 +6,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidewater_expr::{AggregateFunction, ColumnRef, EvalContext, Expr, build_cast};
+use tidewater_expr::{AggregateFunction, ColumnRef, EvalContext, Expr};
 use tidewater_plan::JoinKind;
-use tidewater_types::{FieldType, TypeFlags, deeper};
+use tidewater_types::{TypeFlags, deeper};
 
 use super::outer_to_inner::is_null_with;
 use super::{RuleContext, apply_below};
 use crate::PlanError;
-use crate::expr_tools::{call, correlated_ids, covered_by, has_columns, rewrite, substitute, truth};
+use crate::expr_tools::{
+    call, correlated_ids, covered_by, has_columns, in_collation, rewrite, substitute, truth,
+};
 use crate::hints::SubqueryHint;
 use crate::logical::{Aggregation, Join, Logical, make_nullable};
 
@@ -345,11 +347,7 @@ fn group_by_outer(
         let is_outer = |expr: &Expr| !has_columns(expr) && !correlated_ids(expr).is_disjoint(&outer_ids);
         // Groups are of the texts that the comparison takes for equal.
         let compared = |side: &Expr| match condition {
-            Expr::Function(call)
-                if side.field_type_ref().is_string() && side.field_type_ref().collation != call.collation =>
-            {
-                build_cast(side.clone(), FieldType::string().with_collation(call.collation))
-            }
+            Expr::Function(call) => in_collation(side.clone(), call.collation),
             _ => side.clone(),
         };
         if is_inner(left) && is_outer(right) {

@@ -18,14 +18,8 @@ fn simplify(plan: &mut Logical, ctx: &EvalContext) {
     for child in plan.children_mut() {
         deeper(|| simplify(child, ctx));
     }
-    // The comparison of NOT IN is built later, and takes its collation from the operands as they were written.
-    let null_aware =
-        if let Logical::Join(join) = plan { std::mem::take(&mut join.null_aware) } else { Vec::new() };
     for expr in plan.exprs_mut() {
         simplify_expr(expr, ctx);
-    }
-    if let Logical::Join(join) = plan {
-        join.null_aware = null_aware;
     }
     if let Logical::Selection { conditions, .. } = plan {
         split(conditions);

@@ -7,8 +7,8 @@ use tidewater_raft::{Applied, Membership, Position};
 use crate::{Cf, Durability, Engine, EngineError, IteratorOptions, Snapshot, WriteBatch};
 
 /// The layout of everything in the data directory. Raise it when an older release could not read what a newer one
-/// writes.
-const FORMAT_VERSION: u32 = 1;
+/// writes. Format 2 is format 1 with the engine's journal, which the engine makes when it opens.
+const FORMAT_VERSION: u32 = 2;
 const FORMAT_MAGIC: &[u8] = b"tidewater-kv\0";
 
 const FORMAT_KEY: &[u8] = b"\x01format";
@@ -28,7 +28,7 @@ const INSTALLING_PREFIX_END: &[u8] = b"\x01installinh";
 const DAMAGED_PREFIX: &[u8] = b"\x01damaged";
 const MERGING_PREFIX: &[u8] = b"\x01merging";
 
-/// Refuses data this release does not understand, and marks a new directory as its own.
+/// Refuses data this release does not understand, and marks a new or an older directory as its own.
 pub(crate) fn check_format(engine: &dyn Engine) -> Result<(), EngineError> {
     let corrupt = |reason: &str| EngineError::Corrupt { what: "format record", reason: reason.into() };
     let Some(record) = engine.get(Cf::Default, FORMAT_KEY)? else {
@@ -38,20 +38,23 @@ pub(crate) fn check_format(engine: &dyn Engine) -> Result<(), EngineError> {
                 return Err(corrupt("there is data, but no format record"));
             }
         }
-        let mut batch = WriteBatch::new();
-        batch.put(Cf::Default, FORMAT_KEY.to_vec(), [FORMAT_MAGIC, &FORMAT_VERSION.to_be_bytes()].concat());
-        return engine.write(batch, Durability::Sync);
+        return put_format(engine);
     };
     let version =
         record.strip_prefix(FORMAT_MAGIC).ok_or_else(|| corrupt("this is not the data of a store"))?;
     let found = u32::from_be_bytes(version.try_into().map_err(|_| corrupt("its length is wrong"))?);
-    if found == 0 {
-        return Err(corrupt("version 0 does not exist"));
+    match found {
+        0 => Err(corrupt("version 0 does not exist")),
+        1 => put_format(engine),
+        FORMAT_VERSION => Ok(()),
+        _ => Err(EngineError::NewerFormat { found, supported: FORMAT_VERSION }),
     }
-    if found > FORMAT_VERSION {
-        return Err(EngineError::NewerFormat { found, supported: FORMAT_VERSION });
-    }
-    Ok(())
+}
+
+fn put_format(engine: &dyn Engine) -> Result<(), EngineError> {
+    let mut batch = WriteBatch::new();
+    batch.put(Cf::Default, FORMAT_KEY.to_vec(), [FORMAT_MAGIC, &FORMAT_VERSION.to_be_bytes()].concat());
+    engine.write(batch, Durability::Sync)
 }
 
 /// The id PD gave this store.
@@ -397,9 +400,17 @@ mod tests {
     }
 
     #[test]
+    fn a_directory_of_format_1_becomes_one_of_format_2() {
+        let engine = with_record(Cf::Default, FORMAT_KEY, b"tidewater-kv\0\0\0\0\x01");
+        check_format(&engine).unwrap();
+        let record = engine.get(Cf::Default, FORMAT_KEY).unwrap();
+        assert_eq!(record.as_deref(), Some(&b"tidewater-kv\0\0\0\0\x02"[..]));
+    }
+
+    #[test]
     fn strange_data_is_refused_and_left_alone() {
         let newer = with_record(Cf::Default, FORMAT_KEY, b"tidewater-kv\0\0\0\0\x09");
-        assert_eq!(check_format(&newer), Err(EngineError::NewerFormat { found: 9, supported: 1 }));
+        assert_eq!(check_format(&newer), Err(EngineError::NewerFormat { found: 9, supported: 2 }));
         for (cf, key, value) in [
             (Cf::Default, FORMAT_KEY, &b"something else"[..]),
             (Cf::Default, FORMAT_KEY, b"tidewater-kv\0\x01"),

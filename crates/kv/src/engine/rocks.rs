@@ -1,10 +1,12 @@
-//! The RocksDB engine: one database, three column families, a write-ahead log that is synced per batch on request.
+//! The RocksDB engine: one database with a column family for each [`Cf`]; `writer` tells how batches become durable.
 //!
 //! Reads of one key are what this store does most. Hence whole-key bloom filters on `default` and `lock`, a filter over
 //! the key without its timestamp on `write` (an iterator opened for [`IteratorUse::Versions`] asks it), index and
 //! filter blocks of level 0 kept in the cache. Scans read in total order and ignore the filters.
 
 mod ingest;
+mod journal;
+mod writer;
 
 use std::{
     mem::ManuallyDrop,
@@ -19,11 +21,11 @@ use bytes::Bytes;
 use rocksdb::{
     BlockBasedOptions, BoundColumnFamily, Cache, ColumnFamilyDescriptor, DBCompressionType,
     DBRawIteratorWithThreadMode, DBRecoveryMode, DBWithThreadMode, LogLevel, MultiThreaded, Options, Range,
-    ReadOptions, SliceTransform, SnapshotWithThreadMode, WriteOptions,
+    ReadOptions, SliceTransform, SnapshotWithThreadMode,
 };
 use tidewater_codec::Pairs;
 
-use self::ingest::Ingester;
+use self::{ingest::Ingester, writer::Writer};
 use super::{
     Cf, Durability, Engine, EngineError, EngineIterator, IteratorOptions, IteratorUse, Snapshot, WriteBatch,
     WriteCost, WriteOp,
@@ -63,6 +65,7 @@ impl Default for RocksConfig {
 /// The engine on disk.
 pub struct RocksEngine {
     db: Arc<OpenDb>,
+    writer: Writer,
     ingester: Ingester,
 }
 
@@ -82,6 +85,7 @@ impl RocksEngine {
         options.set_max_total_wal_size(config.wal_bytes_max);
         // A torn end was never acknowledged; damage before it is an error, not a shorter history.
         options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
+        options.set_manual_wal_flush(true);
         options.set_log_level(LogLevel::Warn);
         options.set_keep_log_file_num(5);
         options.set_stats_dump_period_sec(0);
@@ -89,9 +93,12 @@ impl RocksEngine {
         let cache = Cache::new_lru_cache(config.block_cache_bytes);
         let families =
             Cf::ALL.map(|cf| ColumnFamilyDescriptor::new(cf.name(), family_options(cf, config, &cache)));
-        let db = Db::open_cf_descriptors(&options, &path, families).map_err(failed("open the database"))?;
+        let journal = ColumnFamilyDescriptor::new(writer::FAMILY, Options::default());
+        let db = Db::open_cf_descriptors(&options, &path, families.into_iter().chain([journal]));
+        let db = OpenDb::new(db.map_err(failed("open the database"))?)?;
+        let writer = Writer::recover(db.clone(), path.as_ref())?;
         let ingester = Ingester::new(path.as_ref(), Cf::ALL.map(|cf| family_options(cf, config, &cache)));
-        Ok(Self { db: OpenDb::new(db)?, ingester })
+        Ok(Self { db, writer, ingester })
     }
 
     /// A plain iterator over a family, for comparisons: what the engine itself can do.
@@ -226,15 +233,13 @@ impl Engine for RocksEngine {
                 WriteOp::Delete { cf, key } => writes.delete_cf(self.db.family(*cf), key),
             }
         }
-        let mut options = WriteOptions::default();
-        options.set_sync(durability == Durability::Sync);
-        self.db.db.write_opt(writes, &options).map_err(failed("write"))
+        self.writer.write(writes, durability)
     }
 
     fn ingest(&self, cf: Cf, run: &Pairs) -> Result<(), EngineError> {
         match run.size() < ingest::FILE_BYTES_MIN {
             true => self.write(WriteBatch::of_pairs(cf, run), Durability::Sync),
-            false => self.ingester.ingest(&self.db, cf, run),
+            false => self.writer.end_lap().and_then(|()| self.ingester.ingest(&self.db, cf, run)),
         }
     }
 
@@ -249,14 +254,14 @@ impl Engine for RocksEngine {
             .db
             .delete_file_in_range_cf(self.db.family(cf), start, &last)
             .map_err(failed("delete files"))?;
-        self.db.db.delete_range_cf(self.db.family(cf), start, end).map_err(failed("delete a range"))
+        let mut writes = rocksdb::WriteBatch::default();
+        writes.delete_range_cf(self.db.family(cf), start, end);
+        self.writer.write(writes, Durability::Buffered)
     }
 
     fn flush(&self) -> Result<(), EngineError> {
-        for cf in Cf::ALL {
-            self.db.db.flush_cf(self.db.family(cf)).map_err(failed("flush"))?;
-        }
-        self.db.db.flush_wal(true).map_err(failed("sync the log"))
+        self.writer.end_lap()?;
+        self.db.families.iter().try_for_each(|family| self.db.db.flush_cf(family).map_err(failed("flush")))
     }
 
     fn approximate_size(&self, cf: Cf, start: &[u8], end: &[u8]) -> u64 {
@@ -277,7 +282,7 @@ impl Engine for RocksEngine {
 /// The database with its family handles looked up once.
 struct OpenDb {
     // Before `db`: handles are closed before the database they belong to.
-    families: ManuallyDrop<[Arc<BoundColumnFamily<'static>>; 3]>,
+    families: ManuallyDrop<[Arc<BoundColumnFamily<'static>>; 4]>,
     db: Db,
     /// Reads that have met damaged data.
     corruptions: AtomicU64,
@@ -285,26 +290,30 @@ struct OpenDb {
 
 impl OpenDb {
     fn new(db: Db) -> Result<Arc<Self>, EngineError> {
-        let families = Cf::ALL.map(|cf| {
-            let family = db.cf_handle(cf.name())?;
+        let families = [Cf::Default.name(), Cf::Lock.name(), Cf::Write.name(), writer::FAMILY].map(|name| {
+            let family = db.cf_handle(name)?;
             // SAFETY: the handle borrows the database, whose address inside RocksDB does not depend on where `db` is
             // moved. `Drop` releases the handles before `db` is dropped.
             Some(unsafe {
                 std::mem::transmute::<Arc<BoundColumnFamily<'_>>, Arc<BoundColumnFamily<'static>>>(family)
             })
         });
-        let [Some(default), Some(lock), Some(write)] = families else {
+        let [Some(default), Some(lock), Some(write), Some(journal)] = families else {
             return Err(EngineError::Corrupt {
                 what: "database",
                 reason: "a column family is missing".into(),
             });
         };
-        let families = [default, lock, write];
+        let families = [default, lock, write, journal];
         Ok(Arc::new(Self { families: ManuallyDrop::new(families), db, corruptions: AtomicU64::new(0) }))
     }
 
     fn family(&self, cf: Cf) -> &Arc<BoundColumnFamily<'static>> {
         &self.families[cf as usize]
+    }
+
+    fn journal_family(&self) -> &Arc<BoundColumnFamily<'static>> {
+        &self.families[Cf::ALL.len()]
     }
 }
 
@@ -471,11 +480,11 @@ mod tests {
         engine.flush().unwrap();
         drop(engine);
         let files = std::fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path());
-        for file in files.filter(|file| file.extension().is_some_and(|ending| ending == "sst")) {
-            let mut bytes = std::fs::read(&file).unwrap();
-            bytes[1000] ^= 1;
-            std::fs::write(&file, bytes).unwrap();
-        }
+        let tables = files.filter(|file| file.extension().is_some_and(|ending| ending == "sst"));
+        let file = tables.max_by_key(|file| file.metadata().unwrap().len()).unwrap();
+        let mut bytes = std::fs::read(&file).unwrap();
+        bytes[1000] ^= 1;
+        std::fs::write(&file, bytes).unwrap();
         let engine = RocksEngine::open(dir.path()).unwrap();
         assert_eq!(engine.corruptions(), 0);
         let read = engine.get(Cf::Write, b"zkey00000003");

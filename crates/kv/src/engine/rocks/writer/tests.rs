@@ -1,0 +1,132 @@
+//! A copy of an open database is what a killed process leaves: RocksDB's buffer is not in it.
+
+use std::fs;
+use std::path::PathBuf;
+
+use tempfile::TempDir;
+use tidewater_codec::Pairs;
+
+use super::super::journal::{CAPACITY, FILE_NAME};
+use super::JOURNALED_BYTES_MAX;
+use crate::Durability::{Buffered, Sync};
+use crate::{Cf, Durability, Engine, EngineError, RocksEngine, WriteBatch};
+
+struct Running {
+    engine: RocksEngine,
+    folder: TempDir,
+}
+
+impl Running {
+    fn new() -> Self {
+        Self::on(tempfile::tempdir().unwrap())
+    }
+
+    fn on(folder: TempDir) -> Self {
+        Self { engine: RocksEngine::open(folder.path()).unwrap(), folder }
+    }
+
+    fn put(&self, key: &str, value: &str, durability: Durability) {
+        let mut batch = WriteBatch::new();
+        batch.put(Cf::Default, key.into(), value.into());
+        self.engine.write(batch, durability).unwrap();
+    }
+
+    fn get(&self, key: &str) -> Option<String> {
+        let value = self.engine.get(Cf::Default, key.as_bytes()).unwrap();
+        value.map(|value| String::from_utf8(value.to_vec()).unwrap())
+    }
+
+    fn kill(&self) -> TempDir {
+        let copy = tempfile::tempdir().unwrap();
+        for entry in fs::read_dir(self.folder.path()).unwrap().map(Result::unwrap) {
+            // Folders, and files that have just become obsolete, are not needed.
+            let _ = fs::copy(entry.path(), copy.path().join(entry.file_name()));
+        }
+        copy
+    }
+}
+
+fn rocksdb_log(folder: &TempDir) -> PathBuf {
+    let files = fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().path());
+    files.filter(|file| file.extension().is_some_and(|ending| ending == "log")).max().unwrap()
+}
+
+/// Changes a byte of the journal's record that holds `value`.
+fn damage(folder: &TempDir, value: &str) {
+    let path = folder.path().join(FILE_NAME);
+    let mut bytes = fs::read(&path).unwrap();
+    let at = bytes.windows(value.len()).position(|window| window == value.as_bytes()).unwrap();
+    bytes[at] ^= 1;
+    fs::write(path, bytes).unwrap();
+}
+
+#[test]
+fn synced_writes_survive_at_any_place_of_a_lap_and_a_second_crash() {
+    let running = Running::new();
+    let value = |number: usize| format!("{number:9000}");
+    for number in 0..3 * CAPACITY / 9000 {
+        running.put(&format!("{}", number % 7), &value(number), Sync);
+        if number % 58 == 6 {
+            let survivor = Running::on(Running::on(running.kill()).kill());
+            for last in number - 6..=number {
+                assert_eq!(survivor.get(&format!("{}", last % 7)), Some(value(last)));
+            }
+        }
+    }
+}
+
+#[test]
+fn a_lap_is_not_replayed_over_what_has_bypassed_it() {
+    let large = "v".repeat(JOURNALED_BYTES_MAX);
+    let running = Running::new();
+    let check = |expected: Option<&str>| {
+        assert_eq!(Running::on(running.kill()).get("k").as_deref(), expected);
+        // The first of them begins a lap where that is needed.
+        (0..2).for_each(|_| running.put("k", "journaled", Sync));
+    };
+    check(None);
+    running.put("k", "buffered", Buffered);
+    check(Some("buffered"));
+    running.put("k", &large, Sync);
+    check(Some(&large));
+    running.engine.delete_range(Cf::Default, b"a", b"z").unwrap();
+    check(None);
+    let (mut run, long) = (Pairs::default(), "v".repeat(super::super::ingest::FILE_BYTES_MIN));
+    run.push(b"k", long.as_bytes());
+    running.engine.ingest(Cf::Default, &run).unwrap();
+    check(Some(&long));
+}
+
+#[test]
+fn a_lap_counts_until_its_end_is_durable() {
+    let running = Running::new();
+    let synced = fs::metadata(rocksdb_log(&running.folder)).unwrap().len();
+    running.put("k", "journaled", Sync);
+    running.put("k", "buffered", Buffered);
+    let copy = running.kill();
+    // The power fails, too.
+    fs::File::options().write(true).open(rocksdb_log(&copy)).unwrap().set_len(synced).unwrap();
+    assert_eq!(Running::on(copy).get("k").as_deref(), Some("journaled"));
+}
+
+#[test]
+fn a_torn_end_is_left_out_and_other_damage_is_refused() {
+    let running = Running::new();
+    running.put("k", "first", Sync);
+    running.put("k", "second", Sync);
+    let torn = running.kill();
+    damage(&torn, "second");
+    assert_eq!(Running::on(torn).get("k").as_deref(), Some("first"));
+
+    let refusal = |copy: &TempDir| RocksEngine::open(copy.path()).err().unwrap();
+    let copy = running.kill();
+    damage(&copy, "first");
+    assert!(matches!(refusal(&copy), EngineError::Corrupt { what: "journal", .. }));
+    fs::write(copy.path().join(FILE_NAME), []).unwrap();
+    assert!(matches!(refusal(&copy), EngineError::Corrupt { what: "journal", .. }));
+    fs::remove_file(copy.path().join(FILE_NAME)).unwrap();
+    assert!(refusal(&copy).to_string().contains(FILE_NAME));
+    // Nothing was lost by trying.
+    fs::copy(running.folder.path().join(FILE_NAME), copy.path().join(FILE_NAME)).unwrap();
+    assert_eq!(Running::on(copy).get("k").as_deref(), Some("second"));
+}

@@ -573,10 +573,6 @@ impl Dialect for TidewaterDialect {
         true
     }
 
-    fn supports_left_associative_joins_without_parens(&self) -> bool {
-        false
-    }
-
     fn supports_cross_join_constraint(&self) -> bool {
         true
     }

@@ -438,6 +438,11 @@ impl Lowering<'_, '_> {
                         negated,
                     });
                 }
+                if matches!(list.first(), Some(U::Value(first))
+                    if matches!(&first.value, upstream::Value::Placeholder(name) if name == crate::tokens::LIST_MARK))
+                {
+                    list.remove(0);
+                }
                 Expr::InList { expr, list: self.exprs(list, below)?, negated }
             }
             U::InSubquery { expr, subquery, negated } => Expr::InSubquery {

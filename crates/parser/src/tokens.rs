@@ -7,12 +7,15 @@
 //! * Only words that MySQL's query grammar knows are keywords; `TOP`, `QUALIFY`, `CLUSTER` .. are names.
 //! * `||`, `&&`, infix `MOD`, `DIV` and `SOUNDS LIKE` become operators, `AS OF TIMESTAMP` becomes
 //!   `FOR SYSTEM_TIME AS OF`, `TABLE t` becomes `SELECT * FROM t`.
-//! * The commas of `FROM (a, b)` become joins, for which alone `sqlparser` has parentheses.
+//! * The commas of `FROM (a, b)` become joins, for which alone `sqlparser` has parentheses. Nested joins get
+//!   theirs (see `joins`).
 //! * Locking clauses, JSON_TABLE and INTO are read by our own grammar; the tokens keep references to the former (`k0`,
 //!   and a table whose name is one).
 //!
 //! The column of a token's span is the number of its lexeme plus one; that is how errors and select items find the
 //! text.
+
+mod joins;
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Word};
@@ -24,6 +27,9 @@ use crate::dialect::INTERNAL;
 use crate::lexer::Kind;
 use crate::literal;
 use crate::words;
+
+/// A first item that makes `sqlparser` read a list, and means nothing.
+pub(crate) const LIST_MARK: &str = "list";
 
 /// The tokens of a range of lexemes, and what they cannot say.
 #[derive(Default)]
@@ -152,7 +158,13 @@ impl Cursor<'_> {
                     };
                     let is_query = cursor.at(index + 1).is_one_of(&["SELECT", "WITH", "VALUES", "TABLE"]);
                     holds_tables.push(leads && !is_query);
-                    Token::LParen
+                    if cursor.begins_list_with_subquery() {
+                        converted.push(index, Token::LParen);
+                        converted.push(index, Token::Placeholder(LIST_MARK.to_owned()));
+                        Token::Comma
+                    } else {
+                        Token::LParen
+                    }
                 }
                 Kind::RightParen => {
                     holds_tables.pop();
@@ -191,7 +203,23 @@ impl Cursor<'_> {
             converted.push(index, token);
             cursor.advance();
         }
+        joins::enclose_nested(&mut converted.tokens);
         Ok(converted)
+    }
+
+    /// Whether this is the first parenthesis of `IN ((SELECT ..), ..)`, which `sqlparser` would take for a query.
+    fn begins_list_with_subquery(&self) -> bool {
+        let behind = self.at(self.position + 1);
+        if self.position == 0 || !behind.is(Kind::LeftParen) || !self.at(self.position - 1).is_word("IN") {
+            return false;
+        }
+        let parentheses = (0..).take_while(|at| behind.kind_at(*at) == Kind::LeftParen).count();
+        if !self.at(behind.position + parentheses).is_one_of(&["SELECT", "WITH", "VALUES", "TABLE"]) {
+            return false;
+        }
+        let next = self.at(self.closing(behind.position) + 1);
+        !next.is(Kind::RightParen)
+            && !next.is_one_of(&["UNION", "EXCEPT", "INTERSECT", "ORDER", "LIMIT", "FOR", "LOCK"])
     }
 
     fn convert_word(&mut self, converted: &mut Converted) -> Result<()> {

@@ -5,8 +5,8 @@ use tidewater_types::IntervalUnit;
 
 use super::Lowering;
 use crate::ast::{
-    AggregateCall, AggregateFunction, BinaryOp, Expr, FrameBound, FrameUnit, FunctionCall, Literal,
-    MatchModifier, StringLiteral, WindowCall, WindowFrame, WindowFunction, WindowSpec,
+    AggregateCall, AggregateFunction, BinaryOp, BytesLiteral, Expr, FrameBound, FrameUnit, FunctionCall,
+    Literal, MatchModifier, StringLiteral, WindowCall, WindowFrame, WindowFunction, WindowSpec,
 };
 use crate::cursor::{Cursor, Result};
 use crate::dialect::INTERNAL;
@@ -121,7 +121,10 @@ impl Lowering<'_, '_> {
                     order_by = self.order_items(items, depth)?
                 }
                 upstream::FunctionArgumentClause::Separator(value) => match self.value(value)? {
-                    Expr::Literal(Literal::String(StringLiteral { value, .. })) => {
+                    Expr::Literal(
+                        Literal::String(StringLiteral { value, .. })
+                        | Literal::Hex(BytesLiteral { value, .. }),
+                    ) => {
                         separator = Some(String::from_utf8_lossy(&value).into_owned());
                     }
                     _ => return self.fail_at(span),

@@ -193,15 +193,7 @@ impl Display for JsonResponse {
 impl Display for Join {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Self { left, right, kind, natural, constraint } = self;
-        // `a STRAIGHT_JOIN b JOIN c ON ..` would join b and c first.
-        match left {
-            TableRef::Join(inner) if inner.constraint.is_none() && inner.kind == JoinKind::Straight => {
-                write!(f, "({left})")?
-            }
-            TableRef::Table(_) | TableRef::Derived(_) | TableRef::Json(_) | TableRef::Join(_) => {
-                left.fmt(f)?
-            }
-        }
+        left.fmt(f)?;
         f.write_str(match (natural, kind) {
             (true, JoinKind::Inner | JoinKind::Straight) => " NATURAL JOIN ",
             (true, JoinKind::Left) => " NATURAL LEFT JOIN ",

@@ -11,7 +11,7 @@ use tidewater_types::{
 };
 
 use crate::context::EvalContext;
-use crate::display::{bit_bytes, enum_name, write_datum};
+use crate::display::write_datum;
 use crate::error::ExprError;
 
 /// One value of type `from` as a value of type `to`.
@@ -165,7 +165,7 @@ pub fn to_f64(value: &Datum, from: &FieldType, ctx: &EvalContext) -> Result<f64,
 
 fn to_real(value: &Datum, from: &FieldType, to: &FieldType, ctx: &EvalContext) -> Result<Datum, ExprError> {
     let mut real = to_f64(value, from, ctx)?;
-    if (0..=30).contains(&to.decimals) && to.length > to.decimals {
+    if crate::fixed_real::rounds(to) {
         let factor = 10f64.powi(to.decimals);
         let rounded = (real * factor).round_ties_even() / factor;
         if rounded.is_finite() {
@@ -256,8 +256,6 @@ pub fn fit_decimal(value: Decimal, to: &FieldType, ctx: &EvalContext) -> Result<
 pub fn text_of(value: &Datum, from: &FieldType) -> Vec<u8> {
     match value {
         Datum::Bytes(bytes) => bytes.clone(),
-        Datum::UInt(v) if from.code == TypeCode::Enum => enum_name(*v, from).as_bytes().to_vec(),
-        Datum::UInt(v) if from.code == TypeCode::Bit => bit_bytes(*v, from),
         other => {
             let mut out = Vec::new();
             write_datum(other, from, &mut out);
@@ -268,7 +266,8 @@ pub fn text_of(value: &Datum, from: &FieldType) -> Vec<u8> {
 
 fn to_string(value: &Datum, from: &FieldType, to: &FieldType, ctx: &EvalContext) -> Result<Datum, ExprError> {
     let mut text = text_of(value, from);
-    if from.is_string() && from.charset() != to.charset() && !text.is_ascii() {
+    let has_other_bytes = || from.charset().is_wide() || to.charset().is_wide() || !text.is_ascii();
+    if from.has_charset() && from.charset() != to.charset() && has_other_bytes() {
         let Some(converted) = in_charset(text, from.charset(), to.charset(), ctx) else {
             return Ok(Datum::Null);
         };

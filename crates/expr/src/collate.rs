@@ -150,7 +150,11 @@ fn join(a: Claim, b: Claim) -> Option<Claim> {
     if let Some(winner) = [a, b].into_iter().find(by_code) {
         return Some(Claim { is_ascii, ..winner });
     }
-    Some(Claim { collation: bin_of(a.collation.charset()), coercibility: Coercibility::None, is_ascii })
+    Some(Claim {
+        collation: a.collation.charset().bin_collation(),
+        coercibility: Coercibility::None,
+        is_ascii,
+    })
 }
 
 fn join_charsets(a: Claim, b: Claim) -> Option<Claim> {
@@ -186,15 +190,6 @@ fn contains(whole: Claim, part: Claim) -> bool {
     let is_wider = !narrow.is_unicode() || (wide == Charset::Utf8mb4 && narrow == Charset::Utf8);
     (wide.is_unicode() && (stronger || (equal && is_wider)))
         || (part.is_ascii && (stronger || (equal && !whole.is_ascii)))
-}
-
-/// The `_bin` collation of a charset, for strings whose collations cancel each other out.
-fn bin_of(charset: Charset) -> Collation {
-    match charset {
-        Charset::Gbk => Collation::GbkBin,
-        Charset::Gb18030 => Collation::Gb18030Bin,
-        other => other.default_collation(),
-    }
 }
 
 fn only_ascii(expr: &Expr) -> bool {

@@ -231,6 +231,13 @@ impl EvalContext {
         self.report(self.truncate_severity(), ExprError::IncorrectValue { type_name, value })
     }
 
+    /// A text that a function cannot read, and gives NULL for.
+    pub(crate) fn unreadable(&self, kind: &str, text: &str, function: &str) -> Result<Datum, ExprError> {
+        let error =
+            ExprError::refused(tidewater_types::ErrorCode::WrongValueForType, &[&kind, &text, &function]);
+        self.report(self.truncate_severity(), error).map(|()| Datum::Null)
+    }
+
     /// A division by zero: NULL, and what the mode says.
     pub fn division_by_zero(&self) -> Result<(), ExprError> {
         self.report(self.division_severity(), ExprError::DivisionByZero)

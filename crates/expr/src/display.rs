@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use tidewater_types::{Datum, FieldType, TypeCode, deeper};
+use tidewater_types::{Datum, FieldType, deeper};
 
 use crate::expr::{Expr, FunctionCall};
 
@@ -47,27 +47,9 @@ pub fn datum_text(value: &Datum, field_type: &FieldType) -> String {
 
 /// Appends a value's text as a client sees it. NULL is `NULL`.
 pub fn write_datum(value: &Datum, field_type: &FieldType, out: &mut Vec<u8>) {
-    use tidewater_types::number;
     match value {
         Datum::Null => out.extend_from_slice(b"NULL"),
-        Datum::Int(v) if field_type.code == TypeCode::Year => {
-            out.extend_from_slice(format!("{v:04}").as_bytes())
-        }
-        Datum::Int(v) => number::write_i64(*v, out),
-        Datum::UInt(v) => match field_type.code {
-            TypeCode::Enum => out.extend_from_slice(enum_name(*v, field_type).as_bytes()),
-            TypeCode::Set => set_names(*v, field_type, out),
-            TypeCode::Bit => out.extend_from_slice(&bit_bytes(*v, field_type)),
-            _ => number::write_u64(*v, out),
-        },
-        Datum::Float(v) => number::write_f32(*v, out),
-        Datum::Double(v) => number::write_f64(*v, out),
-        Datum::Decimal(v) => v.write_to(out),
-        Datum::Bytes(v) => out.extend_from_slice(v),
-        Datum::Time(v) if field_type.code == TypeCode::Date => v.write_date_to(out),
-        Datum::Time(v) => v.write_to(field_type.fsp(), out),
-        Datum::Duration(v) => v.write_to(field_type.fsp(), out),
-        Datum::Json(v) => v.as_ref().write_to(out),
+        value => field_type.write_text(value, out),
     }
 }
 
@@ -75,19 +57,6 @@ pub fn write_datum(value: &Datum, field_type: &FieldType, out: &mut Vec<u8>) {
 pub fn enum_name(index: u64, field_type: &FieldType) -> &str {
     let position = usize::try_from(index).ok().and_then(|i| i.checked_sub(1));
     position.and_then(|i| field_type.elements.get(i)).map_or("", String::as_str)
-}
-
-fn set_names(bits: u64, field_type: &FieldType, out: &mut Vec<u8>) {
-    let mut first = true;
-    for (i, name) in field_type.elements.iter().enumerate().take(64) {
-        if bits >> i & 1 == 1 {
-            if !first {
-                out.push(b',');
-            }
-            first = false;
-            out.extend_from_slice(name.as_bytes());
-        }
-    }
 }
 
 /// A BIT(n) value as ⌈n/8⌉ bytes.

@@ -7,6 +7,7 @@ use crate::collate::{self, Coercibility};
 use crate::context::EvalContext;
 use crate::error::ExprError;
 use crate::expr::{Expr, FunctionCall, Prepared};
+use crate::fixed_real::{self, rounds};
 use crate::functions;
 use crate::hex::{hex_as_number, hex_for};
 use crate::registry::{FunctionDef, Inference, function};
@@ -76,7 +77,6 @@ pub fn build_cast(expr: Expr, to: FieldType) -> Expr {
 
 /// Whether every value of `from` is a value of `to` in the same array form.
 fn is_same_for_evaluation(from: &FieldType, to: &FieldType) -> bool {
-    let unspecified_or = |want: i32, have: i32| want < 0 || want == have;
     match (from.eval_type(), to.eval_type()) {
         _ if matches!(
             from.code,
@@ -85,11 +85,12 @@ fn is_same_for_evaluation(from: &FieldType, to: &FieldType) -> bool {
         {
             from.code == to.code && from.elements == to.elements
         }
+        _ if from.flags.contains(TypeFlags::ZEROFILL) && !to.flags.contains(TypeFlags::ZEROFILL) => false,
         (EvalType::Int, EvalType::Int) => {
             from.is_unsigned() == to.is_unsigned() && to.code == TypeCode::LongLong
         }
         (EvalType::Real, EvalType::Real) => {
-            from.code == to.code && unspecified_or(to.decimals, from.decimals)
+            from.code == to.code && from.decimals == to.decimals && (from.length >= 0 || !rounds(to))
         }
         (EvalType::Decimal, EvalType::Decimal) => from.length == to.length && from.decimals == to.decimals,
         (EvalType::String, EvalType::String) => {
@@ -305,7 +306,7 @@ pub fn common_type(types: &[&FieldType]) -> FieldType {
             .iter()
             .all(|ft| is_int_like(ft) || matches!(ft.eval_type(), EvalType::Decimal | EvalType::Real)) =>
         {
-            FieldType::double()
+            fixed_real::computed_from(known.iter().copied(), 0)
         }
         () if known.iter().all(|ft| ft.is_time() || ft.code == TypeCode::Duration) => {
             FieldType::datetime(known.iter().map(|ft| ft.fsp()).max().unwrap_or(0))
@@ -380,11 +381,7 @@ fn common_decimal(types: &[&FieldType]) -> FieldType {
 }
 
 fn common_string(types: &[&FieldType]) -> FieldType {
-    let claims: Vec<Collation> = types
-        .iter()
-        .filter(|ft| ft.is_string() || matches!(ft.code, TypeCode::Enum | TypeCode::Set))
-        .map(|ft| ft.collation)
-        .collect();
+    let claims: Vec<Collation> = types.iter().filter(|ft| ft.has_charset()).map(|ft| ft.collation).collect();
     let collation = match claims.first() {
         None => Collation::default(),
         Some(first) if claims.iter().all(|c| c == first) => *first,
@@ -483,11 +480,7 @@ impl Inference<'_> {
 
     /// Works out the collation of all arguments, or fails with MySQL's error 1267.
     pub fn derive_collation(&mut self) -> Result<(), ExprError> {
-        let is_text = |expr: &Expr| {
-            let ft = expr.field_type_ref();
-            ft.is_string() || matches!(ft.code, TypeCode::Enum | TypeCode::Set)
-        };
-        if self.args.iter().any(is_text) {
+        if self.args.iter().any(|arg| arg.field_type_ref().has_charset()) {
             (self.collation, self.coercibility) = collate::derive(self.name, &self.args)?;
             charset::agree(&mut self.args, self.collation)?;
         }

@@ -38,6 +38,7 @@ mod context;
 mod display;
 mod error;
 mod expr;
+mod fixed_real;
 mod fold;
 pub mod fulltext;
 mod functions;

@@ -14,7 +14,7 @@ use arrow::array::{
 use mysql_common::io::BufMutExt;
 use tidewater_chunk::Chunk;
 use tidewater_session::ResultField;
-use tidewater_types::{Charset, Decimal, FieldType, JsonRef, SqlError, TypeCode, TypeFlags};
+use tidewater_types::{Charset, Decimal, FieldType, JsonRef, SqlError, TypeCode};
 
 use crate::packet::{PacketError, PacketStream};
 use crate::packets;
@@ -225,12 +225,21 @@ fn put_short(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     }
 }
 
-fn put_decimal(out: &mut Vec<u8>, value: i128, scale: i8) {
-    put_short(out, |out| Decimal::from_i128(value, scale.unsigned_abs()).write_to(out));
+/// As [`put_short`], with the zeros of ZEROFILL and YEAR.
+fn put_number(out: &mut Vec<u8>, field_type: &FieldType, write: impl FnOnce(&mut Vec<u8>)) {
+    put_short(out, |out| {
+        let start = out.len();
+        write(out);
+        field_type.fill_with_zeros(out, start);
+    });
 }
 
-fn put_wide_decimal(out: &mut Vec<u8>, value: arrow::datatypes::i256, scale: i8) {
-    put_short(out, |out| {
+fn put_decimal(out: &mut Vec<u8>, value: i128, scale: i8, field_type: &FieldType) {
+    put_number(out, field_type, |out| Decimal::from_i128(value, scale.unsigned_abs()).write_to(out));
+}
+
+fn put_wide_decimal(out: &mut Vec<u8>, value: arrow::datatypes::i256, scale: i8, field_type: &FieldType) {
+    put_number(out, field_type, |out| {
         if let Some(value) = Decimal::from_i256(value, scale.unsigned_abs()) {
             value.write_to(out);
         }
@@ -269,15 +278,4 @@ fn put_set(out: &mut Vec<u8>, value: u64, field_type: &FieldType) {
             }
         }
     });
-}
-
-/// An integer in the text protocol: years have four digits, ZEROFILL pads to the display width.
-fn pad_width(field_type: &FieldType) -> usize {
-    if field_type.code == TypeCode::Year {
-        4
-    } else if field_type.flags.contains(TypeFlags::ZEROFILL) {
-        usize::try_from(field_type.length).unwrap_or(0).min(255)
-    } else {
-        0
-    }
 }

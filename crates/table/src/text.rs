@@ -1,12 +1,16 @@
 //! Values as messages show them.
 
-use tidewater_types::{Datum, FieldType, TypeCode};
+use tidewater_types::{Datum, FieldType, TypeCode, TypeFlags};
 
 /// The text of a value.
 pub fn datum_text(value: &Datum, field_type: &FieldType) -> String {
     match value {
         Datum::Null => "NULL".to_owned(),
-        Datum::Int(value) if field_type.code == TypeCode::Year => format!("{value:04}"),
+        value if is_shown_as_in_results(field_type) => {
+            let mut text = Vec::new();
+            field_type.write_text(value, &mut text);
+            String::from_utf8_lossy(&text).into_owned()
+        }
         Datum::Int(value) => value.to_string(),
         Datum::UInt(value) => match field_type.code {
             TypeCode::Enum => value
@@ -36,6 +40,15 @@ pub fn datum_text(value: &Datum, field_type: &FieldType) -> String {
             json.as_ref().write_to(&mut text);
             String::from_utf8_lossy(&text).into_owned()
         }
+    }
+}
+
+fn is_shown_as_in_results(field_type: &FieldType) -> bool {
+    match field_type.code {
+        // A plain FLOAT shows fewer digits than it has, and defaults are kept as such text.
+        TypeCode::Float => field_type.decimals >= 0,
+        TypeCode::Double | TypeCode::Year => true,
+        _ => field_type.flags.contains(TypeFlags::ZEROFILL),
     }
 }
 

@@ -7,32 +7,17 @@
 //! `gbk` is code page 936 without the euro sign, and `latin1` is code page 1252 whose five free bytes are control
 //! characters, both as MySQL has them.
 
+pub(crate) mod code_page;
 mod gb;
+mod list;
+mod wide;
 
 use std::borrow::Cow;
 
 use crate::collation::Collation;
-
-/// A character set.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
-#[expect(missing_docs, reason = "the names are MySQL's")]
-pub enum Charset {
-    Utf8mb4,
-    /// MySQL's three-byte `utf8` (`utf8mb3`).
-    Utf8,
-    /// Code page 1252.
-    Latin1,
-    Ascii,
-    Binary,
-    Gbk,
-    Gb18030,
-}
-
-/// What bytes 0x80 to 0x9F are in code page 1252.
-const CP1252: [char; 32] = [
-    '€', '\u{81}', '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', '\u{8d}', 'Ž', '\u{8f}', '\u{90}',
-    '‘', '’', '“', '”', '•', '–', '—', '˜', '™', 'š', '›', 'œ', '\u{9d}', 'ž', 'Ÿ',
-];
+use code_page::CodePage;
+pub use list::Charset;
+use list::Form;
 
 /// What stands for a character that a set does not have.
 const UNKNOWN: u8 = b'?';
@@ -40,21 +25,9 @@ const UNKNOWN: u8 = b'?';
 const SHOWN_MAX: usize = 6;
 
 impl Charset {
-    /// All of them.
-    pub const ALL: [Self; 7] =
-        [Self::Utf8mb4, Self::Utf8, Self::Latin1, Self::Ascii, Self::Binary, Self::Gbk, Self::Gb18030];
-
     /// `utf8mb4`.
     pub const fn name(self) -> &'static str {
-        match self {
-            Self::Utf8mb4 => "utf8mb4",
-            Self::Utf8 => "utf8",
-            Self::Latin1 => "latin1",
-            Self::Ascii => "ascii",
-            Self::Binary => "binary",
-            Self::Gbk => "gbk",
-            Self::Gb18030 => "gb18030",
-        }
+        self.definition().name
     }
 
     /// From its name in any case.
@@ -67,47 +40,51 @@ impl Charset {
 
     /// What SHOW CHARACTER SET says of it.
     pub const fn description(self) -> &'static str {
-        match self {
-            Self::Utf8mb4 | Self::Utf8 => "UTF-8 Unicode",
-            Self::Latin1 => "cp1252 West European",
-            Self::Ascii => "US ASCII",
-            Self::Binary => "Binary pseudo charset",
-            Self::Gbk => "GBK Simplified Chinese",
-            Self::Gb18030 => "China National Standard GB18030",
-        }
+        self.definition().description
     }
 
-    /// The collation used when none is named (TiDB's choice: `_bin`, but for the Chinese sets).
+    /// The collation used when none is named: TiDB's choice for the sets that it has, MySQL's for the others.
     pub const fn default_collation(self) -> Collation {
-        match self {
-            Self::Utf8mb4 => Collation::Utf8mb4Bin,
-            Self::Utf8 => Collation::Utf8Bin,
-            Self::Latin1 => Collation::Latin1Bin,
-            Self::Ascii => Collation::AsciiBin,
-            Self::Binary => Collation::Binary,
-            Self::Gbk => Collation::GbkChineseCi,
-            Self::Gb18030 => Collation::Gb18030ChineseCi,
-        }
+        self.definition().default_collation
+    }
+
+    /// Its collation that goes by the codes of characters.
+    pub fn bin_collation(self) -> Collation {
+        Collation::from_name(&format!("{}_bin", self.name())).unwrap_or(Collation::Binary)
     }
 
     /// Bytes of the longest character.
     pub const fn max_bytes(self) -> usize {
-        match self {
-            Self::Utf8mb4 | Self::Gb18030 => 4,
-            Self::Utf8 => 3,
-            Self::Gbk => 2,
-            Self::Latin1 | Self::Ascii | Self::Binary => 1,
+        match self.definition().form {
+            Form::Utf8(last) => last.len_utf8(),
+            Form::Bytes | Form::CodePage => 1,
+            Form::Gbk | Form::Ucs2 => 2,
+            Form::Gb18030 | Form::Utf16 | Form::Utf16le | Form::Utf32 => 4,
         }
+    }
+
+    /// Bytes of the shortest character.
+    const fn min_bytes(self) -> usize {
+        match self.definition().form {
+            Form::Utf8(_) | Form::Bytes | Form::CodePage | Form::Gbk | Form::Gb18030 => 1,
+            Form::Ucs2 | Form::Utf16 | Form::Utf16le => 2,
+            Form::Utf32 => 4,
+        }
+    }
+
+    /// Whether even ASCII has other bytes in it. Neither statements nor files of rows can be written in such a set.
+    pub const fn is_wide(self) -> bool {
+        self.min_bytes() > 1
     }
 
     /// Whether text in memory has the set's own bytes, so that [`Self::encode`] and [`Self::decode`] change nothing.
     pub const fn is_utf8(self) -> bool {
-        matches!(self, Self::Utf8mb4 | Self::Utf8 | Self::Ascii | Self::Binary)
+        matches!(self.definition().form, Form::Utf8(_) | Form::Bytes)
     }
 
-    /// Whether the set has all characters of Unicode.
+    /// Whether the set has all characters of Unicode, or of its first plane.
     pub const fn is_unicode(self) -> bool {
-        matches!(self, Self::Utf8mb4 | Self::Utf8)
+        matches!(self, Self::Utf8mb4 | Self::Utf8) || self.is_wide()
     }
 
     /// Whether every character of the text belongs to the set; otherwise where the first wrong one begins.
@@ -133,44 +110,49 @@ impl Charset {
 
     /// Whether the set has this character.
     pub fn has(self, character: char) -> bool {
-        match self {
-            Self::Ascii => character.is_ascii(),
-            Self::Latin1 => latin1_byte(character).is_some(),
-            Self::Utf8 => character <= '\u{ffff}',
-            Self::Gbk => character.is_ascii() || gb::gbk_code(character).is_some(),
-            Self::Gb18030 => character.is_ascii() || gb::gb18030_code(character).is_some(),
-            Self::Utf8mb4 | Self::Binary => true,
+        match self.definition().form {
+            Form::Utf8(last) => character <= last,
+            Form::CodePage => CodePage::of(self).byte(character).is_some(),
+            Form::Gbk => character.is_ascii() || gb::gbk_code(character).is_some(),
+            Form::Gb18030 => character.is_ascii() || gb::gb18030_code(character).is_some(),
+            Form::Ucs2 => character.len_utf16() == 1,
+            Form::Bytes | Form::Utf16 | Form::Utf16le | Form::Utf32 => true,
         }
     }
 
     /// The text's bytes in this set; `?` stands for characters that it does not have.
     pub fn encode(self, text: &[u8]) -> Cow<'_, [u8]> {
-        let wide = match self {
-            Self::Binary | Self::Utf8mb4 => return Cow::Borrowed(text),
-            // Nearly all such text is what it says.
-            _ if text.is_ascii() => return Cow::Borrowed(text),
-            Self::Utf8 | Self::Ascii => return self.without_unknown(text),
-            Self::Latin1 | Self::Gbk | Self::Gb18030 => String::from_utf8_lossy(text),
-        };
+        // Nearly all text is ASCII.
+        if matches!(self, Self::Binary | Self::Utf8mb4) || (!self.is_wide() && text.is_ascii()) {
+            return Cow::Borrowed(text);
+        }
+        if self.is_utf8() {
+            return self.without_unknown(text);
+        }
         let mut out = Vec::with_capacity(text.len());
-        for character in wide.chars() {
-            self.write(character, &mut out);
+        for character in String::from_utf8_lossy(text).chars() {
+            if self.write(character, &mut out).is_none() {
+                self.write(char::from(UNKNOWN), &mut out);
+            }
         }
         Cow::Owned(out)
     }
 
-    /// Text from its bytes in this set. The error tells where the first byte stands that begins no character.
+    /// Text from its bytes in this set. The error tells where the first byte stands that begins no character. As in
+    /// MySQL, zeros in front make up for what a wide set lacks to whole characters.
     pub fn decode(self, bytes: &[u8]) -> Result<Cow<'_, [u8]>, usize> {
-        if self == Self::Binary || bytes.is_ascii() {
+        if self == Self::Binary || (!self.is_wide() && bytes.is_ascii()) {
             return Ok(Cow::Borrowed(bytes));
         }
         if self.is_utf8() {
             return self.accepts(bytes).map(|()| Cow::Borrowed(bytes));
         }
+        let zeros = bytes.len().next_multiple_of(self.min_bytes()) - bytes.len();
+        let whole = if zeros == 0 { Cow::Borrowed(bytes) } else { [&[0; 4][..zeros], bytes].concat().into() };
         let mut out = String::with_capacity(bytes.len() * 2);
-        let mut rest = bytes;
+        let mut rest = &whole[..];
         while !rest.is_empty() {
-            let (character, length) = self.first(rest).ok_or(bytes.len() - rest.len())?;
+            let (character, length) = self.first(rest).ok_or(bytes.len().saturating_sub(rest.len()))?;
             out.push(character);
             rest = &rest[length..];
         }
@@ -185,7 +167,8 @@ impl Charset {
         let mut out = String::with_capacity(bytes.len() * 2);
         let mut rest = bytes;
         while !rest.is_empty() {
-            let (character, length) = self.first(rest).unwrap_or((char::from(UNKNOWN), 1));
+            let (character, length) =
+                self.first(rest).unwrap_or((char::from(UNKNOWN), self.min_bytes().min(rest.len())));
             out.push(character);
             rest = &rest[length..];
         }
@@ -197,7 +180,7 @@ impl Charset {
     /// tells where bytes begin that are no such text.
     pub fn convert(self, value: &[u8], to: Self) -> Result<Cow<'_, [u8]>, usize> {
         match (self, to) {
-            _ if self == to || value.is_ascii() => Ok(Cow::Borrowed(value)),
+            _ if self == to => Ok(Cow::Borrowed(value)),
             (Self::Binary, _) => to.decode(value),
             (_, Self::Binary) => Ok(self.encode(value)),
             _ => Ok(to.without_unknown(value)),
@@ -207,33 +190,36 @@ impl Charset {
     /// The first character of bytes in this set, and how many bytes it has.
     fn first(self, bytes: &[u8]) -> Option<(char, usize)> {
         let first = *bytes.first()?;
-        if first.is_ascii() {
-            return Some((char::from(first), 1));
-        }
-        match self {
-            Self::Latin1 => Some((latin1_character(first), 1)),
-            Self::Gbk => gb::decode(bytes).filter(|(character, _)| gb::gbk_code(*character).is_some()),
-            Self::Gb18030 => gb::decode(bytes),
-            Self::Utf8mb4 | Self::Utf8 => {
+        match self.definition().form {
+            form @ (Form::Ucs2 | Form::Utf16 | Form::Utf16le | Form::Utf32) => wide::first(form, bytes),
+            _ if first.is_ascii() => Some((char::from(first), 1)),
+            Form::CodePage => Some((CodePage::of(self).character(first)?, 1)),
+            Form::Gbk => gb::decode(bytes).filter(|(character, _)| gb::gbk_code(*character).is_some()),
+            Form::Gb18030 => gb::decode(bytes),
+            Form::Utf8(_) => {
                 let chunk = bytes[..bytes.len().min(4)].utf8_chunks().next()?;
                 let character = chunk.valid().chars().next()?;
                 self.has(character).then_some((character, character.len_utf8()))
             }
-            Self::Ascii | Self::Binary => None,
+            Form::Bytes => None,
         }
     }
 
-    fn write(self, character: char, out: &mut Vec<u8>) {
-        if character.is_ascii() {
-            return out.push(character as u8);
+    /// `None` if the set does not have the character.
+    fn write(self, character: char, out: &mut Vec<u8>) -> Option<()> {
+        match self.definition().form {
+            form @ (Form::Ucs2 | Form::Utf16 | Form::Utf16le | Form::Utf32) => {
+                self.has(character).then(|| wide::write(form, character, out))?;
+            }
+            _ if character.is_ascii() => out.push(character as u8),
+            Form::CodePage => out.push(CodePage::of(self).byte(character)?),
+            Form::Gbk => gb::write_code(u32::from(gb::gbk_code(character)?), out),
+            Form::Gb18030 => gb::write_code(gb::gb18030_code(character)?, out),
+            Form::Utf8(_) | Form::Bytes => {
+                self.has(character).then(|| out.extend(character.encode_utf8(&mut [0; 4]).bytes()))?;
+            }
         }
-        let code = match self {
-            Self::Latin1 => latin1_byte(character).map(u32::from),
-            Self::Gbk => gb::gbk_code(character).map(u32::from),
-            Self::Gb18030 => gb::gb18030_code(character),
-            Self::Utf8mb4 | Self::Utf8 | Self::Ascii | Self::Binary => None,
-        };
-        gb::write_code(code.unwrap_or(u32::from(UNKNOWN)), out);
+        Some(())
     }
 
     /// The text with `?` in place of what the set does not have.
@@ -262,21 +248,6 @@ pub fn shown_bytes(bytes: &[u8]) -> String {
     shown
 }
 
-/// The byte of a character in code page 1252.
-pub(crate) fn latin1_byte(character: char) -> Option<u8> {
-    match u32::from(character) {
-        code @ (0..0x80 | 0xa0..=0xff) => Some(code as u8),
-        _ => CP1252.iter().position(|known| *known == character).map(|at| at as u8 + 0x80),
-    }
-}
-
-fn latin1_character(byte: u8) -> char {
-    match byte {
-        0x80..=0x9f => CP1252[usize::from(byte - 0x80)],
-        _ => char::from(byte),
-    }
-}
-
 pub(crate) use gb::{four_byte_place, gb18030_code, gbk_code};
 
 #[cfg(test)]
@@ -288,6 +259,7 @@ mod tests {
         for charset in Charset::ALL {
             assert_eq!(Charset::from_name(&charset.name().to_uppercase()), Some(charset));
             assert_eq!(charset.default_collation().charset(), charset);
+            assert_eq!(charset.bin_collation().charset(), charset);
         }
         assert_eq!(Charset::from_name("utf8mb3"), Some(Charset::Utf8));
         assert_eq!(Charset::from_name("klingon"), None);
@@ -317,6 +289,12 @@ mod tests {
             (Charset::Gb18030, "一€", b"\xd2\xbb\xa2\xe3"),
             (Charset::Gb18030, "\u{80}\u{1f600}", b"\x81\x30\x81\x30\x94\x39\xfc\x36"),
             (Charset::Gb18030, "\u{10000}\u{10ffff}", b"\x90\x30\x81\x30\xe3\x32\x9a\x35"),
+            (Charset::Cp1251, "aЖ€", b"a\xc6\x88"),
+            (Charset::Latin2, "Łódź", b"\xa3\xf3d\xbc"),
+            (Charset::Ucs2, "aж", b"\0a\x04\x36"),
+            (Charset::Utf16, "a😀", b"\0a\xd8\x3d\xde\0"),
+            (Charset::Utf16le, "a😀", b"a\0\x3d\xd8\0\xde"),
+            (Charset::Utf32, "a😀", b"\0\0\0a\0\x01\xf6\0"),
             (Charset::Utf8mb4, "é😀", "é😀".as_bytes()),
         ];
         for (charset, text, bytes) in cases {
@@ -346,6 +324,11 @@ mod tests {
         assert_eq!(Charset::Gbk.decode_lossy(b"\xd2\xbb\xffx\xd2"), "一?x?".as_bytes());
         assert_eq!(Charset::Utf8mb4.decode_lossy(b"\xc3\xa9\xffx"), "é?x".as_bytes());
         assert_eq!(Charset::Latin1.decode_lossy(b"\xe9\x81"), "é\u{81}".as_bytes());
+        assert_eq!(Charset::Cp1251.decode(b"a\x98"), Err(1));
+        assert_eq!(Charset::Utf16.decode(b"\0a\xd8\x3d"), Err(2));
+        assert_eq!(Charset::Ucs2.decode(b"\xd8\x3d\xde\0"), Err(0));
+        assert_eq!(Charset::Utf32.decode(b"abc"), Err(0));
+        assert_eq!(Charset::Utf32.decode_lossy(b"abcde"), &b"??"[..]);
         assert_eq!(Charset::Gb18030.decode(b"\x81\x30\x81"), Err(0));
     }
 

@@ -284,7 +284,10 @@ fn unchanged(value: &Datum, to: &FieldType) -> Option<Datum> {
         (Datum::Int(number), TypeCode::LongLong) if !to.is_unsigned() => Some(Datum::Int(*number)),
         (Datum::UInt(number), TypeCode::LongLong) if to.is_unsigned() => Some(Datum::UInt(*number)),
         (Datum::Bytes(bytes), TypeCode::VarChar)
-            if to.is_text() && bytes.is_ascii() && (to.length < 0 || bytes.len() <= to.length as usize) =>
+            if to.is_text()
+                && !to.charset().is_wide()
+                && bytes.is_ascii()
+                && (to.length < 0 || bytes.len() <= to.length as usize) =>
         {
             Some(value.clone())
         }

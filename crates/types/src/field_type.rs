@@ -460,9 +460,34 @@ impl FieldType {
         if self.is_unsigned() { 0 } else { -(self.integer_max() as i64) - 1 }
     }
 
+    /// Whether [`Self::charset`] and the collation count for its values: strings, and the names of ENUM and SET.
+    pub fn has_charset(&self) -> bool {
+        self.is_string() || matches!(self.code, TypeCode::Enum | TypeCode::Set)
+    }
+
     /// Appends a value of this type as a client sees it in a text result: ENUM and SET by their names, BIT as bytes,
     /// YEAR and ZEROFILL with leading zeros, times with the declared digits of the fraction. Nothing for NULL.
     pub fn write_text(&self, value: &Datum, out: &mut Vec<u8>) {
+        let start = out.len();
+        self.write_unpadded(value, out);
+        if !value.is_null() {
+            self.fill_with_zeros(out, start);
+        }
+    }
+
+    /// Puts zeros before the number that begins at `start`, up to the width that ZEROFILL and YEAR have.
+    pub fn fill_with_zeros(&self, out: &mut Vec<u8>, start: usize) {
+        let width = match self.code {
+            TypeCode::Year => 4,
+            _ if !self.flags.contains(TypeFlags::ZEROFILL) => return,
+            TypeCode::NewDecimal => self.length + i32::from(self.decimals > 0),
+            _ => self.length,
+        };
+        let missing = usize::try_from(width).unwrap_or(0).saturating_sub(out.len() - start);
+        out.splice(start..start, std::iter::repeat_n(b'0', missing));
+    }
+
+    fn write_unpadded(&self, value: &Datum, out: &mut Vec<u8>) {
         match (self.code, value) {
             (TypeCode::Enum, Datum::UInt(index)) => {
                 if let Some(name) = self.enum_name(*index) {
@@ -474,7 +499,6 @@ impl FieldType {
                 let bytes = bits.to_be_bytes();
                 out.extend_from_slice(&bytes[8 - self.bit_bytes()..]);
             }
-            (TypeCode::Year, Datum::Int(year)) => number::write_padded((*year).clamp(0, 9999) as u32, 4, out),
             (TypeCode::Date, Datum::Time(time)) => time.write_date_to(out),
             (_, Datum::Time(time)) => time.write_to(self.fsp(), out),
             (_, Datum::Duration(time)) => time.write_to(self.fsp(), out),
@@ -487,12 +511,6 @@ impl FieldType {
                 out.extend_from_slice(format!("{value:.*}", self.decimals as usize).as_bytes());
             }
             (TypeCode::Float, Datum::Double(value)) => number::write_f32(*value as f32, out),
-            (_, value) if self.flags.contains(TypeFlags::ZEROFILL) && self.length > 0 => {
-                let start = out.len();
-                value.write_text(out);
-                let missing = (self.length as usize).saturating_sub(out.len() - start);
-                out.splice(start..start, std::iter::repeat_n(b'0', missing));
-            }
             (_, value) => value.write_text(out),
         }
     }

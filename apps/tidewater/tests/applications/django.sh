@@ -13,8 +13,7 @@ PASSWORD_HASHERS = ["django.contrib.auth.hashers.MD5PasswordHasher"]
 
 from django.db.backends.mysql.features import DatabaseFeatures
 DatabaseFeatures.django_test_expected_failures = {
-    # There is no character set utf16, and no engine MyISAM.
-    *(f"db_functions.text.test_chr.ChrTests.test_{name}" for name in ["annotate", "basic", "non_ascii", "transform"]),
+    # There is no engine MyISAM.
     "backends.mysql.test_introspection.StorageEngineTests.test_get_storage_engine",
     # It starts a process that knows nothing of PyMySQL.
     "migrations.test_loader.LoaderTests.test_loading_order_does_not_create_circular_dependency",

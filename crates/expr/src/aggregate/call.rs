@@ -165,8 +165,12 @@ impl AggregateCall {
         if function == AggregateFunction::ApproxPercentile {
             check_percent(&args[1])?;
         }
+        // A FLOAT loses its digits in the cast to DOUBLE.
+        let given = args[0].field_type();
         let mut args = prepare_args(function, args, ctx);
-        let field_type = result_type(function, &args, ctx);
+        let first =
+            if given.code == tidewater_types::TypeCode::Float { &given } else { args[0].field_type_ref() };
+        let field_type = result_type(function, first, &args, ctx);
         if matches!(function, AggregateFunction::Sum | AggregateFunction::Avg) {
             args.iter_mut().for_each(widen_quotient);
         }
@@ -324,8 +328,12 @@ fn prepare_args(function: AggregateFunction, args: Vec<Expr>, ctx: &EvalContext)
     }
 }
 
-fn result_type(function: AggregateFunction, args: &[Expr], ctx: &EvalContext) -> FieldType {
-    let first = args[0].field_type_ref();
+fn result_type(
+    function: AggregateFunction,
+    first: &FieldType,
+    args: &[Expr],
+    ctx: &EvalContext,
+) -> FieldType {
     match function {
         AggregateFunction::Count | AggregateFunction::ApproxCountDistinct => FieldType::int().not_null(),
         AggregateFunction::Sum => sum::sum_type(first),
@@ -339,6 +347,9 @@ fn result_type(function: AggregateFunction, args: &[Expr], ctx: &EvalContext) ->
             field_type
                 .flags
                 .remove(tidewater_types::TypeFlags::NOT_NULL | tidewater_types::TypeFlags::AUTO_INCREMENT);
+            if matches!(function, AggregateFunction::Min | AggregateFunction::Max) {
+                field_type.flags.remove(tidewater_types::TypeFlags::ZEROFILL);
+            }
             field_type
         }
         AggregateFunction::GroupConcat => {

@@ -12,6 +12,7 @@ use tidewater_types::{Decimal, EvalType, FieldType, MAX_PRECISION};
 use super::{AggregateCall, AggregateFunction, AggregateMode, Aggregator};
 use crate::context::EvalContext;
 use crate::error::ExprError;
+use crate::fixed_real::computed_from;
 
 /// SUM's type: integers and decimals give DECIMAL with 22 more digits, everything else DOUBLE.
 pub(super) fn sum_type(arg: &FieldType) -> FieldType {
@@ -23,7 +24,7 @@ pub(super) fn sum_type(arg: &FieldType) -> FieldType {
             let precision = if arg.length > 0 { (arg.length + 22).min(65) as u8 } else { 65 };
             FieldType::decimal(precision, arg.decimals.clamp(0, 30) as u8)
         }
-        _ => FieldType::double(),
+        _ => computed_from([arg], 0),
     }
 }
 
@@ -40,7 +41,7 @@ pub(super) fn avg_type(arg: &FieldType, ctx: &EvalContext) -> FieldType {
             let precision = if arg.length > 0 { arg.length } else { 65 };
             FieldType::decimal((precision + increment).min(65) as u8, (scale + increment).min(30) as u8)
         }
-        _ => FieldType::double(),
+        _ => computed_from([arg], ctx.div_precision_increment),
     }
 }
 

@@ -13,6 +13,7 @@ use tidewater_types::{Datum, Decimal, DecimalError, EvalType, FieldType, SqlMode
 use crate::display::sql_text;
 use crate::error::ExprError;
 use crate::expr::Expr;
+use crate::fixed_real;
 use crate::infer::{decimal_type_of, numeric_context};
 use crate::kernels;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel};
@@ -69,9 +70,16 @@ fn any_unsigned(i: &Inference<'_>) -> bool {
     i.args.iter().any(|arg| is_unsigned(arg.field_type_ref()))
 }
 
-fn real_result(i: &Inference<'_>) -> FieldType {
-    // The digits of columns like DOUBLE(10,2) survive additions.
-    keep_not_null(i, FieldType::double())
+/// Casts the operands to DOUBLE, and gives the type of a result with `more` digits.
+fn real_result(i: &mut Inference<'_>, more: u8) -> FieldType {
+    let field_type = fixed_real::computed_from(i.args.iter().map(Expr::field_type_ref), more);
+    i.cast_all(EvalType::Real);
+    field_type
+}
+
+fn real_not_null(i: &mut Inference<'_>) -> FieldType {
+    let field_type = real_result(i, 0);
+    keep_not_null(i, field_type)
 }
 
 fn infer_additive(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
@@ -91,10 +99,7 @@ fn infer_additive(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
             let scale = s1.max(s2);
             keep_not_null(i, decimal((p1 - s1).max(p2 - s2) + scale + 1, scale))
         }
-        _ => {
-            i.cast_all(EvalType::Real);
-            real_result(i)
-        }
+        _ => real_not_null(i),
     })
 }
 
@@ -111,18 +116,15 @@ fn infer_mul(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
             i.widen_quotients();
             keep_not_null(i, decimal(p1 + p2, s1 + s2))
         }
-        _ => {
-            i.cast_all(EvalType::Real);
-            real_result(i)
-        }
+        _ => real_not_null(i),
     })
 }
 
 fn infer_div(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.hex_as_numbers();
     if operand_type(i) == EvalType::Real {
-        i.cast_all(EvalType::Real);
-        return Ok(FieldType::double());
+        let more = i.ctx.div_precision_increment;
+        return Ok(real_result(i, more));
     }
     let [(p1, s1), (_, s2)] = decimal_shapes(i);
     i.cast_all(EvalType::Decimal);
@@ -157,10 +159,7 @@ fn infer_mod(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
             let scale = s1.max(s2);
             decimal((p1 - s1).max(p2 - s2) + scale, scale)
         }
-        _ => {
-            i.cast_all(EvalType::Real);
-            FieldType::double()
-        }
+        _ => real_result(i, 0),
     })
 }
 
@@ -178,14 +177,16 @@ fn infer_negate(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
         i.cast(0, EvalType::Decimal);
         return Ok(keep_not_null(i, digits));
     }
-    i.cast(0, eval_type);
+    if eval_type != EvalType::Real {
+        i.cast(0, eval_type);
+    }
     Ok(match eval_type {
         EvalType::Int => int_result(i, false),
         EvalType::Decimal => {
             let own = decimal_type_of(&i.args[0]);
             keep_not_null(i, own)
         }
-        _ => real_result(i),
+        _ => real_not_null(i),
     })
 }
 

@@ -111,6 +111,9 @@ fn infer(i: &mut Inference<'_>, op: Op) -> Result<FieldType, ExprError> {
     widen_year(i, 0, 1);
     widen_year(i, 1, 0);
     let eval_type = compare_type(&i.args[0], &i.args[1]);
+    if i.args.iter().any(|side| side.field_type_ref().eval_type() == EvalType::Real) {
+        crate::fixed_real::align(&mut i.args);
+    }
     prepare(i, eval_type)?;
     let mut field_type = i.boolean();
     if op == Op::NullEq {

@@ -260,12 +260,17 @@ fn infer_extreme(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
         i.derive_collation()?;
     }
     let ctx = i.ctx;
+    // A FLOAT loses its digits in the cast to DOUBLE.
+    let real = crate::fixed_real::computed_from(i.args.iter().map(Expr::field_type_ref), 0);
     for arg in &mut i.args {
         let expr = std::mem::replace(arg, Expr::null());
         *arg = cast_to(expr, eval_type, ctx);
     }
     let types: Vec<&FieldType> = i.args.iter().map(Expr::field_type_ref).collect();
     let mut field_type = common_type(&types);
+    if field_type.code == real.code {
+        field_type = FieldType { flags: field_type.flags, ..real };
+    }
     if field_type.is_string() {
         field_type = field_type.with_collation(i.collation);
     } else {

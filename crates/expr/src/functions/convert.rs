@@ -11,6 +11,7 @@ use crate::cast::{cast_datum, in_charset, value_to_json};
 use crate::charset::is_same_text;
 use crate::collate::Coercibility;
 use crate::error::ExprError;
+use crate::fixed_real::rounds;
 use crate::registry::{CallContext, FunctionDef, FunctionTraits, Inference, Kernel};
 use crate::value::Value;
 
@@ -120,15 +121,15 @@ fn cast(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
     }
     let plain = |ft: &FieldType| ft.is_integer() || ft.code == TypeCode::Double;
     match (array.data_type(), arrow_type(to)) {
-        (DataType::Int64, DataType::Float64) if plain(from) && to.decimals < 0 => {
+        (DataType::Int64, DataType::Float64) if plain(from) && !rounds(to) => {
             let result: Float64Array = array.as_primitive::<Int64Type>().unary(|v| v as f64);
             return Ok(Value::Array(Arc::new(result)));
         }
-        (DataType::UInt64, DataType::Float64) if plain(from) && to.decimals < 0 => {
+        (DataType::UInt64, DataType::Float64) if plain(from) && !rounds(to) => {
             let result: Float64Array = array.as_primitive::<UInt64Type>().unary(|v| v as f64);
             return Ok(Value::Array(Arc::new(result)));
         }
-        (DataType::Float32, DataType::Float64) if to.decimals < 0 => {
+        (DataType::Float32, DataType::Float64) if !rounds(to) => {
             let result: Float64Array = array.as_primitive::<Float32Type>().unary(f64::from);
             return Ok(Value::Array(Arc::new(result)));
         }
@@ -145,7 +146,7 @@ fn cast(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
         {
             return Ok(args[0].clone());
         }
-        (DataType::Float64, DataType::Float64) if to.decimals < 0 => return Ok(args[0].clone()),
+        (DataType::Float64, DataType::Float64) if !rounds(to) => return Ok(args[0].clone()),
         (DataType::Int64, DataType::Decimal128(_, scale)) if plain(from) && wide_enough(to, 19) => {
             let factor = 10i128.pow(scale as u32);
             let ints = array.as_primitive::<Int64Type>();
@@ -156,7 +157,7 @@ fn cast(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
             let ints = array.as_primitive::<UInt64Type>();
             return Ok(decimals(ints, |v| i128::from(v) * factor, scale));
         }
-        (DataType::Decimal128(_, from_scale), DataType::Float64) if to.decimals < 0 => {
+        (DataType::Decimal128(_, from_scale), DataType::Float64) if !rounds(to) => {
             let divisor = 10f64.powi(i32::from(*from_scale));
             let narrow = array.as_primitive::<Decimal128Type>();
             // Below 2^53 both operands are exact, so the quotient is the nearest double.

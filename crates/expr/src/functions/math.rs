@@ -9,7 +9,7 @@ use crate::expr::Expr;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel};
 
 pub(crate) const FUNCTIONS: &[FunctionDef] = &[
-    FunctionDef::new("abs", 1, 1, infer_number, Kernel::Strict(abs)),
+    FunctionDef::new("abs", 1, 1, infer_abs, Kernel::Strict(abs)),
     FunctionDef::new("sign", 1, 1, infer_sign, Kernel::Strict(sign)),
     FunctionDef::new("ceil", 1, 1, infer_whole, Kernel::Strict(ceil)),
     FunctionDef::new("floor", 1, 1, infer_whole, Kernel::Strict(floor)),
@@ -49,7 +49,7 @@ fn infer_number(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
             if field_type.eval_type() == EvalType::Int {
                 field_type = if field_type.is_unsigned() { FieldType::uint() } else { FieldType::int() };
             }
-            field_type.flags.remove(TypeFlags::NOT_NULL);
+            field_type.flags.remove(TypeFlags::NOT_NULL | TypeFlags::ZEROFILL);
             Ok(field_type)
         }
         _ => {
@@ -57,6 +57,13 @@ fn infer_number(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
             Ok(FieldType::double())
         }
     }
+}
+
+fn infer_abs(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
+    let real =
+        (i.arg(0).eval_type() == EvalType::Real).then(|| crate::fixed_real::computed_from([i.arg(0)], 0));
+    let other = infer_number(i)?;
+    Ok(real.unwrap_or(other))
 }
 
 fn infer_sign(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {

@@ -81,14 +81,16 @@ fn infer_getvar(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     // The statement itself may give it a value, or take it away.
     let field_type = field_type.filter(|field_type| field_type.code != TypeCode::Null);
     let mut field_type = field_type.unwrap_or_else(|| FieldType::string().with_collation(i.ctx.collation));
-    if field_type.is_string() {
+    if field_type.has_charset() {
         field_type = FieldType::string().with_collation(field_type.collation);
+    } else if field_type.eval_type() == EvalType::Real {
+        field_type = FieldType::double();
     } else if field_type.code == TypeCode::NewDecimal {
         field_type.length = i32::from(MAX_PRECISION);
     }
     i.collation = field_type.collation;
     i.coercibility = crate::collate::Coercibility::Implicit;
-    field_type.flags.remove(tidewater_types::TypeFlags::NOT_NULL);
+    field_type.flags.remove(tidewater_types::TypeFlags::NOT_NULL | tidewater_types::TypeFlags::ZEROFILL);
     Ok(field_type)
 }
 
@@ -198,10 +200,7 @@ fn inet_aton(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError>
         Some([a, b]) => a << 24 | b,
         Some([a, b, c]) => a << 24 | b << 16 | c,
         Some([a, b, c, d]) => a << 24 | b << 16 | c << 8 | d,
-        _ => {
-            call.eval.warn(1411, format!("Incorrect string value: '{text}' for function inet_aton"));
-            return Ok(Datum::Null);
-        }
+        _ => return call.eval.unreadable("string", &text, "inet_aton"),
     };
     Ok(Datum::UInt(address))
 }
@@ -235,8 +234,7 @@ fn inet6_aton(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError
     if let Ok(v6) = text.parse::<Ipv6Addr>() {
         return Ok(Datum::Bytes(v6.octets().to_vec()));
     }
-    call.eval.warn(1411, format!("Incorrect string value: '{text}' for function inet6_aton"));
-    Ok(Datum::Null)
+    call.eval.unreadable("string", &text, "inet6_aton")
 }
 
 fn infer_ntoa6(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {

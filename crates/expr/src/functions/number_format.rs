@@ -13,9 +13,8 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = &[
 ];
 
 fn infer_format(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
-    if i.arg(0).eval_type() != EvalType::Real {
-        i.cast(0, if i.arg(0).is_string() { EvalType::Real } else { EvalType::Decimal });
-    }
+    let is_real = i.arg(0).eval_type() == EvalType::Real || i.arg(0).is_string();
+    i.cast(0, if is_real { EvalType::Real } else { EvalType::Decimal });
     i.cast(1, EvalType::Int);
     i.cast(2, EvalType::String);
     i.collation = i.ctx.collation;

@@ -1,13 +1,14 @@
 //! Calls that are other calls in disguise: BETWEEN, comparisons of rows, IN over a list of mixed types.
 
-use tidewater_types::FieldType;
+use tidewater_types::{Datum, EvalType, FieldType, TypeCode};
 
+use super::compare::compare_type;
 use super::in_list::common_compare_type;
 use super::refine::refined_list;
 use crate::context::EvalContext;
 use crate::error::ExprError;
 use crate::expr::Expr;
-use crate::infer::build_function;
+use crate::infer::{build_function, cast_to};
 
 /// The call as other calls, if it is one of these.
 pub(crate) fn rewrite(name: &str, args: &[Expr], ctx: &EvalContext) -> Result<Option<Expr>, ExprError> {
@@ -32,15 +33,24 @@ pub(crate) fn rewrite(name: &str, args: &[Expr], ctx: &EvalContext) -> Result<Op
                     }
                 };
             }
-            let above = build_function("ge", vec![value.clone(), low.clone()], ctx)?;
-            let below = build_function("le", vec![value.clone(), high.clone()], ctx)?;
+            // All three are compared alike: one bound that is a number makes numbers of the texts.
+            let is_text = |arg: &Expr| arg.field_type_ref().is_string();
+            let is_number = |arg: &Expr| !is_text(arg) && compare_type(value, arg) == EvalType::Real;
+            let as_numbers = is_text(value) && (is_number(low) || is_number(high));
+            let bound =
+                |own: &Expr| if as_numbers { cast_to(own.clone(), EvalType::Real, ctx) } else { own.clone() };
+            let above = build_function("ge", vec![value.clone(), bound(low)], ctx)?;
+            let below = build_function("le", vec![value.clone(), bound(high)], ctx)?;
             let inside = build_function("and", vec![above, below], ctx)?;
             Some(if name == "between" { inside } else { build_function("not", vec![inside], ctx)? })
         }
         "eq" | "ne" | "lt" | "le" | "gt" | "ge" | "nulleq" if rows => {
             Some(compare_rows(name, &args[0], &args[1], ctx)?)
         }
-        "in" if rows || (args.len() >= 2 && common_compare_type(args).is_none()) => {
+        // Two digits are a year to `=`.
+        "in" if rows
+            || (args.len() >= 2 && (has_short_year(args) || common_compare_type(args).is_none())) =>
+        {
             let equal = |item: &Expr| build_function("eq", vec![args[0].clone(), item.clone()], ctx);
             let tests = args[1..].iter().map(equal).collect::<Result<Vec<_>, _>>()?;
             join("or", tests, ctx)?
@@ -57,6 +67,11 @@ pub(crate) fn rewrite(name: &str, args: &[Expr], ctx: &EvalContext) -> Result<Op
         _ if rows => return Err(ExprError::OperandColumns { columns: 1 }),
         _ => None,
     })
+}
+
+fn has_short_year(args: &[Expr]) -> bool {
+    args[0].field_type_ref().code == TypeCode::Year
+        && args.iter().any(|arg| matches!(arg, Expr::Literal { value: Datum::Int(1..=99), .. }))
 }
 
 /// The members of a row constructor.

@@ -111,7 +111,7 @@ fn infer_insert(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 fn infer_hex(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.collation = i.ctx.collation;
     match i.arg(0).eval_type() {
-        EvalType::Int => return Ok(i.text(16)),
+        EvalType::Int if !i.arg(0).has_charset() => return Ok(i.text(16)),
         EvalType::Real | EvalType::Decimal => {
             i.cast(0, EvalType::Int);
             return Ok(i.text(16));

@@ -416,11 +416,7 @@ fn str_to_date(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprErro
         TypeCode::Duration => "time",
         _ => "datetime",
     };
-    let refuse = || {
-        let text = String::from_utf8_lossy(text);
-        call.eval.warn(1411, format!("Incorrect {type_name} value: '{text}' for function str_to_date"));
-        Ok(Datum::Null)
-    };
+    let refuse = || call.eval.unreadable(type_name, &String::from_utf8_lossy(text), "str_to_date");
     let Some((parts, complete)) = Parts::read(text, format) else {
         return refuse();
     };

@@ -62,10 +62,13 @@ fn is_public_call(call: &FunctionCall) -> bool {
     known && has_signature && is_public_type(&call.field_type) && is_public_collation(call.collation)
 }
 
-/// Another charset is nothing to TiKV, which has all text in UTF-8, too.
+/// Another charset is nothing to TiKV, which has all text in UTF-8, too. Nor does it write numbers in fixed forms.
 fn keeps_text(call: &FunctionCall) -> bool {
     let (from, to) = (call.args[0].field_type_ref(), &call.field_type);
-    !from.is_string() || !to.is_string() || is_same_text(from.charset(), to.charset())
+    let has_fixed_form = from.flags.contains(tidewater_types::TypeFlags::ZEROFILL)
+        || (from.eval_type() == EvalType::Real && from.decimals >= 0);
+    !to.is_string()
+        || if from.is_string() { is_same_text(from.charset(), to.charset()) } else { !has_fixed_form }
 }
 
 fn is_text(expr: &Expr) -> bool {

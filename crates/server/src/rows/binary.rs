@@ -42,8 +42,10 @@ fn write_value(column: &Column<'_>, row: usize, out: &mut Vec<u8>) {
         Values::UInt(array) => put_integer(out, array.value(row), field_type.code),
         Values::Float(array) => out.put_f32_le(array.value(row)),
         Values::Double(array) => out.put_f64_le(array.value(row)),
-        Values::Decimal(array) => put_decimal(out, array.value(row), array.scale()),
-        Values::WideDecimal(array) => put_wide_decimal(out, array.value(row), array.scale()),
+        Values::Decimal(array) => put_decimal(out, array.value(row), array.scale(), column.field_type),
+        Values::WideDecimal(array) => {
+            put_wide_decimal(out, array.value(row), array.scale(), column.field_type)
+        }
         Values::Bytes(array) => out.put_lenenc_str(array.value(row)),
         Values::Json(array) => put_json(out, array.value(row)),
         Values::Date(array) | Values::DateTime(array) => {

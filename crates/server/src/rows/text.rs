@@ -2,10 +2,10 @@
 
 use bytes::BufMut;
 use mysql_common::io::BufMutExt;
-use tidewater_types::{Duration, Time, number};
+use tidewater_types::{Datum, Duration, Time, number};
 
 use super::{
-    Column, Values, pad_width, put_bit, put_decimal, put_enum, put_json, put_set, put_short,
+    Column, Values, put_bit, put_decimal, put_enum, put_json, put_number, put_set, put_short,
     put_wide_decimal, recode,
 };
 
@@ -34,24 +34,16 @@ impl TextRows<'_> {
 fn write_value(column: &Column<'_>, row: usize, out: &mut Vec<u8>) {
     let field_type = column.field_type;
     match &column.values {
-        Values::Int(array) => match pad_width(field_type) {
-            0 => put_short(out, |out| number::write_i64(array.value(row), out)),
-            width => put_padded(out, array.value(row).max(0) as u64, width),
-        },
-        Values::UInt(array) => match pad_width(field_type) {
-            0 => put_short(out, |out| number::write_u64(array.value(row), out)),
-            width => put_padded(out, array.value(row), width),
-        },
-        Values::Float(array) => put_short(out, |out| match fixed_decimals(field_type.decimals) {
-            Some(decimals) => write_fixed(f64::from(array.value(row)), decimals, out),
-            None => number::write_f32(array.value(row), out),
-        }),
-        Values::Double(array) => put_short(out, |out| match fixed_decimals(field_type.decimals) {
-            Some(decimals) => write_fixed(array.value(row), decimals, out),
-            None => number::write_f64(array.value(row), out),
-        }),
-        Values::Decimal(array) => put_decimal(out, array.value(row), array.scale()),
-        Values::WideDecimal(array) => put_wide_decimal(out, array.value(row), array.scale()),
+        Values::Int(array) => put_number(out, field_type, |out| number::write_i64(array.value(row), out)),
+        Values::UInt(array) => put_number(out, field_type, |out| number::write_u64(array.value(row), out)),
+        Values::Float(array) => {
+            put_short(out, |out| field_type.write_text(&Datum::Float(array.value(row)), out))
+        }
+        Values::Double(array) => {
+            put_short(out, |out| field_type.write_text(&Datum::Double(array.value(row)), out))
+        }
+        Values::Decimal(array) => put_decimal(out, array.value(row), array.scale(), field_type),
+        Values::WideDecimal(array) => put_wide_decimal(out, array.value(row), array.scale(), field_type),
         Values::Bytes(array) => out.put_lenenc_str(array.value(row)),
         Values::Json(array) => put_json(out, array.value(row)),
         Values::Date(array) => put_short(out, |out| packed(array.value(row)).write_date_to(out)),
@@ -72,22 +64,4 @@ fn write_value(column: &Column<'_>, row: usize, out: &mut Vec<u8>) {
 /// A bit pattern that is no time can only come from a broken store; it shows as the zero date.
 fn packed(value: u64) -> Time {
     Time::from_packed(value).unwrap_or_default()
-}
-
-/// DOUBLE(m, d) has a fixed number of decimals; 31 and "unspecified" mean that it has none.
-fn fixed_decimals(decimals: i32) -> Option<usize> {
-    usize::try_from(decimals).ok().filter(|&decimals| decimals < 31)
-}
-
-fn write_fixed(value: f64, decimals: usize, out: &mut Vec<u8>) {
-    use std::io::Write;
-    // Writing to a Vec cannot fail.
-    let _ = write!(out, "{value:.decimals$}");
-}
-
-fn put_padded(out: &mut Vec<u8>, value: u64, width: usize) {
-    use std::io::Write;
-    put_short(out, |out| {
-        let _ = write!(out, "{value:0width$}");
-    });
 }

@@ -8,8 +8,6 @@ pub(super) const UCA_400: &[u8] = include_bytes!("data/uca400.bin");
 pub(super) const UCA_520: &[u8] = include_bytes!("data/uca520.bin");
 /// Three levels of weights of Unicode's table for version 9.0.0.
 pub(super) const UCA_900: &[u8] = include_bytes!("data/uca900.bin");
-/// Weights of the 256 bytes of `latin1`, one table after another.
-const LATIN1: &[u8; 6 * 256] = include_bytes!("data/latin1.bin");
 
 /// Weights in the `general_ci` collations, by code point.
 pub(super) static GENERAL: LazyLock<Box<[u16]>> = LazyLock::new(|| {
@@ -47,23 +45,6 @@ pub(super) fn letters(language: &str) -> impl Iterator<Item = (&'static str, u12
             });
             letters.split(' ').map(move |letter| (letter, weights))
         })
-}
-
-/// Collations of `latin1` with one weight for each byte, in the order of their tables.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Latin1 {
-    Swedish,
-    GeneralCi,
-    GeneralCs,
-    German1,
-    Danish,
-    Spanish,
-}
-
-impl Latin1 {
-    pub(super) fn weight(self, byte: u8) -> u8 {
-        LATIN1[self as usize * 256 + usize::from(byte)]
-    }
 }
 
 /// Reads a table of collation elements: for each character its code point and its elements, each with as many weights

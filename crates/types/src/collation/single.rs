@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use super::data::{GB_UPPER, GBK, GENERAL, Latin1, PINYIN};
+use super::data::{GB_UPPER, GBK, GENERAL, PINYIN};
 use crate::charset;
 
 /// What bytes that are no text count as, and the weight of characters without one.
@@ -44,14 +44,6 @@ pub(super) fn general(code_point: u32) -> u32 {
         return u32::from((code_point as u8).to_ascii_uppercase());
     }
     u32::from(GENERAL.get(code_point as usize).copied().unwrap_or(REPLACEMENT))
-}
-
-/// The collations of `latin1`, whose tables go by the byte.
-pub(super) fn latin1(table: Latin1, code_point: u32) -> u32 {
-    match char::from_u32(code_point).and_then(charset::latin1_byte) {
-        Some(byte) => u32::from(table.weight(byte)),
-        None => code_point.min(u32::from(REPLACEMENT)),
-    }
 }
 
 /// `gbk_bin`: the character's code.
@@ -165,11 +157,6 @@ mod tests {
 
     #[test]
     fn weights_of_other_charsets() {
-        let latin1 = |table, character: char| latin1(table, character.into());
-        assert_eq!(latin1(Latin1::Swedish, 'ö'), 0x5d);
-        assert_eq!(latin1(Latin1::GeneralCi, 'é'), latin1(Latin1::GeneralCi, 'É'));
-        assert_eq!(latin1(Latin1::GeneralCs, 'b') - latin1(Latin1::GeneralCs, 'B'), 1);
-        assert_eq!(latin1(Latin1::Swedish, '€'), 0x80);
         assert_eq!(gbk_chinese('啊'.into()), 0x8454);
         assert_eq!(gbk_chinese('a'.into()), 0x41);
         assert_eq!(gb18030_chinese('阿'.into()), 0xffa0_0001);

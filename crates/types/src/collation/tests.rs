@@ -49,6 +49,7 @@ fn older_weights_are_a_collation_of_the_same_name() {
     assert_eq!(C::Utf8mb4Bin.version(), 0);
     // Keys on disk: what `15e1fac` wrote.
     assert_eq!(sort_key(C::Utf8mb4_0900AiCiV0, "Aй".as_bytes()), b"\0\0\x31\0\x04\x98");
+    assert_eq!(sort_key(C::Latin1SwedishCi, "aö€".as_bytes()), b"\0A\0\x5d\0\x80");
     assert_eq!(sort_key(C::Utf8mb4GeneralCiV0, "Aé".as_bytes()), b"\0A\0E");
 }
 
@@ -137,6 +138,9 @@ fn order_by_collation() {
     for (collation, sorted) in [
         (C::Latin1SwedishCi, "a z å ä ö"),
         (C::Latin1GeneralCs, "A a B b Z z"),
+        (C::Latin1German2Ci, "ad ä af sr ß st"),
+        (C::Cp1251UkrainianCi, "z а Г ґ д"),
+        (C::Koi8rBin, "ю а б Ю"),
         (C::Utf8mb4_0900AsCs, "a A á Á b B"),
         (C::Utf8mb4_0900AiCi, "_ 1 a ж 가 中"),
         (C::GbkBin, "a 一 二 丂"),

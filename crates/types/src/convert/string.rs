@@ -34,7 +34,7 @@ pub(super) fn to_string(source: &Source<'_>, to: &FieldType) -> Stored {
 /// question marks, text ends where bytes come that are none.
 fn in_charset(source: &Source<'_>, to: Charset) -> (Vec<u8>, Option<String>) {
     let mut bytes = source.bytes();
-    let from = source.field_type.filter(|from| from.is_string()).map(FieldType::charset);
+    let from = source.field_type.filter(|from| from.has_charset()).map(FieldType::charset);
     match from {
         Some(from) if to == Charset::Binary && !from.is_utf8() => {
             return (from.encode(&bytes).into_owned(), None);

@@ -1,0 +1,81 @@
+//! FLOAT(M,D) and DOUBLE(M,D): approximate numbers with a fixed number of digits after the point.
+//!
+//! What is computed from them and from exact numbers is shown with fixed digits, too, but is not rounded: its type has
+//! `decimals` and no `length`. Two such numbers are equal if they are so in these digits, which is why
+//! `price = 12.34` finds a FLOAT(7,2) and no FLOAT.
+
+use tidewater_types::{Datum, EvalType, FieldType, MAX_SCALE, TypeCode};
+
+use crate::expr::Expr;
+use crate::infer::build_cast;
+
+/// The most digits that a DOUBLE(M,D) may be declared with.
+const LENGTH_MAX: i32 = 255;
+
+/// The digits after the point of a value in arithmetic, if they are fixed.
+fn digits(field_type: &FieldType) -> Option<i32> {
+    match field_type.eval_type() {
+        _ if matches!(field_type.code, TypeCode::Enum | TypeCode::Set) => None,
+        EvalType::Int => Some(0),
+        EvalType::Decimal | EvalType::Real => Some(field_type.decimals).filter(is_fixed),
+        EvalType::DateTime | EvalType::Duration => Some(i32::from(field_type.fsp())),
+        EvalType::String | EvalType::Json => None,
+    }
+}
+
+fn is_fixed(digits: &i32) -> bool {
+    (0..=i32::from(MAX_SCALE)).contains(digits)
+}
+
+/// Whether a cast to this FLOAT or DOUBLE rounds to its digits.
+pub(crate) fn rounds(to: &FieldType) -> bool {
+    is_fixed(&to.decimals) && to.length > to.decimals
+}
+
+/// The DOUBLE that is computed from values of these types, with `more` digits than the one that has most.
+pub(crate) fn computed_from<'t>(types: impl IntoIterator<Item = &'t FieldType>, more: u8) -> FieldType {
+    let most = types.into_iter().try_fold(0, |most, own| Some(digits(own)?.max(most)));
+    match most.map(|most| most + i32::from(more)).filter(is_fixed) {
+        Some(decimals) => FieldType { length: -1, decimals, ..FieldType::double() },
+        None => FieldType::double(),
+    }
+}
+
+/// Makes the sides of a comparison of doubles equal where MySQL takes them for equal. A column stays as it is beside a
+/// constant and beside a column of its own kind, so that an index can serve it.
+pub(crate) fn align(sides: &mut [Expr]) {
+    let decimals = computed_from(sides.iter().map(Expr::field_type_ref), 0).decimals;
+    if !is_fixed(&decimals) {
+        return;
+    }
+    let is_single = |side: &Expr| side.field_type_ref().code == TypeCode::Float;
+    if let [single, constant @ Expr::Literal { .. }] | [constant @ Expr::Literal { .. }, single] = sides
+        && is_single(single)
+        && let Some(nearest) = nearest_single(constant, decimals)
+    {
+        *constant = nearest;
+        return;
+    }
+    if sides.iter().all(is_single) {
+        return;
+    }
+    for side in sides {
+        let own = side.field_type_ref();
+        if own.code == TypeCode::Float || (own.code == TypeCode::Double && own.length < 0) {
+            let rounded = FieldType { length: LENGTH_MAX, decimals, ..FieldType::double() };
+            *side = build_cast(std::mem::replace(side, Expr::null()), rounded);
+        }
+    }
+}
+
+/// An exact constant as the FLOAT that equals it in so many digits, if there is one.
+fn nearest_single(constant: &Expr, decimals: i32) -> Option<Expr> {
+    let exact = match constant {
+        Expr::Literal { value: Datum::Decimal(value), .. } => value.to_f64(),
+        Expr::Literal { value: Datum::Int(value), .. } => *value as f64,
+        _ => return None,
+    };
+    let single = f64::from(exact as f32);
+    let value = if (single - exact).abs() < 0.5 / 10_f64.powi(decimals) { single } else { exact };
+    Some(Expr::literal(Datum::Double(value), FieldType::double().not_null()))
+}

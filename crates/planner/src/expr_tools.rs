@@ -194,7 +194,7 @@ pub(crate) fn same(a: &Expr, b: &Expr) -> bool {
     match (a, b) {
         (Expr::Column(a), Expr::Column(b)) => a.unique_id == b.unique_id,
         (Expr::Literal { value: a, field_type: at }, Expr::Literal { value: b, field_type: bt }) => {
-            a == b && at.code == bt.code
+            a == b && at.code == bt.code && at.collation == bt.collation
         }
         (Expr::Parameter { index: a, .. }, Expr::Parameter { index: b, .. }) => a == b,
         (Expr::Correlated { unique_id: a, .. }, Expr::Correlated { unique_id: b, .. }) => a == b,
@@ -202,6 +202,7 @@ pub(crate) fn same(a: &Expr, b: &Expr) -> bool {
             a.function.name == b.function.name
                 && a.args.len() == b.args.len()
                 && a.field_type == b.field_type
+                && a.collation == b.collation
                 && deeper(|| a.args.iter().zip(&b.args).all(|(a, b)| same(a, b)))
         }
         _ => false,

@@ -244,8 +244,9 @@ impl<'a> Optimizer<'a> {
                 self.lock(child, targets, *wait, *shared, order)
             }
             Logical::Aggregation(agg) => self.aggregate(plan, agg, order),
+            Logical::Join(join) if join::has_order_of_inner(join, order) => self.apply(plan, join, order),
             Logical::Join(join) if join.apply => {
-                let task = self.apply(plan, join)?;
+                let task = self.apply(plan, join, &Order::none())?;
                 self.enforce(task, order)
             }
             Logical::Join(join) => self.join(plan, join, order),
@@ -326,12 +327,13 @@ impl<'a> Optimizer<'a> {
     }
 
     /// Filters, on the store where possible.
-    pub(crate) fn select(
+    pub(crate) fn select<'c>(
         &mut self,
         mut task: Task,
-        conditions: &[Expr],
+        conditions: impl IntoIterator<Item = &'c Expr>,
         rows: f64,
     ) -> Result<Task, PlanError> {
+        let conditions: Vec<&Expr> = conditions.into_iter().collect();
         if conditions.is_empty() {
             return Ok(task);
         }
@@ -592,9 +594,8 @@ pub(crate) fn can_order(plan: &Logical, order: &Order) -> bool {
         }
         // These pay for an order, which only a limit makes up for.
         _ if order.rows_wanted.is_none() => false,
-        Logical::Join(join) => {
-            !join.apply && deeper(|| can_order(&join.left, order) || can_order(&join.right, order))
-        }
+        Logical::Join(join) if join.apply => join::has_order_of_inner(join, order),
+        Logical::Join(join) => deeper(|| can_order(&join.left, order) || can_order(&join.right, order)),
         Logical::Aggregation(agg) => {
             aggregation::input_order(agg, order).is_some_and(|below| deeper(|| can_order(&agg.child, &below)))
         }

@@ -62,11 +62,17 @@ impl Optimizer<'_> {
             return if ordered { Ok(task) } else { self.enforce(task, order) };
         }
         let mut best: Option<Task> = None;
-        for path in &paths {
+        // The restricted paths first: their costs are the bound at which the others are given up.
+        let (restricted, whole): (Vec<&Path>, Vec<&Path>) = paths.iter().partition(|path| path.is_restricted);
+        for path in restricted.into_iter().chain(whole) {
             let ordered =
                 !order.is_none() && source.hints.ordered != Some(false) && gives_order(path, order, source);
-            let mut task = self.read_path(source, path, rows, ordered.then_some(order))?;
-            if ordered && source.hints.ordered == Some(true) {
+            let is_forced = ordered && source.hints.ordered == Some(true);
+            let bound = best.as_ref().filter(|_| !is_forced).map_or(f64::INFINITY, Task::cost_at_root);
+            let Some(mut task) = self.read_path(source, path, rows, ordered.then_some(order), bound)? else {
+                continue;
+            };
+            if is_forced {
                 // So that it wins against a sort above.
                 task.cost = 0.0;
             }
@@ -142,17 +148,18 @@ impl Optimizer<'_> {
                 })
             }
         };
-        self.select(Task::root(plan, cost), &path.filters, count)
+        self.select(Task::root(plan, cost), path.filters(source), count)
     }
 
-    /// A scan of the path, filtered by what its ranges do not say.
+    /// A scan of the path, filtered by what its ranges do not say; `None` if the scan alone costs more than `bound`.
     fn read_path(
         &mut self,
         source: &DataSource,
         path: &Path,
         rows: f64,
         order: Option<&Order>,
-    ) -> Result<Task, PlanError> {
+        bound: f64,
+    ) -> Result<Option<Task>, PlanError> {
         let table_width = source_width(source);
         // A reader whose rows are asked for in order by a limit is read only as far as needed.
         let wanted = order.and_then(|order| order.rows_wanted);
@@ -181,6 +188,8 @@ impl Optimizer<'_> {
                 if covers {
                     let reader = index_reader(source, path, &columns, order.is_some(), desc);
                     (reader, scan_cost * self.factor(Priced::IndexReader))
+                } else if scan_cost * self.factor(Priced::IndexLookUp) > bound {
+                    return Ok(None);
                 } else {
                     let (mut reader, found) = self.lookup_reader(
                         source,
@@ -208,22 +217,40 @@ impl Optimizer<'_> {
             // In order, regions are read one after the other.
             cost += scanned * 0.2;
         }
-        // Conditions an index lookup checks on the index side are not in `cop`; all others follow.
-        let mut filters = path.filters.clone();
-        if let ReaderKind::LookUp { index_cop, .. } = &reader.kind
-            && !index_cop.is_empty()
-        {
-            let ids: BTreeSet<u64> =
-                index_columns_full(source, path).iter().map(|(_, column)| column.unique_id).collect();
-            filters.retain(|filter| !(covered_by(filter, &ids) && self.can_push(filter)));
+        if cost > bound {
+            return Ok(None);
         }
+        let filters = self.late_filters(source, path, &reader);
         if let Some(wanted) = wanted {
             reader.rows = reader.rows.min(wanted.max(1.0) * (path.rows / rows.max(1.0)).max(1.0));
         }
         let task = Task { node: Node::Reader(Box::new(reader)), cost };
         let rows = wanted.map_or(rows, |wanted| rows.min(wanted));
-        let task = self.select(task, &filters, rows)?;
-        if source.dirty { self.union_scan(source, path, task, order) } else { Ok(task) }
+        let task = self.select(task, filters, rows)?;
+        Ok(Some(if source.dirty { self.union_scan(source, path, task, order)? } else { task }))
+    }
+
+    /// Tells the filters that a lookup checks on the entries of the index.
+    fn is_early(&self, source: &DataSource, path: &Path) -> impl Fn(&Expr) -> bool {
+        let ids: BTreeSet<u64> =
+            index_columns_full(source, path).iter().map(|(_, column)| column.unique_id).collect();
+        move |filter| covered_by(filter, &ids) && self.can_push(filter)
+    }
+
+    /// The filters of a path that its reader has not checked.
+    pub(super) fn late_filters<'s>(
+        &self,
+        source: &'s DataSource,
+        path: &'s Path,
+        reader: &OpenReader,
+    ) -> Vec<&'s Expr> {
+        match &reader.kind {
+            ReaderKind::LookUp { index_cop, .. } if !index_cop.is_empty() => {
+                let is_early = self.is_early(source, path);
+                path.filters(source).filter(|filter| !is_early(filter)).collect()
+            }
+            _ => path.filters(source).collect(),
+        }
     }
 
     /// The columns of the handle, if they are not among `columns`.
@@ -238,7 +265,7 @@ impl Optimizer<'_> {
     /// A lookup, and how many entries are left to be looked up after the index side's filters.
     #[expect(clippy::too_many_arguments, reason = "all of them describe one reader")]
     pub(crate) fn lookup_reader(
-        &mut self,
+        &self,
         source: &DataSource,
         path: &Path,
         columns: &[(ScanColumn, ColumnRef)],
@@ -247,14 +274,8 @@ impl Optimizer<'_> {
         keep_order: bool,
         desc: bool,
     ) -> Result<(OpenReader, f64), PlanError> {
-        let full: BTreeSet<u64> =
-            index_columns_full(source, path).iter().map(|(_, column)| column.unique_id).collect();
-        let early: Vec<Expr> = path
-            .filters
-            .iter()
-            .filter(|filter| covered_by(filter, &full) && self.can_push(filter))
-            .cloned()
-            .collect();
+        let is_early = self.is_early(source, path);
+        let early: Vec<Expr> = path.filters(source).filter(|filter| is_early(filter)).cloned().collect();
         // Only the columns filters and the handle need come from the index.
         let mut used: BTreeSet<u64> =
             source.handle_columns().iter().map(|(_, column)| column.unique_id).collect();

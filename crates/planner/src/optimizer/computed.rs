@@ -46,7 +46,7 @@ impl Optimizer<'_> {
         let columns = parts.iter().map(|own| (ScanColumn::Column(own.offset), own.column.clone()));
         named.all_columns = source.all_columns.iter().cloned().chain(columns).collect();
         let path = self.path(&named, Some(index.clone()), key_of(&named, index), index.unique);
-        path.is_restricted.then(|| Path { points: None, filters: source.conditions.clone(), ..path })
+        path.is_restricted.then(|| Path { points: None, exact: Vec::new(), ..path })
     }
 }
 

@@ -68,7 +68,7 @@ impl Optimizer<'_> {
             rows: source.stats.row_count * FOUND_SHARE,
             fixed_columns: 0,
             points: None,
-            filters: source.conditions.clone(),
+            exact: Vec::new(),
             is_restricted: true,
         })
     }

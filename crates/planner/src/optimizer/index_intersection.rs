@@ -106,7 +106,7 @@ impl Optimizer<'_> {
         }
         by_handle.ranges = Ranges::Lookup { columns: columns.len() };
         (by_handle.is_full, by_handle.rows) = (false, found.rows());
-        by_handle.filters.clone_from(&source.conditions);
+        by_handle.exact.clear();
         let mut whole = source.clone();
         self.add_handle(source, &mut whole.columns);
         let rows = self.inner_reader(&whole, &by_handle, found.rows())?;

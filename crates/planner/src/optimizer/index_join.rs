@@ -27,6 +27,8 @@ use crate::ranges::{RangeColumn, Ranges, integer_below_cast};
 
 /// Outer rows of a batch, within which a key is looked up once.
 const BATCH_ROWS: f64 = 16_384.0;
+/// Batches begin with about so many, and double.
+const FIRST_BATCH_ROWS: f64 = 256.0;
 
 /// A table with fewer rows for each outer one is not worth a second search of the operators around it.
 const NESTED_ROWS_MIN: f64 = 50.0;
@@ -163,34 +165,14 @@ impl Optimizer<'_> {
         let rows = self.estimator.rows(plan) * share;
         let outer_rows = (self.estimator.rows(outer_side) * share).max(1.0);
         let is_nested = table_of(inner_side).is_none();
-        let (mut seen, mut possible) = (Vec::new(), Vec::new());
-        for pair in &pairs {
-            let Logical::DataSource(source) = pair.table else { continue };
-            if seen.contains(&std::ptr::from_ref(pair.table))
-                || source.table.info.is_virtual()
-                || source.is_sample
-                || self.looked_up.as_ref().is_some_and(|own| std::ptr::eq(own.table, pair.table))
-                || (is_nested && source.stats.row_count < outer_rows * NESTED_ROWS_MIN)
-            {
-                continue;
-            }
-            seen.push(std::ptr::from_ref(pair.table));
-            let source = self.pruned(source)?.map_or(Cow::Borrowed(&**source), Cow::Owned);
-            let paths = self.paths(&source).into_iter().filter_map(|path| {
-                let (keys, _) = lookup_keys(&path, &pairs, &source)?;
-                let lookup = self.lookup(&source, &path, keys.len());
-                Some((lookup.cost(outer_rows, rows), path, keys, lookup))
-            });
-            let cheapest = paths.min_by(|one, other| one.0.total_cmp(&other.0));
-            possible.extend(cheapest.map(|path| (path, pair.table, source)));
-        }
-        let cheapest = possible.into_iter().min_by(|(one, ..), (other, ..)| one.0.total_cmp(&other.0));
-        let Some(((mut own, mut path, lookup, priced), table, source)) =
+        let rows_min = if is_nested { outer_rows * NESTED_ROWS_MIN } else { 0.0 };
+        let cheapest = self.cheapest_lookup(&pairs, rows_min, |lookup| lookup.cost(outer_rows, rows))?;
+        let Some(Way { table, source, mut path, values: lookup, priced }) =
             cheapest.filter(|_| !is_nested || self.can_repeat(inner_side))
         else {
             return Ok(None);
         };
-        let source = &*source;
+        let (source, mut own) = (&*source, priced.cost(outer_rows, rows));
         let rows_wanted = order.rows_wanted.map(|_| outer_rows);
         let outer = self.best(outer_side, &Order { rows_wanted, ..order.clone() })?;
         let matched = outer_rows * priced.rows;
@@ -198,12 +180,11 @@ impl Optimizer<'_> {
         path.is_full = false;
         path.rows = matched;
         // The ranges now say nothing of the conditions that had restricted them.
-        path.filters = source.conditions.clone();
+        path.exact.clear();
         let mut inner = self.inner_reader(source, &path, outer_rows)?;
         if is_nested {
             inner = self.around_lookup(inner_side, table, inner)?;
-            // Batches begin with some hundred rows, and double.
-            let batches = (outer_rows / 256.0 + 1.0).log2().ceil().max(outer_rows / BATCH_ROWS);
+            let batches = (outer_rows / FIRST_BATCH_ROWS + 1.0).log2().ceil().max(outer_rows / BATCH_ROWS);
             own = inner.cost_at_root() * batches * NESTED_MARGIN
                 + cost::hash_join(inner.rows(), outer_rows, rows);
         } else if let Logical::Aggregation(agg) = inner_side {
@@ -230,6 +211,42 @@ impl Optimizer<'_> {
         Ok(Some(Task::root(PhysicalPlan::IndexJoin(node), total)))
     }
 
+    /// Among the paths of the tables that `pairs` name and that have `rows_min` rows or more.
+    fn cheapest_lookup<'k>(
+        &self,
+        pairs: &[Pair<'k>],
+        rows_min: f64,
+        cost: impl Fn(&Lookup) -> f64,
+    ) -> Result<Option<Way<'k>>, PlanError> {
+        let (mut seen, mut possible) = (Vec::new(), Vec::new());
+        for &Pair { table, .. } in pairs {
+            let Logical::DataSource(source) = table else { continue };
+            if seen.contains(&std::ptr::from_ref(table))
+                || source.table.info.is_virtual()
+                || source.is_sample
+                || self.looked_up.as_ref().is_some_and(|own| std::ptr::eq(own.table, table))
+                || source.stats.row_count < rows_min
+            {
+                continue;
+            }
+            seen.push(std::ptr::from_ref(table));
+            let source = self.pruned(source)?.map_or(Cow::Borrowed(&**source), Cow::Owned);
+            let paths = self.paths(&source).into_iter().filter_map(|path| {
+                let values = lookup_keys(&path, pairs, &source)?;
+                Some((self.lookup(&source, &path, values.len()), path, values))
+            });
+            let cheapest = paths.min_by(|one, other| cost(&one.0).total_cmp(&cost(&other.0)));
+            possible.extend(cheapest.map(|(priced, path, values)| Way {
+                table,
+                source,
+                path,
+                values,
+                priced,
+            }));
+        }
+        Ok(possible.into_iter().min_by(|one, other| cost(&one.priced).total_cmp(&cost(&other.priced))))
+    }
+
     /// The reader of the inner side, with ranges to be filled in for so many keys.
     pub(super) fn inner_reader(
         &mut self,
@@ -248,22 +265,10 @@ impl Optimizer<'_> {
         };
         let (key_cost, row_cost) = read_costs(source, path);
         let total = keys * key_cost + path.rows * row_cost;
-        // Filters on the index side are already part of a lookup.
-        let mut filters = path.filters.clone();
-        if let super::reader::ReaderKind::LookUp { index_cop, .. } = &reader.kind
-            && !index_cop.is_empty()
-        {
-            let ids = path
-                .key
-                .iter()
-                .filter(|(_, column)| column.length < 0)
-                .map(|(_, column)| column.unique_id)
-                .collect();
-            filters.retain(|filter| !(crate::expr_tools::covered_by(filter, &ids) && self.can_push(filter)));
-        }
+        let filters = self.late_filters(source, path, &reader);
         let share = crate::estimate::source_selectivity(source, &source.conditions, &self.estimator);
         let task = Task { node: Node::Reader(Box::new(reader)), cost: total + cost::REQUEST };
-        let task = self.select(task, &filters, path.rows * share)?;
+        let task = self.select(task, filters, path.rows * share)?;
         // Written rows come whatever their keys; the join compares these.
         if source.dirty { self.union_scan(source, path, task, None) } else { Ok(task) }
     }
@@ -319,6 +324,17 @@ pub(crate) fn table_of(inner: &Logical) -> Option<&DataSource> {
     if let Logical::DataSource(source) = rows { Some(source) } else { None }
 }
 
+/// A way to look up the rows of a table of the inner side.
+struct Way<'k> {
+    table: &'k Logical,
+    /// The table with the partitions that its conditions leave.
+    source: Cow<'k, DataSource>,
+    path: Path,
+    /// For the leading columns of the path's key.
+    values: Vec<Expr>,
+    priced: Lookup,
+}
+
 /// A column of a table of the inner side, and what it has to equal.
 struct Pair<'k> {
     table: &'k Logical,
@@ -348,8 +364,8 @@ pub(crate) fn compared_as(value: &Expr, collation: Collation) -> FieldType {
     if own.is_string() { own.with_collation(collation) } else { own }
 }
 
-/// Values for the leading columns of a path's key, over the outer columns, and how many are joined (not constant).
-fn lookup_keys(path: &Path, pairs: &[Pair<'_>], source: &DataSource) -> Option<(Vec<Expr>, usize)> {
+/// Values for the leading columns of a path's key, over the outer columns; `None` if all would be constants.
+fn lookup_keys(path: &Path, pairs: &[Pair<'_>], source: &DataSource) -> Option<Vec<Expr>> {
     let mut lookup = Vec::new();
     let mut joined = 0;
     for (_, column) in &path.key {
@@ -373,7 +389,7 @@ fn lookup_keys(path: &Path, pairs: &[Pair<'_>], source: &DataSource) -> Option<(
         }
     }
     // Trailing constants are better left to the filter if no joined column follows; they do no harm either.
-    (joined > 0).then_some((lookup, joined))
+    (joined > 0).then_some(lookup)
 }
 
 /// A value of the same kind as the key column. Narrower types need no cast: what does not fit finds nothing, while a

@@ -1,5 +1,6 @@
 //! Joins: by hash, by merging, by index, by repeated evaluation.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tidewater_expr::{ColumnRef, Expr};
@@ -155,9 +156,10 @@ impl Optimizer<'_> {
         })
     }
 
-    pub(crate) fn apply(&mut self, plan: &Logical, join: &Join) -> Result<Task, PlanError> {
+    /// Runs the inner side for each outer row, in this order.
+    pub(crate) fn apply(&mut self, plan: &Logical, join: &Join, order: &Order) -> Result<Task, PlanError> {
         let outer = self.best(&join.left, &Order::none())?;
-        let inner = self.best(&join.right, &Order::none())?;
+        let inner = self.best(&join.right, order)?;
         let rows = self.estimator.rows(plan);
         let total = outer.cost_at_root() + outer.rows().max(1.0) * (inner.cost_at_root() + 10.0);
         let (outer, inner) = (Arc::new(outer.close()), Arc::new(inner.close()));
@@ -196,6 +198,17 @@ impl Optimizer<'_> {
         }
         Ok(keys)
     }
+}
+
+/// Whether a join is an apply that gives an order if its table is read in it, since there is one outer row at most:
+/// `WHERE id > (SELECT ..) ORDER BY id LIMIT 10`.
+pub(super) fn has_order_of_inner(join: &Join, order: &Order) -> bool {
+    join.apply
+        && join.kind == JoinKind::Inner
+        && !order.is_none()
+        && matches!(join.right, Logical::DataSource(_))
+        && super::can_order(&join.right, order)
+        && join.left.unique_keys().iter().any(BTreeSet::is_empty)
 }
 
 fn merged_columns(key: &JoinKey) -> Option<(u64, u64)> {

@@ -41,7 +41,7 @@ impl Optimizer<'_> {
         let key = Some(key_of(&named, index)).filter(|key| !key.is_empty())?;
         let path = self.path(&named, Some(index.clone()), key, false);
         // Without a key it neither orders rows nor stands in for columns.
-        path.is_restricted.then(|| Path { key: Vec::new(), filters: source.conditions.clone(), ..path })
+        path.is_restricted.then(|| Path { key: Vec::new(), exact: Vec::new(), ..path })
     }
 }
 

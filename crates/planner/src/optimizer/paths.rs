@@ -31,13 +31,19 @@ pub(crate) struct Path {
     pub(crate) fixed_columns: usize,
     /// The keys, when all ranges are whole keys without NULL: constants or parameters.
     pub(crate) points: Option<Vec<Vec<Expr>>>,
-    /// Conditions that must be checked again.
-    pub(crate) filters: Vec<Expr>,
+    /// For each condition of the source: whether the ranges say all that it says. Empty where they do so of none.
+    pub(crate) exact: Vec<bool>,
     /// Some condition restricts the ranges.
     pub(crate) is_restricted: bool,
 }
 
 impl Path {
+    /// The conditions that must be checked again.
+    pub(crate) fn filters<'s>(&'s self, source: &'s DataSource) -> impl Iterator<Item = &'s Expr> {
+        let is_left = |at: usize| self.exact.get(at) != Some(&true);
+        source.conditions.iter().enumerate().filter_map(move |(at, own)| is_left(at).then_some(own))
+    }
+
     /// Whether it leads into all partitions at once.
     pub(crate) fn is_global(&self) -> bool {
         self.index.as_ref().is_some_and(|index| index.global)
@@ -134,8 +140,8 @@ impl Optimizer<'_> {
         let conditions = &source.conditions;
         let width = index.as_ref().map_or(key.len(), |index| index.columns.len());
         let ids: Vec<u64> = columns.iter().map(|column| column.unique_id).collect();
-        let concerns_key = |condition: &&Expr| column_ids(condition).iter().any(|id| ids.contains(id));
-        if conditions.iter().filter(concerns_key).any(is_deferred) {
+        let concerns_key = |condition: &Expr| column_ids(condition).iter().any(|id| ids.contains(id));
+        if conditions.iter().filter(|condition| is_deferred(condition)).any(concerns_key) {
             return self.deferred_path(source, index, key, columns, unique, width);
         }
         let derived = derive(&columns, conditions, self.eval);
@@ -171,7 +177,7 @@ impl Optimizer<'_> {
             is_full,
             rows,
             points,
-            filters: leftover(conditions, &derived.exact),
+            exact: derived.exact,
             is_restricted: derived.used.contains(&true),
             ranges: Ranges::Static(derived.ranges.into()),
             index,
@@ -227,7 +233,7 @@ impl Optimizer<'_> {
             rows: if is_restricted { rows } else { source.stats.row_count },
             fixed_columns: shape.equal_columns,
             points,
-            filters: leftover(conditions, &shape.exact),
+            exact: shape.exact,
             is_restricted,
         }
     }
@@ -303,15 +309,6 @@ pub(super) fn key_of(source: &DataSource, index: &IndexInfo) -> Vec<(ScanColumn,
         Some((scan, range_column))
     });
     key.collect()
-}
-
-fn leftover(conditions: &[Expr], exact: &[bool]) -> Vec<Expr> {
-    conditions
-        .iter()
-        .zip(exact)
-        .filter(|(_, exact)| !**exact)
-        .map(|(condition, _)| condition.clone())
-        .collect()
 }
 
 /// How many leading values all ranges share.

@@ -21,6 +21,7 @@ const STATEMENTS: &str = "
     SELECT id FROM t WHERE price = '-1.25'
     SELECT id FROM t WHERE price IN (1.25e0, '2.5')
     SELECT id FROM t WHERE price BETWEEN -1.555 AND -1.001
+    SELECT id FROM t WHERE price > -999999.995 AND price < -9
     SELECT id FROM t WHERE state = 'RARE'
     SELECT id FROM t WHERE state <> 'usual' OR state IS NULL
     SELECT id FROM t WHERE state = 2 AND a >= 0
@@ -145,6 +146,20 @@ async fn statements_find_their_rows_by_keys() {
     }
     for sql in STATEMENTS.trim().lines().filter(|sql| sql.contains("FROM u")) {
         assert_eq!(rows(&mut session, "test", sql).await, rows(&mut session, "bare", sql).await, "{sql}");
+    }
+}
+
+#[tokio::test]
+async fn a_page_behind_a_subquery_is_read_in_the_order_of_its_key() {
+    let mut session = root(&open(Regions::Many).await);
+    fill(&mut session).await;
+    for (sql, expected) in [
+        ("SELECT id FROM t WHERE id > (SELECT MIN(tid) FROM u) ORDER BY id LIMIT 1, 1", "8"),
+        ("SELECT id FROM t WHERE id < (SELECT MAX(tid) FROM u) ORDER BY id DESC LIMIT 1", "3998"),
+    ] {
+        assert_eq!(values(&mut session, sql).await, expected);
+        let plan = values(&mut session, &format!("EXPLAIN {sql}")).await;
+        assert!(plan.contains("Apply") && !plan.contains("TopN"), "{sql}: {plan}");
     }
 }
 

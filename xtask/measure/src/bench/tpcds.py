@@ -41,6 +41,8 @@ def rewritten(text, rules):
 
 
 def load(peer, cursor):
+    # Its sample is smaller, and would take the place of the one below.
+    cursor.execute("SET GLOBAL tidb_enable_auto_analyze = OFF")
     cursor.execute("DROP DATABASE IF EXISTS tpcds")
     cursor.execute("CREATE DATABASE tpcds COLLATE utf8mb4_bin")
     cursor.execute("USE tpcds")

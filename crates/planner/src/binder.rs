@@ -59,6 +59,7 @@ pub(crate) use literal::type_of_datum;
 pub(crate) use outer_aggregate::{BlockAggregates, OuterBlock};
 pub(crate) use query::Bound;
 pub(crate) use scope::{Scope, ScopeColumn};
+pub use updatable_view::is_updatable;
 
 /// Subqueries and views may nest this deep; MySQL allows 63 levels.
 const DEPTH_MAX: usize = 128;

@@ -70,6 +70,7 @@ use std::sync::Arc;
 use tidewater_codec::TableId;
 use tidewater_types::FieldType;
 
+pub use binder::is_updatable;
 pub use context::{PlanContext, PlannerSettings, PlannerVars, SystemVariables, VariableScope};
 pub use cost_factors::{COST_FACTORS, CostFactors};
 pub use explain::{ExplainRow, explain};

@@ -4,6 +4,7 @@ use tidewater_expr::{AggregateCall, AggregateFunction, Expr, SortItem};
 use tidewater_parser::ast;
 use tidewater_types::deeper;
 
+use super::query::{at_position, position_of};
 use super::{Binder, BoundAggregate, Env};
 use crate::PlanError;
 
@@ -41,11 +42,17 @@ impl Binder<'_> {
         if let (AggregateFunction::ApproxPercentile, [_, percent]) = (function, &mut args[..]) {
             *percent = percent.clone().fold(self.cx.eval);
         }
-        let mut bound = AggregateCall::new(function, args, call.distinct, self.cx.eval)?;
+        let mut order_by = Vec::new();
         for item in &call.order_by {
-            let expr = self.bind_expr(env, &item.expr)?;
-            bound.order_by.push(SortItem { expr, descending: item.descending });
+            // `ORDER BY 2` means the second argument.
+            let expr = match position_of(&item.expr) {
+                None => self.bind_expr(env, &item.expr)?,
+                Some(position) => at_position(&args, position, "order clause")?.clone(),
+            };
+            order_by.push(SortItem { expr, descending: item.descending });
         }
+        let mut bound = AggregateCall::new(function, args, call.distinct, self.cx.eval)?;
+        bound.order_by = order_by;
         if let Some(separator) = &call.separator {
             bound.separator.clone_from(separator);
         }

@@ -1,8 +1,8 @@
-//! Comparisons of integers and decimals with constants of other types. `id = '5'` has to find its row by the key, also
-//! where the text is a parameter or is computed.
+//! Comparisons whose meaning or plan depends on what is compared. `id = '5'` has to find its row by the key, also where
+//! the text is a parameter or is computed.
 
 use tidewater_expr::{Expr, build_cast};
-use tidewater_types::{Datum, EvalType, FieldType};
+use tidewater_types::{Datum, EvalType, FieldType, Time, TypeCode};
 
 use super::Binder;
 use crate::PlanError;
@@ -21,6 +21,18 @@ impl Binder<'_> {
             others.iter_mut().for_each(|other| self.adapt(other, first));
         }
         self.call(name, args)
+    }
+
+    /// `IS NULL` in a WHERE. There MySQL has it find `0000-00-00` in a DATE or DATETIME that is NOT NULL.
+    pub(super) fn is_null_or_zero_date(&mut self, arg: Expr) -> Result<Expr, PlanError> {
+        let own = arg.field_type();
+        let is_date = matches!(own.code, TypeCode::Date | TypeCode::DateTime);
+        if is_date && own.is_not_null() && matches!(arg, Expr::Column(_)) {
+            let zero = self.call("eq", vec![arg.clone(), Expr::literal(Datum::Time(Time::ZERO), own)])?;
+            let is_null = self.call("isnull", vec![arg])?;
+            return self.call("or", vec![is_null, zero]);
+        }
+        self.call("isnull", vec![arg])
     }
 
     /// Makes a literal of a constant, so that the comparison can refine it, and an integer of a parameter that is one.

@@ -48,6 +48,9 @@ impl Binder<'_> {
             }
             E::IsNull { expr, negated } => {
                 let arg = self.bind_expr(env, expr)?;
+                if !negated && env.clause == "where clause" {
+                    return self.is_null_or_zero_date(arg);
+                }
                 let is_null = self.call("isnull", vec![arg])?;
                 self.negate_if(is_null, *negated)
             }
@@ -119,6 +122,9 @@ impl Binder<'_> {
                 let arg = self.bind_expr(env, expr)?;
                 let to = Collation::from_name(collation)
                     .ok_or_else(|| PlanError::UnknownCollation(collation.clone()))?;
+                if let Some(note) = Collation::replacement_note(collation) {
+                    self.cx.eval.warn(tidewater_types::ErrorCode::UnknownCollation.number(), note);
+                }
                 let from = arg.field_type().collation.charset();
                 if arg.field_type().is_string() && from != to.charset() && from.name() != "binary" {
                     return Err(PlanError::CollationCharset {

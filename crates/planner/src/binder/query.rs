@@ -265,10 +265,18 @@ pub(super) fn output_at(
     position: i64,
     clause: &'static str,
 ) -> Result<Expr, PlanError> {
+    Ok(Expr::Column(at_position(columns, position, clause)?.column.clone()))
+}
+
+/// The item at a position counted from 1.
+pub(super) fn at_position<'i, T>(
+    items: &'i [T],
+    position: i64,
+    clause: &'static str,
+) -> Result<&'i T, PlanError> {
     usize::try_from(position)
         .ok()
-        .and_then(|position| columns.get(position.checked_sub(1)?))
-        .map(|column| Expr::Column(column.column.clone()))
+        .and_then(|position| items.get(position.checked_sub(1)?))
         .ok_or_else(|| PlanError::UnknownColumn { column: position.to_string(), clause })
 }
 

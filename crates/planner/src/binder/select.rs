@@ -12,7 +12,7 @@ use tidewater_types::{ErrorCode, SqlMode, deeper};
 use super::aggregate::find_aggregates;
 use super::from::From;
 use super::grouping::Grouping;
-use super::query::position_of;
+use super::query::{at_position, position_of};
 use super::rollup::Rollup;
 use super::window::{find_windows, has_window, refused};
 use super::{Binder, BlockAggregates, Bound, BoundAggregate, Env, Scope, ScopeColumn};
@@ -169,15 +169,8 @@ impl Binder<'_> {
         }
         let mut by = Vec::new();
         for (position, item) in order_by.iter().enumerate() {
-            let expr = match position_of(&item.expr) {
-                Some(at) => usize::try_from(at)
-                    .ok()
-                    .and_then(|at| exprs.get(at.checked_sub(1)?))
-                    .cloned()
-                    .ok_or_else(|| PlanError::UnknownColumn {
-                        column: at.to_string(),
-                        clause: "order clause",
-                    })?,
+            let expr = match position_meant(&item.expr, &items, &env.scope) {
+                Some(at) => at_position(&exprs, at, "order clause")?.clone(),
                 None => {
                     // A bare name is the alias first; within an expression a column hides the alias.
                     env.alias_first = matches!(item.expr, ast::Expr::Column(_));
@@ -222,14 +215,14 @@ impl Binder<'_> {
         grouping: Option<&Grouping>,
         is_due: impl Fn(&Item<'_>) -> bool,
     ) -> Result<(), PlanError> {
-        for (position, (item, bound)) in items.iter().zip(list).enumerate() {
-            if bound.is_some() || !is_due(item) {
+        for (position, item) in items.iter().enumerate() {
+            if list[position].is_some() || !is_due(item) {
                 continue;
             }
             let (mut expr, column) = match &item.expr {
                 ItemExpr::Column(column) => (Expr::Column(column.column.clone()), column.clone()),
                 ItemExpr::Ast(ast) => {
-                    let expr = self.bind_expr(env, ast)?;
+                    let expr = self.bind_item(env, ast, || aliases_of(&items[..position], list))?;
                     let column = self.output_column(&env.scope, ast, &expr);
                     (expr, column)
                 }
@@ -238,9 +231,33 @@ impl Binder<'_> {
                 grouping.check(&expr, position + 1, "SELECT list", &env.scope)?;
                 expr = grouping.show_keys(expr);
             }
-            *bound = Some((expr, ScopeColumn { name: Arc::clone(&item.name), ..column }));
+            list[position] = Some((expr, ScopeColumn { name: Arc::clone(&item.name), ..column }));
         }
         Ok(())
+    }
+
+    /// Subqueries of an item see the aliases before it: `SELECT a + 1 AS b, (SELECT b)`. That takes a projection, which
+    /// is made only for an item that needs it.
+    fn bind_item(
+        &mut self,
+        env: &mut Env<'_>,
+        item: &ast::Expr,
+        earlier: impl Fn() -> Vec<(Arc<str>, Expr)>,
+    ) -> Result<Expr, PlanError> {
+        let common_tables = self.common_tables.len();
+        match self.bind_expr(env, item) {
+            Err(PlanError::UnknownColumn { column, .. })
+                if has_subquery(item)
+                    && earlier().iter().any(|(name, _)| name.eq_ignore_ascii_case(&column)) =>
+            {
+                self.common_tables.truncate(common_tables);
+                env.aliases_of_subqueries = Some(self.alias_scope(&mut env.plan, &earlier()).into());
+                let bound = self.bind_expr(env, item);
+                env.aliases_of_subqueries = None;
+                bound
+            }
+            bound => bound,
+        }
     }
 
     /// The select list as a projection, then DISTINCT, then ORDER BY; order expressions that are not in the list become
@@ -463,21 +480,8 @@ impl Binder<'_> {
         key: &ast::Expr,
         items: &[Item<'_>],
     ) -> Result<Expr, PlanError> {
-        if let Some(position) = position_of(key) {
-            let item = usize::try_from(position).ok().and_then(|at| items.get(at.checked_sub(1)?));
-            let item = item.ok_or_else(|| PlanError::UnknownColumn {
-                column: position.to_string(),
-                clause: "group statement",
-            })?;
-            return self.bind_group_item(env, item);
-        }
-        if let ast::Expr::Column(name) = key
-            && name.table.is_none()
-            && env.scope.resolve(name, env.clause)?.is_none()
-            && let Some(item) =
-                items.iter().find(|item| item.has_alias && name.name.eq_ignore_case(&item.name))
-        {
-            return self.bind_group_item(env, item);
+        if let Some(position) = position_meant(key, items, &env.scope) {
+            return self.bind_group_item(env, at_position(items, position, "group statement")?);
         }
         let aliases = self.group_aliases(env, key, items)?;
         let mut inner = Env {
@@ -539,6 +543,24 @@ impl<'s> Item<'s> {
 fn aliases_of(items: &[Item<'_>], list: &[Option<(Expr, ScopeColumn)>]) -> Vec<(Arc<str>, Expr)> {
     let named = items.iter().zip(list).filter(|(item, _)| item.has_alias);
     named.filter_map(|(item, bound)| Some((Arc::clone(&item.name), bound.as_ref()?.0.clone()))).collect()
+}
+
+/// The position in the select list that a key of ORDER BY or GROUP BY stands for: a number, or the name of an item
+/// that is not that of one column of the tables, as in `SELECT a.id, COUNT(*) FROM a JOIN b .. ORDER BY id` and
+/// ``ORDER BY `COUNT(*)` ``.
+fn position_meant(key: &ast::Expr, items: &[Item<'_>], scope: &Scope) -> Option<i64> {
+    let ast::Expr::Column(name) = key else { return position_of(key) };
+    if name.table.is_some() || matches!(scope.resolve(name, ""), Ok(Some(_))) {
+        return None;
+    }
+    let named = || (1..).zip(items).filter(|(_, item)| name.name.eq_ignore_case(&item.name));
+    let column_of = |item: &Item<'_>| match &item.expr {
+        ItemExpr::Column(own) => Some(own.column.unique_id),
+        ItemExpr::Ast(ast::Expr::Column(own)) => Some(scope.resolve(own, "").ok()??.column.unique_id),
+        ItemExpr::Ast(_) => None,
+    };
+    let (position, first) = named().find(|(_, item)| item.has_alias).or_else(|| named().next())?;
+    (first.has_alias || named().all(|(_, item)| column_of(item) == column_of(first))).then_some(position)
 }
 
 /// A name of a result column, cut as MySQL cuts it: an expression over a value of many megabytes is named by its text.

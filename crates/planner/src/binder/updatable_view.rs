@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tidewater_catalog::TableInfo;
 use tidewater_expr::Expr;
-use tidewater_parser::ast;
+use tidewater_parser::{ParserOptions, ast, parse_one};
 
 use super::aggregate::find_aggregates;
 use super::insertable_view::plain_select;
@@ -25,8 +25,7 @@ impl Binder<'_> {
         info: &TableInfo,
         query: &ast::Query,
     ) -> Result<Bound, PlanError> {
-        let view = info.view.as_ref().filter(|view| view.algorithm != TEMPTABLE);
-        let Some((view, select)) = view.zip(plain_select(query).filter(|select| keeps_rows(select))) else {
+        let Some((view, select)) = info.view.as_ref().zip(updatable_select(info, query)) else {
             return self.bind_query(query);
         };
         let noted = self.sources.len();
@@ -66,6 +65,18 @@ impl Binder<'_> {
         }
         Ok(bound)
     }
+}
+
+/// Whether a view's own query lets statements write through it. The views below it may not.
+pub fn is_updatable(view: &TableInfo) -> bool {
+    let parsed = view.view.as_ref().and_then(|own| parse_one(&own.select, &ParserOptions::default()).ok());
+    let Some(ast::Statement::Query(query)) = parsed.map(|parsed| parsed.statement) else { return false };
+    updatable_select(view, &query).is_some_and(|select| !select.from.is_empty())
+}
+
+fn updatable_select<'q>(view: &TableInfo, query: &'q ast::Query) -> Option<&'q ast::Select> {
+    view.view.as_ref().filter(|view| view.algorithm != TEMPTABLE)?;
+    plain_select(query).filter(|select| keeps_rows(select))
 }
 
 /// Whether no value of the select list is made of several rows.

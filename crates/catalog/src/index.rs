@@ -168,6 +168,12 @@ impl IndexColumn {
     pub fn is_prefix(&self) -> bool {
         self.length != FULL_LENGTH
     }
+
+    /// The prefix as a definition would name it: none once the column has become as short.
+    pub fn declared_prefix(&self, table: &crate::TableInfo) -> Option<i32> {
+        let own = &table.columns.get(self.offset)?.field_type;
+        (self.is_prefix() && (own.is_blob() || self.length < own.length)).then_some(self.length)
+    }
 }
 
 #[cfg(test)]

@@ -318,8 +318,10 @@ impl Printer<'_> {
                 let hidden = self.table.columns.get(part.offset).filter(|column| column.hidden);
                 let key = match hidden {
                     Some(column) => format!("({})", column.generated_expr),
-                    None if part.is_prefix() => format!("{}({})", self.name(&part.name), part.length),
-                    None => self.name(&part.name),
+                    None => match part.declared_prefix(self.table) {
+                        Some(length) => format!("{}({length})", self.name(&part.name)),
+                        None => self.name(&part.name),
+                    },
                 };
                 key + if index.descending.contains(&position) { " DESC" } else { "" }
             })

@@ -10,6 +10,7 @@ mod group;
 mod index;
 mod partition;
 mod rebuild;
+mod swap;
 mod undo;
 
 use std::sync::Arc;
@@ -20,11 +21,11 @@ use tidewater_catalog::{
 };
 use tidewater_codec::DbId;
 use tidewater_parser::ast::{self, AlterAction, IndexDef, IndexKind, TableConstraint, TableOption};
-use tidewater_types::{Collation, ErrorCode, SqlError, TypeFlags};
+use tidewater_types::{Charset, Collation, ErrorCode, SqlError, TypeFlags};
 
 use crate::define::{
     DefineContext, SHARD_BITS_MAX, build_ttl, check_auto_random, check_identifier, check_ttl,
-    foreign_key_info, free_index_name, refuse, resolve_charset, set_default,
+    collation_of_options, foreign_key_info, free_index_name, refuse, resolve_charset, set_default,
 };
 use crate::error::{DdlError, cant_drop, reject};
 use crate::foreign_keys::has_index;
@@ -131,6 +132,8 @@ struct Planner<'a> {
     database: &'a DbInfo,
     /// The table as the steps so far leave it; ids are provisional.
     table: TableInfo,
+    /// For the columns that the statement defines: the table's as it will be.
+    collation: Collation,
     steps: Vec<Planned>,
     /// The rows have to be copied.
     rebuilds: bool,
@@ -156,20 +159,48 @@ impl<'a> Planner<'a> {
             ctx,
             database,
             table: table.clone(),
+            collation: final_collation(database, table, actions)?,
             steps: Vec::new(),
             rebuilds: false,
             clusters: None,
         };
+        let actions = swap::with_room_for_names(table, actions);
         // UPDATE INDEXES says which indexes the PARTITION BY before it finds.
         let (scopes, others): (Vec<_>, Vec<_>) =
             actions.iter().partition(|action| matches!(action, AlterAction::UpdateIndexes(_)));
+        let mut waiting = Vec::new();
         for action in scopes.into_iter().chain(others) {
-            planner.action(action)?;
+            match planner.comes_too_early(action) {
+                true => waiting.push(action),
+                false => planner.action(action)?,
+            }
         }
+        waiting.into_iter().try_for_each(|action| planner.action(action))?;
         if planner.table.public_columns().next().is_none() {
             return Err(refuse(ErrorCode::CantRemoveAllFields, &[]));
         }
         Ok(planner)
+    }
+
+    /// Whether a new key needs a column that is not there yet, or a name that is not free yet. MySQL adds keys last.
+    fn comes_too_early(&self, action: &AlterAction) -> bool {
+        let is_missing = |part: &ast::IndexPart| matches!(&part.key, ast::IndexPartKey::Column { name, .. } if self.table.column(name).is_none());
+        match action {
+            AlterAction::AddConstraint(ast::TableConstraint::Index(index)) => {
+                let is_taken = match &index.name {
+                    _ if index.kind == ast::IndexKind::Primary => {
+                        !self.table.primary_key_columns().is_empty()
+                    }
+                    Some(name) => !index.if_not_exists && self.table.index(name).is_some(),
+                    None => false,
+                };
+                is_taken || index.parts.iter().any(is_missing)
+            }
+            AlterAction::AddConstraint(ast::TableConstraint::ForeignKey(key)) => {
+                key.columns.iter().any(is_missing)
+            }
+            _ => false,
+        }
     }
 
     /// Plans a change of the table as it is in `self.table`: to be called before that is brought up to date.
@@ -351,7 +382,8 @@ impl<'a> Planner<'a> {
     }
 
     /// CONVERT TO CHARACTER SET. Columns in indexes are changed one by one, and their indexes with them: these are
-    /// sorted by the collation. For the others it is only a word.
+    /// sorted by the collation. So are columns whose values may not be those of the new set. For the others it is only a
+    /// word.
     fn convert_charset(&mut self, collation: Collation) -> Result<(), DdlError> {
         let is_indexed = |column: &ColumnInfo| {
             self.table.indices.iter().any(|index| index.columns.iter().any(|part| part.name == column.name))
@@ -359,10 +391,12 @@ impl<'a> Planner<'a> {
         let converted = |column: &&ColumnInfo| {
             column.field_type.is_text()
                 && column.field_type.collation.current() != collation
-                && (is_indexed(column) || self.assigns_rows(&column.name))
+                && (is_indexed(column)
+                    || self.assigns_rows(&column.name)
+                    || !keeps_values(column.field_type.charset(), collation.charset()))
         };
-        let indexed: Vec<ColumnInfo> = self.table.public_columns().filter(converted).cloned().collect();
-        for column in indexed {
+        let rewritten: Vec<ColumnInfo> = self.table.public_columns().filter(converted).cloned().collect();
+        for column in rewritten {
             let field_type = column.field_type.clone().with_collation(collation);
             self.retype_column(&column, field_type)?;
         }
@@ -393,8 +427,6 @@ impl<'a> Planner<'a> {
     }
 
     fn options(&mut self, options: &[TableOption]) -> Result<(), DdlError> {
-        let mut charset = None;
-        let mut collation = None;
         for option in options {
             match option {
                 TableOption::Comment(comment) => {
@@ -412,9 +444,9 @@ impl<'a> Planner<'a> {
                 }
                 TableOption::AutoIncrement(next) => self.job(JobKind::RebaseAutoIncrement { next: *next }),
                 TableOption::PlacementPolicy(name) => self.set(TableSetting::Placement(named_policy(name))),
-                TableOption::Charset(name) => charset = Some(name.as_str()),
-                TableOption::Collate(name) => collation = Some(name.as_str()),
-                TableOption::Engine(_)
+                TableOption::Charset(_)
+                | TableOption::Collate(_)
+                | TableOption::Engine(_)
                 | TableOption::AutoIdCache(_)
                 | TableOption::AutoRandomBase(_)
                 | TableOption::ShardRowIdBits(_)
@@ -428,8 +460,8 @@ impl<'a> Planner<'a> {
         if ttl != self.table.ttl {
             self.set(TableSetting::Ttl(ttl));
         }
-        if charset.is_some() || collation.is_some() {
-            let collation = resolve_charset(charset, collation, self.table.default_collation())?;
+        if options.iter().any(|option| matches!(option, TableOption::Charset(_) | TableOption::Collate(_))) {
+            let collation = collation_of_options(options, self.table.default_collation())?;
             self.job(JobKind::AlterTableCharset {
                 charset: collation.charset().name().to_owned(),
                 collation: collation.name().to_owned(),
@@ -437,6 +469,31 @@ impl<'a> Planner<'a> {
             });
         }
         Ok(())
+    }
+}
+
+/// The default collation that a statement leaves a table with.
+fn final_collation(
+    database: &DbInfo,
+    table: &TableInfo,
+    actions: &[AlterAction],
+) -> Result<Collation, DdlError> {
+    actions.iter().try_fold(table.default_collation(), |before, action| match action {
+        AlterAction::ConvertCharset { charset, collation } => {
+            resolve_charset(charset.as_deref(), collation.as_deref(), database.default_collation())
+        }
+        AlterAction::Options(options) => collation_of_options(options, before),
+        _ => Ok(before),
+    })
+}
+
+/// Whether all stored text of one set is, byte for byte, a stored value of the other.
+fn keeps_values(old: Charset, new: Charset) -> bool {
+    match new {
+        _ if old == new || old == Charset::Ascii => true,
+        Charset::Binary => old.is_utf8(),
+        // Characters beyond the first plane have four bytes in every set.
+        _ => new.is_unicode() && (new.max_bytes() == 4 || old.max_bytes() < 4),
     }
 }
 

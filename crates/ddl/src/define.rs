@@ -32,6 +32,8 @@ pub(crate) use partition::{
     check_unique_key, evaluate, partition_columns,
 };
 pub use sequence::build_sequence;
-pub(crate) use table::{COLUMNS_MAX, check_auto_increment, cluster};
-pub use table::{DefineContext, build_table, build_table_like, foreign_key_info, resolve_charset};
+pub(crate) use table::{COLUMNS_MAX, check_auto_increment, cluster, collation_of_options};
+pub use table::{
+    DefineContext, build_table, build_table_like, build_table_with, foreign_key_info, resolve_charset,
+};
 pub(crate) use ttl::{build_ttl, check_ttl};

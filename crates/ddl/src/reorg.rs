@@ -67,6 +67,8 @@ fn is_fixed_binary(field_type: &FieldType) -> bool {
 
 fn string_changes(old: &FieldType, new: &FieldType) -> bool {
     old.collation != new.collation
+        // CHAR is stored without spaces at the end.
+        || (new.code == TypeCode::String && old.code != TypeCode::String)
         || (new.length >= 0 && (old.length < 0 || new.length < old.length))
         || (is_fixed_binary(new) && new.length != old.length)
 }

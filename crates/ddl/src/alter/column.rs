@@ -37,7 +37,7 @@ impl Planner<'_> {
         if self.table.columns.len() >= crate::define::COLUMNS_MAX {
             return Err(refuse(ErrorCode::TooManyFields, &[]));
         }
-        let (mut column, parts) = build_column(&self.ctx.define, definition, self.table.default_collation())?;
+        let (mut column, parts) = build_column(&self.ctx.define, definition, self.collation)?;
         if column.is_auto_increment() {
             self.rebuild();
         }
@@ -176,7 +176,7 @@ impl Planner<'_> {
             self.check_rename(&old.name)?;
         }
         check_generated(&self.table, definition)?;
-        let (mut column, parts) = build_column(&self.ctx.define, definition, self.table.default_collation())?;
+        let (mut column, parts) = build_column(&self.ctx.define, definition, self.collation)?;
         // Newer weights of the same collation mean new keys: only who names the collation gets them.
         if column.field_type.collation == old.field_type.collation.current()
             && (self.is_in_handle(&old) || definition.data_type.collation.is_none())

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tidewater_parser::ast::{DataType, TypeName};
-use tidewater_types::{Charset, Collation, ErrorCode, FieldType, TypeCode, TypeFlags};
+use tidewater_types::{Collation, ErrorCode, FieldType, TypeCode, TypeFlags};
 
 use crate::error::{DdlError, reject};
 
@@ -142,11 +142,7 @@ fn string_collation(data_type: &DataType, default_collation: Collation) -> Resul
     }
     let collation =
         resolve_charset(data_type.charset.as_deref(), data_type.collation.as_deref(), default_collation)?;
-    Ok(if data_type.binary { binary_collation(collation.charset()) } else { collation })
-}
-
-fn binary_collation(charset: Charset) -> Collation {
-    Collation::from_name(&format!("{}_bin", charset.name())).unwrap_or_else(|| charset.default_collation())
+    Ok(if data_type.binary { collation.charset().bin_collation() } else { collation })
 }
 
 fn build_string(

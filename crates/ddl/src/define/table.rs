@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tidewater_catalog::{CheckInfo, CiName, DbInfo, ForeignKeyInfo, SchemaState, TableInfo};
+use tidewater_catalog::{CheckInfo, CiName, ColumnInfo, DbInfo, ForeignKeyInfo, SchemaState, TableInfo};
 use tidewater_codec::{ColumnId, TableId};
 use tidewater_parser::ast::{
     CreateTable, ForeignKey, IndexDef, IndexKind, IndexOptions, IndexPart, IndexPartKey, ReferenceAction,
@@ -37,9 +37,18 @@ pub struct DefineContext<'a> {
 
 /// The table a CREATE TABLE describes; its id is the caller's to fill in.
 pub fn build_table(ctx: &DefineContext<'_>, create: &CreateTable) -> Result<TableInfo, DdlError> {
+    build_table_with(ctx, create, &[])
+}
+
+/// [`build_table`] with the columns that its query gives. These come last, each as the statement defines it if it does.
+pub fn build_table_with(
+    ctx: &DefineContext<'_>,
+    create: &CreateTable,
+    selected: &[ColumnInfo],
+) -> Result<TableInfo, DdlError> {
     check_identifier(&create.name.name)?;
     let mut table = TableInfo::new(TableId(0), create.name.name.as_str());
-    let collation = table_collation(ctx, &create.options)?;
+    let collation = collation_of_options(&create.options, ctx.database.default_collation())?;
     table.charset = collation.charset().name().to_owned();
     table.collation = collation.name().to_owned();
     apply_options(&mut table, &create.options);
@@ -49,10 +58,7 @@ pub fn build_table(ctx: &DefineContext<'_>, create: &CreateTable) -> Result<Tabl
         check_place(ctx, &create.name.name, definition)?;
         let (mut column, parts) = build_column(ctx, definition, collation)?;
         if table.column(definition.name.as_str()).is_some() {
-            return Err(reject(
-                ErrorCode::DupFieldname,
-                format!("Duplicate column name '{}'", definition.name.as_str()),
-            ));
+            return Err(duplicate_column(&definition.name));
         }
         table.max_column_id += 1;
         column.id = ColumnId(table.max_column_id);
@@ -60,6 +66,7 @@ pub fn build_table(ctx: &DefineContext<'_>, create: &CreateTable) -> Result<Tabl
         table.columns.push(column);
         all_parts.push(parts);
     }
+    add_selected(&mut table, selected)?;
     if table.columns.is_empty() {
         return Err(reject(
             ErrorCode::TableMustHaveColumns,
@@ -103,6 +110,29 @@ pub fn build_table(ctx: &DefineContext<'_>, create: &CreateTable) -> Result<Tabl
         partition_table(ctx, &mut table, by)?;
     }
     Ok(table)
+}
+
+fn add_selected(table: &mut TableInfo, selected: &[ColumnInfo]) -> Result<(), DdlError> {
+    let mut last: Vec<ColumnInfo> = Vec::with_capacity(selected.len());
+    for column in selected {
+        if last.iter().any(|earlier| earlier.name == column.name) {
+            return Err(duplicate_column(column.name.as_str()));
+        }
+        last.push(match table.columns.iter().position(|own| own.name == column.name) {
+            Some(defined) => table.columns.remove(defined),
+            None => {
+                table.max_column_id += 1;
+                ColumnInfo { id: ColumnId(table.max_column_id), ..column.clone() }
+            }
+        });
+    }
+    table.columns.extend(last);
+    table.columns.iter_mut().enumerate().for_each(|(offset, column)| column.offset = offset);
+    Ok(())
+}
+
+fn duplicate_column(name: &str) -> DdlError {
+    reject(ErrorCode::DupFieldname, format!("Duplicate column name '{name}'"))
 }
 
 /// CREATE TABLE .. LIKE: the same columns and keys, no rows, no foreign keys; constraints
@@ -229,7 +259,11 @@ pub fn foreign_key_info(
     })
 }
 
-fn table_collation(ctx: &DefineContext<'_>, options: &[TableOption]) -> Result<Collation, DdlError> {
+/// The collation that the options of a table name, or `default`.
+pub(crate) fn collation_of_options(
+    options: &[TableOption],
+    default: Collation,
+) -> Result<Collation, DdlError> {
     let charset = options.iter().rev().find_map(|option| match option {
         TableOption::Charset(name) => Some(name.as_str()),
         _ => None,
@@ -238,7 +272,7 @@ fn table_collation(ctx: &DefineContext<'_>, options: &[TableOption]) -> Result<C
         TableOption::Collate(name) => Some(name.as_str()),
         _ => None,
     });
-    resolve_charset(charset, collation, ctx.database.default_collation())
+    resolve_charset(charset, collation, default)
 }
 
 fn apply_options(table: &mut TableInfo, options: &[TableOption]) {

@@ -137,6 +137,11 @@ pub(super) async fn rename(
                 check.name = CheckInfo::generated_name(rename.new_name.as_str(), number);
             }
         }
+        for key in &mut table.foreign_keys {
+            if let Some(number) = key.name.as_str().strip_prefix(&format!("{}_ibfk_", rename.old_name)) {
+                key.name = format!("{}_ibfk_{number}", rename.new_name).as_str().into();
+            }
+        }
         table.name = rename.new_name.clone();
         if rename.old_schema_id != rename.new_schema_id {
             if !table.triggers.is_empty() {
@@ -200,10 +205,12 @@ pub(super) fn set_charset(
         .flat_map(|index| index.columns.iter().map(|part| part.name.lower().to_owned()))
         .collect();
     for column in &mut table.columns {
-        if !column.field_type.is_text() || column.field_type.collation == collation {
+        let own = &column.field_type;
+        if !own.has_charset() || own.is_binary_string() || own.collation == collation {
             continue;
         }
-        if indexed.iter().any(|name| column.name.matches(name)) {
+        // An index has the numbers of an ENUM or a SET.
+        if own.is_text() && indexed.iter().any(|name| column.name.matches(name)) {
             if column.field_type.collation.current() == collation {
                 // The index keeps the weights that it was made with.
                 continue;

@@ -130,9 +130,7 @@ impl Session {
             && targets.iter().all(|target| matches!(target, LoadTarget::Column(_)));
         let collation = Collation::from_name(self.vars.by_name("collation_database")).unwrap_or_default();
         let charset = load.charset.as_deref().unwrap_or_else(|| self.vars.by_name("character_set_database"));
-        let charset = Charset::from_name(charset).ok_or_else(|| {
-            sql_error(ErrorCode::UnknownCharacterSet, format!("Unknown character set: '{charset}'"))
-        })?;
+        let charset = charset_of_file(charset)?;
         let mut loader = Loader {
             decoder: Decoder::new(charset),
             format,
@@ -284,5 +282,14 @@ impl Loader {
     /// Whether the next batch is written without a look at what is stored.
     fn presumes_new_keys(&self) -> bool {
         !self.met_duplicate && self.on_duplicate != LoadConflict::Error
+    }
+}
+
+/// The character set of this name, if lines and fields can be told apart in it by their bytes.
+pub(crate) fn charset_of_file(name: &str) -> Result<Charset, SqlError> {
+    match Charset::from_name(name) {
+        None => Err(SqlError::with(ErrorCode::UnknownCharacterSet, &[&name])),
+        Some(charset) if charset.is_wide() => Err(unsupported(&format!("files in {}", charset.name()))),
+        Some(charset) => Ok(charset),
     }
 }

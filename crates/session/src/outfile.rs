@@ -100,12 +100,7 @@ impl LineForm {
             escape: bytes(&fields.escaped, "\\").first().copied(),
             line_start: bytes(&lines.starting, ""),
             line_end: bytes(&lines.terminated, "\n"),
-            charset: match charset {
-                None => Charset::Utf8mb4,
-                Some(name) => Charset::from_name(name).ok_or_else(|| {
-                    sql_error(ErrorCode::UnknownCharacterSet, format!("Unknown character set: '{name}'"))
-                })?,
-            },
+            charset: charset.map_or(Ok(Charset::Utf8mb4), crate::load_data::charset_of_file)?,
         };
         if form.field_end.is_empty() && form.enclosed.is_none() {
             return Err(unsupported("fixed-size INTO OUTFILE"));

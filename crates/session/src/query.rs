@@ -532,9 +532,19 @@ fn asks_for_start(statement: &ast::Statement) -> bool {
 
 /// Whether FOUND_ROWS() is to tell how many rows there were without LIMIT.
 pub(crate) fn counts_found_rows(query: &ast::Query) -> bool {
-    query.into.is_none()
-        && query.limit.is_some()
-        && query.as_select().is_some_and(|select| select.modifiers.sql_calc_found_rows)
+    if query.into.is_some() || query.limit.is_none() {
+        return false;
+    }
+    // The first SELECT of a UNION says it for all.
+    let mut body = &query.body;
+    loop {
+        body = match body {
+            ast::QueryBody::Select(select) => return select.modifiers.sql_calc_found_rows,
+            ast::QueryBody::SetOperation(operation) => &operation.first,
+            ast::QueryBody::Query(inner) => &inner.body,
+            ast::QueryBody::Values(_) | ast::QueryBody::Table(_) => return false,
+        };
+    }
 }
 
 /// A number of LIMIT.

@@ -174,7 +174,8 @@ impl Session {
 
     /// What the handshake asked for.
     fn apply_options(&mut self) -> Result<(), SqlError> {
-        if let Some(collation) = Collation::from_id(self.options.collation_id).map(Collation::current) {
+        let asked = Collation::from_id(self.options.collation_id).map(Collation::current);
+        if let Some(collation) = asked.filter(|collation| !collation.charset().is_wide()) {
             let charset = collation.charset().name();
             for name in ["character_set_client", "character_set_results", "character_set_connection"] {
                 self.vars.set_known(name, charset);

@@ -205,6 +205,21 @@ impl AutoId {
         Ok(())
     }
 
+    /// The largest value that any node has taken.
+    pub async fn reserved(&self) -> Result<u64, TableError> {
+        let mut txn =
+            self.client.begin(TxnOptions { kind: TxnKind::Optimistic, ..TxnOptions::default() }).await?;
+        let (stored, _) = self.stored(&mut txn).await?;
+        txn.rollback().await?;
+        Ok(stored)
+    }
+
+    /// Has the next range begin behind `last`, even if larger values were taken. All nodes must have
+    /// [forgotten](AutoIds::forget) their ranges, and none may take one meanwhile.
+    pub async fn restart_behind(&self, last: u64) -> Result<(), TableError> {
+        self.move_counter(|_| last).await.map(drop)
+    }
+
     async fn fetch(&self, wanted: u64) -> Result<(), TableError> {
         let before = self.range.lock().last;
         let _guard = self.refill.lock().await;

@@ -258,9 +258,11 @@ impl InsertTarget {
         });
         if refers {
             for column in self.maker.table.columns.iter().filter(|column| !column.is_generated()) {
-                if !columns.contains(&column.offset) || !column.field_type.is_not_null() {
-                    // A missing default is complained of below, if it is still missing then.
+                if self.maker.has_default(column.offset) {
+                    // An expression that fails is complained of below, if its column gets no value.
                     let _ = self.maker.assign_default(&mut row, column.offset);
+                } else if columns.contains(&column.offset) {
+                    row[column.offset] = tidewater_table::implicit_default(&column.field_type);
                 }
             }
         }

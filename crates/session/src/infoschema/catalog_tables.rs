@@ -174,7 +174,7 @@ pub(super) fn views(source: &Source) -> Vec<Row> {
                 text(table.name.as_str()),
                 text(view.select.as_str()),
                 text(if view.check_option == 0 { "NONE" } else { "CASCADED" }),
-                text("NO"),
+                text(if tidewater_planner::is_updatable(table) { "YES" } else { "NO" }),
                 text(format!("{}@{}", view.definer.user, view.definer.host)),
                 text(if view.security == 0 { "DEFINER" } else { "INVOKER" }),
                 text(table.default_collation().charset().name()),

@@ -153,8 +153,9 @@ fn number_sizes(field_type: &FieldType) -> (Option<u64>, Option<u64>) {
         TypeCode::NewDecimal => {
             (Some(field_type.length.max(0) as u64), Some(field_type.decimals.max(0) as u64))
         }
-        TypeCode::Float => (Some(12), u64::try_from(field_type.decimals).ok()),
-        TypeCode::Double => (Some(22), u64::try_from(field_type.decimals).ok()),
+        TypeCode::Float | TypeCode::Double => {
+            (u64::try_from(field_type.length).ok(), u64::try_from(field_type.decimals).ok())
+        }
         TypeCode::Bit => (Some(field_type.length.max(0) as u64), None),
         _ => (None, None),
     }

@@ -1,6 +1,6 @@
 //! STATISTICS, KEY_COLUMN_USAGE, TABLE_CONSTRAINTS, REFERENTIAL_CONSTRAINTS.
 
-use tidewater_catalog::{FULL_LENGTH, ForeignKeyInfo, TableInfo};
+use tidewater_catalog::{ForeignKeyInfo, TableInfo};
 use tidewater_types::Datum;
 
 use super::{Row, Source, optional, text, visible_tables};
@@ -84,7 +84,7 @@ pub(crate) fn key_parts(table: &TableInfo) -> Vec<KeyPart> {
                 position: position as i64 + 1,
                 column: hidden.is_none().then(|| part.name.to_string()),
                 expression: hidden.map(|column| column.generated_expr.clone()),
-                sub_part: (part.length != FULL_LENGTH).then_some(i64::from(part.length)),
+                sub_part: part.declared_prefix(table).map(i64::from),
                 nullable,
                 descending: index.descending.contains(&position),
                 global: index.global,

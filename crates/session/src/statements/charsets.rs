@@ -1,11 +1,13 @@
-//! `default_collation_for_utf8mb4` in schema statements: where they name only the charset, the collation is added.
+//! Collations in schema statements: where they name only `utf8mb4`, `default_collation_for_utf8mb4` is added; where they
+//! name one that another stands in for, the client is warned.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use tidewater_parser::ast::{
     AlterAction, AlterTable, ColumnDef, CreateTable, DataType, DatabaseOption, TableOption,
 };
-use tidewater_types::Charset;
+use tidewater_types::{Charset, Collation, ErrorCode, Warning};
 
 use crate::session::Session;
 
@@ -15,6 +17,14 @@ struct Naming {
 }
 
 impl Session {
+    /// Warns once of each of these collations that is replaced by another.
+    pub(crate) fn note_replaced_collations<'n>(&self, names: impl IntoIterator<Item = &'n str>) {
+        let names: BTreeSet<&str> = names.into_iter().collect();
+        for note in names.into_iter().filter_map(Collation::replacement_note) {
+            self.warnings.push(Warning::new(ErrorCode::UnknownCollation, note));
+        }
+    }
+
     /// `None` while the variable says what holds anyway.
     fn naming(&self) -> Option<Naming> {
         let collation = self.vars.default_collation(Charset::Utf8mb4);
@@ -24,6 +34,7 @@ impl Session {
 
     /// CREATE TABLE with its collations named.
     pub(crate) fn with_collations_named<'a>(&self, create: &'a CreateTable) -> Cow<'a, CreateTable> {
+        self.note_replaced_collations(named(&create.columns, &create.options));
         let Some(naming) = self.naming() else { return Cow::Borrowed(create) };
         let mut create = create.clone();
         naming.table_options(&mut create.options);
@@ -33,6 +44,7 @@ impl Session {
 
     /// ALTER TABLE with its collations named.
     pub(crate) fn with_new_collations_named<'a>(&self, alter: &'a AlterTable) -> Cow<'a, AlterTable> {
+        self.note_replaced_collations(alter.actions.iter().flat_map(named_by));
         let Some(naming) = self.naming() else { return Cow::Borrowed(alter) };
         let mut alter = alter.clone();
         alter.actions.iter_mut().for_each(|action| naming.action(action));
@@ -44,6 +56,10 @@ impl Session {
         &self,
         options: &'a [DatabaseOption],
     ) -> Cow<'a, [DatabaseOption]> {
+        self.note_replaced_collations(options.iter().filter_map(|option| match option {
+            DatabaseOption::Collate(name) => Some(name.as_str()),
+            _ => None,
+        }));
         let is_alone = |options: &[DatabaseOption]| {
             let names_charset =
                 |option: &DatabaseOption| matches!(option, DatabaseOption::Charset(name) if is_utf8mb4(name));
@@ -91,6 +107,29 @@ impl Naming {
         if options.iter().any(names_charset) && !options.iter().any(names_collation) {
             options.push(TableOption::Collate(self.collation.to_owned()));
         }
+    }
+}
+
+/// The collations that columns and options of a table name.
+fn named<'a>(columns: &'a [ColumnDef], options: &'a [TableOption]) -> Vec<&'a str> {
+    let of_table = options.iter().filter_map(|option| match option {
+        TableOption::Collate(name) => Some(name.as_str()),
+        _ => None,
+    });
+    columns.iter().filter_map(|column| column.data_type.collation.as_deref()).chain(of_table).collect()
+}
+
+fn named_by(action: &AlterAction) -> Vec<&str> {
+    match action {
+        AlterAction::AddColumn { column, .. }
+        | AlterAction::ModifyColumn { column, .. }
+        | AlterAction::ChangeColumn { column, .. } => {
+            column.data_type.collation.as_deref().into_iter().collect()
+        }
+        AlterAction::AddColumns { columns, .. } => named(columns, &[]),
+        AlterAction::ConvertCharset { collation, .. } => collation.as_deref().into_iter().collect(),
+        AlterAction::Options(options) => named(&[], options),
+        _ => Vec::new(),
     }
 }
 

@@ -25,18 +25,21 @@ impl Session {
             };
             wanted.extend(self.tables_to_lock(&named.table)?.into_iter().map(|name| (name, mode)));
         }
-        let (tables, connection) = (self.strongest(wanted), self.process.id);
-        let locked = if self.db.ddl().is_one_of_several() {
+        self.locked_tables = Some(self.wait_for_locks(self.strongest(wanted)).await?);
+        Ok(self.ok())
+    }
+
+    /// Waits until the tables are locked on all nodes. The session must have no other locks.
+    pub(crate) async fn wait_for_locks(&mut self, tables: Tables) -> Result<Locked, SqlError> {
+        let connection = self.process.id;
+        if self.db.ddl().is_one_of_several() {
             let held =
                 self.within_lock_wait(Box::pin(self.db.cluster_locks.lock(connection, &tables))).await??;
-            Locked::new(tables, held)
-        } else {
-            let held = self.db.table_locks.request(connection, tables.clone());
-            self.within_lock_wait(held.granted()).await?;
-            Locked::new(tables, held)
-        };
-        self.locked_tables = Some(locked);
-        Ok(self.ok())
+            return Ok(Locked::new(tables, held));
+        }
+        let held = self.db.table_locks.request(connection, tables.clone());
+        self.within_lock_wait(held.granted()).await?;
+        Ok(Locked::new(tables, held))
     }
 
     pub(crate) async fn run_unlock_tables(&mut self) -> Result<OkResult, SqlError> {

@@ -11,6 +11,7 @@ mod options;
 mod policy;
 mod program;
 mod schedule;
+mod selected;
 mod sequence;
 mod temporary;
 mod view;
@@ -267,9 +268,18 @@ impl Session {
                     // Later jobs find what the first has made of the table.
                     let planned = planned.take();
                     let numbered = auto_increment::newly_numbered(&kind, table);
+                    let mut next = auto_increment::wanted_next(&kind);
+                    if let Some(next) = next.take_if(|_| matches!(kind, JobKind::RebaseAutoIncrement { .. }))
+                        && Box::pin(self.number_back(table, next, sql)).await?
+                    {
+                        continue;
+                    }
                     self.run_planned_job(kind, database, Some(table), planned, sql).await?;
                     if let Some(column) = numbered {
                         self.number_behind_rows(database, table, &column, sql).await?;
+                    }
+                    if let Some(next) = next {
+                        Box::pin(self.number_back(table, next, sql)).await?;
                     }
                 }
                 AlterStep::VerifyCheck { check, undo } => {

@@ -75,6 +75,7 @@ impl Session {
                 Ok(Change::User { name: name.to_lowercase(), value, field_type })
             }
             SetItem::Names { charset, collation } => {
+                self.note_replaced_collations(collation.as_deref());
                 self.named_collation(charset.as_deref(), collation.as_deref()).map(Change::Names)
             }
             SetItem::Charset(charset) => {
@@ -102,7 +103,9 @@ impl Session {
             SetValue::Default => self.db.variables.get(id).to_string(),
             SetValue::Expr(expr) => {
                 let datum = self.variable_value(expr).await?;
-                let checked = variables::check(definition, &datum, &self.datum_text(&datum))?;
+                let text = self.datum_text(&datum);
+                let checked = variables::check(definition, &datum, &text)?;
+                self.note_replaced_collations(definition.name.contains("collation").then_some(&*text));
                 if let Some(message) = checked.truncated {
                     self.warn(ErrorCode::TruncatedWrongValue.number(), message);
                 }
@@ -125,6 +128,11 @@ impl Session {
         match definition.name {
             "autocommit" if self.programs.host().is_some() => {
                 Err(SqlError::with(ErrorCode::SpCantSetAutocommit, &[]))
+            }
+            name @ ("character_set_client" | "character_set_results")
+                if Charset::from_name(value).is_some_and(Charset::is_wide) =>
+            {
+                Err(too_wide(name, value))
             }
             "default_collation_for_utf8mb4"
                 if Collation::from_name(value)
@@ -324,7 +332,15 @@ fn transaction_in_progress() -> SqlError {
     )
 }
 
+/// The set in which a client wants to speak.
 fn charset_named(name: &str) -> Result<Charset, SqlError> {
-    Charset::from_name(name)
-        .ok_or_else(|| sql_error(ErrorCode::UnknownCharacterSet, format!("Unknown character set: '{name}'")))
+    match Charset::from_name(name) {
+        None => Err(sql_error(ErrorCode::UnknownCharacterSet, format!("Unknown character set: '{name}'"))),
+        Some(charset) if charset.is_wide() => Err(too_wide("character_set_client", name)),
+        Some(charset) => Ok(charset),
+    }
+}
+
+fn too_wide(variable: &str, charset: &str) -> SqlError {
+    SqlError::with(ErrorCode::WrongValueForVar, &[&variable, &charset])
 }

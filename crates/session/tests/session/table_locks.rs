@@ -68,6 +68,28 @@ fn a_lock_waits_for_transactions_that_have_written() {
 }
 
 #[test]
+fn auto_increment_does_not_go_back_to_numbers_of_open_transactions() {
+    for writing_node in [0, 1] {
+        simulate(6, async move {
+            let cluster = Cluster::new(6, calm()).await;
+            let nodes = [cluster.sql(1).await, cluster.sql(2).await];
+            let mut writer = nodes[writing_node].session();
+            must(&mut writer, "CREATE TABLE t (id INT AUTO_INCREMENT PRIMARY KEY)").await;
+            must(&mut writer, "BEGIN; INSERT INTO t VALUES (), ()").await;
+            let alter = nodes[0].spawn("ALTER TABLE t AUTO_INCREMENT = 1");
+            sleep(Duration::from_secs(1)).await;
+            let behind = nodes[0].spawn("LOCK TABLES t WRITE; UNLOCK TABLES");
+            sleep(Duration::from_secs(1)).await;
+            must(&mut writer, "COMMIT").await;
+            alter.await.unwrap().unwrap();
+            behind.await.unwrap().unwrap();
+            must(&mut writer, "INSERT INTO t VALUES ()").await;
+            assert_eq!(values(&mut writer, "SELECT GROUP_CONCAT(id ORDER BY id) FROM t").await, "1,2,3");
+        });
+    }
+}
+
+#[test]
 fn a_wait_ends_with_kill() {
     simulate(3, async {
         let node = node().await;

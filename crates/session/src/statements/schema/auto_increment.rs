@@ -1,10 +1,25 @@
-//! A column that becomes AUTO_INCREMENT goes on behind the numbers that its rows have. Dumps of phpMyAdmin make such
-//! columns last.
+//! Where AUTO_INCREMENT goes on after ALTER TABLE. A column that becomes AUTO_INCREMENT goes on behind the numbers that
+//! its rows have; dumps of phpMyAdmin make such columns last. `AUTO_INCREMENT = n` may go back as far as these.
 
-use tidewater_catalog::{CiName, DbInfo, JobKind, TableInfo, quote_identifier};
+use std::sync::Arc;
+
+use tidewater_catalog::{CiName, DbInfo, InfoSchema, JobKind, TableInfo, quote_identifier};
+use tidewater_table::AutoIdKind;
 use tidewater_types::{Datum, SqlError};
 
+use crate::error::from_table;
 use crate::session::Session;
+use crate::table_locks::{Mode, Tables};
+
+/// The `n` of `AUTO_INCREMENT = n` in a job.
+pub(super) fn wanted_next(kind: &JobKind) -> Option<u64> {
+    match kind {
+        JobKind::RebaseAutoIncrement { next } => Some(*next),
+        JobKind::MultiSchemaChange { changes } => changes.iter().find_map(|change| wanted_next(&change.kind)),
+        JobKind::RebuildTable { changes, .. } => changes.iter().find_map(wanted_next),
+        _ => None,
+    }
+}
 
 /// The column that becomes AUTO_INCREMENT by a job on this table.
 pub(super) fn newly_numbered(kind: &JobKind, table: &TableInfo) -> Option<CiName> {
@@ -34,18 +49,70 @@ impl Session {
         let schema = self.db.schema();
         // The same statement may have renamed the table.
         let Some((home, current)) = schema.located_table(table.id) else { return Ok(()) };
-        let [home, name, column] =
-            [home, &current.name, column].map(|name| quote_identifier(name.as_str(), '`'));
-        let text = format!("SELECT MAX({column}) FROM {home}.{name}");
-        let last = match self.first_value_now(&schema, &text).await? {
-            Datum::Int(last) => u64::try_from(last).unwrap_or(0),
-            Datum::UInt(last) => last,
-            _ => 0,
-        };
+        let last = self.last_number(&schema, [home, &current.name, column]).await?;
         if last == 0 {
             return Ok(());
         }
         let next = JobKind::RebaseAutoIncrement { next: last.saturating_add(1) };
         self.run_job(next, database, Some(current), sql).await
+    }
+
+    /// Has numbers go on at `next`, or behind the rows, if nodes have reserved larger ones; tells whether it did. The
+    /// table is locked meanwhile: a row that is not committed yet may have any reserved number.
+    pub(super) async fn number_back(
+        &mut self,
+        table: &TableInfo,
+        next: u64,
+        sql: &str,
+    ) -> Result<bool, SqlError> {
+        let schema = self.db.schema();
+        let Some((home, table)) = schema.located_table(table.id) else { return Ok(false) };
+        let (Some(database), Some(column)) = (schema.database(home.as_str()), table.auto_increment_column())
+        else {
+            return Ok(false);
+        };
+        // Hidden row ids must not come again.
+        let has_own_counter = table.is_clustered() || table.counts_apart();
+        if !has_own_counter || table.id.is_temporary() || table.auto_random().is_some() {
+            return Ok(false);
+        }
+        let counter = self.db.auto_ids().counter(database.id, table.id, AutoIdKind::of_column(table));
+        if counter.reserved().await.map_err(from_table)? < next.max(1) {
+            return Ok(false);
+        }
+        let name = (Arc::from(home.as_str()), Arc::from(table.name.as_str()));
+        let locks_here = match &self.locked_tables {
+            None => true,
+            Some(own) if own.tables.get(&name) == Some(&Mode::Write) => false,
+            // To wait for more locks could be a deadlock.
+            Some(_) => return Ok(false),
+        };
+        if locks_here {
+            // As the session's own, or the job would give way to sessions that wait for this lock.
+            self.locked_tables = Some(self.wait_for_locks(Tables::from([(name, Mode::Write)])).await?);
+        }
+        let restart = async {
+            let last = self.last_number(&schema, [home, &table.name, &column.name]).await?;
+            let last = last.max(next.saturating_sub(1));
+            // The job has all nodes forget their ranges.
+            let job = JobKind::RebaseAutoIncrement { next: last.saturating_add(1) };
+            self.run_job(job, database, Some(table), sql).await?;
+            counter.restart_behind(last).await.map_err(from_table)
+        };
+        let restarted = restart.await;
+        self.locked_tables.take_if(|_| locks_here);
+        restarted.map(|()| true)
+    }
+
+    /// The largest value of a column, named with its database and table; 0 if none is positive.
+    async fn last_number(&mut self, schema: &Arc<InfoSchema>, names: [&CiName; 3]) -> Result<u64, SqlError> {
+        let [home, table, column] = names.map(|name| quote_identifier(name.as_str(), '`'));
+        Ok(match self.first_value_now(schema, &format!("SELECT MAX({column}) FROM {home}.{table}")).await? {
+            Datum::Int(last) => u64::try_from(last).unwrap_or(0),
+            Datum::UInt(last) => last,
+            Datum::Float(last) => last as u64,
+            Datum::Double(last) => last as u64,
+            _ => 0,
+        })
     }
 }

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use tidewater_catalog::{DbInfo, JobKind, TableInfo};
+use tidewater_catalog::{ColumnInfo, DbInfo, JobKind, TableInfo};
 use tidewater_codec::{Handle, IndexId, Key, TableId, physical_key};
-use tidewater_ddl::define::{build_table, build_table_like, partition_table};
+use tidewater_ddl::define::{build_table_like, build_table_with};
 use tidewater_ddl::foreign_keys;
 use tidewater_parser::ast::{self, ObjectName, Temporary};
 use tidewater_types::{Datum, ErrorCode, SqlError};
@@ -65,7 +65,7 @@ impl Session {
             }
             // A fault of the definition comes first: it would still be there after a DROP.
             if create.like.is_none() && create.query.is_none() {
-                self.define_table(&database, create)?;
+                self.define_table(&database, create, &[])?;
             }
             return Err(sql_error(ErrorCode::TableExistsError, message));
         }
@@ -83,7 +83,7 @@ impl Session {
             }
             None => match &create.query {
                 Some(_) => return self.create_table_as(create, &database, sql).await,
-                None => self.define_table(&database, create)?,
+                None => self.define_table(&database, create, &[])?,
             },
         };
         if create.temporary {
@@ -127,14 +127,19 @@ impl Session {
         self.check_policies(table.placement_policies())
     }
 
-    fn define_table(&self, database: &DbInfo, create: &ast::CreateTable) -> Result<TableInfo, SqlError> {
+    fn define_table(
+        &self,
+        database: &DbInfo,
+        create: &ast::CreateTable,
+        selected: &[ColumnInfo],
+    ) -> Result<TableInfo, SqlError> {
         let mut context = self.define_context(database);
-        let table = build_table(&context, create).map_err(from_ddl)?;
+        let table = build_table_with(&context, create, selected).map_err(from_ddl)?;
         if !table.is_common_handle || self.vars.by_name("tidb_enable_clustered_index") != "INT_ONLY" {
             return Ok(table);
         }
         context.clustered = false;
-        build_table(&context, create).map_err(from_ddl)
+        build_table_with(&context, create, selected).map_err(from_ddl)
     }
 
     /// CREATE TABLE .. AS SELECT: the columns the query adds, then its rows.
@@ -148,45 +153,10 @@ impl Session {
         let statement = ast::Statement::Query(query.clone());
         let context = self.statement(self.arguments.clone());
         let planned = self.plan_statement(&statement, &context)?;
-        let mut bare = create.clone();
-        bare.query = None;
-        // Their columns may be the query's.
-        let partition = bare.partition.take();
-        let mut table = if bare.columns.is_empty() && bare.constraints.is_empty() {
-            // A definition needs a column: the query gives it.
-            let mut table = TableInfo::new(TableId(0), create.name.name.as_str());
-            let collation = database.default_collation();
-            table.charset = collation.charset().name().to_owned();
-            table.collation = collation.name().to_owned();
-            table
-        } else {
-            self.define_table(database, &bare)?
-        };
-        for field in planned.fields.iter() {
-            if table.column(&field.name).is_some() {
-                continue;
-            }
-            let mut field_type = field.field_type.clone();
-            let keys = tidewater_types::TypeFlags::PRI_KEY
-                | tidewater_types::TypeFlags::UNIQUE_KEY
-                | tidewater_types::TypeFlags::MULTIPLE_KEY
-                | tidewater_types::TypeFlags::AUTO_INCREMENT;
-            field_type.flags.remove(keys);
-            if field_type.code == tidewater_types::TypeCode::Null {
-                field_type = tidewater_types::FieldType::binary_string();
-                field_type.length = 0;
-            }
-            if field_type.code == tidewater_types::TypeCode::VarString {
-                field_type.code = tidewater_types::TypeCode::VarChar;
-                if field_type.length < 0 {
-                    field_type = tidewater_types::FieldType::new(tidewater_types::TypeCode::Blob)
-                        .with_collation(field_type.collation);
-                }
-            }
-            table.add_column(field.name.as_str(), field_type);
-        }
-        if let Some(by) = &partition {
-            partition_table(&self.define_context(database), &mut table, by).map_err(from_ddl)?;
+        let selected: Vec<_> = planned.fields.iter().map(|field| self.selected_column(field)).collect();
+        let mut table = self.define_table(database, create, &selected)?;
+        if create.temporary {
+            table.ttl = None;
         }
         if create.scope() == Temporary::Local {
             self.add_temporary_table(database, table)?;
@@ -197,6 +167,9 @@ impl Session {
             return filled;
         }
         self.place_new_table(&mut table, create, database)?;
+        if self.vars.hot.foreign_key_checks {
+            foreign_keys::check_new_table(&self.db.schema(), database, &table).map_err(from_ddl)?;
+        }
         self.number_table(&mut table, create.scope()).await?;
         let kind = JobKind::CreateTable { table: Box::new(table.clone()) };
         self.run_job(kind, database, Some(&table), sql).await?;

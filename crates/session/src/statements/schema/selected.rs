@@ -1,0 +1,56 @@
+//! The columns that the query of CREATE TABLE .. AS SELECT gives a table.
+
+use tidewater_catalog::ColumnInfo;
+use tidewater_codec::ColumnId;
+use tidewater_parser::ast::ObjectName;
+use tidewater_types::{EvalType, FieldType, TypeCode, TypeFlags};
+
+use crate::result::ResultField;
+use crate::session::Session;
+
+impl Session {
+    /// A column of a table keeps its default and its comment. Others that are never NULL get their type's zero.
+    pub(super) fn selected_column(&self, field: &ResultField) -> ColumnInfo {
+        let mut column = ColumnInfo::new(ColumnId(0), field.name.as_str(), 0, stored_type(&field.field_type));
+        let origin =
+            ObjectName { schema: Some(field.db.as_str().into()), name: field.org_table.as_str().into() };
+        let table = self.known_table(&self.newest_schema(), &origin).ok().map(|(_, table)| table);
+        match table.as_ref().and_then(|table| table.public_column(&field.org_name)) {
+            // An expression may name columns that the new table lacks.
+            Some(own) if own.default_is_expr || own.default_sequence.is_some() => {}
+            Some(own) if !own.is_auto_increment() => {
+                column.default_value.clone_from(&own.default_value);
+                column.default_bytes.clone_from(&own.default_bytes);
+                column.comment.clone_from(&own.comment);
+                column.version = own.version;
+            }
+            _ => column.default_value = zero_of(&column.field_type),
+        }
+        column
+    }
+}
+
+fn stored_type(shown: &FieldType) -> FieldType {
+    let mut own = shown.clone();
+    own.flags.remove(
+        TypeFlags::PRI_KEY | TypeFlags::UNIQUE_KEY | TypeFlags::MULTIPLE_KEY | TypeFlags::AUTO_INCREMENT,
+    );
+    match own.code {
+        TypeCode::Null => FieldType { code: TypeCode::VarChar, length: 0, ..FieldType::binary_string() },
+        TypeCode::VarString if own.length < 0 => FieldType::new(TypeCode::Blob).with_collation(own.collation),
+        TypeCode::VarString => FieldType { code: TypeCode::VarChar, ..own },
+        // MySQL's widths for what was computed.
+        TypeCode::Double if own.length < 0 => {
+            FieldType { length: if own.decimals < 0 { 22 } else { 17 + own.decimals }, ..own }
+        }
+        _ => own,
+    }
+}
+
+fn zero_of(field_type: &FieldType) -> Option<String> {
+    let has_zero = field_type.is_integer()
+        || matches!(field_type.eval_type(), EvalType::Decimal | EvalType::Real)
+        || field_type.code == TypeCode::VarChar;
+    let zero = || tidewater_table::datum_text(&tidewater_table::implicit_default(field_type), field_type);
+    (has_zero && field_type.is_not_null()).then(zero)
+}

@@ -200,7 +200,7 @@ fn inet_aton(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError>
         Some([a, b]) => a << 24 | b,
         Some([a, b, c]) => a << 24 | b << 16 | c,
         Some([a, b, c, d]) => a << 24 | b << 16 | c << 8 | d,
-        _ => return call.eval.unreadable("string", &text, "inet_aton"),
+        _ => return call.eval.unreadable("string", text, "inet_aton"),
     };
     Ok(Datum::UInt(address))
 }
@@ -234,7 +234,7 @@ fn inet6_aton(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError
     if let Ok(v6) = text.parse::<Ipv6Addr>() {
         return Ok(Datum::Bytes(v6.octets().to_vec()));
     }
-    call.eval.unreadable("string", &text, "inet6_aton")
+    call.eval.unreadable("string", text, "inet6_aton")
 }
 
 fn infer_ntoa6(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {

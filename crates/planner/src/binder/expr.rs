@@ -116,7 +116,14 @@ impl Binder<'_> {
             E::ConvertUsing { expr, charset: name } => {
                 let arg = self.bind_expr(env, expr)?;
                 let collation = self.cx.eval.default_collation(charset(name)?);
-                Ok(explicit_cast(arg, FieldType::string().with_collation(collation)))
+                let mut cast = explicit_cast(arg, FieldType::string().with_collation(collation));
+                // `CHAR(65 USING utf16)` has no stronger claim than a literal.
+                if let Expr::Function(call) = &mut cast
+                    && matches!(&**expr, E::Function(inner) if inner.name == "char")
+                {
+                    call.coercibility = Coercibility::Coercible;
+                }
+                Ok(cast)
             }
             E::Collate { expr, collation } => {
                 let arg = self.bind_expr(env, expr)?;

@@ -6,6 +6,7 @@
 
 mod member;
 mod numeric;
+mod plain;
 mod string;
 mod temporal;
 
@@ -65,7 +66,7 @@ impl ConvertContext {
             time_zone: TimeZone::utc(),
             now_micros: 0,
             warnings: Warnings::default(),
-            column: Arc::from(""),
+            column: Arc::default(),
             row: 1,
         }
     }
@@ -228,9 +229,15 @@ pub fn convert_from(
     to: &FieldType,
     ctx: &ConvertContext,
 ) -> Result<Datum, ConvertError> {
-    if let Some(same) = unchanged(value, to) {
-        return Ok(same);
-    }
+    plain::convert(value, from, to).map_or_else(|| convert_generally(value, from, to, ctx), Ok)
+}
+
+fn convert_generally(
+    value: &Datum,
+    from: Option<&FieldType>,
+    to: &FieldType,
+    ctx: &ConvertContext,
+) -> Result<Datum, ConvertError> {
     let source = Source { value, field_type: from };
     let stored = match to.code {
         _ if value.is_null() => return Ok(Datum::Null),
@@ -275,23 +282,6 @@ fn as_warning(problem: ConvertError, to: &FieldType) -> ConvertError {
         ConvertError::DataTooLong if to.code == TypeCode::Bit => ConvertError::OutOfRange,
         ConvertError::DataTooLong => ConvertError::Truncated,
         other => other,
-    }
-}
-
-/// The commonest cases, where nothing needs to be done.
-fn unchanged(value: &Datum, to: &FieldType) -> Option<Datum> {
-    match (value, to.code) {
-        (Datum::Int(number), TypeCode::LongLong) if !to.is_unsigned() => Some(Datum::Int(*number)),
-        (Datum::UInt(number), TypeCode::LongLong) if to.is_unsigned() => Some(Datum::UInt(*number)),
-        (Datum::Bytes(bytes), TypeCode::VarChar)
-            if to.is_text()
-                && !to.charset().is_wide()
-                && bytes.is_ascii()
-                && (to.length < 0 || bytes.len() <= to.length as usize) =>
-        {
-            Some(value.clone())
-        }
-        _ => None,
     }
 }
 

@@ -127,7 +127,13 @@ impl Decimal {
     /// Digits in all: at least 1, at least the scale.
     pub fn precision(self) -> u8 {
         let digits = match self.to_i128() {
-            Some(value) => value.unsigned_abs().checked_ilog10().map_or(1, |log| log as u8 + 1),
+            Some(value) => {
+                // The logarithm of 128 bits takes a division of them.
+                let magnitude = value.unsigned_abs();
+                let log =
+                    u64::try_from(magnitude).map_or_else(|_| magnitude.checked_ilog10(), u64::checked_ilog10);
+                log.map_or(1, |log| log as u8 + 1)
+            }
             None => {
                 let mut buffer = [0; TEXT_LEN_MAX];
                 write_digits(self.magnitude(), &mut buffer).len() as u8

@@ -13,17 +13,18 @@ impl Decimal {
     /// Appends MySQL's binary form of DECIMAL(precision, scale), without a header. Rounds to the scale.
     pub fn write_mysql_bin(self, precision: u8, scale: u8, out: &mut Vec<u8>) -> Result<(), DecimalError> {
         check(precision, scale)?;
-        let value = self.rescale(precision, scale)?;
         let start = out.len();
-        let mut buffer = [b'0'; TEXT_LEN_MAX];
-        let written = write_digits(value.magnitude(), &mut buffer).len();
-        buffer[..TEXT_LEN_MAX - written].fill(b'0');
-        let digits = &buffer[TEXT_LEN_MAX - usize::from(precision)..];
-        let (whole, fraction) = digits.split_at(usize::from(precision - scale));
-        let (lead, groups) = whole.split_at(whole.len() % GROUP_DIGITS);
-        write_group(lead, out);
-        groups.chunks_exact(GROUP_DIGITS).for_each(|group| write_group(group, out));
-        fraction.chunks(GROUP_DIGITS).for_each(|group| write_group(group, out));
+        let (whole_digits, fraction_digits) = (usize::from(precision - scale), usize::from(scale));
+        let short = self.to_i128().map(i128::unsigned_abs).filter(|magnitude| {
+            let is_short =
+                self.scale == scale && whole_digits <= 2 * GROUP_DIGITS && fraction_digits <= GROUP_DIGITS;
+            is_short && *magnitude < POWERS[usize::from(precision).min(2 * GROUP_DIGITS)] as u128
+        });
+        let value = if short.is_some() { self } else { self.rescale(precision, scale)? };
+        match short {
+            Some(magnitude) => write_short(magnitude as u64, whole_digits, fraction_digits, out),
+            None => write_long(value, whole_digits, fraction_digits, out),
+        }
         if value.is_negative() {
             out[start..].iter_mut().for_each(|byte| *byte = !*byte);
         }
@@ -94,7 +95,34 @@ fn check(precision: u8, scale: u8) -> Result<(), DecimalError> {
     if fits { Ok(()) } else { Err(DecimalError::Invalid) }
 }
 
-fn write_group(digits: &[u8], out: &mut Vec<u8>) {
-    let value = digits.iter().fold(0u32, |value, digit| value * 10 + u32::from(digit - b'0'));
-    out.extend_from_slice(&value.to_be_bytes()[4 - GROUP_BYTES[digits.len()]..]);
+/// Two groups before the point and one behind it at most: 64-bit arithmetic does.
+fn write_short(magnitude: u64, whole_digits: usize, fraction_digits: usize, out: &mut Vec<u8>) {
+    const GROUP: u64 = 10u64.pow(GROUP_DIGITS as u32);
+    let unit = POWERS[fraction_digits] as u64;
+    let whole = magnitude / unit;
+    write_group((whole / GROUP) as u32, whole_digits.saturating_sub(GROUP_DIGITS), out);
+    write_group((whole % GROUP) as u32, whole_digits.min(GROUP_DIGITS), out);
+    write_group((magnitude % unit) as u32, fraction_digits, out);
+}
+
+fn write_long(value: Decimal, whole_digits: usize, fraction_digits: usize, out: &mut Vec<u8>) {
+    let mut buffer = [b'0'; TEXT_LEN_MAX];
+    let written = write_digits(value.magnitude(), &mut buffer).len();
+    buffer[..TEXT_LEN_MAX - written].fill(b'0');
+    let (whole, fraction) = buffer[TEXT_LEN_MAX - whole_digits - fraction_digits..].split_at(whole_digits);
+    let (lead, groups) = whole.split_at(whole_digits % GROUP_DIGITS);
+    for group in
+        [lead].into_iter().chain(groups.chunks_exact(GROUP_DIGITS)).chain(fraction.chunks(GROUP_DIGITS))
+    {
+        write_group(
+            group.iter().fold(0, |value, digit| value * 10 + u32::from(digit - b'0')),
+            group.len(),
+            out,
+        );
+    }
+}
+
+#[inline]
+fn write_group(value: u32, digits: usize, out: &mut Vec<u8>) {
+    out.extend(value.to_be_bytes().into_iter().skip(4 - GROUP_BYTES[digits]));
 }

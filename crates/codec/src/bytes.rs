@@ -66,13 +66,23 @@ pub fn skip_bytes<'a>(input: &mut &'a [u8]) -> Result<&'a [u8], DecodeError> {
 }
 
 /// Appends length and bytes.
+#[inline]
 pub fn write_compact_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     number::write_var_i64(bytes.len() as i64, out);
     out.extend_from_slice(bytes);
 }
 
 /// Reads what [`write_compact_bytes`] wrote.
+#[inline]
 pub fn read_compact_bytes<'a>(input: &mut &'a [u8]) -> Result<&'a [u8], DecodeError> {
+    // Below 64 the length is one byte, with its sign in the lowest bit.
+    if let [len, rest @ ..] = *input
+        && len & 0x81 == 0
+        && let Some((bytes, rest)) = rest.split_at_checked(usize::from(len >> 1))
+    {
+        *input = rest;
+        return Ok(bytes);
+    }
     let len = usize::try_from(number::read_var_i64(input)?)
         .map_err(|_| DecodeError::Invalid("byte string's length"))?;
     let (bytes, rest) = input.split_at_checked(len).ok_or(DecodeError::UnexpectedEnd("byte string"))?;

@@ -59,6 +59,7 @@ pub fn read_f64(input: &mut &[u8]) -> Result<f64, DecodeError> {
 }
 
 /// Appends an unsigned LEB128 integer.
+#[inline]
 pub fn write_var_u64(mut value: u64, out: &mut Vec<u8>) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);

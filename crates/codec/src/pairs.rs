@@ -24,6 +24,11 @@ impl Pairs {
         Ok(Self(bytes))
     }
 
+    /// With room for pairs of this [size](Self::size).
+    pub fn with_capacity(size: usize) -> Self {
+        Self(Vec::with_capacity(size))
+    }
+
     /// The form in which they travel.
     pub fn into_bytes(self) -> Vec<u8> {
         self.0

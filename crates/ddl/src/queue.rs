@@ -201,6 +201,11 @@ impl Ddl {
         }
     }
 
+    /// Whether a client of this node waits for a job.
+    pub fn has_awaited_jobs(&self) -> bool {
+        !self.waiting.lock().is_empty()
+    }
+
     /// The waiting and running jobs, and the last of the history, the newest first.
     pub async fn jobs(&self, history: usize) -> Result<Vec<Job>, DdlError> {
         self.with_meta(move |meta| {

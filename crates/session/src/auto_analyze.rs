@@ -45,7 +45,9 @@ pub(crate) fn spawn(database: &Arc<Database>, compute: &tokio::runtime::Handle) 
             let mut outdated = outdated(&database);
             new_indexes.add_to(&database, &mut outdated);
             let mut due = queue.due(outdated);
-            busy_intervals = if running_statements(&database) >= threads { busy_intervals + 1 } else { 0 };
+            // A schema change uses all cores, and may outdate the statistics again.
+            let is_busy = running_statements(&database) >= threads || database.ddl().has_awaited_jobs();
+            busy_intervals = if is_busy { busy_intervals + 1 } else { 0 };
             if (1..BUSY_INTERVALS_MAX).contains(&busy_intervals) || !is_in_window(&database) {
                 continue;
             }

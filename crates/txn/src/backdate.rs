@@ -13,6 +13,8 @@ use crate::{OnePhaseCommit, TxnClient, TxnError};
 
 /// Bytes of a sorted run in one request, of which a store makes a file.
 const RUN_BYTES_MAX: usize = 32 << 20;
+/// Room for the pair by which a run passes that, so that its buffer need not be copied.
+const PAIR_BYTES: usize = 16 << 10;
 /// Runs that are written at a time.
 const RUNS_PARALLEL_MAX: usize = 2;
 
@@ -102,16 +104,18 @@ impl TxnClient {
             return self.backdate(pairs, moment).await;
         }
         let (mut writes, mut written) = (FuturesUnordered::new(), Ok(true));
+        let mut left: usize = runs.iter().map(Pairs::size).sum();
         // No request may outlive the call, whatever becomes of the others.
         loop {
             while matches!(written, Ok(true)) && writes.len() < RUNS_PARALLEL_MAX {
-                let mut run = Pairs::default();
+                let mut run = Pairs::with_capacity(left.min(RUN_BYTES_MAX + PAIR_BYTES));
                 while let Some((key, value)) = (run.size() < RUN_BYTES_MAX).then(|| merged.next()).flatten() {
                     run.push(key, value);
                 }
                 if run.size() == 0 {
                     break;
                 }
+                left = left.saturating_sub(run.size());
                 writes.push(self.send_run(run, moment));
             }
             let Some(one) = writes.next().await else { return written };

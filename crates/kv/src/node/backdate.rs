@@ -88,7 +88,8 @@ impl Node {
 
 /// What the families `default` and `write` get.
 fn versions(pairs: &Pairs, start_ts: StartTs, commit_ts: CommitTs) -> (Pairs, Pairs) {
-    let (mut values, mut records) = (Pairs::default(), Pairs::default());
+    // Encoding and timestamps make a short pair half as large again.
+    let (mut values, mut records) = (Pairs::default(), Pairs::with_capacity(2 * pairs.size()));
     let (mut key, mut record) = (Vec::new(), Vec::new());
     for (raw, value) in pairs.iter() {
         key.clear();

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, BooleanArray, Decimal128Array, Decimal256Array, UInt32Array};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Decimal128Array, Decimal256Array, UInt32Array};
 use arrow::buffer::ScalarBuffer;
 use arrow::compute;
 use arrow::datatypes::DataType;
@@ -79,6 +79,9 @@ impl Chunk {
     /// `len` rows beginning with `offset`, sharing the buffers.
     pub fn slice(&self, offset: usize, len: usize) -> Self {
         assert!(offset + len <= self.rows, "slice within the chunk");
+        if len == self.rows {
+            return self.clone();
+        }
         Self { columns: self.columns.iter().map(|c| c.slice(offset, len)).collect(), rows: len }
     }
 
@@ -132,15 +135,24 @@ impl Chunk {
 
     /// Bytes held, counting shared buffers of slices once per chunk.
     pub fn memory_size(&self) -> usize {
-        self.columns
-            .iter()
-            .map(|c| c.to_data().get_slice_memory_size().unwrap_or_else(|_| c.get_array_memory_size()))
-            .sum()
+        self.columns.iter().map(|column| slice_memory_size(column.as_ref())).sum()
     }
 
     /// These columns, in this order; a column may be named twice.
     pub fn project(&self, indices: &[usize]) -> Self {
         Self { columns: indices.iter().map(|&i| self.columns[i].clone()).collect(), rows: self.rows }
+    }
+}
+
+/// Arrow's own way takes several allocations.
+fn slice_memory_size(array: &dyn Array) -> usize {
+    let nulls = array.nulls().map_or(0, |nulls| nulls.len().div_ceil(8));
+    if let Some(width) = array.data_type().primitive_width() {
+        return width * array.len() + nulls;
+    }
+    match array.as_binary_opt::<i32>().map(|texts| texts.value_offsets()) {
+        Some([first, .., last]) => (last - first) as usize + size_of::<i32>() * array.len() + nulls,
+        _ => array.to_data().get_slice_memory_size().unwrap_or_else(|_| array.get_array_memory_size()),
     }
 }
 

@@ -162,6 +162,9 @@ impl<L: Leaves> Builder<L> {
                 Box::new(Projection::new(ctx, self.build(&node.child)?, node.exprs.clone()))
             }
             PhysicalPlan::HashAgg(node) => self.hash_aggregate(ctx, node)?,
+            PhysicalPlan::StreamAgg(node) if node.group_by.is_empty() && self.shares_aggregation(node) => {
+                self.hash_aggregate(ctx, node)?
+            }
             PhysicalPlan::StreamAgg(node) => Box::new(StreamAggregate::new(
                 ctx,
                 self.build(&node.child)?,
@@ -269,6 +272,15 @@ impl<L: Leaves> Builder<L> {
         })
     }
 
+    /// Whether several workers aggregate. A single group cannot be divided among them, only merged.
+    fn shares_aggregation(&self, node: &plan::Aggregation) -> bool {
+        let args = node.aggregates.iter().flat_map(|call| &call.args);
+        self.workers.aggregates > 1
+            && node.child.rows() >= SHARED_ROWS_MIN
+            && node.group_by.iter().chain(args).all(Exchange::can_distribute_by)
+            && (!node.group_by.is_empty() || (!node.aggregates.is_empty() && is_worth_merging(node)))
+    }
+
     fn hash_aggregate(
         &self,
         ctx: &ExecContext,
@@ -276,15 +288,10 @@ impl<L: Leaves> Builder<L> {
     ) -> Result<BoxedOperator, ExecError> {
         let child = self.build(&node.child)?;
         let (group_by, aggregates) = (node.group_by.clone(), node.aggregates.clone());
-        let args = aggregates.iter().flat_map(|call| &call.args);
-        let is_shared = self.workers.aggregates > 1
-            && !group_by.is_empty()
-            && node.child.rows() >= SHARED_ROWS_MIN
-            && group_by.iter().chain(args).all(Exchange::can_distribute_by);
-        if !is_shared {
+        if !self.shares_aggregation(node) {
             return Ok(Box::new(HashAggregate::new(ctx, child, group_by, aggregates)?));
         }
-        if node.base.rows * ROWS_PER_GROUP_MIN <= node.child.rows() && may_group_in_any_order(node) {
+        if is_worth_merging(node) {
             return in_two_steps(ctx, child, group_by, aggregates, self.workers.aggregates);
         }
         let keys = group_by.clone();
@@ -381,6 +388,10 @@ impl<L: Leaves> Builder<L> {
         });
         Ok(Box::new(IndexJoin::new(self.ctx(), outer, factory, spec).keeping_order(sort_keys(&node.order))))
     }
+}
+
+fn is_worth_merging(node: &plan::Aggregation) -> bool {
+    node.base.rows * ROWS_PER_GROUP_MIN <= node.child.rows() && may_group_in_any_order(node)
 }
 
 /// Whether partial results can be merged, and the answer is the same whichever row of a group comes first.

@@ -194,6 +194,17 @@ impl KeyBatch {
         }
     }
 
+    /// Whether a row is of the group of the one before it: NULL is like NULL.
+    #[inline]
+    pub(crate) fn is_like_row_before(&self, row: usize) -> bool {
+        match self {
+            KeyBatch::One { nulls: Some(nulls), .. } if nulls.is_null(row) || nulls.is_null(row - 1) => {
+                nulls.is_null(row) == nulls.is_null(row - 1)
+            }
+            _ => self.equals(row, self, row - 1),
+        }
+    }
+
     /// True when some key column of the row is NULL (such a row never equals another in a join).
     #[inline]
     pub(crate) fn has_null(&self, row: usize) -> bool {

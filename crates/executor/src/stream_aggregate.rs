@@ -12,7 +12,7 @@ use tidewater_types::FieldType;
 use crate::aggregate_states::{AggregatePlan, AggregateStates};
 use crate::context::ExecContext;
 use crate::error::ExecError;
-use crate::keys::{EncodedRows, KeyKind};
+use crate::keys::{EncodedRows, KeyBatch, KeyKind};
 use crate::memory::MemoryReservation;
 use crate::operator::{BoxedOperator, Operator};
 use crate::pieces::Pieces;
@@ -58,9 +58,18 @@ impl StreamAggregate {
         let rows = chunk.num_rows();
         let columns = self.plan.keys(&self.ctx, &chunk)?;
         let inputs = self.plan.inputs(&self.ctx, &chunk)?;
-        let keys = EncodedRows::equality(&self.kinds, &columns, rows);
-        let mut starts: Vec<usize> = (1..rows).filter(|row| keys.row(*row) != keys.row(*row - 1)).collect();
-        let continues = self.open.as_ref().is_some_and(|(_, open)| open == keys.row(0));
+        if let (Some((states, _)), []) = (&mut self.open, &columns[..]) {
+            states.update_all(&inputs, rows)?;
+            return self.memory.resize(states.memory_size()).map(|()| None);
+        }
+        let key_of = |row: usize| {
+            let row: Vec<_> = columns.iter().map(|column| column.slice(row, 1)).collect();
+            EncodedRows::equality(&self.kinds, &row, 1).row(0).to_vec()
+        };
+        let keys = KeyBatch::encode(&self.kinds, &columns, rows);
+        let mut starts: Vec<usize> = (1..rows).filter(|row| !keys.is_like_row_before(*row)).collect();
+        let continues = self.open.as_ref().is_some_and(|(_, open)| *open == key_of(0));
+        let last_key = key_of(rows - 1);
         if !continues {
             starts.insert(0, 0);
         }
@@ -78,7 +87,7 @@ impl StreamAggregate {
         }
         self.feed(&inputs, &columns, last_start, rows, &[last_start])?;
         if let Some((_, key)) = &mut self.open {
-            *key = keys.row(rows - 1).to_vec();
+            *key = last_key;
         }
         Ok(finished)
     }

@@ -126,11 +126,19 @@ impl DecimalSum {
                 }
             }
             DataType::Decimal128(_, scale) if *scale as u8 == self.scale && nulls.is_none() => {
-                for (row, value) in array.as_primitive::<Decimal128Type>().values()[..rows].iter().enumerate()
-                {
-                    let group = group(row);
-                    self.add(group, *value)?;
-                    self.counts[group as usize] += i64::from(count);
+                let values = &array.as_primitive::<Decimal128Type>().values()[..rows];
+                // Slices of its own keep the loop from reading the vectors' addresses again after each store.
+                let (sums, counts) = (&mut self.sums[..], &mut self.counts[..]);
+                let mut added = 0;
+                for (row, value) in values.iter().enumerate() {
+                    let group = group(row) as usize;
+                    let Some(sum) = sums[group].checked_add(*value) else { break };
+                    (sums[group], added) = (sum, row + 1);
+                    counts[group] += i64::from(count);
+                }
+                for (row, value) in values.iter().enumerate().skip(added) {
+                    self.add(group(row), *value)?;
+                    self.counts[group(row) as usize] += i64::from(count);
                 }
             }
             DataType::Decimal128(_, scale) if *scale as u8 == self.scale => {

@@ -383,6 +383,16 @@ enum Scaled<'a> {
 }
 
 impl Scaled<'_> {
+    /// A constant is multiplied at once. Gives the factor that is left.
+    fn times(self, factor: i128) -> (Self, i128) {
+        match self {
+            Scaled::Constant(value) => {
+                product(value, factor).map_or((self, factor), |all| (Scaled::Constant(all), 1))
+            }
+            Scaled::Column(..) => (self, factor),
+        }
+    }
+
     fn of<'a>(value: &Decimals<'a>) -> Option<(Scaled<'a>, u8)> {
         match *value {
             Decimals::Narrow(array) => {
@@ -417,9 +427,16 @@ fn decimal2(
     if let (Some((sa, scale_a)), Some((sb, scale_b))) = (Scaled::of(&a), Scaled::of(&b))
         && let Some((fa, fb)) = factors(scale_a, scale_b)
     {
-        let unchecked = i64::try_from(fa).ok().zip(i64::try_from(fb).ok()).and_then(|(fa, fb)| {
+        let ((sa, fa), (sb, fb)) = (sa.times(fa), sb.times(fb));
+        let unchecked = i64::try_from(fa).ok().zip(i64::try_from(fb).ok()).and_then(|factors| {
             let is_wide = |value: i128| i128::from(value as i64) != value;
-            narrow_loop(call, sa, sb, |a, b| (small(a as i64, b as i64, fa, fb), is_wide(a) | is_wide(b)))
+            let one =
+                |a: i128, b: i128, (fa, fb)| (small(a as i64, b as i64, fa, fb), is_wide(a) | is_wide(b));
+            match factors {
+                // The usual case has a loop of its own, without the multiplications.
+                (1, 1) => narrow_loop(call, sa, sb, |a, b| one(a, b, (1, 1))),
+                _ => narrow_loop(call, sa, sb, |a, b| one(a, b, factors)),
+            }
         });
         let checked = |a: i128, b: i128| {
             let operands = product(a, fa).zip(product(b, fb));

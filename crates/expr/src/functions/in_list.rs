@@ -1,6 +1,5 @@
 //! IN over a list: a hash set when the list is constant, comparisons joined by OR otherwise.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use arrow::array::{Array, BooleanArray};
@@ -14,6 +13,12 @@ use crate::expr::Expr;
 use crate::kernels;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel, VARIADIC};
 use crate::value::{Decimals, Operand, Strings, Value, is_unsigned};
+
+/// A look-up is made for each row, and the standard hasher takes most of its time.
+type HashSet<T> = std::collections::HashSet<T, foldhash::fast::FixedState>;
+
+/// So many items are scanned faster than hashed.
+const FEW_ITEMS: usize = 8;
 
 pub(crate) const FUNCTIONS: &[FunctionDef] =
     &[FunctionDef::new("in", 2, VARIADIC, infer, Kernel::Lazy(in_list))];
@@ -61,7 +66,6 @@ enum CandidateSet {
     Json(Vec<tidewater_types::Json>),
 }
 
-/// A few items are scanned faster than hashed.
 enum Items<T> {
     Few(Vec<T>),
     Many(HashSet<T>),
@@ -70,7 +74,7 @@ enum Items<T> {
 impl<T: Eq + std::hash::Hash + Copy> Items<T> {
     fn new(items: impl Iterator<Item = T>) -> Self {
         let items: Vec<T> = items.collect();
-        if items.len() <= 8 { Self::Few(items) } else { Self::Many(items.into_iter().collect()) }
+        if items.len() <= FEW_ITEMS { Self::Few(items) } else { Self::Many(items.into_iter().collect()) }
     }
 
     #[inline]

@@ -2,23 +2,24 @@
 //!
 //! On a device all batches go through one writer thread. It takes whatever is queued, writes it as one engine batch
 //! with one fsync, and answers everyone: a hundred small transactions cost one device round trip. A client that has
-//! been alone for a while has no fsync to share, and writes on its own thread: waking another one, and being woken by
-//! it, takes as long as a fast device. In memory a write is a few microseconds and happens inline, without threads, so
-//! that simulations are single-threaded.
+//! been alone for a while writes on its own thread (see [`lone`]). In memory a write is a few microseconds and happens
+//! inline, without threads, so that simulations are single-threaded.
 //!
 //! A write that fails leaves the engine in an unknown state. The callers are told so, and from then on nothing is
 //! written: what was acknowledged stays true, and reads go on.
 
+mod lone;
+
 use std::{
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicBool, Ordering},
     },
     thread::JoinHandle,
 };
 
 use bytes::Bytes;
-use crossbeam_channel::{Receiver, Sender};
+use crossbeam_channel::{Receiver, RecvTimeoutError, SendError, Sender};
 use tidewater_proto::errorpb;
 use tidewater_raft::GroupError;
 use tokio::{
@@ -26,6 +27,7 @@ use tokio::{
     time::{Duration, Instant, sleep},
 };
 
+use self::lone::{Traffic, Watch};
 use crate::{
     Durability, Engine, EngineError, WriteBatch, WriteCost,
     region::{Region, RegionError, not_leader},
@@ -36,9 +38,6 @@ use crate::{
 const GROUP_BATCHES_MAX: usize = 1024;
 /// Bytes joined into one engine write, at most (one batch may be larger).
 const GROUP_BYTES_MAX: usize = 4 << 20;
-
-/// After so many writes that met no other, their client counts as alone.
-const LONE_WRITES_MIN: usize = 8;
 
 /// How long a leader may be without a lease before those who wait for its writes are told that nobody knows. Leases are
 /// lost for moments, when a machine is busy.
@@ -75,38 +74,7 @@ pub(crate) struct LocalReplication {
     failure: Arc<Failure>,
     /// Present when writes wait for a device.
     writer: Option<Writer>,
-    traffic: Traffic,
-}
-
-/// Whether writes come one at a time.
-#[derive(Default)]
-struct Traffic {
-    under_way: AtomicUsize,
-    /// Writes in a row that met no other.
-    alone: AtomicUsize,
-}
-
-/// A write under way.
-struct Passage<'t>(&'t Traffic);
-
-impl Traffic {
-    /// Counts a write, and tells whether it is one of a lone client.
-    fn enter(&self) -> (Passage<'_>, bool) {
-        let is_lone = match self.under_way.fetch_add(1, Ordering::Relaxed) {
-            0 => self.alone.fetch_add(1, Ordering::Relaxed) >= LONE_WRITES_MIN,
-            _ => {
-                self.alone.store(0, Ordering::Relaxed);
-                false
-            }
-        };
-        (Passage(self), is_lone)
-    }
-}
-
-impl Drop for Passage<'_> {
-    fn drop(&mut self) {
-        self.0.under_way.fetch_sub(1, Ordering::Relaxed);
-    }
+    traffic: Arc<Traffic>,
 }
 
 /// How the caller of a write may wait for the device.
@@ -141,8 +109,14 @@ impl Failure {
 }
 
 struct Writer {
-    queue: Option<Sender<Job>>,
+    queue: Option<Sender<Message>>,
     thread: Option<JoinHandle<()>>,
+}
+
+enum Message {
+    Write(Job),
+    /// Lone writes block threads of a runtime from now on.
+    Watch,
 }
 
 struct Job {
@@ -246,12 +220,12 @@ pub(crate) async fn propose(
 
 impl LocalReplication {
     pub(crate) fn new(engine: Arc<dyn Engine>) -> Result<Self, EngineError> {
-        let failure = Arc::new(Failure::default());
+        let (failure, traffic) = (Arc::new(Failure::default()), Arc::new(Traffic::default()));
         let writer = match engine.write_cost() {
             WriteCost::Memory => None,
-            WriteCost::Device => Some(Writer::start(engine.clone(), failure.clone())?),
+            WriteCost::Device => Some(Writer::start(engine.clone(), failure.clone(), traffic.clone())?),
         };
-        Ok(Self { engine, failure, writer, traffic: Traffic::default() })
+        Ok(Self { engine, failure, writer, traffic })
     }
 
     /// Whether writes are still accepted.
@@ -290,11 +264,13 @@ impl LocalReplication {
         };
         let (_passage, is_lone) = self.traffic.enter();
         if is_lone && waiting == Waiting::MayBlock {
-            return tokio::task::block_in_place(|| self.write_here(batch, durability, release));
+            let watch = || drop(queue.send(Message::Watch));
+            return self.traffic.block(watch, || self.write_here(batch, durability, release));
         }
         let (done, result) = oneshot::channel();
-        if let Err(error) = queue.send(Job { batch, durability, release, done }) {
-            (error.0.release)(Outcome::Refused);
+        let sent = queue.send(Message::Write(Job { batch, durability, release, done }));
+        if let Err(SendError(Message::Write(job))) = sent {
+            (job.release)(Outcome::Refused);
             return Err(WriteError::Refused(stopped()));
         }
         result.await.unwrap_or_else(|_| Err(WriteError::Unknown(stopped())))
@@ -320,13 +296,17 @@ fn stopped() -> EngineError {
 }
 
 impl Writer {
-    fn start(engine: Arc<dyn Engine>, failure: Arc<Failure>) -> Result<Self, EngineError> {
+    fn start(
+        engine: Arc<dyn Engine>,
+        failure: Arc<Failure>,
+        traffic: Arc<Traffic>,
+    ) -> Result<Self, EngineError> {
         let (queue, jobs) = crossbeam_channel::unbounded();
         // The one thread this crate starts by itself: a blocking fsync in the middle of an async runtime would stop its
         // other tasks. Memory engines, and with them simulations, never come here.
         let thread = std::thread::Builder::new()
             .name("kv-writer".into())
-            .spawn(move || write_groups(&*engine, &failure, &jobs))
+            .spawn(move || write_groups(&*engine, &failure, &traffic, &jobs))
             .map_err(|error| EngineError::Failed {
                 operation: "start the writer thread",
                 reason: error.to_string(),
@@ -347,9 +327,23 @@ impl Drop for Writer {
     }
 }
 
-fn write_groups(engine: &dyn Engine, failure: &Failure, jobs: &Receiver<Job>) {
-    let mut group = Vec::new();
-    while let Ok(first) = jobs.recv() {
+fn write_groups(engine: &dyn Engine, failure: &Failure, traffic: &Traffic, messages: &Receiver<Message>) {
+    let (mut group, mut watch) = (Vec::new(), Watch::default());
+    let job_of = |message| if let Message::Write(job) = message { Some(job) } else { None };
+    loop {
+        let message = match Watch::pause(traffic) {
+            Some(pause) => messages.recv_timeout(pause),
+            None => messages.recv().map_err(RecvTimeoutError::from),
+        };
+        let first = match message {
+            Ok(Message::Write(job)) => job,
+            Ok(Message::Watch) => continue,
+            Err(RecvTimeoutError::Timeout) => {
+                watch.look(traffic);
+                continue;
+            }
+            Err(RecvTimeoutError::Disconnected) => return,
+        };
         let mut batch = WriteBatch::new();
         let mut durability = Durability::Buffered;
         let mut bytes = 0;
@@ -360,7 +354,7 @@ fn write_groups(engine: &dyn Engine, failure: &Failure, jobs: &Receiver<Job>) {
             batch.append(std::mem::take(&mut job.batch));
             group.push(job);
             next = if group.len() < GROUP_BATCHES_MAX && bytes < GROUP_BYTES_MAX {
-                jobs.try_recv().ok()
+                messages.try_iter().find_map(job_of)
             } else {
                 None
             };
@@ -382,6 +376,8 @@ fn write_groups(engine: &dyn Engine, failure: &Failure, jobs: &Receiver<Job>) {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::AtomicUsize;
+
     use bytes::Bytes;
     use futures::FutureExt;
     use parking_lot::Mutex;
@@ -429,6 +425,42 @@ mod tests {
         let mut batch = WriteBatch::new();
         batch.put(Cf::Default, number.to_be_bytes().to_vec(), Vec::new());
         batch
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn the_runtime_goes_on_while_a_lone_write_hangs() {
+        let engine = Arc::new(Gated::default());
+        let replication = Arc::new(LocalReplication::new(engine.clone()).unwrap());
+        let write = move |number| {
+            let replication = replication.clone();
+            tokio::spawn(async move {
+                // Woken by a timer, it runs on the thread that has driven the timers, while the other one sleeps.
+                sleep(Duration::from_millis(1)).await;
+                replication
+                    .write_waiting(batch(number), Durability::Sync, Box::new(drop), Waiting::MayBlock)
+                    .await
+            })
+        };
+        for number in 0..20 {
+            write(number).await.unwrap().unwrap();
+        }
+        let (held, release) = (oneshot::channel(), oneshot::channel::<()>());
+        let gated = engine.clone();
+        let holder = tokio::task::spawn_blocking(move || {
+            let _gate = gated.gate.lock();
+            held.0.send(()).unwrap();
+            release.1.blocking_recv().unwrap();
+        });
+        held.1.await.unwrap();
+        let hanging = write(20);
+        while engine.begun.load(Ordering::SeqCst) <= 20 {
+            std::thread::yield_now();
+        }
+        sleep(Duration::from_millis(1)).await;
+        assert!(!hanging.is_finished());
+        release.0.send(()).unwrap();
+        holder.await.unwrap();
+        hanging.await.unwrap().unwrap();
     }
 
     #[tokio::test]

@@ -80,6 +80,8 @@ pub struct Storage {
     pub block_cache: Size,
     /// Memory for the newest versions of keys that are read one by one.
     pub row_cache: Size,
+    /// Memory for decoded columns of regions that are read much and not written.
+    pub column_cache: Size,
 }
 
 /// The placement driver.
@@ -169,13 +171,14 @@ impl Default for Server {
 
 impl Default for Storage {
     fn default() -> Self {
-        let rows = NodeConfig::default().row_cache_bytes;
+        let node = NodeConfig::default();
         let blocks = RocksConfig::default().block_cache_bytes;
         Self {
             data_dir: "./tidewater-store".into(),
             reserve_space: Size::gib(1),
             block_cache: Size::b(blocks as u64),
-            row_cache: Size::b(rows),
+            row_cache: Size::b(node.row_cache_bytes),
+            column_cache: Size::b(node.column_cache_bytes),
         }
     }
 }
@@ -271,6 +274,7 @@ impl Settings {
             split_byte_threshold: self.split.byte_threshold.as_u64(),
             split_check_delay: self.raftstore.split_region_check_tick_interval.0,
             row_cache_bytes: self.storage.row_cache.as_u64(),
+            column_cache_bytes: self.storage.column_cache.as_u64(),
             lock_wait_max: self.pessimistic_txn.wait_for_lock_timeout.0,
             consistency_check_interval: Some(self.raftstore.consistency_check_interval.0)
                 .filter(|interval| !interval.is_zero()),

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::{bail, ensure};
 use clap::Args;
 use tidewater::{Database, OpenError, OpenOptions};
-use tidewater_kv::NodeError;
+use tidewater_kv::{NodeConfig, NodeError};
 use tidewater_rpc::{Security, StatusPages, StatusServer, install_metrics};
 use tidewater_server::{Server, ServerOptions, TlsSettings, status_report};
 use tidewater_sql_server::{FirstStart, parse_server_version};
@@ -40,6 +40,10 @@ pub struct Options {
     /// Memory for blocks of the data files, such as `4GiB`; a quarter of the machine's if it is not given.
     #[arg(long, value_name = "SIZE", conflicts_with_all = ["in_memory", "cluster"])]
     cache_size: Option<tidewater_daemon::Size>,
+    /// Memory for decoded columns of tables that are read much and not written; half of the cache's size if it is not
+    /// given, 0 for none.
+    #[arg(long, value_name = "SIZE", conflicts_with = "cluster")]
+    column_cache_size: Option<tidewater_daemon::Size>,
     /// Certificate chain in PEM; without it the server makes one for itself.
     #[arg(long, requires = "tls_key")]
     tls_cert: Option<PathBuf>,
@@ -93,10 +97,20 @@ async fn serve(options: Options, compute: Handle, stop: CancellationToken) -> an
     let path = (!options.in_memory).then(|| options.data.clone());
     let cache_bytes =
         options.cache_size.map(|size| size.as_u64()).or(machine::memory_bytes().map(|all| all / 4));
+    let mut store = NodeConfig::default();
+    let column_bytes =
+        options.column_cache_size.map(|size| size.as_u64()).or(cache_bytes.map(|bytes| bytes / 2));
+    store.column_cache_bytes = column_bytes.unwrap_or(store.column_cache_bytes);
     let cache_bytes = cache_bytes.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
     let server_version = options.server_version;
-    let open =
-        OpenOptions { path, compute: Some(compute), cache_bytes, server_version, ..OpenOptions::default() };
+    let open = OpenOptions {
+        path,
+        compute: Some(compute),
+        cache_bytes,
+        server_version,
+        store,
+        ..OpenOptions::default()
+    };
     let first_start = FirstStart::new(options.mysql_defaults)?;
     let database = match Database::open_or_make(open, first_start.database()).await {
         Ok(database) => database,

@@ -39,6 +39,10 @@ pub struct NodeConfig {
     pub split_check_delay: Duration,
     /// Memory for the newest versions of keys that are read one by one; zero for none.
     pub row_cache_bytes: u64,
+    /// Memory for decoded columns of regions that are read much and not written; zero for none.
+    pub column_cache_bytes: u64,
+    /// How many adjacent rows it decodes and keeps at a time.
+    pub column_cache_segment_rows: usize,
     /// How long a pessimistic lock request waits at most before its client has to look after the lock in the way.
     pub lock_wait_max: Duration,
     /// How often regions and the store report to the placement driver.
@@ -111,6 +115,8 @@ impl Default for NodeConfig {
             split_byte_threshold: 30 << 20,
             split_check_delay: Duration::ZERO,
             row_cache_bytes: 64 << 20,
+            column_cache_bytes: 256 << 20,
+            column_cache_segment_rows: 4096,
             lock_wait_max: Duration::from_secs(1),
             heartbeat_interval: Duration::from_secs(10),
             gc_poll_interval: Some(Duration::from_secs(60)),

@@ -25,8 +25,10 @@ mod cuts;
 mod hot_range;
 mod index_entry;
 mod loose_scan;
+mod outputs;
 mod pipeline;
 mod scan;
+mod segment_reader;
 mod source;
 
 use std::sync::Arc;
@@ -45,6 +47,7 @@ use pipeline::Pipeline;
 use scan::ScanError;
 use source::RangeSource;
 
+pub(crate) use segment_reader::CachedRegion;
 pub(crate) use source::ReadView;
 
 /// Request type of plan fragments.
@@ -190,7 +193,8 @@ struct Task {
     pipeline: Pipeline,
     dag: tipb::DagRequest,
     source: Arc<Mutex<RangeSource>>,
-    ranges: Vec<coprocessor::KeyRange>,
+    /// From the start of the first range to the end of the last.
+    bounds: Option<coprocessor::KeyRange>,
     config: CoprocessorConfig,
     /// Rows after which a streaming pipeline stops.
     page_rows: Option<u64>,
@@ -214,11 +218,15 @@ fn prepare(
         .map_err(|error| CoprocessorError::invalid(format!("malformed DAG request: {error}")))?;
     if let Some(context) = &request.context {
         view.fill_cache = !context.not_fill_cache;
+        view.cached.take_if(|_| context.not_fill_cache);
     }
     let memory = MemoryTracker::with_quota("coprocessor", config.memory_quota);
     let ctx = pipeline::context(&dag, view.read_ts, memory)?;
     let layout = pipeline::Layout::parse(&dag)?;
-    let mut source = RangeSource::new(view, request.ranges.clone(), layout.direction, layout.int_handles);
+    let bounds = request.ranges.first().zip(request.ranges.last());
+    let bounds = bounds
+        .map(|(first, last)| coprocessor::KeyRange { start: first.start.clone(), end: last.end.clone() });
+    let mut source = RangeSource::new(view, request.ranges, layout.direction, layout.int_handles);
     if dag.collect_range_counts {
         source.count_ranges();
     }
@@ -230,7 +238,7 @@ fn prepare(
     if pieces_max > 1 {
         source.lock().stop_after(config.cut_after_rows);
     }
-    Ok(Task { pipeline, dag, source, ranges: request.ranges, config, page_rows, pieces_max })
+    Ok(Task { pipeline, dag, source, bounds, config, page_rows, pieces_max })
 }
 
 impl Task {
@@ -270,14 +278,14 @@ impl Task {
     /// Where the part that is left may be cut, if the client wants to know.
     fn cuts(&self) -> Result<Vec<Bytes>, CoprocessorError> {
         let source = self.source.lock();
-        let Some(last_range) = self.ranges.last() else { return Ok(Vec::new()) };
+        let Some(bounds) = &self.bounds else { return Ok(Vec::new()) };
         if self.pieces_max <= 1 || source.direction() != crate::mvcc::Direction::Forward {
             return Ok(Vec::new());
         }
         let scanned =
             Scanned { first_key: source.first_key(), last_key: source.last_key(), rows: source.given() };
         let cutting = Cutting { pieces_max: self.pieces_max, piece_rows_min: self.config.piece_rows_min };
-        find_cuts(source.view(), &scanned, &last_range.end, &cutting).map_err(CoprocessorError::Read)
+        find_cuts(source.view(), &scanned, &bounds.end, &cutting).map_err(CoprocessorError::Read)
     }
 
     fn page_is_full(&self, rows: u64, bytes: usize) -> bool {
@@ -295,16 +303,16 @@ impl Task {
         if source.is_finished() {
             return None;
         }
-        let (first, last) = (self.ranges.first()?, self.ranges.last()?);
+        let bounds = self.bounds.as_ref()?;
         let at = source.last_key();
         Some(match source.direction() {
             crate::mvcc::Direction::Forward => {
                 let mut end = at.to_vec();
                 end.push(0);
-                coprocessor::KeyRange { start: first.start.clone(), end: end.into() }
+                coprocessor::KeyRange { start: bounds.start.clone(), end: end.into() }
             }
             crate::mvcc::Direction::Backward => {
-                coprocessor::KeyRange { start: Bytes::copy_from_slice(at), end: last.end.clone() }
+                coprocessor::KeyRange { start: Bytes::copy_from_slice(at), end: bounds.end.clone() }
             }
         })
     }

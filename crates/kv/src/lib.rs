@@ -23,9 +23,9 @@
 //! transaction command; `scheduler` runs them under `latch`es and hands their writes to `replication` (group commit);
 //! `lock_wait` and `deadlock` are the waiting room; `row_cache` answers hot point reads without the engine; `raw` lays
 //! out data without versions; `replica` keeps copies of regions equal over stores by Raft, where the node is opened
-//! with a log for that; whoever leads serves. `data_version` tells whether a fragment's answer still holds; `region`
-//! decides whether a request is meant for us, `api` and `limits` whether it may ask for that; `node` speaks the
-//! protocol.
+//! with a log for that; the leader serves. `data_version` tells whether a fragment's answer, or what `column_cache` has
+//! decoded, still holds; `region` decides whether a request is meant for us, `api` and `limits` whether it may ask for
+//! that; `node` speaks the protocol.
 //!
 //! # What is not here
 //! Change data capture, backup. Answers are not cut by bytes: `KvScan` and
@@ -34,6 +34,7 @@
 //! keys. `UnsafeDestroyRange` does not touch raw data of version 1, `RawDeleteRange` does.
 
 mod api;
+mod column_cache;
 mod commands;
 mod concurrency;
 mod config;

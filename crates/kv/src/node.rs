@@ -51,6 +51,7 @@ use tokio::{sync::mpsc, task::AbortHandle, time::Instant};
 
 use crate::{
     Engine,
+    column_cache::ColumnCache,
     config::NodeConfig,
     detector::Detector,
     health::{DiskSpace, Health},
@@ -85,6 +86,8 @@ pub struct Node {
     pd: Arc<dyn PdService>,
     scheduler: Scheduler,
     regions: RegionTable,
+    /// `None` if it is turned off.
+    columns: Option<Arc<ColumnCache>>,
     compute: tokio::runtime::Handle,
     /// Splits and merges go one after the other.
     split_gate: tokio::sync::Mutex<()>,

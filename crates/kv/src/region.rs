@@ -16,6 +16,7 @@ use tidewater_proto::{errorpb, kvrpcpb, metapb};
 
 use crate::{
     Cf, WriteBatch, WriteOp,
+    column_cache::ColumnSlot,
     concurrency::MemoryLockGuard,
     data_version::DataVersion,
     mvcc::data_range,
@@ -38,6 +39,8 @@ pub(crate) struct Region {
     pub load: RegionLoad,
     /// Which state of its data the region is in.
     pub version: Arc<DataVersion>,
+    /// What the column cache keeps of that state.
+    pub columns: Arc<ColumnSlot>,
     /// The replica it is served by; `None` if this is the only copy.
     pub lead: Option<Lead>,
     /// Whether the table has a region with these boundaries still. Shared with those before and after it that differ in
@@ -130,6 +133,7 @@ impl Region {
             meta,
             load: RegionLoad::default(),
             version: Arc::default(),
+            columns: Arc::default(),
             lead: None,
             is_current: Arc::new(AtomicBool::new(true)),
             limbo: Mutex::default(),
@@ -149,6 +153,7 @@ impl Region {
         if !is_cut {
             region.is_current = self.is_current.clone();
             region.version = self.version.clone();
+            region.columns = self.columns.clone();
             let pairs = [
                 (&self.load.bytes, &region.load.bytes),
                 (&self.load.keys, &region.load.keys),
@@ -181,10 +186,15 @@ impl Region {
         Ok(child)
     }
 
+    /// Whether its boundaries still hold, so that all writes to its keys count in its version.
+    pub(crate) fn is_current(&self) -> bool {
+        self.is_current.load(Ordering::SeqCst)
+    }
+
     /// Whether locks in memory count that a command puts in by way of this object. Those of another leader, or of a
     /// part that is led elsewhere, do not.
     pub(crate) fn may_lock(&self) -> bool {
-        self.lead.is_none() || self.is_current.load(Ordering::SeqCst)
+        self.lead.is_none() || self.is_current()
     }
 
     /// Whether commands may go on by way of this object: those that have waited, and those that write nothing, learn by

@@ -138,6 +138,7 @@ impl Stores {
             region_keys_split: region_keys_max / 2,
             clock: host.clock.clone(),
             bootstrap_split_keys,
+            column_cache_segment_rows: 4,
             // Where something is broken on purpose, mending it would keep it from being found. Every other seed lets
             // groups sleep.
             consistency_check_interval: (self.sabotage.is_none() && self.seed.is_multiple_of(2))

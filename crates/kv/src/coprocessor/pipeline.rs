@@ -13,10 +13,9 @@ use tidewater_proto::tipb;
 use tidewater_types::{FieldType, SqlMode, TimeZone};
 
 use super::CoprocessorError;
-use super::columns::ScanColumn;
-use super::index_entry::IndexDecoder;
 use super::loose_scan::LooseScan;
-use super::scan::{EntryDecoder, Scan, SharedSource};
+use super::outputs::{Leaf, Outputs};
+use super::scan::{Scan, SharedSource};
 use crate::mvcc::Direction;
 
 /// `DagRequest.flags`.
@@ -45,11 +44,6 @@ pub(super) struct Layout {
     pub(super) direction: Direction,
     pub(super) int_handles: bool,
     leaf: Leaf,
-}
-
-enum Leaf {
-    Table(tipb::TableScan),
-    Index(tipb::IndexScan),
 }
 
 /// The statement's surroundings, as far as the request tells them.
@@ -121,40 +115,13 @@ impl Layout {
         dag: &tipb::DagRequest,
         source: SharedSource,
     ) -> Result<Pipeline, CoprocessorError> {
-        let mut skip = 1;
-        // Of an index: which of its columns each output is.
-        let mut positions = Vec::new();
-        let (decoder, schema) = match &self.leaf {
-            Leaf::Table(scan) => {
-                let columns = ScanColumn::parse_all(&scan.columns)?;
-                let schema: Vec<FieldType> = columns.iter().map(|column| column.field_type.clone()).collect();
-                (EntryDecoder::rows(&columns, &scan.primary_column_ids, ctx), schema)
-            }
-            Leaf::Index(scan) => {
-                let columns = ScanColumn::parse_all(&scan.columns)?;
-                // A projection that only picks columns is done by decoding only these.
-                let picked = dag.executors.get(1).map(picked_columns).transpose()?.flatten();
-                let picked = match picked {
-                    Some(picked) if picked.iter().all(|column| *column < columns.len()) => {
-                        skip = 2;
-                        picked
-                    }
-                    _ => (0..columns.len()).collect(),
-                };
-                let schema: Vec<FieldType> =
-                    picked.iter().map(|column| columns[*column].field_type.clone()).collect();
-                let mut wanted = vec![Vec::new(); columns.len()];
-                for (output, column) in picked.iter().enumerate() {
-                    wanted[*column].push(output);
-                }
-                let time_zone = ctx.eval.time_zone.clone();
-                let decoder = IndexDecoder::new(columns, &scan.primary_column_ids, &wanted, time_zone)
-                    .counting_spaces(scan.counts_spaces);
-                positions = picked;
-                (EntryDecoder::Index(decoder), schema)
-            }
-        };
-        let scan: BoxedOperator = Box::new(Scan::new(ctx, Arc::clone(&source), decoder, schema));
+        let is_index = matches!(self.leaf, Leaf::Index(_));
+        let mut outputs = Outputs::new(self.leaf, ctx.eval.time_zone.clone())?;
+        // A projection that only picks columns of an index is done by decoding only these.
+        let picked = dag.executors.get(1).filter(|_| is_index).map(picked_columns).transpose()?.flatten();
+        let skip = if picked.is_some_and(|picked| outputs.pick(picked)) { 2 } else { 1 };
+        let positions = is_index.then(|| outputs.picked().to_vec());
+        let scan: BoxedOperator = Box::new(Scan::new(ctx, Arc::clone(&source), outputs));
         let mut pipeline = Pipeline {
             root: scan,
             ctx: ctx.clone(),
@@ -167,9 +134,10 @@ impl Layout {
         for (index, executor) in dag.executors.iter().enumerate() {
             if index >= skip {
                 let step = pipeline.parse_step(executor)?;
-                if let (CopOp::Aggregation { group_by, aggregates, .. }, Leaf::Index(_)) = (&step, &self.leaf)
+                if let (CopOp::Aggregation { group_by, aggregates, .. }, Some(positions)) =
+                    (&step, &positions)
                     && index == skip
-                    && let Some(loose) = LooseScan::below(group_by, aggregates, &positions)
+                    && let Some(loose) = LooseScan::below(group_by, aggregates, positions)
                 {
                     source.lock().scan_loosely(loose);
                 }

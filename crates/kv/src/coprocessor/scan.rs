@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use tidewater_chunk::{Chunk, ColumnBuilder, RowDecodeError, RowDecoder};
-use tidewater_codec::{DecodeError, HandleRef, physical_key};
+use tidewater_chunk::{Chunk, ColumnBuilder, RowDecodeError};
+use tidewater_codec::DecodeError;
 use tidewater_executor::{ChunkSizer, ExecContext, ExecError, Operator};
 use tidewater_types::FieldType;
 
-use super::columns::ScanColumn;
-use super::index_entry::IndexDecoder;
+use super::outputs::{EntryDecoder, Outputs};
+use super::segment_reader::SegmentReader;
 use super::source::RangeSource;
 use crate::error::CommandError;
 
@@ -33,46 +33,6 @@ pub(super) enum ScanError {
     Key(#[from] DecodeError),
 }
 
-/// How entries become columns.
-pub(super) enum EntryDecoder {
-    Row(RowDecoder),
-    Index(IndexDecoder),
-}
-
-impl EntryDecoder {
-    /// Rows of a table; `primary` are the columns of its clustered primary key, if it has one.
-    pub(super) fn rows(columns: &[ScanColumn], primary: &[i64], ctx: &ExecContext) -> EntryDecoder {
-        let decode = columns.iter().map(|column| column.to_decode(primary)).collect();
-        EntryDecoder::Row(RowDecoder::new(decode, ctx.eval.time_zone.clone()))
-    }
-
-    /// Whether values come out of the entries' keys.
-    fn needs_keys(&self) -> bool {
-        match self {
-            EntryDecoder::Row(decoder) => decoder.needs_handle(),
-            EntryDecoder::Index(_) => true,
-        }
-    }
-
-    /// Takes an entry apart; `key` may be empty if it is not needed.
-    fn decode(&mut self, key: &[u8], value: &[u8], builders: &mut [ColumnBuilder]) -> Result<(), ScanError> {
-        match self {
-            EntryDecoder::Row(decoder) => {
-                let handle = match key {
-                    [] => HandleRef::Int(0),
-                    key => {
-                        let (table, handle) = physical_key::decode_row_key_ref(key)?;
-                        decoder.set_table(table.0);
-                        handle
-                    }
-                };
-                Ok(decoder.stage_row(handle, value, builders)?)
-            }
-            EntryDecoder::Index(decoder) => decoder.decode(key, value, builders),
-        }
-    }
-}
-
 /// How far a scan came; shared with the request's driver.
 pub(super) type SharedSource = Arc<Mutex<RangeSource>>;
 
@@ -81,39 +41,54 @@ pub(super) struct Scan {
     ctx: ExecContext,
     source: SharedSource,
     decoder: EntryDecoder,
+    /// Absent where the column cache cannot serve the request.
+    segments: Option<SegmentReader>,
     schema: Vec<FieldType>,
     sizer: ChunkSizer,
     chunks: u32,
 }
 
 impl Scan {
-    pub(super) fn new(
-        ctx: &ExecContext,
-        source: SharedSource,
-        decoder: EntryDecoder,
-        schema: Vec<FieldType>,
-    ) -> Scan {
+    pub(super) fn new(ctx: &ExecContext, source: SharedSource, outputs: Outputs) -> Scan {
+        let all = 0..outputs.picked().len();
+        let schema = all.clone().map(|output| outputs.field_type(output).clone()).collect();
+        let decoder = outputs.decoder(all);
         if !decoder.needs_keys() {
             source.lock().leave_keys_out();
         }
-        Scan { ctx: ctx.clone(), source, decoder, schema, sizer: ctx.chunk_sizer(), chunks: 0 }
+        let segments = source.lock().view().cached.clone().map(|cached| SegmentReader::new(cached, outputs));
+        Scan { ctx: ctx.clone(), source, decoder, segments, schema, sizer: ctx.chunk_sizer(), chunks: 0 }
     }
 
     fn read(&mut self, rows: usize) -> Result<Option<Chunk>, ScanError> {
-        let mut builders: Vec<ColumnBuilder> =
-            self.schema.iter().map(|field_type| ColumnBuilder::new(field_type, rows)).collect();
-        let decoder = &mut self.decoder;
-        let count = self.source.lock().read(rows, |key, value| -> Result<(), ScanError> {
-            decoder.decode(key, value, &mut builders)
-        })?;
-        if let EntryDecoder::Row(decoder) = decoder {
-            decoder.decode_staged(&mut builders)?;
-        }
-        if count == 0 {
-            return Ok(None);
-        }
-        Ok(Some(Chunk::new(builders.into_iter().map(ColumnBuilder::finish).collect(), count)))
+        let mut source = self.source.lock();
+        let Some(segments) = self.segments.as_mut().filter(|_| source.is_plain()) else {
+            return decode(&mut source, &mut self.decoder, &self.schema, rows);
+        };
+        let ranges = source.ranges_left();
+        let chunk = match source.read_cached(segments, rows) {
+            Some(chunk) => Some(chunk),
+            None => decode(&mut source, &mut self.decoder, &self.schema, rows)?,
+        };
+        segments.note(chunk.as_ref().map_or(0, Chunk::num_rows), ranges - source.ranges_left());
+        Ok(chunk)
     }
+}
+
+/// Up to `rows` rows out of the engine.
+fn decode(
+    source: &mut RangeSource,
+    decoder: &mut EntryDecoder,
+    schema: &[FieldType],
+    rows: usize,
+) -> Result<Option<Chunk>, ScanError> {
+    if source.is_finished() {
+        return Ok(None);
+    }
+    let mut builders: Vec<_> = schema.iter().map(|field_type| ColumnBuilder::new(field_type, rows)).collect();
+    let count = source.read(rows, |key, value| decoder.decode(key, value, &mut builders))?;
+    decoder.finish(&mut builders)?;
+    Ok((count > 0).then(|| Chunk::new(builders.into_iter().map(ColumnBuilder::finish).collect(), count)))
 }
 
 #[async_trait]

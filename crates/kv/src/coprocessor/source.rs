@@ -6,11 +6,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tidewater_chunk::Chunk;
 use tidewater_codec::{Key, TimeStamp};
 use tidewater_proto::coprocessor::KeyRange;
 
 use super::hot_range::{self, INT_ROW_KEY_LEN};
 use super::loose_scan::{LooseScan, STEP_ROWS};
+use super::segment_reader::{CachedRegion, CachedRows, SegmentReader};
 use crate::Snapshot;
 use crate::error::CommandError;
 use crate::mvcc::{
@@ -31,6 +33,8 @@ pub(crate) struct ReadView {
     pub(crate) fill_cache: bool,
     /// The newest versions of hot keys, where the read may go by them.
     pub(crate) hot_rows: Option<Arc<RowCache>>,
+    /// The region's decoded columns, where the read may go by them.
+    pub(crate) cached: Option<CachedRegion>,
 }
 
 impl ReadView {
@@ -170,6 +174,44 @@ impl RangeSource {
     /// True when nothing is left.
     pub(super) fn is_finished(&self) -> bool {
         !self.in_range && self.hot.is_empty() && self.ranges.is_empty()
+    }
+
+    /// Ranges that are not read to their ends.
+    pub(super) fn ranges_left(&self) -> usize {
+        self.ranges.len() + usize::from(self.in_range)
+    }
+
+    /// Whether it gives all rows in ascending order, and does not count them by ranges.
+    pub(super) fn is_plain(&self) -> bool {
+        self.direction == Direction::Forward && self.loose.is_none() && self.range_counts.is_none()
+    }
+
+    /// Up to `rows` of the next rows of a plain source, if the column cache has them.
+    pub(super) fn read_cached(&mut self, segments: &mut SegmentReader, rows: usize) -> Option<Chunk> {
+        if self.is_stopped() || !self.hot.is_empty() {
+            return None;
+        }
+        if self.in_range {
+            let start = Bytes::from([&self.last_key[..], &[0]].concat());
+            let is_left = self.range_end.is_empty() || start < self.range_end;
+            if is_left && !segments.covers(&self.view, &start) {
+                return None;
+            }
+            self.in_range = false;
+            if is_left {
+                self.ranges.push_front(KeyRange { start, end: self.range_end.clone() });
+            }
+        }
+        if !segments.covers(&self.view, &self.ranges.front()?.start) {
+            return None;
+        }
+        let CachedRows { chunk, first_key, last_key } = segments.read(&mut self.ranges, rows)?;
+        if self.first_key.is_empty() {
+            self.first_key = first_key;
+        }
+        self.last_key = last_key;
+        self.given += chunk.num_rows() as u64;
+        Some(chunk)
     }
 
     /// Hands up to `rows` rows to `take`.

@@ -1,3 +1,5 @@
+mod column_cache;
+
 use bytes::Bytes;
 use prost::Message;
 use tidewater_chunk::{Chunk, from_ipc};
@@ -71,6 +73,7 @@ fn engine() -> MemoryEngine {
 fn view(engine: &MemoryEngine, read_ts: u64) -> ReadView {
     ReadView {
         hot_rows: None,
+        cached: None,
         snapshot: engine.snapshot(),
         read_ts: TimeStamp::new(read_ts),
         isolation: IsolationLevel::Snapshot,

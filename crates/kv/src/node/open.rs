@@ -17,6 +17,7 @@ use tokio::sync::mpsc;
 use super::{Node, replicas::Replicas, split::SplitError};
 use crate::{
     Cf, Durability, Engine, EngineError, IteratorOptions, WriteBatch,
+    column_cache::ColumnCache,
     concurrency::ConcurrencyManager,
     config::NodeConfig,
     detector::Reports,
@@ -194,6 +195,7 @@ impl Node {
             let node = Arc::new_cyclic(|this| Self {
                 replicas: replicas_of(this),
                 scheduler,
+                columns: ColumnCache::new(config.column_cache_bytes, config.column_cache_segment_rows),
                 config,
                 store_id,
                 pd,

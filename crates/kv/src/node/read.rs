@@ -23,6 +23,9 @@ use crate::{
     row_cache::Look,
 };
 
+/// So many of a fragment's ranges tell where a region is read.
+const SAMPLED_RANGES_MAX: usize = 16;
+
 impl Node {
     pub(super) fn get(&self, request: &kvrpcpb::GetRequest) -> kvrpcpb::GetResponse {
         self.get_at(request, self.regions.check(request.context.as_ref()).map(ReadAt::Leader))
@@ -178,7 +181,7 @@ impl Node {
                 return wire::Response { region_error: Some(*error), ..Default::default() };
             }
         }
-        let keeps = request.is_cache_enabled
+        let has_versions = (request.is_cache_enabled || self.columns.is_some())
             && !options.is_follower
             && options.isolation == IsolationLevel::Snapshot
             && self.has_versions(&region);
@@ -194,8 +197,9 @@ impl Node {
         }
         // Before the snapshot is taken: see `data_version`.
         let version =
-            region.version.current().filter(|_| keeps && region.version.stands_above(options.read_ts));
+            region.version.current().filter(|_| has_versions && region.version.stands_above(options.read_ts));
         if let Some(version) = version
+            && request.is_cache_enabled
             && version == request.cache_if_match_version
         {
             metrics::counter!("tidewater_kv_coprocessor_cache_hit_total").increment(1);
@@ -207,8 +211,12 @@ impl Node {
             };
         }
         let version = version.filter(|_| options.passable.resolved.is_empty() && region.version.is_quiet());
+        let snapshot = self.scheduler.engine.snapshot();
+        let cached = version.and_then(|version| self.cached_region(&region, version, options.read_ts));
+        let version = version.filter(|_| request.is_cache_enabled);
         let view = coprocessor::ReadView {
-            snapshot: self.scheduler.engine.snapshot(),
+            snapshot,
+            cached,
             hot_rows: (!options.is_follower).then(|| Arc::clone(&self.scheduler.rows)),
             read_ts: options.read_ts,
             isolation: options.isolation,
@@ -217,7 +225,8 @@ impl Node {
         };
         let config = coprocessor::CoprocessorConfig::default();
         // What is read is not known here but by what comes out of it.
-        let ranges = request.ranges.clone();
+        let step = request.ranges.len().div_ceil(SAMPLED_RANGES_MAX).max(1);
+        let ranges: Vec<_> = request.ranges.iter().step_by(step).cloned().collect();
         let response = coprocessor::execute(request, view, config, &self.compute).await;
         let read = ranges.iter().map(|range| (&range.start[..], &range.end[..]));
         region.load.reads.note_ranges(read, 1, response.data.len());
@@ -226,6 +235,18 @@ impl Node {
             cache_last_version: version.unwrap_or_default(),
             ..response
         }
+    }
+
+    /// The column cache for a snapshot that was just taken, if no write has begun since `version` was seen.
+    fn cached_region(
+        &self,
+        region: &Arc<Region>,
+        version: u64,
+        read_ts: TimeStamp,
+    ) -> Option<coprocessor::CachedRegion> {
+        let is_exact = region.version.current() == Some(version) && region.is_current();
+        let columns = self.columns.as_ref().filter(|_| is_exact)?.open(&region.columns, version, read_ts)?;
+        Some(coprocessor::CachedRegion { region: Arc::clone(region), columns })
     }
 
     /// Whether the region's data has versions. They begin soon after the first request that asks for them, which does

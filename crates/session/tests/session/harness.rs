@@ -104,9 +104,9 @@ pub async fn open_behind(
     let (pd, connector): (Arc<dyn PdService>, Arc<dyn StoreConnector>) = match regions {
         Regions::Remote => remote_cluster(pd, clock.clone()).await,
         Regions::One | Regions::Many | Regions::Alone | Regions::Faulty => {
-            let node = Node::open(NodeConfig::default(), engine, pd.clone() as Arc<dyn PdService>)
-                .await
-                .expect("node");
+            // Tables of a few rows get into the column cache, in several segments.
+            let config = NodeConfig { column_cache_segment_rows: 3, ..NodeConfig::default() };
+            let node = Node::open(config, engine, pd.clone() as Arc<dyn PdService>).await.expect("node");
             let direct = Arc::new(Direct(node));
             match regions {
                 Regions::Faulty => (pd, Arc::new(FaultyConnector::new(direct, Faults::default(), 1))),

@@ -97,6 +97,12 @@ impl Server {
         self.wait_for_greeting(now())
     }
 
+    /// The same with further options.
+    pub fn restart_with(&mut self, options: &[&str]) -> anyhow::Result<()> {
+        self.command.args(options);
+        self.restart()
+    }
+
     fn wait_for_greeting(&mut self, begun: Instant) -> anyhow::Result<()> {
         while !greets(self.port) {
             if let Some(status) = self.child.try_wait()? {

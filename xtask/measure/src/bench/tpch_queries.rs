@@ -1,18 +1,19 @@
-//! The TPC-H queries: speed against MariaDB, and equal answers.
+//! The TPC-H queries: speed against MariaDB and DuckDB, and answers equal to MariaDB's.
 
 use std::path::Path;
+use std::process::Command;
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
 
-use super::{Options, geometric_mean, load, servers, servers::Server};
-use crate::tpch;
+use super::{Options, geometric_mean, load, operators, servers, servers::Server};
+use crate::{command, tpch};
 
 /// Each query runs this often on each server; the fastest counts.
 const RUNS: usize = 3;
 
 /// Loads both servers, compares answers and times.
 pub fn run(options: &Options, program: &Path) -> anyhow::Result<()> {
-    let servers = [Server::tidewater(program)?, Server::mariadb()?];
+    let mut servers = [Server::tidewater(program)?, Server::mariadb()?];
     // Both get the indexes on foreign keys without which MariaDB's nested loops never end.
     let indexes = std::fs::read_to_string(tpch::folder().join("foreign_key_indexes.sql"))?;
     for server in &servers {
@@ -21,30 +22,52 @@ pub fn run(options: &Options, program: &Path) -> anyhow::Result<()> {
         eprintln!("{}: indexes on foreign keys made in {:.1} s", server.name, elapsed.as_secs_f64());
         server.sql("tpch", &format!("ANALYZE TABLE {}", tpch::TABLES.join(", ")))?;
     }
-    println!("| query | tidewater s | mariadb s | speed ratio | answers |");
-    println!("| --- | --- | --- | --- | --- |");
-    let mut ratios = Vec::new();
-    let mut different = 0;
-    for query in tpch::QUERIES {
+    let text_of = |query| {
         let text = std::fs::read_to_string(tpch::folder().join(format!("q{query}.sql")))?;
         // Every run computes its answer.
-        let text = format!("\n{text}").replacen("\nSELECT ", "\nSELECT SQL_NO_CACHE ", 1);
-        let (answer, ours) = fastest(&servers[0], &text)?;
-        let (expected, theirs) = fastest(&servers[1], &text)?;
-        let equal = same_rows(&answer, &expected);
+        anyhow::Ok(format!("\n{text}").replacen("\nSELECT ", "\nSELECT SQL_NO_CACHE ", 1))
+    };
+    let texts = tpch::QUERIES.map(text_of).collect::<anyhow::Result<Vec<_>>>()?;
+    let all =
+        |server: &Server| texts.iter().map(|text| fastest(server, text)).collect::<anyhow::Result<Vec<_>>>();
+    let (cached, in_duckdb) = (all(&servers[0])?, in_duckdb(options.scale)?);
+    servers[0].restart_with(&["--column-cache-size", "0"])?;
+    let (uncached, in_mariadb) = (all(&servers[0])?, all(&servers[1])?);
+    println!("| query | tidewater s | without column cache s | mariadb s | duckdb s | answers |");
+    println!("| --- | --- | --- | --- | --- | --- |");
+    let mut different = 0;
+    for (at, query) in tpch::QUERIES.enumerate() {
+        let (ours, plain, (expected, theirs)) = (&cached[at], &uncached[at], &in_mariadb[at]);
+        let equal = same_rows(&ours.0, expected) && same_rows(&plain.0, expected);
         different += usize::from(!equal);
-        ratios.push(theirs / ours);
+        let verdict = if equal { "equal" } else { "DIFFERENT" };
         println!(
-            "| {query} | {ours:.3} | {theirs:.3} | {:.2} | {} |",
-            theirs / ours,
-            if equal { "equal" } else { "DIFFERENT" }
+            "| {query} | {:.3} | {:.3} | {theirs:.3} | {:.3} | {verdict} |",
+            ours.1, plain.1, in_duckdb[at]
         );
     }
-    println!("geometric mean of the ratios: {:.2}", geometric_mean(&ratios));
+    let mean = |runs: &[(String, f64)]| geometric_mean(&runs.iter().map(|run| run.1).collect::<Vec<_>>());
+    for (name, ours) in [("with", mean(&cached)), ("without", mean(&uncached))] {
+        let speeds = [mean(&in_mariadb), geometric_mean(&in_duckdb)].map(|theirs| theirs / ours);
+        println!(
+            "speed {name} the column cache: {:.2} of MariaDB's, {:.3} of DuckDB's",
+            speeds[0], speeds[1]
+        );
+    }
     if different > 0 {
         bail!("{different} queries gave other answers than MariaDB");
     }
     Ok(())
+}
+
+/// Seconds of each query in DuckDB, on tables of its own.
+fn in_duckdb(scale: f64) -> anyhow::Result<Vec<f64>> {
+    let script = command::workspace_root().join("xtask/measure/src/bench/tpch.py");
+    let mut python = Command::new(operators::python_with_peers()?);
+    let times = command::output(python.arg(script).arg(tpch::folder()).arg(load::data_folder(scale)?))?;
+    let times: Vec<f64> = times.lines().map(str::parse).collect::<Result<_, _>>()?;
+    ensure!(times.len() == tpch::QUERIES.count(), "DuckDB has run {} queries", times.len());
+    Ok(times)
 }
 
 /// Seconds of the fastest run, less what the client takes for nothing.

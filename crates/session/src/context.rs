@@ -84,8 +84,8 @@ impl Session {
         };
         Arc::new(SessionInfo {
             connection_id: self.id(),
-            user: format!("{}@{}", self.options.user, self.options.client_host),
-            current_user: format!("{user}@{host}"),
+            user: [&self.options.user, "@", &self.options.client_host].concat(),
+            current_user: [user, "@", host].concat(),
             current_role: self.current_role(),
             database: self.current_db.as_deref().map(str::to_owned),
             last_insert_id: self.last_insert_id,
@@ -194,7 +194,7 @@ impl Session {
             time_zone: eval.time_zone.clone(),
             now_micros: eval.now_micros,
             warnings: eval.warnings.clone(),
-            column: Arc::from(""),
+            column: Arc::default(),
             row: 1,
         }
     }

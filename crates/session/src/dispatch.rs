@@ -1,6 +1,5 @@
 //! From text to statement to the code that runs it.
 
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +7,7 @@ use futures::future::BoxFuture;
 use tidewater_executor::begin_long_computation;
 use tidewater_parser::ast::{Statement, VariableScope};
 use tidewater_parser::{ParseError, ParsedStatement, ParserOptions, StatementIter};
-use tidewater_types::{ErrorCode, SqlError};
+use tidewater_types::{ErrorCode, SqlError, on_heap};
 use tokio::time::Instant;
 
 use crate::batch::Batch;
@@ -315,14 +314,6 @@ impl Session {
         };
         Ok(StatementResult::Ok(ok))
     }
-}
-
-/// Makes a future in a frame of its own, and keeps it on the heap. Those of all kinds of statements together would take
-/// more than half a megabyte in the frame of [`Session::dispatch`] where the compiler does not optimize, and some
-/// statements run others.
-#[inline(never)]
-pub(crate) fn on_heap<F: Future>(make: impl FnOnce() -> F) -> Pin<Box<F>> {
-    Box::pin(make())
 }
 
 /// Statements that ask about the warnings of the one before, and must not sweep them away.

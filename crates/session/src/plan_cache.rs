@@ -6,6 +6,7 @@
 
 mod parametrize;
 
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -34,12 +35,20 @@ pub(crate) enum StatementKey {
     Program(i64, usize),
 }
 
-#[derive(Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq)]
 struct Key {
     statement: StatementKey,
     parameter_types: Vec<FieldType>,
     database: Option<Arc<str>>,
     settings: PlannerSettings,
+}
+
+impl Hash for Key {
+    /// Not by the settings: they are many, and nearly always the same.
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (&self.statement, &self.database).hash(state);
+        self.parameter_types.iter().for_each(|field_type| field_type.code.hash(state));
+    }
 }
 
 #[derive(Clone)]

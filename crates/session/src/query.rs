@@ -13,11 +13,10 @@ use tidewater_executor::{BoxedOperator, ExecError, TimeSliced, Workers};
 use tidewater_parser::ast::{self, SelectInto, Target};
 use tidewater_planner::{self as planner, PhysicalPlan, Plan};
 use tidewater_txn::Snapshot;
-use tidewater_types::{Datum, ErrorCode, Failure, FieldType, Remedy, SqlError};
+use tidewater_types::{Datum, ErrorCode, Failure, FieldType, Remedy, SqlError, on_heap};
 use tokio::sync::mpsc;
 
 use crate::context::{Arguments, Statement};
-use crate::dispatch::on_heap;
 use crate::dml::RowsRead;
 use crate::error::{SCHEMA_CHANGED, from_exec, from_expr, from_plan, sql_error, tidb_error};
 use crate::infoschema::{self, Row, Source as VirtualSource};

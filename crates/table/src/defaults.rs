@@ -1,6 +1,9 @@
 //! The values columns have when nobody says anything.
 
-use tidewater_types::{Datum, Decimal, Duration, FieldType, Json, Time, TypeCode};
+use tidewater_catalog::{ColumnInfo, DefaultValue};
+use tidewater_types::{
+    ConvertContext, Datum, Decimal, Duration, FieldType, Json, SqlMode, Time, TimeZone, TypeCode,
+};
 
 /// MySQL's implicit default of a NOT NULL column: zero, the empty string, the zero date, an ENUM's first member.
 pub fn implicit_default(field_type: &FieldType) -> Datum {
@@ -37,5 +40,21 @@ pub fn implicit_default(field_type: &FieldType) -> Datum {
         | TypeCode::MediumBlob
         | TypeCode::LongBlob
         | TypeCode::Geometry => Datum::Bytes(Vec::new()),
+    }
+}
+
+/// What the DEFAULT clause of a column gives, if it is a plain value; `None` when it has to be computed or is missing.
+pub fn literal_default(column: &ColumnInfo, time_zone: &TimeZone) -> Option<Datum> {
+    match column.default() {
+        DefaultValue::Null => Some(Datum::Null),
+        DefaultValue::Literal(text) => {
+            let context =
+                ConvertContext { time_zone: time_zone.clone(), ..ConvertContext::new(SqlMode::empty()) };
+            Some(column.literal_datum(text.to_vec(), &context).unwrap_or(Datum::Null))
+        }
+        DefaultValue::Missing
+        | DefaultValue::CurrentTimestamp
+        | DefaultValue::Expression(_)
+        | DefaultValue::AutoIncrement => None,
     }
 }

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use smallvec::SmallVec;
-use tidewater_catalog::{ColumnChange, DefaultValue, FULL_LENGTH, HandleKind, IndexInfo, TableInfo};
+use tidewater_catalog::{ColumnChange, FULL_LENGTH, HandleKind, IndexInfo, TableInfo};
 use tidewater_codec::{
     ColumnId, DecodeError, Handle, Key, PhysicalTableId, RowPlace, datum, physical_key, row,
 };
@@ -480,17 +480,7 @@ impl TableLayout {
     /// What the DEFAULT clause of a column gives, if it is a plain value; `None` when it has to be computed or is
     /// missing.
     pub fn literal_default(&self, offset: usize) -> Option<Datum> {
-        let column = &self.info.columns[offset];
-        match column.default() {
-            DefaultValue::Null => Some(Datum::Null),
-            DefaultValue::Literal(text) => {
-                Some(column.literal_datum(text.to_vec(), &self.convert_context()).unwrap_or(Datum::Null))
-            }
-            DefaultValue::Missing
-            | DefaultValue::CurrentTimestamp
-            | DefaultValue::Expression(_)
-            | DefaultValue::AutoIncrement => None,
-        }
+        crate::literal_default(&self.info.columns[offset], &self.time_zone)
     }
 }
 

@@ -51,7 +51,7 @@ mod text;
 pub mod write;
 
 pub use auto_id::{AutoId, AutoIdKind, AutoIds};
-pub use defaults::implicit_default;
+pub use defaults::{implicit_default, literal_default};
 pub use error::TableError;
 pub use generated::GeneratedColumns;
 pub use layout::{CHANGING_PREFIX, IndexEntry, NewPlace, ROW_BYTES_MAX, RowConverter, TableLayout};

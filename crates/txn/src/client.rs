@@ -233,6 +233,15 @@ impl Cluster {
         let mut tasks: Vec<RegionTask> = Vec::new();
         for range in ranges {
             let end = range.end.as_bytes();
+            // Lookups bring thousands of ranges, and nearly all lie in the region of the one before.
+            if let Some(task) = tasks.last_mut()
+                && range.start < range.end
+                && task.region.contains(range.start.as_bytes())
+                && earlier_end(task.region.end(), end) == end
+            {
+                task.ranges.push(range.clone());
+                continue;
+            }
             let mut start = range.start.as_bytes().to_vec();
             while end.is_empty() || start[..] < *end {
                 let region = match tasks.last() {

@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tidewater_codec::{Key, StartTs, TimeStamp};
 use tidewater_proto::kvrpcpb::{self, LockInfo};
+use tidewater_types::on_heap;
 
 use crate::TxnError;
 use crate::backoff::Backoff;
@@ -106,7 +107,7 @@ impl Snapshot {
     }
 
     pub(crate) fn get_bytes(&self, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>, TxnError>> {
-        Box::pin(async move {
+        on_heap(move || async move {
             let mut backoff = self.backoff();
             loop {
                 let response = self
@@ -122,7 +123,10 @@ impl Snapshot {
                         self.check_kept().await?;
                         return Ok((!response.not_found).then_some(response.value));
                     }
-                    Some(error) => self.clear(vec![self.locked(error)?], &mut backoff).await?,
+                    Some(error) => {
+                        let locks = vec![self.locked(error)?];
+                        on_heap(|| self.clear(locks, &mut backoff)).await?;
+                    }
                 }
             }
         })
@@ -142,7 +146,7 @@ impl Snapshot {
         &self,
         mut keys: Vec<Bytes>,
     ) -> BoxFuture<'_, Result<Vec<(Bytes, Bytes)>, TxnError>> {
-        Box::pin(async move {
+        on_heap(move || async move {
             keys.sort_unstable();
             keys.dedup();
             let mut backoff = self.backoff();

@@ -44,6 +44,7 @@ mod duration;
 mod error;
 mod field_type;
 mod geometry;
+mod heap;
 mod human;
 mod interval;
 mod json;
@@ -64,6 +65,7 @@ pub use duration::{Duration, DurationError, ParsedDuration};
 pub use error::{ErrorCode, Failure, Remedy, SqlError, Warning, WarningLevel, Warnings};
 pub use field_type::{EvalType, FieldType, TypeCode, TypeFlags, UnknownTypeCode};
 pub use geometry::{Geometry, GeometryKind};
+pub use heap::on_heap;
 pub use human::{size_text, span_text};
 pub use interval::{Interval, IntervalUnit};
 pub use json::{

@@ -409,8 +409,10 @@ impl Binder<'_> {
         insert: &ast::Insert,
     ) -> Result<BoundSource, PlanError> {
         let info = Arc::clone(&source.info);
-        let scope = Rc::new(self.row_scope(source, 0));
-        let mut env = Env { scope, ..Env::empty("field list") };
+        let mut env = Env::empty("field list");
+        if !rows.iter().flatten().all(|value| matches!(value, ast::Expr::Literal(_))) {
+            env.scope = Rc::new(self.row_scope(source, 0));
+        }
         let mut bound = Vec::with_capacity(rows.len());
         for (number, row) in rows.iter().enumerate() {
             let all_defaults = row.is_empty() && insert.columns.as_ref().is_none_or(Vec::is_empty);

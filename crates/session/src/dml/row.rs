@@ -1,11 +1,11 @@
 //! From values to a row: defaults, conversion, generated columns, NOT NULL, CHECK.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use tidewater_catalog::{ColumnInfo, DefaultValue, TableInfo};
 use tidewater_expr::{EvalContext, Expr};
 use tidewater_planner::{Assignment, WriteTable};
-use tidewater_table::{GeneratedColumns, TableError, TableLayout, implicit_default};
+use tidewater_table::{GeneratedColumns, TableError, TableLayout, implicit_default, literal_default};
 use tidewater_types::{
     ConvertContext, Datum, ErrorCode, FieldType, SqlError, TypeCode, Warning, WarningLevel, convert_from,
 };
@@ -34,6 +34,8 @@ pub(crate) struct RowMaker {
 /// What a column gets when no value is given.
 enum Default {
     Value(Datum),
+    /// Converted when it is first needed: most statements need none.
+    Literal(OnceLock<Datum>),
     Expression(Expr),
     /// 1364 in strict mode.
     Missing,
@@ -76,9 +78,8 @@ impl RowMaker {
                         Default::Value(implicit_default(&column.field_type))
                     }
                     DefaultValue::Missing | DefaultValue::Expression(_) => Default::Missing,
-                    DefaultValue::Null | DefaultValue::Literal(_) => {
-                        layout.literal_default(column.offset).map_or(Default::Missing, Default::Value)
-                    }
+                    DefaultValue::Null => Default::Value(Datum::Null),
+                    DefaultValue::Literal(_) => Default::Literal(OnceLock::new()),
                 }
             })
             .collect();
@@ -169,6 +170,10 @@ impl RowMaker {
     pub(crate) fn assign_default(&self, row: &mut [Datum], offset: usize) -> Result<(), DmlError> {
         match &self.defaults[offset] {
             Default::Value(value) => row[offset] = value.clone(),
+            Default::Literal(value) => {
+                let convert = || literal_default(&self.table.columns[offset], &self.eval.time_zone);
+                row[offset] = value.get_or_init(|| convert().unwrap_or(Datum::Null)).clone();
+            }
             Default::Expression(expression) => {
                 let value = expression.eval_row(&self.eval, row, &self.types)?;
                 self.assign(row, offset, &value, expression.field_type_ref())?;

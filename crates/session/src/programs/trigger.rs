@@ -2,10 +2,9 @@
 
 use tidewater_catalog::{ColumnInfo, TableInfo};
 use tidewater_parser::ast::ProgramVariable;
-use tidewater_types::{Datum, ErrorCode, SqlError, TypeFlags};
+use tidewater_types::{Datum, ErrorCode, SqlError, TypeFlags, on_heap};
 
 use super::Host;
-use crate::dispatch::on_heap;
 use crate::dml::DmlError;
 use crate::session::Session;
 

@@ -23,6 +23,7 @@ use futures::future::BoxFuture;
 use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp};
 use tidewater_proto::kvrpcpb::prewrite_request::PessimisticAction;
 use tidewater_proto::kvrpcpb::{self, Op};
+use tidewater_types::on_heap;
 use tokio::time::Instant;
 
 use super::async_commit::Prewritten;
@@ -95,7 +96,7 @@ impl Transaction {
     ///
     /// Returns where the writes became visible; for a transaction without writes, where it began.
     pub fn commit(&mut self) -> BoxFuture<'_, Result<CommitTs, TxnError>> {
-        Box::pin(async move {
+        on_heap(move || async move {
             if let Err(error) = self.check_active() {
                 if !self.is_over() {
                     self.rollback().await?;

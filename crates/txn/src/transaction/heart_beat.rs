@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use tidewater_codec::StartTs;
 use tidewater_proto::kvrpcpb;
+use tidewater_types::on_heap;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
@@ -20,7 +21,7 @@ pub(super) struct HeartBeat {
 impl HeartBeat {
     pub(super) fn start(cluster: Arc<Cluster>, start: StartTs, primary: Bytes, begun: Instant) -> Self {
         let lost = Arc::new(AtomicBool::new(false));
-        let task = tokio::spawn(beat(cluster, start, primary, begun, lost.clone()));
+        let task = tokio::spawn(on_heap(|| beat(cluster, start, primary, begun, lost.clone())));
         Self { task, lost }
     }
 

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidewater_codec::{Key, StartTs, TimeStamp};
 use tidewater_proto::kvrpcpb::{self, LockInfo, Op};
+use tidewater_types::on_heap;
 use tokio::time::Instant;
 
 use super::heart_beat::HeartBeat;
@@ -255,7 +256,8 @@ impl Transaction {
         let is_first = self.primary.is_none();
         if is_first && !self.held.is_empty() {
             // Left over from a call that was given up half-way: these locks name a primary that is none.
-            self.unlock(self.held.keys().cloned().collect()).await;
+            let keys = self.held.keys().cloned().collect();
+            on_heap(|| self.unlock(keys)).await;
         }
         let wanted: Vec<_> = keys.iter().map(|key| self.wanted(key)).collect();
         // Noted before they are sent for: whoever drops this future half-way still gives them back.
@@ -283,7 +285,7 @@ impl Transaction {
                     self.primary = None;
                     self.heart_beat = None;
                 }
-                self.unlock(keys).await;
+                on_heap(|| self.unlock(keys)).await;
                 Err(error)
             }
         }
@@ -295,20 +297,25 @@ impl Transaction {
         mut request: Request,
         wanted: Vec<Wanted>,
     ) -> BoxFuture<'_, Result<Vec<Got>, TxnError>> {
-        Box::pin(async move {
+        on_heap(move || async move {
             let mut backoff = self.cluster.backoff(self.cluster.config.patience.lock);
             // The next is the last.
             let mut rest = self.cluster.batches(wanted, &mut backoff).await?;
             rest.reverse();
             let mut got = Vec::new();
-            while request.primary.is_none()
+            while (request.primary.is_none() || rest.len() == 1)
                 && let Some(batch) = rest.pop()
             {
-                let (batch, later) = request.cut_first(batch);
+                let (batch, later) =
+                    if request.primary.is_none() { request.cut_first(batch) } else { (batch, None) };
                 rest.extend(later);
                 match request.try_lock(batch, &mut backoff).await? {
                     Done::Answer(found) => {
-                        request.primary = found.iter().find_map(|got| got.locked(&request.options)).cloned();
+                        if request.primary.is_none() {
+                            request.primary =
+                                found.iter().find_map(|got| got.locked(&request.options)).cloned();
+                            request.primary.iter().for_each(|primary| self.take_primary(primary));
+                        }
                         got.extend(found);
                     }
                     Done::Again(items) => {
@@ -317,20 +324,21 @@ impl Transaction {
                     }
                 }
             }
-            if self.primary.is_none()
-                && let Some(primary) = request.primary.clone()
-            {
-                // Should this call be given up half-way, the transaction has its primary all the same.
-                self.held.insert(primary.clone(), Held { exists: None, sure: true });
-                self.primary = Some(primary.clone());
-                self.heart_beat =
-                    Some(HeartBeat::start(self.cluster.clone(), self.start_ts, primary, self.begun));
+            if !rest.is_empty() {
+                let work = |batch, patience| request.lock(batch, patience);
+                let others = on_heap(|| self.cluster.for_each_batch(rest, &mut backoff, work)).await?;
+                got.extend(others.into_iter().flatten());
             }
-            let work = |batch, patience| request.lock(batch, patience);
-            let others = self.cluster.for_each_batch(rest, &mut backoff, work).await?;
-            got.extend(others.into_iter().flatten());
             Ok(got)
         })
+    }
+
+    /// Should the call that has locked it be given up half-way, the transaction has its primary all the same.
+    fn take_primary(&mut self, primary: &Bytes) {
+        self.held.insert(primary.clone(), Held { exists: None, sure: true });
+        self.primary = Some(primary.clone());
+        self.heart_beat =
+            Some(HeartBeat::start(self.cluster.clone(), self.start_ts, primary.clone(), self.begun));
     }
 
     fn wanted(&self, key: &Bytes) -> Wanted {

@@ -160,7 +160,12 @@ impl SegmentReader {
         let (segment, arrays) = match known {
             Ok(segment) => {
                 let bounds = segment.start().to_vec()..segment.end().to_vec();
-                (segment, self.decode(view, bounds, &missing, None)?.0)
+                let (arrays, _) = self.decode(view, bounds, &missing, None)?;
+                // A range that is destroyed loses its files even under a snapshot.
+                if arrays.iter().any(|array| array.len() != segment.rows()) {
+                    return Ok(None);
+                }
+                (segment, arrays)
             }
             Err(next) => {
                 let end = self.end_of_entries(key)?;

@@ -20,6 +20,7 @@ use crate::dialect::TidewaterDialect;
 use crate::error::ParseError;
 use crate::lexer::Kind;
 use crate::literal;
+use crate::tokens::Place;
 use crate::words;
 
 /// Our trees are never deeper than this: what drops them, compiled from the types, fits every thread's stack.
@@ -70,6 +71,7 @@ impl Cursor<'_> {
         }
         self.delegate_up_to(
             ahead.position,
+            Place::Elsewhere,
             |parser| parser.parse_expr(),
             |lowering, expr| lowering.expr(expr, 0),
         )
@@ -90,8 +92,9 @@ impl Cursor<'_> {
 
     /// A list of table references, as after FROM.
     pub fn table_references(&mut self) -> Result<Vec<TableRef>> {
-        self.delegate(
-            false,
+        self.delegate_up_to(
+            self.extent(false),
+            Place::TableList,
             |parser| parser.parse_comma_separated(|parser| parser.parse_table_and_joins()),
             |lowering, tables| tables.into_iter().map(|table| lowering.table_with_joins(table, 0)).collect(),
         )
@@ -154,17 +157,18 @@ impl Cursor<'_> {
         parse: impl FnOnce(&mut Parser) -> std::result::Result<S, ParserError>,
         lower: impl FnOnce(&mut Lowering, S) -> Result<T>,
     ) -> Result<T> {
-        self.delegate_up_to(self.extent(stop_at_comma), parse, lower)
+        self.delegate_up_to(self.extent(stop_at_comma), Place::Elsewhere, parse, lower)
     }
 
     fn delegate_up_to<S, T>(
         &mut self,
         end: usize,
+        start: Place,
         parse: impl FnOnce(&mut Parser) -> std::result::Result<S, ParserError>,
         lower: impl FnOnce(&mut Lowering, S) -> Result<T>,
     ) -> Result<T> {
         let lexemes = end - self.position;
-        let mut work = Some(|cursor: &mut Self| cursor.delegate_here(end, parse, lower));
+        let mut work = Some(|cursor: &mut Self| cursor.delegate_here(end, start, parse, lower));
         let mut run = |cursor: &mut Self| match work.take() {
             Some(work) => work(cursor),
             None => cursor.fail(),
@@ -179,10 +183,11 @@ impl Cursor<'_> {
     fn delegate_here<S, T>(
         &mut self,
         end: usize,
+        start: Place,
         parse: impl FnOnce(&mut Parser) -> std::result::Result<S, ParserError>,
         lower: impl FnOnce(&mut Lowering, S) -> Result<T>,
     ) -> Result<T> {
-        let converted = self.convert(end)?;
+        let converted = self.convert(end, start)?;
         let dialect = TidewaterDialect::new(self.sql_mode);
         let mut parser = Parser::new(&dialect)
             .with_recursion_limit(RECURSION_MAX)

@@ -16,6 +16,7 @@
 //! text.
 
 mod joins;
+mod table_lists;
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Word};
@@ -27,6 +28,8 @@ use crate::dialect::INTERNAL;
 use crate::lexer::Kind;
 use crate::literal;
 use crate::words;
+pub(crate) use table_lists::Place;
+use table_lists::Places;
 
 /// A first item that makes `sqlparser` read a list, and means nothing.
 pub(crate) const LIST_MARK: &str = "list";
@@ -84,19 +87,19 @@ impl Cursor<'_> {
     }
 
     /// Converts the lexemes from the position up to `end`, which is not one of them.
-    pub fn convert(&self, end: usize) -> Result<Converted> {
+    pub fn convert(&self, end: usize, start: Place) -> Result<Converted> {
         let mut converted =
             Converted { tokens: Vec::with_capacity(end - self.position), ..Converted::default() };
         let mut cursor = self.at(self.position);
         let mut braces = 0usize;
-        // For each open parenthesis: whether it holds tables, whose commas are joins then.
-        let mut holds_tables: Vec<bool> = Vec::new();
+        let mut places = Places::new(start);
         while cursor.position < end {
             let index = cursor.position;
             let lexeme = cursor.peek();
             let token = match lexeme.kind {
                 Kind::Word => {
                     cursor.convert_word(&mut converted)?;
+                    places.pass_word(&converted.tokens);
                     continue;
                 }
                 Kind::QuotedName => Token::Word(Word {
@@ -145,19 +148,14 @@ impl Cursor<'_> {
                     braces -= 1;
                     Token::RParen
                 }
-                Kind::Comma if holds_tables.last() == Some(&true) => {
+                Kind::Comma if places.is_within_tables() => {
                     converted.push(index, operator_word("CROSS", Keyword::CROSS));
                     operator_word("JOIN", Keyword::JOIN)
                 }
                 Kind::Comma => Token::Comma,
                 Kind::LeftParen => {
-                    let leads = match converted.tokens.last().map(|token| &token.token) {
-                        Some(Token::Word(word)) => matches!(word.keyword, Keyword::FROM | Keyword::JOIN),
-                        Some(Token::LParen) => holds_tables.last() == Some(&true),
-                        _ => false,
-                    };
                     let is_query = cursor.at(index + 1).is_one_of(&["SELECT", "WITH", "VALUES", "TABLE"]);
-                    holds_tables.push(leads && !is_query);
+                    places.open(&converted.tokens, is_query);
                     if cursor.begins_list_with_subquery() {
                         converted.push(index, Token::LParen);
                         converted.push(index, Token::Placeholder(LIST_MARK.to_owned()));
@@ -167,7 +165,7 @@ impl Cursor<'_> {
                     }
                 }
                 Kind::RightParen => {
-                    holds_tables.pop();
+                    places.close();
                     Token::RParen
                 }
                 Kind::Period => Token::Period,
@@ -335,7 +333,7 @@ impl Cursor<'_> {
         self.object_name()?;
         converted.push(index, operator_word(function, Keyword::NoKeyword));
         converted.push(index, Token::LParen);
-        converted.tokens.extend(self.at(first).convert(self.position)?.tokens);
+        converted.tokens.extend(self.at(first).convert(self.position, Place::Elsewhere)?.tokens);
         converted.push(self.position - 1, Token::RParen);
         Ok(())
     }

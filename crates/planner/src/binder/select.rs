@@ -124,7 +124,18 @@ impl Binder<'_> {
                 grouping.as_ref().is_some_and(|grouping| grouping.has_key(&column.column))
             })
         };
-        let having_aliases: Vec<_> = aliases.iter().filter(|(name, _)| !is_grouped(name)).cloned().collect();
+        let mut having_aliases: Vec<_> =
+            aliases.iter().filter(|(name, _)| !is_grouped(name)).cloned().collect();
+        if select.having.is_some() {
+            // The text of an expression is a name, too: HAVING `COUNT(*)` > 1.
+            let has_text = |item: &Item<'_>| {
+                !item.has_alias
+                    && item
+                        .ast()
+                        .is_some_and(|ast| !matches!(ast, ast::Expr::Column(_) | ast::Expr::Literal(_)))
+            };
+            having_aliases.extend(names_of(&items, &list, has_text).filter(|(name, _)| !is_grouped(name)));
+        }
         let scope = Rc::clone(&env.scope);
         let mut env = Env {
             scope: having_scope(&scope, &exprs, grouping.as_ref()).into(),
@@ -541,8 +552,16 @@ impl<'s> Item<'s> {
 
 /// The aliases of the items that are bound.
 fn aliases_of(items: &[Item<'_>], list: &[Option<(Expr, ScopeColumn)>]) -> Vec<(Arc<str>, Expr)> {
-    let named = items.iter().zip(list).filter(|(item, _)| item.has_alias);
-    named.filter_map(|(item, bound)| Some((Arc::clone(&item.name), bound.as_ref()?.0.clone()))).collect()
+    names_of(items, list, |item| item.has_alias).collect()
+}
+
+fn names_of(
+    items: &[Item<'_>],
+    list: &[Option<(Expr, ScopeColumn)>],
+    is_wanted: impl Fn(&Item<'_>) -> bool,
+) -> impl Iterator<Item = (Arc<str>, Expr)> {
+    let named = items.iter().zip(list).filter(move |(item, _)| is_wanted(item));
+    named.filter_map(|(item, bound)| Some((Arc::clone(&item.name), bound.as_ref()?.0.clone())))
 }
 
 /// The position in the select list that a key of ORDER BY or GROUP BY stands for: a number, or the name of an item

@@ -108,7 +108,7 @@ pub(crate) struct Optimizer<'a> {
     /// A table could be read by a better path if the values of parameters were known.
     pub(crate) wants_values: Cell<bool>,
     /// While the inner side of an index join is searched.
-    looked_up: Option<nested_lookup::LookedUp>,
+    looked_up: Vec<nested_lookup::LookedUp>,
     /// Of such inner sides.
     searches_left: usize,
 }
@@ -141,7 +141,7 @@ impl<'a> Optimizer<'a> {
             memo: None,
             warned: BTreeSet::new(),
             wants_values: Cell::new(false),
-            looked_up: None,
+            looked_up: Vec::new(),
             searches_left: nested_lookup::SEARCHES_MAX,
         }
     }
@@ -203,8 +203,8 @@ impl<'a> Optimizer<'a> {
     }
 
     fn search(&mut self, plan: &Logical, order: &Order) -> Result<Task, PlanError> {
-        if let Some(looked_up) = self.looked_up.as_ref().filter(|own| std::ptr::eq(own.table, plan)) {
-            return self.enforce(looked_up.reader.clone(), order);
+        if let Some(reader) = self.looked_up_reader(plan) {
+            return self.enforce(reader.clone(), order);
         }
         match plan {
             Logical::DataSource(source) if source.is_sample => {

@@ -198,8 +198,8 @@ pub struct HashJoin {
 ///
 /// `inner` runs for each batch. Not counting the inner sides of other index joins, it has one
 /// [`TableReader`](super::TableReader), [`IndexReader`](super::IndexReader) or [`IndexLookUp`](super::IndexLookUp) with
-/// [`Ranges::Lookup`](crate::Ranges::Lookup): for each distinct outer key the range is the key (of `lookup_keys`, cast
-/// to the index columns' types) as a prefix of the index's columns.
+/// [`Ranges::Lookup`](crate::Ranges::Lookup), or one for each operand of a UNION: for each distinct outer key the range
+/// is the key (of `lookup_keys`, cast to the index columns' types) as a prefix of the index's columns.
 #[derive(Clone, Debug)]
 pub struct IndexJoin {
     /// What every node has; the schema is left's columns, then right's, as `outer_is_left` says which is which.

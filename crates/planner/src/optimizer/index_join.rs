@@ -14,7 +14,7 @@ use tidewater_types::{Collation, FieldType, TypeCode};
 
 use super::access::{covers, index_columns, index_reader, source_width, table_reader};
 use super::join::{bind_keys, both_schemas, output_schema, split_conditions};
-use super::nested_lookup::origin;
+use super::nested_lookup::{LookedUp, origins};
 use super::paths::Path;
 use super::reader::{Node, Task};
 use super::{Optimizer, Order, base, bind_all, cost};
@@ -135,8 +135,9 @@ impl Optimizer<'_> {
                 continue;
             }
             // Within a chain of inner joins the order was chosen with its lookups.
-            let is_ordered =
-                join.kind == JoinKind::Inner && matches!(inner, Logical::Join(_)) && self.looked_up.is_none();
+            let is_ordered = join.kind == JoinKind::Inner
+                && matches!(inner, Logical::Join(_))
+                && self.looked_up.is_empty();
             if is_ordered || (table_of(inner).is_none() && self.searches_left == 0) {
                 continue;
             }
@@ -160,36 +161,34 @@ impl Optimizer<'_> {
         let (outer_side, inner_side) =
             if outer_is_left { (&join.left, &join.right) } else { (&join.right, &join.left) };
         let pairs: Vec<Pair<'_>> =
-            conditions.keys.iter().filter_map(|key| Pair::of(key, inner_side, outer_is_left)).collect();
+            conditions.keys.iter().flat_map(|key| Pair::of(key, inner_side, outer_is_left)).collect();
         let share = order.share_of(self.estimator.rows(plan));
         let rows = self.estimator.rows(plan) * share;
         let outer_rows = (self.estimator.rows(outer_side) * share).max(1.0);
         let is_nested = table_of(inner_side).is_none();
         let rows_min = if is_nested { outer_rows * NESTED_ROWS_MIN } else { 0.0 };
-        let cheapest = self.cheapest_lookup(&pairs, rows_min, |lookup| lookup.cost(outer_rows, rows))?;
-        let Some(Way { table, source, mut path, values: lookup, priced }) =
-            cheapest.filter(|_| !is_nested || self.can_repeat(inner_side))
-        else {
+        let ways = self.cheapest_lookups(&pairs, rows_min, |lookup| lookup.cost(outer_rows, rows))?;
+        let Some(first) = ways.first().filter(|_| !is_nested || self.can_repeat(inner_side)) else {
             return Ok(None);
         };
-        let (source, mut own) = (&*source, priced.cost(outer_rows, rows));
+        let (lookup, priced) = (first.values.clone(), first.priced);
         let rows_wanted = order.rows_wanted.map(|_| outer_rows);
         let outer = self.best(outer_side, &Order { rows_wanted, ..order.clone() })?;
-        let matched = outer_rows * priced.rows;
-        path.ranges = Ranges::Lookup { columns: lookup.len() };
-        path.is_full = false;
-        path.rows = matched;
-        // The ranges now say nothing of the conditions that had restricted them.
-        path.exact.clear();
-        let mut inner = self.inner_reader(source, &path, outer_rows)?;
-        if is_nested {
-            inner = self.around_lookup(inner_side, table, inner)?;
+        let mut tables =
+            ways.into_iter().map(|way| self.read_by(way, outer_rows)).collect::<Result<Vec<_>, _>>()?;
+        let (inner, own) = if is_nested {
+            let inner = self.around_lookup(inner_side, tables)?;
             let batches = (outer_rows / FIRST_BATCH_ROWS + 1.0).log2().ceil().max(outer_rows / BATCH_ROWS);
-            own = inner.cost_at_root() * batches * NESTED_MARGIN
+            let own = inner.cost_at_root() * batches * NESTED_MARGIN
                 + cost::hash_join(inner.rows(), outer_rows, rows);
-        } else if let Logical::Aggregation(agg) = inner_side {
-            inner = self.group(inner, agg, outer_rows, inner_side.schema())?;
-        }
+            (inner, own)
+        } else {
+            let mut inner = tables.swap_remove(0).reader;
+            if let Logical::Aggregation(agg) = inner_side {
+                inner = self.group(inner, agg, outer_rows, inner_side.schema())?;
+            }
+            (inner, priced.cost(outer_rows, rows))
+        };
         // A reader that is asked for an order has counted only the rows wanted.
         let outer_share = if order.is_none() && matches!(outer.node, Node::Reader(_)) { share } else { 1.0 };
         let total = outer.cost_at_root() * outer_share + own * self.factor(Priced::IndexJoin);
@@ -211,20 +210,21 @@ impl Optimizer<'_> {
         Ok(Some(Task::root(PhysicalPlan::IndexJoin(node), total)))
     }
 
-    /// Among the paths of the tables that `pairs` name and that have `rows_min` rows or more.
-    fn cheapest_lookup<'k>(
+    /// Among the paths of the tables that `pairs` name and that have `rows_min` rows or more: the cheapest, and with it
+    /// those of the other operands of a UNION that take the same values.
+    fn cheapest_lookups<'k>(
         &self,
         pairs: &[Pair<'k>],
         rows_min: f64,
         cost: impl Fn(&Lookup) -> f64,
-    ) -> Result<Option<Way<'k>>, PlanError> {
+    ) -> Result<Vec<Way<'k>>, PlanError> {
         let (mut seen, mut possible) = (Vec::new(), Vec::new());
         for &Pair { table, .. } in pairs {
             let Logical::DataSource(source) = table else { continue };
             if seen.contains(&std::ptr::from_ref(table))
                 || source.table.info.is_virtual()
                 || source.is_sample
-                || self.looked_up.as_ref().is_some_and(|own| std::ptr::eq(own.table, table))
+                || self.looked_up_reader(table).is_some()
                 || source.stats.row_count < rows_min
             {
                 continue;
@@ -244,7 +244,30 @@ impl Optimizer<'_> {
                 priced,
             }));
         }
-        Ok(possible.into_iter().min_by(|one, other| cost(&one.priced).total_cmp(&cost(&other.priced))))
+        possible.sort_by(|one, other| cost(&one.priced).total_cmp(&cost(&other.priced)));
+        let mut others = possible.into_iter();
+        let Some(best) = others.next() else { return Ok(Vec::new()) };
+        let pairs_of = |way: &Way<'k>| {
+            let table = way.table;
+            pairs.iter().filter(move |pair| std::ptr::eq(pair.table, table))
+        };
+        let keys: Vec<&Expr> = pairs_of(&best).map(|pair| pair.outer).collect();
+        let is_sibling = |way: &Way<'k>| {
+            way.values == best.values
+                && pairs_of(way).any(|pair| keys.iter().any(|key| std::ptr::eq(*key, pair.outer)))
+        };
+        let siblings: Vec<_> = others.filter(is_sibling).collect();
+        Ok([best].into_iter().chain(siblings).collect())
+    }
+
+    fn read_by(&mut self, way: Way<'_>, keys: f64) -> Result<LookedUp, PlanError> {
+        let Way { table, source, mut path, values, priced } = way;
+        path.ranges = Ranges::Lookup { columns: values.len() };
+        path.is_full = false;
+        path.rows = keys * priced.rows;
+        // The ranges now say nothing of the conditions that had restricted them.
+        path.exact.clear();
+        Ok(LookedUp { table, reader: self.inner_reader(&source, &path, keys)? })
     }
 
     /// The reader of the inner side, with ranges to be filled in for so many keys.
@@ -344,10 +367,17 @@ struct Pair<'k> {
 }
 
 impl<'k> Pair<'k> {
-    fn of(key: &'k JoinKey, inner_side: &'k Logical, outer_is_left: bool) -> Option<Self> {
+    fn of(key: &'k JoinKey, inner_side: &'k Logical, outer_is_left: bool) -> impl Iterator<Item = Self> {
         let (outer, inner) = if outer_is_left { (&key.left, &key.right) } else { (&key.right, &key.left) };
-        let (table, column) = origin(inner_side, looked_up_column(inner, key.null_safe)?.unique_id)?;
-        Some(Self { table, column, outer, compared_as: compared_as(outer, key.collation) })
+        let column = looked_up_column(inner, key.null_safe);
+        let tables = column.map(|column| origins(inner_side, column.unique_id)).unwrap_or_default();
+        let compared_as = move || compared_as(outer, key.collation);
+        tables.into_iter().map(move |(table, column)| Self {
+            table,
+            column,
+            outer,
+            compared_as: compared_as(),
+        })
     }
 }
 

@@ -54,6 +54,9 @@ const STATEMENTS: &str = "
     SELECT id, (SELECT SUM(z.a) FROM t JOIN link l ON l.tid = t.id JOIN t z ON z.id = l.id WHERE z.a = u.tid) FROM u
     SELECT u.id, n FROM u LEFT JOIN (SELECT a, SUM(id) + 1 AS n FROM t GROUP BY a HAVING n > 3) x ON x.a = u.tid
     SELECT x.id FROM u JOIN (SELECT id, a, MAX(id) OVER (PARTITION BY a) m FROM t) x ON x.a = u.tid AND m > x.id
+    SELECT u.id, x.n FROM u JOIN (SELECT id, a AS n FROM t UNION ALL SELECT tid, id FROM link) x ON x.id = u.tid
+    SELECT u.id, x.a FROM u LEFT JOIN (SELECT a FROM t UNION SELECT id FROM link UNION SELECT 7) x ON x.a = u.tid
+    SELECT id FROM u WHERE tid IN (SELECT id FROM t WHERE a < 7 UNION ALL SELECT tid FROM link)
     WITH c AS (SELECT * FROM t) SELECT y.id FROM c x JOIN c y ON y.id = x.a WHERE x.id = 1007";
 
 /// With values, and whether the plan is kept.

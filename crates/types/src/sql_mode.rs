@@ -47,7 +47,7 @@ bitflags::bitflags! {
         const HIGH_NOT_PRECEDENCE = 1 << 29;
         /// An unknown storage engine is an error.
         const NO_ENGINE_SUBSTITUTION = 1 << 30;
-        /// CHAR values keep their trailing spaces when read.
+        /// In MySQL, CHAR values keep their trailing spaces when read. Here it has no effect.
         const PAD_CHAR_TO_FULL_LENGTH = 1 << 31;
         /// Fractional seconds are cut, not rounded.
         const TIME_TRUNCATE_FRACTIONAL = 1 << 32;

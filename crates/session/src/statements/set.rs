@@ -120,6 +120,9 @@ impl Session {
                 format!("setting {} has no effect in Tidewater", definition.name),
             );
         }
+        if definition.name == "sql_mode" && value.contains("PAD_CHAR_TO_FULL_LENGTH") {
+            self.warn(SETTING_HAS_NO_EFFECT, "PAD_CHAR_TO_FULL_LENGTH has no effect in Tidewater".to_owned());
+        }
         Ok(Change::System { id, target, value })
     }
 

@@ -8,6 +8,7 @@
 //! characters, both as MySQL has them.
 
 pub(crate) mod code_page;
+pub(crate) mod east_asian;
 mod gb;
 mod list;
 mod wide;
@@ -16,6 +17,7 @@ use std::borrow::Cow;
 
 use crate::collation::Collation;
 use code_page::CodePage;
+use east_asian::{CodeTable, Scheme};
 pub use list::Charset;
 use list::Form;
 
@@ -58,7 +60,8 @@ impl Charset {
         match self.definition().form {
             Form::Utf8(last) => last.len_utf8(),
             Form::Bytes | Form::CodePage => 1,
-            Form::Gbk | Form::Ucs2 => 2,
+            Form::Table(Scheme::EucJp) => 3,
+            Form::Gbk | Form::Table(_) | Form::Ucs2 => 2,
             Form::Gb18030 | Form::Utf16 | Form::Utf16le | Form::Utf32 => 4,
         }
     }
@@ -66,7 +69,7 @@ impl Charset {
     /// Bytes of the shortest character.
     const fn min_bytes(self) -> usize {
         match self.definition().form {
-            Form::Utf8(_) | Form::Bytes | Form::CodePage | Form::Gbk | Form::Gb18030 => 1,
+            Form::Utf8(_) | Form::Bytes | Form::CodePage | Form::Gbk | Form::Gb18030 | Form::Table(_) => 1,
             Form::Ucs2 | Form::Utf16 | Form::Utf16le => 2,
             Form::Utf32 => 4,
         }
@@ -115,6 +118,7 @@ impl Charset {
             Form::CodePage => CodePage::of(self).byte(character).is_some(),
             Form::Gbk => character.is_ascii() || gb::gbk_code(character).is_some(),
             Form::Gb18030 => character.is_ascii() || gb::gb18030_code(character).is_some(),
+            Form::Table(_) => CodeTable::of(self).code(character.into()).is_some(),
             Form::Ucs2 => character.len_utf16() == 1,
             Form::Bytes | Form::Utf16 | Form::Utf16le | Form::Utf32 => true,
         }
@@ -159,7 +163,7 @@ impl Charset {
         Ok(Cow::Owned(out.into_bytes()))
     }
 
-    /// As [`Self::decode`], with `?` for each byte that begins no character.
+    /// As [`Self::decode`], with `?` for each code that means no character, and each byte that begins no code.
     pub fn decode_lossy(self, bytes: &[u8]) -> Cow<'_, [u8]> {
         if let Ok(text) = self.decode(bytes) {
             return text;
@@ -168,7 +172,7 @@ impl Charset {
         let mut rest = bytes;
         while !rest.is_empty() {
             let (character, length) =
-                self.first(rest).unwrap_or((char::from(UNKNOWN), self.min_bytes().min(rest.len())));
+                self.first(rest).unwrap_or_else(|| (char::from(UNKNOWN), self.unknown_length(rest)));
             out.push(character);
             rest = &rest[length..];
         }
@@ -196,12 +200,26 @@ impl Charset {
             Form::CodePage => Some((CodePage::of(self).character(first)?, 1)),
             Form::Gbk => gb::decode(bytes).filter(|(character, _)| gb::gbk_code(*character).is_some()),
             Form::Gb18030 => gb::decode(bytes),
+            Form::Table(scheme) => {
+                let length = scheme.length(bytes);
+                Some((CodeTable::of(self).character(&bytes[..length])?, length))
+            }
             Form::Utf8(_) => {
                 let chunk = bytes[..bytes.len().min(4)].utf8_chunks().next()?;
                 let character = chunk.valid().chars().next()?;
                 self.has(character).then_some((character, character.len_utf8()))
             }
             Form::Bytes => None,
+        }
+    }
+
+    /// How many bytes one `?` stands for. A second byte that looks like a backslash has to go with its first: clients
+    /// do not escape it, and it would take the quote behind it into the text.
+    fn unknown_length(self, bytes: &[u8]) -> usize {
+        match self.definition().form {
+            Form::Gbk | Form::Gb18030 => Scheme::Gbk.length(bytes),
+            Form::Table(scheme) => scheme.length(bytes),
+            _ => self.min_bytes().min(bytes.len()),
         }
     }
 
@@ -213,8 +231,9 @@ impl Charset {
             }
             _ if character.is_ascii() => out.push(character as u8),
             Form::CodePage => out.push(CodePage::of(self).byte(character)?),
-            Form::Gbk => gb::write_code(u32::from(gb::gbk_code(character)?), out),
-            Form::Gb18030 => gb::write_code(gb::gb18030_code(character)?, out),
+            Form::Gbk => write_code(u32::from(gb::gbk_code(character)?), out),
+            Form::Gb18030 => write_code(gb::gb18030_code(character)?, out),
+            Form::Table(_) => write_code(CodeTable::of(self).code(character.into())?, out),
             Form::Utf8(_) | Form::Bytes => {
                 self.has(character).then(|| out.extend(character.encode_utf8(&mut [0; 4]).bytes()))?;
             }
@@ -231,6 +250,12 @@ impl Charset {
         let known = |character| if self.has(character) { character } else { char::from(UNKNOWN) };
         Cow::Owned(text.chars().map(known).collect::<String>().into_bytes())
     }
+}
+
+/// Appends the bytes of a code, as many as it needs.
+pub(crate) fn write_code(code: u32, out: &mut Vec<u8>) {
+    let zeros = (code.leading_zeros() / 8).min(3) as usize;
+    out.extend_from_slice(&code.to_be_bytes()[zeros..]);
 }
 
 /// Bytes that are no text as messages show them, at most six: `\xFF\x01...`.
@@ -289,6 +314,12 @@ mod tests {
             (Charset::Gb18030, "一€", b"\xd2\xbb\xa2\xe3"),
             (Charset::Gb18030, "\u{80}\u{1f600}", b"\x81\x30\x81\x30\x94\x39\xfc\x36"),
             (Charset::Gb18030, "\u{10000}\u{10ffff}", b"\x90\x30\x81\x30\xe3\x32\x9a\x35"),
+            (Charset::Sjis, "表ｱ＼", b"\x95\x5c\xb1\x81\x5f"),
+            (Charset::Cp932, "①≒", b"\x87\x40\x81\xe0"),
+            (Charset::Ujis, "あｱé", b"\xa4\xa2\x8e\xb1\x8f\xab\xb1"),
+            (Charset::Euckr, "가똠", b"\xb0\xa1\x8c\x63"),
+            (Charset::Big5, "一許", b"\xa4\x40\xb3\x5c"),
+            (Charset::Gb2312, "a一", b"a\xd2\xbb"),
             (Charset::Cp1251, "aЖ€", b"a\xc6\x88"),
             (Charset::Latin2, "Łódź", b"\xa3\xf3d\xbc"),
             (Charset::Ucs2, "aж", b"\0a\x04\x36"),
@@ -333,8 +364,40 @@ mod tests {
     }
 
     #[test]
+    fn no_code_of_two_bytes_leaves_a_backslash() {
+        use Charset as C;
+        for (charset, firsts) in [
+            (C::Gbk, 0x81..=0xfe),
+            (C::Gb18030, 0x81..=0xfe),
+            (C::Big5, 0xa1..=0xf9),
+            (C::Sjis, 0x81..=0x9f),
+            (C::Sjis, 0xe0..=0xfc),
+            (C::Cp932, 0xe0..=0xfc),
+        ] {
+            for first in firsts {
+                assert!(!charset.decode_lossy(&[first, b'\\']).contains(&b'\\'), "{first:x} in {charset:?}");
+            }
+        }
+        assert_eq!(C::Ujis.decode(b"\xa1\xc0").unwrap(), "＼".as_bytes());
+        assert_eq!(C::Euckr.decode_lossy(b"\xb0\\'"), &b"?\\'"[..]);
+    }
+
+    #[test]
     fn every_character_of_a_charset_comes_back() {
-        for charset in [Charset::Latin1, Charset::Gbk, Charset::Gb18030] {
+        use Charset as C;
+        // The counts are those of MySQL's tables, without private characters.
+        for (charset, count) in [
+            (C::Latin1, 256),
+            (C::Gbk, 21_919),
+            (C::Gb18030, 122_624),
+            (C::Big5, 13_838),
+            (C::Cp932, 7_517),
+            (C::Eucjpms, 13_302),
+            (C::Euckr, 17_176),
+            (C::Gb2312, 7_573),
+            (C::Sjis, 7_070),
+            (C::Ujis, 13_137),
+        ] {
             // Of the private characters some have the codes of those that took their place.
             let has =
                 |character: &char| charset.has(*character) && !('\u{e000}'..='\u{f8ff}').contains(character);
@@ -342,13 +405,7 @@ mod tests {
             let back = charset.decode(&charset.encode(text.as_bytes())).unwrap().into_owned();
             let back = String::from_utf8(back).unwrap();
             assert_eq!(back.chars().zip(text.chars()).find(|(back, character)| back != character), None);
-            // The counts are those of MySQL's tables; GB 18030 has every character but the private ones left out above.
-            let count = text.chars().count();
-            match charset {
-                Charset::Latin1 => assert_eq!(count, 256),
-                Charset::Gbk => assert_eq!(count, 21_919),
-                _ => assert_eq!(count, 122_624),
-            }
+            assert_eq!(text.chars().count(), count, "{charset:?}");
         }
     }
 }

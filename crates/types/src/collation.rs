@@ -14,6 +14,7 @@
 //! * PAD SPACE collations drop trailing spaces before they compare (as TiDB does); MySQL compares as if the shorter
 //!   text were padded, which differs only for characters below the space.
 //! * `latin1_bin` orders the characters of bytes 0x80 to 0x9F, such as the euro sign, after all others.
+//! * `big5_chinese_ci` and `gb2312_chinese_ci` order the signs of ASCII by their codes; to MySQL `~` equals `Y` there.
 //!
 //! **Hot path**: comparing and hashing do not allocate.
 
@@ -31,6 +32,9 @@ use std::hash::Hasher;
 
 pub use crate::charset::Charset;
 use crate::charset::code_page::CodePage;
+use crate::charset::east_asian::CodeTable;
+use crate::charset::write_code;
+pub(crate) use data::read_single;
 pub use list::Collation;
 use list::{Padding, VERSION_0, WITH_OLD, Weighing};
 pub(crate) use single::gbk_weight;
@@ -56,7 +60,7 @@ impl From<Collation> for u16 {
 
 impl Collation {
     /// All of them, by number, without those that have older weights.
-    pub const ALL: [Self; 204] = *WITH_OLD.first_chunk().unwrap();
+    pub const ALL: [Self; 218] = *WITH_OLD.first_chunk().unwrap();
 
     /// MySQL's number, or 2048 more for a collation with older weights. Clients know only [`Self::current`] ones.
     pub const fn id(self) -> u16 {
@@ -127,6 +131,10 @@ impl Collation {
             }
             Weighing::GbkChinese => single::compare(a, b, single::gbk_chinese),
             Weighing::Gb18030Chinese => single::compare(a, b, single::gb18030_chinese),
+            Weighing::TableCode | Weighing::TableCodeOfUpper => {
+                let code = self.table_code();
+                single::compare(a, b, |character| first_byte_first(code(character)))
+            }
             Weighing::Unicode(table, levels) => uca::compare(table, levels, a, b),
             Weighing::UnicodeV0 => version0::compare(a, b),
         }
@@ -177,12 +185,12 @@ impl Collation {
             Weighing::UnicodeV0 => {
                 self.each_weight(text, |weight| out.extend_from_slice(&weight.to_be_bytes()[1..]));
             }
-            Weighing::GbkCode | Weighing::Gb18030Code | Weighing::GbkChinese | Weighing::Gb18030Chinese => {
-                self.each_weight(text, |weight| {
-                    let zeros = (weight.leading_zeros() / 8).min(3) as usize;
-                    out.extend_from_slice(&weight.to_be_bytes()[zeros..]);
-                });
-            }
+            Weighing::GbkCode
+            | Weighing::Gb18030Code
+            | Weighing::GbkChinese
+            | Weighing::Gb18030Chinese
+            | Weighing::TableCode
+            | Weighing::TableCodeOfUpper => self.each_weight(text, |weight| write_code(weight, out)),
             Weighing::General
             | Weighing::GeneralV0
             | Weighing::Code
@@ -206,8 +214,19 @@ impl Collation {
             Weighing::Gb18030Code => single::for_each(text, single::gb18030_code, take),
             Weighing::GbkChinese => single::for_each(text, single::gbk_chinese, take),
             Weighing::Gb18030Chinese => single::for_each(text, single::gb18030_chinese, take),
+            Weighing::TableCode | Weighing::TableCodeOfUpper => {
+                single::for_each(text, self.table_code(), take)
+            }
             Weighing::Unicode(table, levels) => uca::for_each(table, levels, text, take),
             Weighing::UnicodeV0 => version0::for_each(text, take),
+        }
+    }
+
+    fn table_code(self) -> impl Fn(u32) -> u32 {
+        let (table, folds) = (CodeTable::of(self.charset()), self.is_case_insensitive());
+        move |code_point| match u8::try_from(code_point) {
+            Ok(byte @ b'a'..=b'z') if folds => u32::from(byte.to_ascii_uppercase()),
+            _ => table.code(code_point).unwrap_or(single::UNKNOWN),
         }
     }
 
@@ -228,7 +247,7 @@ impl Collation {
     }
 
     /// The sort key is the [significant](Self::significant) text itself: `binary` and the `_bin` collations, but for
-    /// those of code pages other than `latin1` and of the Chinese sets, which go by the characters' codes.
+    /// those of code pages other than `latin1` and of the East Asian sets, which go by the characters' codes.
     pub const fn is_bin(self) -> bool {
         matches!(self.definition().weighing, Weighing::Bytes)
     }

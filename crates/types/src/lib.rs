@@ -15,8 +15,7 @@
 //!
 //! # What is not here
 //! Functions and operators (`expr`), DATE_FORMAT and its kin (`expr`), bytes of keys and rows (`codec`), columns
-//! (`chunk`). Character sets other than UTF-8, latin1, ascii, binary, gbk and gb18030; text is UTF-8 in memory always,
-//! see [`charset`].
+//! (`chunk`). Text in other bytes than those of UTF-8: in memory it is always that, see [`charset`].
 //!
 //! # Tour
 //! [`FieldType`], then [`Datum`], then the values: [`Decimal`], [`Time`], [`Duration`], [`Json`]. [`Collation`] orders

@@ -7,7 +7,8 @@ use std::process::Command;
 const LOOK_BYTES: usize = 8192;
 
 /// Folders whose files are data by right: what released versions stored, and tables made from Unicode's.
-const DATA: &[&str] = &["apps/tidewater/tests/released/", "crates/types/src/collation/data/"];
+const DATA: &[&str] =
+    &["apps/tidewater/tests/released/", "crates/types/src/charset/data/", "crates/types/src/collation/data/"];
 
 /// Reports committed files that are not text. A tree without git has none to report.
 pub fn check(root: &Path) -> Vec<String> {

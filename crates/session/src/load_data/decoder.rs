@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use tidewater_types::Charset;
 
-/// Turns a file that comes in pieces into UTF-8. No line is taken apart: in the Chinese sets the second byte of a
+/// Turns a file that comes in pieces into UTF-8. No line is taken apart: in East Asian sets the second byte of a
 /// character may look like a backslash or a separator, but never like the end of a line.
 pub(super) struct Decoder {
     charset: Charset,

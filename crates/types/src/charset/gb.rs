@@ -72,13 +72,6 @@ pub(super) fn decode(bytes: &[u8]) -> Option<(char, usize)> {
     Some((char::from_u32(character)?, 4))
 }
 
-/// Appends the bytes of a code.
-pub(super) fn write_code(code: u32, out: &mut Vec<u8>) {
-    let bytes = code.to_be_bytes();
-    let zeros = (code.leading_zeros() / 8).min(3) as usize;
-    out.extend_from_slice(&bytes[zeros..]);
-}
-
 /// The place of a four-byte code among all of these.
 pub(crate) fn four_byte_place(code: u32) -> Option<u32> {
     let [a, b, c, d] = code.to_be_bytes();

@@ -1,5 +1,6 @@
 //! All character sets, and what defines each.
 
+use super::east_asian::Scheme;
 use crate::collation::Collation;
 
 /// How a set writes its characters.
@@ -12,6 +13,8 @@ pub(super) enum Form {
     CodePage,
     Gbk,
     Gb18030,
+    /// ASCII, and a table for codes of up to three bytes.
+    Table(Scheme),
     /// Two bytes each, the higher one first.
     Ucs2,
     Utf16,
@@ -89,4 +92,11 @@ charsets! {
     Latin7, "latin7", Latin7GeneralCi, CodePage, "ISO 8859-13 Baltic";
     Macce, "macce", MacceGeneralCi, CodePage, "Mac Central European";
     Macroman, "macroman", MacromanGeneralCi, CodePage, "Mac West European";
+    Big5, "big5", Big5ChineseCi, Table(Scheme::Big5), "Big5 Traditional Chinese";
+    Cp932, "cp932", Cp932JapaneseCi, Table(Scheme::ShiftJis), "SJIS for Windows Japanese";
+    Eucjpms, "eucjpms", EucjpmsJapaneseCi, Table(Scheme::EucJp), "UJIS for Windows Japanese";
+    Euckr, "euckr", EuckrKoreanCi, Table(Scheme::EucKr), "EUC-KR Korean";
+    Gb2312, "gb2312", Gb2312ChineseCi, Table(Scheme::EucCn), "GB2312 Simplified Chinese";
+    Sjis, "sjis", SjisJapaneseCi, Table(Scheme::ShiftJis), "Shift-JIS Japanese";
+    Ujis, "ujis", UjisJapaneseCi, Table(Scheme::EucJp), "EUC-JP Japanese";
 }

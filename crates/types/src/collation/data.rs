@@ -78,7 +78,8 @@ fn by_code_point(packed: &[u8], len: usize) -> Box<[u16]> {
     values
 }
 
-fn read_single(mut packed: &[u8], mut take: impl FnMut(usize, u16)) {
+/// Reads a table of one number for each of some code points, or codes.
+pub(crate) fn read_single(mut packed: &[u8], mut take: impl FnMut(usize, u16)) {
     let mut code_point = 0;
     while !packed.is_empty() {
         code_point += read_varint(&mut packed) as usize;

@@ -18,6 +18,10 @@ pub(super) enum Weighing {
     Gb18030Code,
     GbkChinese,
     Gb18030Chinese,
+    /// The character's code in an East Asian set.
+    TableCode,
+    /// The same with the letters of ASCII in upper case.
+    TableCodeOfUpper,
     /// A table of the Unicode collation algorithm, and how many levels of it count.
     Unicode(Table, u8),
     UnicodeV0,
@@ -87,6 +91,7 @@ macro_rules! collations {
 }
 
 collations! {
+    Big5ChineseCi = 1, "big5_chinese_ci", Big5, Weighing::TableCodeOfUpper, PadSpace;
     Dec8SwedishCi = 3, "dec8_swedish_ci", Dec8, Weighing::CodePage, PadSpace;
     Cp850GeneralCi = 4, "cp850_general_ci", Cp850, Weighing::CodePage, PadSpace;
     Latin1German1Ci = 5, "latin1_german1_ci", Latin1, Weighing::CodePage, PadSpace;
@@ -95,13 +100,17 @@ collations! {
     Latin1SwedishCi = 8, "latin1_swedish_ci", Latin1, Weighing::CodePage, PadSpace;
     Latin2GeneralCi = 9, "latin2_general_ci", Latin2, Weighing::CodePage, PadSpace;
     AsciiGeneralCi = 11, "ascii_general_ci", Ascii, Weighing::General, PadSpace;
+    UjisJapaneseCi = 12, "ujis_japanese_ci", Ujis, Weighing::TableCodeOfUpper, PadSpace;
+    SjisJapaneseCi = 13, "sjis_japanese_ci", Sjis, Weighing::TableCodeOfUpper, PadSpace;
     Cp1251BulgarianCi = 14, "cp1251_bulgarian_ci", Cp1251, Weighing::CodePage, PadSpace;
     Latin1DanishCi = 15, "latin1_danish_ci", Latin1, Weighing::CodePage, PadSpace;
     HebrewGeneralCi = 16, "hebrew_general_ci", Hebrew, Weighing::CodePage, PadSpace;
+    EuckrKoreanCi = 19, "euckr_korean_ci", Euckr, Weighing::TableCodeOfUpper, PadSpace;
     Latin7EstonianCs = 20, "latin7_estonian_cs", Latin7, Weighing::CodePage, PadSpace;
     Latin2HungarianCi = 21, "latin2_hungarian_ci", Latin2, Weighing::CodePage, PadSpace;
     Koi8uGeneralCi = 22, "koi8u_general_ci", Koi8u, Weighing::CodePage, PadSpace;
     Cp1251UkrainianCi = 23, "cp1251_ukrainian_ci", Cp1251, Weighing::CodePage, PadSpace;
+    Gb2312ChineseCi = 24, "gb2312_chinese_ci", Gb2312, Weighing::TableCodeOfUpper, PadSpace;
     GreekGeneralCi = 25, "greek_general_ci", Greek, Weighing::CodePage, PadSpace;
     Cp1250GeneralCi = 26, "cp1250_general_ci", Cp1250, Weighing::CodePage, PadSpace;
     Latin2CroatianCi = 27, "latin2_croatian_ci", Latin2, Weighing::CodePage, PadSpace;
@@ -159,11 +168,20 @@ collations! {
     Cp850Bin = 80, "cp850_bin", Cp850, Weighing::Code, PadSpace;
     Cp852Bin = 81, "cp852_bin", Cp852, Weighing::Code, PadSpace;
     Utf8Bin = 83, "utf8_bin", Utf8, Weighing::Bytes, PadSpace;
+    Big5Bin = 84, "big5_bin", Big5, Weighing::TableCode, PadSpace;
+    EuckrBin = 85, "euckr_bin", Euckr, Weighing::TableCode, PadSpace;
+    Gb2312Bin = 86, "gb2312_bin", Gb2312, Weighing::TableCode, PadSpace;
     GbkBin = 87, "gbk_bin", Gbk, Weighing::GbkCode, PadSpace;
+    SjisBin = 88, "sjis_bin", Sjis, Weighing::TableCode, PadSpace;
     Ucs2Bin = 90, "ucs2_bin", Ucs2, Weighing::Bytes, PadSpace;
+    UjisBin = 91, "ujis_bin", Ujis, Weighing::TableCode, PadSpace;
     Geostd8GeneralCi = 92, "geostd8_general_ci", Geostd8, Weighing::CodePage, PadSpace;
     Geostd8Bin = 93, "geostd8_bin", Geostd8, Weighing::Code, PadSpace;
     Latin1SpanishCi = 94, "latin1_spanish_ci", Latin1, Weighing::CodePage, PadSpace;
+    Cp932JapaneseCi = 95, "cp932_japanese_ci", Cp932, Weighing::TableCodeOfUpper, PadSpace;
+    Cp932Bin = 96, "cp932_bin", Cp932, Weighing::TableCode, PadSpace;
+    EucjpmsJapaneseCi = 97, "eucjpms_japanese_ci", Eucjpms, Weighing::TableCodeOfUpper, PadSpace;
+    EucjpmsBin = 98, "eucjpms_bin", Eucjpms, Weighing::TableCode, PadSpace;
     Cp1250PolishCi = 99, "cp1250_polish_ci", Cp1250, Weighing::CodePage, PadSpace;
     Utf16UnicodeCi = 101, "utf16_unicode_ci", Utf16, Weighing::Unicode(Table::V400, 1), PadSpace;
     Utf16IcelandicCi = 102, "utf16_icelandic_ci", Utf16, of(Language::Icelandic), PadSpace;

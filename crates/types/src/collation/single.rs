@@ -7,8 +7,8 @@ use crate::charset;
 
 /// What bytes that are no text count as, and the weight of characters without one.
 pub(super) const REPLACEMENT: u16 = 0xfffd;
-/// The weight of `?`, which stands for what a Chinese set does not have.
-const UNKNOWN: u32 = 0x3f;
+/// The weight of `?`, which stands for what an East Asian set does not have.
+pub(super) const UNKNOWN: u32 = 0x3f;
 
 /// Compares text by the weights of its characters.
 pub(super) fn compare(a: &[u8], b: &[u8], weight: impl Fn(u32) -> u32) -> Ordering {

@@ -143,6 +143,8 @@ fn order_by_collation() {
         (C::Koi8rBin, "ю а б Ю"),
         (C::Utf8mb4_0900AsCs, "a A á Á b B"),
         (C::Utf8mb4_0900AiCi, "_ 1 a ж 가 中"),
+        (C::SjisJapaneseCi, "a B あ 亜 一 ｱ 漾"),
+        (C::UjisBin, "B a ｱ é あ 亜"),
         (C::GbkBin, "a 一 二 丂"),
         (C::Gb18030ChineseCi, "a é 阿 波 一 张"),
     ] {

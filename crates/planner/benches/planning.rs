@@ -8,6 +8,10 @@ mod statements;
 use criterion::{Criterion, criterion_group, criterion_main};
 use fixture::Fixture;
 
+/// The server's allocator: planning is mostly small allocations.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn planning(criterion: &mut Criterion) {
     let fixture = Fixture::new();
     let statements: Vec<_> = fixture::TPCH.iter().map(|sql| fixture::parse(sql)).collect();

@@ -100,6 +100,9 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         What::Oltp => oltp::run(&options, &program()?),
         What::Tpch => tpch_queries::run(&options, &program()?),
         What::Tpcds => tpcds::run(&options, &program()?),
+        What::Plans if options.program.is_some() => {
+            anyhow::bail!("`bench plans` measures the planner's crate, and takes no --program")
+        }
         What::Plans => command::run(command::cargo().args([
             "bench",
             "--package",

@@ -209,7 +209,9 @@ def choices(systems, data, count):
             best = own
             for order in orders:
                 best = min(best, system.forced(join, order, 2 * best + 0.01)[0])
-            ratios.append(own / best)
+            # The forced orders have met caches that the chosen plan had to fill.
+            own = min(own, system.seconds(join.text(system.COUNT))[0])
+            ratios.append(own / min(own, best))
             total += own
         print(f"{system.NAME:<12}{statistics.geometric_mean(ratios):>16.2f}{max(ratios):>8.1f}{total:>16.2f}")
 

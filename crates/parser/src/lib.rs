@@ -25,7 +25,7 @@
 //! `lexer` (bytes to lexemes, comments resolved) → `statement` (one statement after the other) → `grammar` on `cursor`
 //! (all statements). Where an expression or a query starts, the grammar hands over: `tokens` makes `sqlparser` tokens
 //! of the lexemes, `sqlparser` reads them under `dialect`, and `lower` turns its tree into ours. `restore` is the way
-//! back; `digest` and `hint` stand beside.
+//! back; `digest` and `hint` stand beside, and `transcode` in front, for clients that do not speak UTF-8.
 //!
 //! # Why two grammars
 //! `sqlparser` is good at expressions and queries and reads two thirds of MySQL's other statements, so we take the
@@ -46,6 +46,7 @@ mod program_scope;
 mod restore;
 mod statement;
 mod tokens;
+mod transcode;
 pub mod visit;
 mod words;
 
@@ -53,4 +54,5 @@ pub use digest::{Normalized, normalize, normalize_for_binding};
 pub use error::ParseError;
 pub use restore::{compact, is_introduced, quoted_length};
 pub use statement::{ParsedStatement, ParserOptions, StatementIter, parse, parse_one};
+pub use transcode::{sent_position, transcode};
 pub use words::reserved_words;

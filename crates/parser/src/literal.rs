@@ -17,26 +17,28 @@ pub(crate) fn decode_string(source: &[u8], sql_mode: SqlMode, into: &mut Vec<u8>
     let mut bytes = body.iter().copied();
     while let Some(byte) = bytes.next() {
         match byte {
-            b'\\' if escapes => match bytes.next() {
-                Some(b'0') => into.push(0),
-                Some(b'\'') => into.push(b'\''),
-                Some(b'"') => into.push(b'"'),
-                Some(b'b') => into.push(8),
-                Some(b'n') => into.push(b'\n'),
-                Some(b'r') => into.push(b'\r'),
-                Some(b't') => into.push(b'\t'),
-                Some(b'Z') => into.push(26),
-                // LIKE wants to see these with their backslash.
-                Some(wildcard @ (b'%' | b'_')) => into.extend([b'\\', wildcard]),
-                Some(other) => into.push(other),
-                None => {}
-            },
+            b'\\' if escapes => bytes.next().into_iter().for_each(|escaped| push_escaped(escaped, into)),
             byte if byte == quote => {
                 bytes.next();
                 into.push(quote);
             }
             byte => into.push(byte),
         }
+    }
+}
+
+/// Appends what a backslash and this byte behind it stand for.
+pub(crate) fn push_escaped(escaped: u8, into: &mut Vec<u8>) {
+    match escaped {
+        b'0' => into.push(0),
+        b'b' => into.push(8),
+        b'n' => into.push(b'\n'),
+        b'r' => into.push(b'\r'),
+        b't' => into.push(b'\t'),
+        b'Z' => into.push(26),
+        // LIKE wants to see these with their backslash.
+        b'%' | b'_' => into.extend([b'\\', escaped]),
+        other => into.push(other),
     }
 }
 

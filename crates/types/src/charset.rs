@@ -179,6 +179,20 @@ impl Charset {
         Cow::Owned(out.into_bytes())
     }
 
+    /// The text of bytes that [`Self::encode`] gives back. Not so with a second code of a character, which `cp932` and
+    /// others have.
+    pub fn decode_reversibly(self, bytes: &[u8]) -> Option<Cow<'_, [u8]>> {
+        let text = self.decode(bytes).ok()?;
+        let has_one_code_each = !matches!(self.definition().form, Form::Table(_) | Form::Gb18030);
+        (has_one_code_each || self.encode(&text) == bytes).then_some(text)
+    }
+
+    /// How many of the first bytes belong together, whether or not they mean a character. Only the first of them can be
+    /// a quote, a backslash or a separator.
+    pub fn code_length(self, bytes: &[u8]) -> usize {
+        self.first(bytes).map_or_else(|| self.unknown_length(bytes), |(_, length)| length)
+    }
+
     /// Text or bytes of this set as they are in another one: characters that the other does not have become `?`, a text
     /// becomes a binary string with its bytes in this set, and a binary string is read as text of the other. The error
     /// tells where bytes begin that are no such text.

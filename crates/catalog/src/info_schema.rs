@@ -1,26 +1,26 @@
 //! Immutable snapshots of the whole schema.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use rpds::{RedBlackTreeMapSync as SharedMap, RedBlackTreeSetSync as SharedSet};
 use tidewater_codec::{DbId, TableId};
 
 use crate::{CiName, DbInfo, ForeignKeyInfo, PlacementPolicy, ProgramInfo, ProgramKind, TableInfo};
-
-/// Tables are found by id through this many buckets; a change copies one bucket.
-const ID_BUCKETS: usize = 256;
 
 /// Everything that exists at one schema version. Cloning costs four reference counts.
 ///
 /// A statement holds one snapshot from binding to its end. [`InfoSchemaBuilder`] makes the next version out of the
 /// last one and shares all that did not change.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct InfoSchema {
     version: i64,
     databases: Arc<BTreeMap<CiName, Arc<Database>>>,
-    by_id: Arc<Vec<Arc<Bucket>>>,
+    /// Each table with the name of its database.
+    by_id: SharedMap<TableId, (CiName, Arc<TableInfo>)>,
     /// The tables with a foreign key to a table of this name, in whichever database.
-    children: Arc<BTreeMap<CiName, BTreeSet<TableId>>>,
+    children: SharedMap<CiName, SharedSet<TableId>>,
     policies: Arc<BTreeMap<CiName, PlacementPolicy>>,
 }
 
@@ -28,22 +28,8 @@ pub struct InfoSchema {
 #[derive(Clone, Debug)]
 struct Database {
     info: Arc<DbInfo>,
-    tables: BTreeMap<CiName, Arc<TableInfo>>,
+    tables: SharedMap<CiName, Arc<TableInfo>>,
     programs: Arc<BTreeMap<(ProgramKind, CiName), Arc<ProgramInfo>>>,
-}
-
-type Bucket = BTreeMap<TableId, (CiName, Arc<TableInfo>)>;
-
-impl Default for InfoSchema {
-    fn default() -> Self {
-        InfoSchema {
-            version: 0,
-            databases: Arc::default(),
-            children: Arc::default(),
-            policies: Arc::default(),
-            by_id: Arc::new(vec![Arc::default(); ID_BUCKETS]),
-        }
-    }
 }
 
 impl InfoSchema {
@@ -69,7 +55,7 @@ impl InfoSchema {
 
     /// The table or view of this name.
     pub fn table(&self, database: &str, table: &str) -> Option<&Arc<TableInfo>> {
-        lookup(&self.entry(database)?.tables, table)
+        self.entry(database)?.tables.get(&*lower(table))
     }
 
     /// The table with this id.
@@ -79,7 +65,7 @@ impl InfoSchema {
 
     /// The table with this id and the name of its database.
     pub fn located_table(&self, id: TableId) -> Option<(&CiName, &Arc<TableInfo>)> {
-        self.by_id[bucket_of(id)].get(&id).map(|(database, table)| (database, table))
+        self.by_id.get(&id).map(|(database, table)| (database, table))
     }
 
     /// The tables and views of a database by name; none if there is no such database.
@@ -128,26 +114,22 @@ impl InfoSchema {
     }
 
     fn entry(&self, name: &str) -> Option<&Arc<Database>> {
-        lookup(&self.databases, name)
+        self.databases.get(&*lower(name))
     }
 }
 
-/// Looks a name of any case up without allocating when it is in lower case already, as it nearly always is.
-fn lookup<'a, T>(map: &'a BTreeMap<CiName, T>, name: &str) -> Option<&'a T> {
+/// Allocates nothing for a name that is in lower case already, as it nearly always is.
+fn lower(name: &str) -> Cow<'_, str> {
     if name.bytes().all(|byte| byte.is_ascii() && !byte.is_ascii_uppercase()) {
-        map.get(name)
+        Cow::Borrowed(name)
     } else {
-        map.get(name.to_lowercase().as_str())
+        Cow::Owned(name.to_lowercase())
     }
-}
-
-fn bucket_of(id: TableId) -> usize {
-    id.0.rem_euclid(ID_BUCKETS as i64) as usize
 }
 
 /// Makes the next [`InfoSchema`] from a previous one.
 ///
-/// Only what is touched is copied: one database's map of names (pointers, not tables) and one bucket of ids.
+/// Only what is touched is copied: the map of databases, and one path in each map of tables.
 #[derive(Clone, Debug, Default)]
 pub struct InfoSchemaBuilder {
     schema: InfoSchema,
@@ -202,16 +184,16 @@ impl InfoSchemaBuilder {
         };
         let entry = Arc::make_mut(entry);
         let name = entry.info.name.clone();
-        if let Some(replaced) = entry.tables.insert(table.name.clone(), Arc::clone(&table)) {
-            self.remove_id(replaced.id);
+        let replaced = entry.tables.get(&table.name).map(|replaced| replaced.id);
+        entry.tables.insert_mut(table.name.clone(), Arc::clone(&table));
+        if let Some(replaced) = replaced {
+            self.remove_id(replaced);
         }
         for key in &table.foreign_keys {
-            Arc::make_mut(&mut self.schema.children)
-                .entry(key.ref_table.clone())
-                .or_default()
-                .insert(table.id);
+            let children = self.schema.children.get(&key.ref_table).cloned().unwrap_or_default();
+            self.schema.children.insert_mut(key.ref_table.clone(), children.insert(table.id));
         }
-        self.bucket_mut(table.id).insert(table.id, (name, table));
+        self.schema.by_id.insert_mut(table.id, (name, table));
         self
     }
 
@@ -253,7 +235,7 @@ impl InfoSchemaBuilder {
         if let Some(entry) = databases.get_mut(&database) {
             let entry = Arc::make_mut(entry);
             if entry.tables.get(&table.name).is_some_and(|found| found.id == id) {
-                entry.tables.remove(&table.name);
+                entry.tables.remove_mut(&table.name);
             }
         }
         self
@@ -265,19 +247,15 @@ impl InfoSchemaBuilder {
     }
 
     fn remove_id(&mut self, id: TableId) -> Option<(CiName, Arc<TableInfo>)> {
-        self.schema.located_table(id)?;
-        let (database, table) = self.bucket_mut(id).remove(&id)?;
+        let (database, table) = self.schema.by_id.get(&id)?.clone();
+        self.schema.by_id.remove_mut(&id);
         for key in &table.foreign_keys {
-            let children = Arc::make_mut(&mut self.schema.children);
-            if children.get_mut(&key.ref_table).is_some_and(|ids| ids.remove(&id) && ids.is_empty()) {
-                children.remove(&key.ref_table);
+            let children = &mut self.schema.children;
+            if children.get_mut(&key.ref_table).is_some_and(|ids| ids.remove_mut(&id) && ids.is_empty()) {
+                children.remove_mut(&key.ref_table);
             }
         }
         Some((database, table))
-    }
-
-    fn bucket_mut(&mut self, id: TableId) -> &mut Bucket {
-        Arc::make_mut(&mut Arc::make_mut(&mut self.schema.by_id)[bucket_of(id)])
     }
 }
 

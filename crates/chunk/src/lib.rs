@@ -46,7 +46,7 @@ pub use decimal::{DECIMAL128_DIGITS, DecimalVec, decimal_scale, fits_decimal128}
 pub use ipc::{IpcError, from_ipc, to_ipc};
 pub use row_decoder::{ColumnToDecode, RowDecodeError, RowDecoder};
 pub use value::{arrow_type, datum_at, is_unsigned_column};
-pub use vector::{map_pairs, mask_of, mask_of_pairs};
+pub use vector::{map_pairs, mask_of, mask_of_pairs, narrowed};
 pub use wire::WireError;
 pub use wire::columns::{decode_columns, encode_columns, fits_columns};
 pub use wire::rows::{decode_rows, encode_row};

@@ -77,9 +77,40 @@ pub fn map_pairs<A: Copy, B: Copy, R: Copy + Default>(
     (results, is_flagged)
 }
 
+/// The values in 64 bits, and a number that no magnitude exceeds, less than twice the largest; `None` if it would not
+/// fit.
+pub fn narrowed(values: &[i128]) -> Option<(Vec<i64>, i64)> {
+    let mut narrow = Vec::with_capacity(values.len());
+    let (magnitudes, high_bits) = with_best_instructions(
+        #[inline(always)]
+        || {
+            let room = &mut narrow.spare_capacity_mut()[..values.len()];
+            let (mut magnitudes, mut high_bits) = (0, 0);
+            for row in 0..values.len() {
+                let (low, high) = (values[row] as i64, (values[row] >> 64) as i64);
+                room[row].write(low);
+                magnitudes |= low.unsigned_abs();
+                high_bits |= high ^ (low >> 63);
+            }
+            (magnitudes, high_bits)
+        },
+    );
+    // SAFETY: the loop has written so many.
+    unsafe { narrow.set_len(values.len()) };
+    Some((narrow, i64::try_from(magnitudes).ok().filter(|_| high_bits == 0)?))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn values_are_narrowed_if_all_of_them_fit() {
+        assert_eq!(narrowed(&[4, -3, 0]), Some((vec![4, -3, 0], 7)));
+        for wide in [1 << 63, -1 << 63, 1 << 64, -1 << 64] {
+            assert_eq!(narrowed(&[1, wide]), None);
+        }
+    }
 
     #[test]
     fn every_row_counts_whatever_the_length() {

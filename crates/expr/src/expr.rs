@@ -341,13 +341,20 @@ impl Expr {
         match self {
             Self::Column(column) => map(column),
             Self::Function(mut call) => {
-                let args = std::mem::take(&mut call.args);
-                call.args = deeper(|| args.into_iter().map(|arg| arg.map_columns(map)).collect());
-                call.prepared = Prepared::default();
+                call.map_args(|arg| arg.map_columns(map));
                 Self::Function(call)
             }
             other => other,
         }
+    }
+
+    /// Calls `change` for every node, leaves first. Unlike [`Self::transform`] it moves none.
+    pub fn rewrite(&mut self, change: &mut dyn FnMut(&mut Expr)) {
+        if let Self::Function(call) = self {
+            deeper(|| call.args.iter_mut().for_each(|arg| arg.rewrite(change)));
+            call.prepared = Prepared::default();
+        }
+        change(self);
     }
 
     /// The same expression with `map` applied to every node, leaves first.
@@ -415,12 +422,25 @@ fn bound(values: &[Datum], index: usize, what: &'static str) -> Result<Datum, Ex
 }
 
 impl FunctionCall {
+    /// Replaces the arguments that are no literals.
+    pub(crate) fn map_args(&mut self, mut map: impl FnMut(Expr) -> Expr) {
+        deeper(|| {
+            for arg in self.args.iter_mut().filter(|arg| !matches!(arg, Expr::Literal { .. })) {
+                *arg = map(std::mem::replace(arg, Expr::null()));
+            }
+        });
+        self.prepared = Prepared::default();
+    }
+
     fn eval_value(&self, ctx: &EvalContext, chunk: &Chunk) -> Result<Value, ExprError> {
         let rows = chunk.num_rows();
         let call = CallContext { eval: ctx, call: self, rows };
         match self.function.kernel {
             Kernel::Lazy(kernel) => kernel(&call, chunk),
             Kernel::Vector(kernel) => {
+                if let Some(value) = crate::small_decimals::evaluate(self, ctx, chunk) {
+                    return Ok(value);
+                }
                 let args = self.eval_args(ctx, chunk)?;
                 if !args.is_empty() && rows != 1 && self.folds(&args) {
                     // All arguments are constants: one row's work, one value.

@@ -1,16 +1,14 @@
 //! Constant folding.
 
-use tidewater_types::{Datum, deeper};
+use tidewater_types::Datum;
 
 use crate::context::EvalContext;
-use crate::expr::{Expr, Prepared};
+use crate::expr::Expr;
 
 /// Evaluates what does not depend on rows, parameters or outer queries.
 pub(crate) fn fold(expr: Expr, ctx: &EvalContext) -> Expr {
     let Expr::Function(mut call) = expr else { return expr };
-    let args = std::mem::take(&mut call.args);
-    call.args = deeper(|| args.into_iter().map(|arg| fold(arg, ctx)).collect());
-    call.prepared = Prepared::default();
+    call.map_args(|arg| fold(arg, ctx));
     let literal = |arg: &Expr| matches!(arg, Expr::Literal { .. });
     if call.function.is_deterministic() && call.args.iter().all(literal) {
         // Warnings of a folded part are given once, not once per row.

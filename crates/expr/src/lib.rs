@@ -49,6 +49,7 @@ mod kernels;
 mod named_locks;
 pub mod pushdown;
 mod registry;
+mod small_decimals;
 mod table_function;
 mod value;
 mod window;

@@ -1,28 +1,25 @@
 //! Small questions about expressions, and small changes to them.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, Hash, Hasher};
 
+use foldhash::HashMap;
+use foldhash::fast::FixedState;
 use tidewater_expr::{ColumnRef, EvalContext, Expr, build_cast, build_function};
 use tidewater_types::{Collation, Datum, FieldType, deeper};
 
 use crate::PlanError;
 
 /// Calls `visit` for the expression and all within.
-pub(crate) fn visit(expr: &Expr, visitor: &mut dyn FnMut(&Expr)) {
+pub(crate) fn visit(expr: &Expr, visitor: &mut impl FnMut(&Expr)) {
     visitor(expr);
-    if let Expr::Function(call) = expr {
-        deeper(|| call.args.iter().for_each(|arg| visit(arg, visitor)));
+    let Expr::Function(call) = expr else { return };
+    for arg in &call.args {
+        match arg {
+            Expr::Function(_) => deeper(|| visit(arg, visitor)),
+            leaf => visitor(leaf),
+        }
     }
-}
-
-/// Calls `change` for the innermost expressions first, then for those around them.
-pub(crate) fn rewrite(expr: &mut Expr, change: &mut dyn FnMut(&mut Expr)) {
-    let old = std::mem::replace(expr, Expr::int(0));
-    *expr = old.transform(&mut |mut expr| {
-        change(&mut expr);
-        expr
-    });
 }
 
 /// The columns an expression reads.
@@ -89,7 +86,7 @@ pub(crate) fn has_parameter(expr: &Expr) -> bool {
 
 /// Replaces columns by expressions.
 pub(crate) fn substitute(expr: &mut Expr, by: &BTreeMap<u64, Expr>) {
-    rewrite(expr, &mut |expr| {
+    expr.rewrite(&mut |expr| {
         if let Expr::Column(column) = expr
             && let Some(replacement) = by.get(&column.unique_id)
         {
@@ -248,6 +245,11 @@ impl ExprSet {
     }
 }
 
+/// Each of the expressions once, as an [`ExprSet`] has them.
+pub(crate) fn distinct(exprs: Vec<Expr>) -> Vec<Expr> {
+    if exprs.len() < 2 { exprs } else { exprs.into_iter().collect::<ExprSet>().into_vec() }
+}
+
 impl Extend<Expr> for ExprSet {
     fn extend<T: IntoIterator<Item = Expr>>(&mut self, exprs: T) {
         for expr in exprs {
@@ -266,7 +268,7 @@ impl FromIterator<Expr> for ExprSet {
 
 /// Equal for expressions that [`same`] calls equal.
 fn hash(expr: &Expr) -> u64 {
-    let mut hasher = DefaultHasher::new();
+    let mut hasher = FixedState::default().build_hasher();
     visit(expr, &mut |expr| match expr {
         Expr::Column(column) => (0, column.unique_id).hash(&mut hasher),
         Expr::Literal { value, .. } => hash_datum(value, &mut hasher),
@@ -277,7 +279,7 @@ fn hash(expr: &Expr) -> u64 {
     hasher.finish()
 }
 
-fn hash_datum(value: &Datum, hasher: &mut DefaultHasher) {
+fn hash_datum(value: &Datum, hasher: &mut impl Hasher) {
     match value {
         Datum::Null => 0.hash(hasher),
         Datum::Int(value) => value.hash(hasher),

@@ -80,6 +80,9 @@ pub(crate) const RULES: &[Rule] = &[
     ("push_down_aggregation", push_down_aggregation::apply),
 ];
 
+/// The places of the rules that can change a plan which only filters and computes the rows of one table.
+const FOR_ONE_TABLE: [usize; 5] = [1, 2, 5, 9, 20];
+
 /// Some of the rules, by their places in the list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct RuleSet(u32);
@@ -106,14 +109,24 @@ impl RuleSet {
 pub(crate) fn rewrite(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
     let mut shown = String::new();
     cx.note_plan("bind", &plan, &mut shown);
-    for (at, (name, rule)) in (0..).zip(RULES) {
-        if cx.vars.disabled_rules.0 & 1u32 << at == 0 {
+    let is_plain = cx.output.is_empty() && reads_one_table(&plan);
+    for (at, (name, rule)) in RULES.iter().enumerate() {
+        if cx.vars.disabled_rules.0 & 1u32 << at == 0 && (!is_plain || FOR_ONE_TABLE.contains(&at)) {
             cx.eval.check_killed()?;
             plan = rule(plan, cx)?;
             cx.note_plan(name, &plan, &mut shown);
         }
     }
     Ok(plan)
+}
+
+fn reads_one_table(mut plan: &Logical) -> bool {
+    loop {
+        plan = match plan {
+            Logical::Selection { child, .. } | Logical::Projection { child, .. } => child,
+            other => return matches!(other, Logical::DataSource(_)),
+        };
+    }
 }
 
 impl RuleContext<'_> {
@@ -153,4 +166,16 @@ fn apply_below(
 /// No rows, with the columns of `plan`.
 pub(crate) fn empty(plan: &Logical) -> Logical {
     Logical::Dual { rows: 0, schema: plan.schema() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rules_for_one_table_are_those_of_filters_and_columns() {
+        let names = FOR_ONE_TABLE.map(|at| RULES[at].0).join(" ");
+        let expected = "simplify prune_columns push_down_filter prune_columns eliminate_projection";
+        assert_eq!(names, expected);
+    }
 }

@@ -135,9 +135,13 @@ pub(crate) fn prepare(i: &mut Inference<'_>, eval_type: EvalType) -> Result<(), 
     } else {
         i.collation = Collation::Binary;
     }
-    for index in 0..i.args.len() {
-        let arg = std::mem::replace(&mut i.args[index], Expr::null());
-        i.args[index] = cast_for_comparison(arg, eval_type, i.ctx);
+    let is_ready = |arg: &Expr| match (arg, eval_type) {
+        (Expr::Literal { field_type, .. }, EvalType::Int) => field_type.is_integer(),
+        (Expr::Literal { field_type, .. }, EvalType::String) => field_type.is_string(),
+        _ => false,
+    };
+    for arg in i.args.iter_mut().filter(|arg| !is_ready(arg)) {
+        *arg = cast_for_comparison(std::mem::replace(arg, Expr::null()), eval_type, i.ctx);
     }
     Ok(())
 }

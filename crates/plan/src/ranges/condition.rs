@@ -71,14 +71,9 @@ pub(crate) fn restrict(condition: &Expr, column: &RangeColumn, ctx: &EvalContext
             let sets = values.iter().map(|value| same_bytes(constant(value, ctx)?, call.collation, column));
             Some(Restriction { set: union(sets.collect::<Option<Vec<_>>>()?.concat()), exact: false })
         }
-        "in" if is_operand(&call.args[0], column) && comparable(call, column) => {
-            let (mut intervals, mut exact) = (Vec::with_capacity(call.args.len() - 1), true);
-            for arg in &call.args[1..] {
-                let next = compare("eq", &constant(arg, ctx)?, column)?;
-                intervals.extend(next.set);
-                exact &= next.exact;
-            }
-            Some(Restriction { set: union(intervals), exact })
+        "in" => {
+            let set = listed(condition, column, ctx)?.into_iter().map(Interval::point).collect();
+            Some(Restriction { set, exact: column.length < 0 })
         }
         "like" => like(call, column, ctx),
         name @ ("eq" | "nulleq" | "ne" | "lt" | "le" | "gt" | "ge") if comparable(call, column) => {
@@ -95,6 +90,27 @@ pub(crate) fn restrict(condition: &Expr, column: &RangeColumn, ctx: &EvalContext
         }
         _ => None,
     }
+}
+
+/// The values that an IN list leaves of a column, in the key's order and each once.
+pub(super) fn listed(condition: &Expr, column: &RangeColumn, ctx: &EvalContext) -> Option<Vec<Bound>> {
+    let call = condition.as_call("in")?;
+    if !is_operand(&call.args[0], column) || !comparable(call, column) {
+        return None;
+    }
+    let (mut points, mut scratch) = (Vec::with_capacity(call.args.len() - 1), Vec::new());
+    for arg in &call.args[1..] {
+        let value = constant(arg, ctx)?;
+        if !value.is_null()
+            && let Place::Exact(value) = place(&value, &column.field_type)?
+        {
+            let (value, _) = cut_to_prefix(value, column);
+            points.push(Bound::encoded_in(&mut scratch, value, &column.field_type, true)?);
+        }
+    }
+    points.sort_by(|a, b| a.key.cmp(&b.key));
+    points.dedup_by(|next, last| next.key == last.key);
+    Some(points)
 }
 
 /// The operator with its operands swapped.
@@ -221,7 +237,7 @@ fn compare(name: &str, value: &Datum, column: &RangeColumn) -> Option<Restrictio
     };
     let (value, cut) = cut_to_prefix(value, column);
     let bound = |inclusive| Bound::new(value.clone(), &column.field_type, inclusive);
-    let null = Bound::new(Datum::Null, &column.field_type, false);
+    let null = Interval::not_null().low;
     // With a value cut to the index's prefix, or one between two of the type, strict bounds become loose ones.
     let set = match name {
         "eq" | "nulleq" if !exact => Vec::new(),

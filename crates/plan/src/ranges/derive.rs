@@ -6,11 +6,11 @@
 
 use tidewater_expr::{EvalContext, Expr};
 use tidewater_stats::KeyRange;
-use tidewater_types::{Datum, FieldType};
+use tidewater_types::{Datum, FieldType, TypeCode};
 
 use super::RangeColumn;
-use super::condition::restrict;
-use super::interval::{Interval, intersect_all};
+use super::condition::{listed, restrict};
+use super::interval::{Bound, Interval, intersect_all};
 
 /// More ranges than this are not made from one set of conditions: a further column is left to the filter.
 const RANGES_MAX: usize = 4096;
@@ -66,35 +66,35 @@ fn derive_conjunction(columns: &[RangeColumn], conditions: &[Expr], ctx: &EvalCo
     let mut prefixes: Vec<Vec<Datum>> = vec![Vec::new()];
     let mut point_columns = 0;
     for column in columns {
-        let (mut sets, mut restricting) = (Vec::new(), Vec::new());
-        for (position, condition) in conditions.iter().enumerate() {
-            if let Some(restriction) = restrict(condition, column, ctx) {
-                sets.push(restriction.set);
-                restricting.push((position, restriction.exact));
-            }
-        }
-        let Some(set) = intersect_all(sets) else {
+        let Some((allowed, restricting)) = allowed(column, conditions, ctx) else {
             break;
         };
-        let all_points = set.iter().all(Interval::is_point);
-        if set.len().saturating_mul(prefixes.len()) > ranges_max(all_points) {
+        let (count, all_points) = match &allowed {
+            Allowed::Values(values) => (values.len(), true),
+            Allowed::Intervals(set) => (set.len(), false),
+        };
+        if count.saturating_mul(prefixes.len()) > ranges_max(all_points) {
             break;
         }
         for (position, is_exact) in restricting {
             used[position] = true;
             exact[position] = is_exact;
         }
-        if set.is_empty() {
-            return Derived { ranges: Vec::new(), used, exact, point_columns };
-        }
-        if !all_points {
-            let ranges =
-                prefixes.iter().flat_map(|prefix| set.iter().map(move |interval| range(prefix, interval)));
-            let ranges = sorted(ranges.collect(), columns);
-            return Derived { ranges, used, exact, point_columns };
-        }
-        let values: Vec<Datum> = set.into_iter().filter_map(|interval| Some(interval.low?.value)).collect();
-        let longer = |prefix: &Vec<Datum>, value: &Datum| [&prefix[..], std::slice::from_ref(value)].concat();
+        let values = match allowed {
+            Allowed::Values(values) if values.is_empty() => {
+                return Derived { ranges: Vec::new(), used, exact, point_columns };
+            }
+            Allowed::Values(values) => values,
+            Allowed::Intervals(set) => {
+                let ranges = prefixes
+                    .iter()
+                    .flat_map(|prefix| set.iter().map(move |interval| range(prefix, interval)));
+                let ranges = sorted(ranges.collect(), columns);
+                return Derived { ranges, used, exact, point_columns };
+            }
+        };
+        let longer =
+            |prefix: &Vec<Datum>, bound: &Bound| [&prefix[..], std::slice::from_ref(&bound.value)].concat();
         prefixes =
             prefixes.iter().flat_map(|prefix| values.iter().map(|value| longer(prefix, value))).collect();
         point_columns += 1;
@@ -110,6 +110,46 @@ fn derive_conjunction(columns: &[RangeColumn], conditions: &[Expr], ctx: &EvalCo
         prefixes.into_iter().map(KeyRange::point).collect()
     };
     Derived { ranges, used, exact, point_columns }
+}
+
+/// What conditions leave of one column.
+enum Allowed {
+    Values(Vec<Bound>),
+    /// Not all of them are points.
+    Intervals(Vec<Interval>),
+}
+
+/// With the places of the conditions that restrict the column, and whether each says no more than that.
+fn allowed(
+    column: &RangeColumn,
+    conditions: &[Expr],
+    ctx: &EvalContext,
+) -> Option<(Allowed, Vec<(usize, bool)>)> {
+    let (mut lists, mut sets, mut restricting) = (Vec::new(), Vec::new(), Vec::new());
+    for (position, condition) in conditions.iter().enumerate() {
+        // An ENUM goes by its members.
+        let list = (column.field_type.code != TypeCode::Enum).then(|| listed(condition, column, ctx));
+        if let Some(list) = list.flatten() {
+            lists.push(list);
+            restricting.push((position, column.length < 0));
+        } else if let Some(restriction) = restrict(condition, column, ctx) {
+            sets.push(restriction.set);
+            restricting.push((position, restriction.exact));
+        }
+    }
+    // A list that stands alone may be long, and needs no intervals.
+    if restricting.len() == 1
+        && let Some(list) = lists.pop()
+    {
+        return Some((Allowed::Values(list), restricting));
+    }
+    sets.extend(lists.into_iter().map(|list| list.into_iter().map(Interval::point).collect()));
+    let set = intersect_all(sets)?;
+    let allowed = match set.iter().all(Interval::is_point) {
+        true => Allowed::Values(set.into_iter().filter_map(|interval| interval.low).collect()),
+        false => Allowed::Intervals(set),
+    };
+    Some((allowed, restricting))
 }
 
 /// The ranges of each alternative of an OR, together, and whether they say all that it says; `None` if one of
@@ -141,7 +181,7 @@ fn derive_alternatives(
 }
 
 fn range(prefix: &[Datum], interval: &Interval) -> KeyRange {
-    let side = |bound: &Option<super::interval::Bound>| {
+    let side = |bound: &Option<Bound>| {
         let mut values = prefix.to_vec();
         match bound {
             Some(bound) => {

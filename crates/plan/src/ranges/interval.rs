@@ -27,14 +27,24 @@ pub(crate) type Set = Vec<Interval>;
 
 impl Bound {
     pub(crate) fn new(value: Datum, field_type: &FieldType, inclusive: bool) -> Option<Self> {
-        let mut key = Vec::with_capacity(16);
+        Self::encoded_in(&mut Vec::with_capacity(16), value, field_type, inclusive)
+    }
+
+    /// The same with a buffer that serves many values.
+    pub(crate) fn encoded_in(
+        key: &mut Vec<u8>,
+        value: Datum,
+        field_type: &FieldType,
+        inclusive: bool,
+    ) -> Option<Self> {
+        key.clear();
         if value.is_null() {
             // NULL's flag byte, below all others.
             key.push(0);
         } else {
-            encode_key_datum(&value, field_type, &mut key).ok()?;
+            encode_key_datum(&value, field_type, key).ok()?;
         }
-        Some(Bound { value, key: SmallVec::from_vec(key), inclusive })
+        Some(Bound { value, key: SmallVec::from_slice(key), inclusive })
     }
 }
 

@@ -338,7 +338,8 @@ impl Binder<'_> {
         negated: bool,
     ) -> Result<Expr, PlanError> {
         if !is_row(expr) {
-            let mut args = vec![self.bind_expr(env, expr)?];
+            let mut args = Vec::with_capacity(1 + list.len());
+            args.push(self.bind_expr(env, expr)?);
             for item in list {
                 args.push(self.bind_expr(env, item)?);
             }

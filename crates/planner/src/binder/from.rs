@@ -174,13 +174,14 @@ impl Binder<'_> {
         let mut columns = Vec::new();
         let mut computed = Vec::new();
         let mut scope = Scope::default();
+        let database = table.database.to_lowercase();
         for column in &info.columns {
             let public = column.state == SchemaState::Public && !column.hidden;
             let is_written = self.writing && column.state.is_writable();
             if !public && !is_written {
                 continue;
             }
-            let name = format!("{}.{}.{}", table.database, info.name, column.name).to_lowercase();
+            let name = [&database, info.name.lower(), column.name.lower()].join(".");
             let mut field_type = column.field_type.clone();
             if info.is_virtual() {
                 field_type.collation = three_byte_collation(field_type.collation);

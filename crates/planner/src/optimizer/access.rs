@@ -43,8 +43,6 @@ impl Optimizer<'_> {
             let dual = TableDual { base: base(0.0, schema), count: 0 };
             return Ok(Task::root(PhysicalPlan::TableDual(dual), 0.0));
         }
-        let rows = crate::estimate::source_selectivity(source, &source.conditions, &self.estimator)
-            * source.stats.row_count;
         let point = paths
             .iter()
             .filter(|path| path.points.is_some() && finds_partition(path, source))
@@ -61,6 +59,8 @@ impl Optimizer<'_> {
             )?;
             return if ordered { Ok(task) } else { self.enforce(task, order) };
         }
+        let rows = crate::estimate::source_selectivity(source, &source.conditions, &self.estimator)
+            * source.stats.row_count;
         let mut best: Option<Task> = None;
         // The restricted paths first: their costs are the bound at which the others are given up.
         let (restricted, whole): (Vec<&Path>, Vec<&Path>) = paths.iter().partition(|path| path.is_restricted);

@@ -265,6 +265,9 @@ impl Optimizer<'_> {
         {
             return stats.index_rows(index.id, ranges, types, unique);
         }
+        if !used.contains(&false) {
+            return source_selectivity(source, &source.conditions, &self.estimator) * stats.row_count;
+        }
         let used: Vec<Expr> = source
             .conditions
             .iter()

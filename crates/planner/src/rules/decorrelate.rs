@@ -13,9 +13,7 @@ use tidewater_types::{TypeFlags, deeper};
 use super::outer_to_inner::is_null_with;
 use super::{RuleContext, apply_below};
 use crate::PlanError;
-use crate::expr_tools::{
-    call, correlated_ids, covered_by, has_columns, in_collation, rewrite, substitute, truth,
-};
+use crate::expr_tools::{call, correlated_ids, covered_by, has_columns, in_collation, substitute, truth};
 use crate::hints::SubqueryHint;
 use crate::logical::{Aggregation, Join, Logical, make_nullable};
 
@@ -206,7 +204,7 @@ fn gives_one_row(plan: &Logical) -> bool {
 
 /// Outer columns as plain columns: the expression now stands where they can be seen.
 fn uncorrelated(mut expr: Expr, outer: &[ColumnRef]) -> Expr {
-    rewrite(&mut expr, &mut |expr| {
+    expr.rewrite(&mut |expr| {
         if let Expr::Correlated { unique_id, .. } = expr
             && let Some(column) = outer.iter().find(|column| column.unique_id == *unique_id)
         {

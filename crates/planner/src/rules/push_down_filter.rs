@@ -16,8 +16,8 @@ use super::simplify::simplify_expr;
 use super::{RuleContext, empty};
 use crate::PlanError;
 use crate::expr_tools::{
-    ExprSet, as_call, conjunction, covered_by, disjunction, equal_columns, is_constant, same, split_and,
-    substitute, truth,
+    ExprSet, as_call, conjunction, covered_by, disjunction, distinct, equal_columns, is_constant, same,
+    split_and, substitute, truth,
 };
 use crate::logical::{Join, Logical};
 
@@ -143,7 +143,7 @@ fn push_here(plan: Logical, conditions: Vec<Expr>, ctx: &EvalContext) -> Result<
             for condition in std::mem::take(&mut source.conditions).into_iter().chain(conditions) {
                 split_and(condition, &mut all);
             }
-            source.conditions = all.into_iter().collect::<ExprSet>().into_vec();
+            source.conditions = distinct(all);
             Logical::DataSource(source)
         }
         Logical::Dual { rows: 0, schema } => Logical::Dual { rows: 0, schema },
@@ -177,7 +177,8 @@ fn clean(conditions: Vec<Expr>, ctx: &EvalContext) -> Vec<Expr> {
         simplify_expr(&mut condition, ctx);
         split_and(condition, &mut all);
     }
-    all.into_iter().filter(|condition| truth(condition) != Some(true)).collect::<ExprSet>().into_vec()
+    all.retain(|condition| truth(condition) != Some(true));
+    distinct(all)
 }
 
 fn push_join(mut join: Join, mut conditions: Vec<Expr>, ctx: &EvalContext) -> Result<Logical, PlanError> {

@@ -6,7 +6,7 @@ use tidewater_types::{Datum, deeper};
 
 use super::RuleContext;
 use crate::PlanError;
-use crate::expr_tools::{as_call, call, conjunction, disjunction, rewrite, split_and, truth};
+use crate::expr_tools::{as_call, call, conjunction, disjunction, split_and, truth};
 use crate::logical::Logical;
 
 pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
@@ -99,7 +99,7 @@ fn decided_value(expr: &Expr) -> Option<Expr> {
 pub(crate) fn simplify_expr(expr: &mut Expr, ctx: &EvalContext) {
     let old = std::mem::replace(expr, Expr::int(0));
     *expr = old.fold(ctx);
-    rewrite(expr, &mut |expr| {
+    expr.rewrite(&mut |expr| {
         if let Some(simpler) = without_not(expr, ctx).or_else(|| decided_value(expr)) {
             *expr = simpler;
         }

@@ -190,8 +190,23 @@ fn decode_handle_ref(mut bytes: &[u8]) -> Result<HandleRef<'_>, DecodeError> {
     match bytes.len() {
         8 => Ok(HandleRef::Int(number::read_i64(&mut bytes)?)),
         0..8 => Err(DecodeError::UnexpectedEnd("handle")),
-        _ => Ok(HandleRef::Common(bytes)),
+        _ => Ok(HandleRef::Common(without_padding(bytes))),
     }
+}
+
+/// Index entries have the handle as its values give it. Only decimals are short enough to be padded.
+fn without_padding(handle: &[u8]) -> &[u8] {
+    if handle.len() != COMMON_HANDLE_LEN_MIN {
+        return handle;
+    }
+    let mut rest = handle;
+    while rest.first() == Some(&datum::DECIMAL_FLAG) {
+        if datum::skip_key_datum(&mut rest).is_err() {
+            return handle;
+        }
+    }
+    let length = handle.len() - rest.len();
+    if length > 0 && rest.iter().all(|byte| *byte == 0) { &handle[..length] } else { handle }
 }
 
 /// The handle at the end of an index key, after the values were read.
@@ -265,6 +280,9 @@ mod tests {
         let key = row_key(PhysicalTableId(1), &Handle::Common([1, 2].into()));
         let (_, handle) = decode_row_key(key.as_bytes()).unwrap();
         assert_eq!(handle, Handle::Common([1, 2, 0, 0, 0, 0, 0, 0, 0].into()));
+        // 1.00 in DECIMAL(4, 2) ends in a zero of its own.
+        let decimal = Handle::Common([datum::DECIMAL_FLAG, 4, 2, 0x81, 0].into());
+        assert_eq!(decode_row_key(row_key(PhysicalTableId(1), &decimal).as_bytes()).unwrap().1, decimal);
     }
 
     #[test]

@@ -194,9 +194,14 @@ fn hashed(value: &Datum, field_type: &FieldType, zone: &TimeZone) -> Vec<u8> {
         }
         Datum::Int(value) => value.to_string().into_bytes(),
         Datum::UInt(value) => value.to_string().into_bytes(),
-        Datum::Float(value) => value.to_string().into_bytes(),
-        Datum::Double(value) => value.to_string().into_bytes(),
-        Datum::Decimal(value) => value.to_string().into_bytes(),
+        // Equal values need equal texts: both zeros, and a constant with fewer digits than its column.
+        Datum::Float(value) => (value + 0.0).to_string().into_bytes(),
+        Datum::Double(value) => (value + 0.0).to_string().into_bytes(),
+        Datum::Decimal(value) => {
+            let scaled =
+                value.rescale(tidewater_types::MAX_PRECISION, field_type.decimals.clamp(0, 30) as u8);
+            scaled.unwrap_or(*value).to_string().into_bytes()
+        }
         Datum::Time(time) if field_type.code == TypeCode::Date => time.format_date().into_bytes(),
         Datum::Time(time) if field_type.code == TypeCode::Timestamp => {
             // The same row must go to the same partition in every session.

@@ -25,7 +25,8 @@ impl Ident {
 
     /// Compares without regard to case.
     pub fn eq_ignore_case(&self, other: &str) -> bool {
-        self.0.eq_ignore_ascii_case(other) || self.0.to_lowercase() == other.to_lowercase()
+        let is_ascii = self.0.is_ascii() && other.is_ascii();
+        self.0.eq_ignore_ascii_case(other) || (!is_ascii && self.0.to_lowercase() == other.to_lowercase())
     }
 }
 

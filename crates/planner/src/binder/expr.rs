@@ -341,7 +341,10 @@ impl Binder<'_> {
             let mut args = Vec::with_capacity(1 + list.len());
             args.push(self.bind_expr(env, expr)?);
             for item in list {
-                args.push(self.bind_expr(env, item)?);
+                args.push(match item {
+                    ast::Expr::Literal(literal) => self.bind_literal(literal)?,
+                    other => self.bind_expr(env, other)?,
+                });
             }
             let is_in = self.compare(if args.len() == 2 { "eq" } else { "in" }, args)?;
             return self.negate_if(is_in, negated);

@@ -151,7 +151,7 @@ impl Optimizer<'_> {
         self.select(Task::root(plan, cost), path.filters(source), count)
     }
 
-    /// A scan of the path, filtered by what its ranges do not say; `None` if the scan alone costs more than `bound`.
+    /// A scan of the path, filtered by what its ranges do not say; `None` if that costs more than `bound`.
     fn read_path(
         &mut self,
         source: &DataSource,
@@ -223,6 +223,10 @@ impl Optimizer<'_> {
         let filters = self.late_filters(source, path, &reader);
         if let Some(wanted) = wanted {
             reader.rows = reader.rows.min(wanted.max(1.0) * (path.rows / rows.max(1.0)).max(1.0));
+        }
+        // Before filters are copied, which may be long lists.
+        if !filters.is_empty() && cost + cost::filter(reader.rows, filters.len()) > bound {
+            return Ok(None);
         }
         let task = Task { node: Node::Reader(Box::new(reader)), cost };
         let rows = wanted.map_or(rows, |wanted| rows.min(wanted));

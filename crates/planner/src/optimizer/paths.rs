@@ -324,5 +324,8 @@ fn fixed_columns(ranges: &[KeyRange]) -> usize {
         let same = range.low.iter().zip(&first.low).take_while(|(a, b)| a == b).count();
         own.min(same)
     };
-    ranges.iter().map(shared).min().unwrap_or(0)
+    ranges
+        .iter()
+        .try_fold(usize::MAX, |least, range| Some(least.min(shared(range))).filter(|least| *least > 0))
+        .unwrap_or(0)
 }

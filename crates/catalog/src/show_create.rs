@@ -68,12 +68,13 @@ pub fn show_create_view(view: &TableInfo, options: ShowCreateOptions) -> String 
     let security = if info.security == 1 { "INVOKER" } else { "DEFINER" };
     let names: Vec<_> = info.columns.iter().map(|name| quote_identifier(name.as_str(), quote)).collect();
     format!(
-        "CREATE ALGORITHM={algorithm} DEFINER={}@{} SQL SECURITY {security} VIEW {} ({}) AS {}",
+        "CREATE ALGORITHM={algorithm} DEFINER={}@{} SQL SECURITY {security} VIEW {} ({}) AS {}{}",
         quote_identifier(&info.definer.user, quote),
         quote_identifier(&info.definer.host, quote),
         quote_identifier(view.name.as_str(), quote),
         names.join(", "),
         info.select,
+        info.check_kind().map(|kind| format!(" WITH {kind} CHECK OPTION")).unwrap_or_default(),
     )
 }
 
@@ -268,6 +269,9 @@ impl Printer<'_> {
             if field_type.code == TypeCode::Bit {
                 let bits = bytes.iter().fold(0u64, |bits, byte| bits << 8 | u64::from(*byte));
                 let _ = write!(text, " DEFAULT b'{bits:b}'");
+            } else if std::str::from_utf8(bytes).is_err() {
+                text.push_str(" DEFAULT 0x");
+                text.extend(bytes.iter().map(|byte| format!("{byte:02X}")));
             } else {
                 let _ = write!(text, " DEFAULT '{}'", escape(bytes));
             }

@@ -239,12 +239,24 @@ pub struct ViewInfo {
     /// Its SELECT as SQL text with all names qualified.
     #[serde(rename = "view_select")]
     pub select: String,
-    /// LOCAL 0, CASCADED 1.
+    /// WITH CHECK OPTION: none 0, CASCADED 1, LOCAL 2.
     #[serde(rename = "view_checkoption", default)]
     pub check_option: u8,
     /// The output names.
     #[serde(rename = "view_cols", deserialize_with = "null_as_empty", default)]
     pub columns: Vec<CiName>,
+}
+
+impl ViewInfo {
+    /// `CASCADED` or `LOCAL`, if it has WITH CHECK OPTION.
+    pub fn check_kind(&self) -> Option<&'static str> {
+        ["CASCADED", "LOCAL"].get(usize::from(self.check_option).checked_sub(1)?).copied()
+    }
+
+    /// Whether rows that are written through it have to keep the conditions of all views below it.
+    pub fn check_cascades(&self) -> bool {
+        self.check_option == 1
+    }
 }
 
 /// An account as views record it.

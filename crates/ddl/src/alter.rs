@@ -16,8 +16,8 @@ mod undo;
 use std::sync::Arc;
 
 use tidewater_catalog::{
-    Caching, CheckInfo, CiName, ColumnInfo, DbInfo, ForeignKeyInfo, JobKind, SubJob, TableInfo, TableRename,
-    TableSetting, named_policy,
+    Caching, CheckInfo, CiName, ColumnInfo, DbInfo, ForeignKeyInfo, InfoSchema, JobKind, SubJob, TableInfo,
+    TableRename, TableSetting, named_policy,
 };
 use tidewater_codec::DbId;
 use tidewater_parser::ast::{self, AlterAction, IndexDef, IndexKind, TableConstraint, TableOption};
@@ -61,7 +61,14 @@ pub enum AlterStep {
     VerifyCheck {
         /// The constraint.
         check: CheckInfo,
-        /// What takes it back if they do not.
+        /// What takes the statement back if they do not.
+        undo: JobKind,
+    },
+    /// To look whether stored rows have their parents, unless `foreign_key_checks` is off.
+    VerifyForeignKey {
+        /// The new key.
+        key: ForeignKeyInfo,
+        /// What takes the statement back if they have not.
         undo: JobKind,
     },
     /// Nothing to do, but a note: `IF EXISTS` or `IF NOT EXISTS` was written.
@@ -98,7 +105,10 @@ pub fn plan_alter(
     if !planner.rebuilds {
         check_auto_random(&planner.table)?;
     }
-    if planner.table.searches_handle() {
+    planner.steps = group::removals_last(std::mem::take(&mut planner.steps));
+    // A temporary table has no rows that a job would see.
+    let needs_copy = !table.id.is_temporary() && group::may_fail_too_late(table, &planner.steps);
+    if planner.table.searches_handle() || needs_copy {
         planner.rebuild();
     }
     if planner.rebuilds {
@@ -109,7 +119,25 @@ pub fn plan_alter(
         let (algorithm, other) = ("ALGORITHM=INSTANT", "ALGORITHM=COPY/INPLACE");
         return Err(refuse(ErrorCode::AlterOperationNotSupported, &[&algorithm, &other]));
     }
-    Ok(group::into_jobs(planner.steps))
+    Ok(group::into_jobs(table, planner.steps))
+}
+
+/// Refuses at once a new name of the table that its job, the last of the statement, would refuse.
+pub fn check_new_name(schema: &InfoSchema, table: &TableInfo, steps: &[AlterStep]) -> Result<(), DdlError> {
+    for kind in crate::foreign_keys::kinds(steps) {
+        let JobKind::RenameTables { renames } = kind else { continue };
+        for rename in renames {
+            let home = schema.database_by_id(rename.new_schema_id);
+            let other = home.and_then(|home| schema.table(home.name.lower(), rename.new_name.lower()));
+            if other.is_some_and(|other| other.id != table.id) {
+                return Err(refuse(ErrorCode::TableExistsError, &[&rename.new_name]));
+            }
+            if rename.old_schema_id != rename.new_schema_id && !table.triggers.is_empty() {
+                return Err(refuse(ErrorCode::TrgInWrongSchema, &[]));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Whether a step has to look at every row, which `ALGORITHM=INSTANT` forbids.
@@ -147,6 +175,15 @@ enum Planned {
     Other(AlterStep),
 }
 
+impl Planned {
+    fn change(&self) -> Option<&JobKind> {
+        match self {
+            Self::Change(change) => Some(&change.kind),
+            Self::Other(_) => None,
+        }
+    }
+}
+
 impl<'a> Planner<'a> {
     /// With all actions of a statement planned.
     fn after(
@@ -168,6 +205,9 @@ impl<'a> Planner<'a> {
         // UPDATE INDEXES says which indexes the PARTITION BY before it finds.
         let (scopes, others): (Vec<_>, Vec<_>) =
             actions.iter().partition(|action| matches!(action, AlterAction::UpdateIndexes(_)));
+        // CONVERT TO holds for all columns, also for those that the statement defines behind it.
+        let (converts, others): (Vec<_>, Vec<_>) =
+            others.into_iter().partition(|action| matches!(action, AlterAction::ConvertCharset { .. }));
         let mut waiting = Vec::new();
         for action in scopes.into_iter().chain(others) {
             match planner.comes_too_early(action) {
@@ -175,7 +215,7 @@ impl<'a> Planner<'a> {
                 false => planner.action(action)?,
             }
         }
-        waiting.into_iter().try_for_each(|action| planner.action(action))?;
+        waiting.into_iter().chain(converts.last().copied()).try_for_each(|action| planner.action(action))?;
         if planner.table.public_columns().next().is_none() {
             return Err(refuse(ErrorCode::CantRemoveAllFields, &[]));
         }
@@ -355,6 +395,8 @@ impl<'a> Planner<'a> {
                     self.add_index_definition(&index)?;
                 }
                 self.job(JobKind::AddForeignKey { foreign_key: info.clone() });
+                let undo = JobKind::DropForeignKey { name: info.name.clone() };
+                self.steps.push(Planned::Other(AlterStep::VerifyForeignKey { key: info.clone(), undo }));
                 self.table.foreign_keys.push(info);
                 Ok(())
             }
@@ -382,8 +424,8 @@ impl<'a> Planner<'a> {
     }
 
     /// CONVERT TO CHARACTER SET. Columns in indexes are changed one by one, and their indexes with them: these are
-    /// sorted by the collation. So are columns whose values may not be those of the new set. For the others it is only a
-    /// word.
+    /// sorted by the collation. So are columns whose values may not be those of the new set, or on which other values
+    /// rely. For the others it is only a word.
     fn convert_charset(&mut self, collation: Collation) -> Result<(), DdlError> {
         let is_indexed = |column: &ColumnInfo| {
             self.table.indices.iter().any(|index| index.columns.iter().any(|part| part.name == column.name))
@@ -393,6 +435,7 @@ impl<'a> Planner<'a> {
                 && column.field_type.collation.current() != collation
                 && (is_indexed(column)
                     || self.assigns_rows(&column.name)
+                    || self.is_relied_on(&column.name)
                     || !keeps_values(column.field_type.charset(), collation.charset()))
         };
         let rewritten: Vec<ColumnInfo> = self.table.public_columns().filter(converted).cloned().collect();
@@ -405,6 +448,11 @@ impl<'a> Planner<'a> {
             collation: collation.name().to_owned(),
             convert_columns: true,
         });
+        for own in self.table.columns.iter_mut().map(|column| &mut column.field_type) {
+            if own.has_charset() && !own.is_binary_string() && own.collation.current() != collation {
+                *own = own.clone().with_collation(collation);
+            }
+        }
         Ok(())
     }
 

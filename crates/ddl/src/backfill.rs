@@ -6,6 +6,7 @@
 //! which runs again. The rows need no locks of their own, which would leave a record on each.
 
 mod backdated;
+mod copier;
 mod rebuild;
 
 use std::collections::BTreeSet;

@@ -57,6 +57,10 @@ pub fn check_alter(
                 if let Some(old) = changed.columns.iter_mut().find(|old| old.name == *old_name) {
                     old.field_type = column.field_type.clone();
                 }
+                // Old keys know it by its old name, new ones by its new name.
+                if column.name != *old_name {
+                    changed.columns.insert(0, (**column).clone());
+                }
             }
             _ => {}
         }
@@ -116,17 +120,38 @@ pub fn added_by(steps: &[AlterStep]) -> Vec<ForeignKeyInfo> {
     added.collect()
 }
 
-/// Whether the steps add or change columns, so that the rows before them say nothing about new foreign keys.
-pub fn changes_columns(steps: &[AlterStep]) -> bool {
-    kinds(steps).any(|kind| matches!(kind, JobKind::AddColumn { .. } | JobKind::ModifyColumn { .. }))
+/// A new key as it can be verified before the steps, with the old names of its columns. `None` if the rows say nothing
+/// about it yet: a column is new, or will be compared by another collation.
+pub fn before(steps: &[AlterStep], table: &TableInfo, key: &ForeignKeyInfo) -> Option<ForeignKeyInfo> {
+    let old_name = |name: &CiName| {
+        let changed = kinds(steps).filter_map(|kind| match kind {
+            JobKind::AddColumn { column, .. } | JobKind::ModifyColumn { column, .. } => Some(column),
+            _ => None,
+        });
+        let Some(new) = changed.filter(|column| column.name == *name).last() else {
+            return Some(name.clone());
+        };
+        let old = table.column_by_id(new.id).filter(|old| old.generated_expr == new.generated_expr)?;
+        let compares_alike =
+            !new.field_type.is_string() || old.field_type.collation == new.field_type.collation;
+        compares_alike.then(|| old.name.clone())
+    };
+    let mut key =
+        ForeignKeyInfo { columns: key.columns.iter().map(old_name).collect::<Option<_>>()?, ..key.clone() };
+    if key.ref_table == table.name {
+        key.ref_columns = key.ref_columns.iter().map(old_name).collect::<Option<_>>()?;
+    }
+    Some(key)
 }
 
-fn kinds(steps: &[AlterStep]) -> impl Iterator<Item = &JobKind> {
+pub(crate) fn kinds(steps: &[AlterStep]) -> impl Iterator<Item = &JobKind> {
     steps.iter().flat_map(|step| match step {
         AlterStep::Job(JobKind::MultiSchemaChange { changes }) => changes.iter().map(kind_of).collect(),
         AlterStep::Job(JobKind::RebuildTable { changes, .. }) => changes.iter().collect(),
         AlterStep::Job(kind) => vec![kind],
-        AlterStep::VerifyCheck { .. } | AlterStep::Note { .. } => Vec::new(),
+        AlterStep::VerifyCheck { .. } | AlterStep::VerifyForeignKey { .. } | AlterStep::Note { .. } => {
+            Vec::new()
+        }
     })
 }
 

@@ -41,7 +41,7 @@ mod table_leases;
 mod table_locks;
 mod worker;
 
-pub use alter::{AlterContext, AlterStep, AlteredCopy, plan_alter, plan_copy};
+pub use alter::{AlterContext, AlterStep, AlteredCopy, check_new_name, plan_alter, plan_copy};
 pub use error::{DdlError, is_outdated};
 pub use members::{Membership, NODE_NUMBERS, NodeInfo};
 pub use meta::{DeleteRange, Meta, Notices, SchemaDiff};

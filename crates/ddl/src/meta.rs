@@ -316,6 +316,12 @@ impl<'t> Meta<'t> {
         self.scan_json(meta_key::hash_prefix(QUEUE), |_| true).await
     }
 
+    /// The same from an id on.
+    pub(crate) async fn jobs_from(&mut self, first: i64) -> Result<Vec<Job>, DdlError> {
+        let range = job_key(QUEUE, first)..meta_key::hash_prefix(QUEUE).prefix_next();
+        self.txn.scan(range).collect(usize::MAX).await?.iter().map(|(_, value)| parse(value)).collect()
+    }
+
     /// The last jobs of the history, the newest first.
     pub async fn history(&mut self, count: usize) -> Result<Vec<Job>, DdlError> {
         let prefix = meta_key::hash_prefix(HISTORY);

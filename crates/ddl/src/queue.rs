@@ -1,5 +1,6 @@
 //! The way of a schema change into the queue, and of its end back to the session that wants it.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -21,7 +22,40 @@ const TRIES_AT_ONCE: u32 = 4;
 /// change the schema at the same time would otherwise wait for each other, again and again.
 const IDS_AT_ONCE: i64 = 32;
 
+/// The ids of the jobs that a node has queued or found, and not finished. The queue is read from the first of them on:
+/// in front of it lie the deleted entries of all jobs since the last garbage collection.
+#[derive(Default)]
+pub(crate) struct Unfinished {
+    ids: BTreeSet<i64>,
+    /// Whether no other job can be in the queue.
+    is_complete: bool,
+}
+
 impl Ddl {
+    /// The waiting and running jobs in order. For the worker, whose first call comes before it has begun any.
+    pub(crate) async fn queued_jobs(&self) -> Result<Vec<Job>, DdlError> {
+        let (is_complete, first) = {
+            let unfinished = self.unfinished.lock();
+            (unfinished.is_complete, unfinished.ids.first().copied())
+        };
+        if is_complete {
+            let Some(first) = first else { return Ok(Vec::new()) };
+            return self.with_meta(move |meta| Box::pin(meta.jobs_from(first))).await;
+        }
+        let jobs = self.with_meta(|meta| Box::pin(meta.jobs())).await?;
+        if self.members.is_none() {
+            let mut unfinished = self.unfinished.lock();
+            unfinished.ids.extend(jobs.iter().map(|job| job.id));
+            unfinished.is_complete = true;
+        }
+        Ok(jobs)
+    }
+
+    /// Notes that a job is not in the queue, and will never be.
+    pub(crate) fn forget_job(&self, id: i64) {
+        self.unfinished.lock().ids.remove(&id);
+    }
+
     /// Ends a job, of whichever node, before its next batch of rows, and has it taken back. A job that has no rows left
     /// to go through finishes; the client that waits for it learns which it was.
     pub async fn cancel(&self, id: i64) -> Result<(), DdlError> {
@@ -128,6 +162,9 @@ impl Ddl {
     fn enqueue<'a>(&'a self, job: &'a Job, planned: Option<u64>) -> BoxFuture<'a, Result<(), DdlError>> {
         Box::pin(async move {
             let id = job.id;
+            if self.members.is_none() {
+                self.unfinished.lock().ids.insert(id);
+            }
             let queued = self.with_meta(|meta| {
                 let mut job = job.clone();
                 Box::pin(async move {
@@ -143,7 +180,7 @@ impl Ddl {
                     Some(_) => Ok(()),
                     None => Err(error.into()),
                 },
-                queued => queued,
+                queued => queued.inspect_err(|_| self.forget_job(id)),
             }
         })
     }

@@ -124,7 +124,7 @@ impl Ddl {
     /// The jobs that nothing holds up.
     async fn free_jobs(&self, under_way: impl Iterator<Item = &(i64, Reach)>) -> Result<Vec<Job>, DdlError> {
         let mut before: BTreeMap<i64, Reach> = under_way.cloned().collect();
-        let mut jobs = self.with_meta(|meta| Box::pin(meta.jobs())).await?;
+        let mut jobs = self.queued_jobs().await?;
         // What another owner has begun comes first: ids are not in the order in which jobs were queued.
         jobs.sort_by_key(|job| (job.state == JobState::Queueing, job.id));
         let mut free = Vec::new();
@@ -154,6 +154,7 @@ impl Ddl {
                 Err(error) => self.note_failure(&mut job, error).await,
             }
         }
+        self.forget_job(job.id);
         self.cancellations.lock().remove(&job.id);
         if let Some(sender) = self.waiting.lock().remove(&job.id) {
             // Nobody may be waiting any more.

@@ -216,6 +216,9 @@ pub(crate) fn may_give_up(job: &Job) -> bool {
 
 /// Names of CHECK constraints are the database's: no other table of it may have one.
 fn check_names_free(schema: &InfoSchema, job: &Job, checks: &[CheckInfo]) -> Result<(), DdlError> {
+    if checks.is_empty() {
+        return Ok(());
+    }
     let database = job.schema_name.to_lowercase();
     let others = schema.tables(&database).filter(|table| table.id != job.table_id);
     let mut taken = others.flat_map(|table| &table.checks).map(|check| &check.name);

@@ -25,6 +25,7 @@ use tokio::task::JoinHandle;
 use crate::error::DdlError;
 use crate::members::{Members, Membership, NodeInfo};
 use crate::meta::{DeleteRange, Meta};
+use crate::queue::Unfinished;
 use crate::schema::SchemaCache;
 
 /// The schema of a node and the way to change it.
@@ -40,6 +41,8 @@ pub struct Ddl {
     pub(crate) wake: Notify,
     /// Sessions that wait for the end of a job, by the job's id.
     pub(crate) waiting: Mutex<HashMap<i64, oneshot::Sender<Job>>>,
+    /// On a node that is alone: the jobs that may be in the queue. Unknown until the queue was read whole.
+    pub(crate) unfinished: Mutex<Unfinished>,
     /// Flags of jobs; one that is up ends its job's long work, with all it did taken back.
     pub(crate) cancellations: Mutex<HashMap<i64, Arc<AtomicBool>>>,
     /// Ids that were taken from the store and not given out.
@@ -73,6 +76,7 @@ impl Ddl {
                 gate: Arc::default(),
                 wake: Notify::new(),
                 waiting: Mutex::default(),
+                unfinished: Mutex::default(),
                 cancellations: Mutex::default(),
                 ids: tokio::sync::Mutex::new(0..0),
                 stepping: tokio::sync::Mutex::default(),

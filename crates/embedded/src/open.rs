@@ -144,7 +144,7 @@ pub struct Database {
     sql: Arc<tidewater_session::Database>,
     client: TxnClient,
     // The SQL layer reaches these through services; they live as long as the database.
-    _node: Arc<Node>,
+    node: Arc<Node>,
     pd: Arc<PlacementDriver>,
 }
 
@@ -186,7 +186,7 @@ impl Database {
             sleeper: Some(Arc::new(ThreadSleeper)),
         };
         let sql = tidewater_session::Database::open_or_make(database_options, new).await?;
-        Ok(Self { sql, client, _node: node, pd })
+        Ok(Self { sql, client, node, pd })
     }
 
     /// A connection that may do everything: statements with parameters, results as Rust types.
@@ -216,9 +216,11 @@ impl Database {
         &self.pd
     }
 
-    /// Ends all sessions and background work.
+    /// Ends all sessions and background work. The next start then has no log to replay.
     pub async fn close(self) {
         self.sql.close().await;
+        // All commits are durable without it.
+        let _ = self.node.engine().flush();
     }
 }
 

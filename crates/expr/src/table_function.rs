@@ -34,6 +34,8 @@ pub struct StoredFunction {
     pub field_type: FieldType,
     /// If the name is that of a sequence: what is asked of it.
     pub of_sequence: Option<SequenceCall>,
+    /// The id of the innermost view with SQL SECURITY DEFINER through which it is called.
+    pub through: Option<i64>,
 }
 
 impl TableFunction {

@@ -36,7 +36,7 @@ impl Session {
         }
     }
 
-    fn privileges_of_view(&self, view: TableId) -> Option<Privileges> {
+    pub(crate) fn privileges_of_view(&self, view: TableId) -> Option<Privileges> {
         let account = self.definer_account(&self.schema().table_by_id(view)?.view.as_ref()?.definer).ok()?;
         let roles = self.db.accounts().default_roles_of(&account);
         Some(Privileges::new(self.db.accounts(), Some(account), &roles))

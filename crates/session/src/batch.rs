@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use tidewater_types::Charset;
+use tidewater_parser::{sent_position, transcode};
+use tidewater_types::{Charset, SqlMode};
 
 /// A text of one or more statements and the position in it. Each statement is parsed when its turn comes, under the
 /// SQL mode of that moment.
@@ -13,8 +14,17 @@ pub struct Batch {
     /// The client did not ask for multi-statements: [`Session::next_result`](crate::Session::next_result) refuses a
     /// second statement (1064) before it runs the first.
     pub(crate) single: bool,
-    /// What the text was decoded from.
+    /// In which the client has written.
     charset: Charset,
+    /// What the text was made of, unless it is what the client sent.
+    origin: Option<Origin>,
+}
+
+#[derive(Debug, Clone)]
+struct Origin {
+    sent: Arc<[u8]>,
+    charset: Charset,
+    sql_mode: SqlMode,
 }
 
 impl Batch {
@@ -22,7 +32,13 @@ impl Batch {
     ///
     /// Text is UTF-8, but between quotes anything may stand: drivers write binary values there as they are.
     pub fn new(text: impl AsRef<[u8]>) -> Self {
-        Self { text: Arc::from(text.as_ref()), position: 0, single: false, charset: Charset::Utf8mb4 }
+        Self {
+            text: Arc::from(text.as_ref()),
+            position: 0,
+            single: false,
+            charset: Charset::Utf8mb4,
+            origin: None,
+        }
     }
 
     /// A batch that may hold one statement only.
@@ -38,12 +54,22 @@ impl Batch {
     /// Takes the statements that are left for text in this charset, `character_set_client` of the moment. Costs nothing
     /// while that is UTF-8.
     pub fn read_as(&mut self, charset: Charset) {
-        if self.charset == charset || (self.charset.is_utf8() && charset.is_utf8()) {
-            return;
-        }
-        let sent = self.charset.encode(&self.text[self.position..]);
-        let text = Arc::from(charset.decode_lossy(&sent).as_ref());
-        *self = Self { text, position: 0, single: self.single, charset };
+        self.charset = charset;
+    }
+
+    /// Makes UTF-8 of the statements that are left. The SQL mode tells where their strings end.
+    pub(crate) fn transcode(&mut self, sql_mode: SqlMode) {
+        let sent: Arc<[u8]> = match &self.origin {
+            None if self.charset.is_utf8() => return,
+            None => self.text[self.position..].into(),
+            Some(origin) if origin.charset == self.charset && origin.sql_mode == sql_mode => return,
+            Some(Origin { sent, charset, sql_mode }) => {
+                sent[sent_position(sent, *charset, *sql_mode, self.position)..].into()
+            }
+        };
+        self.text = transcode(&sent, self.charset, sql_mode).into();
+        self.position = 0;
+        self.origin = (!self.charset.is_utf8()).then_some(Origin { sent, charset: self.charset, sql_mode });
     }
 
     /// Whether another statement follows: the server then sets `MORE_RESULTS_EXISTS`.
@@ -87,9 +113,11 @@ mod tests {
         let mut batch = Batch::new(b"SET NAMES latin1; SELECT '\xe9'");
         batch.position = 17;
         batch.read_as(Charset::Latin1);
+        batch.transcode(SqlMode::default());
         assert_eq!(&batch.text[batch.position..], " SELECT 'é'".as_bytes());
         batch.read_as(Charset::Gbk);
-        assert_eq!(&batch.text[batch.position..], " SELECT '?'".as_bytes());
+        batch.transcode(SqlMode::default());
+        assert_eq!(&batch.text[batch.position..], b" SELECT  _binary x'e9' ");
     }
 
     #[test]

@@ -69,13 +69,15 @@ impl Session {
         if batch.position >= batch.text.len() {
             return None;
         }
+        let options = self.parser_options();
+        batch.transcode(options.sql_mode);
         let text = Arc::clone(&batch.text);
         let rest = &text[batch.position..];
         if rest.len() > LONG_TEXT_BYTES {
             begin_long_computation();
         }
         let mut statements = StatementIter::from_bytes(rest);
-        let parsed = match statements.next_statement(&self.parser_options()) {
+        let parsed = match statements.next_statement(&options) {
             None => {
                 batch.end();
                 return None;
@@ -246,7 +248,12 @@ impl Session {
             Statement::AlterDatabase(alter) => on_heap(|| self.alter_database(alter, sql)).await?,
             Statement::DropDatabase(drop) => on_heap(|| self.drop_database(drop, sql)).await?,
             Statement::CreateTable(create) => on_heap(|| self.create_table(create, sql)).await?,
-            Statement::AlterTable(alter) => on_heap(|| self.alter_table(alter, sql)).await?,
+            Statement::AlterTable(alter) => match crate::statements::maintenance_of(alter) {
+                Some((maintain, names)) => {
+                    return on_heap(|| self.maintain_partitions(maintain, names)).await;
+                }
+                None => on_heap(|| self.alter_table(alter, sql)).await?,
+            },
             Statement::DropTable(drop) => on_heap(|| self.drop_table(drop, sql)).await?,
             Statement::TruncateTable(name) => on_heap(|| self.truncate_table(name, sql)).await?,
             Statement::RenameTable(rename) => on_heap(|| self.rename_table(rename, sql)).await?,

@@ -131,8 +131,14 @@ impl Session {
         let collation = Collation::from_name(self.vars.by_name("collation_database")).unwrap_or_default();
         let charset = load.charset.as_deref().unwrap_or_else(|| self.vars.by_name("character_set_database"));
         let charset = charset_of_file(charset)?;
+        let is_binary = |target: &LoadTarget| match target {
+            LoadTarget::Column(column) => table
+                .public_column(&column.name)
+                .is_some_and(|column| statement::takes_bytes(&column.field_type)),
+            LoadTarget::Variable(_) => false,
+        };
         let mut loader = Loader {
-            decoder: Decoder::new(charset),
+            decoder: Decoder::new(charset, format.escape(), targets.iter().map(is_binary).collect()),
             format,
             rest: Vec::new(),
             look_from: first_look::LOOK_BYTES,
@@ -231,6 +237,7 @@ impl Session {
         {
             position += used;
             loader.generated.remove_from(&mut fields);
+            loader.decoder.finish_fields(&mut fields);
             loader.rows.push(fields);
             loader.row_bytes += used;
             if loader.is_batch_full() {

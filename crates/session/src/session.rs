@@ -88,6 +88,8 @@ pub struct Session {
     pub(crate) plan_cache: PlanCache,
     /// What LOCK TABLES holds.
     pub(crate) locked_tables: Option<crate::table_locks::Locked>,
+    /// Of FLUSH TABLES WITH READ LOCK.
+    pub(crate) read_lock: Option<crate::table_locks::Locked>,
     /// The tables of HANDLER .. OPEN, by their names in lower case.
     pub(crate) handlers: std::collections::BTreeMap<String, crate::statements::OpenHandler>,
     /// LASTVAL of each sequence.
@@ -153,6 +155,7 @@ impl Session {
             prepared: PreparedStatements::default(),
             plan_cache: PlanCache::default(),
             locked_tables: None,
+            read_lock: None,
             handlers: Default::default(),
             sequence_values: BTreeMap::new(),
             programs: Programs::default(),
@@ -330,7 +333,7 @@ impl Session {
         self.named_snapshot = None;
         self.temporary = TemporaryTables::new();
         self.bindings.clear();
-        self.locked_tables = None;
+        (self.locked_tables, self.read_lock) = (None, None);
         self.handlers.clear();
         self.sequence_values.clear();
         self.warnings = WarningList::default();
@@ -376,6 +379,11 @@ impl Session {
     /// `character_set_client`: in which statements and parameters come; cheap.
     pub fn client_charset(&self) -> Charset {
         self.vars.hot.client_charset
+    }
+
+    /// The text of a statement that came in `character_set_client`, for [`Self::prepare`].
+    pub fn statement_text<'a>(&self, sent: &'a [u8]) -> std::borrow::Cow<'a, [u8]> {
+        tidewater_parser::transcode(sent, self.client_charset(), self.parser_options().sql_mode)
     }
 
     /// `character_set_results`: in which results go out, `binary` for their own; cheap.

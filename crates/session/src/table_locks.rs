@@ -20,6 +20,15 @@ use tokio::sync::Notify;
 pub(crate) type TableName = (Arc<str>, Arc<str>);
 pub(crate) type Tables = BTreeMap<TableName, Mode>;
 
+/// Stands for every table, also for those yet to be made. No table has this name, and it sorts first.
+pub(crate) fn all_tables() -> TableName {
+    Default::default()
+}
+
+fn is_all(name: &TableName) -> bool {
+    name.0.is_empty()
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Mode {
     Read,
@@ -86,8 +95,11 @@ pub(crate) enum GivesWay {
 
 impl Request {
     fn conflict<'t>(&self, wanted: &'t Tables) -> Option<&'t TableName> {
+        let of_all = self.tables.first_key_value().filter(|(name, _)| is_all(name)).map(|(_, mode)| mode);
         let conflicts = |(name, mode): &(&TableName, &Mode)| {
-            self.tables.get(*name).is_some_and(|own| *own.max(mode) == Mode::Write)
+            let own =
+                if is_all(name) { self.tables.values().max() } else { self.tables.get(*name).max(of_all) };
+            own.is_some_and(|own| *own.max(mode) == Mode::Write)
         };
         wanted.iter().find(conflicts).map(|(name, _)| name)
     }
@@ -153,7 +165,9 @@ impl Held {
             let own = requests.iter().position(|request| request.ticket == self.ticket)?;
             let tables = &requests[own].tables;
             let is_free = requests[..own].iter().all(|earlier| earlier.conflict(tables).is_none())
-                && !tables.keys().any(|name| claims.contains_key(name));
+                && !tables
+                    .keys()
+                    .any(|name| claims.contains_key(name) || (is_all(name) && !claims.is_empty()));
             is_free.then(|| requests[own].is_granted = true)
         };
         self.locks.until(try_grant).await;

@@ -125,7 +125,8 @@ fn databases_and_views() {
     });
     assert_eq!(
         show_create_view(&view, ShowCreateOptions::default()),
-        "CREATE ALGORITHM=UNDEFINED DEFINER=`root`@`%` SQL SECURITY DEFINER VIEW `v` (`x`) AS SELECT 1"
+        "CREATE ALGORITHM=UNDEFINED DEFINER=`root`@`%` SQL SECURITY DEFINER VIEW `v` (`x`) AS SELECT 1 \
+         WITH CASCADED CHECK OPTION"
     );
 }
 

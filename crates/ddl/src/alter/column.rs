@@ -1,6 +1,6 @@
 //! ADD, DROP, MODIFY, CHANGE and RENAME COLUMN, and SET and DROP DEFAULT.
 
-use tidewater_catalog::{CiName, ColumnChange, ColumnInfo, ColumnPosition, JobKind, TableInfo};
+use tidewater_catalog::{CiName, ColumnChange, ColumnInfo, ColumnPosition, JobKind, SubJob, TableInfo};
 use tidewater_codec::ColumnId;
 
 use tidewater_parser::ast::{self, ColumnDef, Expr, IndexKind};
@@ -9,7 +9,7 @@ use tidewater_types::{
     convert_from, deeper,
 };
 
-use super::{Planner, unknown_column};
+use super::{Planned, Planner, unknown_column};
 use crate::define::{
     DefineContext, build_column, check_auto_random_change, check_generated, check_indexed_type,
     check_key_lengths, check_place, column_key, evaluate, is_hidden_key, parse_expression, refuse,
@@ -42,7 +42,11 @@ impl Planner<'_> {
             self.rebuild();
         }
         check_generated(&self.table, definition)?;
-        set_origin_default(&self.ctx.define, &mut column)?;
+        if self.table.columns.iter().any(|other| default_reads(&column, &other.name)) {
+            self.rebuild();
+        } else {
+            set_origin_default(&self.ctx.define, &mut column)?;
+        }
         let position = self.position(position)?;
         let name = column.name.clone();
         self.place_column(column.clone(), &position);
@@ -67,6 +71,21 @@ impl Planner<'_> {
             self.add_index_definition(&column_key(IndexKind::Unique, definition))?;
         }
         parts.checks.iter().try_for_each(|check| self.add_check(check, Some(name.as_str())))
+    }
+
+    /// A column that this statement adds, and then makes NOT NULL for a primary key, has no NULL in the old rows.
+    pub(super) fn fill_if_new(&mut self, changed: &mut ColumnInfo) {
+        for step in &mut self.steps {
+            if let Planned::Change(SubJob { kind: JobKind::AddColumn { column, .. }, .. }) = step
+                && column.name == changed.name
+                && column.origin_default.is_none()
+                && column.origin_default_bytes.is_none()
+                && !column.default_is_expr
+            {
+                set_implicit_origin_default(column);
+                set_implicit_origin_default(changed);
+            }
+        }
     }
 
     /// Keeps the working copy in step with the jobs planned so far.
@@ -261,6 +280,9 @@ impl Planner<'_> {
 
     /// Refuses to take a column away from those that are computed from it.
     fn check_dependent(&self, name: &CiName) -> Result<(), DdlError> {
+        if self.table.public_columns().any(|other| other.name != *name && default_reads(other, name)) {
+            return Err(refuse(ErrorCode::DependentByDefaultGeneratedValue, &[name, &self.table.name]));
+        }
         let is_public = |column: &&ColumnInfo| column.state.is_public();
         let mut dependent = self.table.columns.iter().filter(is_public).filter(|other| depends(other, name));
         match dependent.next() {
@@ -278,21 +300,41 @@ impl Planner<'_> {
         }
     }
 
-    /// Has the table rebuilt if values change that stand in the keys of its rows, or from which others were computed.
+    /// Has the table rebuilt if values change that stand in the keys of its rows, or on which others rely.
     fn check_retype(&mut self, old: &ColumnInfo, column: &ColumnInfo) -> Result<(), DdlError> {
-        if !needs_reorganization(&old.field_type, &column.field_type) {
-            return Ok(());
-        }
-
-        self.check_partition_retype(old, &column.field_type)?;
-        // Others are computed for each reader.
-        let is_kept = |other: &ColumnInfo| depends(other, &old.name) && is_kept(&self.table, other);
-        if self.is_in_handle(old)
-            || self.table.columns.iter().filter(|column| column.state.is_public()).any(is_kept)
+        let (from, to) = (&old.field_type, &column.field_type);
+        self.check_partition_retype(old, to)?;
+        let has_other_values =
+            needs_reorganization(&from.clone().not_null(), to) || old.generated_expr != column.generated_expr;
+        // The same values may be another text, as with more digits of a second.
+        let reads_otherwise = has_other_values
+            || from.decimals.max(0) != to.decimals.max(0)
+            || ((from.flags | to.flags).contains(TypeFlags::ZEROFILL) && from != to);
+        if (needs_reorganization(from, to) && self.is_in_handle(old))
+            || (has_other_values && (self.is_in_handle(old) || self.assigns_rows(&old.name)))
+            || (reads_otherwise && self.is_relied_on(&old.name))
         {
             self.rebuild();
         }
         Ok(())
+    }
+
+    /// Whether stored values, index entries, places of rows or CHECK constraints follow from a column, be it through
+    /// virtual ones.
+    pub(super) fn is_relied_on(&self, name: &CiName) -> bool {
+        let mut names = vec![name];
+        // Generated columns read only those before them.
+        for other in self.table.columns.iter().filter(|other| other.state.is_public()) {
+            if names.iter().any(|name| depends(other, name)) {
+                if is_kept(&self.table, other) || self.assigns_rows(&other.name) {
+                    return true;
+                }
+                names.push(&other.name);
+            }
+        }
+        let mut checked =
+            self.table.checks.iter().filter(|check| check.enforced).flat_map(|check| &check.columns);
+        checked.any(|column| names.contains(&column))
     }
 
     /// Gives a column another type, and leaves all else.
@@ -343,6 +385,11 @@ fn depends(generated: &ColumnInfo, column: &CiName) -> bool {
             Some(columns) => columns.contains_key(column.lower()),
             None => reads(&generated.generated_expr, column),
         }
+}
+
+/// Whether the DEFAULT of a column is computed from another.
+fn default_reads(defaulted: &ColumnInfo, column: &CiName) -> bool {
+    matches!(defaulted.default(), tidewater_catalog::DefaultValue::Expression(text) if reads(text, column))
 }
 
 /// Whether the text of an expression names a column.

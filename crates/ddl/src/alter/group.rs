@@ -1,54 +1,97 @@
-//! The planned changes of one statement become as few jobs as possible.
+//! The planned changes of one statement become as few jobs as possible, in an order that lets a failure take all of
+//! them back.
 
-use tidewater_catalog::{JobKind, SubJob};
+use tidewater_catalog::{JobKind, SubJob, TableInfo};
 
 use super::{AlterStep, Planned};
+use crate::reorg::{needs_reorganization, rewrites};
 
-/// Neighboring changes become one job.
-pub(super) fn into_jobs(planned: Vec<Planned>) -> Vec<AlterStep> {
-    let mut steps = Vec::new();
-    let mut changes = Vec::new();
+/// Neighboring changes become one job. A look at the rows learns how to take back the changes before it, as far
+/// as their values are still there.
+pub(super) fn into_jobs(table: &TableInfo, planned: Vec<Planned>) -> Vec<AlterStep> {
+    let (mut steps, mut changes, mut undos) = (Vec::new(), Vec::new(), Vec::new());
     for step in planned {
         match step {
-            Planned::Change(change) => changes.push(change),
+            Planned::Change(change) => {
+                undos.extend(change.undo.as_deref().map(|undo| SubJob::new(undo.clone(), None)));
+                if destroys_values(table, &change.kind) {
+                    undos.clear();
+                }
+                changes.push(change);
+            }
             // A note is no work: it stands in nobody's way.
             Planned::Other(note @ AlterStep::Note { .. }) => steps.push(note),
-            Planned::Other(step) => {
-                steps.extend(job_of(std::mem::take(&mut changes)));
+            Planned::Other(mut step) => {
+                steps.extend(job_of(std::mem::take(&mut changes)).map(AlterStep::Job));
+                if let AlterStep::VerifyCheck { undo, .. } | AlterStep::VerifyForeignKey { undo, .. } =
+                    &mut step
+                    && let Some(all) = job_of(undos.iter().rev().cloned().collect())
+                {
+                    *undo = all;
+                }
                 steps.push(step);
             }
         }
     }
-    steps.extend(job_of(changes));
+    steps.extend(job_of(changes).map(AlterStep::Job));
     steps
 }
 
-fn job_of(changes: Vec<SubJob>) -> Option<AlterStep> {
-    let mut changes = removals_last(changes);
+fn job_of(mut changes: Vec<SubJob>) -> Option<JobKind> {
     match changes.len() {
-        0 => None,
-        1 => changes.pop().map(|change| AlterStep::Job(change.kind)),
-        _ => Some(AlterStep::Job(JobKind::MultiSchemaChange { changes })),
+        0 | 1 => changes.pop().map(|change| change.kind),
+        _ => Some(JobKind::MultiSchemaChange { changes }),
     }
 }
 
-/// What cannot be taken back goes behind what may fail, unless a later change needs the name that it frees. A new name
-/// of the table comes at the very end: the job finds the table by its database.
-fn removals_last(changes: Vec<SubJob>) -> Vec<SubJob> {
-    let mut order: Vec<(u8, SubJob)> = Vec::with_capacity(changes.len());
-    for change in changes.into_iter().rev() {
-        let rank = match &change.kind {
-            JobKind::RenameTables { .. } => 2,
-            kind @ (JobKind::DropColumn { .. } | JobKind::DropIndex { .. }) => {
-                u8::from(!order.iter().any(|(rank, later)| *rank == 0 && needs_first(&later.kind, kind)))
+/// Removals go behind what may fail, unless a later change needs the name that they free. A new name of the table comes
+/// at the very end: the job finds the table by its database.
+pub(super) fn removals_last(steps: Vec<Planned>) -> Vec<Planned> {
+    let mut order: Vec<(u8, Planned)> = Vec::with_capacity(steps.len());
+    for step in steps.into_iter().rev() {
+        let rank = match (&step, step.change()) {
+            (_, Some(JobKind::RenameTables { .. })) => 3,
+            (_, Some(kind @ (JobKind::DropColumn { .. } | JobKind::DropIndex { .. }))) => {
+                let mut later =
+                    order.iter().filter(|(rank, _)| *rank == 0).filter_map(|(_, step)| step.change());
+                if later.any(|later| needs_first(later, kind)) { 0 } else { 2 }
             }
+            (Planned::Other(AlterStep::VerifyForeignKey { .. }), _) => 1,
             _ => 0,
         };
-        order.push((rank, change));
+        order.push((rank, step));
     }
     order.reverse();
     order.sort_by_key(|(rank, _)| *rank);
-    order.into_iter().map(|(_, change)| change).collect()
+    order.into_iter().map(|(_, step)| step).collect()
+}
+
+/// Whether a step goes through the rows, and so may fail or be cancelled, when an earlier one has destroyed values.
+/// Only a copy of the table can then make all of the changes or none.
+pub(super) fn may_fail_too_late(table: &TableInfo, steps: &[Planned]) -> bool {
+    let first = steps.iter().position(|step| step.change().is_some_and(|kind| destroys_values(table, kind)));
+    first.is_some_and(|first| steps[first + 1..].iter().any(|step| may_fail(table, step)))
+}
+
+fn destroys_values(table: &TableInfo, kind: &JobKind) -> bool {
+    match kind {
+        JobKind::DropColumn { .. } | JobKind::AlterTableCharset { convert_columns: true, .. } => true,
+        JobKind::ModifyColumn { column, .. } => table
+            .column_by_id(column.id)
+            .is_some_and(|old| needs_reorganization(&old.field_type.clone().not_null(), &column.field_type)),
+        _ => false,
+    }
+}
+
+fn may_fail(table: &TableInfo, step: &Planned) -> bool {
+    match (step, step.change()) {
+        // An unknown column is one that the statement adds.
+        (_, Some(JobKind::ModifyColumn { column, .. })) => {
+            table.column_by_id(column.id).is_none_or(|old| rewrites(table, old, column))
+        }
+        (_, Some(JobKind::AddIndex { .. })) | (Planned::Other(AlterStep::VerifyCheck { .. }), _) => true,
+        _ => false,
+    }
 }
 
 /// Whether a change counts on a removal that was written before it.
@@ -74,8 +117,8 @@ mod tests {
     use super::*;
 
     fn names(kinds: Vec<JobKind>) -> Vec<&'static str> {
-        let changes = kinds.into_iter().map(|kind| SubJob::new(kind, None)).collect();
-        removals_last(changes).iter().map(|change| change.kind.name()).collect()
+        let changes = kinds.into_iter().map(|kind| Planned::Change(SubJob::new(kind, None))).collect();
+        removals_last(changes).iter().filter_map(|step| Some(step.change()?.name())).collect()
     }
 
     #[test]

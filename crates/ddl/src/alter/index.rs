@@ -27,6 +27,7 @@ impl Planner<'_> {
             // MySQL turns the columns NOT NULL; rows with NULL make it fail.
             let mut changed = self.column(&column)?.clone();
             changed.field_type.flags |= TypeFlags::NOT_NULL;
+            self.fill_if_new(&mut changed);
             self.replace_column(&column, changed)?;
             return self.add_index_definition(definition);
         }
@@ -51,31 +52,30 @@ impl Planner<'_> {
         Ok(())
     }
 
+    /// An index of the table as a job has to be given it once it was dropped.
+    pub(super) fn to_add_again(&self, index: IndexInfo) -> IndexInfo {
+        // Hidden columns go with the old index, and come again with the new one.
+        let columns = index.columns.iter().filter_map(|part| self.table.column(part.name.lower()));
+        let expressions = columns.filter(|column| column.hidden).cloned().collect();
+        IndexInfo { id: IndexId(0), backfill_state: Some(0), expressions, ..index }
+    }
+
     /// An index on other columns, too, is made anew without the one that goes.
     pub(super) fn take_from_index(&mut self, index: &CiName, column: &CiName) -> Result<(), DdlError> {
         let rest = self.table.index(index.lower()).map(|index| {
             let mut rest = index.clone();
             rest.columns.retain(|part| part.name != *column);
-            // Hidden columns go with the old index, and come again with the new one.
-            let hidden = rest
-                .columns
-                .iter()
-                .filter_map(|part| self.table.column(part.name.lower()))
-                .filter(|column| column.hidden);
-            rest.expressions = hidden.cloned().collect();
             let kept = index.columns.iter().enumerate().filter(|(_, part)| part.name != *column).enumerate();
             rest.descending =
                 kept.filter(|(_, (old, _))| index.descending.contains(old)).map(|(new, _)| new).collect();
-            rest
+            self.to_add_again(rest)
         });
         self.drop_index(index.as_str(), false)?;
-        if let Some(mut rest) = rest.filter(|rest| !rest.declared_columns().is_empty()) {
+        if let Some(rest) = rest.filter(|rest| !rest.declared_columns().is_empty()) {
             let is_gone =
                 |hidden: &&tidewater_catalog::ColumnInfo| self.table.column(hidden.name.lower()).is_none();
             let gone: Vec<_> = rest.expressions.iter().filter(is_gone).cloned().collect();
             self.table.columns.extend(gone);
-            rest.id = IndexId(0);
-            rest.backfill_state = Some(0);
             self.job(JobKind::AddIndex { index: Box::new(rest.clone()) });
             self.table.indices.push(rest);
         }
@@ -88,9 +88,9 @@ impl Planner<'_> {
         }
         let Some(index) = self.table.index(name) else { return self.missing(name, if_exists) };
         let name = index.name.clone();
+        self.job(JobKind::DropIndex { name: name.clone(), index_id: None });
         drop_hidden_keys(&mut self.table, &name);
         self.table.indices.retain(|other| other.name != name);
-        self.job(JobKind::DropIndex { name, index_id: None });
         Ok(())
     }
 

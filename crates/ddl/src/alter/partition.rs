@@ -12,7 +12,7 @@ use tidewater_catalog::{
 };
 use tidewater_codec::PhysicalTableId;
 use tidewater_parser::ast::{AlterAction, Ident, ObjectName, PartitionBy, PartitionDef};
-use tidewater_types::{ErrorCode, FieldType, TypeFlags};
+use tidewater_types::{ErrorCode, FieldType, TypeCode, TypeFlags};
 
 use super::Planner;
 use crate::define::{
@@ -81,6 +81,12 @@ impl Planner<'_> {
             AlterAction::ExchangePartition { name, table, validate } => {
                 self.exchange_partition(name, table, *validate)
             }
+            // Stores compact their files by themselves.
+            AlterAction::MaintainPartitions { verb, names } if verb == "REBUILD" => self
+                .table
+                .named_partitions(names.iter().map(Ident::as_str))
+                .map(drop)
+                .map_err(DdlError::Rejected),
             AlterAction::MaintainPartitions { verb, .. } => {
                 let verb = verb.to_ascii_lowercase();
                 Err(refuse(ErrorCode::UnsupportedDdlOperation, &[&format!("{verb} partition")]))
@@ -294,11 +300,22 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Refuses a change of a column that would have rows belong elsewhere.
+    /// Refuses a change of a column after which the partitions' definitions would mean something else.
     pub(super) fn check_partition_retype(&self, old: &ColumnInfo, new: &FieldType) -> Result<(), DdlError> {
         let is_new =
             crate::reorg::needs_reorganization(&old.field_type.clone().not_null(), &new.clone().not_null());
-        if is_new && self.assigns_rows(&old.name) {
+        let by_columns = self.table.partition.as_ref().is_some_and(|info| !info.columns.is_empty());
+        let keeps_meaning = match (old.field_type.code, new.code) {
+            (TypeCode::Date, TypeCode::DateTime) => true,
+            _ if by_columns => false,
+            (TypeCode::DateTime, TypeCode::Date | TypeCode::DateTime) => true,
+            _ => {
+                old.field_type.is_integer()
+                    && new.is_integer()
+                    && old.field_type.is_unsigned() == new.is_unsigned()
+            }
+        };
+        if is_new && !keeps_meaning && self.assigns_rows(&old.name) {
             return Err(reject(
                 ErrorCode::UnsupportedDdlOperation,
                 "Unsupported modify column: can't change the partitioning column, since it would require reorganize all \

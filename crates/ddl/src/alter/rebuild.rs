@@ -28,14 +28,14 @@ impl Planner<'_> {
         }
         let mut table = self.rebuilt(old)?;
         table.indices.iter_mut().for_each(|index| index.backfill_state = Some(0));
-        // New constraints follow, with their looks at the rows.
-        table.checks.retain(|check| old.checks.contains(check));
         let mut changes = Vec::new();
         self.steps.retain(|step| match step {
             Planned::Change(change) if is_part_of_rebuild(&change.kind) => {
                 changes.push(change.kind.clone());
                 false
             }
+            // The job looks at the rows itself.
+            Planned::Other(AlterStep::VerifyCheck { .. }) => false,
             _ => true,
         });
         let job = JobKind::RebuildTable { table: Box::new(table), rules: self.column_change(), changes };
@@ -105,6 +105,7 @@ fn is_part_of_rebuild(kind: &JobKind) -> bool {
             | JobKind::RenameIndex { .. }
             | JobKind::AlterIndexVisibility { .. }
             | JobKind::DropForeignKey { .. }
+            | JobKind::PutCheck { .. }
             | JobKind::DropCheck { .. }
             | JobKind::DropPartitions { .. }
             | JobKind::TruncatePartitions { .. }

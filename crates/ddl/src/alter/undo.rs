@@ -13,6 +13,10 @@ impl Planner<'_> {
             JobKind::AddIndex { index } => {
                 Some(JobKind::DropIndex { name: index.name.clone(), index_id: None })
             }
+            JobKind::DropIndex { name, .. } => {
+                let index = self.to_add_again(self.table.index(name.lower())?.clone());
+                Some(JobKind::AddIndex { index: Box::new(index) })
+            }
             JobKind::ModifyColumn { old_name, column, position, .. } => {
                 let old = self.table.column(old_name.lower())?;
                 let position = match position {
@@ -76,7 +80,6 @@ impl Planner<'_> {
             | JobKind::TruncateTable { .. }
             | JobKind::RenameTables { .. }
             | JobKind::DropColumn { .. }
-            | JobKind::DropIndex { .. }
             | JobKind::RebaseAutoIncrement { .. }
             | JobKind::AddPartitions { .. }
             | JobKind::DropPartitions { .. }

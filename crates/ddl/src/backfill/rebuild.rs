@@ -18,9 +18,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use tidewater_catalog::{ColumnChange, Job, JobError, JobKind, TableInfo};
 use tidewater_codec::{Handle, Key, PhysicalTableId, RowPlace, StartTs, TimeStamp, physical_key};
-use tidewater_table::{RowConverter, TableLayout, change_log, mutation};
+use tidewater_table::{TableLayout, change_log, mutation};
 
-use super::{BATCH_ROWS, Batch, Rows, batches, layout, place_of, refused, table};
+use super::copier::Copier;
+use super::{BATCH_ROWS, Batch, Rows, batches, layout, place_of, table};
 use crate::error::DdlError;
 use crate::worker::Ddl;
 
@@ -182,13 +183,11 @@ impl Batch<'_> {
         sources: Vec<Source>,
         how: Replay,
     ) -> Result<(), DdlError> {
-        let mut converter = RowConverter::new(&rebuild.old, &rebuild.planned, &rebuild.rules);
+        let mut copier = Copier::new(&rebuild.old, &rebuild.planned, &rebuild.rules)?;
         let (mut rows, mut keys) = (Vec::new(), Vec::new());
         for Source { key, value, number } in &sources {
             let row = self.layout.decode_row(&place_of(key)?.handle, value)?;
-            let row = converter
-                .convert(self.layout, new, &row, *number)
-                .map_err(|error| refused(error, *number))?;
+            let row = copier.copy(self.layout, &row, *number)?;
             let place = new.place_for(&row)?;
             let unique = mutation::unique_keys(new, &row, &place)?.into_iter();
             keys.extend(unique.map(|(key, index)| (key, index, rows.len())));
@@ -215,7 +214,7 @@ impl Batch<'_> {
                 note_of(source.number, copy.as_ref()),
             )?;
         }
-        let warnings = converter.into_warnings().into_iter();
+        let warnings = copier.into_warnings().into_iter();
         self.warnings.extend(warnings.map(|one| JobError { code: one.code, message: one.message }));
         Ok(())
     }

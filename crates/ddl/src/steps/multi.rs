@@ -2,7 +2,8 @@
 //!
 //! They are carried out one after the other, and the first step of one shares a version with the last step of the one
 //! before. If one fails, it is taken back as if it were alone, and then those before it, the last first, each by a
-//! change that leads back. What removes something has none: the plan puts it last, as far as names allow.
+//! change that leads back. A dropped column has none: the plan puts it behind all that the rows may let fail. If the
+//! job is cancelled even later, the changes up to that one stay.
 
 use futures::future::BoxFuture;
 use tidewater_catalog::{InfoSchema, Job, JobKind, JobState, SchemaState, SubJob};
@@ -51,7 +52,11 @@ pub(super) async fn take_back(
     mut changes: Vec<SubJob>,
 ) -> Result<Changes, DdlError> {
     let mut all = nothing_left();
-    while let Some(sub) = changes.iter_mut().rev().find(|sub| is_begun(sub)) {
+    let is_gone =
+        |sub: &SubJob| sub.state == JobState::Synced && matches!(sub.kind, JobKind::DropColumn { .. });
+    let kept = |changes: &[SubJob]| changes.iter().rposition(is_gone).map_or(0, |last| last + 1);
+    while let Some(at) = (kept(&changes)..changes.len()).rfind(|at| is_begun(&changes[*at])) {
+        let sub = &mut changes[at];
         let mut part = part_of(job, sub);
         let mut done = JobState::RollbackDone;
         let made = match (sub.state, &sub.undo) {

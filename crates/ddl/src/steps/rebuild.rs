@@ -30,6 +30,7 @@ pub(super) async fn advance(
     let doing = |work, changes| Ok(Changes { outcome: Some(Outcome::Work(work)), ..changes });
     match job.schema_state {
         SchemaState::None => {
+            super::check_names_free(schema, job, &new.checks)?;
             let mut storage = empty_storage(&new, PhysicalTableId(0));
             number_partitions(meta, &mut storage).await?;
             if let JobKind::RebuildTable { table: new, .. } = &mut job.kind {

@@ -36,6 +36,12 @@ impl Binder<'_> {
     }
 
     fn accessed(&self, database: Arc<str>, table: Arc<str>, access: TableAccess) -> AccessedTable {
+        let through = self.view_of_definer().filter(|_| access == TableAccess::Select);
+        AccessedTable { database, table, access, through }
+    }
+
+    /// The innermost view with SQL SECURITY DEFINER that is being bound.
+    pub(super) fn view_of_definer(&self) -> Option<tidewater_codec::TableId> {
         let is_of_definer = |id: &_| {
             self.cx
                 .info_schema
@@ -43,8 +49,6 @@ impl Binder<'_> {
                 .and_then(|view| view.view.as_ref())
                 .is_some_and(|view| view.security == 0)
         };
-        let through =
-            self.views.iter().copied().rfind(is_of_definer).filter(|_| access == TableAccess::Select);
-        AccessedTable { database, table, access, through }
+        self.views.iter().copied().rfind(is_of_definer)
     }
 }

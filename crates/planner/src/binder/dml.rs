@@ -91,7 +91,7 @@ impl Binder<'_> {
     /// INSERT and REPLACE.
     pub(crate) fn bind_insert(&mut self, insert: &ast::Insert) -> Result<BoundDml, PlanError> {
         let Insertable { source, named, columns: view_columns, conditions } =
-            self.insertable(&insert.table, &insert.partitions)?;
+            self.insertable(&insert.table, &insert.partitions, false)?;
         let (database, name) = (Arc::clone(&named.database), Arc::clone(&named.alias));
         self.note_table(&database, &name, TableAccess::Insert);
         if insert.replace {
@@ -193,7 +193,7 @@ impl Binder<'_> {
             let value = match &assignment.value {
                 _ if column.is_generated() => continue,
                 ast::Expr::Default(None) => None,
-                value => Some(stored(self.bind_expr(&mut env, value)?, column)),
+                value => Some(stored(self.bind_expr(&mut env, &as_sent(value, column))?, column)),
             };
             let position = match targets.iter().position(|target| target.columns == note.columns) {
                 Some(position) => position,
@@ -353,6 +353,7 @@ impl Binder<'_> {
         &mut self,
         name: &ast::ObjectName,
         partitions: &[ast::Ident],
+        is_checked: bool,
     ) -> Result<Insertable, PlanError> {
         let database = self.database_of(name)?;
         let info = self.cx.info_schema.database(&database);
@@ -364,7 +365,7 @@ impl Binder<'_> {
             table: name.name.0.clone(),
         })?;
         if info.is_view() && partitions.is_empty() {
-            return self.insertable_view(&database, &info);
+            return self.insertable_view(&database, &info, is_checked);
         }
         if info.is_virtual() || info.sequence.is_some() {
             return Err(PlanError::NotInsertable { table: info.name.to_string() });
@@ -429,7 +430,7 @@ impl Binder<'_> {
                     values.push(None);
                     continue;
                 }
-                values.push(match value {
+                values.push(match &*as_sent(value, column) {
                     ast::Expr::Default(None) => None,
                     ast::Expr::Literal(literal) => Some(stored(self.bind_literal(literal)?, column)),
                     value => Some(self.bind_expr(&mut env, value)?.fold(self.cx.eval)),
@@ -614,6 +615,21 @@ impl Binder<'_> {
                 self.bind_text(&scope, text)
             }
         }
+    }
+}
+
+/// A binary column takes the bytes of `_cp932 x'..'` as they are: as text, a second code of a character would become
+/// its first.
+pub(super) fn as_sent<'e>(value: &'e ast::Expr, column: &ColumnInfo) -> std::borrow::Cow<'e, ast::Expr> {
+    match value {
+        ast::Expr::Literal(ast::Literal::Hex(ast::BytesLiteral { charset: Some(name), value }))
+            if column.field_type.is_binary_string()
+                && tidewater_types::Charset::from_name(name).is_some_and(|charset| !charset.is_wide()) =>
+        {
+            let bytes = ast::BytesLiteral { charset: Some("binary".to_owned()), value: value.clone() };
+            std::borrow::Cow::Owned(ast::Expr::Literal(ast::Literal::Hex(bytes)))
+        }
+        _ => std::borrow::Cow::Borrowed(value),
     }
 }
 

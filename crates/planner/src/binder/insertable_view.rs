@@ -34,16 +34,22 @@ impl Insertable {
 }
 
 impl Binder<'_> {
-    /// What lies below a view.
+    /// What lies below a view; `is_checked` if a view above it has a CHECK OPTION that cascades.
     pub(super) fn insertable_view(
         &mut self,
         database: &Arc<str>,
         info: &Arc<TableInfo>,
+        is_checked: bool,
     ) -> Result<Insertable, PlanError> {
-        self.deeper(|binder| binder.below_view(database, info))
+        self.deeper(|binder| binder.below_view(database, info, is_checked))
     }
 
-    fn below_view(&mut self, database: &Arc<str>, info: &Arc<TableInfo>) -> Result<Insertable, PlanError> {
+    fn below_view(
+        &mut self,
+        database: &Arc<str>,
+        info: &Arc<TableInfo>,
+        is_checked: bool,
+    ) -> Result<Insertable, PlanError> {
         let refuse = || PlanError::NotInsertable { table: info.name.to_string() };
         let view = info.view.as_ref().ok_or_else(refuse)?;
         let parsed = parse_one(&view.select, &ParserOptions::default()).map_err(|_| {
@@ -52,13 +58,13 @@ impl Binder<'_> {
         let ast::Statement::Query(query) = parsed.statement else { return Err(refuse()) };
         let select = plain_select(&query).ok_or_else(refuse)?;
         let [ast::TableRef::Table(factor)] = select.from.as_slice() else { return Err(refuse()) };
-        let below = self.insertable(&factor.name, &factor.partitions)?;
+        let below = self.insertable(&factor.name, &factor.partitions, is_checked || view.check_cascades())?;
         let offsets = offsets(select, &below).ok_or_else(refuse)?;
         if offsets.len() != view.columns.len() {
             return Err(refuse());
         }
         let mut conditions = below.conditions;
-        if view.check_option != 0
+        if (is_checked || view.check_kind().is_some())
             && let Some(selection) = &select.selection
         {
             let alias = factor.alias.as_ref().map_or(factor.name.name.as_str(), |alias| alias.as_str());

@@ -73,6 +73,7 @@ impl Binder<'_> {
         let column = self.computed_column(FieldType::int());
         self.newest_call = column.unique_id;
         let function = StoredFunction {
+            through: None,
             database: database.to_owned(),
             name: info.name.to_string(),
             field_type: FieldType::int(),

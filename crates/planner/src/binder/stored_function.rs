@@ -69,6 +69,7 @@ impl Binder<'_> {
             name: program.name.to_string(),
             field_type: result.field_type.clone(),
             of_sequence: None,
+            through: self.view_of_definer().map(|view| view.0),
         };
         let above = |child| call_above(child, function, args, &column);
         if is_constant {

@@ -43,28 +43,40 @@ impl Binder<'_> {
             exprs.push(Expr::Column(column.clone()));
             schema.push(column);
         }
-        if view.check_option != 0 {
+        if view.check_kind().is_some() {
             let name: Arc<str> = format!("{database}.{}", info.name).into();
+            let conditions = conditions_of(child, view.check_cascades());
             for note in &mut self.sources[noted..] {
                 let own = note.columns.iter().flatten().copied().collect();
-                child.for_each(&mut |node| {
-                    let Logical::Selection { conditions, .. } = node else { return };
-                    for condition in conditions
-                        .iter()
-                        .filter(|condition| covered_by(condition, &own) && !condition.is_correlated())
-                    {
-                        let over_row = condition.clone().map_columns(&mut |mut column| {
-                            column.index =
-                                note.columns.iter().position(|id| *id == Some(column.unique_id)).unwrap_or(0);
-                            Expr::Column(column)
-                        });
-                        note.view_checks.push((Arc::clone(&name), over_row));
+                for condition in &conditions {
+                    if !covered_by(condition, &own) || condition.is_correlated() {
+                        continue;
                     }
-                });
+                    let over_row = (*condition).clone().map_columns(&mut |mut column| {
+                        column.index =
+                            note.columns.iter().position(|id| *id == Some(column.unique_id)).unwrap_or(0);
+                        Expr::Column(column)
+                    });
+                    note.view_checks.push((Arc::clone(&name), over_row));
+                }
             }
         }
         Ok(bound)
     }
+}
+
+/// The filters below a view's select list; those of the views that it reads only if its check cascades.
+fn conditions_of(plan: &Logical, cascades: bool) -> Vec<&Expr> {
+    let (mut found, mut left) = (Vec::new(), vec![plan]);
+    while let Some(node) = left.pop() {
+        match node {
+            Logical::Projection { .. } if !cascades => continue,
+            Logical::Selection { conditions, .. } => found.extend(conditions),
+            _ => {}
+        }
+        left.extend(node.children());
+    }
+    found
 }
 
 /// Whether a view's own query lets statements write through it. The views below it may not.

@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 
 use tidewater_session::{Parameter, RecordSet, StatementResult, StatusFlags};
-use tidewater_types::{Charset, Datum, ErrorCode, SqlError};
+use tidewater_types::{Charset, Collation, Datum, ErrorCode, SqlError};
 
-use super::{Connection, attended};
+use super::{Connection, attended, text_of};
 use crate::error::ConnectionError;
 use crate::packets;
 use crate::parameters::Bindings;
@@ -21,8 +21,9 @@ pub(super) struct Statement {
 
 impl Connection {
     pub(super) async fn prepare(&mut self, text: &[u8]) -> Result<(), ConnectionError> {
-        let prepared = match self.text_of(text) {
-            Ok(text) => self.session.prepare(&text).await,
+        let text = self.session.statement_text(text);
+        let prepared = match text_of(&text) {
+            Ok(text) => self.session.prepare(text).await,
             Err(error) => Err(error),
         };
         let info = match prepared {
@@ -154,13 +155,19 @@ fn read_as(parameter: &mut Parameter, charset: Charset) {
     if charset.is_utf8() || !parameter.field_type.is_text() {
         return;
     }
-    if let Datum::Bytes(bytes) = &mut parameter.value {
-        if let Cow::Owned(text) = charset.decode_lossy(bytes) {
-            *bytes = text;
+    let Datum::Bytes(bytes) = &mut parameter.value else { return };
+    let collation = match charset.decode(bytes) {
+        Ok(text) => {
+            if let Cow::Owned(text) = text {
+                *bytes = text;
+            }
+            // In a binary column the client's bytes are wanted back.
+            charset.default_collation()
         }
-        // In a binary column the client's bytes are wanted back.
-        parameter.field_type = parameter.field_type.clone().with_collation(charset.default_collation());
-    }
+        // Drivers send binary values as strings, too.
+        Err(_) => Collation::Binary,
+    };
+    parameter.field_type = parameter.field_type.clone().with_collation(collation);
 }
 
 fn unknown_statement(id: u32, command: &str) -> SqlError {

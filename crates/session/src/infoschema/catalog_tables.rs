@@ -173,7 +173,7 @@ pub(super) fn views(source: &Source) -> Vec<Row> {
                 text(database.name.as_str()),
                 text(table.name.as_str()),
                 text(view.select.as_str()),
-                text(if view.check_option == 0 { "NONE" } else { "CASCADED" }),
+                text(view.check_kind().unwrap_or("NONE")),
                 text(if tidewater_planner::is_updatable(table) { "YES" } else { "NO" }),
                 text(format!("{}@{}", view.definer.user, view.definer.host)),
                 text(if view.security == 0 { "DEFINER" } else { "INVOKER" }),

@@ -39,6 +39,10 @@ enum Found {
 }
 
 impl LineFormat {
+    pub(super) fn escape(&self) -> Option<u8> {
+        self.escape.filter(|escape| Some(*escape) != self.enclosed)
+    }
+
     /// `None` for the fixed-size format (no terminator and no enclosing character).
     pub(super) fn new(fields: &FieldsFormat, lines: &LinesFormat) -> Option<Self> {
         let bytes =

@@ -4,7 +4,7 @@
 use tidewater_catalog::TableInfo;
 use tidewater_expr::EvalContext;
 use tidewater_parser::ast::{self, ColumnName, Expr, LoadConflict, LoadData, LoadTarget};
-use tidewater_types::{Collation, Datum, FieldType, deeper};
+use tidewater_types::{Collation, Datum, FieldType, TypeCode, deeper};
 
 /// The fields of generated columns, which are passed over.
 pub(super) struct GeneratedFields {
@@ -49,6 +49,11 @@ pub(super) fn targets(load: &LoadData, table: &TableInfo) -> (Vec<LoadTarget>, G
     targets.retain(|target| !is_generated(target));
     let width_without = load.columns.is_empty().then_some(targets.len());
     (targets, GeneratedFields { places, width_without })
+}
+
+/// Whether a column takes its field as bytes, whatever the character set of the file.
+pub(super) fn takes_bytes(field_type: &FieldType) -> bool {
+    field_type.is_binary_string() || matches!(field_type.code, TypeCode::Bit | TypeCode::Geometry)
 }
 
 pub(super) fn insert_of(load: &LoadData, targets: &[LoadTarget]) -> ast::Statement {

@@ -57,7 +57,7 @@ impl Calls {
 impl Session {
     pub(crate) async fn serve_call(&mut self, call: Call, calls: &Calls) -> Result<(), DmlError> {
         let (schema, kind) = (self.schema(), ProgramKind::Function);
-        let StoredFunction { database, name, field_type, of_sequence } = &*call.function;
+        let StoredFunction { database, name, field_type, of_sequence, through } = &*call.function;
         if let Some(asked) = of_sequence {
             let _ = call.result.send(self.call_sequence(database, name, *asked, &call.arguments).await?);
             return Ok(());
@@ -68,7 +68,10 @@ impl Session {
                 && info.returns.iter().all(|result| result.field_type == *field_type)
         });
         let info = info.ok_or_else(|| no_such_program(kind, database, name))?;
-        self.privileges().check_routine(database, info, Rights::EXECUTE)?;
+        let definer = through.and_then(|view| self.privileges_of_view(tidewater_codec::TableId(view)));
+        if definer.is_none_or(|definer| definer.check_routine(database, info, Rights::EXECUTE).is_err()) {
+            self.privileges().check_routine(database, info, Rights::EXECUTE)?;
+        }
         let invocation = self.invocation(database, info, &call.arguments, Some(calls.host))?;
         // An operator that has gone needs no result.
         let _ = call.result.send(self.run_hosted(invocation, &calls.tables).await?.value);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tidewater_catalog::TableInfo;
 use tidewater_codec::{Key, PhysicalTableId, RowPlace, physical_key};
-use tidewater_parser::ast::{Admin, Flush, FlushTarget, MaintainTable, MaintainVerb};
+use tidewater_parser::ast::{self, Admin, Flush, FlushTarget, MaintainTable, MaintainVerb};
 use tidewater_table::TableLayout;
 use tidewater_txn::Snapshot;
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, TimeZone};
@@ -23,6 +23,18 @@ const HISTORY_JOBS: usize = 10;
 /// Rows that ADMIN CHECK TABLE compares at a time.
 const CHECK_ROWS: usize = 1024;
 
+/// What `ALTER TABLE .. CHECK | OPTIMIZE | REPAIR PARTITION` asks for, and for which partitions.
+pub(crate) fn maintenance_of(alter: &ast::AlterTable) -> Option<(MaintainTable, &[ast::Ident])> {
+    let [ast::AlterAction::MaintainPartitions { verb, names }] = &alter.actions[..] else { return None };
+    let verb = match verb.as_str() {
+        "CHECK" => MaintainVerb::Check,
+        "OPTIMIZE" => MaintainVerb::Optimize,
+        "REPAIR" => MaintainVerb::Repair,
+        _ => return None,
+    };
+    Some((MaintainTable { verb, tables: vec![alter.table.clone()], options: Vec::new() }, names))
+}
+
 impl Session {
     pub(crate) async fn run_flush(&mut self, flush: &Flush) -> Result<OkResult, SqlError> {
         for what in &flush.what {
@@ -33,14 +45,25 @@ impl Session {
                     db.notify(|notices| notices.accounts += 1).await?;
                     db.reload_accounts().await?;
                 }
-                FlushTarget::Tables { read_lock: true, .. } => {
-                    let message = "FLUSH TABLES WITH READ LOCK keeps no other session out".to_owned();
-                    self.warnings.push(tidewater_types::Warning::new(ErrorCode::NotSupportedYet, message));
-                }
+                FlushTarget::Tables { tables, read_lock: true } => self.take_read_lock(tables).await?,
                 FlushTarget::Tables { .. } | FlushTarget::Other(_) => {}
             }
         }
         Ok(self.ok())
+    }
+
+    /// Does for the whole table what is asked for some partitions.
+    pub(crate) async fn maintain_partitions(
+        &mut self,
+        maintain: MaintainTable,
+        names: &[ast::Ident],
+    ) -> Result<StatementResult, SqlError> {
+        let (_, table) = self.known_table(&self.db.schema(), &maintain.tables[0])?;
+        if table.partition.is_none() {
+            return Err(SqlError::with(ErrorCode::PartitionMgmtOnNonpartitioned, &[]));
+        }
+        table.named_partitions(names.iter().map(ast::Ident::as_str))?;
+        self.run_maintain(&maintain).await
     }
 
     pub(crate) async fn run_maintain(

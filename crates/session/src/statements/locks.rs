@@ -1,4 +1,4 @@
-//! LOCK TABLES and UNLOCK TABLES, and how other statements wait for them.
+//! LOCK TABLES, FLUSH TABLES WITH READ LOCK and UNLOCK TABLES, and how other statements wait for them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::error::from_exec;
 use crate::privileges::Rights;
 use crate::result::OkResult;
 use crate::session::Session;
-use crate::table_locks::{Claim, GivesWay, Locked, Mode, TableName, Tables};
+use crate::table_locks::{Claim, GivesWay, Locked, Mode, TableName, Tables, all_tables};
 
 impl Session {
     pub(crate) async fn run_lock_tables(&mut self, lock: &LockTables) -> Result<OkResult, SqlError> {
@@ -25,12 +25,51 @@ impl Session {
             };
             wanted.extend(self.tables_to_lock(&named.table)?.into_iter().map(|name| (name, mode)));
         }
-        self.locked_tables = Some(self.wait_for_locks(self.strongest(wanted)).await?);
+        let wanted = self.strongest(wanted);
+        self.refuse_writes_under_read_lock(&wanted)?;
+        if self.read_lock.is_none() {
+            self.locked_tables = Some(self.wait_for_locks(wanted).await?);
+        }
         Ok(self.ok())
+    }
+
+    /// FLUSH TABLES WITH READ LOCK, on the named tables or on all. The latter outlasts BEGIN, so that dump programs can
+    /// begin their snapshots under it.
+    pub(crate) async fn take_read_lock(&mut self, names: &[ast::ObjectName]) -> Result<(), SqlError> {
+        if let Err(denied) = self.privileges().check_global(Rights::RELOAD, "RELOAD") {
+            let message = format!("Tables are not locked: {}", denied.message);
+            self.warnings.push(Warning { message, ..denied.into() });
+            return Ok(());
+        }
+        if self.locked_tables.is_some() {
+            return Err(SqlError::with(ErrorCode::LockOrActiveTransaction, &[]));
+        }
+        self.commit_open().await?;
+        let mut wanted = Tables::new();
+        for name in names {
+            wanted.extend(self.tables_to_lock(name)?.into_iter().map(|name| (name, Mode::Read)));
+        }
+        if self.read_lock.is_some() {
+            return Ok(());
+        }
+        if names.is_empty() {
+            self.read_lock = Some(self.wait_for_locks(Tables::from([(all_tables(), Mode::Read)])).await?);
+        } else {
+            self.locked_tables = Some(self.wait_for_locks(wanted).await?);
+        }
+        Ok(())
+    }
+
+    fn refuse_writes_under_read_lock(&self, wanted: &Tables) -> Result<(), SqlError> {
+        if self.read_lock.is_some() && wanted.values().any(|mode| *mode == Mode::Write) {
+            return Err(SqlError::with(ErrorCode::CantUpdateWithReadlock, &[]));
+        }
+        Ok(())
     }
 
     /// Waits until the tables are locked on all nodes. The session must have no other locks.
     pub(crate) async fn wait_for_locks(&mut self, tables: Tables) -> Result<Locked, SqlError> {
+        self.refuse_writes_under_read_lock(&tables)?;
         let connection = self.process.id;
         if self.db.ddl().is_one_of_several() {
             let held =
@@ -43,6 +82,7 @@ impl Session {
     }
 
     pub(crate) async fn run_unlock_tables(&mut self) -> Result<OkResult, SqlError> {
+        self.read_lock = None;
         if let Some(_held) = self.locked_tables.take() {
             self.commit_open().await?;
         }
@@ -115,8 +155,10 @@ impl Session {
         if self.internal || wanted.is_empty() {
             return Ok(None);
         }
-        let is_awaited =
-            self.locked_tables.is_some() || self.txn.as_ref().is_some_and(|open| !open.claims.is_empty());
+        self.refuse_writes_under_read_lock(wanted)?;
+        let is_awaited = self.locked_tables.is_some()
+            || self.read_lock.is_some()
+            || self.txn.as_ref().is_some_and(|open| !open.claims.is_empty());
         let gives_way = if is_awaited { GivesWay::ToGranted } else { GivesWay::ToAll };
         let enter = || self.db.table_locks.try_enter(self.process.id, wanted, gives_way);
         let own_mode = |name| self.locked_tables.as_ref().and_then(|held| held.tables.get(name));

@@ -192,6 +192,13 @@ impl Session {
         if alter.actions.iter().any(removes_rows) {
             self.check_right(&database, table.name.lower(), Rights::DROP, "DROP")?;
         }
+        for action in &alter.actions {
+            if let ast::AlterAction::RenameTable(name) = action {
+                let target = self.writable_database(&schema, name.schema.as_deref())?;
+                self.check_right(&database, table.name.lower(), Rights::DROP, "DROP")?;
+                self.check_right(&target, &name.name, Rights::CREATE | Rights::INSERT, "CREATE")?;
+            }
+        }
         self.check_policies_of(&alter.actions)?;
         if table.id.is_temporary() && alter.actions.iter().any(places_table) {
             return Err(crate::temporary::unsupported_on_temporary("placement"));
@@ -205,6 +212,7 @@ impl Session {
             };
             plan_alter(&context, &database, &table, &alter.actions).map_err(from_ddl)?
         };
+        tidewater_ddl::check_new_name(&schema, &table, &steps).map_err(from_ddl)?;
         if let [AlterStep::Job(JobKind::ExchangePartition { partition, table_id, validates: true, .. })] =
             &steps[..]
         {
@@ -216,28 +224,12 @@ impl Session {
         foreign_keys::check_alter(&schema, &database, &table, &steps).map_err(from_ddl)?;
         // Rows are verified before, so that a refusal leaves nothing behind, and after, for what clients wrote
         // meanwhile.
-        let added = foreign_keys::added_by(&steps);
-        if !foreign_keys::changes_columns(&steps) {
-            for key in &added {
-                self.verify_foreign_key(table.id, key).await?;
+        for key in foreign_keys::added_by(&steps) {
+            if let Some(key) = foreign_keys::before(&steps, &table, &key) {
+                self.verify_foreign_key(table.id, &key).await?;
             }
         }
-        let ok = self.run_steps(steps, &database, &table, sql).await?;
-        for key in &added {
-            if let Err(error) = self.verify_foreign_key(table.id, key).await {
-                for key in &added {
-                    self.run_job(
-                        JobKind::DropForeignKey { name: key.name.clone() },
-                        &database,
-                        Some(&table),
-                        sql,
-                    )
-                    .await?;
-                }
-                return Err(error);
-            }
-        }
-        Ok(ok)
+        self.run_steps(steps, &database, &table, sql).await
     }
 
     /// The table that takes the place of a partition.
@@ -261,7 +253,8 @@ impl Session {
         sql: &str,
     ) -> Result<OkResult, SqlError> {
         let mut planned = Some(table.update_ts);
-        let mut notes = Vec::new();
+        // A job that fails takes itself back, but not the jobs before it.
+        let (mut notes, mut way_back) = (Vec::new(), None);
         for step in steps {
             match step {
                 AlterStep::Job(kind) => {
@@ -274,7 +267,13 @@ impl Session {
                     {
                         continue;
                     }
-                    self.run_planned_job(kind, database, Some(table), planned, sql).await?;
+                    if let Err(error) = self.run_planned_job(kind, database, Some(table), planned, sql).await
+                    {
+                        if let Some(undo) = way_back {
+                            self.run_job(undo, database, Some(table), sql).await?;
+                        }
+                        return Err(error);
+                    }
                     if let Some(column) = numbered {
                         self.number_behind_rows(database, table, &column, sql).await?;
                     }
@@ -284,6 +283,14 @@ impl Session {
                 }
                 AlterStep::VerifyCheck { check, undo } => {
                     if let Err(error) = self.verify_check(table.id, &check).await {
+                        self.run_job(undo, database, Some(table), sql).await?;
+                        return Err(error);
+                    }
+                    way_back = Some(undo);
+                }
+                AlterStep::VerifyForeignKey { .. } if !self.vars.hot.foreign_key_checks => {}
+                AlterStep::VerifyForeignKey { key, undo } => {
+                    if let Err(error) = self.verify_foreign_key(table.id, &key).await {
                         self.run_job(undo, database, Some(table), sql).await?;
                         return Err(error);
                     }

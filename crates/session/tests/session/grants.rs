@@ -119,3 +119,25 @@ async fn replacing_a_view_and_making_a_policy_take_their_own_rights() {
         assert_eq!(code(&mut account(&database, "viewer"), sql).await, 0, "{sql}");
     }
 }
+
+#[tokio::test]
+async fn other_tables_and_functions_need_their_own_privileges() {
+    let database = open(Regions::One).await;
+    let setup =
+        "CREATE TABLE own (n INT); CREATE TABLE hidden (n INT); CREATE FUNCTION f() RETURNS INT RETURN 7;
+        CREATE VIEW v AS SELECT f() n; CREATE SQL SECURITY INVOKER VIEW w AS SELECT f() n;
+        CREATE USER clerk; GRANT ALL ON own TO clerk; GRANT CREATE ON test.* TO clerk;
+        GRANT SELECT ON v TO clerk; GRANT SELECT ON w TO clerk";
+    must(&mut root(&database), setup).await;
+    let mut clerk = account(&database, "clerk");
+    for (sql, expected) in [
+        ("ALTER TABLE own RENAME TO other", 1142),
+        ("CREATE TABLE other LIKE hidden", 1142),
+        ("CREATE TABLE other LIKE own", 0),
+        ("SELECT n FROM v", 0),
+        ("SELECT n FROM w", 1370),
+        ("SELECT f() FROM v", 1370),
+    ] {
+        assert_eq!(code(&mut clerk, sql).await, expected, "{sql}");
+    }
+}

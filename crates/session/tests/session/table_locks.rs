@@ -153,3 +153,26 @@ fn locks_hold_on_all_nodes_and_end_with_their_own() {
         assert_eq!(code(&mut late.session(), "SET lock_wait_timeout = 15; DELETE FROM t").await, 0);
     });
 }
+
+#[test]
+fn the_read_lock_of_dumps_halts_all_writers_and_outlasts_begin() {
+    simulate(7, async {
+        let node = node().await;
+        let (mut dump, mut other) = (node.session(), node.session());
+        must(&mut other, "SET lock_wait_timeout = 1; BEGIN; UPDATE t SET n = 1").await;
+        assert_eq!(code(&mut dump, "SET lock_wait_timeout = 1; FLUSH TABLES WITH READ LOCK").await, 1205);
+        must(&mut other, "COMMIT").await;
+        must(&mut dump, "FLUSH TABLES WITH READ LOCK; START TRANSACTION WITH CONSISTENT SNAPSHOT").await;
+        for sql in ["INSERT INTO u VALUES (1)", "DROP TABLE t", "LOCK TABLES u WRITE"] {
+            assert_eq!(code(&mut other, sql).await, 1205, "{sql}");
+        }
+        assert_eq!(values(&mut other, "SELECT n FROM t").await, "1");
+        assert_eq!(code(&mut dump, "DELETE FROM u").await, 1223);
+        must(&mut dump, "UNLOCK TABLES").await;
+        must(&mut other, "UPDATE t SET n = 2").await;
+        assert_eq!(values(&mut dump, "SELECT n FROM t").await, "1");
+        must(&mut dump, "FLUSH TABLES t WITH READ LOCK").await;
+        assert_eq!(code(&mut other, "INSERT INTO u VALUES (1)").await, 0);
+        assert_eq!(code(&mut other, "DELETE FROM t").await, 1205);
+    });
+}

@@ -586,6 +586,7 @@ error_codes! {
     SrsNotGeographic = 3726, "22S00", "Function %s is only defined for geographic spatial reference systems, but one of its arguments is in SRID %s, which is not geographic.";
     FunctionalIndexOnJsonOrGeometryFunction = 3753, "HY000", "Cannot create a functional index on a function that returns a JSON or GEOMETRY value.";
     FunctionalIndexPrimaryKey = 3756, "HY000", "The primary key cannot be a functional index";
+    DependentByDefaultGeneratedValue = 3766, "HY000", "Column '%s' of table '%s' has a default value expression dependency and cannot be dropped or renamed.";
     DefValGeneratedNamedFunctionIsNotAllowed = 3770, "HY000", "Default value expression of column '%s' contains a disallowed function: `%s`.";
     DefaultAsValGenerated = 3773, "HY000", "DEFAULT function cannot be used with default value expressions";
     FkIncompatibleColumns = 3780, "HY000", "Referencing column '%s' and referenced column '%s' in foreign key constraint '%s' are incompatible.";

@@ -72,12 +72,15 @@ impl Session {
         let create = &*self.with_collations_named(create);
         let mut table = match &create.like {
             Some(like) => {
-                let (_, like) = self.known_table(&self.newest_schema(), like)?;
+                let (home, like) = self.known_table(&self.newest_schema(), like)?;
                 if like.id.is_temporary() {
                     return Err(unsupported_on_temporary("create table like"));
                 }
                 if like.is_view() || like.sequence.is_some() {
                     return Err(wrong_object(format!("'{}.{}' is not BASE TABLE", database.name, like.name)));
+                }
+                if !like.is_virtual() {
+                    self.privileges().check_table(&home, like.name.lower(), Rights::SELECT, "SELECT")?;
                 }
                 build_table_like(&like, &create.name.name)
             }

@@ -90,7 +90,10 @@ impl Session {
             definer,
             security: u8::from(create.invoker),
             select,
-            check_option: u8::from(create.check_option.is_some()),
+            check_option: create
+                .check_option
+                .as_deref()
+                .map_or(0, |kind| if kind == "LOCAL" { 2 } else { 1 }),
             columns: view.columns.iter().map(|column| column.name.clone()).collect(),
         });
         let kind = JobKind::CreateView { view: Box::new(view.clone()), replaces };

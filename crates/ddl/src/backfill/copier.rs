@@ -1,0 +1,72 @@
+//! The rows of a table in its next form, for a rebuild.
+
+use std::sync::Arc;
+
+use tidewater_catalog::{CheckInfo, CiName, ColumnChange, DefaultValue, TableInfo};
+use tidewater_table::{RowConverter, TableLayout};
+use tidewater_types::{Datum, ErrorCode, FieldType, Warning};
+
+use super::{layout, refused};
+use crate::define::refuse;
+use crate::error::DdlError;
+
+/// Converts rows, and refuses those that break a CHECK constraint. It computes what it needs as generated columns: the
+/// defaults that new columns take from the row, and behind all columns one for each constraint.
+pub(super) struct Copier {
+    converter: RowConverter,
+    computing: TableLayout,
+    checks: Vec<CiName>,
+}
+
+impl Copier {
+    /// Columns with the same id in both descriptions are the same.
+    pub(super) fn new(old: &TableInfo, planned: &TableInfo, rules: &ColumnChange) -> Result<Self, DdlError> {
+        let mut computing = planned.clone();
+        for column in computing.columns.iter_mut().filter(|column| old.column_by_id(column.id).is_none()) {
+            if let DefaultValue::Expression(text) = column.default()
+                && column.origin_default.is_none()
+                && column.origin_default_bytes.is_none()
+            {
+                (column.generated_expr, column.generated_stored) = (text.to_owned(), true);
+            }
+        }
+        let is_same = |name: &CiName| {
+            planned.column(name.lower()).is_some_and(|column| {
+                let before = old.column_by_id(column.id);
+                !column.is_generated() && before.is_some_and(|before| before.field_type == column.field_type)
+            })
+        };
+        // Writers have seen to the others, each in its own time zone.
+        let is_open = |check: &CheckInfo| !old.checks.contains(check) || !check.columns.iter().all(is_same);
+        let enforced = || planned.checks.iter().filter(|check| check.enforced && is_open(check));
+        for (number, check) in enforced().enumerate() {
+            let column = computing.add_column(format!("_Check$_{number}").as_str(), FieldType::int());
+            (column.generated_expr, column.generated_stored) = (format!("({}) IS FALSE", check.expr), true);
+        }
+        Ok(Self {
+            converter: RowConverter::new(old, &computing, rules),
+            computing: layout(&Arc::new(computing))?,
+            checks: enforced().map(|check| check.name.clone()).collect(),
+        })
+    }
+
+    /// `number` counts the rows from 1.
+    pub(super) fn copy(
+        &mut self,
+        old: &TableLayout,
+        row: &[Datum],
+        number: u64,
+    ) -> Result<Vec<Datum>, DdlError> {
+        let converted = self.converter.convert(old, &self.computing, row, number);
+        let mut row = converted.map_err(|error| refused(error, number))?;
+        let broken = row.split_off(row.len() - self.checks.len());
+        match broken.iter().position(|is_broken| *is_broken == Datum::Int(1)) {
+            Some(at) => Err(refuse(ErrorCode::CheckConstraintViolated, &[&self.checks[at]])),
+            None => Ok(row),
+        }
+    }
+
+    pub(super) fn into_warnings(self) -> Vec<Warning> {
+        self.converter.into_warnings()
+    }
+}

@@ -85,7 +85,7 @@ enum What {
     Replica,
     /// CPU time and memory of three stores with 10,000 regions that nobody uses.
     Idle,
-    /// Time to the first answer, and memory of an empty server.
+    /// Time to the first answer, and memory of an empty server; CREATE TABLE and a restart with 10,000 tables.
     Start,
 }
 

@@ -97,7 +97,15 @@ impl Server {
         self.wait_for_greeting(now())
     }
 
-    /// The same with further options.
+    /// Asks it to stop, as an operator does, and starts it on the same data.
+    pub fn stop_and_start(&mut self) -> anyhow::Result<()> {
+        command::output(Command::new("sh").args(["-c", &format!("kill {}", self.child.id())]))?;
+        self.child.wait()?;
+        self.child = self.command.spawn()?;
+        self.wait_for_greeting(now())
+    }
+
+    /// As [`Self::restart`], with further options.
     pub fn restart_with(&mut self, options: &[&str]) -> anyhow::Result<()> {
         self.command.args(options);
         self.restart()

@@ -2,7 +2,8 @@
 //!
 //! The actions of one statement are planned against the table as the earlier ones leave it, and become one job: no
 //! other comes between them, and if one fails those before it are taken back. Each becomes visible when it is done. A
-//! constraint that stored rows have to keep is looked at between two jobs.
+//! constraint that stored rows have to keep is looked at between two jobs. `group` finds the order in which a failure
+//! loses nothing; where there is none, `rebuild` copies the table.
 
 mod check;
 mod column;
@@ -122,9 +123,23 @@ pub fn plan_alter(
     Ok(group::into_jobs(table, planner.steps))
 }
 
+/// The single changes that the jobs of a statement make, in order.
+pub(crate) fn kinds(steps: &[AlterStep]) -> impl Iterator<Item = &JobKind> {
+    steps.iter().flat_map(|step| match step {
+        AlterStep::Job(JobKind::MultiSchemaChange { changes }) => {
+            changes.iter().map(|change| &change.kind).collect()
+        }
+        AlterStep::Job(JobKind::RebuildTable { changes, .. }) => changes.iter().collect(),
+        AlterStep::Job(kind) => vec![kind],
+        AlterStep::VerifyCheck { .. } | AlterStep::VerifyForeignKey { .. } | AlterStep::Note { .. } => {
+            Vec::new()
+        }
+    })
+}
+
 /// Refuses at once a new name of the table that its job, the last of the statement, would refuse.
 pub fn check_new_name(schema: &InfoSchema, table: &TableInfo, steps: &[AlterStep]) -> Result<(), DdlError> {
-    for kind in crate::foreign_keys::kinds(steps) {
+    for kind in kinds(steps) {
         let JobKind::RenameTables { renames } = kind else { continue };
         for rename in renames {
             let home = schema.database_by_id(rename.new_schema_id);

@@ -3,10 +3,10 @@
 //! Pure functions over a snapshot of the schema, to be asked by statements that run with `foreign_key_checks`. Dumps
 //! switch that off, because their tables come in the order of names.
 
-use tidewater_catalog::{CiName, ColumnInfo, DbInfo, ForeignKeyInfo, InfoSchema, JobKind, SubJob, TableInfo};
+use tidewater_catalog::{CiName, ColumnInfo, DbInfo, ForeignKeyInfo, InfoSchema, JobKind, TableInfo};
 use tidewater_types::{ErrorCode, SqlError};
 
-use crate::alter::AlterStep;
+use crate::alter::{AlterStep, kinds};
 use crate::define::refuse;
 use crate::error::DdlError;
 
@@ -122,7 +122,7 @@ pub fn added_by(steps: &[AlterStep]) -> Vec<ForeignKeyInfo> {
 
 /// A new key as it can be verified before the steps, with the old names of its columns. `None` if the rows say nothing
 /// about it yet: a column is new, or will be compared by another collation.
-pub fn before(steps: &[AlterStep], table: &TableInfo, key: &ForeignKeyInfo) -> Option<ForeignKeyInfo> {
+pub fn key_before(steps: &[AlterStep], table: &TableInfo, key: &ForeignKeyInfo) -> Option<ForeignKeyInfo> {
     let old_name = |name: &CiName| {
         let changed = kinds(steps).filter_map(|kind| match kind {
             JobKind::AddColumn { column, .. } | JobKind::ModifyColumn { column, .. } => Some(column),
@@ -144,27 +144,12 @@ pub fn before(steps: &[AlterStep], table: &TableInfo, key: &ForeignKeyInfo) -> O
     Some(key)
 }
 
-pub(crate) fn kinds(steps: &[AlterStep]) -> impl Iterator<Item = &JobKind> {
-    steps.iter().flat_map(|step| match step {
-        AlterStep::Job(JobKind::MultiSchemaChange { changes }) => changes.iter().map(kind_of).collect(),
-        AlterStep::Job(JobKind::RebuildTable { changes, .. }) => changes.iter().collect(),
-        AlterStep::Job(kind) => vec![kind],
-        AlterStep::VerifyCheck { .. } | AlterStep::VerifyForeignKey { .. } | AlterStep::Note { .. } => {
-            Vec::new()
-        }
-    })
-}
-
 /// What MySQL calls the index that it makes for a key: as the constraint, or else as its first column.
 pub(crate) fn index_name<'k>(
     written: &tidewater_parser::ast::ForeignKey,
     key: &'k ForeignKeyInfo,
 ) -> &'k str {
     key.columns.first().filter(|_| written.name.is_none()).unwrap_or(&key.name).as_str()
-}
-
-fn kind_of(change: &SubJob) -> &JobKind {
-    &change.kind
 }
 
 fn check_key(

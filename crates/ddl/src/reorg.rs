@@ -60,6 +60,11 @@ pub fn needs_reorganization(old: &FieldType, new: &FieldType) -> bool {
     true
 }
 
+/// Whether a value may be another one in the new type. NOT NULL alone only looks at the values.
+pub(crate) fn changes_values(old: &FieldType, new: &FieldType) -> bool {
+    needs_reorganization(&old.clone().not_null(), new)
+}
+
 /// BINARY(n) is stored padded.
 fn is_fixed_binary(field_type: &FieldType) -> bool {
     field_type.code == TypeCode::String && field_type.is_binary_string()

@@ -26,9 +26,8 @@ mod tuning;
 mod use_database;
 mod users;
 
+pub(crate) use admin::maintenance_of;
 pub(crate) use handler::OpenHandler;
 pub(crate) use load_stats::append_stats;
 pub(crate) use show::{rows_of, run_show};
 pub(crate) use users::quoted;
-
-pub(crate) use admin::maintenance_of;

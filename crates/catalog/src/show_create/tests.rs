@@ -153,3 +153,10 @@ fn json_written_by_go_is_read() {
     assert_eq!(table.handle_column().unwrap().name.as_str(), "a");
     assert!(show(&table).contains("`a` int NOT NULL DEFAULT '1'"), "{}", show(&table));
 }
+
+#[test]
+fn a_default_that_is_no_text_is_shown_in_hexadecimal() {
+    let mut table = TableInfo::new(TableId(1), "t");
+    table.add_column("a", FieldType::binary_string()).default_bytes = Some(vec![0, 0xff]);
+    assert!(show(&table).contains(" DEFAULT 0x00FF"), "{}", show(&table));
+}

@@ -16,7 +16,7 @@ use crate::define::{
     store_literal,
 };
 use crate::error::{DdlError, reject};
-use crate::reorg::{is_kept, needs_reorganization};
+use crate::reorg::{changes_values, is_kept, needs_reorganization};
 
 impl Planner<'_> {
     pub(super) fn add_column(
@@ -304,8 +304,7 @@ impl Planner<'_> {
     fn check_retype(&mut self, old: &ColumnInfo, column: &ColumnInfo) -> Result<(), DdlError> {
         let (from, to) = (&old.field_type, &column.field_type);
         self.check_partition_retype(old, to)?;
-        let has_other_values =
-            needs_reorganization(&from.clone().not_null(), to) || old.generated_expr != column.generated_expr;
+        let has_other_values = changes_values(from, to) || old.generated_expr != column.generated_expr;
         // The same values may be another text, as with more digits of a second.
         let reads_otherwise = has_other_values
             || from.decimals.max(0) != to.decimals.max(0)

@@ -4,7 +4,7 @@
 use tidewater_catalog::{JobKind, SubJob, TableInfo};
 
 use super::{AlterStep, Planned};
-use crate::reorg::{needs_reorganization, rewrites};
+use crate::reorg::{changes_values, rewrites};
 
 /// Neighboring changes become one job. A look at the rows learns how to take back the changes before it, as far
 /// as their values are still there.
@@ -78,7 +78,7 @@ fn destroys_values(table: &TableInfo, kind: &JobKind) -> bool {
         JobKind::DropColumn { .. } | JobKind::AlterTableCharset { convert_columns: true, .. } => true,
         JobKind::ModifyColumn { column, .. } => table
             .column_by_id(column.id)
-            .is_some_and(|old| needs_reorganization(&old.field_type.clone().not_null(), &column.field_type)),
+            .is_some_and(|old| changes_values(&old.field_type, &column.field_type)),
         _ => false,
     }
 }

@@ -81,12 +81,12 @@ impl Planner<'_> {
             AlterAction::ExchangePartition { name, table, validate } => {
                 self.exchange_partition(name, table, *validate)
             }
-            // Stores compact their files by themselves.
-            AlterAction::MaintainPartitions { verb, names } if verb == "REBUILD" => self
-                .table
-                .named_partitions(names.iter().map(Ident::as_str))
-                .map(drop)
-                .map_err(DdlError::Rejected),
+            AlterAction::MaintainPartitions { verb, names } if verb == "REBUILD" => {
+                self.table.named_partitions(names.iter().map(Ident::as_str)).map_err(DdlError::Rejected)?;
+                let message = "REBUILD PARTITION has no effect: stores compact their files by themselves";
+                self.note(ErrorCode::NotSupportedYet, message.to_owned());
+                Ok(())
+            }
             AlterAction::MaintainPartitions { verb, .. } => {
                 let verb = verb.to_ascii_lowercase();
                 Err(refuse(ErrorCode::UnsupportedDdlOperation, &[&format!("{verb} partition")]))
@@ -302,8 +302,7 @@ impl Planner<'_> {
 
     /// Refuses a change of a column after which the partitions' definitions would mean something else.
     pub(super) fn check_partition_retype(&self, old: &ColumnInfo, new: &FieldType) -> Result<(), DdlError> {
-        let is_new =
-            crate::reorg::needs_reorganization(&old.field_type.clone().not_null(), &new.clone().not_null());
+        let is_new = crate::reorg::changes_values(&old.field_type, new);
         let by_columns = self.table.partition.as_ref().is_some_and(|info| !info.columns.is_empty());
         let keeps_meaning = match (old.field_type.code, new.code) {
             (TypeCode::Date, TypeCode::DateTime) => true,

@@ -154,6 +154,11 @@ impl Session {
         self.privileges().check_table(database.name.lower(), &table.to_lowercase(), right, verb)
     }
 
+    fn check_rename_rights(&self, from: (&DbInfo, &str), to: (&DbInfo, &str)) -> Result<(), SqlError> {
+        self.check_right(from.0, from.1, Rights::ALTER | Rights::DROP, "ALTER")?;
+        self.check_right(to.0, to.1, Rights::CREATE | Rights::INSERT, "CREATE")
+    }
+
     pub(crate) async fn alter_table(
         &mut self,
         alter: &ast::AlterTable,
@@ -195,8 +200,7 @@ impl Session {
         for action in &alter.actions {
             if let ast::AlterAction::RenameTable(name) = action {
                 let target = self.writable_database(&schema, name.schema.as_deref())?;
-                self.check_right(&database, table.name.lower(), Rights::DROP, "DROP")?;
-                self.check_right(&target, &name.name, Rights::CREATE | Rights::INSERT, "CREATE")?;
+                self.check_rename_rights((&database, table.name.lower()), (&target, &name.name))?;
             }
         }
         self.check_policies_of(&alter.actions)?;
@@ -225,7 +229,7 @@ impl Session {
         // Rows are verified before, so that a refusal leaves nothing behind, and after, for what clients wrote
         // meanwhile.
         for key in foreign_keys::added_by(&steps) {
-            if let Some(key) = foreign_keys::before(&steps, &table, &key) {
+            if let Some(key) = foreign_keys::key_before(&steps, &table, &key) {
                 self.verify_foreign_key(table.id, &key).await?;
             }
         }
@@ -406,8 +410,7 @@ impl Session {
                     table.id
                 }
             };
-            self.check_right(&source, &from.name, Rights::ALTER | Rights::DROP, "ALTER")?;
-            self.check_right(&target, &to.name, Rights::CREATE | Rights::INSERT, "CREATE")?;
+            self.check_rename_rights((&source, &from.name), (&target, &to.name))?;
             renames.push(TableRename {
                 table_id: id,
                 old_schema_id: source.id,

@@ -285,7 +285,9 @@ impl Expr {
 
     /// Whether it calls a function for which `test` holds.
     fn calls(&self, test: &dyn Fn(&FunctionDef) -> bool) -> bool {
-        self.contains(&|expr| matches!(expr, Self::Function(call) if test(call.function)))
+        let Self::Function(call) = self else { return false };
+        let mut inner = call.args.iter().filter(|arg| matches!(arg, Self::Function(_)));
+        test(call.function) || inner.any(|arg| deeper(|| arg.calls(test)))
     }
 
     /// Whether the value is the same for all rows of a statement (no columns, nothing volatile).
@@ -346,6 +348,16 @@ impl Expr {
             }
             other => other,
         }
+    }
+
+    /// Calls `change` for every call, inner ones first.
+    pub fn rewrite_calls(&mut self, change: &mut dyn FnMut(&mut Expr)) {
+        let Self::Function(call) = self else { return };
+        for arg in call.args.iter_mut().filter(|arg| matches!(arg, Self::Function(_))) {
+            deeper(|| arg.rewrite_calls(change));
+        }
+        call.prepared = Prepared::default();
+        change(self);
     }
 
     /// Calls `change` for every node, leaves first. Unlike [`Self::transform`] it moves none.

@@ -24,6 +24,14 @@ fn planning(criterion: &mut Criterion) {
             })
         });
     });
+    let mut group = criterion.benchmark_group("tpch");
+    for (number, statement) in (1..).zip(&statements) {
+        group.bench_function(format!("q{number:02}"), |bencher| {
+            bencher
+                .iter(|| fixture.with_context("tpch", |context| tidewater_planner::plan(statement, context)));
+        });
+    }
+    group.finish();
     for (name, sql) in [
         ("point_select", "SELECT c FROM sbtest1 WHERE id = 5"),
         ("point_update", "UPDATE sbtest1 SET k = k + 1 WHERE id = 5"),

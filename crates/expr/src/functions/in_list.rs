@@ -27,8 +27,13 @@ pub(crate) const FUNCTIONS: &[FunctionDef] =
 pub(crate) fn common_compare_type(args: &[Expr]) -> Option<EvalType> {
     let first = compare_type(&args[0], args.get(1)?);
     let mut seen = first;
-    for item in &args[2..] {
-        let next = compare_type(&args[0], item);
+    for pair in args[1..].windows(2) {
+        if let [Expr::Literal { field_type: last, .. }, Expr::Literal { field_type: own, .. }] = pair
+            && (last.code, last.flags) == (own.code, own.flags)
+        {
+            continue;
+        }
+        let next = compare_type(&args[0], &pair[1]);
         seen = match (seen, next) {
             (a, b) if a == b => a,
             // Exact types widen without changing any comparison.

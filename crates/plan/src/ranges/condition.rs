@@ -72,7 +72,7 @@ pub(crate) fn restrict(condition: &Expr, column: &RangeColumn, ctx: &EvalContext
             Some(Restriction { set: union(sets.collect::<Option<Vec<_>>>()?.concat()), exact: false })
         }
         "in" => {
-            let set = listed(condition, column, ctx)?.into_iter().map(Interval::point).collect();
+            let set = points(listed(condition, column, ctx)?, column)?;
             Some(Restriction { set, exact: column.length < 0 })
         }
         "like" => like(call, column, ctx),
@@ -93,24 +93,38 @@ pub(crate) fn restrict(condition: &Expr, column: &RangeColumn, ctx: &EvalContext
 }
 
 /// The values that an IN list leaves of a column, in the key's order and each once.
-pub(super) fn listed(condition: &Expr, column: &RangeColumn, ctx: &EvalContext) -> Option<Vec<Bound>> {
+pub(super) fn listed(condition: &Expr, column: &RangeColumn, ctx: &EvalContext) -> Option<Vec<Datum>> {
     let call = condition.as_call("in")?;
     if !is_operand(&call.args[0], column) || !comparable(call, column) {
         return None;
     }
-    let (mut points, mut scratch) = (Vec::with_capacity(call.args.len() - 1), Vec::new());
+    let mut values = Vec::with_capacity(call.args.len() - 1);
     for arg in &call.args[1..] {
         let value = constant(arg, ctx)?;
         if !value.is_null()
             && let Place::Exact(value) = place(&value, &column.field_type)?
         {
-            let (value, _) = cut_to_prefix(value, column);
-            points.push(Bound::encoded_in(&mut scratch, value, &column.field_type, true)?);
+            values.push(cut_to_prefix(value, column).0);
         }
     }
-    points.sort_by(|a, b| a.key.cmp(&b.key));
-    points.dedup_by(|next, last| next.key == last.key);
-    Some(points)
+    // Integers have their keys' order, and make the longest lists.
+    if column.field_type.is_integer() {
+        values.sort_unstable_by_key(whole_number);
+        values.dedup_by_key(|value| whole_number(value));
+        return Some(values);
+    }
+    let mut scratch = Vec::new();
+    let bounds =
+        values.into_iter().map(|value| Bound::encoded_in(&mut scratch, value, &column.field_type, true));
+    let mut bounds: Vec<Bound> = bounds.collect::<Option<_>>()?;
+    bounds.sort_by(|a, b| a.key.cmp(&b.key));
+    bounds.dedup_by(|next, last| next.key == last.key);
+    Some(bounds.into_iter().map(|bound| bound.value).collect())
+}
+
+/// What [`listed`] gives, as a set.
+pub(super) fn points(values: Vec<Datum>, column: &RangeColumn) -> Option<Set> {
+    values.into_iter().map(|value| Bound::new(value, &column.field_type, true).map(Interval::point)).collect()
 }
 
 /// The operator with its operands swapped.
@@ -185,10 +199,11 @@ pub fn integer_below_cast(expr: &Expr) -> Option<&Expr> {
 }
 
 fn constant(expr: &Expr, ctx: &EvalContext) -> Option<Datum> {
-    if !expr.is_constant() {
-        return None;
+    match expr {
+        Expr::Literal { value, .. } => Some(value.clone()),
+        _ if expr.is_constant() => expr.eval_datum(ctx).ok(),
+        _ => None,
     }
-    expr.eval_datum(ctx).ok()
 }
 
 /// Where a constant lies among the values of a column's type.
@@ -339,12 +354,16 @@ fn place(value: &Datum, to: &FieldType) -> Option<Place> {
     }
 }
 
-fn place_int(value: &Datum, to: &FieldType) -> Place {
-    let number = match value {
+fn whole_number(value: &Datum) -> i128 {
+    match value {
         Datum::Int(value) => i128::from(*value),
         Datum::UInt(value) => i128::from(*value),
         _ => 0,
-    };
+    }
+}
+
+fn place_int(value: &Datum, to: &FieldType) -> Place {
+    let number = whole_number(value);
     let unsigned = to.is_unsigned() || matches!(to.code, TypeCode::Bit | TypeCode::Enum | TypeCode::Set);
     if unsigned {
         match u64::try_from(number) {

@@ -9,7 +9,7 @@ use tidewater_stats::KeyRange;
 use tidewater_types::{Datum, FieldType, TypeCode};
 
 use super::RangeColumn;
-use super::condition::{listed, restrict};
+use super::condition::{listed, points, restrict};
 use super::interval::{Bound, Interval, intersect_all};
 
 /// More ranges than this are not made from one set of conditions: a further column is left to the filter.
@@ -93,10 +93,13 @@ fn derive_conjunction(columns: &[RangeColumn], conditions: &[Expr], ctx: &EvalCo
                 return Derived { ranges, used, exact, point_columns };
             }
         };
-        let longer =
-            |prefix: &Vec<Datum>, bound: &Bound| [&prefix[..], std::slice::from_ref(&bound.value)].concat();
-        prefixes =
-            prefixes.iter().flat_map(|prefix| values.iter().map(|value| longer(prefix, value))).collect();
+        let longer = |prefix: &Vec<Datum>, value: &Datum| [&prefix[..], std::slice::from_ref(value)].concat();
+        prefixes = match point_columns {
+            0 => values.into_iter().map(|value| vec![value]).collect(),
+            _ => {
+                prefixes.iter().flat_map(|prefix| values.iter().map(|value| longer(prefix, value))).collect()
+            }
+        };
         point_columns += 1;
         // Behind a cut value the next column's place is unknown.
         if column.length >= 0 {
@@ -114,7 +117,7 @@ fn derive_conjunction(columns: &[RangeColumn], conditions: &[Expr], ctx: &EvalCo
 
 /// What conditions leave of one column.
 enum Allowed {
-    Values(Vec<Bound>),
+    Values(Vec<Datum>),
     /// Not all of them are points.
     Intervals(Vec<Interval>),
 }
@@ -143,10 +146,12 @@ fn allowed(
     {
         return Some((Allowed::Values(list), restricting));
     }
-    sets.extend(lists.into_iter().map(|list| list.into_iter().map(Interval::point).collect()));
+    for list in lists {
+        sets.push(points(list, column)?);
+    }
     let set = intersect_all(sets)?;
     let allowed = match set.iter().all(Interval::is_point) {
-        true => Allowed::Values(set.into_iter().filter_map(|interval| interval.low).collect()),
+        true => Allowed::Values(set.into_iter().filter_map(|interval| Some(interval.low?.value)).collect()),
         false => Allowed::Intervals(set),
     };
     Some((allowed, restricting))

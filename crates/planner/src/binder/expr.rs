@@ -7,7 +7,7 @@ use tidewater_expr::{Coercibility, ColumnRef, Expr, ExprError, build_cast};
 use tidewater_parser::ast;
 use tidewater_types::{Collation, ErrorCode, FieldType, TypeCode, TypeFlags, deeper};
 
-use super::literal::charset;
+use super::literal::{charset, integer_literal};
 use super::scope::column_text;
 use super::{Binder, Env};
 use crate::PlanError;
@@ -340,8 +340,11 @@ impl Binder<'_> {
         if !is_row(expr) {
             let mut args = Vec::with_capacity(1 + list.len());
             args.push(self.bind_expr(env, expr)?);
+            // Each type that is made anew is an allocation.
+            let integer = FieldType::int();
             for item in list {
                 args.push(match item {
+                    ast::Expr::Literal(ast::Literal::Int(value)) => integer_literal(*value, integer.clone()),
                     ast::Expr::Literal(literal) => self.bind_literal(literal)?,
                     other => self.bind_expr(env, other)?,
                 });

@@ -171,22 +171,25 @@ impl Binder<'_> {
     /// A table with fresh column ids. Virtual generated columns are computed above the scan.
     pub(super) fn data_source(&mut self, table: TableSource, hints: AccessHints) -> Result<From, PlanError> {
         let info = Arc::clone(&table.info);
-        let mut columns = Vec::new();
+        let mut columns = Vec::with_capacity(info.columns.len() + 2);
         let mut computed = Vec::new();
-        let mut scope = Scope::default();
-        let database = table.database.to_lowercase();
+        let mut scope = Scope { columns: Vec::with_capacity(info.columns.len() + 1) };
+        let org_table: Arc<str> = info.name.as_str().into();
+        let mut path = [&table.database.to_lowercase(), info.name.lower(), ""].join(".");
+        let qualifiers = path.len();
         for column in &info.columns {
             let public = column.state == SchemaState::Public && !column.hidden;
             let is_written = self.writing && column.state.is_writable();
             if !public && !is_written {
                 continue;
             }
-            let name = [&database, info.name.lower(), column.name.lower()].join(".");
+            path.truncate(qualifiers);
+            path.push_str(column.name.lower());
             let mut field_type = column.field_type.clone();
             if info.is_virtual() {
                 field_type.collation = three_byte_collation(field_type.collation);
             }
-            let column_ref = self.new_column(name, field_type);
+            let column_ref = self.new_column(path.as_str(), field_type);
             if column.is_virtual_generated() {
                 computed.push((column, column_ref.clone()));
             } else {
@@ -194,17 +197,19 @@ impl Binder<'_> {
             }
             if public {
                 let name: Arc<str> = column.name.as_str().into();
-                scope.columns.push(ScopeColumn {
-                    ordinal: column.offset,
-                    ..scope_column(&table, column_ref, name, column.invisible)
-                });
+                let mut shown = scope_column(&table, &org_table, column_ref, name);
+                (shown.ordinal, shown.hidden) = (column.offset, column.invisible);
+                scope.columns.push(shown);
             }
         }
         if !info.is_clustered() && !info.is_virtual() {
             let name = format!("{}.{}.{ROW_ID_NAME}", table.database, info.name).to_lowercase();
             let column = self.new_column(name, FieldType::int().not_null());
             columns.push((ScanColumn::RowId, column.clone()));
-            scope.columns.push(scope_column(&table, column, ROW_ID_NAME.into(), true));
+            scope.columns.push(ScopeColumn {
+                hidden: true,
+                ..scope_column(&table, &org_table, column, ROW_ID_NAME.into())
+            });
         }
         if info.partition.is_some() {
             let name = format!("{}.{}.{PARTITION_ID_NAME}", table.database, info.name).to_lowercase();
@@ -215,11 +220,10 @@ impl Binder<'_> {
                 computed.iter().map(|(column, column_ref)| (column.offset, column_ref.unique_id)).collect();
             self.sources.push(source_note(&table, &columns, &computed));
         }
-        let stored = columns.len();
-        let mut schema: Vec<_> = columns.iter().map(|(_, column)| column.clone()).collect();
-        let mut exprs: Vec<Expr> = schema.iter().cloned().map(Expr::Column).collect();
-        let mut indexable = Vec::new();
+        let (mut schema, mut exprs, mut indexable) = (Vec::new(), Vec::new(), Vec::new());
         if info.columns.iter().any(|column| column.is_virtual_generated()) {
+            schema.extend(columns.iter().map(|(_, column)| column.clone()));
+            exprs.extend(schema.iter().cloned().map(Expr::Column));
             let shared = Rc::new(scope.clone());
             // A generated column may be computed from one before it.
             let mut before = std::collections::BTreeMap::new();
@@ -247,8 +251,9 @@ impl Binder<'_> {
                 indexable.push(ComputedColumn { offset: column.offset, column: column_ref, expr });
             }
         }
+        let stored = columns.len();
         let source = DataSource {
-            all_columns: columns.clone().into(),
+            all_columns: columns.as_slice().into(),
             computed: indexable.into(),
             columns,
             conditions: Vec::new(),
@@ -524,16 +529,16 @@ fn evaluated_by_row(mut joined: From, right: &ast::TableRef) -> Result<From, Pla
     Ok(joined)
 }
 
-fn scope_column(table: &TableSource, column: ColumnRef, name: Arc<str>, hidden: bool) -> ScopeColumn {
+fn scope_column(table: &TableSource, org_table: &Arc<str>, column: ColumnRef, name: Arc<str>) -> ScopeColumn {
     ScopeColumn {
         column,
         name: Arc::clone(&name),
         table: Arc::clone(&table.alias),
         db: Arc::clone(&table.database),
         org_name: name,
-        org_table: table.info.name.as_str().into(),
+        org_table: Arc::clone(org_table),
         coalesced: false,
-        hidden,
+        hidden: false,
         ordinal: 0,
     }
 }

@@ -14,10 +14,7 @@ impl Binder<'_> {
                 return Ok(Expr::Literal { value: Datum::Null, field_type: FieldType::null() });
             }
             ast::Literal::Bool(value) => (Datum::Int(i64::from(*value)), sized(FieldType::int(), 1)),
-            // With room for a sign: one character wide are booleans only.
-            ast::Literal::Int(value) => {
-                (Datum::Int(*value), sized(FieldType::int(), 1 + digits(value.unsigned_abs())))
-            }
+            ast::Literal::Int(value) => return Ok(integer_literal(*value, FieldType::int())),
             ast::Literal::UInt(value) => (Datum::UInt(*value), sized(FieldType::uint(), digits(*value))),
             ast::Literal::Decimal(text) => self.decimal(text)?,
             ast::Literal::Double(value) => (Datum::Double(*value), FieldType::double()),
@@ -107,6 +104,13 @@ impl Binder<'_> {
 
 /// Bytes of a wrong string that its message shows.
 const INVALID_SHOWN_MAX: usize = 6;
+
+/// A signed integer, in the width that it has as a literal of this type.
+pub(super) fn integer_literal(value: i64, integer: FieldType) -> Expr {
+    // With room for a sign: one character wide are booleans only.
+    let field_type = sized(integer, 1 + digits(value.unsigned_abs())).with_flags(TypeFlags::NOT_NULL);
+    Expr::Literal { value: Datum::Int(value), field_type }
+}
 
 /// Decimal digits of a number.
 fn digits(value: u64) -> usize {

@@ -138,7 +138,10 @@ impl Binder<'_> {
         }
         let scope = Rc::clone(&env.scope);
         let mut env = Env {
-            scope: having_scope(&scope, &exprs, grouping.as_ref()).into(),
+            scope: match select.having {
+                Some(_) => having_scope(&scope, &exprs, grouping.as_ref()).into(),
+                None => Rc::clone(&scope),
+            },
             scope_of_subqueries: Some(Rc::clone(&scope)),
             aliases: &having_aliases,
             alias_first: true,

@@ -12,8 +12,7 @@ use crate::expr_tools::{collect_columns, correlated_ids};
 use crate::logical::{Join, Logical};
 
 pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
-    let required = cx.required.clone();
-    prune(&mut plan, &required, cx.eval)?;
+    prune(&mut plan, &cx.required, cx.eval)?;
     Ok(plan)
 }
 

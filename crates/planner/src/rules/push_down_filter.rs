@@ -48,6 +48,10 @@ fn push_here(plan: Logical, conditions: Vec<Expr>, ctx: &EvalContext) -> Result<
                 push(*child, free, ctx)?.filtered(fixed).filtered(conditions)
             }
         }
+        Logical::Projection { mut child, exprs, schema } if conditions.is_empty() => {
+            *child = push(*child, conditions, ctx)?;
+            Logical::Projection { child, exprs, schema }
+        }
         Logical::Projection { child, exprs, schema } => {
             let by: BTreeMap<u64, Expr> = schema
                 .iter()

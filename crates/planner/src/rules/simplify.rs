@@ -97,9 +97,11 @@ fn decided_value(expr: &Expr) -> Option<Expr> {
 
 /// One expression, in place.
 pub(crate) fn simplify_expr(expr: &mut Expr, ctx: &EvalContext) {
-    let old = std::mem::replace(expr, Expr::int(0));
-    *expr = old.fold(ctx);
-    expr.rewrite(&mut |expr| {
+    if !matches!(expr, Expr::Function(_)) {
+        return;
+    }
+    *expr = std::mem::replace(expr, Expr::int(0)).fold(ctx);
+    expr.rewrite_calls(&mut |expr| {
         if let Some(simpler) = without_not(expr, ctx).or_else(|| decided_value(expr)) {
             *expr = simpler;
         }

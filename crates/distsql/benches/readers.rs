@@ -78,7 +78,7 @@ fn plans(table: &Arc<TableInfo>) -> (PhysicalPlan, PhysicalPlan) {
         })
         .collect();
     let columns: Arc<[ScanColumn]> = (0..3).map(ScanColumn::Column).collect();
-    let base = PlanBase { id: 1, rows: 0.0, cost: 0.0, schema };
+    let base = PlanBase { id: 1, rows: 0.0, cost: 0.0, schema, distribution: Default::default() };
     let source =
         TableSource { database: "test".into(), alias: "t".into(), info: table.clone(), partitions: None };
     let scan = TableScan {

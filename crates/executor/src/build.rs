@@ -1,34 +1,29 @@
 //! Plans to operators, for SQL nodes ([`Builder`]) and for the fragments that stores run ([`build_step`]).
 
+mod stage;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use tidewater_chunk::ChunkBuilder;
-use tidewater_expr::{AggregateCall, AggregateFunction, AggregateMode, Expr, StoredFunction, TableFunction};
+use tidewater_expr::{StoredFunction, TableFunction};
 use tidewater_plan::{self as plan, CopOp, PhysicalPlan};
-use tidewater_types::{Datum, EvalType, FieldType, deeper};
+use tidewater_types::{Datum, deeper};
 
 use crate::sample::Sample;
 use crate::with_ties::WithTies;
 use crate::{
-    ApplySpec, BoxedOperator, BuildSide, Correlation, Deep, Exchange, ExecContext, ExecError, Expand,
-    Generate, HashAggregate, HashJoin, HashJoinSpec, IndexJoin, IndexJoinSpec, JoinKey, KeyNulls, Limit,
-    MaxOneRow, MergeJoin, NestedLoopApply, Projection, RecursionSpec, RecursiveUnion, Run, RuntimeStats,
-    Selection, SharedScan, SharedTable, Sort, SortKey, SortOrder, StreamAggregate, TopN, UnionAll, Values,
-    Window, WindowSpec, instrument,
+    ApplySpec, BoxedOperator, BuildSide, Correlation, Deep, ExecContext, ExecError, Expand, Generate,
+    HashAggregate, HashJoin, HashJoinSpec, IndexJoin, IndexJoinSpec, JoinKey, KeyNulls, Limit, MaxOneRow,
+    MergeJoin, NestedLoopApply, Projection, RecursionSpec, RecursiveUnion, Run, RuntimeStats, Selection,
+    SharedScan, SharedTable, Sort, SortKey, SortOrder, StreamAggregate, TopN, UnionAll, Values, Window,
+    WindowSpec, instrument,
 };
 
 /// Run-time statistics by plan node.
 pub type NodeStats = Arc<Mutex<BTreeMap<u32, Arc<RuntimeStats>>>>;
-
-/// Operators that are expected to get fewer rows than this work alone. Those that get more decide by the rows that
-/// come.
-const SHARED_ROWS_MIN: f64 = 1_000.0;
-
-/// With so many rows in a group it costs less to merge the groups of all workers than to distribute rows by their keys.
-const ROWS_PER_GROUP_MIN: f64 = 64.0;
 
 /// After so many levels of a plan its operators may go on with a new piece of stack.
 const LEVELS_PER_STACK: usize = 8;
@@ -79,7 +74,7 @@ pub struct Workers {
     pub joins: usize,
     /// Of an aggregation by hash.
     pub aggregates: usize,
-    /// Of a sort or a window.
+    /// Of a sort, a window or a filter.
     pub sorts: usize,
 }
 
@@ -131,9 +126,12 @@ impl<L: Leaves> Builder<L> {
     }
 
     fn measured(&self, plan: &PhysicalPlan, operator: BoxedOperator) -> BoxedOperator {
-        let Some(stats) = &self.stats else { return operator };
-        let node = stats.lock().entry(plan.base().id).or_default().clone();
-        instrument(operator, node)
+        let Some(stats) = self.stats_of(plan) else { return operator };
+        instrument(operator, stats)
+    }
+
+    fn stats_of(&self, plan: &PhysicalPlan) -> Option<Arc<RuntimeStats>> {
+        Some(self.stats.as_ref()?.lock().entry(plan.base().id).or_default().clone())
     }
 
     fn ctx(&self) -> &ExecContext {
@@ -148,37 +146,24 @@ impl<L: Leaves> Builder<L> {
         if let Some(reader) = reader {
             return Ok(reader);
         }
-        let measured = self
-            .stats
-            .as_ref()
-            .map(|stats| stats.lock().entry(plan.base().id).or_default().context(self.ctx()));
+        if let Some(stage) = self.stage(plan)? {
+            return Ok(stage);
+        }
+        let measured = self.stats_of(plan).map(|stats| stats.context(self.ctx()));
         let ctx = measured.as_ref().unwrap_or(self.ctx());
         Ok(match plan {
             PhysicalPlan::UnionScan(node) => self.leaves.union_scan(node, self.build(&node.child)?),
-            PhysicalPlan::Selection(node) => {
-                Box::new(Selection::new(ctx, self.build(&node.child)?, node.conditions.clone()))
-            }
-            PhysicalPlan::Projection(node) => {
-                Box::new(Projection::new(ctx, self.build(&node.child)?, node.exprs.clone()))
-            }
-            PhysicalPlan::HashAgg(node) => self.hash_aggregate(ctx, node)?,
-            PhysicalPlan::StreamAgg(node) if node.group_by.is_empty() && self.shares_aggregation(node) => {
-                self.hash_aggregate(ctx, node)?
-            }
+            PhysicalPlan::Selection(plan::Selection { child, .. })
+            | PhysicalPlan::Projection(plan::Projection { child, .. })
+            | PhysicalPlan::HashAgg(plan::Aggregation { child, .. })
+            | PhysicalPlan::Sort(plan::Sort { child, .. })
+            | PhysicalPlan::Window(plan::Window { child, .. }) => over(ctx, plan, self.build(child)?)?,
             PhysicalPlan::StreamAgg(node) => Box::new(StreamAggregate::new(
                 ctx,
                 self.build(&node.child)?,
                 node.group_by.clone(),
                 node.aggregates.clone(),
             )?),
-            PhysicalPlan::Sort(node) => {
-                let (child, keys) = (self.build(&node.child)?, sort_keys(&node.by));
-                let is_shared = self.workers.sorts > 1 && node.child.rows() >= SHARED_ROWS_MIN;
-                match is_shared && Exchange::can_merge_by(&keys) {
-                    true => Box::new(Exchange::sort(ctx, child, keys, self.workers.sorts)?),
-                    false => Box::new(Sort::new(ctx, child, keys)),
-                }
-            }
             PhysicalPlan::TopN(node) => {
                 let mut child = self.build(&node.child)?;
                 if let Some(sorted @ [_, ..]) = node.by.get(..node.presorted) {
@@ -198,7 +183,12 @@ impl<L: Leaves> Builder<L> {
                 };
                 Box::new(Limit::new(ctx, child, node.offset, node.count))
             }
-            PhysicalPlan::HashJoin(node) => self.hash_join(ctx, node)?,
+            PhysicalPlan::HashJoin(node) => Box::new(HashJoin::new(
+                ctx,
+                self.build(&node.left)?,
+                self.build(&node.right)?,
+                hash_join_spec(node),
+            )?),
             PhysicalPlan::IndexJoin(node) => self.index_join(node)?,
             PhysicalPlan::MergeJoin(node) => Box::new(MergeJoin::new(
                 ctx,
@@ -243,14 +233,6 @@ impl<L: Leaves> Builder<L> {
                 };
                 self.leaves.call_function(ctx, node, function, child)?
             }
-            PhysicalPlan::Window(node) => {
-                let spec = WindowSpec {
-                    partition_by: node.partition_by.clone(),
-                    order_by: sort_keys(&node.order_by),
-                    calls: node.calls.clone(),
-                };
-                Box::new(Window::new(ctx, self.build(&node.child)?, spec))
-            }
             PhysicalPlan::TableDual(node) => dual(ctx, node),
             PhysicalPlan::MaxOneRow(node) => Box::new(MaxOneRow::new(ctx, self.build(&node.child)?)),
             PhysicalPlan::SelectLock(node) => {
@@ -270,58 +252,6 @@ impl<L: Leaves> Builder<L> {
                 });
             }
         })
-    }
-
-    /// Whether several workers aggregate. A single group cannot be divided among them, only merged.
-    fn shares_aggregation(&self, node: &plan::Aggregation) -> bool {
-        let args = node.aggregates.iter().flat_map(|call| &call.args);
-        self.workers.aggregates > 1
-            && node.child.rows() >= SHARED_ROWS_MIN
-            && node.group_by.iter().chain(args).all(Exchange::can_distribute_by)
-            && (!node.group_by.is_empty() || (!node.aggregates.is_empty() && is_worth_merging(node)))
-    }
-
-    fn hash_aggregate(
-        &self,
-        ctx: &ExecContext,
-        node: &plan::Aggregation,
-    ) -> Result<BoxedOperator, ExecError> {
-        let child = self.build(&node.child)?;
-        let (group_by, aggregates) = (node.group_by.clone(), node.aggregates.clone());
-        if !self.shares_aggregation(node) {
-            return Ok(Box::new(HashAggregate::new(ctx, child, group_by, aggregates)?));
-        }
-        if is_worth_merging(node) {
-            return in_two_steps(ctx, child, group_by, aggregates, self.workers.aggregates);
-        }
-        let keys = group_by.clone();
-        let worker = move |ctx: &ExecContext, [child]: [BoxedOperator; 1]| {
-            let worker = HashAggregate::new(ctx, child, group_by.clone(), aggregates.clone())?;
-            Ok(Box::new(worker) as BoxedOperator)
-        };
-        Ok(Box::new(Exchange::by_groups(ctx, child, &keys, self.workers.aggregates, worker)?))
-    }
-
-    fn hash_join(&self, ctx: &ExecContext, node: &plan::HashJoin) -> Result<BoxedOperator, ExecError> {
-        let (left, right) = (self.build(&node.left)?, self.build(&node.right)?);
-        let spec = hash_join_spec(node);
-        let is_shared = self.workers.joins > 1
-            && !spec.keys.is_empty()
-            && spec.null_aware_keys.is_empty()
-            && node.left.rows().max(node.right.rows()) >= SHARED_ROWS_MIN
-            && spec
-                .keys
-                .iter()
-                .all(|key| [&key.left, &key.right].into_iter().all(Exchange::can_distribute_by))
-            && spec.other_conditions.iter().all(Exchange::can_distribute_by);
-        if !is_shared {
-            return Ok(Box::new(HashJoin::new(ctx, left, right, spec)?));
-        }
-        let worker_spec = spec.clone();
-        let worker = move |ctx: &ExecContext, [left, right]: [BoxedOperator; 2]| {
-            Ok(Box::new(HashJoin::new(ctx, left, right, worker_spec.clone())?) as BoxedOperator)
-        };
-        Ok(Box::new(Exchange::by_join_keys(ctx, left, right, &spec, self.workers.joins, worker)?))
     }
 
     fn apply(&self, node: &plan::Apply) -> Result<BoxedOperator, ExecError> {
@@ -390,54 +320,25 @@ impl<L: Leaves> Builder<L> {
     }
 }
 
-fn is_worth_merging(node: &plan::Aggregation) -> bool {
-    node.base.rows * ROWS_PER_GROUP_MIN <= node.child.rows() && may_group_in_any_order(node)
-}
-
-/// Whether partial results can be merged, and the answer is the same whichever row of a group comes first.
-fn may_group_in_any_order(node: &plan::Aggregation) -> bool {
-    use AggregateFunction::{Avg, BitAnd, BitOr, BitXor, Count, Max, Min, Sum};
-    let is_exact = |value: &FieldType| match value.eval_type() {
-        EvalType::String => value.collation.is_bin(),
-        EvalType::Real | EvalType::Json => false,
-        _ => true,
-    };
-    let merges = |call: &AggregateCall| {
-        matches!(call.function, Count | Sum | Avg | Min | Max | BitAnd | BitOr | BitXor)
-            && call.mode == AggregateMode::Complete
-            && call.can_split()
-            && is_exact(&call.field_type)
-    };
-    node.aggregates.iter().all(merges) && node.group_by.iter().all(|key| is_exact(key.field_type_ref()))
-}
-
-/// Workers aggregate the chunks that they get, and the caller merges their groups.
-fn in_two_steps(
-    ctx: &ExecContext,
-    child: BoxedOperator,
-    group_by: Vec<Expr>,
-    mut aggregates: Vec<AggregateCall>,
-    workers: usize,
-) -> Result<BoxedOperator, ExecError> {
-    let mut positions = 0..;
-    let mut column = |field_type| Expr::column(positions.next().unwrap_or_default(), field_type, "partial");
-    let mut merge = |call: &AggregateCall| AggregateCall {
-        mode: AggregateMode::Final,
-        args: call.partial_types().into_iter().map(&mut column).collect(),
-        ..call.clone()
-    };
-    let finals = aggregates.iter().map(&mut merge).collect();
-    let keys = group_by.iter().map(|key| column(key.field_type())).collect();
-    aggregates.iter_mut().for_each(|call| call.mode = AggregateMode::Partial);
-    let worker = move |ctx: &ExecContext, [child]: [BoxedOperator; 1]| {
-        Ok(Box::new(HashAggregate::new(ctx, child, group_by.clone(), aggregates.clone())?) as BoxedOperator)
-    };
-    Ok(Box::new(HashAggregate::new(
-        ctx,
-        Box::new(Exchange::in_turn(ctx, child, workers, worker)?),
-        keys,
-        finals,
-    )?))
+/// The operator of a node with one child that may also run in a worker.
+fn over(ctx: &ExecContext, plan: &PhysicalPlan, child: BoxedOperator) -> Result<BoxedOperator, ExecError> {
+    Ok(match plan {
+        PhysicalPlan::Selection(node) => Box::new(Selection::new(ctx, child, node.conditions.clone())),
+        PhysicalPlan::Projection(node) => Box::new(Projection::new(ctx, child, node.exprs.clone())),
+        PhysicalPlan::HashAgg(node) | PhysicalPlan::StreamAgg(node) => {
+            Box::new(HashAggregate::new(ctx, child, node.group_by.clone(), node.aggregates.clone())?)
+        }
+        PhysicalPlan::Sort(node) => Box::new(Sort::new(ctx, child, sort_keys(&node.by))),
+        PhysicalPlan::Window(node) => {
+            let spec = WindowSpec {
+                partition_by: node.partition_by.clone(),
+                order_by: sort_keys(&node.order_by),
+                calls: node.calls.clone(),
+            };
+            Box::new(Window::new(ctx, child, spec))
+        }
+        _ => return Err(ExecError::InvalidPlan { reason: "a node cannot run in workers" }),
+    })
 }
 
 /// The operator of one step of a fragment.

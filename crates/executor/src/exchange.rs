@@ -6,15 +6,18 @@
 //!  input 1 ─ by the hash of its keys ──┴▶ worker 1: HashJoin ─┘
 //! ```
 //!
-//! Each input and each worker is a task. Rows with equal keys go to the same worker, so that the workers know nothing
-//! of each other: a group, or the matches of a row, are whole in one of them. Rows of one input that go to the same
-//! worker keep their order.
+//! Each worker is a task, and so is each input that is sent to them. Rows with equal keys go to the same worker, so
+//! that the workers know nothing of each other: a group, or the matches of a row, are whole in one of them. Rows of one
+//! input that go to the same worker keep their order.
 //!
-//! Distributing by keys copies every row, so chunks go to the workers in turn where the operator allows it: to sorts,
-//! whose rows are merged; to partial aggregations; and to joins with a small build side, which is broadcast.
+//! Distributing by keys copies every row, so the workers take whole chunks in turn where the operator allows it: for
+//! filters; for sorts, whose rows are merged; for partial aggregations; and for joins with a small build side, which is
+//! broadcast.
 //!
 //! The first rows are only collected. If the inputs end there, the operator runs on the caller's task as it would
 //! without an exchange: a statement with little to do pays for no task.
+
+mod turns;
 
 use std::sync::Arc;
 
@@ -23,6 +26,7 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use tidewater_chunk::Chunk;
 use tidewater_expr::Expr;
+use tidewater_plan::{BROADCAST_ROWS_MAX, FEW_ROWS};
 use tidewater_types::FieldType;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -33,16 +37,12 @@ use crate::join_spec::{BuildSide, HashJoinSpec, JoinKey, JoinKind, SideKeys, com
 use crate::memory::MemoryReservation;
 use crate::merge::Merge;
 use crate::operator::{BoxedOperator, Operator};
-use crate::sort::Sort;
+use crate::runtime_stats::RuntimeStats;
 use crate::sort_key::{SortKey, SortKeys};
 use crate::time_slice::TimeSliced;
 use crate::values::Values;
 
-/// Rows that an input gives before the work is worth several tasks.
-const FEW_ROWS: usize = 16 * 1024;
-/// A build side of fewer rows is hashed by every worker.
-const BROADCAST_ROWS_MAX: usize = 256 * 1024;
-/// These rows cannot spill, so they are also no more than about this part of what the quota has left.
+/// The first rows cannot spill, so they are no more than about this part of what the quota has left.
 const FIRST_ROWS_SHARE: u64 = 16;
 /// Chunks that wait for a busy worker, from each input.
 const CHUNKS_AHEAD: usize = 16;
@@ -71,6 +71,8 @@ pub struct Exchange {
     order: Vec<SortKey>,
     /// The input that every worker may get all of, if it turns out small.
     broadcast: Option<usize>,
+    /// Of the operators that each worker runs, from the top down.
+    stats: Vec<Arc<RuntimeStats>>,
     schema: Vec<FieldType>,
     state: State,
 }
@@ -96,8 +98,10 @@ struct Input {
 enum Distribution {
     /// Equal keys to the same worker.
     ByKeys(SideKeys),
+    /// A worker that has nothing to do takes the next chunks.
+    InTurn,
     /// A chunk to each in turn; this is whose turn it is.
-    InTurn(usize),
+    Dealt(usize),
     /// Every chunk to all.
     Broadcast,
 }
@@ -126,11 +130,6 @@ impl Failure {
 }
 
 impl Exchange {
-    /// Whether rows can be distributed by this expression: it has to give the same value when it is computed again.
-    pub fn can_distribute_by(key: &Expr) -> bool {
-        key.is_deterministic() && !key.may_wait()
-    }
-
     /// An aggregation, or another operator for which all rows of a group have to be together.
     pub fn by_groups(
         ctx: &ExecContext,
@@ -152,30 +151,38 @@ impl Exchange {
         workers: usize,
         worker: impl Fn(&ExecContext, [BoxedOperator; 1]) -> Result<BoxedOperator, ExecError> + Send + 'static,
     ) -> Result<Exchange, ExecError> {
-        Self::new(ctx, vec![(child, Distribution::InTurn(0))], workers, factory(worker))
+        Self::new(ctx, vec![(child, Distribution::InTurn)], workers, factory(worker))
     }
 
     /// Whether rows that several workers have sorted by these keys can be merged.
     pub fn can_merge_by(keys: &[SortKey]) -> bool {
         SortKeys::new(keys.to_vec()).comparable_across_batches()
-            && keys.iter().all(|key| Self::can_distribute_by(&key.expr))
+            && keys.iter().all(|key| tidewater_plan::Distribution::allows(&key.expr))
     }
 
-    /// A sort: each worker sorts a part of the rows.
+    /// Gives the rows in an order that those of each worker have.
     ///
     /// # Panics
     /// When the keys cannot be merged by ([`Self::can_merge_by`]).
-    pub fn sort(
-        ctx: &ExecContext,
-        child: BoxedOperator,
-        keys: Vec<SortKey>,
-        workers: usize,
-    ) -> Result<Exchange, ExecError> {
-        let order = keys.clone();
-        let worker = move |ctx: &ExecContext, [child]: [BoxedOperator; 1]| {
-            Ok(Box::new(Sort::new(ctx, child, keys.clone())) as BoxedOperator)
-        };
-        Ok(Exchange { order, ..Self::in_turn(ctx, child, workers, worker)? })
+    pub fn merged_by(mut self, order: Vec<SortKey>) -> Exchange {
+        assert!(Self::can_merge_by(&order), "the rows of workers cannot be merged");
+        // A sort takes its rows in at once and works afterwards: the first worker to start would take all of them.
+        for input in self.inputs.iter_mut().filter(|_| !order.is_empty()) {
+            if matches!(input.distribution, Distribution::InTurn) {
+                input.distribution = Distribution::Dealt(0);
+            }
+        }
+        Exchange { order, ..self }
+    }
+
+    /// Divides both sides of a join by their keys, however small one is.
+    pub fn without_broadcast(self) -> Exchange {
+        Exchange { broadcast: None, ..self }
+    }
+
+    /// Tells these how many workers there were. All but the first are measured in each worker.
+    pub(crate) fn reporting_to(self, stats: Vec<Arc<RuntimeStats>>) -> Exchange {
+        Exchange { stats, ..self }
     }
 
     /// A join whose matches all have equal keys: one with keys of its own, and none that is aware of NULL.
@@ -193,12 +200,10 @@ impl Exchange {
         );
         let (left_keys, right_keys) = compile_keys(&spec.keys)?;
         let (left_keys, right_keys) = (Distribution::ByKeys(left_keys), Distribution::ByKeys(right_keys));
-        // Only a worker that has seen all of the other side could tell that a row has no match.
-        let broadcast = match (spec.kind, spec.build) {
-            (JoinKind::LeftOuter, BuildSide::Left) | (JoinKind::RightOuter, BuildSide::Right) => None,
-            (JoinKind::Inner | JoinKind::RightOuter, BuildSide::Left) => Some(0),
-            _ => Some(1),
-        };
+        let builds_left =
+            spec.build == BuildSide::Left && matches!(spec.kind, JoinKind::Inner | JoinKind::RightOuter);
+        let broadcast = tidewater_plan::HashJoin::can_broadcast(spec.kind, spec.build)
+            .then_some(usize::from(!builds_left));
         let inputs = vec![(left, left_keys), (right, right_keys)];
         Ok(Exchange { broadcast, ..Self::new(ctx, inputs, workers, factory(worker))? })
     }
@@ -227,6 +232,7 @@ impl Exchange {
             workers,
             order,
             broadcast,
+            stats: Vec::new(),
             schema,
             state: State::Collecting,
         })
@@ -242,7 +248,7 @@ impl Exchange {
         let mut inputs = std::mem::take(&mut self.inputs);
         if let Some(small) = self.broadcast.filter(|position| inputs[*position].is_finished) {
             inputs[small].distribution = Distribution::Broadcast;
-            inputs[1 - small].distribution = Distribution::InTurn(0);
+            inputs[1 - small].distribution = Distribution::InTurn;
         }
         if inputs.iter().all(|input| input.is_finished) {
             let known = inputs.iter_mut().map(|input| {
@@ -257,7 +263,15 @@ impl Exchange {
         let mut tasks = JoinSet::new();
         let failure = Failure::default();
         let mut shares: Vec<Vec<BoxedOperator>> = (0..self.workers).map(|_| Vec::new()).collect();
+        for (position, stats) in self.stats.iter().enumerate() {
+            stats.note_workers(self.workers, if position == 0 { 1 } else { self.workers });
+        }
         for input in inputs {
+            if matches!(input.distribution, Distribution::InTurn) {
+                let turns = turns::Turns::new(&self.ctx, input, failure.clone());
+                shares.iter_mut().for_each(|share| share.push(turns.of_a_worker()));
+                continue;
+            }
             let mut senders = Vec::new();
             for share in &mut shares {
                 let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD);
@@ -327,7 +341,7 @@ impl Input {
         std::mem::take(&mut self.first)
     }
 
-    /// Sends each row to its worker. A worker that needs no more has closed its end.
+    /// Sends each row to its worker, or to all. A worker that needs no more has closed its end.
     async fn distribute(
         &mut self,
         ctx: &ExecContext,
@@ -345,7 +359,8 @@ impl Input {
                 },
             };
             match &mut self.distribution {
-                Distribution::InTurn(worker) => {
+                Distribution::InTurn => unreachable!("the workers read such an input"),
+                Distribution::Dealt(worker) => {
                     let _ = workers[*worker].send(Some(chunk)).await;
                     *worker = (*worker + 1) % workers.len();
                 }

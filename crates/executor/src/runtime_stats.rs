@@ -1,6 +1,6 @@
 //! Run-time statistics for EXPLAIN ANALYZE: a wrapper around any operator.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -21,6 +21,9 @@ pub struct RuntimeStats {
     loops: AtomicU64,
     open_nanos: AtomicU64,
     next_nanos: AtomicU64,
+    cores: AtomicUsize,
+    /// The workers whose times were added up.
+    timed: AtomicUsize,
     memory: OnceLock<MemoryTracker>,
     disk: OnceLock<MemoryTracker>,
 }
@@ -56,11 +59,20 @@ impl RuntimeStats {
         self.loops.load(Ordering::Relaxed)
     }
 
-    /// Time in `open` and `next`.
+    /// Time in `open` and `next`; of several workers the mean.
     pub fn time(&self) -> Duration {
-        Duration::from_nanos(
-            self.open_nanos.load(Ordering::Relaxed) + self.next_nanos.load(Ordering::Relaxed),
-        )
+        let all = self.open_nanos.load(Ordering::Relaxed) + self.next_nanos.load(Ordering::Relaxed);
+        Duration::from_nanos(all / self.timed.load(Ordering::Relaxed).max(1) as u64)
+    }
+
+    /// The workers that shared it; 1 where none were started.
+    pub fn cores(&self) -> usize {
+        self.cores.load(Ordering::Relaxed).max(1)
+    }
+
+    pub(crate) fn note_workers(&self, cores: usize, timed: usize) {
+        self.cores.store(cores, Ordering::Relaxed);
+        self.timed.store(timed, Ordering::Relaxed);
     }
 
     /// Adds what a remote part reported.
@@ -73,7 +85,8 @@ impl RuntimeStats {
 
 impl std::fmt::Display for RuntimeStats {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "time:{:?}, loops:{}", self.time(), self.loops())
+        write!(f, "time:{:?}, loops:{}", self.time(), self.loops())?;
+        if self.cores() > 1 { write!(f, ", cores:{}", self.cores()) } else { Ok(()) }
     }
 }
 

@@ -25,7 +25,7 @@ pub struct EvalContext {
     pub sql_mode: SqlMode,
     /// The statement's time in microseconds since the epoch: what NOW() gives.
     pub now_micros: i64,
-    /// The clock, for SYSDATE() alone.
+    /// The clock, for SYSDATE() and for the planner's budget.
     pub clock: Arc<dyn WallClock>,
     /// Where warnings go.
     pub warnings: Warnings,

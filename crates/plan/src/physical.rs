@@ -7,6 +7,7 @@
 //! Work that the store's coprocessor does is not in the tree itself: a reader ([`TableReader`], [`IndexReader`],
 //! [`IndexLookUp`]) holds its scan and a pipeline of [`CopNode`]s that run above the scan, in order, on each region.
 
+mod distribution;
 mod dml;
 mod operators;
 mod readers;
@@ -16,6 +17,7 @@ use std::sync::Arc;
 use tidewater_expr::ColumnRef;
 use tidewater_types::FieldType;
 
+pub use distribution::*;
 pub use dml::*;
 pub use operators::*;
 pub use readers::*;
@@ -34,6 +36,8 @@ pub struct PlanBase {
     pub cost: f64,
     /// The columns it gives.
     pub schema: Schema,
+    /// Where it runs.
+    pub distribution: Distribution,
 }
 
 impl PlanBase {

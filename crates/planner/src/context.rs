@@ -59,9 +59,10 @@ impl PlannerSettings {
             // These follow from the statement.
             in_dml: _,
             ignore_errors: _,
+            // It only ends a search early.
+            clock: _,
             // These are read when a plan runs; a plan for which the planner has read them is not cacheable.
             now_micros: _,
-            clock: _,
             warnings: _,
             session: _,
             user_vars: _,
@@ -110,6 +111,10 @@ pub struct PlannerVars {
     pub pushdown: PushdownTarget,
     /// Among how many joined tables the best order is searched; more are ordered greedily.
     pub join_reorder_threshold: usize,
+    /// After so many groups the search of a statement takes the best plan so far.
+    pub search_groups: usize,
+    /// The same after so long, by the clock of the evaluation context.
+    pub search_time_ms: u64,
     /// Rows that SELECT gives at most (`sql_select_limit`).
     pub select_limit: u64,
     /// Whether each reader of a common table expression computes it for itself.
@@ -138,6 +143,8 @@ impl Default for PlannerVars {
             cop_push_down: true,
             pushdown: PushdownTarget::default(),
             join_reorder_threshold: 12,
+            search_groups: 100_000,
+            search_time_ms: 1_000,
             select_limit: u64::MAX,
             inline_common_tables: false,
             subqueries_lead: true,

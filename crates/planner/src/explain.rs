@@ -26,6 +26,8 @@ pub struct ExplainRow {
     pub access_object: String,
     /// The rest.
     pub operator_info: String,
+    /// How the input is divided among workers; empty where one task gets all of it.
+    pub distribution: String,
 }
 
 /// A plan as EXPLAIN shows it.
@@ -44,6 +46,7 @@ struct Drawn {
     task: &'static str,
     object: String,
     info: String,
+    distribution: String,
     children: Vec<Drawn>,
 }
 
@@ -71,6 +74,7 @@ fn draw_here(node: &Drawn, indent: String, place: Place, rows: &mut Vec<ExplainR
         task: node.task,
         access_object: node.object.clone(),
         operator_info: node.info.clone(),
+        distribution: node.distribution.clone(),
     });
     let indent = format!("{indent}{below}");
     for (position, child) in node.children.iter().enumerate() {
@@ -91,6 +95,15 @@ fn drawn(name: &str, base: &PlanBase, role: &str) -> Drawn {
         task: ROOT,
         object: String::new(),
         info: String::new(),
+        distribution: match &base.distribution {
+            Distribution::Single => String::new(),
+            Distribution::InTurn => "in turn".to_owned(),
+            Distribution::ByKeys(keys) => format!("hash({})", list(keys)),
+            Distribution::ByJoinKeys => "hash".to_owned(),
+            Distribution::Broadcast => "broadcast or hash".to_owned(),
+            Distribution::AsInput { has_whole_groups: true } => "as input, whole groups".to_owned(),
+            Distribution::AsInput { has_whole_groups: false } => "as input".to_owned(),
+        },
         children: Vec::new(),
     }
 }
@@ -247,6 +260,9 @@ fn node_here(plan: &PhysicalPlan, role: &str) -> Drawn {
                 (!window.order_by.is_empty()).then(|| format!("order by {}", order(&window.order_by)));
             let over: Vec<String> = partition.into_iter().chain(sorted).collect();
             out.info = format!("{} over({})", calls.join(", "), over.join(" "));
+            if window.keep_order && !out.distribution.is_empty() {
+                out.distribution.push_str(", merged");
+            }
             out.children.push(node(&window.child, ""));
         }
         PhysicalPlan::Generate(generate) => {

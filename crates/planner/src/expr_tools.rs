@@ -6,6 +6,7 @@ use std::hash::{BuildHasher, Hash, Hasher};
 use foldhash::HashMap;
 use foldhash::fast::FixedState;
 use tidewater_expr::{ColumnRef, EvalContext, Expr, build_cast, build_function};
+use tidewater_plan::SortItem;
 use tidewater_types::{Collation, Datum, FieldType, deeper};
 
 use crate::PlanError;
@@ -204,6 +205,12 @@ pub(crate) fn same(a: &Expr, b: &Expr) -> bool {
         }
         _ => false,
     }
+}
+
+/// Whether rows in one order are also in the other.
+pub(crate) fn begins_with(order: &[SortItem], start: &[SortItem]) -> bool {
+    order.len() >= start.len()
+        && order.iter().zip(start).all(|(own, other)| own.desc == other.desc && same(&own.expr, &other.expr))
 }
 
 /// Expressions in the order they came, none of them twice. Finding one costs as much as reading it, however

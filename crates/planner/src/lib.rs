@@ -4,7 +4,8 @@
 //! [`explain`] prints what came out.
 //!
 //! # Invariants
-//! * **The planner never does I/O**, never waits, reads no clock: equal inputs give equal plans.
+//! * **The planner never does I/O** and never waits. Equal inputs give equal plans, unless a search runs out of time
+//!   ([`PlannerVars::search_time_ms`]).
 //! * **A rule changes cost, never results.**
 //! * **Plans are values**: nothing touches a plan after `plan` returned it, so a plan cache may share it.
 //! * **Expressions in a plan are resolved**: a column's `index` is its position in the input of the node that holds it.
@@ -48,6 +49,7 @@
 //! ```
 
 mod binder;
+mod budget;
 mod context;
 mod cost_factors;
 mod estimate;

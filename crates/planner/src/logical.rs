@@ -12,7 +12,7 @@ use tidewater_plan::{JoinKind, LockWait, ScanColumn, SortItem, TableSource};
 use tidewater_stats::TableStats;
 use tidewater_types::{TypeFlags, deeper};
 
-use crate::expr_tools::{column_ids, same};
+use crate::expr_tools::{begins_with, column_ids};
 use crate::hints::{AccessHints, SubqueryHint};
 
 /// More keys than this are not followed through joins.
@@ -195,12 +195,7 @@ impl Window {
 
     /// Whether its rows come in this order.
     pub(crate) fn is_ordered_by(&self, wanted: &[SortItem]) -> bool {
-        let own = self.sort_items();
-        own.len() >= wanted.len()
-            && own
-                .iter()
-                .zip(wanted)
-                .all(|(own, wanted)| own.desc == wanted.desc && same(&own.expr, &wanted.expr))
+        begins_with(&self.sort_items(), wanted)
     }
 
     /// Whether its sort will do for another window.

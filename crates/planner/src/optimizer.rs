@@ -1,8 +1,8 @@
 //! From a logical plan to a physical one: for each operator the cheapest way found, bottom up.
 //!
-//! [`Optimizer::best`] answers "the cheapest plan of this subtree whose rows come in this order". The order is the one
-//! required property; an operator either passes the demand to its child, or finds another way, or a sort enforces it.
-//! Answers are kept in a [`Memo`], so each question is worked out once.
+//! [`Optimizer::best`] answers "the cheapest plan of this subtree with these properties" ([`Required`]). An operator
+//! passes the demand to its child, or finds another way, or a sort or an exchange enforces it. Answers are kept in a
+//! [`Memo`], so each question is worked out once.
 //! Answers are [`Task`]s: finished operators of the SQL node, or a reader that is still *open*, to whose pipeline on
 //! the store selections, aggregations, top-Ns and limits can be added.
 //!
@@ -12,6 +12,7 @@ mod access;
 mod aggregation;
 mod computed;
 pub(crate) mod cost;
+mod distribution;
 mod fulltext;
 mod index_intersection;
 mod index_join;
@@ -24,6 +25,8 @@ mod nested_lookup;
 mod partitions;
 mod paths;
 mod reader;
+mod required;
+mod sort;
 mod spatial;
 
 use std::cell::Cell;
@@ -35,71 +38,25 @@ use tidewater_plan::{self as physical, *};
 use tidewater_types::{Datum, deeper};
 
 use crate::PlanError;
+use crate::budget::Budget;
 use crate::cost_factors::Priced;
 use crate::estimate::Estimator;
-use crate::expr_tools::visit;
+use crate::expr_tools::{begins_with, visit};
 use crate::logical::{self, Expand, Logical, Recursion};
 use crate::{PlannerVars, PushdownTarget};
 
+use distribution::Spread;
 pub(crate) use index_join::{Lookup, compared_as, looked_up_column, table_of};
 use memo::Memo;
 use reader::{Node, Task};
-
-/// A wanted order: columns, all ascending or all descending.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Order {
-    pub(crate) columns: Vec<u64>,
-    pub(crate) desc: bool,
-    /// Only about so many rows will be taken.
-    pub(crate) rows_wanted: Option<f64>,
-}
-
-impl Order {
-    pub(crate) fn none() -> Self {
-        Order::default()
-    }
-
-    pub(crate) fn is_none(&self) -> bool {
-        self.columns.is_empty()
-    }
-
-    /// As sort items that are not bound to positions yet.
-    fn items(&self, schema: &[ColumnRef]) -> Result<Vec<SortItem>, PlanError> {
-        let item = |id: &u64| {
-            let column = schema.iter().find(|column| column.unique_id == *id)?;
-            Some(SortItem { expr: Expr::Column(column.clone()), desc: self.desc })
-        };
-        self.columns
-            .iter()
-            .map(item)
-            .collect::<Option<_>>()
-            .ok_or_else(|| internal("an order by a column that is not there"))
-    }
-
-    /// The share of so many rows that will be taken.
-    pub(crate) fn share_of(&self, rows: f64) -> f64 {
-        self.rows_wanted.map_or(1.0, |wanted| (wanted / rows.max(1.0)).min(1.0))
-    }
-
-    /// The order of sort items, if an index could have it.
-    pub(crate) fn of(by: &[SortItem]) -> Option<Order> {
-        let desc = by.first()?.desc;
-        let columns = by
-            .iter()
-            .map(|item| match &item.expr {
-                Expr::Column(column) if item.desc == desc => Some(column.unique_id),
-                _ => None,
-            })
-            .collect::<Option<Vec<u64>>>()?;
-        Some(Order { columns, desc, rows_wanted: None })
-    }
-}
+pub(crate) use required::{Required, can_order};
 
 /// Searches.
 pub(crate) struct Optimizer<'a> {
     pub(crate) eval: &'a EvalContext,
     pub(crate) vars: &'a PlannerVars,
     pub(crate) estimator: Estimator<'a>,
+    budget: &'a Budget<'a>,
     pub(crate) next_id: u64,
     /// Only plans with operators that ask twice need it.
     memo: Option<Memo>,
@@ -114,7 +71,13 @@ pub(crate) struct Optimizer<'a> {
 }
 
 impl<'a> Optimizer<'a> {
-    pub(crate) fn new(plan: &Logical, eval: &'a EvalContext, vars: &'a PlannerVars, next_id: u64) -> Self {
+    pub(crate) fn new(
+        plan: &Logical,
+        eval: &'a EvalContext,
+        vars: &'a PlannerVars,
+        budget: &'a Budget<'a>,
+        next_id: u64,
+    ) -> Self {
         let estimator = Estimator::of_finished(plan, eval);
         let mut asks_twice = false;
         plan.for_each(&mut |node| {
@@ -127,16 +90,21 @@ impl<'a> Optimizer<'a> {
                     | Logical::Aggregation(_)
             );
         });
-        Optimizer { next_id, memo: asks_twice.then(Memo::default), ..Optimizer::of_tables(estimator, vars) }
+        Optimizer {
+            next_id,
+            memo: asks_twice.then(Memo::default),
+            ..Optimizer::of_tables(estimator, vars, budget)
+        }
     }
 
     /// For what [`Optimizer::table_cost`] and [`Optimizer::lookups`] tell of single tables, before the plan is
     /// finished.
-    pub(crate) fn of_tables(estimator: Estimator<'a>, vars: &'a PlannerVars) -> Self {
+    pub(crate) fn of_tables(estimator: Estimator<'a>, vars: &'a PlannerVars, budget: &'a Budget<'a>) -> Self {
         Optimizer {
             eval: estimator.eval(),
             vars,
             estimator,
+            budget,
             next_id: 0,
             memo: None,
             warned: BTreeSet::new(),
@@ -147,10 +115,10 @@ impl<'a> Optimizer<'a> {
     }
 
     /// What it costs to bring the rows of a table, or of its groups, to the SQL node in an order.
-    pub(crate) fn table_cost(&mut self, table: &Logical, order: &Order) -> Result<f64, PlanError> {
-        let task = self.best(table, order)?;
-        let stops_early = order.is_none() && matches!(task.node, Node::Reader(_));
-        Ok(task.cost_at_root() * if stops_early { order.share_of(task.rows()) } else { 1.0 })
+    pub(crate) fn table_cost(&mut self, table: &Logical, required: &Required) -> Result<f64, PlanError> {
+        let task = self.best(table, required)?;
+        let stops_early = !required.has_order() && matches!(task.node, Node::Reader(_));
+        Ok(task.cost_at_root() * if stops_early { required.share_of(task.rows()) } else { 1.0 })
     }
 
     fn factor(&self, operator: Priced) -> f64 {
@@ -186,103 +154,101 @@ impl<'a> Optimizer<'a> {
 
     /// The plan for `logical`, with the columns of its schema.
     pub(crate) fn optimize(&mut self, logical: &Logical) -> Result<Arc<PhysicalPlan>, PlanError> {
-        Ok(Arc::new(self.best(logical, &Order::none())?.close()))
+        Ok(Arc::new(self.best(logical, &Required::none())?.close()))
     }
 
-    /// The cheapest plan in this order.
-    pub(crate) fn best(&mut self, plan: &Logical, order: &Order) -> Result<Task, PlanError> {
-        if let Some(found) = self.memo.as_ref().and_then(|memo| memo.winner(plan, order)) {
+    /// The cheapest plan with these properties.
+    pub(crate) fn best(&mut self, plan: &Logical, required: &Required) -> Result<Task, PlanError> {
+        if let Some(found) = self.memo.as_ref().and_then(|memo| memo.winner(plan, required)) {
             return Ok(found);
         }
         self.eval.check_killed()?;
-        let task = deeper(|| self.search(plan, order))?;
+        let task = deeper(|| self.search(plan, required))?;
         if let Some(memo) = &mut self.memo {
-            memo.keep(plan, order, &task);
+            memo.keep(plan, required, &task);
+            self.budget.spend(1);
         }
         Ok(task)
     }
 
-    fn search(&mut self, plan: &Logical, order: &Order) -> Result<Task, PlanError> {
+    fn search(&mut self, plan: &Logical, required: &Required) -> Result<Task, PlanError> {
+        if !required.together.is_empty() {
+            return self.distributed(plan, required);
+        }
         if let Some(reader) = self.looked_up_reader(plan) {
-            return self.enforce(reader.clone(), order);
+            return self.enforce(reader.clone(), required);
         }
         match plan {
             Logical::DataSource(source) if source.is_sample => {
                 let task = self.sample(source)?;
-                self.enforce(task, order)
+                self.enforce(task, required)
             }
             Logical::DataSource(source) => {
-                let single = self.best_access(source, order)?;
-                let best = self.or_intersection(source, order, single)?;
-                self.or_index_merge(source, order, best)
+                let single = self.best_access(source, required)?;
+                let best = self.or_intersection(source, required, single)?;
+                let best = self.or_index_merge(source, required, best)?;
+                Ok(if required.takes_any_order() { best.sharing_filter() } else { best })
             }
             Logical::Selection { child, conditions } => {
-                let rows = self.estimator.rows(plan);
-                let rows_wanted =
-                    order.rows_wanted.map(|_| self.estimator.rows(child) * order.share_of(rows));
-                let task = self.best(child, &Order { rows_wanted, ..order.clone() })?;
-                self.select(task, conditions, rows)
+                let share = required.share_of(self.estimator.rows(plan));
+                let rows_wanted = required.rows_wanted.map(|_| self.estimator.rows(child) * share);
+                let input = self.best(child, &required.taking(rows_wanted))?;
+                // Workers would filter rows that a limit does not take.
+                let input = if rows_wanted.is_some() { input.gathered() } else { input };
+                self.filter_rows(plan, input, conditions)
             }
-            Logical::Projection { child, exprs, schema } => self.project(child, exprs, schema, order),
-            Logical::Limit { child, offset, count } => self.limit(child, *offset, *count, order),
+            Logical::Projection { child, exprs, schema } => self.project(child, exprs, schema, required),
+            Logical::Limit { child, offset, count } => self.limit(child, *offset, *count, required),
             Logical::TopN { child, by, offset, count } => {
                 let task = self.top_n(child, by, *offset, *count)?;
-                self.enforce(task, order)
+                self.enforce(task, required)
             }
             Logical::Sort { child, by } => {
                 let task = self.sort(child, by)?;
-                if order.is_none()
-                    || Order::of(by)
-                        .is_some_and(|own| own.columns.starts_with(&order.columns) && own.desc == order.desc)
-                {
-                    Ok(task)
-                } else {
-                    self.enforce(task, order)
-                }
+                if begins_with(by, &required.order) { Ok(task) } else { self.enforce(task, required) }
             }
             Logical::Lock { child, targets, wait, shared } => {
-                self.lock(child, targets, *wait, *shared, order)
+                self.lock(child, targets, *wait, *shared, required)
             }
-            Logical::Aggregation(agg) => self.aggregate(plan, agg, order),
-            Logical::Join(join) if join::has_order_of_inner(join, order) => self.apply(plan, join, order),
+            Logical::Aggregation(agg) => self.aggregate(plan, agg, required),
+            Logical::Join(join) if join::has_order_of_inner(join, required) => {
+                self.apply(plan, join, required)
+            }
             Logical::Join(join) if join.apply => {
-                let task = self.apply(plan, join, &Order::none())?;
-                self.enforce(task, order)
+                let task = self.apply(plan, join, &Required::none())?;
+                self.enforce(task, required)
             }
-            Logical::Join(join) => self.join(plan, join, order),
+            Logical::Join(join) => self.join(plan, join, required),
             Logical::Union { children, schema } => {
                 let task = self.union(children, schema)?;
-                self.enforce(task, order)
+                self.enforce(task, required)
             }
             Logical::Expand(expand) => {
                 let task = self.expand(plan, expand)?;
-                self.enforce(task, order)
+                self.enforce(task, required)
             }
             Logical::Recursion(recursion) => {
                 let task = self.recursion(plan, recursion)?;
-                self.enforce(task, order)
+                self.enforce(task, required)
             }
-            Logical::With(with) => self.with(plan, with, order),
-            Logical::Window(window) => {
-                let task = self.window(window)?;
-                self.enforce(task, order)
-            }
+            Logical::With(with) => self.with(plan, with, required),
+            Logical::Window(window) => self.window(window, required),
             Logical::Generate(generate) => {
                 let task = self.generate(plan, generate)?;
-                self.enforce(task, order)
+                self.enforce(task, required)
             }
             Logical::WorkingTable { table, schema, positions, .. } => {
                 let rows = self.estimator.rows(plan);
                 let (base, positions) = (base(rows, schema.clone()), positions.clone());
                 let node = WorkingTable { base, table: *table, positions };
-                self.enforce(Task::root(PhysicalPlan::WorkingTable(node), rows), order)
+                self.enforce(Task::root(PhysicalPlan::WorkingTable(node), rows), required)
             }
             Logical::Dual { rows, schema } => {
                 let base = base(*rows as f64, schema.clone());
                 Ok(Task::root(PhysicalPlan::TableDual(TableDual { base, count: *rows }), 0.0))
             }
             Logical::MaxOneRow { child } => {
-                let task = self.best(child, &Order::none())?;
+                let task = self.best(child, &Required::none())?;
                 let cost = task.cost_at_root();
                 let child = Arc::new(task.close());
                 let schema = child.schema().to_vec();
@@ -291,39 +257,13 @@ impl<'a> Optimizer<'a> {
         }
     }
 
-    /// Sorts if an order is wanted.
-    fn enforce(&mut self, task: Task, order: &Order) -> Result<Task, PlanError> {
-        if order.is_none() {
-            return Ok(task);
+    /// The filter of a selection over its input, in the workers of that if it may.
+    fn filter_rows(&mut self, plan: &Logical, input: Task, conditions: &[Expr]) -> Result<Task, PlanError> {
+        if conditions.is_empty() {
+            return Ok(input);
         }
-        let by = order.items(&task.schema())?;
-        Ok(self.sort_task(task, by))
-    }
-
-    fn sort(&mut self, child: &Logical, by: &[SortItem]) -> Result<Task, PlanError> {
-        let unordered = self.best(child, &Order::none())?;
-        if by.is_empty() || matches!(child, Logical::Window(window) if window.is_ordered_by(by)) {
-            return Ok(unordered);
-        }
-        let unordered = self.sort_task(unordered, by.to_vec());
-        if let Some(order) = Order::of(by)
-            && can_order(child, &order)
-        {
-            let ordered = self.best(child, &order)?;
-            if ordered.cost_at_root() < unordered.cost {
-                return Ok(ordered);
-            }
-        }
-        Ok(unordered)
-    }
-
-    fn sort_task(&mut self, task: Task, by: Vec<SortItem>) -> Task {
-        let rows = task.rows();
-        let cost = task.cost_at_root() + cost::sort(rows) * self.factor(Priced::Sort);
-        let child = Arc::new(task.close());
-        let by = bind_items(by, child.schema());
-        let schema = child.schema().to_vec();
-        Task::root(PhysicalPlan::Sort(Sort { base: base(rows, schema), child, by }), cost)
+        let (spread, rows) = (input.spread.clone(), self.estimator.rows(plan));
+        Ok(self.select(input, conditions, rows)?.going_along(spread))
     }
 
     /// Filters, on the store where possible.
@@ -368,21 +308,16 @@ impl<'a> Optimizer<'a> {
         child: &Logical,
         exprs: &[Expr],
         schema: &[ColumnRef],
-        order: &Order,
+        required: &Required,
     ) -> Result<Task, PlanError> {
-        let mut below = order.clone();
-        let mut passes = true;
-        for id in &mut below.columns {
-            let shown = exprs.iter().zip(schema).find(|(_, column)| column.unique_id == *id);
-            match shown {
-                Some((Expr::Column(source), _)) => *id = source.unique_id,
-                _ => passes = false,
-            }
-        }
-        let below = if passes { below } else { Order::none() };
-        let task = self.best(child, &below)?;
-        let task = self.project_task(task, exprs.to_vec(), schema.to_vec());
-        if passes { Ok(task) } else { self.enforce(task, order) }
+        // An expression is computed below only where an index or a window may have its order.
+        let below = required.below_projection(exprs, schema);
+        let below = below.filter(|below| below.is_of_columns() || can_order(child, below));
+        let input = self.best(child, below.as_ref().unwrap_or(&Required::none()))?;
+        // Workers would compute rows that a limit does not take.
+        let spread = if required.rows_wanted.is_none() { input.spread.clone() } else { Spread::Gathered };
+        let task = self.project_task(input, exprs.to_vec(), schema.to_vec()).going_along(spread);
+        if below.is_some() { Ok(task) } else { self.enforce(task, required) }
     }
 
     /// Computes columns above a task.
@@ -409,7 +344,7 @@ impl<'a> Optimizer<'a> {
     /// The plan of what is read by position; a reader may give further columns.
     fn operand(&mut self, plan: &Logical) -> Result<Task, PlanError> {
         let wanted = plan.schema();
-        let task = self.best(plan, &Order::none())?;
+        let task = self.best(plan, &Required::none())?;
         let given = task.schema();
         let is_exact = given.len() == wanted.len()
             && given.iter().zip(&wanted).all(|(given, wanted)| given.unique_id == wanted.unique_id);
@@ -421,7 +356,7 @@ impl<'a> Optimizer<'a> {
     }
 
     fn expand(&mut self, plan: &Logical, expand: &Expand) -> Result<Task, PlanError> {
-        let task = self.best(&expand.child, &Order::none())?;
+        let task = self.best(&expand.child, &Required::none())?;
         let rows = self.estimator.rows(plan);
         let cost = task.cost_at_root() + cost::project(rows, expand.keys.len() + 1);
         let child = Arc::new(task.close());
@@ -459,41 +394,22 @@ impl<'a> Optimizer<'a> {
         Ok(Task::root(PhysicalPlan::RecursiveUnion(node), cost))
     }
 
-    fn with(&mut self, plan: &Logical, with: &logical::With, order: &Order) -> Result<Task, PlanError> {
+    fn with(&mut self, plan: &Logical, with: &logical::With, required: &Required) -> Result<Task, PlanError> {
         let (mut tables, mut cost) = (Vec::new(), 0.0);
         for (number, table) in &with.tables {
             let task = self.operand(table)?;
             cost += task.cost_at_root();
             tables.push((*number, Arc::new(task.close())));
         }
-        let task = self.best(&with.child, order)?;
+        let task = self.best(&with.child, required)?;
         cost += task.cost_at_root();
         let child = Arc::new(task.close());
         let base = base(self.estimator.rows(plan), child.schema().to_vec());
         Ok(Task::root(PhysicalPlan::With(physical::With { base, tables, child }), cost))
     }
 
-    fn window(&mut self, window: &logical::Window) -> Result<Task, PlanError> {
-        let task = self.sort(&window.child, &window.sort_items())?;
-        let rows = task.rows();
-        let cost = task.cost_at_root() + cost::project(rows, window.calls.len() + 1);
-        let child = Arc::new(task.close());
-        let (mut calls, columns): (Vec<_>, Vec<_>) = window.calls.iter().cloned().unzip();
-        for expr in calls.iter_mut().flat_map(|call| call.exprs_mut()) {
-            *expr = bind(expr.clone(), child.schema());
-        }
-        let node = physical::Window {
-            base: base(rows, child.schema().iter().cloned().chain(columns).collect()),
-            partition_by: bind_all(window.partition_by.clone(), child.schema()),
-            order_by: bind_items(window.order_by.clone(), child.schema()),
-            calls,
-            child,
-        };
-        Ok(Task::root(PhysicalPlan::Window(node), cost))
-    }
-
     fn generate(&mut self, plan: &Logical, generate: &logical::Generate) -> Result<Task, PlanError> {
-        let task = self.best(&generate.child, &Order::none())?;
+        let task = self.best(&generate.child, &Required::none())?;
         let rows = self.estimator.rows(plan);
         let cost = task.cost_at_root() + cost::project(rows, generate.columns.len() + 1);
         let child = Arc::new(task.close());
@@ -511,9 +427,9 @@ impl<'a> Optimizer<'a> {
         targets: &[crate::logical::LockTarget],
         wait: LockWait,
         shared: bool,
-        order: &Order,
+        required: &Required,
     ) -> Result<Task, PlanError> {
-        let mut task = self.best(child, order)?;
+        let mut task = self.best(child, required)?;
         let cost = task.cost_at_root();
         // A point read locks on its own, in one round trip.
         if let (Node::Root(plan), [_]) = (&mut task.node, targets) {
@@ -572,37 +488,6 @@ impl<'a> Optimizer<'a> {
     }
 }
 
-/// Whether asking a subtree for an order can be cheaper than sorting: some table below might have it.
-pub(crate) fn can_order(plan: &Logical, order: &Order) -> bool {
-    match plan {
-        Logical::DataSource(source) => {
-            let ids: BTreeSet<u64> = source.all_columns.iter().map(|(_, column)| column.unique_id).collect();
-            order.columns.iter().all(|id| ids.contains(id))
-        }
-        Logical::Selection { child, .. } | Logical::Limit { child, .. } | Logical::Lock { child, .. } => {
-            deeper(|| can_order(child, order))
-        }
-        Logical::Projection { child, exprs, schema } => {
-            let mut below = order.clone();
-            for id in &mut below.columns {
-                match exprs.iter().zip(schema).find(|(_, column)| column.unique_id == *id) {
-                    Some((Expr::Column(source), _)) => *id = source.unique_id,
-                    _ => return false,
-                }
-            }
-            deeper(|| can_order(child, &below))
-        }
-        // These pay for an order, which only a limit makes up for.
-        _ if order.rows_wanted.is_none() => false,
-        Logical::Join(join) if join.apply => join::has_order_of_inner(join, order),
-        Logical::Join(join) => deeper(|| can_order(&join.left, order) || can_order(&join.right, order)),
-        Logical::Aggregation(agg) => {
-            aggregation::input_order(agg, order).is_some_and(|below| deeper(|| can_order(&agg.child, &below)))
-        }
-        _ => false,
-    }
-}
-
 /// Where a table's handle stands among columns.
 pub(crate) fn handle_positions(
     table: &TableSource,
@@ -628,7 +513,7 @@ pub(crate) fn handle_positions(
 
 /// What every node has; its number comes when the plan is finished.
 pub(crate) fn base(rows: f64, schema: Vec<ColumnRef>) -> PlanBase {
-    PlanBase { id: 0, rows, cost: 0.0, schema: schema.into() }
+    PlanBase { id: 0, rows, cost: 0.0, schema: schema.into(), distribution: Distribution::Single }
 }
 
 /// Where the columns of a schema stand.

@@ -9,6 +9,7 @@ use tidewater_plan::*;
 use tidewater_types::deeper;
 
 use crate::binder::{Binder, Bound, BoundDml, BoundSource, DmlKind, WriteTarget};
+use crate::budget::Budget;
 use crate::logical::Logical;
 use crate::optimizer::{Optimizer, base, bind_all, handle_positions, internal};
 use crate::rules::{RuleContext, rewrite};
@@ -118,9 +119,11 @@ fn search(
     output: Vec<ColumnRef>,
 ) -> Result<Arc<PhysicalPlan>, PlanError> {
     let cx = binder.cx;
+    let budget = Budget::new(&cx.vars, &*cx.eval.clock);
     let mut rules = RuleContext {
         eval: cx.eval,
         vars: &cx.vars,
+        budget: &budget,
         next_id: binder.next_column_id(),
         slot_count: binder.slot_count(),
         required,
@@ -129,7 +132,7 @@ fn search(
     };
     let plan = rewrite(plan, &mut rules)?;
     binder.trace = rules.trace;
-    let mut optimizer = Optimizer::new(&plan, cx.eval, &cx.vars, rules.next_id);
+    let mut optimizer = Optimizer::new(&plan, cx.eval, &cx.vars, &budget, rules.next_id);
     let root = optimizer.optimize(&plan)?;
     binder.set_next_column_id(optimizer.next_id);
     binder.cacheable &= !optimizer.wants_values.get();

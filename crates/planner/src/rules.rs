@@ -30,6 +30,7 @@ use std::sync::Arc;
 use tidewater_expr::{ColumnRef, EvalContext};
 use tidewater_types::{FieldType, deeper};
 
+use crate::budget::Budget;
 use crate::logical::Logical;
 use crate::trace::{TraceStep, print};
 use crate::{PlanError, PlannerVars};
@@ -40,6 +41,7 @@ pub(crate) use outer_to_inner::rejects_nulls;
 pub(crate) struct RuleContext<'a> {
     pub(crate) eval: &'a EvalContext,
     pub(crate) vars: &'a PlannerVars,
+    pub(crate) budget: &'a Budget<'a>,
     pub(crate) next_id: u64,
     /// Slots of correlated columns that are taken.
     pub(crate) slot_count: usize,
@@ -81,7 +83,7 @@ pub(crate) const RULES: &[Rule] = &[
 ];
 
 /// The places of the rules that can change a plan which only filters and computes the rows of one table.
-const FOR_ONE_TABLE: [usize; 5] = [1, 2, 5, 9, 20];
+const FOR_ONE_TABLE: [usize; 4] = [1, 5, 9, 20];
 
 /// Some of the rules, by their places in the list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -175,7 +177,7 @@ mod tests {
     #[test]
     fn the_rules_for_one_table_are_those_of_filters_and_columns() {
         let names = FOR_ONE_TABLE.map(|at| RULES[at].0).join(" ");
-        let expected = "simplify prune_columns push_down_filter prune_columns eliminate_projection";
+        let expected = "simplify push_down_filter prune_columns eliminate_projection";
         assert_eq!(names, expected);
     }
 }

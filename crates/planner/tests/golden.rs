@@ -10,8 +10,9 @@
 //!
 //! What comes first says what is printed: `plan` (EXPLAIN), `output` (result columns), `point` (what the short cut
 //! makes of it), `cached` (the plan with parameters kept), `dirty` (EXPLAIN while the transaction has written to the
-//! tables), `tpch N` (query N of the fixture), `rule NAME` (the logical plan before and after that rule). An error
-//! prints its number and text. `UPDATE_GOLDEN=1` re-records all files; read the difference.
+//! tables), `tpch N` (query N of the fixture), `workers` (where the operators of a query of TPC-H's tables run),
+//! `rule NAME` (the logical plan before and after that rule). An error prints its number and text.
+//! `UPDATE_GOLDEN=1` re-records all files; read the difference.
 
 mod fixture;
 mod growth;
@@ -85,6 +86,10 @@ fn run(command: &str, sql: &str) -> String {
     let mut fixture = Fixture::new();
     match command.split_once(' ').unwrap_or((command, "")) {
         ("plan", _) => show(fixture.plan("test", sql), print_plan),
+        ("workers", _) => show(fixture.plan("tpch", sql), |plan| {
+            let rows = explain(&plan.root).into_iter().filter(|row| row.task == "root");
+            rows.map(|row| format!("{}  {}", row.id, row.distribution).trim_end().to_owned() + "\n").collect()
+        }),
         ("output", _) => show(fixture.plan("test", sql), |plan| {
             let mut text = String::new();
             for column in &plan.output {

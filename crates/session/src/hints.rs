@@ -79,7 +79,7 @@ impl Session {
             .ok_or_else(|| tidb_error(3128, format!("Unresolved name '{name}' for SET_VAR hint")))?;
         let definition = id.definition();
         let is_hintable = HINTABLE.binary_search(&definition.name).is_ok()
-            || ["tidb_", "tikv_", "tiflash_", "mpp_"]
+            || ["tidb_", "tidewater_opt_", "tikv_", "tiflash_", "mpp_"]
                 .iter()
                 .any(|prefix| definition.name.starts_with(prefix));
         if !is_hintable || !matches!(definition.scope, Scope::Both | Scope::Session) {

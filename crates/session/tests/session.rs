@@ -60,3 +60,5 @@ mod table_locks;
 mod tables;
 #[path = "session/tuning.rs"]
 mod tuning;
+#[path = "session/workers.rs"]
+mod workers;

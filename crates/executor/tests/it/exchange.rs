@@ -88,7 +88,10 @@ fn sorted_parts_are_merged() {
         let keys = || vec![SortKey::descending(int(0)), SortKey::ascending(int(1))];
         assert!(Exchange::can_merge_by(&keys()));
         let alone = Sort::new(&ctx, input(&ctx, &rows), keys());
-        let shared = Exchange::sort(&ctx, input(&ctx, &rows), keys(), 3).unwrap();
+        let worker = move |ctx: &ExecContext, [rows]: [BoxedOperator; 1]| {
+            Ok(Box::new(Sort::new(ctx, rows, keys())) as BoxedOperator)
+        };
+        let shared = Exchange::in_turn(&ctx, input(&ctx, &rows), 3, worker).unwrap().merged_by(keys());
         assert_eq!(run(Box::new(shared)).unwrap(), run(Box::new(alone)).unwrap(), "{count} rows");
     }
 }
@@ -118,9 +121,11 @@ impl Operator for Failing {
 #[test]
 fn an_input_that_fails_gives_its_error_and_no_short_answer() {
     let ctx = ExecContext::default();
-    let failing = Box::new(Failing(input(&ctx, &rows(MANY_ROWS, 10))));
-    let shared = Exchange::by_groups(&ctx, failing, &[int(0)], 3, count_groups).unwrap();
-    assert!(matches!(run(Box::new(shared)), Err(ExecError::MoreThanOneRow)));
+    let failing = || Box::new(Failing(input(&ctx, &rows(MANY_ROWS, 10))));
+    let by_keys = Exchange::by_groups(&ctx, failing(), &[int(0)], 3, count_groups);
+    for shared in [by_keys, Exchange::in_turn(&ctx, failing(), 3, count_groups)] {
+        assert!(matches!(run(Box::new(shared.unwrap())), Err(ExecError::MoreThanOneRow)));
+    }
 }
 
 #[test]

@@ -194,6 +194,17 @@ pub struct HashJoin {
     pub other_conditions: Vec<Expr>,
 }
 
+impl HashJoin {
+    /// Whether workers may each have all of the build side and a part of the other. Only one that has seen all of the
+    /// other side could tell that a row of the build side has no match.
+    pub fn can_broadcast(kind: JoinKind, build: BuildSide) -> bool {
+        !matches!(
+            (kind, build),
+            (JoinKind::LeftOuter, BuildSide::Left) | (JoinKind::RightOuter, BuildSide::Right)
+        )
+    }
+}
+
 /// Joins by looking batches of outer rows' keys up in the inner table.
 ///
 /// `inner` runs for each batch. Not counting the inner sides of other index joins, it has one
@@ -338,6 +349,8 @@ pub struct Window {
     pub order_by: Vec<SortItem>,
     /// The functions, each with its frame.
     pub calls: Vec<WindowCall>,
+    /// The rows of several workers are merged, so that all come in the order of the input.
+    pub keep_order: bool,
 }
 
 /// No row, or some rows of NULLs (of no columns, mostly).

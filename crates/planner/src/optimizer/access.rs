@@ -10,9 +10,10 @@ use tidewater_expr::{ColumnRef, Expr};
 use tidewater_plan::PartitionsLeft;
 use tidewater_plan::*;
 
+use super::computed::sorted_column;
 use super::paths::Path;
-use super::reader::{Node, OpenReader, ReaderKind, Task, scan_columns};
-use super::{Optimizer, Order, base, bind_all, cost, handle_positions};
+use super::reader::{OpenReader, ReaderKind, Task, scan_columns};
+use super::{Optimizer, Required, base, bind_all, cost, handle_positions};
 use crate::PlanError;
 use crate::cost_factors::Priced;
 use crate::expr_tools::covered_by;
@@ -24,14 +25,18 @@ pub(crate) const BATCH_POINTS_MAX: usize = 2000;
 
 impl Optimizer<'_> {
     /// The cheapest task that reads the table in this order.
-    pub(crate) fn best_access(&mut self, source: &DataSource, order: &Order) -> Result<Task, PlanError> {
+    pub(crate) fn best_access(
+        &mut self,
+        source: &DataSource,
+        required: &Required,
+    ) -> Result<Task, PlanError> {
         if source.table.info.is_virtual() {
             let task = self.virtual_scan(source)?;
-            return self.enforce(task, order);
+            return self.enforce(task, required);
         }
         let pruned = self.pruned(source)?;
         let source = pruned.as_ref().unwrap_or(source);
-        let paths = self.paths(source);
+        let paths = self.paths_for(source, required);
         let no_partition = matches!(
             source.table.partitions.as_ref().map(|partitions| &partitions.left),
             Some(PartitionsLeft::These(left)) if left.is_empty()
@@ -50,14 +55,15 @@ impl Optimizer<'_> {
         if let Some(path) = point
             && let Some(points) = &path.points
         {
-            let ordered = points.len() == 1 || order.is_none() || gives_order(path, order, source);
-            let task = self.point_read(
-                source,
-                path,
-                points.clone(),
-                (!order.is_none() && ordered).then_some(order.desc),
-            )?;
-            return if ordered { Ok(task) } else { self.enforce(task, order) };
+            let direction = scan_direction(path, required, source);
+            let ordered = points.len() == 1 || !required.has_order() || direction.is_some();
+            let desc = required
+                .order
+                .first()
+                .filter(|_| ordered)
+                .map(|first| direction.map_or(first.desc, Direction::is_desc));
+            let task = self.point_read(source, path, points.clone(), desc)?;
+            return if ordered { Ok(task) } else { self.enforce(task, required) };
         }
         let rows = crate::estimate::source_selectivity(source, &source.conditions, &self.estimator)
             * source.stats.row_count;
@@ -65,19 +71,22 @@ impl Optimizer<'_> {
         // The restricted paths first: their costs are the bound at which the others are given up.
         let (restricted, whole): (Vec<&Path>, Vec<&Path>) = paths.iter().partition(|path| path.is_restricted);
         for path in restricted.into_iter().chain(whole) {
-            let ordered =
-                !order.is_none() && source.hints.ordered != Some(false) && gives_order(path, order, source);
+            let direction =
+                scan_direction(path, required, source).filter(|_| source.hints.ordered != Some(false));
+            let ordered = direction.is_some();
             let is_forced = ordered && source.hints.ordered == Some(true);
             let bound = best.as_ref().filter(|_| !is_forced).map_or(f64::INFINITY, Task::cost_at_root);
-            let Some(mut task) = self.read_path(source, path, rows, ordered.then_some(order), bound)? else {
+            let Some(mut task) =
+                self.read_path(source, path, rows, direction.map(|direction| (required, direction)), bound)?
+            else {
                 continue;
             };
             if is_forced {
                 // So that it wins against a sort above.
                 task.cost = 0.0;
             }
-            if !order.is_none() && !ordered {
-                task = self.enforce(task, order)?;
+            if !ordered {
+                task = self.enforce(task, required)?;
             }
             let cheaper = best.as_ref().is_none_or(|best| task.cost_at_root() < best.cost_at_root());
             if cheaper {
@@ -94,7 +103,7 @@ impl Optimizer<'_> {
         // In order, since stores cut no such request into pieces.
         let mut reader = table_reader(&whole, &self.table_path(&whole), &whole.columns, true, false);
         reader.push_limit(1);
-        let rows = Task { node: Node::Reader(Box::new(reader)), cost: 0.0 }.close();
+        let rows = Task::reader(reader, 0.0).close();
         self.select(Task::root(rows, cost::REQUEST), &source.conditions, 1.0)
     }
 
@@ -157,16 +166,16 @@ impl Optimizer<'_> {
         source: &DataSource,
         path: &Path,
         rows: f64,
-        order: Option<&Order>,
+        order: Option<(&Required, Direction)>,
         bound: f64,
     ) -> Result<Option<Task>, PlanError> {
         let table_width = source_width(source);
         // A reader whose rows are asked for in order by a limit is read only as far as needed.
-        let wanted = order.and_then(|order| order.rows_wanted);
+        let wanted = order.and_then(|(required, _)| required.rows_wanted);
         let part = wanted.map_or(1.0, |wanted| (wanted / rows.max(1.0)).min(1.0));
         let read = if path.is_global() { path.rows } else { path.rows * source.table.share_read() };
         let scanned = (read * part).max(rows.min(path.rows) * part);
-        let desc = order.is_some_and(|order| order.desc);
+        let desc = order.is_some_and(|(_, direction)| direction.is_desc());
         let mut columns = source.columns.clone();
         let only_counts = columns.is_empty() && !source.dirty;
         if source.dirty || columns.is_empty() {
@@ -228,7 +237,7 @@ impl Optimizer<'_> {
         if !filters.is_empty() && cost + cost::filter(reader.rows, filters.len()) > bound {
             return Ok(None);
         }
-        let task = Task { node: Node::Reader(Box::new(reader)), cost };
+        let task = Task::reader(reader, cost);
         let rows = wanted.map_or(rows, |wanted| rows.min(wanted));
         let task = self.select(task, filters, rows)?;
         Ok(Some(if source.dirty { self.union_scan(source, path, task, order)? } else { task }))
@@ -335,7 +344,7 @@ impl Optimizer<'_> {
         source: &DataSource,
         path: &Path,
         task: Task,
-        order: Option<&Order>,
+        order: Option<(&Required, Direction)>,
     ) -> Result<Task, PlanError> {
         let cost = task.cost_at_root() + task.rows() * 0.2;
         let rows = task.rows();
@@ -360,12 +369,16 @@ impl Optimizer<'_> {
         let ids: Vec<u64> = source.handle_columns().iter().map(|(_, column)| column.unique_id).collect();
         let handle = handle_positions(&source.table, &ids, &schema)
             .ok_or_else(|| super::internal("a reader without handle"))?;
-        let order_positions = order.map_or_else(Vec::new, |order| {
+        let order_positions = order.map_or_else(Vec::new, |(required, _)| {
             // The order wanted, then the rest of the key, which makes it total.
+            let wanted: Vec<u64> =
+                required.order.iter().filter_map(|item| sorted_column(source, &item.expr)).collect();
             let key = path.key.iter().map(|(_, column)| column.unique_id);
-            let mut all: Vec<u64> = order.columns.clone();
-            all.extend(key.chain(ids.iter().copied()).filter(|id| !order.columns.contains(id)));
-            all.iter().filter_map(|id| schema.iter().position(|column| column.unique_id == *id)).collect()
+            let all = wanted
+                .iter()
+                .copied()
+                .chain(key.chain(ids.iter().copied()).filter(|id| !wanted.contains(id)));
+            all.filter_map(|id| schema.iter().position(|column| column.unique_id == id)).collect()
         });
         let conditions = bind_all(source.conditions.clone(), &schema);
         let node = UnionScan {
@@ -376,7 +389,7 @@ impl Optimizer<'_> {
             handle,
             conditions,
             order: order_positions,
-            desc: order.is_some_and(|order| order.desc),
+            desc: order.is_some_and(|(_, direction)| direction.is_desc()),
         };
         let plan = PhysicalPlan::UnionScan(node);
         if above.is_empty() {
@@ -409,12 +422,25 @@ fn finds_partition(path: &Path, source: &DataSource) -> bool {
     path.is_global() || source.table.is_assigned_by(&offsets.collect::<Vec<_>>())
 }
 
-/// Whether the path's rows come in this order.
-pub(crate) fn gives_order(path: &Path, order: &Order, source: &DataSource) -> bool {
-    if source.table.is_read_in_parts() && !path.is_global() {
-        return false;
+/// In which direction a key is read.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Direction {
+    Forward,
+    Backward,
+}
+
+impl Direction {
+    fn is_desc(self) -> bool {
+        self == Direction::Backward
     }
-    let mut wanted = order.columns.iter().peekable();
+}
+
+/// How a path is read so that its rows come in the required order; `None` if there is no such order, or no such way.
+pub(super) fn scan_direction(path: &Path, required: &Required, source: &DataSource) -> Option<Direction> {
+    let first = required.order.first()?;
+    if source.table.is_read_in_parts() && !path.is_global() {
+        return None;
+    }
     let mut key: Vec<u64> = Vec::new();
     for (_, column) in &path.key {
         if column.length >= 0 {
@@ -429,17 +455,16 @@ pub(crate) fn gives_order(path: &Path, order: &Order, source: &DataSource) -> bo
     {
         key.extend(source.handle_columns().iter().map(|(_, column)| column.unique_id));
     }
-    for (position, id) in key.iter().enumerate() {
-        match wanted.peek() {
-            None => return true,
-            Some(next) if *next == id => {
-                wanted.next();
-            }
-            Some(_) if position < path.fixed_columns => {}
-            Some(_) => return false,
+    // Columns with one value may stand anywhere in the order, in either direction.
+    let (fixed, rest) = key.split_at(path.fixed_columns.min(key.len()));
+    let (mut rest, mut desc) = (rest.iter(), None);
+    for item in &required.order {
+        let id = sorted_column(source, &item.expr)?;
+        if !fixed.contains(&id) && (rest.next() != Some(&id) || *desc.get_or_insert(item.desc) != item.desc) {
+            return None;
         }
     }
-    wanted.peek().is_none()
+    Some(if desc.unwrap_or(first.desc) { Direction::Backward } else { Direction::Forward })
 }
 
 /// The columns an index gives: its own whole ones, and the handle's.

@@ -8,11 +8,13 @@ use tidewater_expr::{
 use tidewater_plan::*;
 use tidewater_types::TypeCode;
 
+use super::distribution::{Spread, grouping_task};
 use super::limit::has_sort;
 use super::reader::{Node, ReaderKind, Task};
-use super::{Optimizer, Order, base, bind, bind_all, cost};
+use super::{Optimizer, Required, base, bind, bind_all, cost};
 use crate::PlanError;
 use crate::cost_factors::Priced;
+use crate::expr_tools::same;
 use crate::logical::{Aggregation as LogicalAggregation, Logical};
 
 /// Entries that a loose scan reads of a group.
@@ -23,20 +25,27 @@ impl Optimizer<'_> {
         &mut self,
         plan: &Logical,
         agg: &LogicalAggregation,
-        order: &Order,
+        required: &Required,
     ) -> Result<Task, PlanError> {
         let (groups, hint) = (self.estimator.rows(plan), agg.child.streams());
-        let hashed = self.best(&agg.child, &Order::none())?;
-        let hashed = self.group(hashed, agg, groups, plan.schema())?;
+        let hashed = self.best(&agg.child, &Required::none())?;
+        let is_in_workers = hashed.spread.is_open();
+        let mut hashed = self.group(hashed, agg, groups, plan.schema())?;
+        if is_in_workers && let Some(together) = exchanged_by(&hashed) {
+            let input = self.best(&agg.child, &Required { together, ..Required::none() })?;
+            if input.spread.is_open() {
+                hashed = self.group(input, agg, groups, plan.schema())?;
+            }
+        }
         let loose = self.loose_scan(plan, agg)?.filter(|loose| loose.cost < hashed.cost);
-        let hashed = self.enforce(loose.unwrap_or(hashed), order)?;
+        let hashed = self.enforce(loose.unwrap_or(hashed), required)?;
         // A stream uses one core and no store, so it competes only where a limit ends it early.
         let is_favored = self.factor(Priced::StreamAgg) < self.factor(Priced::HashAgg);
-        if hint.unwrap_or(order.rows_wanted.is_some() || is_favored)
-            && let Some(mut below) = input_order(agg, order)
+        if hint.unwrap_or(required.rows_wanted.is_some() || is_favored)
+            && let Some(mut below) = input_order(agg, required)
         {
-            let (share, all) = (order.share_of(groups), self.estimator.rows(&agg.child));
-            below.rows_wanted = order.rows_wanted.map(|_| all * share);
+            let (share, all) = (required.share_of(groups), self.estimator.rows(&agg.child));
+            below.rows_wanted = required.rows_wanted.map(|_| all * share);
             let task = self.best(&agg.child, &below)?;
             let total = task.cost_at_root()
                 + cost::hash_aggregate(all * share, 0.0, agg.aggregates.len())
@@ -62,8 +71,8 @@ impl Optimizer<'_> {
             && agg.aggregates.iter().all(|(call, _)| {
                 matches!((call.function, &call.args[..]), (FirstRow | Min | Max, [Expr::Column(_)]))
             });
-        let Some(order) = input_order(agg, &Order::none()).filter(|_| is_loose) else { return Ok(None) };
-        let mut task = self.best(&agg.child, &order)?;
+        let Some(below) = input_order(agg, &Required::none()).filter(|_| is_loose) else { return Ok(None) };
+        let mut task = self.best(&agg.child, &below)?;
         match &mut task.node {
             Node::Reader(reader) if matches!(reader.kind, ReaderKind::Index(_)) && reader.cop.is_empty() => {
                 reader.rows *= share
@@ -92,7 +101,8 @@ impl Optimizer<'_> {
         let rows = task.rows();
         let total = task.cost_at_root()
             + cost::hash_aggregate(rows, groups, agg.aggregates.len()) * self.factor(Priced::HashAgg);
-        Ok(finish(whole(task, agg, groups, schema), total))
+        let input = task.spread.clone();
+        Ok(grouping_task(whole(task, agg, groups, schema), &input, total))
     }
 
     /// The store gives partial results per region and group; the SQL node brings them together.
@@ -134,25 +144,27 @@ impl Optimizer<'_> {
             cost::hash_aggregate(rows, groups, agg.aggregates.len()) * 0.5 * self.factor(Priced::HashAgg);
         let total = task.cost_at_root() + cost::hash_aggregate(groups, groups, agg.aggregates.len());
         let child = Arc::new(task.close());
-        Ok(finish(
-            Aggregation { base: base(groups, schema), child, aggregates: finals, group_by: keys },
-            total,
-        ))
+        let node = Aggregation { base: base(groups, schema), child, aggregates: finals, group_by: keys };
+        Ok(grouping_task(node, &Spread::Gathered, total))
     }
 }
 
-/// The order of rows in which groups come one after the other, and in `order`.
-pub(super) fn input_order(agg: &LogicalAggregation, order: &Order) -> Option<Order> {
+/// The order of rows in which groups come one after the other, and in the required one.
+pub(super) fn input_order(agg: &LogicalAggregation, required: &Required) -> Option<Required> {
     // Equal local TIMESTAMPs lie apart in an index where clocks are set back.
     let key = |(expr, shown): &(Expr, ColumnRef)| {
         let sorts = !matches!(shown.field_type.code, TypeCode::Timestamp | TypeCode::Json);
-        (sorts && matches!(expr, Expr::Column(own) if own.unique_id == shown.unique_id))
-            .then_some(shown.unique_id)
+        (sorts && matches!(expr, Expr::Column(own) if own.unique_id == shown.unique_id)).then(|| expr.clone())
     };
-    let keys: Vec<u64> = agg.group_by.iter().map(key).collect::<Option<_>>()?;
-    let mut below = order.clone();
-    below.columns.extend(keys.iter().filter(|key| !order.columns.contains(key)));
-    (!keys.is_empty() && order.columns.iter().all(|id| keys.contains(id))).then_some(below)
+    let keys: Vec<Expr> = agg.group_by.iter().map(key).collect::<Option<_>>()?;
+    if keys.is_empty() || !required.order.iter().all(|item| keys.iter().any(|key| same(key, &item.expr))) {
+        return None;
+    }
+    let desc = required.order.last().is_some_and(|item| item.desc);
+    let others = keys.into_iter().filter(|key| !required.order.iter().any(|item| same(key, &item.expr)));
+    let mut below = required.clone();
+    below.order.extend(others.map(|expr| SortItem { expr, desc }));
+    Some(below)
 }
 
 /// All of the work on the SQL node.
@@ -163,11 +175,10 @@ fn whole(task: Task, agg: &LogicalAggregation, groups: f64, schema: Vec<ColumnRe
     Aggregation { base: base(groups, schema), child, aggregates, group_by }
 }
 
-/// One group without keys needs no table.
-fn finish(node: Aggregation, total: f64) -> Task {
-    let plan =
-        if node.group_by.is_empty() { PhysicalPlan::StreamAgg(node) } else { PhysicalPlan::HashAgg(node) };
-    Task::root(plan, total)
+/// The keys of the exchange that a grouping has below it.
+fn exchanged_by(grouping: &Task) -> Option<Vec<Expr>> {
+    let Node::Root(plan) = &grouping.node else { return None };
+    if let Distribution::ByKeys(keys) = &plan.base().distribution { Some(keys.clone()) } else { None }
 }
 
 fn bind_call(call: &AggregateCall, schema: &[ColumnRef]) -> AggregateCall {

@@ -8,8 +8,9 @@ use tidewater_expr::Expr;
 use tidewater_plan::ScanColumn;
 use tidewater_types::{EvalType, TypeCode, deeper};
 
-use super::Optimizer;
+use super::access::scan_direction;
 use super::paths::{Path, key_of};
+use super::{Optimizer, Required};
 use crate::expr_tools::{as_call, same, visit};
 use crate::logical::{ComputedColumn, DataSource};
 
@@ -32,22 +33,47 @@ impl Optimizer<'_> {
         applies.then(|| self.path(source, Some(index.clone()), key, false))
     }
 
-    /// `None` unless the conditions speak of one of the index's computed columns, and restrict its key.
-    pub(super) fn computed_path(&self, source: &DataSource, index: &IndexInfo) -> Option<Path> {
+    /// `None` unless the conditions or the order speak of one of the index's computed columns, and the index restricts
+    /// the rows or has that order.
+    pub(super) fn computed_path(
+        &self,
+        source: &DataSource,
+        index: &IndexInfo,
+        required: &Required,
+    ) -> Option<Path> {
         let is_part = |own: &&ComputedColumn| index.columns.iter().any(|part| part.offset == own.offset);
         let parts: Vec<_> = source.computed.iter().filter(is_part).filter(|own| is_as_indexed(own)).collect();
         if parts.is_empty() {
             return None;
         }
         let mut named = source.clone();
-        if !name_columns(&mut named.conditions, &parts) {
+        let is_sorted_by =
+            required.order.iter().any(|item| parts.iter().any(|own| same(&own.expr, &item.expr)));
+        if !name_columns(&mut named.conditions, &parts) && !is_sorted_by {
             return None;
         }
         let columns = parts.iter().map(|own| (ScanColumn::Column(own.offset), own.column.clone()));
         named.all_columns = source.all_columns.iter().cloned().chain(columns).collect();
         let path = self.path(&named, Some(index.clone()), key_of(&named, index), index.unique);
-        path.is_restricted.then(|| Path { points: None, exact: Vec::new(), ..path })
+        let is_useful = path.is_restricted || scan_direction(&path, required, source).is_some();
+        is_useful.then(|| Path { points: None, exact: Vec::new(), ..path })
     }
+}
+
+/// The column of a table, stored or computed, whose index has the order of an expression.
+pub(super) fn sorted_column(source: &DataSource, expr: &Expr) -> Option<u64> {
+    if let Expr::Column(column) = expr {
+        return source.all_columns.iter().map(|(_, own)| own.unique_id).find(|id| *id == column.unique_id);
+    }
+    let sorts_alike = |own: &ComputedColumn| {
+        let (value, column) = (own.expr.field_type_ref(), &own.column.field_type);
+        value.collation == column.collation && value.elements == column.elements
+    };
+    // The rows that a transaction has written are merged by stored columns.
+    let mut computed = source.computed.iter().filter(|_| !source.dirty);
+    computed
+        .find(|own| same(&own.expr, expr) && is_as_indexed(own) && sorts_alike(own))
+        .map(|own| own.column.unique_id)
 }
 
 /// Whether this session computes the value that the writer put into the index.

@@ -74,3 +74,8 @@ pub(crate) fn merge_join(rows: f64, output: f64) -> f64 {
 pub(crate) fn hash_aggregate(rows: f64, groups: f64, aggregates: usize) -> f64 {
     rows * (0.6 + 0.15 * aggregates as f64) + groups
 }
+
+/// Sending rows to workers by their keys, or merging those of several.
+pub(crate) fn exchange(rows: f64) -> f64 {
+    rows * 0.2
+}

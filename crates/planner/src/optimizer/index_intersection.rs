@@ -8,8 +8,8 @@ use tidewater_plan::{BuildSide, HashJoin, IndexJoin, JoinKey, JoinKind, Physical
 
 use super::access::{covers, index_reader, source_width};
 use super::paths::Path;
-use super::reader::{Node, Task};
-use super::{Optimizer, Order, base, bind, bind_all, cost};
+use super::reader::Task;
+use super::{Optimizer, Required, base, bind, bind_all, cost};
 use crate::PlanError;
 use crate::logical::DataSource;
 
@@ -25,7 +25,7 @@ impl Optimizer<'_> {
     pub(super) fn or_intersection(
         &mut self,
         source: &DataSource,
-        order: &Order,
+        required: &Required,
         best: Task,
     ) -> Result<Task, PlanError> {
         let is_forced = source.hints.merge == Some(true);
@@ -45,7 +45,7 @@ impl Optimizer<'_> {
             return Ok(best);
         }
         let Some(task) = self.intersection(source, &paths)? else { return Ok(best) };
-        let task = self.enforce(task, order)?;
+        let task = self.enforce(task, required)?;
         Ok(if is_forced || task.cost * ADVANTAGE_MIN < best.cost_at_root() { task } else { best })
     }
 
@@ -87,7 +87,7 @@ impl Optimizer<'_> {
         let columns: Vec<ColumnRef> = handle.iter().map(|(_, column)| column.clone()).collect();
         let handles = |path: &Path| {
             let reader = index_reader(source, path, &handle, false, false);
-            Arc::new(Task { node: Node::Reader(Box::new(reader)), cost: 0.0 }.close())
+            Arc::new(Task::reader(reader, 0.0).close())
         };
         let (mut found, mut total) = (handles(&paths[0]), handles_cost(&paths[0]));
         for path in &paths[1..] {

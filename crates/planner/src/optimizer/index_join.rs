@@ -17,7 +17,7 @@ use super::join::{bind_keys, both_schemas, output_schema, split_conditions};
 use super::nested_lookup::{LookedUp, origins};
 use super::paths::Path;
 use super::reader::{Node, Task};
-use super::{Optimizer, Order, base, bind_all, cost};
+use super::{Optimizer, Required, base, bind_all, cost};
 use crate::PlanError;
 use crate::cost_factors::Priced;
 use crate::expr_tools::{as_call, in_collation};
@@ -118,7 +118,7 @@ impl Optimizer<'_> {
         &mut self,
         plan: &Logical,
         join: &Join,
-        order: &Order,
+        required: &Required,
     ) -> Result<Option<Task>, PlanError> {
         if !join.null_aware.is_empty() || join.apply {
             return Ok(None);
@@ -131,17 +131,18 @@ impl Optimizer<'_> {
                 if outer_is_left { (&join.left, &join.right) } else { (&join.right, &join.left) };
             let is_asked_for = |side: &Logical| side.join_hints().contains(&JoinHint::By(JoinMethod::Index));
             let possible = possible && (is_asked_for(inner) || !is_asked_for(outer));
-            if !possible || !(order.is_none() || super::can_order(outer, order)) {
+            if !possible || (required.has_order() && !super::can_order(outer, required)) {
                 continue;
             }
             // Within a chain of inner joins the order was chosen with its lookups.
             let is_ordered = join.kind == JoinKind::Inner
                 && matches!(inner, Logical::Join(_))
                 && self.looked_up.is_empty();
-            if is_ordered || (table_of(inner).is_none() && self.searches_left == 0) {
+            let may_search = self.searches_left > 0 && !self.budget.is_spent();
+            if is_ordered || (table_of(inner).is_none() && !may_search) {
                 continue;
             }
-            if let Some(task) = self.index_join_into(plan, join, outer_is_left, order)?
+            if let Some(task) = self.index_join_into(plan, join, outer_is_left, required)?
                 && best.as_ref().is_none_or(|best| task.cost < best.cost)
             {
                 best = Some(task);
@@ -155,14 +156,14 @@ impl Optimizer<'_> {
         plan: &Logical,
         join: &Join,
         outer_is_left: bool,
-        order: &Order,
+        required: &Required,
     ) -> Result<Option<Task>, PlanError> {
         let conditions = split_conditions(join);
         let (outer_side, inner_side) =
             if outer_is_left { (&join.left, &join.right) } else { (&join.right, &join.left) };
         let pairs: Vec<Pair<'_>> =
             conditions.keys.iter().flat_map(|key| Pair::of(key, inner_side, outer_is_left)).collect();
-        let share = order.share_of(self.estimator.rows(plan));
+        let share = required.share_of(self.estimator.rows(plan));
         let rows = self.estimator.rows(plan) * share;
         let outer_rows = (self.estimator.rows(outer_side) * share).max(1.0);
         let is_nested = table_of(inner_side).is_none();
@@ -172,8 +173,8 @@ impl Optimizer<'_> {
             return Ok(None);
         };
         let (lookup, priced) = (first.values.clone(), first.priced);
-        let rows_wanted = order.rows_wanted.map(|_| outer_rows);
-        let outer = self.best(outer_side, &Order { rows_wanted, ..order.clone() })?;
+        let rows_wanted = required.rows_wanted.map(|_| outer_rows);
+        let outer = self.best(outer_side, &required.taking(rows_wanted))?;
         let mut tables =
             ways.into_iter().map(|way| self.read_by(way, outer_rows)).collect::<Result<Vec<_>, _>>()?;
         let (inner, own) = if is_nested {
@@ -190,14 +191,15 @@ impl Optimizer<'_> {
             (inner, priced.cost(outer_rows, rows))
         };
         // A reader that is asked for an order has counted only the rows wanted.
-        let outer_share = if order.is_none() && matches!(outer.node, Node::Reader(_)) { share } else { 1.0 };
+        let outer_share =
+            if !required.has_order() && matches!(outer.node, Node::Reader(_)) { share } else { 1.0 };
         let total = outer.cost_at_root() * outer_share + own * self.factor(Priced::IndexJoin);
         let (outer, inner) = (Arc::new(outer.close()), Arc::new(inner.close()));
         let (left, right) = if outer_is_left { (&outer, &inner) } else { (&inner, &outer) };
         let both = both_schemas(left, right);
         let schema = output_schema(join, left, right);
         let node = IndexJoin {
-            order: super::bind_items(order.items(&schema)?, &schema),
+            order: super::bind_items(required.items(&schema)?, &schema),
             base: base(rows, schema),
             outer_is_left,
             kind: join.kind,
@@ -290,7 +292,7 @@ impl Optimizer<'_> {
         let total = keys * key_cost + path.rows * row_cost;
         let filters = self.late_filters(source, path, &reader);
         let share = crate::estimate::source_selectivity(source, &source.conditions, &self.estimator);
-        let task = Task { node: Node::Reader(Box::new(reader)), cost: total + cost::REQUEST };
+        let task = Task::reader(reader, total + cost::REQUEST);
         let task = self.select(task, filters, path.rows * share)?;
         // Written rows come whatever their keys; the join compares these.
         if source.dirty { self.union_scan(source, path, task, None) } else { Ok(task) }

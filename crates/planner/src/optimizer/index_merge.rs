@@ -8,7 +8,7 @@ use tidewater_expr::{ColumnRef, Expr};
 use tidewater_plan::{PhysicalPlan, UnionAll};
 
 use super::reader::Task;
-use super::{Optimizer, Order, base};
+use super::{Optimizer, Required, base};
 use crate::PlanError;
 use crate::expr_tools::{call, column_ids, disjunction, split_and};
 use crate::logical::DataSource;
@@ -23,7 +23,7 @@ impl Optimizer<'_> {
     pub(super) fn or_index_merge(
         &mut self,
         source: &DataSource,
-        order: &Order,
+        required: &Required,
         mut best: Task,
     ) -> Result<Task, PlanError> {
         if !source.hints.merge.unwrap_or(self.vars.index_merge)
@@ -39,7 +39,7 @@ impl Optimizer<'_> {
             .filter_map(|(position, condition)| Some((position, parts(condition)?)));
         for (position, parts) in candidates.take(CANDIDATES_MAX) {
             if let Some(merged) = self.index_merge(source, position, parts)? {
-                let merged = self.enforce(merged, order)?;
+                let merged = self.enforce(merged, required)?;
                 if merged.cost < best.cost_at_root() || source.hints.merge == Some(true) {
                     best = merged;
                 }
@@ -65,7 +65,7 @@ impl Optimizer<'_> {
             if !self.paths(&part).iter().any(|path| path.is_restricted) {
                 return Ok(None);
             }
-            let task = self.best_access(&part, &Order::none())?;
+            let task = self.best_access(&part, &Required::none())?;
             cost += task.cost_at_root();
             let columns = schema.iter().cloned().map(Expr::Column).collect();
             children.push(Arc::new(self.project_task(task, columns, schema.clone()).close()));

@@ -7,8 +7,9 @@ use tidewater_expr::{ColumnRef, Expr};
 use tidewater_plan::*;
 use tidewater_types::{Collation, TypeCode};
 
+use super::distribution::join_task;
 use super::reader::Task;
-use super::{Optimizer, Order, base, bind, bind_all, cost};
+use super::{Optimizer, Required, base, bind, bind_all, cost};
 use crate::PlanError;
 use crate::cost_factors::Priced;
 use crate::expr_tools::call;
@@ -25,7 +26,12 @@ pub(crate) struct JoinConditions {
 }
 
 impl Optimizer<'_> {
-    pub(crate) fn join(&mut self, plan: &Logical, join: &Join, order: &Order) -> Result<Task, PlanError> {
+    pub(crate) fn join(
+        &mut self,
+        plan: &Logical,
+        join: &Join,
+        required: &Required,
+    ) -> Result<Task, PlanError> {
         let hints = [join.left.join_hints(), join.right.join_hints()].concat();
         let mut allowed = [JoinMethod::Hash, JoinMethod::Merge, JoinMethod::Index]
             .map(|method| hints.iter().all(|hint| hint.allows(method)));
@@ -34,11 +40,11 @@ impl Optimizer<'_> {
             allowed = [true; 3];
         }
         let [by_hash, by_merge, by_index] = allowed;
-        if *order != Order::none() {
-            let unordered = self.best(plan, &Order::none())?;
-            let sorted = self.enforce(unordered, order)?;
-            let ordered = if by_index && order.rows_wanted.is_some() {
-                self.index_join(plan, join, order)?
+        if !required.takes_any_order() {
+            let unordered = self.best(plan, &Required::none())?;
+            let sorted = self.enforce(unordered, required)?;
+            let ordered = if by_index && required.rows_wanted.is_some() {
+                self.index_join(plan, join, required)?
             } else {
                 None
             };
@@ -56,7 +62,7 @@ impl Optimizer<'_> {
             found.extend(self.merge_join(plan, join)?);
         }
         if by_index {
-            found.extend(self.index_join(plan, join, order)?);
+            found.extend(self.index_join(plan, join, required)?);
         }
         found.into_iter().min_by(|one, other| one.cost.total_cmp(&other.cost)).map_or_else(
             || {
@@ -86,13 +92,14 @@ impl Optimizer<'_> {
     /// `None` unless the keys are columns that sort alike on both sides.
     fn merge_join(&mut self, plan: &Logical, join: &Join) -> Result<Option<Task>, PlanError> {
         let conditions = split_conditions(join);
-        let columns: Option<(Vec<u64>, Vec<u64>)> = conditions.keys.iter().map(merged_columns).collect();
+        let columns: Option<(Vec<SortItem>, Vec<SortItem>)> =
+            conditions.keys.iter().map(merged_columns).collect();
         let Some((left, right)) = columns.filter(|(left, _)| !left.is_empty() && join.null_aware.is_empty())
         else {
             return Ok(None);
         };
-        let left = self.best(&join.left, &Order { columns: left, ..Order::none() })?;
-        let right = self.best(&join.right, &Order { columns: right, ..Order::none() })?;
+        let left = self.best(&join.left, &Required { order: left, ..Required::none() })?;
+        let right = self.best(&join.right, &Required { order: right, ..Required::none() })?;
         let rows = self.estimator.rows(plan);
         let total = left.cost_at_root()
             + right.cost_at_root()
@@ -105,8 +112,8 @@ impl Optimizer<'_> {
     }
 
     fn hash_join(&mut self, plan: &Logical, join: &Join) -> Result<Task, PlanError> {
-        let left = self.best(&join.left, &Order::none())?;
-        let right = self.best(&join.right, &Order::none())?;
+        let left = self.best(&join.left, &Required::none())?;
+        let right = self.best(&join.right, &Required::none())?;
         let rows = self.estimator.rows(plan);
         let (left_rows, right_rows) = (left.rows(), right.rows());
         let build = match self.hinted_build_side(join) {
@@ -128,10 +135,7 @@ impl Optimizer<'_> {
         let total = left.cost_at_root()
             + right.cost_at_root()
             + (cost::hash_join(build_rows, probe_rows, rows) + pairs) * self.factor(Priced::HashJoin);
-        Ok(Task::root(
-            PhysicalPlan::HashJoin(self.join_node(join, [left, right], build, conditions, rows)?),
-            total,
-        ))
+        Ok(join_task(self.join_node(join, [left, right], build, conditions, rows)?, total))
     }
 
     fn join_node(
@@ -157,9 +161,14 @@ impl Optimizer<'_> {
     }
 
     /// Runs the inner side for each outer row, in this order.
-    pub(crate) fn apply(&mut self, plan: &Logical, join: &Join, order: &Order) -> Result<Task, PlanError> {
-        let outer = self.best(&join.left, &Order::none())?;
-        let inner = self.best(&join.right, order)?;
+    pub(crate) fn apply(
+        &mut self,
+        plan: &Logical,
+        join: &Join,
+        required: &Required,
+    ) -> Result<Task, PlanError> {
+        let outer = self.best(&join.left, &Required::none())?;
+        let inner = self.best(&join.right, required)?;
         let rows = self.estimator.rows(plan);
         let total = outer.cost_at_root() + outer.rows().max(1.0) * (inner.cost_at_root() + 10.0);
         let (outer, inner) = (Arc::new(outer.close()), Arc::new(inner.close()));
@@ -202,23 +211,24 @@ impl Optimizer<'_> {
 
 /// Whether a join is an apply that gives an order if its table is read in it, since there is one outer row at most:
 /// `WHERE id > (SELECT ..) ORDER BY id LIMIT 10`.
-pub(super) fn has_order_of_inner(join: &Join, order: &Order) -> bool {
+pub(super) fn has_order_of_inner(join: &Join, required: &Required) -> bool {
     join.apply
         && join.kind == JoinKind::Inner
-        && !order.is_none()
+        && required.has_order()
         && matches!(join.right, Logical::DataSource(_))
-        && super::can_order(&join.right, order)
+        && super::can_order(&join.right, required)
         && join.left.unique_keys().iter().any(BTreeSet::is_empty)
 }
 
-fn merged_columns(key: &JoinKey) -> Option<(u64, u64)> {
+fn merged_columns(key: &JoinKey) -> Option<(SortItem, SortItem)> {
     let (Expr::Column(left), Expr::Column(right)) = (&key.left, &key.right) else { return None };
     let (one, other) = (&left.field_type, &right.field_type);
     let sort_alike = (one.is_integer() && other.is_integer() && one.is_unsigned() == other.is_unsigned())
         || (one.is_string() && other.is_string() && one.collation == key.collation && other.collation == key.collation)
         // The local order of TIMESTAMPs is not that of their index where clocks are set back.
         || (matches!(one.code, TypeCode::Date | TypeCode::DateTime) && one.code == other.code && one.fsp() == other.fsp());
-    sort_alike.then_some((left.unique_id, right.unique_id))
+    let ascending = |expr: &Expr| SortItem { expr: expr.clone(), desc: false };
+    sort_alike.then(|| (ascending(&key.left), ascending(&key.right)))
 }
 
 /// Keys (not bound to positions yet) and other conditions.

@@ -6,7 +6,7 @@ use tidewater_plan::*;
 use tidewater_types::TypeCode;
 
 use super::reader::{Node, Task};
-use super::{Optimizer, Order, base, bind_items, can_order, cost};
+use super::{Optimizer, Required, base, bind_items, can_order, cost};
 use crate::PlanError;
 use crate::cost_factors::Priced;
 use crate::logical::Logical;
@@ -20,15 +20,15 @@ impl Optimizer<'_> {
         child: &Logical,
         offset: u64,
         count: u64,
-        order: &Order,
+        required: &Required,
     ) -> Result<Task, PlanError> {
-        if !order.is_none() {
+        if required.has_order() {
             // Which rows the limit takes must not depend on the order wanted above it.
-            let task = self.limit(child, offset, count, &Order::none())?;
-            return self.enforce(task, order);
+            let task = self.limit(child, offset, count, &Required::none())?;
+            return self.enforce(task, required);
         }
         let wanted = offset.saturating_add(count);
-        let task = self.best(child, &Order { rows_wanted: Some(wanted as f64), ..Order::none() })?;
+        let task = self.best(child, &Required { rows_wanted: Some(wanted as f64), ..Required::none() })?;
         Ok(self.limit_task(task, offset, count, wanted))
     }
 
@@ -60,7 +60,7 @@ impl Optimizer<'_> {
     ) -> Result<Task, PlanError> {
         let wanted = offset.saturating_add(count);
         let mut ordered = None;
-        if let Some(order) = Order::of(by).map(|order| Order { rows_wanted: Some(wanted as f64), ..order })
+        if let Some(order) = Required::ordered(by).map(|order| order.taking(Some(wanted as f64)))
             && can_order(child, &order)
         {
             let task = self.best(child, &order)?;
@@ -72,7 +72,7 @@ impl Optimizer<'_> {
                 ordered = Some(task);
             }
         }
-        let mut task = self.best(child, &Order::none())?;
+        let mut task = self.best(child, &Required::none())?;
         let own = cost::top_n(task.rows(), wanted as f64) * self.factor(Priced::TopN);
         task.note_cost();
         if let Node::Reader(reader) = &mut task.node
@@ -82,13 +82,10 @@ impl Optimizer<'_> {
         {
             reader.push_top_n(by.to_vec(), wanted);
         }
-        let mut best = (task.cost_at_root() + own, task, 0);
-        match ordered {
-            Some(ordered) if ordered.cost <= best.0 => return Ok(ordered),
-            Some(_) => {}
-            None => {
-                best = self.presorted(child, by, wanted)?.filter(|other| other.0 < best.0).unwrap_or(best)
-            }
+        let all = (task.cost_at_root() + own, task, 0);
+        let best = self.presorted(child, by, wanted)?.filter(|other| other.0 < all.0).unwrap_or(all);
+        if let Some(ordered) = ordered.filter(|ordered| ordered.cost <= best.0) {
+            return Ok(ordered);
         }
         let (total, task, presorted) = best;
         let rows = (task.rows() - offset as f64).clamp(0.0, count as f64);
@@ -113,7 +110,7 @@ impl Optimizer<'_> {
             // Equal local TIMESTAMPs lie apart in an index where clocks are set back.
             let sorts = keys.iter().all(|key| key.field_type_ref().code != TypeCode::Timestamp);
             let rows = wanted as f64 + all / self.estimator.group_rows(&keys, all).max(1.0);
-            let order = Order::of(&by[..length]).map(|order| Order { rows_wanted: Some(rows), ..order });
+            let order = Required::ordered(&by[..length]).map(|order| order.taking(Some(rows)));
             let Some(order) = order.filter(|order| sorts && can_order(child, order)) else { continue };
             let task = self.best(child, &order)?;
             if !has_sort(&task) {

@@ -8,7 +8,7 @@
 
 use std::collections::HashMap;
 
-use super::Order;
+use super::Required;
 use super::reader::Task;
 use crate::logical::Logical;
 
@@ -18,22 +18,22 @@ pub(crate) struct Memo {
     groups: HashMap<*const Logical, Vec<Winner>>,
 }
 
-/// The cheapest plan of a group in one order.
+/// The cheapest plan of a group with some properties.
 struct Winner {
-    order: Order,
+    required: Required,
     task: Task,
 }
 
 impl Memo {
     /// The plan found before.
-    pub(crate) fn winner(&self, group: &Logical, order: &Order) -> Option<Task> {
+    pub(crate) fn winner(&self, group: &Logical, required: &Required) -> Option<Task> {
         let winners = self.groups.get(&std::ptr::from_ref(group))?;
-        winners.iter().find(|winner| winner.order == *order).map(|winner| winner.task.clone())
+        winners.iter().find(|winner| winner.required == *required).map(|winner| winner.task.clone())
     }
 
     /// Keeps a plan.
-    pub(crate) fn keep(&mut self, group: &Logical, order: &Order, task: &Task) {
-        let winner = Winner { order: order.clone(), task: task.clone() };
+    pub(crate) fn keep(&mut self, group: &Logical, required: &Required, task: &Task) {
+        let winner = Winner { required: required.clone(), task: task.clone() };
         self.groups.entry(std::ptr::from_ref(group)).or_default().push(winner);
     }
 }

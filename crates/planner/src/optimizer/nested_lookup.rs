@@ -9,7 +9,7 @@ use tidewater_plan::JoinKind;
 use tidewater_types::deeper;
 
 use super::reader::Task;
-use super::{Optimizer, Order};
+use super::{Optimizer, Required};
 use crate::PlanError;
 use crate::logical::Logical;
 
@@ -29,7 +29,7 @@ impl Optimizer<'_> {
         inner: &Logical,
         tables: Vec<LookedUp>,
     ) -> Result<Task, PlanError> {
-        let mut within = Optimizer::new(inner, self.eval, self.vars, self.next_id);
+        let mut within = Optimizer::new(inner, self.eval, self.vars, self.budget, self.next_id);
         inner.for_each(&mut |node| {
             if let Some(own) = tables.iter().find(|own| std::ptr::eq(own.table, node)) {
                 within.estimator.assume_rows(node, own.reader.rows());
@@ -38,7 +38,7 @@ impl Optimizer<'_> {
         within.looked_up = tables;
         within.searches_left = self.searches_left - 1;
         within.warned.clone_from(&self.warned);
-        let task = within.best(inner, &Order::none())?;
+        let task = within.best(inner, &Required::none())?;
         (self.next_id, self.searches_left, self.warned) =
             (within.next_id, within.searches_left, within.warned);
         Ok(task)

@@ -6,8 +6,8 @@ use tidewater_plan::ScanColumn;
 use tidewater_stats::KeyRange;
 use tidewater_types::FieldType;
 
-use super::Optimizer;
 use super::access::BATCH_POINTS_MAX;
+use super::{Optimizer, Required};
 use crate::estimate::source_selectivity;
 use crate::expr_tools::{as_call, column_ids, has_parameter, is_deferred};
 use crate::logical::{DataSource, handle_scan_columns};
@@ -53,6 +53,20 @@ impl Path {
 impl Optimizer<'_> {
     /// All paths that hints allow; there is always one.
     pub(crate) fn paths(&self, source: &DataSource) -> Vec<Path> {
+        self.paths_beside(source, self.table_path(source), &Required::none())
+    }
+
+    /// Those worth a look for a read with these properties. No index beats a single handle.
+    pub(super) fn paths_for(&self, source: &DataSource, required: &Required) -> Vec<Path> {
+        let table = self.table_path(source);
+        let is_one_row = table.points.as_ref().is_some_and(|points| points.len() == 1);
+        if is_one_row && source.hints.only.is_none() && source.table.partitions.is_none() {
+            return vec![table];
+        }
+        self.paths_beside(source, table, required)
+    }
+
+    fn paths_beside(&self, source: &DataSource, table: Path, required: &Required) -> Vec<Path> {
         let info = &source.table.info;
         let hints = &source.hints;
         let allowed = |name: &str| {
@@ -80,7 +94,7 @@ impl Optimizer<'_> {
                 });
                 continue;
             }
-            if let Some(path) = self.computed_path(source, index) {
+            if let Some(path) = self.computed_path(source, index, required) {
                 paths.push(path);
                 continue;
             }
@@ -96,7 +110,7 @@ impl Optimizer<'_> {
             .is_some_and(|only| !only.is_empty() && !only.iter().any(|name| name == "primary"));
         let table_allowed = !wants_indexes || (!hints.force && paths.iter().all(|path| !path.is_restricted));
         if table_allowed || paths.is_empty() {
-            paths.push(self.table_path(source));
+            paths.push(table);
         }
         if self.vars.keep_parameters && paths.iter().all(|path| path.points.is_none()) {
             self.wants_values
@@ -139,8 +153,9 @@ impl Optimizer<'_> {
         let columns: Vec<RangeColumn> = key.iter().map(|(_, column)| column.clone()).collect();
         let conditions = &source.conditions;
         let width = index.as_ref().map_or(key.len(), |index| index.columns.len());
-        let ids: Vec<u64> = columns.iter().map(|column| column.unique_id).collect();
-        let concerns_key = |condition: &Expr| column_ids(condition).iter().any(|id| ids.contains(id));
+        let concerns_key = |condition: &Expr| {
+            column_ids(condition).iter().any(|id| columns.iter().any(|column| column.unique_id == *id))
+        };
         if conditions.iter().filter(|condition| is_deferred(condition)).any(concerns_key) {
             return self.deferred_path(source, index, key, columns, unique, width);
         }
@@ -149,14 +164,14 @@ impl Optimizer<'_> {
         let rows =
             self.range_rows(source, index.as_ref(), &derived.ranges, &types, &derived.used, unique, width);
         let is_full = derived.is_full();
-        let whole_keys = derived.point_columns == width
+        let whole_keys = (1..=BATCH_POINTS_MAX).contains(&derived.ranges.len())
+            && derived.point_columns == width
             && unique
             && columns.iter().all(|column| column.length < 0)
             && derived.ranges.iter().all(|range| {
                 range.is_point() && range.low.len() == width && range.low.iter().all(|value| !value.is_null())
             });
-        let few = !derived.ranges.is_empty() && derived.ranges.len() <= BATCH_POINTS_MAX;
-        let points = (whole_keys && few).then(|| {
+        let points = whole_keys.then(|| {
             derived
                 .ranges
                 .iter()
@@ -256,9 +271,8 @@ impl Optimizer<'_> {
         if ranges.len() == 1 && ranges[0].is_full() {
             return stats.row_count;
         }
-        let points = ranges.iter().filter(|range| range.is_point() && range.low.len() == width).count();
-        if unique && points == ranges.len() {
-            return (points as f64).min(stats.row_count.max(1.0));
+        if unique && ranges.iter().all(|range| range.is_point() && range.low.len() == width) {
+            return (ranges.len() as f64).min(stats.row_count.max(1.0));
         }
         if let Some(index) = index
             && stats.indices.contains_key(&index.id)

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tidewater_expr::{ColumnRef, Expr};
 use tidewater_plan::*;
 
+use super::distribution::Spread;
 use super::{base, bind_all, bind_items};
 
 /// A planned subtree and its cost.
@@ -12,6 +13,7 @@ use super::{base, bind_all, bind_items};
 pub(crate) struct Task {
     pub(crate) node: Node,
     pub(crate) cost: f64,
+    pub(crate) spread: Spread,
 }
 
 /// What a task is so far.
@@ -50,7 +52,11 @@ pub(crate) enum ReaderKind {
 
 impl Task {
     pub(crate) fn root(plan: PhysicalPlan, cost: f64) -> Self {
-        Task { node: Node::Root(Box::new(plan)), cost }
+        Task { node: Node::Root(Box::new(plan)), cost, spread: Spread::Gathered }
+    }
+
+    pub(crate) fn reader(reader: OpenReader, cost: f64) -> Self {
+        Task { node: Node::Reader(Box::new(reader)), cost, spread: Spread::Gathered }
     }
 
     pub(crate) fn rows(&self) -> f64 {

@@ -13,7 +13,6 @@ mod chain;
 mod graph;
 mod memo;
 
-use tidewater_expr::Expr;
 use tidewater_types::deeper;
 
 use self::chain::Chain;
@@ -21,7 +20,7 @@ use self::graph::Graph;
 use super::RuleContext;
 use crate::PlanError;
 use crate::logical::Logical;
-use crate::optimizer::Order;
+use crate::optimizer::Required;
 use crate::trace::TraceStep;
 
 /// A set of leaves is a bit mask, so there are at most this many. In a longer chain the last joins stay as they are.
@@ -35,7 +34,11 @@ pub(crate) fn apply(plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, 
 }
 
 /// `wanted` tells that a limit takes only the first rows.
-fn reorder(mut plan: Logical, wanted: Option<Order>, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
+fn reorder(
+    mut plan: Logical,
+    wanted: Option<Required>,
+    cx: &mut RuleContext<'_>,
+) -> Result<Logical, PlanError> {
     cx.eval.check_killed()?;
     let Some(mut chain) = Chain::of(&mut plan) else {
         let wanted = wanted_below(&plan, wanted);
@@ -48,39 +51,27 @@ fn reorder(mut plan: Logical, wanted: Option<Order>, cx: &mut RuleContext<'_>) -
         leaf.plan = deeper(|| reorder(leaf.plan.take(), None, cx))?;
     }
     let graph = Graph::new(&chain, wanted, cx)?;
-    let found = memo::search(&graph, &chain.leading(), cx.vars.join_reorder_threshold);
+    let found = memo::search(&graph, &chain.leading(), cx.vars.join_reorder_threshold, cx.budget);
     if let Some(trace) = &mut cx.trace {
         let (leaves, groups, joins, cost) = (chain.leaves.len(), found.groups, found.joins, found.cost);
-        let text = format!("{leaves} inputs, {groups} groups, {joins} joins priced, cost {cost:.2}\n");
+        let end = if cx.budget.is_spent() { ", out of budget" } else { "" };
+        let text = format!("{leaves} inputs, {groups} groups, {joins} joins priced, cost {cost:.2}{end}\n");
         trace.push(TraceStep { name: "join_order", text });
     }
     chain.build(&found.tree, &graph, cx.eval)
 }
 
 /// What a limit at or above a node wants of its input.
-fn wanted_below(plan: &Logical, wanted: Option<Order>) -> Option<Order> {
+fn wanted_below(plan: &Logical, wanted: Option<Required>) -> Option<Required> {
     let rows = |offset: &u64, count: &u64| Some(offset.saturating_add(*count) as f64);
     match plan {
         Logical::Limit { offset, count, .. } => {
-            Some(Order { rows_wanted: rows(offset, count), ..Order::none() })
+            Some(Required { rows_wanted: rows(offset, count), ..Required::none() })
         }
-        Logical::TopN { by, offset, count, .. } => {
-            Some(Order { rows_wanted: rows(offset, count), ..Order::of(by)? })
-        }
-        Logical::Sort { by, .. } => Some(Order { rows_wanted: wanted?.rows_wanted, ..Order::of(by)? }),
+        Logical::TopN { by, offset, count, .. } => Some(Required::ordered(by)?.taking(rows(offset, count))),
+        Logical::Sort { by, .. } => Some(Required::ordered(by)?.taking(wanted?.rows_wanted)),
         Logical::Lock { .. } => wanted,
-        Logical::Projection { exprs, schema, .. } => {
-            let mut wanted = wanted?;
-            for id in &mut wanted.columns {
-                let Expr::Column(source) =
-                    &exprs[schema.iter().position(|column| column.unique_id == *id)?]
-                else {
-                    return None;
-                };
-                *id = source.unique_id;
-            }
-            Some(wanted)
-        }
+        Logical::Projection { exprs, schema, .. } => wanted?.below_projection(exprs, schema),
         _ => None,
     }
 }

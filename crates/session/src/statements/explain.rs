@@ -83,7 +83,11 @@ impl Session {
             _ => {
                 let fields = |row: planner::ExplainRow| {
                     let [rows, cost] = [row.est_rows, row.est_cost].map(|number| format!("{number:.2}"));
-                    vec![row.id, rows, cost, row.task.into(), row.access_object, row.operator_info]
+                    let mut info = row.operator_info;
+                    if matches!(format, Format::Verbose) && !row.distribution.is_empty() {
+                        info = format!("{info}, workers:{}", row.distribution);
+                    }
+                    vec![row.id, rows, cost, row.task.into(), row.access_object, info]
                 };
                 let rows = plan.into_iter().flat_map(planner::explain).map(fields).collect();
                 (&["id", "estRows", format::COST, "task", "access object", "operator info"], rows)

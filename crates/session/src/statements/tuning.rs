@@ -27,13 +27,15 @@ use crate::show::Table;
 use crate::variables::{self, Effect};
 
 /// Beside those that begin with `tidb_opt_`, the variables that plans depend on.
-const PLAN_VARIABLES: [&str; 7] = [
+const PLAN_VARIABLES: [&str; 9] = [
     "collation_connection",
     "sql_mode",
     "sql_select_limit",
     "tidb_enable_index_merge",
     "tidb_enable_ordered_result_mode",
     "tidewater_opt_disabled_rules",
+    "tidewater_opt_search_groups",
+    "tidewater_opt_search_time",
     "time_zone",
 ];
 

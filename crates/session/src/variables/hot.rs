@@ -267,6 +267,8 @@ impl Hot {
                 self.planner.join_reorder_threshold =
                     leaves.unwrap_or(PlannerVars::default().join_reorder_threshold);
             }
+            "tidewater_opt_search_groups" => self.planner.search_groups = text.parse().unwrap_or(usize::MAX),
+            "tidewater_opt_search_time" => self.planner.search_time_ms = text.parse().unwrap_or(u64::MAX),
             "tidewater_opt_disabled_rules" => {
                 self.planner.disabled_rules = RuleSet::parse(text).unwrap_or_default()
             }

@@ -231,3 +231,17 @@ async fn distinct_values_of_an_index_are_found_without_reading_all_entries() {
         }
     }
 }
+
+#[tokio::test]
+async fn an_index_on_an_expression_gives_its_order() {
+    let mut session = root(&open(Regions::One).await);
+    must(
+        &mut session,
+        "CREATE TABLE e (id INT, name VARCHAR(9), v INT AS (-id), KEY (v), KEY ((LOWER(name))))",
+    )
+    .await;
+    for (order, is_sorted) in [("LOWER(name) DESC", true), ("v", true), ("UPPER(name)", false)] {
+        let plan = values(&mut session, &format!("EXPLAIN SELECT id FROM e ORDER BY {order} LIMIT 3")).await;
+        assert_eq!(plan.contains("keep order:true") && !plan.contains("TopN"), is_sorted, "{plan}");
+    }
+}

@@ -199,3 +199,20 @@ async fn beyond_the_threshold_joins_are_ordered_greedily() {
     }
     assert!(groups[0] > groups[1], "{groups:?}");
 }
+
+#[tokio::test]
+async fn a_search_out_of_budget_takes_the_best_plan_so_far() {
+    let mut session = fill(root(&open(Regions::One).await)).await;
+    let joins: String = (1..7).map(|n| format!(" JOIN t t{n} ON t{n}.a = t0.a")).collect();
+    for (limit, is_spent) in [("groups = 1000", false), ("groups = 20", true), ("time = 0", true)] {
+        let query = format!("SELECT COUNT(*) FROM t t0{joins}");
+        must(
+            &mut session,
+            &format!("SET tidewater_opt_search_groups = DEFAULT, tidewater_opt_search_{limit}"),
+        )
+        .await;
+        let trace = values(&mut session, &format!("TRACE PLAN {query}")).await;
+        assert_eq!(trace.contains("out of budget"), is_spent, "{trace}");
+        assert_eq!(values(&mut session, &query).await, "3000");
+    }
+}

@@ -14,7 +14,9 @@ use crate::estimate::Estimator;
 use crate::expr_tools::column_ids;
 use crate::hints::JoinMethod;
 use crate::logical::Logical;
-use crate::optimizer::{Lookup, Optimizer, Order, can_order, compared_as, cost, looked_up_column, table_of};
+use crate::optimizer::{
+    Lookup, Optimizer, Required, can_order, compared_as, cost, looked_up_column, table_of,
+};
 use crate::rules::RuleContext;
 
 /// A leaf stays above its written left side unless that costs so much more: a limit passes an outer join on top.
@@ -74,7 +76,11 @@ struct Class {
 }
 
 impl Graph {
-    pub(super) fn new(chain: &Chain, wanted: Option<Order>, cx: &RuleContext<'_>) -> Result<Self, PlanError> {
+    pub(super) fn new(
+        chain: &Chain,
+        wanted: Option<Required>,
+        cx: &RuleContext<'_>,
+    ) -> Result<Self, PlanError> {
         let mut estimator = Estimator::new(cx.eval);
         chain.leaves.iter().for_each(|leaf| estimator.note_columns(&leaf.plan));
         let mut graph = Graph { factors: cx.vars.cost_factors, ..Graph::default() };
@@ -91,7 +97,7 @@ impl Graph {
         }
         let keys = graph.add_conditions(chain, &estimator);
         if chain.leaves.len() > 2 {
-            graph.price_leaves(chain, &keys, wanted, Optimizer::of_tables(estimator, cx.vars))?;
+            graph.price_leaves(chain, &keys, wanted, Optimizer::of_tables(estimator, cx.vars, cx.budget))?;
         }
         Ok(graph)
     }
@@ -200,22 +206,21 @@ impl Graph {
         &mut self,
         chain: &Chain,
         keys: &Keys,
-        wanted: Option<Order>,
+        wanted: Option<Required>,
         mut prices: Optimizer<'_>,
     ) -> Result<(), PlanError> {
         let all = self.rows(self.all());
         let wanted = wanted.filter(|wanted| wanted.share_of(all) < 1.0);
-        self.wanted = wanted.as_ref().map(|wanted| (wanted.share_of(all), !wanted.is_none()));
+        self.wanted = wanted.as_ref().map(|wanted| (wanted.share_of(all), wanted.has_order()));
         for (node, leaf) in
             self.nodes.iter_mut().zip(&chain.leaves).filter(|(_, leaf)| table_of(&leaf.plan).is_some())
         {
-            node.cost = prices.table_cost(&leaf.plan, &Order::none())?;
+            node.cost = prices.table_cost(&leaf.plan, &Required::none())?;
             if let Some(wanted) =
                 wanted.as_ref().filter(|wanted| node.attached.is_none() && can_order(&leaf.plan, wanted))
             {
                 let rows_wanted = Some(node.rows * wanted.share_of(all));
-                node.leading_cost =
-                    Some(prices.table_cost(&leaf.plan, &Order { rows_wanted, ..wanted.clone() })?);
+                node.leading_cost = Some(prices.table_cost(&leaf.plan, &wanted.taking(rows_wanted))?);
             }
             if !leaf.plan.join_hints().iter().all(|hint| hint.allows(JoinMethod::Index)) {
                 continue;

@@ -6,17 +6,21 @@
 //! of it: all rows, or the first rows of an order, which a top-N above the other winner can enforce.
 //!
 //! A greedy tree gives each of its groups a first winner. An alternative is dropped as soon as its own work and what is
-//! known of its parts costs more than the winner so far. When the budget is spent, the winners so far stand. The budget
-//! counts steps and not time, so that a plan does not depend on the load of the machine.
+//! known of its parts costs more than the winner so far. When the steps of this search or the statement's budget are
+//! spent, the winners so far stand.
 
 use std::collections::HashMap;
 
 use super::graph::Graph;
 use super::{Set, members};
+use crate::budget::Budget;
 use crate::optimizer::cost;
 
 /// Connected sets that one search may look at, which takes a few milliseconds.
 const STEPS_MAX: usize = 100_000;
+
+/// Steps between two looks at the budget.
+const STEPS_PER_LOOK: usize = 64;
 
 /// Joins of leaves.
 #[derive(Clone, Debug)]
@@ -59,14 +63,17 @@ struct Group {
 struct Memo<'g> {
     graph: &'g Graph,
     groups: HashMap<Set, Group, foldhash::fast::FixedState>,
+    budget: &'g Budget<'g>,
+    /// The groups that the budget knows of.
+    counted: usize,
     steps: usize,
     joins: usize,
 }
 
 /// The cheapest tree that begins with the `leading` leaves, if there are any. Connected sets of more than `leaves_max`
 /// leaves are joined greedily.
-pub(super) fn search(graph: &Graph, leading: &[usize], leaves_max: usize) -> Found {
-    let mut memo = Memo { graph, groups: HashMap::default(), steps: 0, joins: 0 };
+pub(super) fn search(graph: &Graph, leading: &[usize], leaves_max: usize, budget: &Budget<'_>) -> Found {
+    let mut memo = Memo { graph, groups: HashMap::default(), budget, counted: 0, steps: 0, joins: 0 };
     let (all, mut required) = (graph.all(), Required::AllRows);
     let singles = || members(all).map(|leaf| 1 << leaf);
     if leading.is_empty() {
@@ -98,6 +105,7 @@ pub(super) fn search(graph: &Graph, leading: &[usize], leaves_max: usize) -> Fou
             (cost, required) = (first, Required::FirstRows);
         }
     }
+    memo.count_groups();
     Found { tree: memo.tree(all, required), cost, groups: memo.groups.len(), joins: memo.joins }
 }
 
@@ -110,6 +118,20 @@ impl Memo<'_> {
             let winners = costs.map(|cost| Some(Winner { cost: cost?, left: 0 }));
             Group { rows: graph.rows(set), winners, is_explored: [node.is_some(); 2] }
         })
+    }
+
+    fn count_groups(&mut self) {
+        self.budget.spend(self.groups.len() - self.counted);
+        self.counted = self.groups.len();
+    }
+
+    /// Whether the search may take another step.
+    fn step(&mut self) -> bool {
+        if self.steps.is_multiple_of(STEPS_PER_LOOK) {
+            self.count_groups();
+        }
+        self.steps += 1;
+        self.steps <= STEPS_MAX && !self.budget.is_spent()
     }
 
     fn winner(&mut self, set: Set, required: Required) -> Option<Winner> {
@@ -136,8 +158,7 @@ impl Memo<'_> {
         self.try_cut(part, set & !part);
         let neighbors = self.graph.neighbors(part) & set & !excluded;
         let mut more = neighbors;
-        while more != 0 && self.steps < STEPS_MAX {
-            self.steps += 1;
+        while more != 0 && self.step() {
             self.explore(set, part | more, excluded | neighbors);
             more = (more - 1) & neighbors;
         }
@@ -203,9 +224,7 @@ impl Memo<'_> {
     /// An index join keeps the order of its outer side, and reads no further than the limit above.
     fn try_last_lookup(&mut self, set: Set, leaf: Set) {
         let (graph, left) = (self.graph, set & !leaf);
-        self.steps += 1;
-        let Some((share, _)) = graph.wanted.filter(|_| self.steps < STEPS_MAX && graph.allows(left, leaf))
-        else {
+        let Some((share, _)) = graph.wanted.filter(|_| self.step() && graph.allows(left, leaf)) else {
             return;
         };
         let [left_rows, rows] = [left, set].map(|set| (self.group(set).rows * share).max(1.0));

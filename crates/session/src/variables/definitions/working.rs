@@ -137,6 +137,8 @@ pub(super) const WORKING: &[Definition] = &[
     var("tidewater_analyze_rows", Global, Bool, "OFF"),
     var("tidewater_last_plan_cache_miss", Session, Kind::Computed, ""),
     var("tidewater_opt_disabled_rules", Both, Kind::Rules, ""),
+    var("tidewater_opt_search_groups", Both, Int(0, BIG), "100000"),
+    var("tidewater_opt_search_time", Both, Int(0, BIG), "1000"),
     var("tidewater_tmp_storage_quota", Global, Int(-1, BIG), "-1"),
     var("tidewater_undo_plan_regressions", Both, Bool, "ON"),
     var("time_zone", Both, Kind::TimeZone, "SYSTEM"),

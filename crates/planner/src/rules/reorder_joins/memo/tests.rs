@@ -3,9 +3,17 @@
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
+use tidewater_types::clock::{ManualClock, WallClock};
+
 use super::super::graph::{Attached, Node};
 use super::*;
+use crate::PlannerVars;
 use crate::optimizer::Lookup;
+
+/// With the default budget, in no time.
+fn search(graph: &Graph, leading: &[usize], leaves_max: usize) -> Found {
+    super::search(graph, leading, leaves_max, &Budget::new(&PlannerVars::default(), &ManualClock::new(0)))
+}
 
 /// A connected graph with some cycles, indexes and attached leaves.
 fn random_graph(count: usize, dice: &mut SmallRng) -> Graph {
@@ -92,5 +100,34 @@ fn a_search_out_of_budget_is_no_worse_than_the_greedy_tree() {
         let (found, greedy) = (search(&graph, &[], 60), search(&graph, &[], 0));
         assert_eq!(found.tree.set(), graph.all());
         assert!(cost_of(&graph, &found.tree) <= greedy.cost * (1.0 + 1e-9) && found.joins <= 4 * STEPS_MAX);
+    }
+}
+
+/// A millisecond passes with each look.
+struct Running(ManualClock);
+
+impl WallClock for Running {
+    fn now_micros(&self) -> i64 {
+        self.0.now_micros()
+    }
+
+    fn steady_micros(&self) -> i64 {
+        self.0.advance_micros(1_000);
+        self.0.steady_micros()
+    }
+}
+
+#[test]
+fn groups_and_time_each_end_a_search() {
+    let graph = random_graph(12, &mut SmallRng::seed_from_u64(1));
+    let (whole, greedy) = (search(&graph, &[], 12), search(&graph, &[], 0));
+    let few_groups = PlannerVars { search_groups: 40, ..PlannerVars::default() };
+    for vars in [few_groups, PlannerVars { search_time_ms: 2, ..PlannerVars::default() }] {
+        let clock = Running(ManualClock::new(0));
+        let budget = Budget::new(&vars, &clock);
+        let found = super::search(&graph, &[], 12, &budget);
+        assert!(budget.is_spent() && found.joins * 2 < whole.joins, "{} of {}", found.joins, whole.joins);
+        assert_eq!(found.tree.set(), graph.all());
+        assert!(cost_of(&graph, &found.tree) <= greedy.cost * (1.0 + 1e-9));
     }
 }

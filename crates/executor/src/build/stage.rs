@@ -1,0 +1,153 @@
+//! Stages: nodes that each worker of one exchange runs, one above the other ([`Distribution`]).
+
+use std::sync::Arc;
+
+use tidewater_expr::{AggregateCall, AggregateMode, Expr};
+use tidewater_plan::{self as plan, Distribution, PhysicalPlan};
+
+use super::{Builder, Leaves, Workers, hash_join_spec, over, sort_keys};
+use crate::{
+    BoxedOperator, Exchange, ExecContext, ExecError, HashAggregate, HashJoin, RuntimeStats, SortKey,
+    instrument,
+};
+
+/// A node of a stage, with what each of its operators is built from.
+struct Step {
+    plan: PhysicalPlan,
+    ctx: ExecContext,
+    /// None for the highest node, which is measured above the exchange.
+    stats: Option<Arc<RuntimeStats>>,
+}
+
+impl<L: Leaves> Builder<L> {
+    /// The operator of the stage whose highest node this is; `None` if the node is to work alone.
+    pub(super) fn stage(&self, top: &PhysicalPlan) -> Result<Option<BoxedOperator>, ExecError> {
+        if matches!(top.base().distribution, Distribution::Single) || self.workers.of(top) == Some(1) {
+            return Ok(None);
+        }
+        let (mut nodes, mut bottom) = (vec![top], top);
+        while let (Distribution::AsInput { .. }, [child]) =
+            (&bottom.base().distribution, &bottom.children()[..])
+        {
+            bottom = child;
+            nodes.push(bottom);
+        }
+        let workers =
+            nodes.iter().filter_map(|node| self.workers.of(node)).min().unwrap_or(self.workers.sorts);
+        let order = order_of(top);
+        if workers <= 1 || !Exchange::can_merge_by(&order) {
+            return Ok(None);
+        }
+        let stats: Vec<_> = nodes.iter().filter_map(|node| self.stats_of(node)).collect();
+        let step = |(at, node): (usize, &&PhysicalPlan)| Step {
+            plan: PhysicalPlan::clone(node),
+            ctx: stats.get(at).map_or_else(|| self.ctx().clone(), |stats| stats.context(self.ctx())),
+            stats: stats.get(at).filter(|_| at > 0).cloned(),
+        };
+        let mut steps: Vec<Step> = nodes.iter().enumerate().map(step).collect();
+        let (ctx, merging) = (steps[0].ctx.clone(), make_partial(&mut steps[0].plan));
+        let exchange =
+            Box::new(self.exchange(&ctx, bottom, steps, workers)?.merged_by(order).reporting_to(stats));
+        Ok(Some(match merging {
+            Some((keys, finals)) => Box::new(HashAggregate::new(&ctx, exchange, keys, finals)?),
+            None => exchange,
+        }))
+    }
+
+    /// `steps` go from the top down to `bottom`.
+    fn exchange(
+        &self,
+        ctx: &ExecContext,
+        bottom: &PhysicalPlan,
+        steps: Vec<Step>,
+        workers: usize,
+    ) -> Result<Exchange, ExecError> {
+        match (&bottom.base().distribution, bottom, &bottom.children()[..]) {
+            (how @ (Distribution::ByJoinKeys | Distribution::Broadcast), PhysicalPlan::HashJoin(node), _) => {
+                let (left, right, spec) =
+                    (self.build(&node.left)?, self.build(&node.right)?, hash_join_spec(node));
+                let own = spec.clone();
+                let worker = move |_: &ExecContext, [left, right]: [BoxedOperator; 2]| {
+                    let (join, above) = steps.split_last().expect("a stage has a node");
+                    stack(above, join.measured(Box::new(HashJoin::new(&join.ctx, left, right, own.clone())?)))
+                };
+                let exchange = Exchange::by_join_keys(ctx, left, right, &spec, workers, worker)?;
+                Ok(if matches!(how, Distribution::Broadcast) {
+                    exchange
+                } else {
+                    exchange.without_broadcast()
+                })
+            }
+            (Distribution::ByKeys(keys), _, [child]) => {
+                Exchange::by_groups(ctx, self.build(child)?, keys, workers, move |_, [rows]| {
+                    stack(&steps, rows)
+                })
+            }
+            (Distribution::InTurn, _, [child]) => {
+                Exchange::in_turn(ctx, self.build(child)?, workers, move |_, [rows]| stack(&steps, rows))
+            }
+            _ => Err(ExecError::InvalidPlan { reason: "a stage has no exchange" }),
+        }
+    }
+}
+
+impl Workers {
+    /// How many may share a node; none for those that only go along.
+    fn of(&self, plan: &PhysicalPlan) -> Option<usize> {
+        match plan {
+            PhysicalPlan::HashJoin(_) => Some(self.joins),
+            PhysicalPlan::HashAgg(_) | PhysicalPlan::StreamAgg(_) => Some(self.aggregates),
+            PhysicalPlan::Sort(_) | PhysicalPlan::Window(_) => Some(self.sorts),
+            _ => None,
+        }
+    }
+}
+
+impl Step {
+    fn measured(&self, operator: BoxedOperator) -> BoxedOperator {
+        let Some(stats) = &self.stats else { return operator };
+        instrument(operator, Arc::clone(stats))
+    }
+}
+
+fn stack(steps: &[Step], rows: BoxedOperator) -> Result<BoxedOperator, ExecError> {
+    steps.iter().rev().try_fold(rows, |rows, step| Ok(step.measured(over(&step.ctx, &step.plan, rows)?)))
+}
+
+/// The order in which the rows of a stage's workers are merged; none where any will do.
+fn order_of(top: &PhysicalPlan) -> Vec<SortKey> {
+    match top {
+        PhysicalPlan::Sort(node) => sort_keys(&node.by),
+        PhysicalPlan::Window(node @ plan::Window { keep_order: true, .. }) => node
+            .partition_by
+            .iter()
+            .cloned()
+            .map(SortKey::ascending)
+            .chain(sort_keys(&node.order_by))
+            .collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// Has an aggregation give partial results if its workers do not have whole groups. Gives the keys and the aggregates
+/// that merge these.
+fn make_partial(top: &mut PhysicalPlan) -> Option<(Vec<Expr>, Vec<AggregateCall>)> {
+    let (PhysicalPlan::HashAgg(node) | PhysicalPlan::StreamAgg(node)) = top else { return None };
+    if matches!(
+        node.base.distribution,
+        Distribution::ByKeys(_) | Distribution::AsInput { has_whole_groups: true }
+    ) {
+        return None;
+    }
+    let mut positions = 0..;
+    let mut column = |field_type| Expr::column(positions.next().unwrap_or_default(), field_type, "partial");
+    let mut merge = |call: &AggregateCall| AggregateCall {
+        mode: AggregateMode::Final,
+        args: call.partial_types().into_iter().map(&mut column).collect(),
+        ..call.clone()
+    };
+    let finals = node.aggregates.iter().map(&mut merge).collect();
+    let keys = node.group_by.iter().map(|key| column(key.field_type())).collect();
+    node.aggregates.iter_mut().for_each(|call| call.mode = AggregateMode::Partial);
+    Some((keys, finals))
+}

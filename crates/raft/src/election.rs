@@ -96,8 +96,9 @@ impl Group {
         self.led_ms.store(self.since_opened_ms(), Ordering::Relaxed);
     }
 
-    /// Whether no leader has said anything for so long, though the group was awake.
-    fn is_unled_for(&self, span: Duration) -> bool {
+    /// Whether no other member has spoken as the leader for so long, and this one was not woken either. Sleepers hear
+    /// nothing, nor do members that were removed.
+    pub fn is_unled_for(&self, span: Duration) -> bool {
         let last = self.led_ms.load(Ordering::Relaxed).max(self.woken_ms.load(Ordering::Relaxed));
         self.since_opened_ms().saturating_sub(last) >= span.as_millis() as u64
     }

@@ -1,7 +1,6 @@
 //! One member of one group.
 
 use std::{
-    collections::BTreeSet,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -12,7 +11,7 @@ use std::{
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use openraft::{
-    ChangeMembers, Raft, ReadPolicy, ServerState,
+    Raft, ReadPolicy, ServerState,
     async_runtime::watch::WatchReceiver,
     errors::{ClientWriteError, ForwardToLeader, RaftError},
     raft::TransferLeaderRequest,
@@ -447,39 +446,6 @@ impl Group {
         }
     }
 
-    /// Adds a member that does not vote. It is caught up in the background.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
-    pub async fn add_learner(&self, peer_id: u64, store_id: u64) -> Result<(), GroupError> {
-        self.rouse().await;
-        Ok(self.raft.add_learner(peer_id, store_id, false).await.map(drop)?)
-    }
-
-    /// Gives votes to learners and takes members away, in one change of the voters.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
-    pub async fn change_voters(
-        &self,
-        promoted: impl IntoIterator<Item = u64>,
-        removed: impl IntoIterator<Item = u64>,
-    ) -> Result<(), GroupError> {
-        self.rouse().await;
-        let membership = self.status().membership;
-        let (voters, learners): (BTreeSet<_>, BTreeSet<_>) =
-            removed.into_iter().partition(|peer| membership.is_voter(*peer));
-        let promoted: BTreeSet<_> = promoted.into_iter().collect();
-        let steps = [
-            (!promoted.is_empty()).then_some(ChangeMembers::AddVoterIds(promoted)),
-            // Who loses the vote is no member any more, since nothing is retained.
-            (!voters.is_empty()).then_some(ChangeMembers::RemoveVoters(voters)),
-            (!learners.is_empty()).then_some(ChangeMembers::RemoveNodes(learners)),
-        ];
-        let change = ChangeMembers::Batch(steps.into_iter().flatten().collect());
-        Ok(self.raft.change_membership(change, false).await.map(drop)?)
-    }
-
     /// Whether a member has, or nearly has, all entries: the leader's view.
     pub fn is_caught_up(&self, peer_id: u64, lag_max: u64) -> bool {
         let metrics = self.raft.data_metrics();
@@ -575,7 +541,7 @@ impl Group {
 
     /// Wakes the group for something that only a leader with a lease may do: after sleep the others have to be asked
     /// first, or it would be refused.
-    async fn rouse(&self) {
+    pub(crate) async fn rouse(&self) {
         self.wake();
         if self.raft.is_leader() && !self.has_lease() {
             // If they do not answer it is refused by what comes next.

@@ -25,6 +25,7 @@ mod group;
 mod log;
 mod log_truncation;
 mod machine;
+mod membership;
 mod network;
 mod node;
 mod receive;

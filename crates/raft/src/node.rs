@@ -16,9 +16,10 @@ use tokio::sync::oneshot;
 use crate::{
     device::{DeviceError, LogDevice, Urgency},
     election::Heard,
-    group::{Group, Observer, Timing, refusal, status_of},
+    group::{Group, Observer, Role, Timing, refusal, status_of},
     log::{self, GroupLog},
     machine::{Adapter, AppliedMark, StateMachine},
+    membership::complete_change,
     network::{Sender, Transport},
     spool::Spools,
     traffic::{SnapshotCounts, SnapshotLimits, Traffic},
@@ -362,6 +363,9 @@ async fn follow_status(group: Arc<Group>, observer: Arc<dyn Observer>) {
             let status = group.status();
             if group.see(&status) {
                 observer.status_changed(&status);
+                if status.role == Role::Leader && status.membership.is_joint() {
+                    tokio::spawn(complete_change(Arc::downgrade(&group), status));
+                }
             }
         }
         if changes.changed().await.is_err() {

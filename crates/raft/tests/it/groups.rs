@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use tidewater_proto::raftpb::{self, entry::Payload, request::Body};
 use tidewater_raft::{GroupError, LogDevice, RaftConfig, Role};
 use tokio::time::Instant;
 
-use super::cluster::{Cluster, peer, restless};
+use super::cluster::{Cluster, Fate, peer, restless};
 
 #[tokio::test(start_paused = true)]
 async fn what_is_acknowledged_is_everywhere_and_in_one_order() {
@@ -89,6 +90,40 @@ async fn a_new_store_is_filled_by_snapshot_and_takes_the_place_of_another() {
     cluster.put("with the newcomer").await;
     cluster.converge((1..=4).filter(|store| *store != leaver), 101).await;
     assert!(cluster.stores[&4].disk.lock().indexes.len() < 50, "it got a snapshot, not all entries");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_next_leader_completes_a_change_of_voters() {
+    for leaver_leads in [false, true] {
+        let cluster = Cluster::start(4, restless()).await;
+        let first = cluster.leader().await;
+        let others: Vec<_> = (1..=4).filter(|store| *store != first).collect();
+        let (leaver, next) = (others[0], others[usize::from(!leaver_leads)]);
+        *cluster.network.tamper.lock() = Some(Box::new(move |request| {
+            let is_uniform = |entry: &raftpb::Entry| match &entry.payload {
+                Some(Payload::Membership(membership)) => membership.configs.len() == 1,
+                _ => false,
+            };
+            let is_lost = match &request.body {
+                Some(Body::Append(append)) => {
+                    request.from_store == first && append.entries.iter().any(is_uniform)
+                }
+                Some(Body::Vote(vote)) => request.from_store != next && !vote.leadership_transfer,
+                _ => false,
+            };
+            if is_lost { Fate::IsLost } else { Fate::Arrives }
+        }));
+        let group = cluster.group(first);
+        let changing = group.change_voters([], [peer(leaver)]);
+        assert!(tokio::time::timeout(Duration::from_millis(100), changing).await.is_err());
+        cluster.kill(first).await;
+        assert_eq!(cluster.leader().await, next);
+        assert!(cluster.group(next).status().membership.is_joint());
+        let has_left = || !cluster.group(others[2]).status().membership.members.contains_key(&peer(leaver));
+        cluster.wait("the membership stays joint", || has_left().then_some(())).await;
+        cluster.kill(leaver).await;
+        assert_eq!(cluster.put("a").await, "1");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -16,6 +16,7 @@ async fn machines_are_taken_away_and_nothing_is_missing() {
     let mut cluster = ClusterProcess::start_with(STORES, PDS);
     let addresses: Vec<_> = (0..PDS).map(|index| cluster.pd_address_of(index)).collect();
     let ctl = Ctl(addresses.join(","));
+    let _report = ReportOnFailure(&ctl);
     // Half a minute would be most of this test.
     ctl.text(&["config", "set", "max-store-silence", "5s"]);
     // They were started one after the other, and so have their ids in that order.
@@ -53,6 +54,19 @@ async fn machines_are_taken_away_and_nothing_is_missing() {
     until("the old one has left", || state_of(&ctl, lost) == "Tombstone").await;
     transfers.progress().await;
     transfers.finish().await;
+}
+
+/// Prints what the placement driver knows if the test fails: a wait that ran out does not tell what was stuck.
+struct ReportOnFailure<'a>(&'a Ctl);
+
+impl Drop for ReportOnFailure<'_> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            for page in ["stores", "regions", "operators"] {
+                eprintln!("{}", String::from_utf8_lossy(&self.0.run(&[page]).stdout));
+            }
+        }
+    }
 }
 
 fn store_ids(ctl: &Ctl) -> Vec<u64> {

@@ -14,6 +14,8 @@ mod commands;
 mod crash;
 #[path = "it/lock_wait.rs"]
 mod lock_wait;
+#[path = "it/membership.rs"]
+mod membership;
 #[path = "it/model.rs"]
 mod model;
 #[path = "it/raw.rs"]

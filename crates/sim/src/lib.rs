@@ -256,10 +256,11 @@ async fn judge(world: &World, options: &Options) -> Result<(), Finding> {
     };
     world.pds.check()?;
     check::check(options.workload, &world.history, &truth, &last)?;
-    match options.replicated {
-        true => world.compare_replicas().await,
-        false => Ok(()),
+    if options.replicated {
+        world.await_stale_replicas().await?;
+        world.compare_replicas().await?;
     }
+    Ok(())
 }
 
 fn report(world: &World, simulated: Duration) -> Report {

@@ -37,7 +37,9 @@ impl Node {
             return;
         }
         tokio::spawn(async move {
+            let before = group.status().membership.members;
             let current = node.regions.get(region_id).filter(|region| is_about(&order, region));
+            let is_current = current.is_some();
             let carried_out = match (current, &merges_into, &order.split_region) {
                 (None, ..) => Ok(()),
                 (Some(_), Some(target), _) => {
@@ -52,26 +54,23 @@ impl Node {
                 }
                 .map_err(|error| error.to_string()),
             };
+            let newcomer = order.change_peer.as_ref().filter(|_| is_current && carried_out.is_ok());
+            let newcomer =
+                newcomer.filter(|change| change.change_type() == pdpb::ConfChangeType::AddLearnerNode);
+            let newcomer =
+                newcomer.and_then(|change| Some(change.peer?.id)).filter(|id| !before.contains_key(id));
             match carried_out {
                 Ok(()) => tracing::debug!(region = region_id, ?order, "an order was carried out"),
                 Err(error) => {
                     tracing::info!(region = region_id, ?order, error, "an order was not carried out")
                 }
             }
-            let is_new = |change: &&pdpb::ChangePeer| {
-                change.change_type == pdpb::ConfChangeType::AddLearnerNode as i32
-            };
-            let newcomer = order.change_peer.as_ref().filter(is_new).and_then(|change| change.peer);
+            let Some(replicas) = &node.replicas else { return };
+            replicas.busy.lock().remove(&region_id);
             if let Some(newcomer) = newcomer {
-                wait_for_newcomer(&group, newcomer.id).await;
-            }
-            if let Some(replicas) = &node.replicas {
-                replicas.busy.lock().remove(&region_id);
-            }
-            // The vote for the new member need not wait for the next regular report.
-            if newcomer.is_some() {
-                let _ =
-                    node.replicas.as_ref().map(|replicas| replicas.events.send(Event::Changed(region_id)));
+                // Its promotion need not wait for the next regular report.
+                wait_for_newcomer(&group, newcomer).await;
+                let _ = replicas.events.send(Event::Changed(region_id));
             }
         });
     }

@@ -84,7 +84,10 @@ impl Node {
         }
         for region in self.regions.all() {
             let own = keys.extract_if(.., |key| region.owns_engine_key(key)).collect::<Vec<_>>();
-            self.delete_expired_in(Some(&region), &own).await?;
+            // An empty write needs the lease, which a sleeping leader does not have.
+            if !own.is_empty() {
+                self.delete_expired_in(Some(&region), &own).await?;
+            }
         }
         Ok(())
     }

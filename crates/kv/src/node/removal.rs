@@ -1,9 +1,41 @@
 //! How replicas go: their peers are no members any more, or another region has taken theirs in.
+//!
+//! A leader stops sending to a peer that it removes, so the peer may never apply its removal. A voter finds out when it
+//! asks for votes. A learner, a sleeper, and a voter that has the entry but not its commit never ask: for these the
+//! store asks the placement driver ([`check_stale_replicas`]).
+
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use tidewater_proto::pdpb;
 
 use super::{Node, NodeError};
-use crate::{Cf, Durability, WriteBatch, meta, region::Region, replication::WriteError};
+use crate::{Cf, Durability, WriteBatch, meta, region::Region, replica::Replica, replication::WriteError};
+
+/// Between checks for stale replicas, and how long a replica must have heard no leader to be checked.
+const STALE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Replicas of one check. All sleeping followers take turns, and a store may have thousands.
+const STALE_CHECKS_MAX: usize = 64;
+
+/// Asks the placement driver about replicas that hear no leader, until the node is gone.
+pub(super) async fn check_stale_replicas(node: Weak<Node>) {
+    let mut next_region_id = 0;
+    loop {
+        tokio::time::sleep(STALE_CHECK_INTERVAL).await;
+        let Some(due) = node.upgrade().map(|node| node.unled_regions(next_region_id)) else { return };
+        next_region_id = due.get(STALE_CHECKS_MAX - 1).map_or(0, |last| last + 1);
+        for region_id in due {
+            let Some(node) = node.upgrade() else { return };
+            node.ask_about_removal(region_id).await;
+        }
+    }
+}
+
+fn is_unled(replica: &Replica) -> bool {
+    replica.group.is_unled_for(STALE_CHECK_INTERVAL) && !replica.group.has_lease()
+}
 
 impl Node {
     /// Removes a replica with its data: its peer, which has a smaller id than `before`, is not a member any more.
@@ -69,11 +101,49 @@ impl Node {
         Ok(replicas.raft.remove(region_id).await?)
     }
 
-    /// Asks the placement driver whether a replica was removed, as another member says.
+    fn unled_regions(&self, from_region_id: u64) -> Vec<u64> {
+        let Some(replicas) = &self.replicas else { return Vec::new() };
+        let table = replicas.table.read();
+        let unled = table.range(from_region_id..).filter(|(_, replica)| is_unled(replica));
+        unled.map(|(region_id, _)| *region_id).take(STALE_CHECKS_MAX).collect()
+    }
+
+    /// Stops a replica that has got no snapshot, as a restart would. It has no epoch to compare with the placement
+    /// driver's, so it may still be a member: its vote stays, and the next message to it starts it again.
+    async fn stop_uninitialized(&self, replica: &Arc<Replica>) -> Result<(), NodeError> {
+        let (Some(replicas), Some(node)) = (&self.replicas, self.this.upgrade()) else { return Ok(()) };
+        let region_id = replica.group.id();
+        let _lives = replicas.lives.lock().await;
+        let is_current = replicas.get(region_id).is_some_and(|current| Arc::ptr_eq(&current, replica));
+        let is_installing = replicas.arrivals.lock().is_installing(region_id);
+        if !is_current || is_installing || replica.meta().is_some() || !is_unled(replica) {
+            return Ok(());
+        }
+        replicas.raft.stop(region_id).await;
+        replica.retire().await;
+        replicas.table.write().remove(&region_id);
+        // A snapshot may have been installed while the member stopped.
+        match replica.meta() {
+            Some(region) => node.start_stored(region).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Asks the placement driver whether a replica was removed, and destroys it if so.
     pub(super) async fn ask_about_removal(&self, region_id: u64) {
         let Some(replica) = self.replicas.as_ref().and_then(|replicas| replicas.get(region_id)) else {
             return;
         };
+        let is_uninitialized = {
+            let shape = replica.shape.lock();
+            shape.region.is_none() && !shape.is_damaged
+        };
+        if is_uninitialized {
+            if let Err(error) = self.stop_uninitialized(&replica).await {
+                tracing::error!(%error, region = region_id, "a replica did not start again");
+            }
+            return;
+        }
         let request = pdpb::GetRegionByIdRequest { region_id, ..Default::default() };
         let Ok(answer) = self.pd.get_region_by_id(request).await else { return };
         let Some(known) = answer.region else { return self.ask_about_merge(&replica).await };

@@ -24,6 +24,7 @@ use super::{
     Node, NodeError,
     damage::Damages,
     follower::FollowerView,
+    removal::check_stale_replicas,
     snapshots::{Arrivals, have_common_keys},
 };
 use crate::{
@@ -382,6 +383,7 @@ impl Node {
         self.regions.set_followed(leaders);
         let tasks = [
             tokio::spawn(follow_events(Arc::downgrade(self), events)),
+            tokio::spawn(check_stale_replicas(Arc::downgrade(self))),
             tokio::spawn(RaftNode::watch_idleness(Arc::downgrade(&replicas.raft))),
             tokio::spawn(RaftNode::watch_stores(Arc::downgrade(&replicas.raft))),
             tokio::spawn(RaftNode::watch_snapshots(Arc::downgrade(&replicas.raft))),
@@ -424,7 +426,7 @@ impl Node {
     }
 
     /// Starts a replica that is stored here; one that cannot be started is left where it is, if there are others.
-    async fn start_stored(self: &Arc<Self>, region: metapb::Region) -> Result<(), NodeError> {
+    pub(super) async fn start_stored(self: &Arc<Self>, region: metapb::Region) -> Result<(), NodeError> {
         let region_id = region.id;
         let started = match self.found_replica(&region).await {
             Ok(()) => self.start_replica(region_id, Some(region.clone())).await,

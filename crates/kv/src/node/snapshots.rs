@@ -42,6 +42,10 @@ pub(super) fn have_common_keys(one: &metapb::Region, other: &metapb::Region) -> 
 }
 
 impl Arrivals {
+    pub(super) fn is_installing(&self, region_id: u64) -> bool {
+        self.installing.contains_key(&region_id)
+    }
+
     /// Notes that a snapshot is about to be installed, unless another one is in its way.
     fn land(this: &Arc<Mutex<Self>>, region: &metapb::Region) -> Result<Option<Landing>, u64> {
         let mut arrivals = this.lock();

@@ -172,19 +172,24 @@ impl Stores {
     async fn add_replica(&self, region_id: u64, index: usize) {
         let id = self.pd.alloc_id(1).await.unwrap();
         let store_id = self.machines[index].node().store_id();
-        for (change_type, role) in [
-            (pdpb::ConfChangeType::AddLearnerNode, metapb::PeerRole::Learner),
-            (pdpb::ConfChangeType::AddNode, metapb::PeerRole::Voter),
-        ] {
-            let peer = metapb::Peer { id, store_id, role: role.into(), ..Default::default() };
-            let change = pdpb::ChangePeer { peer: Some(peer), change_type: change_type.into() };
-            let order = pdpb::RegionHeartbeatResponse { change_peer: Some(change), ..Default::default() };
-            self.order(region_id, order, || {
-                let region = self.pd.region_by_id(region_id)?;
-                region.peers.iter().any(|peer| peer.id == id && peer.role() == role).then_some(())
-            })
-            .await;
-        }
+        let peer = metapb::Peer { id, store_id, ..Default::default() };
+        self.change_peer(region_id, pdpb::ConfChangeType::AddLearnerNode, peer).await;
+        self.change_peer(region_id, pdpb::ConfChangeType::AddNode, peer).await;
+    }
+
+    /// Orders a change of members until the region reports it.
+    pub async fn change_peer(&self, region_id: u64, change: pdpb::ConfChangeType, peer: metapb::Peer) {
+        let wanted = match change {
+            pdpb::ConfChangeType::AddLearnerNode => Some(metapb::PeerRole::Learner),
+            pdpb::ConfChangeType::AddNode => Some(metapb::PeerRole::Voter),
+            pdpb::ConfChangeType::RemoveNode => None,
+        };
+        self.order(region_id, peer_change(change, peer), || {
+            let region = self.pd.region_by_id(region_id)?;
+            let role = region.peers.iter().find(|known| known.id == peer.id).map(metapb::Peer::role);
+            (role == wanted).then_some(())
+        })
+        .await;
     }
 
     /// Gives a region an order until something is so.
@@ -283,4 +288,10 @@ impl Stores {
         assert_eq!(answer.region_error, None);
         answer.right.expect("there are two parts").id
     }
+}
+
+/// The order for one change of members.
+pub fn peer_change(change: pdpb::ConfChangeType, peer: metapb::Peer) -> pdpb::RegionHeartbeatResponse {
+    let change = pdpb::ChangePeer { peer: Some(peer), change_type: change.into() };
+    pdpb::RegionHeartbeatResponse { change_peer: Some(change), ..Default::default() }
 }

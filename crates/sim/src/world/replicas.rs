@@ -1,8 +1,9 @@
-//! Replicas that have applied the same entries hold the same data: what no client sees until a leader dies.
+//! Replicas that have applied the same entries hold the same data: what no client sees until a leader dies. Replicas
+//! of removed peers go: what no operator sees until a store is to be emptied.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
-use tidewater_kv::{Cf, Engine, IteratorOptions};
+use tidewater_kv::{Cf, Engine, IteratorOptions, ReplicaInfo};
 use tidewater_pd::RegionInfo;
 use tokio::time::{Instant, sleep};
 
@@ -54,6 +55,29 @@ impl World {
             }
             sleep(LOOK).await;
         }
+    }
+
+    /// Waits until each replica that the placement driver does not list now is listed, or gone.
+    pub(crate) async fn await_stale_replicas(&self) -> Result<(), Finding> {
+        let deadline = Instant::now() + CATCH_UP_MAX;
+        let mut stale = self.unlisted_replicas();
+        while !stale.is_empty() {
+            if Instant::now() > deadline {
+                return Err(Finding { text: format!("removed replicas stay: {stale:?}"), keys: Vec::new() });
+            }
+            sleep(LOOK).await;
+            let unlisted = self.unlisted_replicas();
+            stale.retain(|replica| unlisted.iter().any(|other| other.peer_id == replica.peer_id));
+        }
+        Ok(())
+    }
+
+    fn unlisted_replicas(&self) -> Vec<ReplicaInfo> {
+        let regions = self.pds.driver().map_or(Vec::new(), |driver| driver.regions(&[], &[], usize::MAX));
+        let listed: BTreeSet<_> =
+            regions.iter().flat_map(|region| &region.peers).map(|peer| peer.id).collect();
+        let replicas = self.stores.nodes().into_iter().flat_map(|node| node.replica_infos());
+        replicas.filter(|replica| !listed.contains(&replica.peer_id)).collect()
     }
 
     /// What each store has that should have a copy; looked at in one moment, for nothing else runs meanwhile.

@@ -37,9 +37,8 @@ impl Node {
             return;
         }
         tokio::spawn(async move {
-            let before = group.status().membership.members;
             let current = node.regions.get(region_id).filter(|region| is_about(&order, region));
-            let is_current = current.is_some();
+            let mut newcomer = None;
             let carried_out = match (current, &merges_into, &order.split_region) {
                 (None, ..) => Ok(()),
                 (Some(_), Some(target), _) => {
@@ -50,15 +49,10 @@ impl Node {
                 }
                 (Some(_), None, None) => match successor {
                     Some(successor) => node.transfer_region(&group, successor.id).await,
-                    None => change_members(&group, &order).await,
+                    None => change_members(&group, &order).await.map(|added| newcomer = added),
                 }
                 .map_err(|error| error.to_string()),
             };
-            let newcomer = order.change_peer.as_ref().filter(|_| is_current && carried_out.is_ok());
-            let newcomer =
-                newcomer.filter(|change| change.change_type() == pdpb::ConfChangeType::AddLearnerNode);
-            let newcomer =
-                newcomer.and_then(|change| Some(change.peer?.id)).filter(|id| !before.contains_key(id));
             match carried_out {
                 Ok(()) => tracing::debug!(region = region_id, ?order, "an order was carried out"),
                 Err(error) => {
@@ -98,11 +92,15 @@ async fn wait_for_newcomer(group: &Group, peer_id: u64) {
     }
 }
 
-async fn change_members(group: &Group, order: &pdpb::RegionHeartbeatResponse) -> Result<(), GroupError> {
+/// Gives the learner that it has added, if any.
+async fn change_members(
+    group: &Group,
+    order: &pdpb::RegionHeartbeatResponse,
+) -> Result<Option<u64>, GroupError> {
     let single = order.change_peer.iter();
     let several = order.change_peer_v2.iter().flat_map(|change| &change.changes);
     let members = group.status().membership;
-    let (mut promoted, mut removed) = (Vec::new(), Vec::new());
+    let (mut added, mut promoted, mut removed) = (None, Vec::new(), Vec::new());
     for change in single.chain(several) {
         let Some(peer) = change.peer else { continue };
         let Ok(kind) = pdpb::ConfChangeType::try_from(change.change_type) else {
@@ -118,7 +116,10 @@ async fn change_members(group: &Group, order: &pdpb::RegionHeartbeatResponse) ->
                 let reason = format!("store {} has a peer of the region", peer.store_id);
                 return Err(GroupError::Membership(reason));
             }
-            pdpb::ConfChangeType::AddLearnerNode => group.add_learner(peer.id, peer.store_id).await?,
+            pdpb::ConfChangeType::AddLearnerNode => {
+                group.add_learner(peer.id, peer.store_id).await?;
+                added = Some(peer.id);
+            }
             pdpb::ConfChangeType::AddNode if members.is_voter(peer.id) => {}
             // Without a vote for as long as it could not use it: the others would wait for it.
             pdpb::ConfChangeType::AddNode if !group.is_caught_up(peer.id, PROMOTION_LAG) => {}
@@ -128,14 +129,15 @@ async fn change_members(group: &Group, order: &pdpb::RegionHeartbeatResponse) ->
         }
     }
     if promoted.is_empty() && removed.is_empty() {
-        return Ok(());
+        return Ok(added);
     }
     if removed.contains(&group.peer_id()) {
         let reason = "the leader hands over before it goes".to_owned();
         return Err(GroupError::Membership(reason));
     }
     check_majority(group, &members, &promoted, &removed)?;
-    group.change_voters(promoted, removed).await
+    group.change_voters(promoted, removed).await?;
+    Ok(added)
 }
 
 /// A majority of the voters to be has to be alive and well: else the group would stop with the change, or soon after.

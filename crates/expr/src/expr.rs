@@ -1,8 +1,9 @@
 //! Typed expression trees and their evaluation.
 
+use std::cell::LazyCell;
 use std::sync::{Arc, OnceLock};
 
-use arrow::array::{Array, ArrayRef, BooleanArray};
+use arrow::array::{Array, ArrayRef, BooleanArray, NullArray};
 use arrow::buffer::{BooleanBuffer, NullBuffer};
 use tidewater_chunk::{Chunk, ColumnBuilder};
 use tidewater_types::{Collation, Datum, FieldType, TypeCode, deeper};
@@ -259,19 +260,31 @@ impl Expr {
                 .cloned()
                 .ok_or(ExprError::Unbound { what: "column", index: column.index }),
             Self::Function(call) => {
-                let columns = row
-                    .iter()
-                    .zip(types)
-                    .map(|(value, field_type)| {
-                        let mut builder = ColumnBuilder::new(field_type, 1);
-                        builder.append(value);
-                        builder.finish()
-                    })
-                    .collect();
-                Ok(call.eval_value(ctx, &Chunk::new(columns, 1))?.datum(0, &call.field_type))
+                let input = self.input(row.len().min(types.len()), 1, |index| {
+                    let mut builder = ColumnBuilder::new(&types[index], 1);
+                    builder.append(&row[index]);
+                    builder.finish()
+                });
+                Ok(call.eval_value(ctx, &input)?.datum(0, &call.field_type))
             }
             _ => self.eval_datum(ctx),
         }
+    }
+
+    /// A chunk to evaluate this expression on. Of the `width` columns only those that it reads are made.
+    pub(crate) fn input(&self, width: usize, rows: usize, make: impl Fn(usize) -> ArrayRef) -> Chunk {
+        let mut read: Vec<Option<ArrayRef>> = Vec::new();
+        self.columns(&mut |column| {
+            if column.index < width {
+                read.resize(read.len().max(column.index + 1), None);
+                read[column.index].get_or_insert_with(|| make(column.index));
+            }
+        });
+        let unread = LazyCell::new(|| Arc::new(NullArray::new(rows)) as ArrayRef);
+        Chunk::new(
+            read.into_iter().map(|column| column.unwrap_or_else(|| Arc::clone(&unread))).collect(),
+            rows,
+        )
     }
 
     /// Whether `test` holds for this expression or for one within.

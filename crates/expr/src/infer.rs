@@ -250,6 +250,25 @@ pub fn widen_quotient(expr: &mut Expr) {
     call.field_type.decimals = kept;
 }
 
+/// Has a value that goes into a numeric column keep the digits that its quotients do not show, also through sums and
+/// products: `1 / 3 * 100` is stored from 33.333333300.
+pub fn keep_hidden_digits(expr: &mut Expr) {
+    widen_quotient(expr);
+    let Expr::Function(call) = expr else { return };
+    let name = call.function.name;
+    if call.field_type.eval_type() != EvalType::Decimal
+        || !matches!(name, "plus" | "minus" | "mul" | "unaryminus")
+    {
+        return;
+    }
+    tidewater_types::deeper(|| call.args.iter_mut().for_each(keep_hidden_digits));
+    let scales = call.args.iter().map(|arg| arg.field_type_ref().decimals.max(0));
+    let exact = if name == "mul" { scales.sum() } else { scales.max().unwrap_or(0) };
+    let more = (exact.min(30) - call.field_type.decimals).min(65 - call.field_type.length).max(0);
+    call.field_type.length += more;
+    call.field_type.decimals += more;
+}
+
 /// The expression as a condition. A quotient is true unless it is zero, also where it shows nothing but zeros.
 pub fn as_condition(mut expr: Expr) -> Expr {
     widen_quotient(&mut expr);

@@ -67,7 +67,7 @@ pub use functions::{build_column_value, to_column_value};
 pub use hex::hex_as_number;
 pub use infer::{
     as_condition, boolean_type, build_cast, build_function, cast_to, common_type, decimal_type_of,
-    text_length, to_json,
+    keep_hidden_digits, text_length, to_json,
 };
 pub use json_table::{JsonColumn, JsonResponse, JsonTable};
 pub use named_locks::{Answer, LockAuthority, NamedLocks};

@@ -51,7 +51,7 @@ fn case_value(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError>
         if open.is_empty() {
             break;
         }
-        let input = narrow(chunk, &open);
+        let input = narrow(chunk, &open, &branch[0]);
         let value = branch[0].eval_value(call.eval, &input)?.without_mask();
         let own = Value::Array(take_array(&operands, &UInt32Array::from(open.clone())));
         let value_type = branch[0].field_type_ref();
@@ -66,12 +66,12 @@ fn case_value(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError>
             (0..open.len()).partition(|position| is_taken(*position));
         if !taken.is_empty() {
             let rows: Vec<u32> = taken.iter().map(|position| open[*position]).collect();
-            merge.add(&rows, branch[1].eval(call.eval, &narrow(chunk, &rows))?);
+            merge.add(&rows, branch[1].eval(call.eval, &narrow(chunk, &rows, &branch[1]))?);
         }
         open = left.into_iter().map(|position| open[position]).collect();
     }
     if let ([otherwise], false) = (rest.chunks_exact(2).remainder(), open.is_empty()) {
-        merge.add(&open, otherwise.eval(call.eval, &narrow(chunk, &open))?);
+        merge.add(&open, otherwise.eval(call.eval, &narrow(chunk, &open, otherwise))?);
     }
     Ok(merge.finish(call.field_type()))
 }

@@ -1,5 +1,8 @@
 //! CASE, IF, IFNULL, NULLIF, COALESCE, GREATEST, LEAST: each branch is evaluated only on the rows that take it.
 
+use std::borrow::Cow;
+use std::cell::LazyCell;
+
 use arrow::array::{Array, BooleanArray, UInt32Array};
 use arrow::buffer::NullBuffer;
 use tidewater_chunk::{Chunk, ColumnBuilder, concat_arrays, take_array};
@@ -145,9 +148,15 @@ impl Merge {
     }
 }
 
-/// The chunk's rows with these numbers; the chunk itself if that is all of them.
-pub(super) fn narrow(chunk: &Chunk, rows: &[u32]) -> Chunk {
-    if rows.len() == chunk.num_rows() { chunk.clone() } else { chunk.take(&UInt32Array::from(rows.to_vec())) }
+/// What `reader` needs of the chunk's rows with these numbers; the chunk itself if that is all of them.
+pub(super) fn narrow<'c>(chunk: &'c Chunk, rows: &[u32], reader: &Expr) -> Cow<'c, Chunk> {
+    if rows.len() == chunk.num_rows() {
+        return Cow::Borrowed(chunk);
+    }
+    let indices = LazyCell::new(|| UInt32Array::from(rows.to_vec()));
+    Cow::Owned(
+        reader.input(chunk.num_columns(), rows.len(), |index| take_array(chunk.column(index), &indices)),
+    )
 }
 
 fn case(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError> {
@@ -160,7 +169,7 @@ fn case(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError> {
         if open.is_empty() {
             break;
         }
-        let input = narrow(chunk, &open);
+        let input = narrow(chunk, &open, &branch[0]);
         let condition =
             truth(&branch[0].eval_value(call.eval, &input)?, branch[0].field_type_ref(), input.num_rows());
         let taken = |position: usize| condition.is_valid(position) && condition.value(position);
@@ -172,7 +181,7 @@ fn case(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError> {
         if rows.len() == call.rows {
             return branch[1].eval_value(call.eval, chunk);
         }
-        let array = branch[1].eval(call.eval, &narrow(chunk, &rows))?;
+        let array = branch[1].eval(call.eval, &narrow(chunk, &rows, &branch[1]))?;
         merge.add(&rows, array);
         open = open.iter().enumerate().filter(|(p, _)| !taken(*p)).map(|(_, row)| *row).collect();
     }
@@ -180,7 +189,7 @@ fn case(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError> {
         if open.len() == call.rows {
             return otherwise.eval_value(call.eval, chunk);
         }
-        let array = otherwise.eval(call.eval, &narrow(chunk, &open))?;
+        let array = otherwise.eval(call.eval, &narrow(chunk, &open, otherwise))?;
         merge.add(&open, array);
     }
     Ok(merge.finish(call.field_type()))
@@ -199,7 +208,7 @@ fn coalesce(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError> {
         if open.is_empty() {
             break;
         }
-        let array = arg.eval(call.eval, &narrow(chunk, &open))?;
+        let array = arg.eval(call.eval, &narrow(chunk, &open, arg))?;
         if open.len() == call.rows && array.null_count() == 0 {
             return Ok(Value::Array(array));
         }

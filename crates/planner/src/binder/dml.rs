@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use tidewater_catalog::{ColumnInfo, DefaultValue, Storage, TableInfo};
-use tidewater_expr::{ColumnRef, Expr, hex_as_number};
+use tidewater_expr::{ColumnRef, Expr, hex_as_number, keep_hidden_digits};
 use tidewater_parser::{ParserOptions, ast, parse_one};
 use tidewater_plan::{Assignment, SortItem, TableSource, WriteTable};
 use tidewater_types::{ConvertContext, Datum, ErrorCode, EvalType, FieldType, TypeCode};
@@ -114,13 +114,14 @@ impl Binder<'_> {
             ast::InsertSource::Values(rows) => (self.insert_rows(&named, &columns, rows, insert)?, columns),
             ast::InsertSource::Query(query) => {
                 let further = further_columns(&named, insert, query);
-                let bound = match with_items(query, &further) {
+                let mut bound = match with_items(query, &further) {
                     Some(query) => self.bind_query(&query)?,
                     None => self.bind_query(query)?,
                 };
                 if bound.columns.len() != columns.len() + further.len() {
                     return Err(PlanError::ValueCount { row: 1 });
                 }
+                keep_selected_digits(&mut bound, columns.iter().map(|offset| &info.columns[*offset]));
                 (BoundSource::Query(bound), columns)
             }
         };
@@ -433,7 +434,7 @@ impl Binder<'_> {
                 values.push(match &*as_sent(value, column) {
                     ast::Expr::Default(None) => None,
                     ast::Expr::Literal(literal) => Some(stored(self.bind_literal(literal)?, column)),
-                    value => Some(self.bind_expr(&mut env, value)?.fold(self.cx.eval)),
+                    value => Some(stored(self.bind_expr(&mut env, value)?, column).fold(self.cx.eval)),
                 });
             }
             bound.push(values);
@@ -633,12 +634,32 @@ pub(super) fn as_sent<'e>(value: &'e ast::Expr, column: &ColumnInfo) -> std::bor
     }
 }
 
-/// A value on its way into a column: a hexadecimal literal is a number to columns of numbers.
-pub(super) fn stored(value: Expr, column: &ColumnInfo) -> Expr {
-    let field_type = &column.field_type;
-    let is_number = !matches!(field_type.code, TypeCode::Enum | TypeCode::Set | TypeCode::Bit)
-        && matches!(field_type.eval_type(), EvalType::Int | EvalType::Real | EvalType::Decimal);
-    if is_number { hex_as_number(value) } else { value }
+/// A value on its way into a column. To one of numbers, a hexadecimal literal is a number and a quotient has all its
+/// digits.
+pub(super) fn stored(mut value: Expr, column: &ColumnInfo) -> Expr {
+    if !takes_numbers(column) {
+        return value;
+    }
+    keep_hidden_digits(&mut value);
+    hex_as_number(value)
+}
+
+/// The same for the digits of what the query of an INSERT computes last.
+fn keep_selected_digits<'c>(query: &mut Bound, targets: impl Iterator<Item = &'c ColumnInfo>) {
+    let Logical::Projection { exprs, schema, .. } = &mut query.plan else { return };
+    for (selected, _) in query.columns.iter_mut().zip(targets).filter(|(_, target)| takes_numbers(target)) {
+        let position = schema.iter().position(|own| own.unique_id == selected.column.unique_id);
+        if let Some(at) = position.filter(|at| matches!(exprs[*at], Expr::Function(_))) {
+            keep_hidden_digits(&mut exprs[at]);
+            schema[at].field_type = exprs[at].field_type();
+            selected.column.field_type = exprs[at].field_type();
+        }
+    }
+}
+
+fn takes_numbers(ColumnInfo { field_type, .. }: &ColumnInfo) -> bool {
+    !matches!(field_type.code, TypeCode::Enum | TypeCode::Set | TypeCode::Bit)
+        && matches!(field_type.eval_type(), EvalType::Int | EvalType::Real | EvalType::Decimal)
 }
 
 pub(super) fn generated(info: &TableInfo, column: &ColumnInfo) -> PlanError {

@@ -109,10 +109,10 @@ impl Binder<'_> {
             let value = match &assignment.value {
                 _ if column.is_generated() => None,
                 ast::Expr::Default(None) => None,
-                value => Some(stored(
-                    self.bind_expr(&mut env, &super::dml::as_sent(value, column))?.fold(self.cx.eval),
-                    column,
-                )),
+                value => Some(
+                    stored(self.bind_expr(&mut env, &super::dml::as_sent(value, column))?, column)
+                        .fold(self.cx.eval),
+                ),
             };
             assignments.push(Assignment { column: column.offset, value });
         }

@@ -1,16 +1,23 @@
 //! UPDATE.
 
-use tidewater_planner as planner;
+use std::collections::BTreeSet;
 
+use tidewater_chunk::Chunk;
+use tidewater_expr::{EvalContext, Expr, pushdown};
+use tidewater_planner as planner;
 use tidewater_txn::LockOptions;
 use tidewater_types::ErrorCode;
 
 use crate::context::Statement;
+use crate::dml::changes::Target;
 use crate::dml::existing::Existing;
 use crate::dml::writer::Change;
 use crate::dml::{Counts, DmlError, RowsRead, same};
 use crate::query::Planned;
 use crate::session::Session;
+
+/// Once the values that are computed ahead for a chunk take more, the other assignments go row by row.
+const AHEAD_BYTES_MAX: usize = 4 << 20;
 
 impl Session {
     pub(super) async fn update(
@@ -37,6 +44,10 @@ impl Session {
             self.check_writer()?;
             for (target, plan) in targets.iter_mut().zip(&node.targets) {
                 let fresh = self.fresh_rows(target, &chunk, &types).await?;
+                let computed = match fresh.places.len() {
+                    0 | 1 => Vec::new(),
+                    _ => compute_ahead(&context.eval, target, &plan.assignments, &chunk),
+                };
                 for (index, place) in fresh.places {
                     counts.found += 1;
                     target.maker.set_row(counts.found);
@@ -46,14 +57,17 @@ impl Session {
                     let Some(old) = writer.current(open, &target.layout, old)? else { continue };
                     let mut new_row = old.row.clone();
                     let mut assigned = Vec::with_capacity(plan.assignments.len());
-                    for assignment in &plan.assignments {
+                    for (number, assignment) in plan.assignments.iter().enumerate() {
                         match &assignment.value {
                             None => {
                                 self.assign_default(&target.maker, &mut new_row, assignment.column).await?
                             }
                             Some(value) => {
                                 let from = value.field_type_ref();
-                                let value = value.eval_row(&context.eval, &child_row, &types)?;
+                                let value = match computed.get(number) {
+                                    Some(Some(values)) => values.datum(index, 0, from),
+                                    _ => value.eval_row(&context.eval, &child_row, &types)?,
+                                };
                                 target.maker.assign(&mut new_row, assignment.column, &value, from)?;
                             }
                         }
@@ -120,4 +134,32 @@ impl Session {
         }
         Ok(counts)
     }
+}
+
+/// The values of each assignment for a whole chunk, as one column. `None` where they have to be computed row by row:
+/// they depend on an earlier assignment or on the session, or a row warns or fails, which it must do in its turn.
+fn compute_ahead(
+    eval: &EvalContext,
+    target: &Target,
+    assignments: &[planner::Assignment],
+    chunk: &Chunk,
+) -> Vec<Option<Chunk>> {
+    let (mut assigned, mut bytes) = (BTreeSet::new(), 0);
+    let compute = |assignment: &planner::Assignment| {
+        let is_assigned =
+            |expr: &Expr| matches!(expr, Expr::Column(column) if assigned.contains(&column.index));
+        let value = assignment.value.as_ref().filter(|value| {
+            matches!(value, Expr::Function(_))
+                && pushdown::can_push_down_bound(value)
+                && !value.contains(&is_assigned)
+        });
+        assigned.extend(target.position(assignment.column));
+        let value = value.filter(|_| bytes < AHEAD_BYTES_MAX)?;
+        let quiet = EvalContext { warnings: Default::default(), ..eval.clone() };
+        let column = value.eval(&quiet, chunk).ok().filter(|_| quiet.warnings.count() == 0)?;
+        let values = Chunk::new(vec![column], chunk.num_rows());
+        bytes += values.memory_size();
+        Some(values)
+    };
+    assignments.iter().map(compute).collect()
 }

@@ -492,6 +492,13 @@ impl TableInfo {
         self.columns.iter().find(|column| column.field_type.flags.contains(TypeFlags::PRI_KEY))
     }
 
+    /// Whether the handle is a BIGINT UNSIGNED. Keys hold it as a signed number, so values from 2^63 on come first.
+    pub fn has_wrapping_handle(&self) -> bool {
+        let handle = self.handle_column().map(|column| &column.field_type);
+        handle
+            .is_some_and(|handle| handle.code == tidewater_types::TypeCode::LongLong && handle.is_unsigned())
+    }
+
     /// How rows are addressed.
     pub fn handle(&self) -> HandleKind<'_> {
         if let Some(column) = self.handle_column() {

@@ -9,11 +9,10 @@ use tidewater_plan::{KeyRange, PhysicalPlan, PointAccess, TableSource, key_offse
 use tidewater_types::{Datum, FieldType};
 
 use crate::context::ReadContext;
-use crate::error::ReadError;
-use crate::key_ranges::{KeyRanges, physical_index_ranges, physical_row_ranges};
+use crate::key_ranges::KeyRanges;
 use crate::lookup::IndexLookUpReader;
 use crate::point::PointReader;
-use crate::reader::{CopReader, stored_in};
+use crate::reader::{CopReader, encode_ranges, stored_in};
 
 /// The reader of a leaf: a point read, a table or index reader, or an index lookup; `None` for any other node.
 pub fn build_reader(ctx: &ReadContext, plan: &PhysicalPlan) -> Result<Option<BoxedOperator>, ExecError> {
@@ -33,42 +32,28 @@ pub fn build_lookup_reader(
     plan: &PhysicalPlan,
     keys: &[Vec<Datum>],
 ) -> Result<Option<BoxedOperator>, ExecError> {
-    let time_zone = &ctx.exec.eval.time_zone;
+    let ranges = |table, index| lookup_ranges(ctx, table, index, keys).map(Some);
     Ok(Some(match plan {
-        PhysicalPlan::TableReader(node) => {
-            let offsets = key_offsets(&node.table.info, &clustered_key(&node.table.info));
-            let ranges = in_partitions(ctx, &node.table, &offsets, keys, |stored_in, values| {
-                physical_row_ranges(&node.table.info, stored_in, values, time_zone)
-            })?;
-            Box::new(CopReader::table(ctx, node, Some(ranges))?)
-        }
+        PhysicalPlan::TableReader(node) => Box::new(CopReader::table(ctx, node, ranges(&node.table, None)?)?),
         PhysicalPlan::IndexReader(node) => {
-            let index = &node.scan.index;
-            let ranges = in_partitions(ctx, &node.table, &offsets_of(index), keys, |stored_in, values| {
-                physical_index_ranges(&node.table.info, index, stored_in, values, time_zone)
-            })?;
-            Box::new(CopReader::index(ctx, node, Some(ranges))?)
+            Box::new(CopReader::index(ctx, node, ranges(&node.table, Some(&node.scan.index))?)?)
         }
         PhysicalPlan::IndexLookUp(node) => {
-            let index = &node.index_scan.index;
-            let ranges = in_partitions(ctx, &node.table, &offsets_of(index), keys, |stored_in, values| {
-                physical_index_ranges(&node.table.info, index, stored_in, values, time_zone)
-            })?;
-            Box::new(IndexLookUpReader::new(ctx, node, Some(ranges))?)
+            Box::new(IndexLookUpReader::new(ctx, node, ranges(&node.table, Some(&node.index_scan.index))?)?)
         }
         _ => return Ok(None),
     }))
 }
 
-/// The ranges of some keys, whose columns are at `offsets`: each in the one partition where it can be, if its values
-/// tell, and else in all that are read.
-fn in_partitions(
+/// The ranges of some keys of an index, or of the table's own order: each in the one partition where it can be, if its
+/// values tell, and else in all that are read.
+pub(crate) fn lookup_ranges(
     ctx: &ReadContext,
     table: &TableSource,
-    offsets: &[usize],
+    index: Option<&IndexInfo>,
     keys: &[Vec<Datum>],
-    ranges_in: impl Fn(&[PhysicalTableId], &[KeyRange]) -> Result<KeyRanges, ReadError>,
 ) -> Result<KeyRanges, ExecError> {
+    let offsets = index.map_or_else(|| key_offsets(&table.info, &clustered_key(&table.info)), offsets_of);
     let width = keys.first().map_or(0, Vec::len).min(offsets.len());
     let offsets = &offsets[..width];
     // A table without a key of its own has numbers for one.
@@ -77,7 +62,7 @@ fn in_partitions(
     let values: Vec<KeyRange> = keys.iter().filter_map(|key| range_of(key, &last)).collect();
     if table.partitions.is_none() || !table.is_assigned_by(offsets) || !values.iter().all(KeyRange::is_point)
     {
-        return Ok(sorted(ranges_in(&stored_in(table, ctx)?, &values)?));
+        return Ok(sorted(encode_ranges(ctx, table, index, &stored_in(table, ctx)?, &values)?));
     }
     let mut by_partition: BTreeMap<PhysicalTableId, Vec<KeyRange>> = BTreeMap::new();
     for key in values {
@@ -89,7 +74,7 @@ fn in_partitions(
     }
     let mut ranges = KeyRanges::new();
     for (partition, values) in by_partition {
-        ranges.append(&mut ranges_in(&[partition], &values)?);
+        ranges.append(&mut encode_ranges(ctx, table, index, &[partition], &values)?);
     }
     Ok(sorted(ranges))
 }

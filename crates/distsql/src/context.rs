@@ -1,15 +1,16 @@
 //! What the readers of one statement share.
 
-use std::collections::BTreeMap;
-use std::ops::Range;
+use std::collections::{BTreeMap, BTreeSet, btree_map};
+use std::ops::{Bound, Range};
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tidewater_codec::Key;
-use tidewater_executor::ExecContext;
+use tidewater_catalog::{IndexInfo, TableInfo};
+use tidewater_codec::{Key, PhysicalTableId};
+use tidewater_executor::{ExecContext, ExecError, SortOrder};
 use tidewater_plan::{LockWait, PushdownTarget};
 use tidewater_txn::{Snapshot, TxnClient, TxnError, WriteBuffer, WrittenValues};
 
@@ -23,6 +24,42 @@ pub trait DirtyRows: Send + Sync {
     fn get(&self, key: &[u8]) -> Option<Option<Bytes>>;
     /// The writes to a range, in order of the keys.
     fn range(&self, range: &Range<Key>) -> Vec<(Bytes, Option<Bytes>)>;
+    /// The first `count` values of a range in an order of their keys, without deletions.
+    fn page(&self, range: &Range<Key>, order: SortOrder, count: usize) -> Vec<(Bytes, Bytes)> {
+        first_values(self.range(range).iter().map(|(key, value)| (key, value)), order, count)
+    }
+    /// The keys of the written rows that have an entry in some ranges of an index; `None` if they are not known.
+    fn by_index(
+        &self,
+        _ctx: &ExecContext,
+        _search: &IndexSearch<'_>,
+    ) -> Result<Option<BTreeSet<Bytes>>, ExecError> {
+        Ok(None)
+    }
+}
+
+fn first_values<'w>(
+    writes: impl DoubleEndedIterator<Item = (&'w Bytes, &'w Option<Bytes>)>,
+    order: SortOrder,
+    count: usize,
+) -> Vec<(Bytes, Bytes)> {
+    let values = writes.filter_map(|(key, value)| value.clone().map(|value| (key.clone(), value)));
+    match order {
+        SortOrder::Ascending => values.take(count).collect(),
+        SortOrder::Descending => values.rev().take(count).collect(),
+    }
+}
+
+/// The question of [`DirtyRows::by_index`].
+pub struct IndexSearch<'a> {
+    /// The table as the statement knows it.
+    pub table: &'a Arc<TableInfo>,
+    /// The partition whose rows are wanted, or the whole table.
+    pub stored_in: PhysicalTableId,
+    /// One of the table's indexes.
+    pub index: &'a IndexInfo,
+    /// Keys of its entries; those of other partitions may be among them.
+    pub ranges: &'a [Range<Key>],
 }
 
 /// Locks keys for the current transaction (FOR UPDATE point reads).
@@ -57,6 +94,12 @@ impl DirtyCopy {
     pub fn shared(buffer: &WriteBuffer) -> DirtyCopy {
         DirtyCopy(buffer.values())
     }
+
+    fn within(&self, range: &Range<Key>) -> btree_map::Range<'_, Bytes, Option<Bytes>> {
+        let (start, end) = (range.start.as_bytes(), range.end.as_bytes());
+        let end = if end.is_empty() { Bound::Unbounded } else { Bound::Excluded(end.max(start)) };
+        self.0.range::<[u8], _>((Bound::Included(start), end))
+    }
 }
 
 impl DirtyRows for DirtyCopy {
@@ -65,12 +108,11 @@ impl DirtyRows for DirtyCopy {
     }
 
     fn range(&self, range: &Range<Key>) -> Vec<(Bytes, Option<Bytes>)> {
-        let from = Bytes::copy_from_slice(range.start.as_bytes());
-        self.0
-            .range(from..)
-            .take_while(|(key, _)| range.end.is_empty() || &key[..] < range.end.as_bytes())
-            .map(|(key, value)| (key.clone(), value.clone()))
-            .collect()
+        self.within(range).map(|(key, value)| (key.clone(), value.clone())).collect()
+    }
+
+    fn page(&self, range: &Range<Key>, order: SortOrder, count: usize) -> Vec<(Bytes, Bytes)> {
+        first_values(self.within(range), order, count)
     }
 }
 

@@ -38,7 +38,8 @@ mod work;
 
 pub use build::{build_lookup_reader, build_reader};
 pub use context::{
-    AnswerEncoding, CopStats, CopStepStats, DirtyCopy, DirtyRows, KeyLocker, ReadContext, StoreProtocol,
+    AnswerEncoding, CopStats, CopStepStats, DirtyCopy, DirtyRows, IndexSearch, KeyLocker, ReadContext,
+    StoreProtocol,
 };
 pub use dag::{DagBuilder, Fragment, Summaries};
 pub use error::ReadError;

@@ -20,9 +20,9 @@ use crate::context::ReadContext;
 use crate::dag::{DagBuilder, Fragment, handle_columns};
 use crate::fetch::{Fetch, FetchOrder, FetchPlan};
 use crate::handles::HandleReader;
-use crate::key_ranges::{KeyRanges, physical_index_ranges, place_ranges};
+use crate::key_ranges::{KeyRanges, place_ranges};
 use crate::prefetch::Prefetch;
-use crate::reader::{order, resolve, rows_wanted, stored_in, summaries};
+use crate::reader::{index_scan_ranges, order, rows_wanted, summaries};
 
 /// Handles of the first batch.
 const BATCH_ROWS_FIRST: usize = 512;
@@ -81,14 +81,7 @@ impl IndexLookUpReader {
     ) -> Result<IndexLookUpReader, ExecError> {
         let table = &plan.table.info;
         let time_zone = &ctx.exec.eval.time_zone;
-        let ranges = match ranges {
-            Some(ranges) => ranges,
-            None => {
-                let values = resolve(&plan.index_scan.ranges, ctx)?;
-                let stored_in = stored_in(&plan.table, ctx)?;
-                physical_index_ranges(table, &plan.index_scan.index, &stored_in, &values, time_zone)?
-            }
-        };
+        let ranges = ranges.map_or_else(|| index_scan_ranges(ctx, &plan.table, &plan.index_scan), Ok)?;
         let (skip, take) = plan.limit.unwrap_or((0, u64::MAX));
         let mut dag = DagBuilder::handle_scan(ctx, table, &plan.index_scan)?
             .steps(&plan.index_cop)?

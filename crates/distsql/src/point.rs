@@ -4,7 +4,7 @@
 //! snapshot must have a timestamp: two reads at [`Snapshot::LATEST`](tidewater_txn::Snapshot::LATEST) need not see one
 //! state.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -115,9 +115,9 @@ impl PointReader {
         }
         let values = self.values(&row_keys).await?;
         let mut rows = Vec::with_capacity(places.len());
-        for (place, key) in places.into_iter().zip(&row_keys) {
-            match values.get(key) {
-                Some(value) => rows.push((place, value.clone())),
+        for (place, value) in places.into_iter().zip(values) {
+            match value {
+                Some(value) => rows.push((place, value)),
                 None if matches!(self.access, PointAccess::Index(_)) => return Err(self.dangling().into()),
                 None => {}
             }
@@ -127,6 +127,9 @@ impl PointReader {
         }
         let chunk = RowReader::new(&self.ctx.exec, &self.table.info, &self.columns).read_placed(&rows)?;
         let max_rows = self.ctx.exec.max_chunk_rows.max(1);
+        if chunk.num_rows() <= max_rows {
+            return Ok(vec![chunk]);
+        }
         let mut chunks: Vec<Chunk> = (0..chunk.num_rows())
             .step_by(max_rows)
             .map(|start| chunk.slice(start, max_rows.min(chunk.num_rows() - start)))
@@ -169,8 +172,8 @@ impl PointReader {
         index_keys.retain(|key| !skipped.contains(key));
         let values = self.values(&index_keys).await?;
         let mut places = Vec::with_capacity(index_keys.len());
-        for key in &index_keys {
-            if let Some(value) = values.get(key) {
+        for (key, value) in index_keys.iter().zip(&values) {
+            if let Some(value) = value {
                 let (table, ..) = physical_key::decode_index_key(key.as_bytes()).map_err(ReadError::from)?;
                 let value = index_value::decode(value).map_err(ReadError::from)?;
                 places.push(RowPlace {
@@ -184,6 +187,9 @@ impl PointReader {
 
     /// Drops repetitions, and sorts if that is asked for.
     fn order<T, K: Ord>(&self, items: &mut Vec<T>, key: impl Fn(&T) -> K) {
+        if items.len() < 2 {
+            return;
+        }
         let mut seen = BTreeSet::new();
         items.retain(|item| seen.insert(key(item)));
         match self.sort {
@@ -222,31 +228,28 @@ impl PointReader {
         }
     }
 
-    /// The transaction's own writes first, then the snapshot.
-    async fn values(&self, keys: &[Key]) -> Result<BTreeMap<Key, Bytes>, ExecError> {
-        let mut found = BTreeMap::new();
-        let mut wanted = Vec::with_capacity(keys.len());
-        for key in keys {
+    /// The value of each key: the transaction's own writes first, then the snapshot.
+    async fn values(&self, keys: &[Key]) -> Result<Vec<Option<Bytes>>, ExecError> {
+        let (mut found, mut wanted) = (vec![None; keys.len()], Vec::new());
+        for (key, value) in keys.iter().zip(&mut found) {
             let own = self.ctx.dirty.as_ref().and_then(|dirty| dirty.get(key.as_bytes()));
             match own.or_else(|| Some(self.ctx.cached.as_ref()?.of_key(key)?.get()?.data)) {
-                Some(Some(value)) => drop(found.insert(key.clone(), value)),
-                Some(None) => {}
-                None => wanted.push(key),
+                Some(known) => *value = known,
+                None => wanted.push((key, value)),
             }
         }
-        match wanted.as_slice() {
+        match &mut wanted[..] {
             [] => {}
-            [key] => {
-                if let Some(value) = self.ctx.snapshot.get(key).await.map_err(ReadError::from)? {
-                    found.insert((*key).clone(), value);
-                }
+            [(key, value)] => **value = self.ctx.snapshot.get(key).await.map_err(ReadError::from)?,
+            several => {
+                let keys: Vec<&Key> = several.iter().map(|(key, _)| *key).collect();
+                let stored = self.ctx.snapshot.batch_get(keys).await.map_err(ReadError::from)?;
+                several.iter_mut().for_each(|(key, value)| **value = stored.get(*key).cloned());
             }
-            _ => found
-                .extend(self.ctx.snapshot.batch_get(wanted.iter().copied()).await.map_err(ReadError::from)?),
         }
         if let Some(cached) = &self.ctx.cached {
-            let slots = wanted.into_iter().filter_map(|key| Some((cached.of_key(key)?, key)));
-            slots.for_each(|(slot, key)| slot.put(found.get(key), &[]));
+            let slots = wanted.into_iter().filter_map(|(key, value)| Some((cached.of_key(key)?, value)));
+            slots.for_each(|(slot, value)| slot.put(value.as_ref(), &[]));
         }
         Ok(found)
     }

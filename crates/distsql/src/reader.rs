@@ -1,14 +1,16 @@
 //! TableReader and IndexReader: what a coprocessor pipeline gives, as an operator.
 
 use async_trait::async_trait;
+use tidewater_catalog::IndexInfo;
 use tidewater_chunk::Chunk;
-use tidewater_codec::PhysicalTableId;
+use tidewater_codec::{Handle, Key, PhysicalTableId, physical_key};
 use tidewater_executor::{ExecError, Operator};
-use tidewater_plan::{CopNode, CopOp, IndexReader, TableReader, TableSource};
+use tidewater_plan::{CopNode, CopOp, IndexReader, IndexScan, KeyRange, Ranges, TableReader, TableSource};
 use tidewater_types::FieldType;
 
 use crate::context::ReadContext;
 use crate::dag::{DagBuilder, Summaries};
+use crate::error::ReadError;
 use crate::fetch::{Fetch, FetchOrder, FetchPlan};
 use crate::key_ranges::{KeyRanges, physical_index_ranges, physical_row_ranges};
 
@@ -25,18 +27,7 @@ impl CopReader {
         plan: &TableReader,
         ranges: Option<KeyRanges>,
     ) -> Result<CopReader, ExecError> {
-        let ranges = match ranges {
-            Some(ranges) => ranges,
-            None => {
-                let values = resolve(&plan.scan.ranges, ctx)?;
-                physical_row_ranges(
-                    &plan.table.info,
-                    &stored_in(&plan.table, ctx)?,
-                    &values,
-                    &ctx.exec.eval.time_zone,
-                )?
-            }
-        };
+        let ranges = ranges.map_or_else(|| planned_ranges(ctx, &plan.table, None, &plan.scan.ranges), Ok)?;
         let dag = DagBuilder::table_scan(ctx, &plan.table.info, &plan.scan)?
             .steps(&plan.cop)?
             .summaries(summaries(ctx))
@@ -55,20 +46,7 @@ impl CopReader {
         plan: &IndexReader,
         ranges: Option<KeyRanges>,
     ) -> Result<CopReader, ExecError> {
-        let ranges = match ranges {
-            Some(ranges) => ranges,
-            None => {
-                let values = resolve(&plan.scan.ranges, ctx)?;
-                let (table, time_zone) = (&plan.table, &ctx.exec.eval.time_zone);
-                physical_index_ranges(
-                    &table.info,
-                    &plan.scan.index,
-                    &stored_in(table, ctx)?,
-                    &values,
-                    time_zone,
-                )?
-            }
-        };
+        let ranges = ranges.map_or_else(|| index_scan_ranges(ctx, &plan.table, &plan.scan), Ok)?;
         let dag = DagBuilder::index_scan(ctx, &plan.table.info, &plan.scan)?
             .steps(&plan.cop)?
             .summaries(summaries(ctx))
@@ -111,12 +89,50 @@ pub(crate) fn stored_in(table: &TableSource, ctx: &ReadContext) -> Result<Vec<Ph
     table.physical_tables(&ctx.exec.eval).map_err(ExecError::leaf)
 }
 
-/// The plan's ranges for the bound parameters and outer row.
-pub(crate) fn resolve<'a>(
-    ranges: &'a tidewater_plan::Ranges,
+/// The keys of a plan's ranges for the bound parameters and outer row: of rows, or of the entries of an index.
+pub(crate) fn planned_ranges(
     ctx: &ReadContext,
-) -> Result<std::borrow::Cow<'a, [tidewater_plan::KeyRange]>, ExecError> {
-    ranges.resolve(&ctx.exec.eval).map_err(ExecError::leaf)
+    table: &TableSource,
+    index: Option<&IndexInfo>,
+    ranges: &Ranges,
+) -> Result<KeyRanges, ExecError> {
+    let values = ranges.resolve(&ctx.exec.eval).map_err(ExecError::leaf)?;
+    Ok(encode_ranges(ctx, table, index, &stored_in(table, ctx)?, &values)?)
+}
+
+/// [`planned_ranges`] of an index scan. If it keeps the order within one value of the index, the entries of handles
+/// that have wrapped around are read last.
+pub(crate) fn index_scan_ranges(
+    ctx: &ReadContext,
+    table: &TableSource,
+    scan: &IndexScan,
+) -> Result<KeyRanges, ExecError> {
+    let ranges = planned_ranges(ctx, table, Some(&scan.index), &scan.ranges)?;
+    let ([range], true) = (&ranges[..], scan.keep_order && table.info.has_wrapping_handle()) else {
+        return Ok(ranges);
+    };
+    let values = scan.ranges.resolve(&ctx.exec.eval).map_err(ExecError::leaf)?;
+    if !values.iter().all(|value| value.is_point() && value.low.len() == scan.index.columns.len()) {
+        return Ok(ranges);
+    }
+    let mut zero = range.start.as_bytes().to_vec();
+    physical_key::write_index_handle(&Handle::Int(0), &mut zero);
+    let zero = Key::new(zero);
+    Ok(vec![zero.clone()..range.end.clone(), range.start.clone()..zero])
+}
+
+pub(crate) fn encode_ranges(
+    ctx: &ReadContext,
+    table: &TableSource,
+    index: Option<&IndexInfo>,
+    stored_in: &[PhysicalTableId],
+    values: &[KeyRange],
+) -> Result<KeyRanges, ReadError> {
+    let time_zone = &ctx.exec.eval.time_zone;
+    match index {
+        Some(index) => physical_index_ranges(&table.info, index, stored_in, values, time_zone),
+        None => physical_row_ranges(&table.info, stored_in, values, time_zone),
+    }
 }
 
 pub(crate) fn summaries(ctx: &ReadContext) -> Summaries {

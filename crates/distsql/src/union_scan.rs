@@ -1,25 +1,27 @@
 //! UnionScan: what the current transaction has written, merged into what its readers see of the store.
 //!
-//! Rows of the snapshot whose handle was written are dropped; buffered rows that fulfil the conditions are added. The
-//! writes are looked at once, when the scan opens: a statement does not see the rows it writes itself.
+//! Rows of the snapshot whose handle was written are dropped; buffered rows that fulfil the conditions are added. Only
+//! those in the reader's ranges are decoded, so a lookup costs no more in a transaction that has written much. The
+//! writes are those from before the statement: it does not see the rows it writes itself.
 
-use std::collections::BTreeSet;
+mod written;
+
+use std::ops::Range;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use tidewater_chunk::Chunk;
-use tidewater_codec::{RowPlace, physical_key};
-use tidewater_executor::{
-    BoxedOperator, ExecContext, ExecError, Merge, Operator, Sort, SortKey, SortOrder, Values,
-};
-use tidewater_expr::{Expr, filter_mask};
-use tidewater_plan::UnionScan;
-use tidewater_types::FieldType;
+use tidewater_codec::{Key, physical_key};
+use tidewater_executor::{BoxedOperator, ExecContext, ExecError, Merge, Operator, Sort, SortKey, SortOrder};
+use tidewater_expr::Expr;
+use tidewater_plan::{PhysicalPlan, Ranges, UnionScan};
+use tidewater_types::{Datum, FieldType};
 
-use crate::context::ReadContext;
-use crate::error::ReadError;
+use self::written::Written;
+use crate::build::lookup_ranges;
+use crate::context::{DirtyRows, IndexSearch, ReadContext};
 use crate::handles::HandleReader;
-use crate::reader::stored_in;
-use crate::rows::RowReader;
+use crate::reader::{planned_ranges, stored_in};
 
 /// See the module documentation.
 pub struct UnionScanReader {
@@ -27,6 +29,7 @@ pub struct UnionScanReader {
     plan: UnionScan,
     schema: Vec<FieldType>,
     child: Option<BoxedOperator>,
+    lookup_keys: Option<Arc<[Vec<Datum>]>>,
     /// The child without overwritten rows, joined with the added ones; made by `open`.
     merged: Option<BoxedOperator>,
 }
@@ -39,34 +42,58 @@ impl UnionScanReader {
             plan: plan.clone(),
             schema: plan.base.field_types(),
             child: Some(child),
+            lookup_keys: None,
             merged: None,
         }
     }
 
-    /// The places written to, and the rows to add.
-    fn look_at_writes(&self) -> Result<(BTreeSet<RowPlace>, Option<Chunk>), ExecError> {
-        let table = &self.plan.table.info;
-        let mut written = BTreeSet::new();
+    /// Below an index join: the keys that the child looks up. Without them, all written rows are candidates.
+    #[must_use]
+    pub fn looking_up(self, lookup_keys: Option<Arc<[Vec<Datum>]>>) -> UnionScanReader {
+        UnionScanReader { lookup_keys, ..self }
+    }
+
+    /// Ranges of row keys with all written rows that the child would meet if they were stored.
+    fn candidates(&self, dirty: &dyn DirtyRows) -> Result<Vec<Range<Key>>, ExecError> {
+        let (ctx, table) = (&self.ctx, &self.plan.table);
+        let scan = match &*self.plan.child {
+            PhysicalPlan::TableReader(node) => Some((None, &node.scan.ranges)),
+            PhysicalPlan::IndexReader(node) if !node.scan.is_full => {
+                Some((Some(&node.scan.index), &node.scan.ranges))
+            }
+            PhysicalPlan::IndexLookUp(node) if !node.index_scan.is_full => {
+                Some((Some(&node.index_scan.index), &node.index_scan.ranges))
+            }
+            _ => None,
+        };
+        let (index, ranges) = match (scan, &self.lookup_keys) {
+            (Some((index, Ranges::Lookup { .. })), Some(keys)) => {
+                (index, lookup_ranges(ctx, table, index, keys)?)
+            }
+            (Some((_, Ranges::Lookup { .. })) | None, _) => {
+                (None, stored_in(table, ctx)?.into_iter().map(physical_key::row_range).collect())
+            }
+            (Some((index, ranges)), _) => (index, planned_ranges(ctx, table, index, ranges)?),
+        };
+        let Some(index) = index else { return Ok(ranges) };
         let mut rows = Vec::new();
-        for physical in stored_in(&self.plan.table, &self.ctx)? {
-            let Some(dirty) = &self.ctx.dirty else { break };
-            for (key, value) in dirty.range(&physical_key::row_range(physical)) {
-                let (_, handle) = physical_key::decode_row_key(&key).map_err(ReadError::from)?;
-                let place = RowPlace { table: physical, handle };
-                if let Some(value) = value {
-                    rows.push((place.clone(), value));
-                }
-                written.insert(place);
+        for stored_in in stored_in(table, ctx)? {
+            let search = IndexSearch { table: &table.info, stored_in, index, ranges: &ranges };
+            match dirty.by_index(&ctx.exec, &search)? {
+                Some(keys) => rows.extend(keys.iter().map(|key| range_of_key(key))),
+                None => rows.push(physical_key::row_range(stored_in)),
             }
         }
-        if rows.is_empty() {
-            return Ok((written, None));
-        }
-        let rows = RowReader::new(&self.ctx.exec, table, &self.plan.columns).read_placed(&rows)?;
-        let mask = filter_mask(&self.plan.conditions, &self.ctx.exec.eval, &rows)?;
-        let rows = rows.filter(&mask);
-        Ok((written, (rows.num_rows() > 0).then_some(rows)))
+        Ok(rows)
     }
+}
+
+fn range_of_key(key: &[u8]) -> Range<Key> {
+    Key::new(key)..Key::new([key, &[0]].concat())
+}
+
+fn order_of(plan: &UnionScan) -> SortOrder {
+    if plan.desc { SortOrder::Descending } else { SortOrder::Ascending }
 }
 
 #[async_trait]
@@ -76,22 +103,21 @@ impl Operator for UnionScanReader {
     }
 
     async fn open(&mut self) -> Result<(), ExecError> {
-        let Some(child) = self.child.take() else {
+        let Some(mut merged) = self.child.take() else {
             return Ok(());
         };
-        let (written, added) = self.look_at_writes()?;
-        let exec = &self.ctx.exec;
-        let kept: BoxedOperator = if written.is_empty() {
-            child
-        } else {
+        if let Some(dirty) = &self.ctx.dirty {
+            let exec = &self.ctx.exec;
             let handles =
                 HandleReader::new(&self.plan.table.info, self.plan.handle.clone(), &exec.eval.time_zone);
-            Box::new(Unwritten { ctx: exec.clone(), child, handles, written })
-        };
-        let mut merged = match added {
-            None => kept,
-            Some(added) => self.merge(kept, added),
-        };
+            merged =
+                Box::new(Unwritten { ctx: exec.clone(), child: merged, handles, dirty: Arc::clone(dirty) });
+            let ranges = self.candidates(&**dirty)?;
+            if !ranges.is_empty() {
+                merged =
+                    self.merge(merged, Box::new(Written::new(exec, &self.plan, Arc::clone(dirty), ranges)));
+            }
+        }
         merged.open().await?;
         self.merged = Some(merged);
         Ok(())
@@ -113,9 +139,9 @@ impl Operator for UnionScanReader {
 }
 
 impl UnionScanReader {
-    fn merge(&self, kept: BoxedOperator, added: Chunk) -> BoxedOperator {
+    fn merge(&self, kept: BoxedOperator, mut added: BoxedOperator) -> BoxedOperator {
         let exec = &self.ctx.exec;
-        let order = if self.plan.desc { SortOrder::Descending } else { SortOrder::Ascending };
+        let order = order_of(&self.plan);
         let keys: Vec<SortKey> = self
             .plan
             .order
@@ -128,11 +154,13 @@ impl UnionScanReader {
                 SortKey { expr: Expr::Column(column), order }
             })
             .collect();
-        let added: BoxedOperator = Box::new(Values::new(exec, self.schema.clone(), vec![added]));
         if keys.is_empty() {
             return Box::new(tidewater_executor::UnionAll::new(exec, self.schema.clone(), vec![added, kept]));
         }
-        let added: BoxedOperator = Box::new(Sort::new(exec, added, keys.clone()));
+        // The ranges of a table reader give the written rows in the order of the stored ones.
+        if !matches!(&*self.plan.child, PhysicalPlan::TableReader(_)) || self.plan.child.is_looked_up() {
+            added = Box::new(Sort::new(exec, added, keys.clone()));
+        }
         Box::new(Merge::new(exec, self.schema.clone(), vec![kept, added], keys))
     }
 }
@@ -142,7 +170,7 @@ struct Unwritten {
     ctx: ExecContext,
     child: BoxedOperator,
     handles: HandleReader,
-    written: BTreeSet<RowPlace>,
+    dirty: Arc<dyn DirtyRows>,
 }
 
 #[async_trait]
@@ -161,7 +189,8 @@ impl Operator for Unwritten {
             let mut mask = Vec::with_capacity(chunk.num_rows());
             for row in 0..chunk.num_rows() {
                 let place = self.handles.place(&chunk, row, self.child.schema())?;
-                mask.push(place.is_none_or(|place| !self.written.contains(&place)));
+                let key = place.map(|place| physical_key::row_key(place.table, &place.handle));
+                mask.push(key.is_none_or(|key| self.dirty.get(key.as_bytes()).is_none()));
             }
             let kept = chunk.filter(&mask.into());
             if kept.num_rows() > 0 {

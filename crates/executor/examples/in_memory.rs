@@ -71,7 +71,7 @@ impl Leaves for Tables {
         Ok(None)
     }
 
-    fn union_scan(&self, _: &UnionScan, rows: BoxedOperator) -> BoxedOperator {
+    fn union_scan(&self, _: &UnionScan, rows: BoxedOperator, _: Option<Arc<[Vec<Datum>]>>) -> BoxedOperator {
         rows
     }
 

@@ -38,8 +38,13 @@ pub trait Leaves: Clone + Send + 'static {
     fn reader(&self, plan: &PhysicalPlan) -> Result<Option<BoxedOperator>, ExecError>;
     /// The same below an index join, restricted to rows whose key begins with one of `keys`.
     fn lookup(&self, plan: &PhysicalPlan, keys: &[Vec<Datum>]) -> Result<Option<BoxedOperator>, ExecError>;
-    /// Merges the transaction's own writes into `rows`.
-    fn union_scan(&self, node: &plan::UnionScan, rows: BoxedOperator) -> BoxedOperator;
+    /// Merges the transaction's own writes into `rows`. `keys` are those that an index join above looks up.
+    fn union_scan(
+        &self,
+        node: &plan::UnionScan,
+        rows: BoxedOperator,
+        keys: Option<Arc<[Vec<Datum>]>>,
+    ) -> BoxedOperator;
     /// Locks `rows`, of which no more than `wanted` will be taken.
     fn select_lock(&self, node: &plan::SelectLock, rows: BoxedOperator, wanted: u64) -> BoxedOperator;
     /// Adds the result of a stored function to each of `rows`.
@@ -152,7 +157,9 @@ impl<L: Leaves> Builder<L> {
         let measured = self.stats_of(plan).map(|stats| stats.context(self.ctx()));
         let ctx = measured.as_ref().unwrap_or(self.ctx());
         Ok(match plan {
-            PhysicalPlan::UnionScan(node) => self.leaves.union_scan(node, self.build(&node.child)?),
+            PhysicalPlan::UnionScan(node) => {
+                self.leaves.union_scan(node, self.build(&node.child)?, self.lookup_keys.clone())
+            }
             PhysicalPlan::Selection(plan::Selection { child, .. })
             | PhysicalPlan::Projection(plan::Projection { child, .. })
             | PhysicalPlan::HashAgg(plan::Aggregation { child, .. })

@@ -501,13 +501,6 @@ impl Session {
         ))
     }
 
-    /// The layout of a table whose rows no statement describes. TIMESTAMPs are in `time_zone`.
-    pub(crate) fn table_layout(&self, info: &Arc<TableInfo>, time_zone: &TimeZone) -> TableLayout {
-        // An expression that cannot be read leaves its column NULL.
-        let generated = tidewater_planner::generated_columns(info).unwrap_or_default();
-        with_generated(TableLayout::new(Arc::clone(info), time_zone.clone()), &generated, time_zone)
-    }
-
     /// The error for a key that exists, with the values of the row that wanted it.
     pub(crate) fn duplicate_error(
         &self,
@@ -518,7 +511,7 @@ impl Session {
         let schema = self.schema();
         let (table, kind) = physical_key::decode_table_key(key.as_bytes()).ok()?;
         let info = schema.table_by_id(open.written_table(table)?)?;
-        let layout = self.table_layout(info, &self.vars.hot.time_zone);
+        let layout = table_layout(info, &self.vars.hot.time_zone);
         let written = |key: &[u8]| open.txn.buffer().get(key).and_then(|write| write.value.clone());
         let (table, handle, index) = match kind {
             TableKeyKind::Row { handle } => {
@@ -608,6 +601,13 @@ fn lock_wait(wait: LockWait) -> tidewater_txn::LockWait {
         LockWait::SkipLocked => tidewater_txn::LockWait::SkipLocked,
         LockWait::Seconds(secs) => tidewater_txn::LockWait::For(std::time::Duration::from_secs(secs)),
     }
+}
+
+/// The layout of a table whose rows no statement describes. TIMESTAMPs are in `time_zone`.
+pub(crate) fn table_layout(info: &Arc<TableInfo>, time_zone: &TimeZone) -> TableLayout {
+    // An expression that cannot be read leaves its column NULL.
+    let generated = tidewater_planner::generated_columns(info).unwrap_or_default();
+    with_generated(TableLayout::new(Arc::clone(info), time_zone.clone()), &generated, time_zone)
 }
 
 /// The layout of a table that a statement writes to.

@@ -80,8 +80,13 @@ impl Leaves for StatementLeaves {
         build_lookup_reader(&self.read, plan, keys)
     }
 
-    fn union_scan(&self, node: &planner::UnionScan, rows: BoxedOperator) -> BoxedOperator {
-        Box::new(UnionScanReader::new(&self.read, node, rows))
+    fn union_scan(
+        &self,
+        node: &planner::UnionScan,
+        rows: BoxedOperator,
+        keys: Option<Arc<[Vec<Datum>]>>,
+    ) -> BoxedOperator {
+        Box::new(UnionScanReader::new(&self.read, node, rows).looking_up(keys))
     }
 
     fn select_lock(&self, node: &planner::SelectLock, rows: BoxedOperator, wanted: u64) -> BoxedOperator {

@@ -81,6 +81,7 @@ mod transaction;
 mod ttl;
 mod variables;
 mod warnings;
+mod written_rows;
 
 pub use auth::AuthInfo;
 pub use batch::Batch;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tidewater_catalog::{DbInfo, InfoSchema, InfoSchemaBuilder, TableInfo};
 use tidewater_codec::{DbId, Key, TableId, physical_key};
-use tidewater_distsql::{DirtyCopy, DirtyRows};
+use tidewater_distsql::DirtyRows;
 use tidewater_parser::ast::{self, ObjectName, TableOption};
 use tidewater_table::{AutoId, AutoIdKind};
 use tidewater_txn::OwnRows;
@@ -22,6 +22,7 @@ use tidewater_types::{ErrorCode, SqlError};
 
 use crate::error::{sql_error, tidb_error};
 use crate::session::Session;
+use crate::written_rows::WrittenRows;
 
 /// The temporary tables of a session.
 pub(crate) struct TemporaryTables {
@@ -163,13 +164,12 @@ impl Session {
 
     /// The same rows, for the readers of a statement.
     pub(crate) fn own_rows(&self, tables: &[TableId]) -> Option<Arc<dyn DirtyRows>> {
-        match &self.txn {
-            Some(open) => open.dirty_copy(tables),
-            None => {
-                let has_any = tables.iter().any(|table| self.has_own_rows(*table));
-                has_any.then(|| Arc::new(DirtyCopy::of(self.temporary.rows.values())) as Arc<dyn DirtyRows>)
-            }
+        if !tables.iter().any(|table| self.has_own_rows(*table)) {
+            return None;
         }
+        let view =
+            self.txn.as_ref().map_or_else(|| self.temporary.rows.view(), |open| open.txn.buffer().view());
+        Some(Arc::new(WrittenRows::new(view)))
     }
 
     fn forget_own_rows(&mut self, range: &Range<Key>) {

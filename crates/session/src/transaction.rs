@@ -13,7 +13,6 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tidewater_catalog::{InfoSchema, TableInfo};
 use tidewater_codec::{CommitTs, PhysicalTableId, StartTs, TableId, TimeStamp, physical_key};
-use tidewater_distsql::{DirtyCopy, DirtyRows};
 use tidewater_executor::{ExecError, MemoryReservation, begin_long_computation};
 use tidewater_planner::AccessedTable;
 use tidewater_txn::{
@@ -196,14 +195,6 @@ impl OpenTransaction {
     pub(crate) fn written_table(&self, physical: PhysicalTableId) -> Option<TableId> {
         let owns = |table: &&Arc<TableInfo>| table.all_physical_tables().contains(&physical);
         self.touched.values().find(owns).map(|table| table.id)
-    }
-
-    /// A copy of what the transaction has written to these tables.
-    pub(crate) fn dirty_copy(&self, tables: &[TableId]) -> Option<Arc<dyn DirtyRows>> {
-        if !tables.iter().any(|table| self.is_dirty(*table)) {
-            return None;
-        }
-        Some(Arc::new(DirtyCopy::shared(self.txn.buffer())))
     }
 }
 

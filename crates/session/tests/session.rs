@@ -62,3 +62,5 @@ mod tables;
 mod tuning;
 #[path = "session/workers.rs"]
 mod workers;
+#[path = "session/written_rows.rs"]
+mod written_rows;

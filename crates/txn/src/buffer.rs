@@ -7,9 +7,10 @@
 //!
 //! Keys and values are shared with the requests that will carry them.
 //!
-//! A statement reads what the transaction wrote before it while it writes itself, so it is given a copy. There is one
-//! for all statements: each brings it up to date with what was written since the last one. A transaction that reads a
-//! thousand times between its writes copies each of them once.
+//! A statement reads what the transaction wrote before it while it writes itself, so it is given a copy: a
+//! [`BufferView`].
+
+mod view;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -19,6 +20,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tidewater_codec::Key;
+
+pub use view::{BufferView, WrittenValues};
 
 /// What a transaction does to a key, and how it is to be checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,14 +77,11 @@ pub struct WriteBuffer {
     copy: Mutex<Copied>,
 }
 
-/// The values of all writes at one moment; `None` is a deletion.
-pub type WrittenValues = BTreeMap<Bytes, Option<Bytes>>;
-
 /// What readers were last given.
 #[derive(Debug, Default)]
 struct Copied {
     /// Absent until somebody reads.
-    values: Option<Arc<WrittenValues>>,
+    view: Option<BufferView>,
     /// Written since.
     late: Vec<Bytes>,
 }
@@ -89,7 +89,7 @@ struct Copied {
 impl Copied {
     /// A key is not any more as it was copied.
     fn outdate(&mut self, key: &Bytes, written: usize) {
-        if self.values.is_none() {
+        if self.view.is_none() {
             return;
         }
         if self.late.len() > written {
@@ -180,27 +180,21 @@ impl WriteBuffer {
 
     /// The values as they are now, for somebody who reads them while more is written.
     pub fn values(&self) -> Arc<WrittenValues> {
+        Arc::clone(self.view().values())
+    }
+
+    /// [`Self::values`] for a reader that also searches them by secondary keys.
+    pub fn view(&self) -> BufferView {
         let mut copy = self.copy.lock();
-        let Copied { values, late } = &mut *copy;
-        let value = |key: &Bytes| self.entries.get(key).map(|tracked| tracked.write.value.clone());
-        match values.as_mut() {
-            Some(values) if late.is_empty() => return values.clone(),
-            // Nobody reads the old one any more.
-            Some(values) if Arc::strong_count(values) == 1 => {
-                let current = Arc::make_mut(values);
-                for key in late.drain(..) {
-                    match value(&key) {
-                        Some(value) => drop(current.insert(key, value)),
-                        None => drop(current.remove(&key)),
-                    }
-                }
-                return values.clone();
-            }
-            _ => {}
+        let late = std::mem::take(&mut copy.late);
+        let write = |key: &Bytes| self.entries.get(key).map(|tracked| tracked.write.value.clone());
+        if let Some(view) = &mut copy.view
+            && (late.is_empty() || view.update(late, write))
+        {
+            return view.clone();
         }
-        late.clear();
         let all = self.entries.iter().map(|(key, tracked)| (key.clone(), tracked.write.value.clone()));
-        values.insert(Arc::new(all.collect())).clone()
+        copy.view.insert(BufferView::new(all.collect())).clone()
     }
 
     /// Opens a stage.

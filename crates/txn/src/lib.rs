@@ -99,7 +99,7 @@ mod wire_keys;
 
 pub use backdate::ReservedMoment;
 pub use backoff::Pause;
-pub use buffer::{Locking, Presumption, Stage, Write, WriteBuffer, WrittenValues};
+pub use buffer::{BufferView, Locking, Presumption, Stage, Write, WriteBuffer, WrittenValues};
 pub use client::{RegionTask, TxnClient};
 pub use config::{AsyncCommit, OnePhaseCommit, Patience, TxnConfig};
 pub use coprocessor::{CacheUse, CoprocessorPage, CoprocessorRequest, ScanOrder};

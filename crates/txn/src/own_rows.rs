@@ -11,7 +11,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tidewater_codec::Key;
 
-use crate::buffer::{Stage, WriteBuffer, WrittenValues};
+use crate::buffer::{BufferView, Stage, WriteBuffer, WrittenValues};
 
 /// See the module documentation.
 #[derive(Debug)]
@@ -30,6 +30,11 @@ impl OwnRows {
     /// The values between two transactions.
     pub fn values(&self) -> Arc<WrittenValues> {
         self.rows.lock().values()
+    }
+
+    /// The same, to be searched by secondary keys as well.
+    pub fn view(&self) -> BufferView {
+        self.rows.lock().view()
     }
 
     /// Whether something is written there, between two transactions.

@@ -101,6 +101,14 @@ impl TimeZone {
         &self.name
     }
 
+    /// Whether its clocks are never set, from 1970 on: local TIMESTAMPs are then in the order of their instants.
+    pub fn has_one_offset(&self) -> bool {
+        match &self.rules {
+            Rules::Fixed(_) => true,
+            Rules::Named(zone) => zone.following(jiff::Timestamp::UNIX_EPOCH).next().is_none(),
+        }
+    }
+
     /// Seconds east of UTC at an instant given in microseconds since the epoch.
     pub fn offset_seconds(&self, utc_micros: i64) -> i32 {
         match &self.rules {

@@ -24,10 +24,10 @@ impl LooseScan {
     pub(super) fn below(
         group_by: &[Expr],
         aggregates: &[AggregateCall],
-        positions: &[usize],
+        positions: &[Option<usize>],
     ) -> Option<Self> {
         let position = |expr: &Expr| match expr {
-            Expr::Column(column) => positions.get(column.index).copied(),
+            Expr::Column(column) => positions.get(column.index).copied().flatten(),
             _ => None,
         };
         let (mut run_columns, mut last_extreme) = (0, None);

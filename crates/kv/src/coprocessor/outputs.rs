@@ -58,9 +58,17 @@ impl Outputs {
         are_there
     }
 
-    /// Which of the leaf's columns each output is.
-    pub(super) fn picked(&self) -> &[usize] {
-        &self.picked
+    pub(super) fn count(&self) -> usize {
+        self.picked.len()
+    }
+
+    /// Which of the leaf's columns each output is, if keys have it in the order of its values. A BIGINT UNSIGNED handle
+    /// is written as a signed number.
+    pub(super) fn ordered_positions(&self) -> Vec<Option<usize>> {
+        let wraps = |ScanColumn { is_int_handle, field_type, .. }: &ScanColumn| {
+            *is_int_handle && field_type.code == TypeCode::LongLong && field_type.is_unsigned()
+        };
+        self.picked.iter().map(|at| (!wraps(&self.columns[*at])).then_some(*at)).collect()
     }
 
     pub(super) fn field_type(&self, output: usize) -> &FieldType {

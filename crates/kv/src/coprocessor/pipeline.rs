@@ -120,7 +120,7 @@ impl Layout {
         // A projection that only picks columns of an index is done by decoding only these.
         let picked = dag.executors.get(1).filter(|_| is_index).map(picked_columns).transpose()?.flatten();
         let skip = if picked.is_some_and(|picked| outputs.pick(picked)) { 2 } else { 1 };
-        let positions = is_index.then(|| outputs.picked().to_vec());
+        let positions = is_index.then(|| outputs.ordered_positions());
         let scan: BoxedOperator = Box::new(Scan::new(ctx, Arc::clone(&source), outputs));
         let mut pipeline = Pipeline {
             root: scan,

@@ -50,7 +50,7 @@ pub(super) struct Scan {
 
 impl Scan {
     pub(super) fn new(ctx: &ExecContext, source: SharedSource, outputs: Outputs) -> Scan {
-        let all = 0..outputs.picked().len();
+        let all = 0..outputs.count();
         let schema = all.clone().map(|output| outputs.field_type(output).clone()).collect();
         let decoder = outputs.decoder(all);
         if !decoder.needs_keys() {

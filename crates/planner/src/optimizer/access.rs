@@ -452,6 +452,8 @@ pub(super) fn scan_direction(path: &Path, required: &Required, source: &DataSour
     if key.len() == path.key.len()
         && let Some(index) = &path.index
         && index.columns.len() == path.key.len()
+        // Readers put such handles in order only for a single value of the index.
+        && (!source.table.info.has_wrapping_handle() || path.fixed_columns >= key.len())
     {
         key.extend(source.handle_columns().iter().map(|(_, column)| column.unique_id));
     }

@@ -147,7 +147,7 @@ impl Session {
     pub(crate) async fn check_indexes(&mut self, table: &Arc<TableInfo>) -> Result<(), SqlError> {
         let ts = self.current_ts().await?;
         let snapshot = self.db.client().snapshot(tidewater_codec::StartTs(ts));
-        let layout = self.table_layout(table, &TimeZone::utc());
+        let layout = crate::dml::table_layout(table, &TimeZone::utc());
         let mut expected = EntryCounts::new();
         for physical in table.physical_tables() {
             check_physical(&snapshot, &layout, physical, &mut expected).await?;

@@ -42,7 +42,7 @@ impl Session {
         repair: Repair,
     ) -> Result<StatementResult, SqlError> {
         let (_, table) = self.known_table(&self.db.schema(), table)?;
-        let layout = self.table_layout(&table, &TimeZone::utc());
+        let layout = crate::dml::table_layout(&table, &TimeZone::utc());
         let Some(index) =
             table.public_indices().find(|own| own.name.matches(index) && layout.has_entries(own))
         else {

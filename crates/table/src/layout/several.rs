@@ -45,7 +45,7 @@ impl TableLayout {
     }
 
     /// The entries that a stored row may have. One that does not fit an index under construction has none.
-    pub(crate) fn stored_entries_at(
+    pub fn stored_entries_at(
         &self,
         index: &IndexInfo,
         row: &[Datum],

@@ -1,0 +1,106 @@
+//! The written rows that a union scan adds, a page at a time: a reader under a limit decodes few of them.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use tidewater_chunk::Chunk;
+use tidewater_codec::{Key, RowPlace, physical_key};
+use tidewater_executor::{ChunkSizer, ExecContext, ExecError, Operator, SortOrder};
+use tidewater_expr::{Expr, filter_mask};
+use tidewater_plan::UnionScan;
+use tidewater_types::FieldType;
+
+use crate::context::DirtyRows;
+use crate::error::ReadError;
+use crate::rows::RowReader;
+
+/// The rows in some ranges of row keys that fulfil the scan's conditions, in the scan's direction.
+pub(super) struct Written {
+    ctx: ExecContext,
+    dirty: Arc<dyn DirtyRows>,
+    /// What is left to read, the next range first.
+    ranges: VecDeque<Range<Key>>,
+    order: SortOrder,
+    sizer: ChunkSizer,
+    rows: RowReader,
+    conditions: Vec<Expr>,
+    schema: Vec<FieldType>,
+}
+
+impl Written {
+    pub(super) fn new(
+        ctx: &ExecContext,
+        plan: &UnionScan,
+        dirty: Arc<dyn DirtyRows>,
+        mut ranges: Vec<Range<Key>>,
+    ) -> Self {
+        if plan.desc {
+            ranges.reverse();
+        }
+        Self {
+            ctx: ctx.clone(),
+            dirty,
+            ranges: ranges.into(),
+            order: super::order_of(plan),
+            sizer: ctx.chunk_sizer(),
+            rows: RowReader::new(ctx, &plan.table.info, &plan.columns),
+            conditions: plan.conditions.clone(),
+            schema: plan.base.field_types(),
+        }
+    }
+
+    fn next_page(&mut self) -> Result<Vec<(RowPlace, Bytes)>, ReadError> {
+        let (mut rows, size) = (Vec::new(), self.sizer.advance());
+        while rows.len() < size
+            && let Some(range) = self.ranges.pop_front()
+        {
+            let wanted = size - rows.len();
+            let page = self.dirty.page(&range, self.order, wanted);
+            if let Some((last, _)) = page.get(wanted - 1) {
+                let last = super::range_of_key(last);
+                self.ranges.push_front(match self.order {
+                    SortOrder::Ascending => last.end..range.end,
+                    SortOrder::Descending => range.start..last.start,
+                });
+            }
+            for (key, value) in page {
+                let (table, handle) = physical_key::decode_row_key(&key)?;
+                rows.push((RowPlace { table, handle }, value));
+            }
+        }
+        Ok(rows)
+    }
+}
+
+#[async_trait]
+impl Operator for Written {
+    fn schema(&self) -> &[FieldType] {
+        &self.schema
+    }
+
+    async fn open(&mut self) -> Result<(), ExecError> {
+        Ok(())
+    }
+
+    async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
+        loop {
+            self.ctx.kill.check()?;
+            let page = self.next_page()?;
+            if page.is_empty() {
+                return Ok(None);
+            }
+            let rows = self.rows.read_placed(&page)?;
+            let rows = rows.filter(&filter_mask(&self.conditions, &self.ctx.eval, &rows)?);
+            if !rows.is_empty() {
+                return Ok(Some(rows));
+            }
+        }
+    }
+
+    async fn close(&mut self) {
+        self.ranges.clear();
+    }
+}

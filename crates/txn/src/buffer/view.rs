@@ -1,0 +1,171 @@
+//! The copy of a write buffer that statements read, and secondary indexes over it.
+//!
+//! There is one copy for all statements: each brings it up to date with what was written since the last one. A
+//! transaction that reads a thousand times between its writes copies each of them once. An index is built by its first
+//! search, and follows the writes in the same way.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tidewater_codec::Key;
+
+/// The values of all writes at one moment; `None` is a deletion.
+pub type WrittenValues = BTreeMap<Bytes, Option<Bytes>>;
+
+/// The writes of a transaction at one moment. Later writes do not show in it.
+#[derive(Debug, Clone)]
+pub struct BufferView {
+    values: Arc<WrittenValues>,
+    indexes: Arc<Mutex<BTreeMap<Vec<u8>, Index>>>,
+}
+
+/// The values of a range of keys, by secondary keys.
+#[derive(Debug)]
+struct Index {
+    indexed: Range<Key>,
+    /// Secondary keys, each with the key of its value.
+    entries: BTreeSet<(Bytes, Bytes)>,
+    secondary_keys: BTreeMap<Bytes, Vec<Bytes>>,
+    /// Keys that were written since their entries were made.
+    stale: BTreeSet<Bytes>,
+}
+
+impl BufferView {
+    pub(super) fn new(values: WrittenValues) -> Self {
+        Self { values: Arc::new(values), indexes: Arc::default() }
+    }
+
+    /// All writes, by their keys.
+    pub fn values(&self) -> &Arc<WrittenValues> {
+        &self.values
+    }
+
+    /// The keys within `indexed` whose values have a secondary key in one of the ranges.
+    ///
+    /// `secondary_keys` is called once for each key and value. Searches with the same `name` share its results, so they
+    /// have to pass the same function and the same `indexed`.
+    pub fn search<E>(
+        &self,
+        name: Vec<u8>,
+        indexed: Range<Key>,
+        ranges: &[Range<Key>],
+        mut secondary_keys: impl FnMut(&[u8], &[u8]) -> Result<Vec<Key>, E>,
+    ) -> Result<BTreeSet<Bytes>, E> {
+        let written = self.values.range(start_of(&indexed)..).map(|(key, _)| key);
+        let mut written = written.take_while(|key| contains(&indexed, key)).peekable();
+        if written.peek().is_none() {
+            return Ok(BTreeSet::new());
+        }
+        let mut indexes = self.indexes.lock();
+        let index = indexes.entry(name).or_insert_with(|| Index {
+            indexed: indexed.clone(),
+            entries: BTreeSet::new(),
+            secondary_keys: BTreeMap::new(),
+            stale: written.cloned().collect(),
+        });
+        while let Some(key) = index.stale.first().cloned() {
+            let value = self.values.get(&key).and_then(Option::as_ref);
+            index.renew(key.clone(), value.map_or(Ok(Vec::new()), |value| secondary_keys(&key, value))?);
+        }
+        let found = ranges.iter().flat_map(|range| {
+            let entries = index.entries.range((start_of(range), Bytes::new())..);
+            entries.take_while(|(secondary, _)| contains(range, secondary))
+        });
+        Ok(found.map(|(_, key)| key.clone()).collect())
+    }
+
+    /// Takes in the current writes of some keys; `false` if a statement still reads this view.
+    pub(super) fn update(
+        &mut self,
+        keys: Vec<Bytes>,
+        write: impl Fn(&Bytes) -> Option<Option<Bytes>>,
+    ) -> bool {
+        let Some(values) = Arc::get_mut(&mut self.values) else { return false };
+        let mut indexes = self.indexes.lock();
+        indexes.retain(|_, index| {
+            index.stale.extend(keys.iter().filter(|key| contains(&index.indexed, key)).cloned());
+            // To build it again would cost no more, and it may never be searched again.
+            index.stale.len() < index.secondary_keys.len()
+        });
+        for key in keys {
+            match write(&key) {
+                Some(value) => drop(values.insert(key, value)),
+                None => drop(values.remove(&key)),
+            }
+        }
+        true
+    }
+}
+
+impl Index {
+    fn renew(&mut self, key: Bytes, secondary_keys: Vec<Key>) {
+        let new: Vec<Bytes> =
+            secondary_keys.into_iter().map(|secondary| secondary.into_bytes().into()).collect();
+        for old in self.secondary_keys.remove(&key).into_iter().flatten() {
+            self.entries.remove(&(old, key.clone()));
+        }
+        self.entries.extend(new.iter().map(|secondary| (secondary.clone(), key.clone())));
+        self.stale.remove(&key);
+        self.secondary_keys.insert(key, new);
+    }
+}
+
+fn start_of(range: &Range<Key>) -> Bytes {
+    Bytes::copy_from_slice(range.start.as_bytes())
+}
+
+fn contains(range: &Range<Key>, key: &[u8]) -> bool {
+    range.start.as_bytes() <= key && (range.end.is_empty() || key < range.end.as_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+    use crate::{Locking, WriteBuffer};
+
+    fn put(buffer: &mut WriteBuffer, key: u8, value: u8) {
+        buffer.put(vec![b'r', key].into(), vec![value].into(), Locking::default());
+    }
+
+    /// The keys that have a value. It fails when `budget` values are indexed.
+    fn search(view: &BufferView, value: u8, budget: &Cell<usize>) -> Result<Vec<u8>, ()> {
+        let range = |byte: u8| Key::new(vec![byte])..Key::new(vec![byte + 1]);
+        let found = view.search(Vec::new(), range(b'r'), &[range(value)], |_, value| {
+            budget.set(budget.get().checked_sub(1).ok_or(())?);
+            Ok(vec![Key::new(value.to_vec())])
+        })?;
+        Ok(found.iter().map(|key| key[1]).collect())
+    }
+
+    #[test]
+    fn searches_between_writes_index_each_write_about_once() {
+        let (mut buffer, budget) = (WriteBuffer::new(), Cell::new(210));
+        for key in 0..200 {
+            put(&mut buffer, key, 200 - key);
+            assert_eq!(search(&buffer.view(), 200 - key, &budget), Ok(vec![key]));
+        }
+    }
+
+    #[test]
+    fn an_index_follows_changes_and_rollbacks_but_not_in_a_view_that_is_held() {
+        let (mut buffer, budget) = (WriteBuffer::new(), Cell::new(1000));
+        (0..20).for_each(|key| put(&mut buffer, key, key / 2));
+        assert_eq!(search(&buffer.view(), 1, &Cell::new(3)), Err(()));
+        assert_eq!(search(&buffer.view(), 1, &budget), Ok(vec![2, 3]));
+        let stage = buffer.stage();
+        put(&mut buffer, 2, 7);
+        put(&mut buffer, 30, 1);
+        buffer.delete(vec![b'r', 3].into(), Locking::default());
+        assert_eq!(search(&buffer.view(), 1, &budget), Ok(vec![30]));
+        buffer.rollback_to(stage);
+        let held = buffer.view();
+        put(&mut buffer, 9, 1);
+        assert_eq!(search(&buffer.view(), 1, &budget), Ok(vec![2, 3, 9]));
+        assert_eq!(search(&held, 1, &budget), Ok(vec![2, 3]));
+    }
+}

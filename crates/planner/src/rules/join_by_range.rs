@@ -1,5 +1,6 @@
 //! `t.id > (SELECT ..)`, `t.id BETWEEN u.low AND u.high` and `t.a = u.x OR t.b = u.x` have no key to hash. With few
-//! rows on the other side the join becomes an apply, whose table reads ranges for each of them.
+//! rows on the other side, or narrow ranges in a large table, the join becomes an apply, whose table reads ranges for
+//! each outer row.
 
 use std::collections::BTreeSet;
 
@@ -15,6 +16,10 @@ use crate::ranges::integer_below_cast;
 
 /// With fewer inner rows for each outer one, comparing all pairs is cheap enough.
 const INNER_ROWS_MIN: f64 = 1000.0;
+/// A request for a narrow range costs as much as comparing an outer row with so many inner ones.
+const PAIRS_PER_REQUEST: f64 = 10_000.0;
+/// One value of a column with so many is a narrow range.
+const DISTINCT_VALUES_MIN: f64 = 1000.0;
 
 pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
     apply_below(&mut plan, cx, apply)?;
@@ -27,18 +32,21 @@ pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logic
     {
         return Ok(plan);
     }
-    if !pays(&join.left, &join.right, &join.conditions, cx) {
-        if join.kind != JoinKind::Inner
-            || join.straight
-            || !pays(&join.right, &join.left, &join.conditions, cx)
-        {
-            return Ok(plan);
-        }
+    let as_written = pays(&join.left, &join.right, &join.conditions, cx);
+    let may_swap = join.kind == JoinKind::Inner && !join.straight;
+    let rows = |side| Estimator::of_finished(side, cx.eval).rows(side);
+    if may_swap
+        && pays(&join.right, &join.left, &join.conditions, cx)
+        && (!as_written || rows(&join.right) < rows(&join.left))
+    {
         std::mem::swap(&mut join.left, &mut join.right);
+    } else if !as_written {
+        return Ok(plan);
     }
     let outer = join.left.column_ids();
     if let Logical::DataSource(source) = &mut join.right {
-        join.apply = true;
+        // From here on the conditions count in the rows of the table.
+        (join.apply, join.rows_per_pair) = (true, None);
         for condition in join.conditions.drain(..) {
             source.conditions.push(condition.map_columns(&mut |column| {
                 if !outer.contains(&column.unique_id) {
@@ -64,8 +72,16 @@ fn pays(outer: &Logical, inner: &Logical, conditions: &[Expr], cx: &RuleContext<
         matches!(key, Expr::Column(key) if is_readable(key.unique_id)) && covered_by(value, &outer_ids)
     };
     let is_handle = |id| source.handle_columns().first().is_some_and(|(_, first)| first.unique_id == id);
-    let finds =
-        |key: &Expr, value: &Expr| restricts(key, value, &|id| is_handle(id) || source.is_indexed_by(id));
+    let estimator = Estimator::of_finished(inner, cx.eval);
+    let (inner_rows, outer_rows) =
+        (estimator.rows(inner), Estimator::of_finished(outer, cx.eval).rows(outer));
+    let has_few_outer_rows = inner_rows >= outer_rows.max(1.0) * INNER_ROWS_MIN;
+    let is_large = inner_rows > PAIRS_PER_REQUEST;
+    let has_points = |id| {
+        let is_narrow = is_large && estimator.column_ndv(id).is_some_and(|ndv| ndv >= DISTINCT_VALUES_MIN);
+        (is_handle(id) || source.is_indexed_by(id)) && (has_few_outer_rows || is_narrow)
+    };
+    let finds = |key: &Expr, value: &Expr| restricts(key, value, &has_points);
     // A range of an index may lose against a scan of all rows, which must not be repeated.
     let has_ranges = |id| {
         is_handle(id) || (source.is_indexed_by(id) && outer.unique_keys().iter().any(BTreeSet::is_empty))
@@ -76,14 +92,18 @@ fn pays(outer: &Logical, inner: &Logical, conditions: &[Expr], cx: &RuleContext<
         Some(("eq", [one, other])) => finds(one, other) || finds(other, one),
         _ => false,
     };
-    let is_range = |condition: &Expr| match as_call(condition) {
-        Some(("lt" | "le" | "gt" | "ge", [one, other])) => bounds(one, other) || bounds(other, one),
+    let is_points = |condition: &Expr| match as_call(condition) {
         Some(("in", [key, values @ ..])) => values.iter().all(|value| finds(key, value)),
         Some(("or", _)) => condition.operands("or").into_iter().all(is_equality),
         _ => false,
     };
-    let rows = |plan| Estimator::of_finished(plan, cx.eval).rows(plan).max(1.0);
-    source.hints.joins.is_empty()
-        && conditions.iter().any(is_range)
-        && rows(inner) >= rows(outer) * INNER_ROWS_MIN
+    let (mut has_low, mut has_high) = (false, false);
+    for condition in conditions {
+        if let Some(("lt" | "le", [less, greater]) | ("gt" | "ge", [greater, less])) = as_call(condition) {
+            has_low |= bounds(greater, less);
+            has_high |= bounds(less, greater);
+        }
+    }
+    let has_range = if has_few_outer_rows { has_low || has_high } else { is_large && has_low && has_high };
+    source.hints.joins.is_empty() && (has_range || conditions.iter().any(is_points))
 }

@@ -1,6 +1,7 @@
 //! Optimizer hints: the text between `/*+` and `*/`.
 //!
-//! A hint nobody can read is dropped, as MySQL does (with a warning there): hints never fail a statement.
+//! Hints never fail a statement. One whose arguments cannot be read has an empty text in their place, so that the
+//! planner warns of it.
 
 use tidewater_types::SqlMode;
 
@@ -30,6 +31,10 @@ pub(crate) fn parse(comment: &[u8]) -> Vec<Hint> {
             Err(_) => {
                 // On to the next word after this hint's parentheses.
                 cursor.position = start;
+                if cursor.is(Kind::Word) {
+                    let args = vec![HintArg::Text(String::new())];
+                    hints.push(Hint { name: cursor.word().to_lowercase(), query_block: None, args });
+                }
                 cursor.advance();
                 if cursor.is(Kind::LeftParen) {
                     cursor.position = cursor.closing(cursor.position);
@@ -61,11 +66,26 @@ impl Cursor<'_> {
             if self.at_end() {
                 return self.fail();
             }
-            let arg = self.hint_arg()?;
+            let is_in_path = hint.name == "qb_name" && !hint.args.is_empty();
+            let arg = if is_in_path { self.view_path_step()? } else { self.hint_arg()? };
             hint.args.push(arg);
             self.eat(Kind::Comma);
         }
         Ok(hint)
+    }
+
+    /// A step of the path in `QB_NAME(name, view@block .view@block .@block)`. A block without a view becomes a text.
+    fn view_path_step(&mut self) -> Result<HintArg> {
+        self.eat(Kind::Period);
+        match self.kind() {
+            Kind::UserVariable => self.user_variable().map(HintArg::Text),
+            Kind::String => self.string().map(HintArg::Text),
+            _ => {
+                let name = self.ident_after_period()?;
+                let query_block = self.is(Kind::UserVariable).then(|| self.user_variable()).transpose()?;
+                Ok(HintArg::Table { schema: None, name, query_block })
+            }
+        }
     }
 
     fn hint_arg(&mut self) -> Result<HintArg> {

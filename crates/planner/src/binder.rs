@@ -109,6 +109,10 @@ pub(crate) struct Binder<'a> {
     grouped_calls: Vec<stored_function::GroupedCall>,
     /// Of the subquery that is bound and not joined yet.
     subquery_hint: Option<crate::hints::SubqueryHint>,
+    /// Hints for the views of this FROM clause that are not bound yet, by their aliases.
+    view_hints: Vec<(ast::Ident, Vec<ast::Hint>)>,
+    /// `NTH_PLAN(n)`.
+    pub(crate) nth_plan: Option<u64>,
 }
 
 /// Where an expression stands while it is bound.
@@ -170,6 +174,8 @@ impl<'a> Binder<'a> {
             newest_call: 0,
             grouped_calls: Vec::new(),
             subquery_hint: None,
+            view_hints: Vec::new(),
+            nth_plan: None,
         }
     }
 

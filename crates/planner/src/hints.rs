@@ -18,6 +18,8 @@ pub(crate) struct AccessHints {
     pub ignore: Vec<String>,
     /// Whether the alternatives of an OR have to be read each by its own path, or must not.
     pub merge: Option<bool>,
+    /// The paths that such a read may take; any if there are none.
+    pub merged: Vec<String>,
     /// Whether a wanted order has to come from the path, or must not.
     pub ordered: Option<bool>,
     pub joins: Vec<JoinHint>,

@@ -68,6 +68,8 @@ pub(crate) struct Optimizer<'a> {
     looked_up: Vec<nested_lookup::LookedUp>,
     /// Of such inner sides.
     searches_left: usize,
+    /// Under `NTH_PLAN`: the digits of its number that no choice has taken yet.
+    choices: Option<u64>,
 }
 
 impl<'a> Optimizer<'a> {
@@ -111,6 +113,7 @@ impl<'a> Optimizer<'a> {
             wants_values: Cell::new(false),
             looked_up: Vec::new(),
             searches_left: nested_lookup::SEARCHES_MAX,
+            choices: None,
         }
     }
 
@@ -157,6 +160,31 @@ impl<'a> Optimizer<'a> {
         Ok(Arc::new(self.best(logical, &Required::none())?.close()))
     }
 
+    /// The plan with this number, from 1, whatever it costs. Each choice of an access path or a join method takes one
+    /// digit of the number. Beyond the last plan it is the cheapest one.
+    pub(crate) fn nth_plan(
+        &mut self,
+        logical: &Logical,
+        number: u64,
+    ) -> Result<Arc<PhysicalPlan>, PlanError> {
+        self.choices = Some(number - 1);
+        let plan = self.optimize(logical)?;
+        if self.choices.take() == Some(0) {
+            return Ok(plan);
+        }
+        self.warn("The parameter of nth_plan() is out of range");
+        self.memo = self.memo.take().map(|_| Memo::default());
+        self.optimize(logical)
+    }
+
+    /// Under `NTH_PLAN`, leaves one of the alternatives.
+    fn force_choice<T>(&mut self, alternatives: &mut Vec<T>) {
+        if let (Some(choices), count @ 2..) = (&mut self.choices, alternatives.len() as u64) {
+            *alternatives = vec![alternatives.swap_remove((*choices % count) as usize)];
+            *choices /= count;
+        }
+    }
+
     /// The cheapest plan with these properties.
     pub(crate) fn best(&mut self, plan: &Logical, required: &Required) -> Result<Task, PlanError> {
         if let Some(found) = self.memo.as_ref().and_then(|memo| memo.winner(plan, required)) {
@@ -185,8 +213,9 @@ impl<'a> Optimizer<'a> {
             }
             Logical::DataSource(source) => {
                 let single = self.best_access(source, required)?;
-                let best = self.or_intersection(source, required, single)?;
-                let best = self.or_index_merge(source, required, best)?;
+                let merged = index_merge::with_hinted_paths(source);
+                let best = self.or_intersection(&merged, required, single)?;
+                let best = self.or_index_merge(&merged, required, best)?;
                 Ok(if required.takes_any_order() { best.sharing_filter() } else { best })
             }
             Logical::Selection { child, conditions } => {

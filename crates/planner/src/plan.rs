@@ -1,6 +1,6 @@
 //! The way of a statement through the planner.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tidewater_expr::{ColumnRef, Expr};
@@ -133,23 +133,42 @@ fn search(
     let plan = rewrite(plan, &mut rules)?;
     binder.trace = rules.trace;
     let mut optimizer = Optimizer::new(&plan, cx.eval, &cx.vars, &budget, rules.next_id);
-    let root = optimizer.optimize(&plan)?;
+    let root = match binder.nth_plan.take() {
+        Some(number) => optimizer.nth_plan(&plan, number)?,
+        None => optimizer.optimize(&plan)?,
+    };
     binder.set_next_column_id(optimizer.next_id);
     binder.cacheable &= !optimizer.wants_values.get();
     Ok(root)
 }
 
 /// Narrows to these columns, if there are others or another order.
-fn trim(root: Arc<PhysicalPlan>, wanted: &[ColumnRef]) -> Arc<PhysicalPlan> {
+fn trim(mut root: Arc<PhysicalPlan>, wanted: &[ColumnRef]) -> Arc<PhysicalPlan> {
     let given = root.schema();
     let is_exact = given.len() == wanted.len()
         && given.iter().zip(wanted).all(|(given, wanted)| given.unique_id == wanted.unique_id);
     if is_exact {
         return root;
     }
-    let exprs = bind_all(wanted.iter().cloned().map(Expr::Column).collect(), given);
+    if let Some(PhysicalPlan::PointGet(PointGet { base, columns, .. })) = Arc::get_mut(&mut root)
+        && let Some(picked) = picked_columns(&base.schema, columns, wanted)
+    {
+        (base.schema, *columns) = (wanted.into(), picked);
+        return root;
+    }
+    let exprs = bind_all(wanted.iter().cloned().map(Expr::Column).collect(), root.schema());
     let node = Projection { base: base(root.rows(), wanted.to_vec()), exprs, child: root };
     Arc::new(PhysicalPlan::Projection(node))
+}
+
+/// The columns that a read has to decode to give `wanted` by itself; `None` if one is wanted twice.
+fn picked_columns(
+    schema: &[ColumnRef],
+    columns: &[ScanColumn],
+    wanted: &[ColumnRef],
+) -> Option<Arc<[ScanColumn]>> {
+    let mut unused: BTreeMap<_, _> = schema.iter().map(|column| column.unique_id).zip(columns).collect();
+    wanted.iter().map(|column| unused.remove(&column.unique_id).cloned()).collect()
 }
 
 fn plan_dml(binder: &mut Binder<'_>, bound: BoundDml) -> Result<Plan, PlanError> {

@@ -18,6 +18,8 @@ mod grants;
 mod guards;
 #[path = "session/harness.rs"]
 mod harness;
+#[path = "session/hints.rs"]
+mod hints;
 #[path = "session/isolation.rs"]
 mod isolation;
 #[path = "session/kill.rs"]

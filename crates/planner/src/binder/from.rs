@@ -32,17 +32,6 @@ impl Binder<'_> {
         bound
     }
 
-    /// FROM under the hints of its block.
-    pub(super) fn bind_hinted_from(
-        &mut self,
-        from: &[ast::TableRef],
-        hints: &[ast::Hint],
-    ) -> Result<From, PlanError> {
-        let mut bound = self.bind_from(from)?;
-        self.follow_hints(hints, &mut bound);
-        Ok(bound)
-    }
-
     fn bind_members(&mut self, from: &[ast::TableRef]) -> Result<From, PlanError> {
         let mut all: Option<From> = None;
         for table in from {
@@ -285,8 +274,9 @@ impl Binder<'_> {
         let view = info.view.as_ref().expect("the caller checked");
         let invalid =
             || PlanError::InvalidView { database: database.to_string(), view: info.name.to_string() };
-        let parsed = parse_one(&view.select, &ParserOptions::default()).map_err(|_| invalid())?;
-        let ast::Statement::Query(query) = parsed.statement else {
+        let mut parsed = parse_one(&view.select, &ParserOptions::default()).map_err(|_| invalid())?;
+        let alias = factor.alias.clone().unwrap_or_else(|| info.name.as_str().into());
+        let ast::Statement::Query(query) = &*self.with_view_hints(&alias, &mut parsed.statement) else {
             return Err(invalid());
         };
         let outer = std::mem::take(&mut self.outer);
@@ -297,8 +287,8 @@ impl Binder<'_> {
         self.views.push(info.id);
         let noted = self.sources.len();
         let bound = self.deeper(|binder| match binder.writing {
-            true => binder.bind_written_view(database, info, &query),
-            false => binder.bind_query(&query),
+            true => binder.bind_written_view(database, info, query),
+            false => binder.bind_query(query),
         });
         self.views.pop();
         self.outer = outer;
@@ -315,7 +305,6 @@ impl Binder<'_> {
         if names.len() != bound.columns.len() {
             return Err(invalid());
         }
-        let alias = factor.alias.clone().unwrap_or_else(|| info.name.as_str().into());
         let mut from = name_derived(bound.plan, bound.columns, &alias, &names)?;
         for note in &mut self.sources[noted..] {
             note.view = Some(super::dml::ViewNote {

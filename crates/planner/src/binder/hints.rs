@@ -1,28 +1,56 @@
 //! Optimizer hints in comments. A hint changes cost only, so one that cannot be followed is a warning.
 
-use tidewater_parser::ast::{Hint, HintArg, Query};
+use std::borrow::Cow;
+
+use tidewater_parser::ast::{Hint, HintArg, Ident, Query, Statement, TableRef};
 use tidewater_plan::JoinKind;
 use tidewater_types::deeper;
 
 use super::Binder;
 use super::from::From;
+use crate::PlanError;
 use crate::hints::{JoinHint, JoinMethod, OPTIMIZER_WARNING, SubqueryHint};
 use crate::logical::{DataSource, Logical};
-use crate::query_blocks::first_hints;
+use crate::query_blocks::{ViewPath, add_hints, first_hints, own_hints, place_hints};
 
 impl Binder<'_> {
-    /// Notes the hints of a block at the tables of its FROM clause. Those for its subqueries wait until these are
-    /// bound.
-    pub(super) fn follow_hints(&mut self, hints: &[Hint], from: &mut From) {
-        for hint in hints.iter().filter(|hint| !is_for_joins(hint)) {
-            let outcome = self.try_hint(hint, from);
-            self.warn_unless(outcome, hint);
+    /// Binds FROM, and notes the hints of its block at its tables. Those for subqueries wait until these are bound.
+    pub(super) fn bind_hinted_from(
+        &mut self,
+        tables: &[TableRef],
+        hints: &[Hint],
+    ) -> Result<From, PlanError> {
+        let paths = ViewPath::all(hints).into_iter();
+        let for_views = paths.map(|path| (path.view.clone(), path.hints_within(hints))).collect();
+        let around = std::mem::replace(&mut self.view_hints, for_views);
+        let from = self.bind_from(tables);
+        for (view, _) in std::mem::replace(&mut self.view_hints, around) {
+            let reason = format!("there is no view '{}' in its FROM clause", view.as_str());
+            self.warn_unless(Err(reason), "qb_name");
         }
+        let mut from = from?;
+        for hint in own_hints(hints).filter(|hint| !is_for_joins(hint)) {
+            let outcome = self.try_hint(hint, &mut from);
+            self.warn_unless(outcome, &hint.name);
+        }
+        Ok(from)
+    }
+
+    /// The query of a view with its own hints, and those of its reader, in their blocks.
+    pub(super) fn with_view_hints<'s>(
+        &mut self,
+        alias: &Ident,
+        query: &'s mut Statement,
+    ) -> Cow<'s, Statement> {
+        for (_, hints) in self.view_hints.extract_if(.., |(view, _)| view.eq_ignore_case(alias.as_str())) {
+            add_hints(query, hints);
+        }
+        place_hints(query)
     }
 
     /// Notes the hints for joins, once WHERE has added those with subqueries.
     pub(super) fn follow_join_hints(&self, hints: &[Hint], scope: &super::Scope, plan: &mut Logical) {
-        for hint in hints.iter().filter(|hint| is_for_joins(hint)) {
+        for hint in own_hints(hints).filter(|hint| is_for_joins(hint)) {
             let outcome = names(hint).and_then(|names| match (join_hint(hint), &names[..]) {
                 (Some(how), [_, ..]) => names
                     .iter()
@@ -36,15 +64,15 @@ impl Binder<'_> {
                 }
                 _ => Err("it lacks its arguments".to_owned()),
             });
-            self.warn_unless(outcome, hint);
+            self.warn_unless(outcome, &hint.name);
         }
     }
 
-    fn warn_unless(&self, outcome: Result<(), String>, hint: &Hint) {
+    fn warn_unless(&self, outcome: Result<(), String>, hint: &str) {
         if let Err(reason) = outcome {
             self.cx.eval.warn(
                 OPTIMIZER_WARNING,
-                format!("Optimizer hint {} is ignored: {reason}", hint.name.to_uppercase()),
+                format!("Optimizer hint {} is ignored: {reason}", hint.to_uppercase()),
             );
         }
     }
@@ -74,9 +102,16 @@ impl Binder<'_> {
             ("no_index_merge", _) => {
                 sources(plan).into_iter().for_each(|source| source.hints.merge = Some(false))
             }
-            ("use_index_merge" | "index_merge", [name, ..]) => {
-                table(scope, plan, name)?.hints.merge = Some(true)
+            ("use_index_merge" | "index_merge", [name, indexes @ ..]) => {
+                let source = table(scope, plan, name)?;
+                check_indexes(source, indexes)?;
+                source.hints.merge.get_or_insert(true);
+                source.hints.merged.extend_from_slice(indexes);
             }
+            ("nth_plan", _) => match hint.args[..] {
+                [HintArg::Number { value: number @ 1.., unit: None }] => self.nth_plan = Some(number),
+                _ => return Err("plans are counted from 1".to_owned()),
+            },
             (
                 kind @ ("use_index" | "force_index" | "index" | "order_index" | "no_order_index"
                 | "ignore_index" | "no_index"),
@@ -113,7 +148,7 @@ impl Binder<'_> {
 
 /// What a subquery says of the join with it.
 pub(super) fn subquery_hint(query: &Query) -> Option<SubqueryHint> {
-    first_hints(query).iter().find_map(|hint| match hint.name.as_str() {
+    first_hints(query).iter().filter(|hint| hint.args.is_empty()).find_map(|hint| match hint.name.as_str() {
         "no_decorrelate" => Some(SubqueryHint::Apply),
         "semi_join_rewrite" => Some(SubqueryHint::InnerJoin),
         _ => None,
@@ -142,12 +177,14 @@ fn names(hint: &Hint) -> Result<Vec<String>, String> {
     if let Some(block) = &hint.query_block {
         return Err(format!("it does not reach a query block '{block}'"));
     }
+    if matches!(&hint.args[..], [HintArg::Text(text)] if text.is_empty()) {
+        return Err("its arguments cannot be read".to_owned());
+    }
     let name = |arg: &HintArg| if let HintArg::Table { name, .. } = arg { Some(name.lower()) } else { None };
     Ok(hint.args.iter().filter_map(name).collect())
 }
 
-fn choose_indexes(source: &mut DataSource, kind: &str, indexes: &[String]) -> Result<(), String> {
-    let DataSource { table, hints, .. } = source;
+fn check_indexes(DataSource { table, .. }: &DataSource, indexes: &[String]) -> Result<(), String> {
     let exists = |name: &&String| {
         (*name == "primary" && table.info.pk_is_handle)
             || table.info.public_indices().any(|index| index.name.matches(name))
@@ -155,6 +192,12 @@ fn choose_indexes(source: &mut DataSource, kind: &str, indexes: &[String]) -> Re
     if let Some(missing) = indexes.iter().find(|name| !exists(name)) {
         return Err(format!("table '{}' has no key '{missing}'", table.alias));
     }
+    Ok(())
+}
+
+fn choose_indexes(source: &mut DataSource, kind: &str, indexes: &[String]) -> Result<(), String> {
+    check_indexes(source, indexes)?;
+    let hints = &mut source.hints;
     if matches!(kind, "ignore_index" | "no_index") {
         hints.ignore.extend_from_slice(indexes);
     } else {

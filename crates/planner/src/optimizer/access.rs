@@ -36,7 +36,8 @@ impl Optimizer<'_> {
         }
         let pruned = self.pruned(source)?;
         let source = pruned.as_ref().unwrap_or(source);
-        let paths = self.paths_for(source, required);
+        let mut paths = self.paths_for(source, required);
+        self.force_choice(&mut paths);
         let no_partition = matches!(
             source.table.partitions.as_ref().map(|partitions| &partitions.left),
             Some(PartitionsLeft::These(left)) if left.is_empty()

@@ -1,6 +1,7 @@
 //! An OR whose alternatives have different keys: `a = 1 OR b = 2` is the rows with `a = 1`, and those with `b = 2` for
 //! which `a = 1` is not true. Each part takes its own path, and no row is in two of them.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -78,6 +79,16 @@ impl Optimizer<'_> {
             cost * self.factor(crate::cost_factors::Priced::IndexMerge),
         )))
     }
+}
+
+/// The table with only the paths that `USE_INDEX_MERGE` lists.
+pub(super) fn with_hinted_paths(source: &DataSource) -> Cow<'_, DataSource> {
+    if source.hints.merged.is_empty() {
+        return Cow::Borrowed(source);
+    }
+    let mut hinted = source.clone();
+    (hinted.hints.only, hinted.hints.force) = (Some(source.hints.merged.clone()), true);
+    Cow::Owned(hinted)
 }
 
 /// The alternatives of a condition by the columns that they read, if there are a few such sets.

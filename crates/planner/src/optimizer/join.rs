@@ -33,13 +33,15 @@ impl Optimizer<'_> {
         required: &Required,
     ) -> Result<Task, PlanError> {
         let hints = [join.left.join_hints(), join.right.join_hints()].concat();
-        let mut allowed = [JoinMethod::Hash, JoinMethod::Merge, JoinMethod::Index]
-            .map(|method| hints.iter().all(|hint| hint.allows(method)));
-        if !allowed.contains(&true) {
+        let methods = [JoinMethod::Hash, JoinMethod::Merge, JoinMethod::Index];
+        let mut allowed = methods.to_vec();
+        allowed.retain(|method| hints.iter().all(|hint| hint.allows(*method)));
+        if allowed.is_empty() {
             self.warn(CONFLICT);
-            allowed = [true; 3];
+            allowed = methods.to_vec();
         }
-        let [by_hash, by_merge, by_index] = allowed;
+        self.force_choice(&mut allowed);
+        let [by_hash, by_merge, by_index] = methods.map(|method| allowed.contains(&method));
         if !required.takes_any_order() {
             let unordered = self.best(plan, &Required::none())?;
             let sorted = self.enforce(unordered, required)?;
@@ -66,7 +68,9 @@ impl Optimizer<'_> {
         }
         found.into_iter().min_by(|one, other| one.cost.total_cmp(&other.cost)).map_or_else(
             || {
-                self.warn("A join hint is ignored: the join has no keys or no index for that method");
+                if !hints.is_empty() {
+                    self.warn("A join hint is ignored: the join has no keys or no index for that method");
+                }
                 self.hash_join(plan, join)
             },
             Ok,

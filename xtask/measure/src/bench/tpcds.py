@@ -3,12 +3,13 @@
 Arguments: the port of an empty server on 127.0.0.1, the scale factor, and numbers of queries if not all are wanted.
 `TPCDS_EXTENSION` names the extension's file where DuckDB cannot download it.
 
-At scale 0.1 the plans are compared with `tpcds.plans` beside this file, which `UPDATE_GOLDEN=1` records. Statistics
-are made anew, so a plan or two may differ by chance: differences are shown, and do not fail the run.
+Afterwards the queries are planned by the statistics in `tpcds.stats` beside this file, and must have the plans of
+`tpcds.plans`. `UPDATE_GOLDEN=1` records the plans; missing statistics are recorded from the data of this run.
 """
 
 import datetime
 import decimal
+import json
 import math
 import os
 import re
@@ -31,7 +32,7 @@ MYSQL_ONLY = [
 FOREIGN = re.compile(r"FULL\s+OUTER", re.IGNORECASE)
 # MySQL keeps four more digits of a quotient of decimals, DuckDB makes it a double.
 TOLERANCE = 1e-4
-PLANS, PLANS_SCALE = os.path.join(os.path.dirname(__file__), "tpcds.plans"), 0.1
+PLANS, STATISTICS = (os.path.join(os.path.dirname(__file__), name) for name in ("tpcds.plans", "tpcds.stats"))
 
 
 def rewritten(text, rules):
@@ -95,7 +96,32 @@ def shape(cursor, text):
     return " ".join(parts)
 
 
-def changed_plans(plans):
+def record_statistics(cursor):
+    """One line for each table. To stay small it has few buckets, and neither TiDB's fields nor sampled rows."""
+    cursor.execute("SHOW TABLES")
+    with open(STATISTICS, "w") as file:
+        for (table,) in cursor.fetchall():
+            cursor.execute(f"ANALYZE TABLE {table} WITH 2000000 SAMPLES, 4 BUCKETS, 2 TOPN")
+            cursor.execute(f"DUMP STATS {table}")
+            dump = json.loads(cursor.fetchone()[0])
+            for name, column in dump["columns"].items():
+                dump["columns"][name] = {"tidewater": {**column["tidewater"], "cells": ""}}
+            print(json.dumps(dump, separators=(",", ":")), file=file)
+
+
+def load_statistics(cursor):
+    with open(STATISTICS, "rb") as tables:
+        for table in tables:
+            with tempfile.NamedTemporaryFile(buffering=0) as file:
+                file.write(table)
+                cursor.execute("LOAD STATS %s", (file.name,))
+
+
+def changed_plans(cursor, queries):
+    if not os.path.exists(STATISTICS):
+        record_statistics(cursor)
+    load_statistics(cursor)
+    plans = {number: shape(cursor, text) for number, text in queries.items()}
     if os.environ.get("UPDATE_GOLDEN"):
         with open(PLANS, "w") as file:
             file.writelines(f"{number} {plan}\n" for number, plan in plans.items())
@@ -117,7 +143,7 @@ def main():
     cursor = pymysql.connect(host="127.0.0.1", port=port, user="root", local_infile=True, autocommit=True).cursor()
     load(peer, cursor)
     cursor.execute("SET div_precision_increment = 12, max_execution_time = 60000")
-    ratios, wrong, foreign, empty, plans = [], [], [], 0, {}
+    ratios, wrong, foreign, empty, queries = [], [], [], 0, {}
     for number, text in peer.execute("FROM tpcds_queries()").fetchall():
         if wanted and number not in wanted:
             continue
@@ -133,7 +159,7 @@ def main():
             wrong.append(number)
             continue
         is_right = same_rows(cursor.fetchall(), theirs)
-        plans[number] = shape(cursor, rewritten(text, MYSQL_ONLY))
+        queries[number] = rewritten(text, MYSQL_ONLY)
         verdict = "" if is_right else ", ANOTHER ANSWER"
         print(f"query {number}: {len(theirs)} rows, {our_time:.3f} s, DuckDB {their_time:.3f} s{verdict}", flush=True)
         wrong += [] if is_right else [number]
@@ -142,9 +168,9 @@ def main():
     mean = math.exp(sum(map(math.log, ratios)) / max(len(ratios), 1))
     print(f"{len(ratios)} with DuckDB's answer ({empty} of them without rows), in {mean:.1f} times its time (geomean)")
     print(f"not MySQL's dialect: {foreign}; wrong or refused: {wrong}")
-    changed = changed_plans(plans) if scale == PLANS_SCALE else []
+    changed = changed_plans(cursor, queries)
     print(f"plans that differ from the recorded ones: {changed}")
-    sys.exit(bool(wrong))
+    sys.exit(bool(wrong or changed))
 
 
 main()

@@ -45,6 +45,11 @@ const GO_ON: &[(&str, &str)] = &[
     ("SELECT COUNT(*) FROM named a JOIN newer b ON a.name = b.name AND a.born = b.born", "COUNT(*)\n3\n"),
     ("SELECT name FROM named WHERE name = 'ZOE'", "name\nZoë\n"),
     ("ADMIN CHECK TABLE named, newer", ""),
+    // The system tables that came later are there.
+    ("CREATE TABLE parts (id INT) PARTITION BY HASH (id) PARTITIONS 2", ""),
+    ("SET GLOBAL tidewater_analyze_rows = OFF", ""),
+    ("ANALYZE TABLE parts, named", ""),
+    ("SELECT COUNT(*) FROM mysql.partition_stats", "COUNT(*)\n2\n"),
     ("DELETE FROM kinds WHERE id > 4", ""),
     ("INSERT INTO kinds (i) VALUES (1), (2)", ""),
     (

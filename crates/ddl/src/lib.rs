@@ -45,6 +45,7 @@ pub use alter::{AlterContext, AlterStep, AlteredCopy, check_new_name, plan_alter
 pub use error::{DdlError, is_outdated};
 pub use members::{Membership, NODE_NUMBERS, NodeInfo};
 pub use meta::{DeleteRange, Meta, Notices, SchemaDiff};
+pub use modified_rows::StatsScope;
 pub use schema::SchemaCache;
 pub use table_leases::TableLease;
 pub use table_locks::{LockedTable, TableLock};

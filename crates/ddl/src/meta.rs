@@ -8,6 +8,7 @@ use tidewater_catalog::{CiName, DbInfo, Job, ProgramKind, TableInfo};
 use tidewater_codec::{DbId, IndexId, Key, TableId, meta_key, physical_key};
 use tidewater_txn::Transaction;
 
+use crate::StatsScope;
 use crate::error::DdlError;
 use crate::members::{NODE_NUMBERS, NodeRecord};
 use crate::named_locks::NamedLock;
@@ -43,6 +44,8 @@ const TABLE_LOCKS: &[u8] = b"SqlTableLocks";
 const TABLE_LEASES: &[u8] = b"SqlTableLeases";
 /// Rows changed since ANALYZE, by the table's id.
 const MODIFIED_ROWS: &[u8] = b"SqlModifiedRows";
+/// The same by partition, each count behind the id of its table.
+const MODIFIED_PARTITIONS: &[u8] = b"SqlModifiedPartitions";
 /// Under the empty field: the counters of changes.
 const NOTICES: &[u8] = b"SqlNotices";
 
@@ -477,19 +480,24 @@ impl<'t> Meta<'t> {
 
     pub(crate) async fn modified_rows(
         &mut self,
-    ) -> Result<std::collections::BTreeMap<TableId, u64>, DdlError> {
-        Ok(self
-            .by_id(MODIFIED_ROWS)
-            .await?
-            .into_iter()
-            .map(|(table, count)| (TableId(table), count))
-            .collect())
+    ) -> Result<std::collections::BTreeMap<StatsScope, u64>, DdlError> {
+        let tables = self.by_id(MODIFIED_ROWS).await?.into_iter();
+        let partitions = self.by_id(MODIFIED_PARTITIONS).await?.into_iter();
+        let partitions = partitions.map(|(id, (table, count))| {
+            (StatsScope::partition(table, tidewater_codec::PhysicalTableId(id)), count)
+        });
+        Ok(tables.map(|(id, count)| (TableId(id).into(), count)).chain(partitions).collect())
     }
 
-    pub(crate) fn put_modified_rows(&mut self, table: TableId, count: u64) -> Result<(), DdlError> {
-        match count {
-            0 => Ok(self.txn.delete(job_key(MODIFIED_ROWS, table.0))?),
-            _ => self.put_json(job_key(MODIFIED_ROWS, table.0), &count),
+    pub(crate) fn put_modified_rows(&mut self, scope: StatsScope, count: u64) -> Result<(), DdlError> {
+        let key = match scope.partition {
+            Some(partition) => job_key(MODIFIED_PARTITIONS, partition.0),
+            None => job_key(MODIFIED_ROWS, scope.table.0),
+        };
+        match (count, scope.partition) {
+            (0, _) => Ok(self.txn.delete(key)?),
+            (_, Some(_)) => self.put_json(key, &(scope.table, count)),
+            (_, None) => self.put_json(key, &count),
         }
     }
 

@@ -1,18 +1,40 @@
-//! How many rows of each table were changed since it was analyzed, counted over all SQL nodes and over restarts.
+//! How many rows of each table and partition were changed since it was analyzed, over all SQL nodes and restarts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use tidewater_codec::TableId;
+use tidewater_codec::{PhysicalTableId, TableId};
 
 use crate::error::DdlError;
 use crate::worker::Ddl;
+
+/// What statistics describe. The changes of a partition count for its table, too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct StatsScope {
+    /// The table.
+    pub table: TableId,
+    /// `None` for all of it.
+    pub partition: Option<PhysicalTableId>,
+}
+
+impl StatsScope {
+    /// One partition of a table.
+    pub fn partition(table: TableId, partition: PhysicalTableId) -> Self {
+        Self { table, partition: Some(partition) }
+    }
+}
+
+impl From<TableId> for StatsScope {
+    fn from(table: TableId) -> Self {
+        Self { table, partition: None }
+    }
+}
 
 impl Ddl {
     /// Adds to the counts, or takes from them, and gives all that are not 0. Those of tables that are gone are removed.
     pub async fn count_modified_rows(
         &self,
-        changes: BTreeMap<TableId, i64>,
-    ) -> Result<BTreeMap<TableId, u64>, DdlError> {
+        changes: BTreeMap<StatsScope, i64>,
+    ) -> Result<BTreeMap<StatsScope, u64>, DdlError> {
         let schema = self.schema();
         self.with_meta(move |meta| {
             let (mut changes, schema) = (changes.clone(), schema.clone());
@@ -20,13 +42,19 @@ impl Ddl {
                 let mut counts = meta.modified_rows().await?;
                 // Another node may know a table already that this one does not.
                 if meta.schema_version().await? == schema.version() {
-                    let gone = counts.keys().filter(|table| schema.table_by_id(**table).is_none());
-                    changes.extend(gone.map(|table| (*table, i64::MIN)));
+                    let scopes: Vec<StatsScope> = counts.keys().copied().collect();
+                    for scopes in scopes.chunk_by(|one, next| one.table == next.table) {
+                        let table = schema.table_by_id(scopes[0].table).into_iter();
+                        let there: BTreeSet<_> =
+                            table.flat_map(|table| table.physical_tables().map(Some).chain([None])).collect();
+                        let gone = scopes.iter().filter(|scope| !there.contains(&scope.partition));
+                        changes.extend(gone.map(|scope| (*scope, i64::MIN)));
+                    }
                 }
-                for (table, change) in changes {
-                    let count = counts.remove(&table).unwrap_or(0).saturating_add_signed(change);
-                    meta.put_modified_rows(table, count)?;
-                    counts.extend((count > 0).then_some((table, count)));
+                for (scope, change) in changes {
+                    let count = counts.remove(&scope).unwrap_or(0).saturating_add_signed(change);
+                    meta.put_modified_rows(scope, count)?;
+                    counts.extend((count > 0).then_some((scope, count)));
                 }
                 Ok(counts)
             })

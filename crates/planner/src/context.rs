@@ -125,6 +125,8 @@ pub struct PlannerVars {
     pub groups_before_joins: bool,
     /// Whether an OR may read several indexes without a hint.
     pub index_merge: bool,
+    /// Whether a scan under a limit is priced by where in its order the wanted rows lie.
+    pub adjusts_by_correlation: bool,
     /// How dear each kind of operator is.
     pub cost_factors: crate::CostFactors,
     /// Rules that do not run.
@@ -148,6 +150,7 @@ impl Default for PlannerVars {
             select_limit: u64::MAX,
             inline_common_tables: false,
             subqueries_lead: true,
+            adjusts_by_correlation: true,
             groups_before_joins: false,
             index_merge: true,
             cost_factors: Default::default(),

@@ -1,5 +1,7 @@
 //! How many rows a logical plan gives, and how many of them a condition keeps.
 
+mod table;
+
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -8,14 +10,14 @@ use tidewater_codec::ColumnId;
 use tidewater_expr::{ColumnRef, EvalContext, Expr};
 use tidewater_plan::{JoinKind, ScanColumn};
 use tidewater_stats::{
-    DEFAULT_SELECTIVITY, JoinedColumn, PSEUDO_BETWEEN_RATE, PSEUDO_EQUAL_RATE, PSEUDO_LESS_RATE, TableStats,
-    equal_share,
+    DEFAULT_SELECTIVITY, JoinedColumn, PSEUDO_EQUAL_RATE, PSEUDO_LESS_RATE, TableStats, equal_share,
 };
 use tidewater_types::deeper;
 
-use crate::expr_tools::{as_call, column_ids, covered_by, visit};
+use crate::expr_tools::{as_call, column_ids, covered_by};
 use crate::logical::{DataSource, Join, Logical};
-use crate::ranges::{RangeColumn, derive, is_open_like};
+
+pub(crate) use table::{FOUND_SHARE, restrictions, source_selectivity};
 
 /// So many rounds are expected of a recursion, each with as many rows as the first.
 const ROUNDS_EXPECTED: f64 = 10.0;
@@ -25,9 +27,6 @@ pub(crate) const ROUND_ROWS_EXPECTED: f64 = 100.0;
 
 /// NOT EXISTS is mostly asked where some rows have no match, whatever the numbers of keys say.
 const UNMATCHED_MIN: f64 = 0.1;
-
-/// Of an IN list with more values than this, so many stand for all.
-const LISTED_MAX: usize = 1024;
 
 /// Of an OR of more alternatives than this, the first ones stand for all.
 const ALTERNATIVES_MAX: usize = 256;
@@ -42,13 +41,21 @@ pub(crate) struct Estimator<'a> {
     ndv: BTreeMap<u64, f64>,
     /// The analyzed table and its column that a column's values come from.
     origins: BTreeMap<u64, (Arc<TableStats>, ColumnId)>,
+    /// Columns with extended statistics, and how many different combinations they have.
+    combinations: Vec<(Vec<u64>, f64)>,
     /// Rows by node, where the plan does not change any more: nodes are told apart by their places in memory.
     rows: Option<RefCell<HashMap<*const Logical, f64>>>,
 }
 
 impl<'a> Estimator<'a> {
     pub(crate) fn new(eval: &'a EvalContext) -> Self {
-        Estimator { eval, ndv: BTreeMap::new(), origins: BTreeMap::new(), rows: None }
+        Estimator {
+            eval,
+            ndv: BTreeMap::new(),
+            origins: BTreeMap::new(),
+            combinations: Vec::new(),
+            rows: None,
+        }
     }
 
     /// For a finished plan, whose nodes are each estimated once.
@@ -74,9 +81,20 @@ impl<'a> Estimator<'a> {
                     let ndv = source_ndv(source, scan);
                     self.ndv.insert(column.unique_id, ndv);
                 }
+                // Several partitions together have neither frequent values nor combinations.
+                let stats =
+                    if source.stats.partitions.is_empty() { &source.stats } else { &source.table_stats };
+                for extended in &stats.extended {
+                    let shown = |id: &ColumnId| {
+                        let stored = source.table.info.columns.iter().find(|own| own.id == *id)?;
+                        Some(source.column(&ScanColumn::Column(stored.offset))?.unique_id)
+                    };
+                    let ids: Option<_> = extended.group.columns.iter().map(shown).collect();
+                    self.combinations.extend(ids.map(|ids| (ids, extended.values.ndv)));
+                }
                 for (scan, column) in source.columns.iter().filter(|_| !source.stats.pseudo) {
                     if let ScanColumn::Column(offset) = scan {
-                        let origin = (Arc::clone(&source.stats), source.table.info.columns[*offset].id);
+                        let origin = (Arc::clone(stats), source.table.info.columns[*offset].id);
                         self.origins.insert(column.unique_id, origin);
                     }
                 }
@@ -187,9 +205,15 @@ impl<'a> Estimator<'a> {
         if keys.is_empty() {
             return 1.0;
         }
+        let is_among =
+            |key: &Expr, ids: &[u64]| matches!(key, Expr::Column(own) if ids.contains(&own.unique_id));
+        let are_keys = |ids: &[u64]| ids.iter().all(|id| keys.iter().any(|key| is_among(key, &[*id])));
+        let counted =
+            self.combinations.iter().filter(|(ids, _)| are_keys(ids)).max_by_key(|(ids, _)| ids.len());
+        let others = keys.iter().filter(|key| counted.is_none_or(|(ids, _)| !is_among(key, ids)));
+        let others = others.map(|key| self.expr_ndv(key).unwrap_or(rows * DEFAULT_SELECTIVITY).max(1.0));
         let mut groups = 1.0f64;
-        for (position, key) in keys.iter().enumerate() {
-            let ndv = self.expr_ndv(key).unwrap_or(rows * DEFAULT_SELECTIVITY).max(1.0);
+        for (position, ndv) in counted.map(|(_, ndv)| *ndv).into_iter().chain(others).enumerate() {
             // Keys correlate: each further one counts for less (as TiDB and SQL Server do, by square roots).
             groups *= if position == 0 { ndv } else { ndv.powf(1.0 / (position as f64 + 1.0)) };
         }
@@ -402,123 +426,9 @@ fn source_ndv(source: &DataSource, scan: &ScanColumn) -> f64 {
     }
 }
 
-/// The share of a table's rows that fulfil conditions: column by column with the histograms, corrected where the
-/// columns go together; what no histogram can tell by rule of thumb.
-pub(crate) fn source_selectivity(source: &DataSource, conditions: &[Expr], estimator: &Estimator<'_>) -> f64 {
-    let rows = source.stats.row_count;
-    if rows <= 0.0 {
-        return 0.0;
-    }
-    let mut used = vec![false; conditions.len()];
-    let (mut share, mut least, mut restricted) = (1.0, 1.0_f64, Vec::new());
-    let facts: Vec<Facts> = conditions.iter().map(Facts::of).collect();
-    let mut by_column: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
-    for (position, fact) in facts.iter().enumerate() {
-        if let (Some(column), false) = (fact.column, fact.is_deferred || is_open_like(&conditions[position]))
-        {
-            by_column.entry(column).or_default().push(position);
-        }
-    }
-    for (scan, column) in source.all_columns.iter() {
-        let ScanColumn::Column(offset) = scan else {
-            continue;
-        };
-        let Some(own) = by_column.remove(&column.unique_id) else {
-            continue;
-        };
-        let info = &source.table.info;
-        let range_column =
-            RangeColumn { unique_id: column.unique_id, field_type: column.field_type.clone(), length: -1 };
-        let (selected, scale) = match thinned_list(&conditions[own[0]]).filter(|_| own.len() == 1) {
-            Some((shorter, scale)) => (vec![shorter], scale),
-            None => (own.iter().map(|position| conditions[*position].clone()).collect(), 1.0),
-        };
-        let derived = derive(std::slice::from_ref(&range_column), &selected, estimator.eval());
-        if !derived.used.contains(&true) {
-            continue;
-        }
-        let unique = info.handle_column().is_some_and(|handle| handle.offset == *offset);
-        let found =
-            source.stats.column_rows(info.columns[*offset].id, &derived.ranges, &column.field_type, unique);
-        // Statistics are a sample of the past: only a contradiction is known to have no row.
-        let kept = (if derived.ranges.is_empty() && scale == 1.0 { 0.0 } else { (found * scale).max(1.0) }
-            / rows)
-            .min(1.0);
-        (share, least) = (share * kept, least.min(kept));
-        for (position, is_used) in own.iter().zip(&derived.used) {
-            used[*position] |= is_used;
-        }
-        restricted.push((info.columns[*offset].id, derived.ranges, &column.field_type));
-    }
-    share = (share * source.stats.correlation(&restricted)).min(least);
-    for (position, condition) in conditions.iter().enumerate() {
-        if used[position] {
-            continue;
-        }
-        share *= match as_call(condition) {
-            Some(("not", [inner])) if is_open_like(inner) => 0.9,
-            // Equality with a parameter or an outer column.
-            Some(("eq", _)) => estimator.selectivity(condition),
-            Some(("lt" | "le" | "gt" | "ge", _)) if facts[position].is_deferred => {
-                (1.0 / PSEUDO_BETWEEN_RATE).sqrt()
-            }
-            Some(("like", _)) => 0.1,
-            Some(("fulltext_match", _)) => FOUND_SHARE,
-            _ => alternatives_selectivity(source, condition, estimator),
-        };
-    }
-    share.clamp(0.0, 1.0)
-}
-
-/// A long IN list with every n-th of its values, and n.
-fn thinned_list(condition: &Expr) -> Option<(Expr, f64)> {
-    let call = condition.as_call("in").filter(|call| call.args.len() > 2 * LISTED_MAX)?;
-    let step = call.args.len() / LISTED_MAX;
-    // The first argument is what is looked for.
-    let args = call.args.iter().step_by(step).cloned().collect();
-    Some((crate::expr_tools::call("in", args, &EvalContext::default()).ok()?, step as f64))
-}
-
-/// What one look at a condition tells.
-struct Facts {
-    /// The column it reads, if that is one.
-    column: Option<u64>,
-    /// It depends on a parameter or an outer row.
-    is_deferred: bool,
-}
-
-impl Facts {
-    fn of(condition: &Expr) -> Self {
-        let (mut column, mut is_one, mut is_deferred) = (None, true, false);
-        visit(condition, &mut |expr| match expr {
-            Expr::Column(own) => {
-                is_one &= column.is_none_or(|other| other == own.unique_id);
-                column = Some(own.unique_id);
-            }
-            Expr::Parameter { .. } | Expr::Correlated { .. } => is_deferred = true,
-            _ => {}
-        });
-        Facts { column: column.filter(|_| is_one), is_deferred }
-    }
-}
-
 /// The share of rows that fulfil one of the alternatives, as if these were independent.
 fn any_of(alternatives: &[&Expr], share: impl Fn(&Expr) -> f64) -> f64 {
     let looked_at = alternatives.len().min(ALTERNATIVES_MAX);
     let none: f64 = alternatives[..looked_at].iter().map(|alternative| 1.0 - share(alternative)).product();
     1.0 - none.max(0.0).powf(alternatives.len() as f64 / looked_at.max(1) as f64)
 }
-
-/// An OR over several columns: each alternative by the histograms.
-fn alternatives_selectivity(source: &DataSource, condition: &Expr, estimator: &Estimator<'_>) -> f64 {
-    if !matches!(as_call(condition), Some(("or", _))) {
-        return estimator.selectivity(condition);
-    }
-    any_of(&condition.operands("or"), |alternative| {
-        let parts: Vec<Expr> = alternative.operands("and").into_iter().cloned().collect();
-        deeper(|| source_selectivity(source, &parts, estimator))
-    })
-}
-
-/// The share of rows that a full-text search is taken to find; there are no statistics of words.
-pub(crate) const FOUND_SHARE: f64 = 0.01;

@@ -23,6 +23,8 @@ pub(crate) struct AccessHints {
     /// Whether a wanted order has to come from the path, or must not.
     pub ordered: Option<bool>,
     pub joins: Vec<JoinHint>,
+    /// How the views or derived tables of several tables that it is part of are to be joined.
+    pub view_joins: Vec<ViewJoin>,
     /// Its place in LEADING, by the depth of the block that says so.
     pub leads: std::collections::BTreeMap<usize, usize>,
     /// Whether the nearest grouping above has to stream, or must not.
@@ -48,6 +50,14 @@ pub(crate) enum JoinHint {
     Probe,
 }
 
+/// A join hint that all tables of a view carry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ViewJoin {
+    /// Tells the view from others: the depth of the block that reads it, and the id of its first column.
+    pub view: (usize, Option<u64>),
+    pub hint: JoinHint,
+}
+
 /// What the join with a subquery is to become.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SubqueryHint {
@@ -67,11 +77,45 @@ impl JoinHint {
 }
 
 impl Logical {
-    /// The hints for joining it, if it reads one table.
-    pub(crate) fn join_hints(&self) -> &[JoinHint] {
+    /// The hints for joining it with `other`: those for its one table, and for a view that `other` is no part of.
+    pub(crate) fn join_hints(&self, other: &Logical) -> Vec<JoinHint> {
+        let mut of_views = self.view_joins().unwrap_or_default();
+        if !of_views.is_empty() {
+            other.for_each(&mut |node| {
+                if let Logical::DataSource(source) = node {
+                    of_views.retain(|own| !source.hints.view_joins.contains(own));
+                }
+            });
+        }
+        self.table_joins().iter().copied().chain(of_views.iter().map(|own| own.hint)).collect()
+    }
+
+    /// Whether a join hint names it, or a view that it is part of.
+    pub(crate) fn has_join_hints(&self) -> bool {
+        !self.table_joins().is_empty() || self.view_joins().is_some_and(|hints| !hints.is_empty())
+    }
+
+    /// Those that all its tables carry; `None` if it reads no table.
+    fn view_joins(&self) -> Option<Vec<ViewJoin>> {
+        if let Logical::DataSource(source) = self {
+            return Some(source.hints.view_joins.clone());
+        }
+        // Joins are deep on their left.
+        let mut children =
+            self.children().into_iter().rev().filter_map(|child| deeper(|| child.view_joins()));
+        let mut common = children.next()?;
+        while !common.is_empty()
+            && let Some(hints) = children.next()
+        {
+            common.retain(|own| hints.contains(own));
+        }
+        Some(common)
+    }
+
+    fn table_joins(&self) -> &[JoinHint] {
         match (self, &self.children()[..]) {
             (Logical::DataSource(source), _) => &source.hints.joins,
-            (_, &[child]) => deeper(|| child.join_hints()),
+            (_, &[child]) => deeper(|| child.table_joins()),
             _ => &[],
         }
     }

@@ -108,8 +108,10 @@ pub(crate) struct DataSource {
     pub dirty: bool,
     /// TABLESAMPLE: only the first stored row of each region is read.
     pub is_sample: bool,
-    /// Its statistics.
+    /// The statistics of the partitions that are read, if these have their own; else those of the table.
     pub stats: Arc<TableStats>,
+    /// Those of the whole table.
+    pub table_stats: Arc<TableStats>,
     /// A locking read that finds its row by key may lock at once.
     pub lock: Option<LockWait>,
 }

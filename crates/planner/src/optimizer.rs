@@ -22,7 +22,6 @@ mod limit;
 mod memo;
 mod multi_valued;
 mod nested_lookup;
-mod partitions;
 mod paths;
 mod reader;
 mod required;

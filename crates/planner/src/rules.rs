@@ -14,6 +14,7 @@ mod order_results;
 mod outer_to_anti;
 mod outer_to_inner;
 mod prune_columns;
+mod prune_partitions;
 mod pull_up_aggregation;
 mod push_down_aggregation;
 mod push_down_filter;
@@ -65,6 +66,7 @@ pub(crate) const RULES: &[Rule] = &[
     ("eliminate_aggregation", eliminate_aggregation::apply),
     ("push_down_filter", push_down_filter::apply),
     ("restrict_shared_tables", restrict_shared_tables::apply),
+    ("prune_partitions", prune_partitions::apply),
     ("outer_to_anti", outer_to_anti::apply),
     ("eliminate_max_min", eliminate_max_min::apply),
     ("prune_columns", prune_columns::apply),
@@ -83,7 +85,7 @@ pub(crate) const RULES: &[Rule] = &[
 ];
 
 /// The places of the rules that can change a plan which only filters and computes the rows of one table.
-const FOR_ONE_TABLE: [usize; 4] = [1, 5, 9, 20];
+const FOR_ONE_TABLE: [usize; 5] = [1, 5, 7, 10, 21];
 
 /// Some of the rules, by their places in the list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -177,7 +179,7 @@ mod tests {
     #[test]
     fn the_rules_for_one_table_are_those_of_filters_and_columns() {
         let names = FOR_ONE_TABLE.map(|at| RULES[at].0).join(" ");
-        let expected = "simplify push_down_filter prune_columns eliminate_projection";
+        let expected = "simplify push_down_filter prune_partitions prune_columns eliminate_projection";
         assert_eq!(names, expected);
     }
 }

@@ -33,7 +33,12 @@ fn line(plan: &Logical) -> String {
     let exprs = || list(&plan.exprs().into_iter().cloned().collect::<Vec<_>>());
     match plan {
         Logical::DataSource(source) => {
-            format!("Table  {}, {} columns  {}", source.table.alias, source.columns.len(), exprs())
+            let read = source
+                .table
+                .partition_names()
+                .map(|names| format!(", partition:{names}"))
+                .unwrap_or_default();
+            format!("Table  {}{read}, {} columns  {}", source.table.alias, source.columns.len(), exprs())
         }
         Logical::Selection { .. } => format!("Selection  {}", exprs()),
         Logical::Projection { .. } => format!("Projection  {}", exprs()),

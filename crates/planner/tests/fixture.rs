@@ -5,8 +5,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tidewater_catalog::{DbInfo, InfoSchema, InfoSchemaBuilder, TableInfo, ViewInfo};
-use tidewater_codec::{DbId, TableId};
+use tidewater_catalog::{
+    DbInfo, InfoSchema, InfoSchemaBuilder, PartitionDefinition, PartitionInfo, PartitionMethod, TableInfo,
+    ViewInfo,
+};
+use tidewater_codec::{DbId, PhysicalTableId, TableId};
 use tidewater_expr::EvalContext;
 use tidewater_parser::{ParserOptions, ast::Statement, parse_one};
 use tidewater_planner::{Plan, PlanContext, PlanError, PlannerVars};
@@ -47,7 +50,7 @@ impl Fixture {
             check_option: 1,
             columns: vec!["a".into(), "total".into()],
         });
-        builder.put_table(DbId(1), view);
+        builder.put_table(DbId(1), view).put_table(DbId(1), partitioned());
         Fixture {
             schema: builder.build(1),
             stats,
@@ -128,6 +131,19 @@ const TABLES: &[&str] = &[
      l_orderkey int! 1500000 | l_partkey int! 200000 | l_suppkey int! 10000 | l_linenumber int! 7 | l_quantity decimal(15,2)! 50 | l_extendedprice decimal(15,2)! 933900 | l_discount decimal(15,2)! 11 | l_tax decimal(15,2)! 9 | l_returnflag char(1)! 3 | l_linestatus char(1)! 2 | l_shipdate date! 2526 | l_commitdate date! 2466 | l_receiptdate date! 2554 | l_shipinstruct char(25)! 4 | l_shipmode char(10)! 7 | l_comment varchar(44)!
      primary l_orderkey,l_linenumber",
 ];
+
+/// `parts (id)`, by hash into four partitions.
+fn partitioned() -> TableInfo {
+    let mut table = TableInfo::new(TableId(901), "parts");
+    table.add_column("id", FieldType::int());
+    let mut info = PartitionInfo::new(PartitionMethod::Hash, "`id`".to_owned(), Vec::new());
+    info.definitions.extend((0..4).map(|n| PartitionDefinition {
+        id: PhysicalTableId(910 + n),
+        ..PartitionDefinition::new(format!("p{n}").as_str())
+    }));
+    table.partition = Some(info);
+    table
+}
 
 fn build(id: TableId, definition: &str) -> (DbId, TableInfo, Option<TableStats>) {
     let mut lines = definition.lines().map(str::trim);

@@ -21,6 +21,8 @@ pub(crate) struct AnalyzeJobs(Mutex<VecDeque<Arc<Mutex<AnalyzeJob>>>>);
 pub(crate) struct AnalyzeJob {
     pub(crate) database: String,
     pub(crate) table: String,
+    /// Those that were named, with commas.
+    pub(crate) partitions: String,
     pub(crate) info: String,
     pub(crate) connection: u64,
     pub(crate) started_micros: i64,
@@ -73,7 +75,7 @@ impl AnalyzeJobs {
             let row = vec![
                 text(&job.database),
                 text(&job.table),
-                text(""),
+                text(&job.partitions),
                 text(&job.info),
                 Datum::Int(job.rows as i64),
                 time(job.started_micros),

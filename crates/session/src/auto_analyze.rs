@@ -1,19 +1,22 @@
-//! Analyzes the tables whose rows have changed enough, or that have a new index, the neediest first.
+//! Analyzes the tables and partitions whose rows have changed enough, and tables that have a new index or other
+//! partitions, the neediest first.
 //!
 //! Every SQL node adds its changes to counts in the store. The node that owns schema changes reads these, and analyzes
 //! one table at a time with one request at a time, within a window of the day and while the node is not busy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use tidewater_catalog::TableInfo;
 use tidewater_codec::TableId;
+use tidewater_ddl::StatsScope;
 use tidewater_executor::TimeSliced;
 use tidewater_stats::StatsProvider;
 use tidewater_types::SqlError;
 
 use crate::database::Database;
+use crate::statistics::PartitionRecords;
 
 const INTERVAL: Duration = Duration::from_secs(3);
 /// Fewer changed rows cannot spoil a plan by much.
@@ -29,7 +32,7 @@ const MINUTES_OF_DAY: i64 = 24 * 60;
 pub(crate) fn spawn(database: &Arc<Database>, compute: &tokio::runtime::Handle) {
     let (database, threads) = (Arc::downgrade(database), compute.metrics().num_workers());
     compute.spawn(TimeSliced::new(Box::pin(async move {
-        let (mut queue, mut new_indexes, mut busy_intervals) = (Queue::default(), NewIndexes::default(), 0);
+        let (mut queue, mut altered, mut busy_intervals) = (Queue::default(), Altered::default(), 0);
         for interval in (0..STORE_ALL_INTERVALS).cycle() {
             tokio::time::sleep(INTERVAL).await;
             let Some(database) = database.upgrade().filter(|database| !database.ddl().is_stopped()) else {
@@ -42,16 +45,25 @@ pub(crate) fn spawn(database: &Arc<Database>, compute: &tokio::runtime::Handle) 
             if !database.ddl().is_owner() {
                 continue;
             }
-            let mut outdated = outdated(&database);
-            new_indexes.add_to(&database, &mut outdated);
-            let mut due = queue.due(outdated);
+            let (mut changed, mut need) = (BTreeMap::new(), BTreeMap::new());
+            for (scope, rows) in outdated(&database) {
+                *changed.entry(scope.table).or_default() += rows;
+                let most: &mut f64 = need.entry(scope.table).or_default();
+                *most = most.max(changed_share(&database, scope));
+            }
+            if let Err(error) = altered.refresh(&database).await {
+                tracing::warn!(%error, "the samples of a dropped table were not deleted");
+            }
+            // They count as being written while their description changes.
+            altered.tables.iter().for_each(|(table, when)| _ = changed.entry(*table).or_insert(*when));
+            let mut due = queue.due(changed);
             // A schema change uses all cores, and may outdate the statistics again.
             let is_busy = running_statements(&database) >= threads || database.ddl().has_awaited_jobs();
             busy_intervals = if is_busy { busy_intervals + 1 } else { 0 };
             if (1..BUSY_INTERVALS_MAX).contains(&busy_intervals) || !is_in_window(&database) {
                 continue;
             }
-            due.sort_by_key(|table| std::cmp::Reverse(changed_share(&database, *table).to_bits()));
+            due.sort_by_key(|table| std::cmp::Reverse(need.get(table).map(|share| share.to_bits())));
             for table in due {
                 if let Err(error) = analyze(&database, table).await {
                     tracing::warn!(%error, table = table.0, "automatic analyze");
@@ -64,10 +76,12 @@ pub(crate) fn spawn(database: &Arc<Database>, compute: &tokio::runtime::Handle) 
 /// Moves this node's counts of at least so many rows to the store.
 async fn store_counts(database: &Database, rows_min: u64) -> Result<(), SqlError> {
     let stats = database.stats();
-    let mut moved = BTreeMap::new();
-    stats.modified.lock().pending.retain(|table, rows| {
-        moved.extend((*rows >= rows_min).then_some((*table, *rows)));
-        *rows < rows_min
+    let mut moved = BTreeMap::<StatsScope, u64>::new();
+    // The counts of partitions follow that of their table, and move with it.
+    stats.modified.lock().pending.retain(|scope, rows| {
+        let moves = *rows >= rows_min || moved.contains_key(&scope.table.into());
+        moved.extend(moves.then_some((*scope, *rows)));
+        !moves
     });
     let hears_of_others = database.ddl().is_one_of_several() && database.ddl().is_owner();
     if moved.is_empty() && !hears_of_others {
@@ -79,51 +93,70 @@ async fn store_counts(database: &Database, rows_min: u64) -> Result<(), SqlError
 }
 
 /// Changed rows for each row that the statistics know of.
-fn changed_share(database: &Database, table: TableId) -> f64 {
+fn changed_share(database: &Database, scope: StatsScope) -> f64 {
     let stats = database.stats();
-    let modified = stats.modified.lock().of(table);
-    modified as f64 / stats.row_count(table).unwrap_or(0).max(1) as f64
+    let modified = stats.modified.lock().of(scope);
+    let rows =
+        scope.partition.map_or(stats.row_count(scope.table), |id| stats.partition_rows(scope.table, id));
+    modified as f64 / rows.unwrap_or(0).max(1) as f64
 }
 
-/// The tables whose statistics are outdated, each with its changed rows.
-fn outdated(database: &Database) -> BTreeMap<TableId, u64> {
+/// The tables and partitions whose statistics are outdated and not locked, each with its changed rows.
+fn outdated(database: &Database) -> BTreeMap<StatsScope, u64> {
     let ratio =
         database.global_variable("tidb_auto_analyze_ratio").and_then(|text| text.parse().ok()).unwrap_or(0.5);
     let mut counts = database.stats().modified.lock().stored.clone();
-    counts.retain(|table, rows| *rows >= MODIFIED_ROWS_MIN && changed_share(database, *table) >= ratio);
+    counts.retain(|scope, rows| {
+        *rows >= MODIFIED_ROWS_MIN
+            && changed_share(database, *scope) >= ratio
+            && !database.has_locked_stats(*scope)
+    });
     counts
 }
 
-/// Whether an analyzed table of some size has an index that was not there then.
-fn has_new_index(database: &Database, table: &TableInfo) -> bool {
+/// Whether an analyzed table of some size has an index that was not there then, or other partitions.
+fn is_altered(database: &Database, table: &TableInfo) -> bool {
     let stats = database.stats();
     stats.row_count(table.id) >= Some(MODIFIED_ROWS_MIN) && {
         let stats = stats.table_stats(table.id);
         let is_new = |index: &tidewater_catalog::IndexInfo| !stats.indices.contains_key(&index.id);
-        stats.version < table.update_ts && table.ordered_indices().any(is_new)
+        let partitions =
+            || table.physical_tables().filter(|_| table.partition.is_some()).collect::<BTreeSet<_>>();
+        stats.version < table.update_ts
+            && (table.ordered_indices().any(is_new) || partitions().iter().ne(stats.partition_rows.keys()))
     }
 }
 
-/// The tables with new indexes, found anew when the schema or the statistics have changed.
+/// What schema changes have done to analyzed tables, found anew when the schema or the statistics have changed.
 #[derive(Default)]
-struct NewIndexes {
+struct Altered {
     versions: (i64, u64),
+    /// Each with the time of its last change.
     tables: BTreeMap<TableId, u64>,
+    /// Dropped tables whose samples are deleted.
+    purged: BTreeSet<TableId>,
 }
 
-impl NewIndexes {
-    /// They count as being written while their description changes.
-    fn add_to(&mut self, database: &Database, outdated: &mut BTreeMap<TableId, u64>) {
-        let schema = database.schema();
-        let versions = (schema.version(), database.stats().version());
-        if std::mem::replace(&mut self.versions, versions) != versions {
-            let tables = schema.databases().flat_map(|home| schema.tables(home.name.lower()));
-            self.tables = tables
-                .filter(|table| has_new_index(database, table))
-                .map(|table| (table.id, table.update_ts))
-                .collect();
+impl Altered {
+    async fn refresh(&mut self, database: &Arc<Database>) -> Result<(), SqlError> {
+        let stats = database.stats();
+        if self.versions == (database.schema().version(), stats.version()) {
+            return Ok(());
         }
-        self.tables.iter().for_each(|(table, changed)| _ = outdated.entry(*table).or_insert(*changed));
+        // In this order no table is newer than the schema.
+        let (version, partitioned, schema) = (stats.version(), stats.partitioned_tables(), database.schema());
+        let tables = schema.databases().flat_map(|home| schema.tables(home.name.lower()));
+        self.tables = tables
+            .filter(|table| is_altered(database, table))
+            .map(|table| (table.id, table.update_ts))
+            .collect();
+        let dropped: BTreeSet<_> =
+            partitioned.into_iter().filter(|id| schema.table_by_id(*id).is_none()).collect();
+        for table in dropped.difference(&self.purged) {
+            PartitionRecords::of(database, *table)?.keep_only([].iter()).await?;
+        }
+        (self.versions, self.purged) = ((schema.version(), version), dropped);
+        Ok(())
     }
 }
 
@@ -160,9 +193,10 @@ async fn analyze(database: &Arc<Database>, table: TableId) -> Result<(), SqlErro
     let schema = database.schema();
     let Some((home, table)) = schema.located_table(table) else { return Ok(()) };
     // A client may have analyzed it while it waited for its turn.
+    let scopes: Vec<_> = outdated(database).into_keys().filter(|scope| scope.table == table.id).collect();
     let is_wanted = database.variables.is_on("tidb_enable_auto_analyze")
-        && !database.locked_stats().contains(&table.id)
-        && (outdated(database).contains_key(&table.id) || has_new_index(database, table));
+        && !database.has_locked_stats(table.id.into())
+        && (!scopes.is_empty() || is_altered(database, table));
     if !is_wanted || database.ddl().is_stopped() {
         return Ok(());
     }
@@ -172,7 +206,11 @@ async fn analyze(database: &Arc<Database>, table: TableId) -> Result<(), SqlErro
         "Query",
         Some(&format!("ANALYZE TABLE {home}.{} /* automatic */", table.name).into()),
     );
-    session.analyze_one(home.as_str(), table, &[]).await
+    // `None` if the table as a whole is outdated.
+    let partitions: Option<BTreeSet<_>> = scopes.iter().map(|scope| scope.partition).collect();
+    session
+        .analyze_one(home.as_str(), table, partitions.as_ref().filter(|_| table.partition.is_some()), &[])
+        .await
 }
 
 /// For each outdated table its changed rows at the last look, and for how many looks it has waited.

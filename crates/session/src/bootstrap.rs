@@ -13,7 +13,7 @@ use crate::privileges::RIGHTS;
 use crate::session::Session;
 
 /// The version of the system tables below.
-const VERSION: i64 = 4;
+const VERSION: i64 = 5;
 
 /// Times that a node tries to bring system tables up to date while others do it, too.
 const UPGRADE_TRIES: u32 = 50;
@@ -232,6 +232,13 @@ fn statements() -> Vec<String> {
             .to_owned(),
         "CREATE TABLE IF NOT EXISTS mysql.table_stats (table_id BIGINT PRIMARY KEY, version BIGINT UNSIGNED, \
          stats LONGTEXT)"
+            .to_owned(),
+        "CREATE TABLE IF NOT EXISTS mysql.partition_stats (table_id BIGINT, partition_id BIGINT, \
+         version BIGINT UNSIGNED, row_count BIGINT UNSIGNED, shape BIGINT UNSIGNED, rate DOUBLE, stats LONGTEXT, \
+         sample LONGBLOB, PRIMARY KEY (table_id, partition_id))"
+            .to_owned(),
+        "CREATE TABLE IF NOT EXISTS mysql.stats_groups (table_id BIGINT, name VARCHAR(64), type VARCHAR(16), \
+         column_ids VARCHAR(512), PRIMARY KEY (table_id, name))"
             .to_owned(),
     ]
 }

@@ -8,7 +8,6 @@ use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tidewater_catalog::InfoSchema;
-use tidewater_codec::TableId;
 use tidewater_ddl::{Ddl, Membership};
 use tidewater_distsql::{ResultCache, StoreProtocol};
 use tidewater_executor::{MemoryTracker, SpillStore};
@@ -97,7 +96,7 @@ pub struct Database {
     /// Global plan bindings.
     bindings: ArcSwap<Bindings>,
     /// Tables whose statistics stay as they are.
-    locked_stats: ArcSwap<BTreeSet<TableId>>,
+    locked_stats: ArcSwap<BTreeSet<i64>>,
     stats: Arc<StatsCache>,
     status: Mutex<BTreeMap<&'static str, u64>>,
     /// Statements so far; apart from the others, because every statement counts.
@@ -210,6 +209,9 @@ impl Database {
         for (name, value) in [("autocommit", "ON"), ("sql_select_limit", "18446744073709551615")] {
             session.vars.set_known(name, value);
         }
+        let mode = self.global_variable("sql_mode").unwrap_or_default();
+        let mode: Vec<_> = mode.split(',').filter(|part| *part != "NO_BACKSLASH_ESCAPES").collect();
+        session.vars.set_known("sql_mode", &mode.join(","));
         Ok(session)
     }
 
@@ -347,11 +349,11 @@ impl Database {
         self.bindings.store(Arc::new(bindings));
     }
 
-    pub(crate) fn locked_stats(&self) -> Arc<BTreeSet<TableId>> {
+    pub(crate) fn locked_stats(&self) -> Arc<BTreeSet<i64>> {
         self.locked_stats.load_full()
     }
 
-    pub(crate) fn set_locked_stats(&self, tables: BTreeSet<TableId>) {
+    pub(crate) fn set_locked_stats(&self, tables: BTreeSet<i64>) {
         self.locked_stats.store(Arc::new(tables));
     }
 

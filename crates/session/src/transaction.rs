@@ -96,8 +96,8 @@ pub(crate) struct OpenTransaction {
     savepoints: Vec<(String, Stage)>,
     /// Keep LOCK TABLES waiting for the tables that it writes.
     pub(crate) claims: Vec<crate::table_locks::Claim>,
-    /// Rows written, by table, for statistics; those of statements that were undone count, too.
-    pub(crate) modified: BTreeMap<TableId, u64>,
+    /// Rows written, by table and partition, for statistics; those of statements that were undone count, too.
+    pub(crate) modified: BTreeMap<tidewater_ddl::StatsScope, u64>,
     /// For what it has written.
     memory: MemoryReservation,
 }

@@ -54,6 +54,8 @@ mod schema_changes;
 mod simulation;
 #[path = "session/slt.rs"]
 mod slt;
+#[path = "session/statistics.rs"]
+mod statistics;
 #[path = "session/steps.rs"]
 mod steps;
 #[path = "session/table_locks.rs"]

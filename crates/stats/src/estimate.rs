@@ -101,12 +101,12 @@ impl TableStats {
         unique: bool,
     ) -> f64 {
         let types = std::slice::from_ref(field_type);
-        self.rows(self.columns.get(&column), ranges, types, unique)
+        self.rows(&|table| table.columns.get(&column), ranges, types, unique)
     }
 
     /// Entries of the index in one of the (disjoint) ranges.
     pub fn index_rows(&self, index: IndexId, ranges: &[KeyRange], types: &[FieldType], unique: bool) -> f64 {
-        self.rows(self.indices.get(&index), ranges, types, unique)
+        self.rows(&|table| table.indices.get(&index), ranges, types, unique)
     }
 
     /// Distinct values of a column.
@@ -121,12 +121,14 @@ impl TableStats {
 
     fn rows(
         &self,
-        stats: Option<&ColumnStats>,
+        of: &dyn Fn(&TableStats) -> Option<&ColumnStats>,
         ranges: &[KeyRange],
         types: &[FieldType],
         unique: bool,
     ) -> f64 {
-        let looked_at = ranges.iter().step_by(ranges.len().div_ceil(RANGES_MAX).max(1));
+        let parts: Vec<_> = self.summed_partitions().into_iter().flatten().collect();
+        let parts = if parts.is_empty() { &[self][..] } else { &parts };
+        let looked_at = ranges.iter().step_by((ranges.len() * parts.len()).div_ceil(RANGES_MAX).max(1));
         let scale = ranges.len() as f64 / looked_at.len().max(1) as f64;
         let rows: f64 = looked_at
             .map(|range| {
@@ -137,17 +139,21 @@ impl TableStats {
                 {
                     return 1.0;
                 }
-                match stats {
-                    Some(stats) if stats.total() > 0.0 => stats.range_rows(range, types) * self.scale(stats),
-                    // Only the number of values is known.
-                    Some(stats) if stats.ndv > 0.0 && range.is_point() && range.low.len() == types.len() => {
-                        self.row_count / stats.ndv
-                    }
-                    _ => self.pseudo_rows(range),
-                }
+                parts.iter().map(|part| part.range_rows(of(part), range, types)).sum()
             })
             .sum();
         (rows * scale).clamp(0.0, self.row_count)
+    }
+
+    fn range_rows(&self, stats: Option<&ColumnStats>, range: &KeyRange, types: &[FieldType]) -> f64 {
+        match stats {
+            Some(stats) if stats.total() > 0.0 => stats.range_rows(range, types) * self.scale(stats),
+            // Only the number of values is known.
+            Some(stats) if stats.ndv > 0.0 && range.is_point() && range.low.len() == types.len() => {
+                self.row_count / stats.ndv
+            }
+            _ => self.pseudo_rows(range),
+        }
     }
 
     /// Rows may have come or gone since ANALYZE.

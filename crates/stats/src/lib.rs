@@ -22,10 +22,13 @@
 
 mod builder;
 mod correlation;
+mod counts;
 mod estimate;
+mod extended;
 mod hex_bytes;
 mod histogram;
 mod join;
+mod partitions;
 mod range;
 mod sample;
 mod sketch;
@@ -33,9 +36,12 @@ mod table_stats;
 mod tidb_dump;
 
 pub use builder::{BuildOptions, StatsBuilder};
+pub use correlation::Restriction;
 pub use estimate::{DEFAULT_SELECTIVITY, PSEUDO_BETWEEN_RATE, PSEUDO_EQUAL_RATE, PSEUDO_LESS_RATE};
+pub use extended::{ColumnGroup, ExtendedStats, GroupKind};
 pub use histogram::{Bucket, Histogram};
 pub use join::{JoinedColumn, equal_share};
+pub use partitions::KeptSample;
 pub use range::{KeyRange, encode_values};
 pub use sample::{Sample, SampleSpec};
 pub use sketch::DistinctSketch;

@@ -10,7 +10,7 @@ use tidewater_chunk::Chunk;
 use tidewater_codec::{DecodeError, datum::encode_key_datum};
 use tidewater_types::{Datum, FieldType};
 
-use crate::{DistinctSketch, sketch};
+use crate::counts::Counts;
 
 /// Longer strings count by their beginning, which bounds the sample and the histograms.
 const VALUE_BYTES_MAX: usize = 256;
@@ -44,17 +44,6 @@ pub struct Sample {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Counts {
-    /// The registers of a [`DistinctSketch`].
-    #[prost(bytes = "vec", tag = "1")]
-    distinct: Vec<u8>,
-    #[prost(uint64, tag = "2")]
-    pub(crate) nulls: u64,
-    #[prost(uint64, tag = "3")]
-    pub(crate) bytes: u64,
-}
-
-#[derive(Clone, PartialEq, Message)]
 pub(crate) struct SampledRow {
     #[prost(fixed64, tag = "1")]
     priority: u64,
@@ -67,8 +56,7 @@ impl Sample {
     /// Of no rows with so many columns.
     pub fn new(spec: &SampleSpec, columns: usize) -> Self {
         let prefixes = spec.indices.iter().map(|parts| parts.len().saturating_sub(1)).sum();
-        let counts =
-            |count| vec![Counts { distinct: DistinctSketch::default().registers, nulls: 0, bytes: 0 }; count];
+        let counts = |count| vec![Counts::default(); count];
         Self { row_count: 0, columns: counts(columns), prefixes: counts(prefixes), rows: Vec::new() }
     }
 
@@ -91,14 +79,14 @@ impl Sample {
             for (position, (counts, value)) in self.columns.iter_mut().zip(&mut values).enumerate() {
                 counts.bytes +=
                     encode(chunk.datum(row, position, &types[position]), &types[position], value)? as u64;
-                if value == NULL { counts.nulls += 1 } else { sketch::insert(&mut counts.distinct, value) }
+                if value == NULL { counts.nulls += 1 } else { counts.insert(value, 1) }
             }
             let mut prefixes = self.prefixes.iter_mut();
             for parts in spec.indices.iter().filter(|parts| parts.len() > 1) {
                 key.clone_from(&values[parts[0]]);
                 for (part, counts) in parts[1..].iter().zip(&mut prefixes) {
                     key.extend_from_slice(&values[*part]);
-                    sketch::insert(&mut counts.distinct, &key);
+                    counts.insert(&key, 1);
                 }
             }
             let priority = random.random();
@@ -120,11 +108,10 @@ impl Sample {
         {
             return false;
         }
-        self.row_count += other.row_count;
+        self.row_count = self.row_count.saturating_add(other.row_count);
         let own = self.columns.iter_mut().chain(&mut self.prefixes);
         for (own, other) in own.zip(other.columns.iter().chain(&other.prefixes)) {
-            sketch::merge(&mut own.distinct, &other.distinct);
-            (own.nulls, own.bytes) = (own.nulls + other.nulls, own.bytes + other.bytes);
+            own.merge(other);
         }
         self.rows.extend(other.rows);
         self.trim_beyond(spec.rows_max + spec.rows_max / 2, spec);
@@ -150,6 +137,11 @@ impl Sample {
         self.rows.len() * self.columns.iter().map(of_value).sum::<usize>()
     }
 
+    /// Keeps the rows that a sample at this rate would have.
+    pub(crate) fn thin(&mut self, rate: f64) {
+        self.rows.retain(|row| row.rate() <= rate);
+    }
+
     /// Keeps the rows with the lowest priorities, which are in random order then, if there are more than so many.
     pub(crate) fn trim_beyond(&mut self, count: usize, spec: &SampleSpec) {
         if self.rows.len() > count {
@@ -159,9 +151,10 @@ impl Sample {
     }
 }
 
-impl Counts {
-    pub(crate) fn ndv(&self) -> f64 {
-        DistinctSketch { registers: self.distinct.clone() }.estimate().round()
+impl SampledRow {
+    /// The lowest rate at which it is sampled.
+    pub(crate) fn rate(&self) -> f64 {
+        self.priority as f64 / u64::MAX as f64
     }
 }
 

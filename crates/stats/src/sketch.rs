@@ -25,7 +25,7 @@ impl Default for DistinctSketch {
 impl DistinctSketch {
     /// Adds a value by its bytes.
     pub fn insert(&mut self, value: &[u8]) {
-        insert(&mut self.registers, value);
+        insert(&mut self.registers, hash(value));
     }
 
     /// Adds all values of another sketch. A sketch of another size (from damaged storage) is left out.
@@ -43,8 +43,11 @@ impl DistinctSketch {
     }
 }
 
-pub(crate) fn insert(registers: &mut [u8], value: &[u8]) {
-    let hash = XxHash64::oneshot(0, value);
+pub(crate) fn hash(value: &[u8]) -> u64 {
+    XxHash64::oneshot(0, value)
+}
+
+pub(crate) fn insert(registers: &mut [u8], hash: u64) {
     let register = (hash >> (64 - PRECISION)) as usize;
     let rank = ((hash << PRECISION) | 1 << (PRECISION - 1)).leading_zeros() as u8 + 1;
     registers[register] = registers[register].max(rank);

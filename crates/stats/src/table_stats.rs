@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use tidewater_codec::{ColumnId, IndexId, PhysicalTableId, TableId};
 
-use crate::Histogram;
+use crate::{ExtendedStats, Histogram};
 
 /// Rows a table is taken to have when nothing is known.
 pub const PSEUDO_ROW_COUNT: f64 = 10_000.0;
@@ -34,6 +34,12 @@ pub struct TableStats {
     /// Rows of each partition.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub partition_rows: BTreeMap<PhysicalTableId, u64>,
+    /// The statistics of each partition, which are stored apart; see [`TableStats::of_partitions`].
+    #[serde(skip)]
+    pub partitions: BTreeMap<PhysicalTableId, Arc<TableStats>>,
+    /// Of declared groups of columns.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub extended: Vec<ExtendedStats>,
 }
 
 /// Statistics of one column, or of an index as if it were one column.
@@ -108,6 +114,8 @@ impl TableStats {
             columns: BTreeMap::new(),
             indices: BTreeMap::new(),
             partition_rows: BTreeMap::new(),
+            partitions: BTreeMap::new(),
+            extended: Vec::new(),
         }
     }
 
@@ -119,12 +127,16 @@ impl TableStats {
             let top = stats.top_n.iter().map(|top| size_of_val(top) + top.value.len());
             size_of_val(stats) + stats.cells.len() + buckets.chain(top).sum::<usize>()
         };
-        size_of_val(self) + self.columns.values().chain(self.indices.values()).map(of_column).sum::<usize>()
+        let groups = self.extended.iter().map(|own| &own.values);
+        let own = self.columns.values().chain(self.indices.values()).chain(groups).map(of_column);
+        size_of_val(self) + own.chain(self.partitions.values().map(|part| part.memory_size())).sum::<usize>()
     }
 
     /// Keeps only the counts of rows and of distinct values.
     pub fn drop_values(&mut self) {
-        for stats in self.columns.values_mut().chain(self.indices.values_mut()) {
+        self.partitions.clear();
+        let groups = self.extended.iter_mut().map(|own| &mut own.values);
+        for stats in self.columns.values_mut().chain(self.indices.values_mut()).chain(groups) {
             let prefix_ndv = std::mem::take(&mut stats.prefix_ndv);
             *stats = ColumnStats {
                 ndv: stats.ndv,

@@ -13,7 +13,7 @@ use serde::Deserialize;
 use tidewater_codec::{ColumnId, IndexId};
 use tidewater_types::{ConvertContext, Datum, FieldType, SqlMode, TypeCode};
 
-use crate::{Bucket, ColumnStats, Histogram, StatsError, TableStats, TopValue, encode_values};
+use crate::{Bucket, ColumnStats, ExtendedStats, Histogram, StatsError, TableStats, TopValue, encode_values};
 
 /// The statistics of one table, by the names of its columns and indexes.
 #[derive(Debug, Deserialize)]
@@ -34,6 +34,8 @@ struct Part {
     count: f64,
     columns: Option<BTreeMap<String, Values>>,
     indices: Option<BTreeMap<String, Values>>,
+    /// Ours only, each behind the names of its columns.
+    tidewater_extended: Vec<(Vec<String>, ExtendedStats)>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -87,9 +89,15 @@ impl TidbDump {
         read().map_err(|source| StatsError::Json { source: Arc::new(source) })
     }
 
-    /// The rows of the partition of this name in lower case.
-    pub fn partition_rows(&self, name: &str) -> Option<u64> {
-        Some(self.partitions.as_ref()?.get(name)?.as_ref()?.count as u64)
+    /// As [`TidbDump::table_stats`], of the partition of this name in lower case.
+    pub fn partition_stats(
+        &self,
+        name: &str,
+        columns: &[(&str, ColumnId, &FieldType)],
+        indices: &[(&str, IndexId, Vec<ColumnId>)],
+    ) -> Option<TableStats> {
+        let part = self.partitions.as_ref()?.get(name)?.as_ref()?;
+        Some(part.stats(part.count, columns, indices))
     }
 
     /// The statistics of a table with these columns and indexes, by their names in lower case. Those of which the dump
@@ -108,15 +116,26 @@ impl TidbDump {
         } else {
             part.count.max(partitions().map(|(_, part)| part.count).sum())
         };
+        part.stats(rows, columns, indices)
+    }
+}
+
+impl Part {
+    fn stats(
+        &self,
+        rows: f64,
+        columns: &[(&str, ColumnId, &FieldType)],
+        indices: &[(&str, IndexId, Vec<ColumnId>)],
+    ) -> TableStats {
         let mut stats = TableStats { pseudo: false, ..TableStats::pseudo_with_rows(rows.max(0.0)) };
         for (name, id, field_type) in columns {
-            let values = part.columns.as_ref().and_then(|all| all.get(*name));
+            let values = self.columns.as_ref().and_then(|all| all.get(*name));
             let own = values
                 .and_then(|values| values.stats(stats.row_count, &|bound| column_key(bound, field_type)));
             stats.columns.extend(own.map(|own| (*id, own)));
         }
         for (name, id, key) in indices {
-            let values = part.indices.as_ref().and_then(|all| all.get(*name));
+            let values = self.indices.as_ref().and_then(|all| all.get(*name));
             let Some(mut own) = values.and_then(|values| values.stats(stats.row_count, &Some)) else {
                 continue;
             };
@@ -127,6 +146,17 @@ impl TidbDump {
                 own.prefix_ndv.push(product.min(own.ndv));
             }
             stats.indices.insert(*id, own);
+        }
+        for (names, extended) in &self.tidewater_extended {
+            let id = |name: &String| columns.iter().find(|own| own.0 == name).map(|own| own.1);
+            if let Some(ids) = names.iter().map(id).collect()
+                && names.len() > 1
+                && extended.values.is_sound()
+            {
+                let mut extended = extended.clone();
+                extended.group.columns = ids;
+                stats.extended.push(extended);
+            }
         }
         stats
     }

@@ -10,12 +10,16 @@ use tidewater_stats::{BuildOptions, JoinedColumn, KeyRange, StatsBuilder, TableS
 use tidewater_types::{Datum, FieldType};
 
 fn analyze(values: &[Option<i64>]) -> TableStats {
+    sampled(values, 1).finish()
+}
+
+fn sampled(values: &[Option<i64>], seed: u64) -> StatsBuilder<SmallRng> {
     let types = [FieldType::int(), FieldType::int()];
     let mut builder = StatsBuilder::new(
         vec![(ColumnId(1), types[0].clone()), (ColumnId(2), types[1].clone())],
         vec![(IndexId(1), vec![0, 1])],
         BuildOptions { sample_rows_max: 5_000, ..BuildOptions::default() },
-        SmallRng::seed_from_u64(1),
+        SmallRng::seed_from_u64(seed),
     );
     for rows in values.chunks(1024) {
         let mut chunk = ChunkBuilder::new(&types, rows.len());
@@ -25,7 +29,7 @@ fn analyze(values: &[Option<i64>]) -> TableStats {
         }
         builder.push(&chunk.finish()).expect("integers have key forms");
     }
-    builder.finish()
+    builder
 }
 
 fn range(low: i64, high: i64) -> KeyRange {
@@ -68,6 +72,34 @@ fn joins_of_skewed_columns_are_larger_where_the_same_values_are_frequent() {
             equal_share(&own.map(|stats| JoinedColumn { ndv: stats.ndv, stats: Some(stats) })) * 25e8;
         let counted: f64 = second.iter().flatten().map(|value| counts[*value as usize]).sum();
         assert!((0.7..1.4).contains(&(estimated / counted)), "{estimated} against {counted}");
+    }
+}
+
+#[test]
+fn few_values_are_counted_however_rare_they_are() {
+    let stats = analyze(&(0..60_000).map(|row| Some(if row < 3 { 9 } else { row % 2 })).collect::<Vec<_>>());
+    assert_eq!(stats.column_rows(ColumnId(1), &[range(9, 9)], &FieldType::int(), false), 3.0);
+    let key = KeyRange::point(vec![Datum::Int(9), Datum::Int(7)]);
+    assert_eq!(stats.index_rows(IndexId(1), &[key], &[FieldType::int(), FieldType::int()], false), 3.0);
+}
+
+#[test]
+fn partitions_that_were_sampled_at_different_rates_weigh_by_their_rows() {
+    let (mut whole, mut lowest) = (sampled(&[], 0), 1.0_f64);
+    // The first has so few values that they are counted.
+    for (seed, (values, rate)) in (1..).zip([(0..400, 1.0), (0..40_000, 0.05), (30_000..50_000, 1.0)]) {
+        let (own, kept) =
+            sampled(&values.clone().map(Some).collect::<Vec<_>>(), seed).finish_partition(3, rate);
+        assert_eq!(own.row_count, values.count() as f64);
+        assert!(whole.merge(kept.bytes.into()));
+        lowest = lowest.min(kept.rate);
+    }
+    whole.thin(lowest);
+    let stats = whole.finish();
+    assert!((stats.ndv(ColumnId(1), false) / 50_000.0 - 1.0).abs() < 0.05);
+    for (low, rows) in [(0, 10_400.0), (30_000, 20_000.0), (40_000, 10_000.0)] {
+        let found = stats.column_rows(ColumnId(1), &[range(low, low + 9_999)], &FieldType::int(), false);
+        assert!((found / rows - 1.0).abs() < 0.15, "{found} from {low}");
     }
 }
 

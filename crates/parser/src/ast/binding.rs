@@ -1,6 +1,6 @@
 //! Plan bindings and the administration of statistics: TiDB's own statements.
 
-use super::{ObjectName, Statement};
+use super::{Ident, ObjectName, Statement};
 
 /// For whom a binding holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -62,6 +62,8 @@ pub struct AlterStats {
     pub action: StatsAction,
     /// The tables.
     pub tables: Vec<ObjectName>,
+    /// Only these partitions of the one table are locked or unlocked.
+    pub partitions: Vec<Ident>,
 }
 
 /// What happens to statistics.
@@ -84,6 +86,21 @@ pub enum Tuning {
     LoadReplay(String),
     /// DUMP STATS.
     DumpStats(ObjectName),
+    /// ALTER TABLE .. ADD or DROP STATS_EXTENDED.
+    ExtendedStats(Box<AlterExtendedStats>),
     /// CREATE BINDING FROM HISTORY USING PLAN DIGEST.
     BindFromHistory(BindingScope, Vec<String>),
+}
+
+/// Declares statistics of several columns together, or drops them.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AlterExtendedStats {
+    /// The table.
+    pub table: ObjectName,
+    /// What they are called within it.
+    pub name: Ident,
+    /// IF NOT EXISTS, or IF EXISTS.
+    pub conditional: bool,
+    /// CARDINALITY, DEPENDENCY or CORRELATION, and the columns; `None` drops.
+    pub definition: Option<(&'static str, Vec<Ident>)>,
 }

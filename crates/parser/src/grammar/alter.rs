@@ -8,6 +8,9 @@ impl Cursor<'_> {
     /// Behind ALTER TABLE.
     pub fn alter_table(&mut self) -> Result<Statement> {
         let table = self.object_name()?;
+        if let Some(statement) = self.extended_stats(&table)? {
+            return Ok(statement);
+        }
         let mut actions = Vec::new();
         if !self.at_end() {
             loop {

@@ -1,8 +1,8 @@
 //! Plan bindings, and LOCK, UNLOCK and DROP STATS.
 
 use crate::ast::{
-    AlterStats, BindingScope, BindingTarget, CreateBinding, DropBinding, SetBinding, Statement, StatsAction,
-    Tuning,
+    AlterExtendedStats, AlterStats, BindingScope, BindingTarget, CreateBinding, DropBinding, ObjectName,
+    SetBinding, Statement, StatsAction, Tuning,
 };
 use crate::cursor::{Cursor, Result};
 use crate::lexer::{Kind, Lexeme};
@@ -110,6 +110,32 @@ impl Cursor<'_> {
     /// Behind LOCK, UNLOCK or DROP STATS.
     pub fn alter_stats(&mut self, action: StatsAction) -> Result<Statement> {
         let tables = self.comma_separated(Self::object_name)?;
-        Ok(Statement::AlterStats(AlterStats { action, tables }))
+        let names_partitions = action != StatsAction::Drop && tables.len() == 1 && self.eat_word("PARTITION");
+        let partitions = match names_partitions {
+            true if self.is(Kind::LeftParen) => self.parenthesised(Self::ident)?,
+            true => self.idents()?,
+            false => Vec::new(),
+        };
+        Ok(Statement::AlterStats(AlterStats { action, tables, partitions }))
+    }
+
+    /// Behind ALTER TABLE and its name: ADD or DROP STATS_EXTENDED, unless that is the name of a column.
+    pub fn extended_stats(&mut self, table: &ObjectName) -> Result<Option<Statement>> {
+        const KINDS: &[&str] = &["CARDINALITY", "DEPENDENCY", "CORRELATION"];
+        if !self.is_word_at(1, "STATS_EXTENDED") {
+            return Ok(None);
+        }
+        let mut rest = self.at(self.position + 2);
+        let adds = self.is_word("ADD");
+        let conditional = rest.eat_words(if adds { &["IF", "NOT", "EXISTS"] } else { &["IF", "EXISTS"] });
+        let Ok(name) = rest.ident() else { return Ok(None) };
+        let definition = match rest.eat_one_of(KINDS) {
+            Some(kind) if adds => Some((kind, rest.parenthesised(Self::ident)?)),
+            None if self.is_word("DROP") && rest.at_end() => None,
+            _ => return Ok(None),
+        };
+        self.position = rest.position;
+        let alter = AlterExtendedStats { table: table.clone(), name, conditional, definition };
+        Ok(Some(Statement::Tuning(Tuning::ExtendedStats(Box::new(alter)))))
     }
 }

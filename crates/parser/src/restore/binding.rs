@@ -4,7 +4,8 @@ use std::fmt::{self, Display, Formatter};
 
 use super::{List, Quoted};
 use crate::ast::{
-    AlterStats, BindingScope, BindingTarget, CreateBinding, DropBinding, SetBinding, StatsAction, Tuning,
+    AlterExtendedStats, AlterStats, BindingScope, BindingTarget, CreateBinding, DropBinding, SetBinding,
+    StatsAction, Tuning,
 };
 
 impl Display for BindingScope {
@@ -58,7 +59,8 @@ impl Display for AlterStats {
             StatsAction::Unlock => "UNLOCK",
             StatsAction::Drop => "DROP",
         };
-        write!(f, "{verb} STATS {}", List(&self.tables))
+        write!(f, "{verb} STATS {}", List(&self.tables))?;
+        if self.partitions.is_empty() { Ok(()) } else { write!(f, " PARTITION {}", List(&self.partitions)) }
     }
 }
 
@@ -69,6 +71,19 @@ impl Display for Tuning {
             Self::DumpReplay(statement) => write!(f, "PLAN REPLAYER DUMP EXPLAIN {statement}"),
             Self::LoadReplay(file) => write!(f, "PLAN REPLAYER LOAD {}", Quoted(file)),
             Self::DumpStats(table) => write!(f, "DUMP STATS {table}"),
+            Self::ExtendedStats(alter) => {
+                let AlterExtendedStats { table, name, conditional, definition } = &**alter;
+                let (verb, condition) = match definition {
+                    Some(_) => ("ADD", "IF NOT EXISTS "),
+                    None => ("DROP", "IF EXISTS "),
+                };
+                write!(
+                    f,
+                    "ALTER TABLE {table} {verb} STATS_EXTENDED {}{name}",
+                    if *conditional { condition } else { "" }
+                )?;
+                definition.iter().try_for_each(|(kind, columns)| write!(f, " {kind}({})", List(columns)))
+            }
             Self::BindFromHistory(scope, digests) => {
                 let digests: Vec<_> = digests.iter().map(|digest| Quoted(digest)).collect();
                 write!(f, "CREATE {scope} BINDING FROM HISTORY USING PLAN DIGEST {}", List(&digests))

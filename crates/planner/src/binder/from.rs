@@ -241,6 +241,11 @@ impl Binder<'_> {
             }
         }
         let stored = columns.len();
+        let table_stats = if info.is_virtual() {
+            Arc::new(tidewater_stats::TableStats::pseudo())
+        } else {
+            self.cx.stats.table_stats(info.id)
+        };
         let source = DataSource {
             all_columns: columns.as_slice().into(),
             computed: indexable.into(),
@@ -248,11 +253,8 @@ impl Binder<'_> {
             conditions: Vec::new(),
             hints,
             dirty: !info.is_virtual() && (self.cx.dirty_tables)(info.id),
-            stats: if info.is_virtual() {
-                Arc::new(tidewater_stats::TableStats::pseudo())
-            } else {
-                self.cx.stats.table_stats(info.id)
-            },
+            stats: Arc::clone(&table_stats),
+            table_stats,
             is_sample: false,
             lock: None,
             table,

@@ -9,7 +9,7 @@ use tidewater_types::deeper;
 use super::Binder;
 use super::from::From;
 use crate::PlanError;
-use crate::hints::{JoinHint, JoinMethod, OPTIMIZER_WARNING, SubqueryHint};
+use crate::hints::{JoinHint, JoinMethod, OPTIMIZER_WARNING, SubqueryHint, ViewJoin};
 use crate::logical::{DataSource, Logical};
 use crate::query_blocks::{ViewPath, add_hints, first_hints, own_hints, place_hints};
 
@@ -52,9 +52,9 @@ impl Binder<'_> {
     pub(super) fn follow_join_hints(&self, hints: &[Hint], scope: &super::Scope, plan: &mut Logical) {
         for hint in own_hints(hints).filter(|hint| is_for_joins(hint)) {
             let outcome = names(hint).and_then(|names| match (join_hint(hint), &names[..]) {
-                (Some(how), [_, ..]) => names
-                    .iter()
-                    .try_for_each(|name| table(scope, plan, name).map(|source| source.hints.joins.push(how))),
+                (Some(how), [_, ..]) => {
+                    names.iter().try_for_each(|name| self.note_join(scope, plan, name, how))
+                }
                 (None, [word]) => {
                     rewrite_subqueries(
                         plan,
@@ -66,6 +66,23 @@ impl Binder<'_> {
             });
             self.warn_unless(outcome, &hint.name);
         }
+    }
+
+    fn note_join(
+        &self,
+        scope: &super::Scope,
+        plan: &mut Logical,
+        name: &str,
+        hint: JoinHint,
+    ) -> Result<(), String> {
+        let view = (self.depth, first_column(scope, name));
+        match &mut tables(scope, plan, name)?[..] {
+            [source] => source.hints.joins.push(hint),
+            sources => {
+                sources.iter_mut().for_each(|source| source.hints.view_joins.push(ViewJoin { view, hint }))
+            }
+        }
+        Ok(())
     }
 
     fn warn_unless(&self, outcome: Result<(), String>, hint: &str) {
@@ -86,7 +103,7 @@ impl Binder<'_> {
             // These ask for what is always done.
             ("agg_to_cop" | "limit_to_cop", _) => {}
             ("no_index_hash_join" | "no_index_merge_join", names @ [_, ..]) => {
-                names.iter().try_for_each(|name| table(scope, plan, name).map(drop))?;
+                names.iter().try_for_each(|name| tables(scope, plan, name).map(drop))?;
             }
             ("read_from_storage", names) if !names.iter().any(|name| name == "tiflash") => {}
             // The block around follows these.
@@ -217,6 +234,15 @@ fn rewrite_subqueries(mut plan: &mut Logical, hint: SubqueryHint) {
 
 /// The table of this name, or the only one in the view or derived table of this name.
 fn table<'p>(scope: &super::Scope, plan: &'p mut Logical, name: &str) -> Result<&'p mut DataSource, String> {
+    <[_; 1]>::try_from(tables(scope, plan, name)?).map(|[source]| source).map_err(|_| no_table(name))
+}
+
+/// The table of this name, or all in the view or derived table of this name.
+fn tables<'p>(
+    scope: &super::Scope,
+    plan: &'p mut Logical,
+    name: &str,
+) -> Result<Vec<&'p mut DataSource>, String> {
     let mut members = members(plan, false);
     let found = match members.iter().position(|member| is_named(scope, member, name)) {
         Some(position) => sources(members.swap_remove(position)),
@@ -227,7 +253,7 @@ fn table<'p>(scope: &super::Scope, plan: &'p mut Logical, name: &str) -> Result<
             .take(1)
             .collect(),
     };
-    <[_; 1]>::try_from(found).map(|[source]| source).map_err(|_| no_table(name))
+    if found.is_empty() { Err(no_table(name)) } else { Ok(found) }
 }
 
 fn no_table(name: &str) -> String {
@@ -235,8 +261,11 @@ fn no_table(name: &str) -> String {
 }
 
 fn is_named(scope: &super::Scope, member: &Logical, name: &str) -> bool {
-    let first = scope.columns.iter().find(|column| column.table.to_lowercase() == name);
-    first.is_some_and(|first| member.column_ids().contains(&first.column.unique_id))
+    first_column(scope, name).is_some_and(|first| member.column_ids().contains(&first))
+}
+
+fn first_column(scope: &super::Scope, table: &str) -> Option<u64> {
+    Some(scope.columns.iter().find(|column| column.table.to_lowercase() == table)?.column.unique_id)
 }
 
 /// What a FROM clause joins; where `movable`, a join whose order is fixed counts as one.

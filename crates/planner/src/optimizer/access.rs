@@ -3,6 +3,7 @@
 //! For each path: what its ranges hold, whether the index alone has all columns (a covering index), which order its
 //! rows come in. Whole unique keys are point reads and win at once.
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -34,7 +35,7 @@ impl Optimizer<'_> {
             let task = self.virtual_scan(source)?;
             return self.enforce(task, required);
         }
-        let pruned = self.pruned(source)?;
+        let pruned = source.pruned(self.eval)?;
         let source = pruned.as_ref().unwrap_or(source);
         let mut paths = self.paths_for(source, required);
         self.force_choice(&mut paths);
@@ -174,7 +175,10 @@ impl Optimizer<'_> {
         // A reader whose rows are asked for in order by a limit is read only as far as needed.
         let wanted = order.and_then(|(required, _)| required.rows_wanted);
         let part = wanted.map_or(1.0, |wanted| (wanted / rows.max(1.0)).min(1.0));
-        let read = if path.is_global() { path.rows } else { path.rows * source.table.share_read() };
+        let passed =
+            order.filter(|_| part < 1.0).map_or(0.0, |(_, way)| self.share_passed(source, path, way));
+        let part = passed + (1.0 - passed) * part;
+        let read = if path.is_global() { path.rows } else { path.rows * source.share_read() };
         let scanned = (read * part).max(rows.min(path.rows) * part);
         let desc = order.is_some_and(|(_, direction)| direction.is_desc());
         let mut columns = source.columns.clone();
@@ -232,7 +236,8 @@ impl Optimizer<'_> {
         }
         let filters = self.late_filters(source, path, &reader);
         if let Some(wanted) = wanted {
-            reader.rows = reader.rows.min(wanted.max(1.0) * (path.rows / rows.max(1.0)).max(1.0));
+            reader.rows =
+                reader.rows.min(wanted.max(1.0) * (path.rows / rows.max(1.0)).max(1.0) + passed * read);
         }
         // Before filters are copied, which may be long lists.
         if !filters.is_empty() && cost + cost::filter(reader.rows, filters.len()) > bound {
@@ -242,6 +247,27 @@ impl Optimizer<'_> {
         let rows = wanted.map_or(rows, |wanted| rows.min(wanted));
         let task = self.select(task, filters, rows)?;
         Ok(Some(if source.dirty { self.union_scan(source, path, task, order)? } else { task }))
+    }
+
+    /// The share of a path's rows that lies before the first one that passes its filters. Recent rows have high ids, so
+    /// `WHERE created > .. ORDER BY id LIMIT 1` would read most of a table.
+    fn share_passed(&self, source: &DataSource, path: &Path, direction: Direction) -> f64 {
+        if !self.vars.adjusts_by_correlation || source.stats.pseudo || path.filters(source).next().is_none() {
+            return 0.0;
+        }
+        let handle = source.handle_columns();
+        let mut key = path.key.iter().map(|(scan, _)| scan).chain(handle.iter().map(|(scan, _)| scan));
+        let Some(ScanColumn::Column(offset)) = key.nth(path.fixed_columns) else { return 0.0 };
+        let id = |offset: usize| source.table.info.columns[offset].id;
+        let is_in_ranges = |column| {
+            let mut restricted = path.key.iter().take(path.fixed_columns + 1);
+            restricted.any(|(scan, _)| matches!(scan, ScanColumn::Column(own) if id(*own) == column))
+        };
+        let all = crate::estimate::restrictions(source, self.eval);
+        let (read, wanted): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(|(column, ..)| is_in_ranges(*column));
+        let earlier = if direction.is_desc() { Ordering::Greater } else { Ordering::Less };
+        source.stats.share_passed((id(*offset), earlier), &read, &wanted)
     }
 
     /// Tells the filters that a lookup checks on the entries of the index.

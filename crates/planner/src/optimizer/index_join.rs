@@ -129,14 +129,14 @@ impl Optimizer<'_> {
         for (possible, outer_is_left) in [(outer_left, true), (outer_right, false)] {
             let (outer, inner) =
                 if outer_is_left { (&join.left, &join.right) } else { (&join.right, &join.left) };
-            let is_asked_for = |side: &Logical| side.join_hints().contains(&JoinHint::By(JoinMethod::Index));
-            let possible = possible && (is_asked_for(inner) || !is_asked_for(outer));
+            let possible = possible && (is_asked_for(inner, outer) || !is_asked_for(outer, inner));
             if !possible || (required.has_order() && !super::can_order(outer, required)) {
                 continue;
             }
             // Within a chain of inner joins the order was chosen with its lookups.
             let is_ordered = join.kind == JoinKind::Inner
                 && matches!(inner, Logical::Join(_))
+                && !is_asked_for(inner, outer)
                 && self.looked_up.is_empty();
             let may_search = self.searches_left > 0 && !self.budget.is_spent();
             if is_ordered || (table_of(inner).is_none() && !may_search) {
@@ -167,7 +167,11 @@ impl Optimizer<'_> {
         let rows = self.estimator.rows(plan) * share;
         let outer_rows = (self.estimator.rows(outer_side) * share).max(1.0);
         let is_nested = table_of(inner_side).is_none();
-        let rows_min = if is_nested { outer_rows * NESTED_ROWS_MIN } else { 0.0 };
+        let rows_min = if is_nested && !is_asked_for(inner_side, outer_side) {
+            outer_rows * NESTED_ROWS_MIN
+        } else {
+            0.0
+        };
         let ways = self.cheapest_lookups(&pairs, rows_min, |lookup| lookup.cost(outer_rows, rows))?;
         let Some(first) = ways.first().filter(|_| !is_nested || self.can_repeat(inner_side)) else {
             return Ok(None);
@@ -232,7 +236,7 @@ impl Optimizer<'_> {
                 continue;
             }
             seen.push(std::ptr::from_ref(table));
-            let source = self.pruned(source)?.map_or(Cow::Borrowed(&**source), Cow::Owned);
+            let source = source.pruned(self.eval)?.map_or(Cow::Borrowed(&**source), Cow::Owned);
             let paths = self.paths(&source).into_iter().filter_map(|path| {
                 let values = lookup_keys(&path, pairs, &source)?;
                 Some((self.lookup(&source, &path, values.len()), path, values))
@@ -303,9 +307,10 @@ impl Optimizer<'_> {
         if path.unique && columns == width {
             return 1.0;
         }
-        let rows = source.stats.row_count.max(1.0);
+        let stats = source.stats_of(path.index.as_ref());
+        let rows = stats.row_count.max(1.0);
         if let Some(index) = &path.index
-            && let Some(stats) = source.stats.indices.get(&index.id)
+            && let Some(stats) = stats.indices.get(&index.id)
             && let Some(ndv) = stats.prefix_ndv.get(columns - 1)
         {
             return (rows / ndv.max(1.0)).max(1.0);
@@ -316,6 +321,11 @@ impl Optimizer<'_> {
             .fold(1.0, f64::max);
         (rows / ndv).max(1.0)
     }
+}
+
+/// Whether a hint wants a side to be the inner one.
+fn is_asked_for(side: &Logical, other: &Logical) -> bool {
+    side.join_hints(other).contains(&JoinHint::By(JoinMethod::Index))
 }
 
 /// The table's columns, with its handle where rows are only counted or merged with the transaction's own.

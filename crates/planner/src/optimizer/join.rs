@@ -32,7 +32,7 @@ impl Optimizer<'_> {
         join: &Join,
         required: &Required,
     ) -> Result<Task, PlanError> {
-        let hints = [join.left.join_hints(), join.right.join_hints()].concat();
+        let hints = [join.left.join_hints(&join.right), join.right.join_hints(&join.left)].concat();
         let methods = [JoinMethod::Hash, JoinMethod::Merge, JoinMethod::Index];
         let mut allowed = methods.to_vec();
         allowed.retain(|method| hints.iter().all(|hint| hint.allows(*method)));
@@ -80,7 +80,8 @@ impl Optimizer<'_> {
     /// The side of a hash join that hints put into the table.
     fn hinted_build_side(&mut self, join: &Join) -> Option<BuildSide> {
         let builds = |own: &Logical, other: &Logical| {
-            own.join_hints().contains(&JoinHint::Build) || other.join_hints().contains(&JoinHint::Probe)
+            own.join_hints(other).contains(&JoinHint::Build)
+                || other.join_hints(own).contains(&JoinHint::Probe)
         };
         match (builds(&join.left, &join.right), builds(&join.right, &join.left)) {
             (true, true) => self.warn(CONFLICT),

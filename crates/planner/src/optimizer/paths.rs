@@ -223,11 +223,9 @@ impl Optimizer<'_> {
         let whole_key =
             unique && shape.equal_columns == width && columns.iter().all(|column| column.length < 0);
         let all_exact = shape.used.iter().zip(&shape.exact).all(|(used, exact)| !used || *exact);
-        let rows = if whole_key {
-            1.0
-        } else {
-            (source_selectivity(source, &used, &self.estimator) * source.stats.row_count).max(1.0)
-        };
+        let all = source.stats_of(index.as_ref()).row_count;
+        let rows =
+            if whole_key { 1.0 } else { (source_selectivity(source, &used, &self.estimator) * all).max(1.0) };
         // A value of the other sign would have to be refused, not converted: ranges know how.
         let same_sign = shape.values.iter().zip(&columns).all(|(value, column)| {
             !column.field_type.is_integer()
@@ -245,7 +243,7 @@ impl Optimizer<'_> {
             },
             range_count: 1.0,
             is_full: !is_restricted,
-            rows: if is_restricted { rows } else { source.stats.row_count },
+            rows: if is_restricted { rows } else { all },
             fixed_columns: shape.equal_columns,
             points,
             exact: shape.exact,
@@ -264,7 +262,7 @@ impl Optimizer<'_> {
         unique: bool,
         width: usize,
     ) -> f64 {
-        let stats = &source.stats;
+        let stats = source.stats_of(index);
         if ranges.is_empty() {
             return 0.0;
         }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tidewater_catalog::{IndexInfo, InfoSchema, TableInfo};
 use tidewater_codec::{RowPlace, TableId};
+use tidewater_ddl::StatsScope;
 use tidewater_table::{TableLayout, mutation};
 use tidewater_txn::LockOptions;
 use tidewater_types::{Datum, Warning, WarningLevel, Warnings};
@@ -80,7 +81,19 @@ impl Change<'_> {
     }
 
     fn write_to_buffer(self, open: &mut OpenTransaction, layout: &mut TableLayout) -> Result<(), DmlError> {
-        *open.modified.entry(layout.info.id).or_default() += 1;
+        let mut count = |partition| {
+            *open.modified.entry(StatsScope { table: layout.info.id, partition }).or_default() += 1
+        };
+        count(None);
+        if layout.info.partition.is_some() {
+            let (Self::Insert((_, place), _) | Self::Update((_, place), _) | Self::Delete((_, place))) = self;
+            count(Some(place.table));
+            if let Self::Update(_, (_, moved)) = self
+                && moved.table != place.table
+            {
+                count(Some(moved.table));
+            }
+        }
         Ok(match self {
             Self::Insert((row, place), uniqueness) => {
                 mutation::insert(&mut open.txn, layout, row, place, uniqueness)

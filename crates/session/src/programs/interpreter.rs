@@ -60,7 +60,8 @@ impl Session {
         invocation: Invocation,
         used: &[TableId],
     ) -> Result<Finished, DmlError> {
-        let changes = |session: &Self, table: &TableId| session.txn.as_ref()?.modified.get(table).copied();
+        let changes =
+            |session: &Self, table: &TableId| session.txn.as_ref()?.modified.get(&(*table).into()).copied();
         let before: Vec<_> = used.iter().map(|table| changes(self, table)).collect();
         let own = (
             self.warnings.clone(),

@@ -1,10 +1,9 @@
-//! SHOW STATS_META, STATS_HEALTHY, STATS_HISTOGRAMS, STATS_TOPN and STATS_BUCKETS: what ANALYZE found, in TiDB's
-//! columns.
-
-use std::sync::Arc;
+//! SHOW STATS_META, STATS_HEALTHY, STATS_HISTOGRAMS, STATS_TOPN, STATS_BUCKETS and STATS_EXTENDED: what ANALYZE found,
+//! in TiDB's columns.
 
 use tidewater_catalog::{ColumnInfo, TableInfo};
 use tidewater_codec::datum::decode_key_datum;
+use tidewater_ddl::StatsScope;
 use tidewater_stats::{ColumnStats, StatsProvider, TableStats};
 use tidewater_types::{Datum, FieldType, SqlError};
 
@@ -56,6 +55,7 @@ pub(super) fn stats(session: &Session, source: &Source, what: &str) -> Result<Ta
             .concat(),
             |analyzed| analyzed.buckets(),
         ),
+        "stats_extended" => return Ok(extended(session, source)),
         "analyze_status" => return Ok(session.db.analyze_jobs.table(source)),
         "stats_locked" => {
             let allowed = session.privileges().has_table("mysql", "stats_table_locked", Rights::SELECT);
@@ -68,59 +68,105 @@ pub(super) fn stats(session: &Session, source: &Source, what: &str) -> Result<Ta
     };
     let provider = session.db.stats();
     let mut all = Vec::new();
-    for (database, table) in visible_tables(source) {
-        let stats = provider.table_stats(table.id);
-        // Statistics hold values of the rows.
-        if stats.pseudo
-            || !source.privileges.has_table(database.name.lower(), table.name.lower(), Rights::SELECT)
-            || !table.is_base_table()
-        {
-            continue;
+    for (database, table) in readable_tables(source) {
+        let whole = provider.table_stats(table.id);
+        for (scope, name) in scopes(table).filter(|_| !whole.pseudo) {
+            let Some(stats) = scope.partition.map_or(Some(&whole), |id| whole.partitions.get(&id)) else {
+                continue;
+            };
+            let place = [text(database), text(table.name.as_str()), text(name)];
+            let updated = table_time(stats.version, &source.time_zone);
+            let analyzed =
+                Analyzed { table, stats, modified: provider.modified.lock().of(scope) as f64, updated };
+            all.extend(rows(&analyzed).into_iter().map(|row| place.iter().cloned().chain(row).collect()));
         }
-        let place = [text(database.name.as_str()), text(table.name.as_str()), text("")];
-        let updated = table_time(stats.version, &source.time_zone);
-        let modify_count = provider.modified.lock().of(table.id) as f64;
-        let analyzed = Analyzed {
-            table,
-            stats: Arc::new(TableStats { modify_count, ..TableStats::clone(&stats) }),
-            updated,
-        };
-        all.extend(rows(&analyzed).into_iter().map(|row| place.iter().cloned().chain(row).collect()));
     }
     let mut shown = Table::new(&[&place[..], &columns].concat(), all);
     shown.like_column = 1;
     Ok(shown)
 }
 
-/// The tables whose statistics ANALYZE leaves alone.
+/// Statistics hold values of the rows.
+fn readable_tables(source: &Source) -> impl Iterator<Item = (&str, &TableInfo)> {
+    visible_tables(source).filter_map(|(database, table)| {
+        let may_read = source.privileges.has_table(database.name.lower(), table.name.lower(), Rights::SELECT);
+        (may_read && table.is_base_table()).then_some((database.name.as_str(), &**table))
+    })
+}
+
+/// A table and its partitions, each with what `Partition_name` shows.
+fn scopes(table: &TableInfo) -> impl Iterator<Item = (StatsScope, &str)> {
+    let partitions = table.partition.iter().flat_map(|info| &info.definitions);
+    let whole = (table.id.into(), if table.partition.is_some() { "global" } else { "" });
+    [whole]
+        .into_iter()
+        .chain(partitions.map(|own| (StatsScope::partition(table.id, own.id), own.name.as_str())))
+}
+
+fn extended(session: &Session, source: &Source) -> Table {
+    let mut rows = Vec::new();
+    for (database, table) in readable_tables(source) {
+        let stats = session.db.stats().table_stats(table.id);
+        for own in &stats.extended {
+            let name = |id| Some(table.public_columns().find(|column| column.id == id)?.name.as_str());
+            let Some(names) = own.group.columns.iter().copied().map(name).collect::<Option<Vec<_>>>() else {
+                continue;
+            };
+            rows.push(vec![
+                text(database),
+                text(table.name.as_str()),
+                text(&own.group.name),
+                text(format!("[{}]", names.join(","))),
+                text(own.group.kind.name()),
+                text(format!("{:.6}", own.measure)),
+                text(stats.version.to_string()),
+            ]);
+        }
+    }
+    let columns = [
+        "Db_name",
+        "Table_name",
+        "Stats_name",
+        "Column_names",
+        "Stats_type",
+        "Stats_val",
+        "Last_update_version",
+    ];
+    Table { like_column: 1, ..Table::of_text(&columns, rows) }
+}
+
+/// The tables and partitions whose statistics ANALYZE leaves alone.
 fn locked(session: &Session, source: &Source) -> Table {
-    let ids = session.db.locked_stats();
-    let tables = visible_tables(source).filter(|(_, table)| ids.contains(&table.id));
-    let rows = tables.map(|(database, table)| {
-        vec![text(database.name.as_str()), text(table.name.as_str()), text(""), text("locked")]
+    let rows = visible_tables(source).flat_map(|(database, table)| {
+        let locked = scopes(table).filter(|(scope, _)| session.db.has_locked_stats(*scope));
+        locked.map(|(_, name)| {
+            vec![text(database.name.as_str()), text(table.name.as_str()), text(name), text("locked")]
+        })
     });
     let mut shown = Table::of_text(&["Db_name", "Table_name", "Partition_name", "Status"], rows.collect());
     shown.like_column = 1;
     shown
 }
 
-/// A table with its statistics.
+/// A table or one of its partitions, with its statistics.
 struct Analyzed<'a> {
     table: &'a TableInfo,
-    stats: Arc<TableStats>,
+    stats: &'a TableStats,
+    /// Rows changed since.
+    modified: f64,
     /// When ANALYZE ran.
     updated: Datum,
 }
 
 impl Analyzed<'_> {
     fn meta(&self) -> Vec<Vec<Datum>> {
-        let (modified, rows) = (number(self.stats.modify_count), number(self.stats.row_count));
+        let (modified, rows) = (number(self.modified), number(self.stats.row_count));
         vec![vec![self.updated.clone(), modified, rows, self.updated.clone()]]
     }
 
     /// How much of the table is as ANALYZE saw it, in percent.
     fn healthy(&self) -> Vec<Vec<Datum>> {
-        let changed = self.stats.modify_count / self.stats.row_count.max(1.0);
+        let changed = self.modified / self.stats.row_count.max(1.0);
         vec![vec![number(100.0 * (1.0 - changed).max(0.0))]]
     }
 

@@ -1,18 +1,21 @@
 //! ANALYZE TABLE: the stores sample the table, and its statistics are made from their samples. As TiDB it answers
 //! without rows; with `tidewater_analyze_rows` it tells what became of each table, as MySQL.
 
-use std::collections::BTreeMap;
+mod partitions;
+
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tidewater_catalog::{ColumnInfo, PartitionDefinition, TableInfo};
-use tidewater_codec::TableId;
+use tidewater_codec::PhysicalTableId;
+use tidewater_ddl::StatsScope;
 use tidewater_expr::{ColumnRef, Expr};
 use tidewater_parser::ast::{self, AnalyzeTable};
 use tidewater_planner::{CopNode, CopOp, PhysicalPlan, PushdownTarget};
-use tidewater_stats::{BuildOptions, SampleSpec, StatsBuilder, TableStats};
+use tidewater_stats::{BuildOptions, ColumnGroup, SampleSpec, StatsBuilder};
 use tidewater_types::{Collation, Datum, ErrorCode, FieldType, SqlError, Warning, WarningLevel};
 
 use crate::analyze_jobs::AnalyzeJob;
@@ -33,23 +36,33 @@ const SAMPLES_MAX: f64 = 5_000_000.0;
 impl Session {
     pub(crate) async fn run_analyze(&mut self, analyze: &AnalyzeTable) -> Result<StatementResult, SqlError> {
         let schema = self.db.schema();
+        if matches!(analyze.what, ast::AnalyzeWhat::DropHistogram(_)) {
+            let message = "DROP HISTOGRAM has no effect; DROP STATS removes all statistics of a table";
+            self.warnings.push(Warning::new(ErrorCode::NotSupportedYet, message));
+        }
         let mut rows = Vec::new();
         for name in &analyze.tables {
             let (database, table) = self.known_table(&schema, name)?;
             let privileges = self.privileges();
             privileges.check_table(&database, table.name.lower(), Rights::SELECT, "SELECT")?;
             privileges.check_table(&database, table.name.lower(), Rights::INSERT, "INSERT")?;
-            // Statistics are the whole table's: those of its partitions are brought up to date with them.
-            table.named_partitions(analyze.partitions.iter().map(|name| name.as_str()))?;
+            let named = named_partitions(&table, &analyze.partitions)?;
             let status = if !table.is_base_table() {
                 "The storage engine for the table doesn't support analyze"
             } else {
-                if self.db.locked_stats().contains(&table.id) {
-                    let message = format!("skip analyze locked table: {database}.{}", table.name);
+                let skip = |what: String| {
+                    let message = format!("skip analyze locked table: {database}.{}{what}", table.name);
                     self.warnings.push(Warning { level: WarningLevel::Warning, code: 1105, message });
+                };
+                if self.db.has_locked_stats(table.id.into()) {
+                    skip(String::new());
                     continue;
                 }
-                self.analyze_one(&database, &table, &analyze.options).await?;
+                let named = (!named.is_empty()).then(|| named.iter().map(|own| own.id).collect());
+                chosen(&table, named.as_ref())
+                    .filter(|own| self.db.has_locked_stats(StatsScope::partition(table.id, own.id)))
+                    .for_each(|own| skip(format!(" partition ({})", own.name)));
+                self.analyze_one(&database, &table, named.as_ref(), &analyze.options).await?;
                 "OK"
             };
             rows.push(vec![
@@ -68,19 +81,25 @@ impl Session {
         )))
     }
 
-    /// `options` are those of the statement, by their names.
+    /// `options` are those of the statement, by their names. Where partitions are named, others are read only if they
+    /// have no sample that fits.
     pub(crate) async fn analyze_one(
         &mut self,
         database: &str,
         table: &Arc<TableInfo>,
+        named: Option<&BTreeSet<PhysicalTableId>>,
         options: &[(String, String)],
     ) -> Result<(), SqlError> {
         let rows_expected = self.db.stats().row_count(table.id);
         let options = self.build_options(options, rows_expected)?;
         let BuildOptions { sample_rows_max, bucket_count_max, top_n_max } = options;
+        let rows_of = |id: &PhysicalTableId| self.db.stats().partition_rows(table.id, *id);
+        let names: Vec<_> =
+            chosen(table, named).filter(|_| named.is_some()).map(|own| own.name.as_str()).collect();
         let job = self.db.analyze_jobs.begin(AnalyzeJob {
             database: database.to_owned(),
             table: table.name.to_string(),
+            partitions: names.join(","),
             info: format!(
                 "{}analyze table with {bucket_count_max} buckets, {top_n_max} topn, {sample_rows_max} samples",
                 if self.internal { "auto " } else { "" }
@@ -88,17 +107,21 @@ impl Session {
             connection: self.id(),
             started_micros: self.db.options.clock.now_micros(),
             rows: 0,
-            rows_expected,
+            rows_expected: named.map_or(rows_expected, |named| named.iter().map(rows_of).sum()),
             end: None,
         });
-        let seen = {
-            let stats = self.db.stats();
-            let modified = stats.modified.lock();
-            [&modified.pending, &modified.stored].map(|counts| counts.get(&table.id).copied().unwrap_or(0))
-        };
+        let seen = self.db.stats().modified.lock().clone();
         let analyzed = async {
-            let stats = self.sample_table(database, table, options, &job).await?;
-            self.forget_modified(table.id, seen).await?;
+            let groups = self.db.column_groups(table.id).await?;
+            let run = Run { database, table, groups, options, job: &job };
+            let (stats, read) = if table.partition.is_some() {
+                self.analyze_partitions(&run, named).await?
+            } else {
+                let rate = |rows| rate_for(sample_rows_max, rows);
+                (self.sample(&run, None, rows_expected, rate).await?.0.finish(), BTreeSet::new())
+            };
+            let read = read.into_iter().map(Some).chain(named.is_none().then_some(None)).collect();
+            self.db.forget_modified(table.id, &read, &seen).await?;
             self.store_stats(table.id, stats).await
         };
         let result = analyzed.await;
@@ -132,45 +155,25 @@ impl Session {
         Ok(options)
     }
 
-    /// Takes the changes that the new statistics have seen off the counts: of this node, and of the store.
-    async fn forget_modified(&self, table: TableId, [pending, stored]: [u64; 2]) -> Result<(), SqlError> {
-        let left = {
-            let stats = self.db.stats();
-            let mut modified = stats.modified.lock();
-            let now = modified.pending.remove(&table).unwrap_or(0);
-            modified.pending.extend((now > pending).then(|| (table, now - pending)));
-            // Some may have gone to the store meanwhile.
-            stored + pending.saturating_sub(now)
-        };
-        if left == 0 { Ok(()) } else { self.db.store_modified([(table, -(left as i64))].into()).await }
-    }
-
-    async fn sample_table(
+    /// Samples a table or a partition at the rate for its expected rows, and again if it has far fewer. Gives the rate.
+    async fn sample(
         &mut self,
-        database: &str,
-        table: &TableInfo,
-        options: BuildOptions,
-        job: &Mutex<AnalyzeJob>,
-    ) -> Result<TableStats, SqlError> {
-        // Each piece of the table gives twice its share of the sample, if the table is as large as it was.
-        let share = |rows: u64| (2.0 * options.sample_rows_max as f64 / rows.max(1) as f64).min(1.0);
-        let mut rate = job.lock().rows_expected.map_or(1.0, share);
+        run: &Run<'_>,
+        partition: Option<&PartitionDefinition>,
+        expected: Option<u64>,
+        rate_for: impl Fn(u64) -> f64,
+    ) -> Result<(StatsBuilder<StdRng>, f64), SqlError> {
+        let (mut rate, done) = (expected.map_or(1.0, &rate_for), run.job.lock().rows);
         loop {
-            let mut builder = new_builder(table, options, self.db.next_seed());
-            // Partitions are read one by one, which tells how many rows each of them has.
-            let partitions = table.partition.iter().flat_map(|info| &info.definitions).map(Some);
-            let mut partition_rows = BTreeMap::new();
-            for partition in partitions.chain(table.partition.is_none().then_some(None)) {
-                let before = builder.sample().row_count;
-                self.sample_rows(&all_rows(database, table, partition), &mut builder, rate, job).await?;
-                partition_rows
-                    .extend(partition.map(|partition| (partition.id, builder.sample().row_count - before)));
+            let mut builder = run.builder(self.db.next_seed());
+            let progress = |rows| run.job.lock().rows = done + rows;
+            self.sample_rows(&all_rows(run.database, run.table, partition), &mut builder, rate, progress)
+                .await?;
+            let wanted = rate_for(builder.sample().row_count);
+            if wanted <= 4.0 * rate {
+                return Ok((builder, rate));
             }
-            let rows = builder.sample().row_count;
-            if share(rows) <= 4.0 * rate {
-                return Ok(TableStats { partition_rows, ..builder.finish() });
-            }
-            rate = share(rows);
+            rate = wanted;
         }
     }
 
@@ -180,7 +183,7 @@ impl Session {
         query: &ast::Statement,
         builder: &mut StatsBuilder<StdRng>,
         rate: f64,
-        job: &Mutex<AnalyzeJob>,
+        progress: impl Fn(u64),
     ) -> Result<(), SqlError> {
         let context = self.statement(Vec::new());
         let mut planned = self.plan_statement(query, &context)?;
@@ -207,41 +210,56 @@ impl Session {
                 return Err(sql_error(ErrorCode::UnknownError, "a store's sample cannot be read"));
             }
             memory.resize(builder.sample().memory_size()).map_err(from_exec)?;
-            job.lock().rows = builder.sample().row_count;
+            progress(builder.sample().row_count);
         }
         Ok(())
     }
+}
 
-    /// Makes these the statistics of a table, on all nodes.
-    pub(super) async fn store_stats(
-        &mut self,
-        table: TableId,
-        mut stats: TableStats,
-    ) -> Result<(), SqlError> {
-        let version = self.current_ts().await?.into_inner();
-        stats.version = version;
-        let json = stats.to_json();
-        let mut session = self.db.internal_session()?;
-        let quoted = json.replace('\\', "\\\\").replace('\'', "\\'");
-        session
-            .query(&format!("REPLACE INTO mysql.table_stats VALUES ({table}, {version}, '{quoted}')"))
-            .await?;
-        session.close().await;
-        self.db.stats().put(table, stats);
-        self.db.fit_statistics();
-        self.db.notify(|notices| notices.statistics += 1).await
+/// One analysis of one table.
+struct Run<'a> {
+    database: &'a str,
+    table: &'a TableInfo,
+    groups: Vec<ColumnGroup>,
+    options: BuildOptions,
+    job: &'a Mutex<AnalyzeJob>,
+}
+
+impl Run<'_> {
+    fn builder(&self, seed: u64) -> StatsBuilder<StdRng> {
+        let table = self.table;
+        let columns: Vec<_> = table.public_columns().collect();
+        let position = |offset: usize| columns.iter().position(|column| column.offset == offset);
+        // An index on an expression has a hidden column.
+        let indices = table.ordered_indices().filter_map(|index| {
+            Some((index.id, index.columns.iter().map(|part| position(part.offset)).collect::<Option<_>>()?))
+        });
+        let read = columns.iter().map(|column| (column.id, column.field_type.clone())).collect();
+        StatsBuilder::new(read, indices.collect(), self.options, StdRng::seed_from_u64(seed))
+            .with_groups(&self.groups)
     }
 }
 
-fn new_builder(table: &TableInfo, options: BuildOptions, seed: u64) -> StatsBuilder<StdRng> {
-    let columns: Vec<_> = table.public_columns().collect();
-    let position = |offset: usize| columns.iter().position(|column| column.offset == offset);
-    // An index on an expression has a hidden column.
-    let indices = table.ordered_indices().filter_map(|index| {
-        Some((index.id, index.columns.iter().map(|part| position(part.offset)).collect::<Option<_>>()?))
-    });
-    let read = columns.iter().map(|column| (column.id, column.field_type.clone())).collect();
-    StatsBuilder::new(read, indices.collect(), options, StdRng::seed_from_u64(seed))
+/// The rate at which so many rows give twice the wanted ones.
+fn rate_for(wanted: usize, rows: u64) -> f64 {
+    (2.0 * wanted as f64 / rows.max(1) as f64).min(1.0)
+}
+
+pub(super) fn named_partitions<'t>(
+    table: &'t TableInfo,
+    names: &[ast::Ident],
+) -> Result<Vec<&'t PartitionDefinition>, SqlError> {
+    let positions = table.named_partitions(names.iter().map(|name| name.as_str()))?;
+    Ok(table.partition.iter().flat_map(|info| positions.iter().map(|at| &info.definitions[*at])).collect())
+}
+
+/// The partitions with these ids, or all.
+fn chosen<'t>(
+    table: &'t TableInfo,
+    ids: Option<&BTreeSet<PhysicalTableId>>,
+) -> impl Iterator<Item = &'t PartitionDefinition> {
+    let all = table.partition.iter().flat_map(|info| &info.definitions);
+    all.filter(move |own| ids.is_none_or(|ids| ids.contains(&own.id)))
 }
 
 /// The query for all columns of a table or a partition, from the rows themselves.

@@ -1,7 +1,7 @@
 //! LOAD STATS: a table gets the statistics that a TiDB cluster has dumped, from a file of the client.
 
 use tidewater_parser::ast::ObjectName;
-use tidewater_stats::TidbDump;
+use tidewater_stats::{TableStats, TidbDump};
 use tidewater_types::{ErrorCode, SqlError, Warning};
 
 use crate::error::{sql_error, wrong_object};
@@ -9,6 +9,7 @@ use crate::infile::{Destination, LocalInfile};
 use crate::privileges::Rights;
 use crate::result::OkResult;
 use crate::session::Session;
+use crate::statistics::PartitionRecords;
 
 /// The largest file. A table of 1,000 columns takes some 40 MB.
 const BYTES_MAX: usize = 256 << 20;
@@ -48,9 +49,20 @@ impl Session {
         let indices: Vec<_> =
             table.ordered_indices().map(|index| (index.name.lower(), index.id, key(index))).collect();
         let mut stats = dump.table_stats(&columns, &indices);
-        let partitions = table.partition.iter().flat_map(|info| &info.definitions);
-        stats.partition_rows =
-            partitions.filter_map(|own| Some((own.id, dump.partition_rows(own.name.lower())?))).collect();
+        if let Some(info) = &table.partition {
+            let (mut records, version) =
+                (PartitionRecords::of(&self.db, table.id)?, self.current_ts().await?.into_inner());
+            records.keep_only([].iter()).await?;
+            for partition in &info.definitions {
+                let Some(own) = dump.partition_stats(partition.name.lower(), &columns, &indices) else {
+                    continue;
+                };
+                stats.partition_rows.insert(partition.id, own.row_count as u64);
+                if own.row_count == 0.0 || !own.columns.is_empty() {
+                    records.put(partition.id, &TableStats { version, ..own }, None).await?;
+                }
+            }
+        }
         let left: Vec<_> = columns
             .iter()
             .filter(|(_, id, _)| !stats.columns.contains_key(id))

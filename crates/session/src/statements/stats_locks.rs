@@ -1,12 +1,13 @@
-//! LOCK, UNLOCK and DROP STATS. ANALYZE leaves the statistics of a locked table as they are.
+//! LOCK, UNLOCK and DROP STATS. ANALYZE leaves the statistics of a locked table or partition as they are.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tidewater_codec::TableId;
+use tidewater_ddl::StatsScope;
 use tidewater_parser::ast::{AlterStats, StatsAction};
 use tidewater_types::{SqlError, Warning, WarningLevel};
 
+use super::analyze::named_partitions;
 use crate::database::Database;
 use crate::privileges::{Rights, read_rows};
 use crate::result::OkResult;
@@ -15,7 +16,6 @@ use crate::session::Session;
 impl Session {
     pub(crate) async fn alter_stats(&mut self, alter: &AlterStats) -> Result<OkResult, SqlError> {
         let schema = self.db.schema();
-        let locked = self.db.locked_stats();
         let mut ids = Vec::new();
         let mut as_wanted = Vec::new();
         for name in &alter.tables {
@@ -25,18 +25,24 @@ impl Session {
             privileges.check_table(&database, table, Rights::INSERT, "INSERT")?;
             privileges.check_table(&database, table, Rights::SELECT, "SELECT")?;
             let (database, table) = self.known_table(&schema, name)?;
-            let is_locked = locked.contains(&table.id);
-            if (alter.action == StatsAction::Lock) == is_locked && alter.action != StatsAction::Drop {
-                as_wanted.push(format!("{}.{}", database.to_lowercase(), table.name.lower()));
-            } else {
-                ids.push(table.id);
+            let named = named_partitions(&table, &alter.partitions)?;
+            for partition in named.iter().map(Some).chain(named.is_empty().then_some(None)) {
+                let scope = StatsScope { table: table.id, partition: partition.map(|own| own.id) };
+                let is_locked = self.db.has_locked_stats(scope);
+                if (alter.action == StatsAction::Lock) == is_locked && alter.action != StatsAction::Drop {
+                    let partition =
+                        partition.map(|own| format!(" partition ({})", own.name)).unwrap_or_default();
+                    as_wanted.push(format!("{}.{}{partition}", database.to_lowercase(), table.name.lower()));
+                } else {
+                    ids.push(lock_id(scope));
+                }
             }
         }
         self.warn_of_skipped(alter.action, as_wanted);
         if ids.is_empty() {
             return Ok(self.ok());
         }
-        let list = |form: &dyn Fn(&TableId) -> String| ids.iter().map(form).collect::<Vec<_>>().join(", ");
+        let list = |form: &dyn Fn(&i64) -> String| ids.iter().map(form).collect::<Vec<_>>().join(", ");
         let named = list(&|id| id.to_string());
         let statement = match alter.action {
             StatsAction::Lock => {
@@ -46,7 +52,9 @@ impl Session {
             StatsAction::Unlock => {
                 format!("DELETE FROM mysql.stats_table_locked WHERE table_id IN ({named})")
             }
-            StatsAction::Drop => format!("DELETE FROM mysql.table_stats WHERE table_id IN ({named})"),
+            StatsAction::Drop => ["table_stats", "partition_stats"]
+                .map(|table| format!("DELETE FROM mysql.{table} WHERE table_id IN ({named});"))
+                .concat(),
         };
         let mut session = self.db.internal_session()?;
         session.query(&statement).await?;
@@ -73,13 +81,22 @@ impl Session {
 }
 
 impl Database {
+    pub(crate) fn has_locked_stats(&self, scope: StatsScope) -> bool {
+        self.locked_stats().contains(&lock_id(scope))
+    }
+
     /// Reads which tables keep their statistics.
     pub(crate) async fn load_locked_stats(self: &Arc<Self>) -> Result<(), SqlError> {
         let mut session = self.internal_session()?;
         let rows = read_rows(&mut session, "SELECT table_id FROM mysql.stats_table_locked").await?;
         session.close().await;
-        let ids = rows.iter().filter_map(|row| row[0].parse().ok()).map(TableId);
+        let ids = rows.iter().filter_map(|row| row[0].parse().ok());
         self.set_locked_stats(ids.collect::<BTreeSet<_>>());
         Ok(())
     }
+}
+
+/// That of a partition is negative: after EXCHANGE PARTITION its own id is that of another table.
+fn lock_id(scope: StatsScope) -> i64 {
+    scope.partition.map_or(scope.table.0, |partition| -partition.0)
 }

@@ -75,6 +75,10 @@ impl Session {
                     destination,
                 }));
             }
+            Tuning::ExtendedStats(alter) => {
+                self.alter_extended_stats(alter).await?;
+                return Ok(StatementResult::Ok(self.ok()));
+            }
             Tuning::BindFromHistory(scope, digests) => {
                 self.bind_from_history(*scope, digests).await?;
                 return Ok(StatementResult::Ok(self.ok()));
@@ -111,9 +115,7 @@ impl Session {
             table.public_columns().map(|own| (own.name.lower(), own.id, &own.field_type)).collect();
         let indices: Vec<_> = table.ordered_indices().map(|index| (index.name.lower(), index.id)).collect();
         let partitions = table.partition.iter().flat_map(|info| &info.definitions);
-        let partitions: Vec<_> = partitions
-            .filter_map(|own| Some((own.name.lower(), *stats.partition_rows.get(&own.id)?)))
-            .collect();
+        let partitions: Vec<_> = partitions.map(|own| (own.name.lower(), own.id)).collect();
         Ok(TidbDump::write((database, table.name.as_str()), &stats, &columns, &indices, &partitions))
     }
 

@@ -397,7 +397,7 @@ pub(crate) fn quoted(text: &str) -> String {
 }
 
 /// Bytes as a literal.
-pub(super) fn hex_literal(bytes: &[u8]) -> String {
+pub(crate) fn hex_literal(bytes: &[u8]) -> String {
     if bytes.is_empty() { "''".to_owned() } else { format!("x'{}'", hex::encode(bytes)) }
 }
 

@@ -260,6 +260,7 @@ impl Hot {
             "tidb_opt_force_inline_cte" => self.planner.inline_common_tables = on,
             "tidb_opt_insubq_to_join_and_agg" => self.planner.subqueries_lead = on,
             "tidb_opt_agg_push_down" => self.planner.groups_before_joins = on,
+            "tidb_opt_enable_correlation_adjustment" => self.planner.adjusts_by_correlation = on,
             "tidb_enable_index_merge" => self.planner.index_merge = on,
             "tidb_enable_ordered_result_mode" => self.planner.orders_results = on,
             "tidb_opt_join_reorder_threshold" => {

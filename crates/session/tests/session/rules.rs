@@ -116,7 +116,9 @@ async fn rules_keep_results() {
     for ((table, keys), count) in TABLES.iter().zip(keys).zip([30, 12, 20, 5, 9]) {
         let row = |id| format!("({id}, {}, {}, {})", dice.value(6), dice.value(4), dice.value(9));
         let values = (0..count).map(row).collect::<Vec<_>>().join(", ");
-        let create = format!("CREATE TABLE {table} (id INT NOT NULL, x INT, y INT, z BIGINT, {keys})");
+        let parts = if *table == "b" { "PARTITION BY HASH (x) PARTITIONS 3" } else { "" };
+        let create =
+            format!("CREATE TABLE {table} (id INT NOT NULL, x INT, y INT, z BIGINT, {keys}) {parts}");
         must(&mut session, &format!("{create}; INSERT INTO {table} VALUES {values}")).await;
     }
     // Two tables are left to guesses, which choose other plans.

@@ -3,44 +3,57 @@
 use base64::Engine;
 use serde_json::{Map, Value, json};
 use tidewater_codec::datum::decode_key_datum;
-use tidewater_codec::{ColumnId, IndexId};
+use tidewater_codec::{ColumnId, IndexId, PhysicalTableId};
 use tidewater_types::{Collation, FieldType, TypeCode};
 
 use super::TidbDump;
 use crate::{ColumnStats, TableStats};
 
 impl TidbDump {
-    /// The dump of a table, with its columns, indexes and the rows of its partitions under their names in lower case.
+    /// The dump of a table, with its columns, indexes and partitions under their names in lower case.
     pub fn write(
         (database, table): (&str, &str),
         stats: &TableStats,
         columns: &[(&str, ColumnId, &FieldType)],
         indices: &[(&str, IndexId)],
-        partitions: &[(&str, u64)],
+        partitions: &[(&str, PhysicalTableId)],
     ) -> Value {
-        let columns = columns.iter().filter_map(|(name, id, field_type)| {
-            Some((
-                name.to_string(),
-                values(stats, stats.columns.get(id)?, &|key| column_bound(key, field_type)),
-            ))
-        });
-        let indices = indices.iter().filter_map(|(name, id)| {
-            Some((name.to_string(), values(stats, stats.indices.get(id)?, &<[u8]>::to_vec)))
-        });
-        let mut dump = json!({
-            "columns": columns.collect::<Map<_, _>>(),
-            "indices": indices.collect::<Map<_, _>>(),
-            "count": stats.row_count as u64,
-            "modify_count": 0,
-            "version": stats.version,
-        });
+        let mut dump = part(stats, columns, indices);
         if !partitions.is_empty() {
-            let parts = partitions.iter().map(|(name, rows)| (name.to_string(), json!({ "count": rows })));
+            let parts = partitions.iter().filter_map(|(name, id)| {
+                let own = match stats.partitions.get(id) {
+                    Some(own) => part(own, columns, indices),
+                    None => json!({ "count": stats.partition_rows.get(id)? }),
+                };
+                Some((name.to_string(), own))
+            });
             dump = json!({ "partitions": parts.chain([("global".to_owned(), dump)]).collect::<Map<_, _>>() });
         }
         (dump["database_name"], dump["table_name"]) = (database.into(), table.into());
         dump
     }
+}
+
+fn part(stats: &TableStats, columns: &[(&str, ColumnId, &FieldType)], indices: &[(&str, IndexId)]) -> Value {
+    let name = |id: &ColumnId| columns.iter().find(|own| own.1 == *id).map(|own| own.0);
+    let extended = stats
+        .extended
+        .iter()
+        .filter_map(|own| Some((own.group.columns.iter().map(name).collect::<Option<Vec<_>>>()?, own)));
+    let columns = columns.iter().filter_map(|(name, id, field_type)| {
+        Some((name.to_string(), values(stats, stats.columns.get(id)?, &|key| column_bound(key, field_type))))
+    });
+    let indices = indices.iter().filter_map(|(name, id)| {
+        Some((name.to_string(), values(stats, stats.indices.get(id)?, &<[u8]>::to_vec)))
+    });
+    json!({
+        "columns": columns.collect::<Map<_, _>>(),
+        "indices": indices.collect::<Map<_, _>>(),
+        "tidewater_extended": extended.collect::<Vec<_>>(),
+        "count": stats.row_count as u64,
+        "modify_count": 0,
+        "version": stats.version,
+    })
 }
 
 fn values(table: &TableStats, stats: &ColumnStats, bound: &dyn Fn(&[u8]) -> Vec<u8>) -> Value {

@@ -12,6 +12,7 @@ use super::{LEAVES_MAX, Set, members};
 use crate::PlanError;
 use crate::estimate::Estimator;
 use crate::expr_tools::{as_call, call, column_ids, equal_columns, never_fails, substitute};
+use crate::hints::JoinMethod;
 use crate::logical::{Join, Logical};
 
 /// Joins whose order may change.
@@ -161,6 +162,12 @@ impl Chain {
         self.classes = classes.into_iter().map(placed).collect();
     }
 
+    /// Whether hints let a leaf be joined with the others by a method.
+    pub(super) fn allows(&self, leaf: &Leaf, method: JoinMethod) -> bool {
+        let other = self.leaves.iter().find(|other| !std::ptr::eq(*other, leaf)).unwrap_or(leaf);
+        leaf.plan.join_hints(&other.plan).iter().all(|hint| hint.allows(method))
+    }
+
     /// The leaves that LEADING names, in its order. A hint of a block around gives all leaves one place.
     pub(super) fn leading(&self) -> Vec<usize> {
         let mut by_depth: BTreeMap<usize, BTreeMap<usize, usize>> = BTreeMap::new();
@@ -280,7 +287,7 @@ impl Shape {
     fn count(&mut self, plan: &Logical, attaches: bool, has_hints: &mut bool) {
         let mut leaf = |leaf: &Logical, leaves: &mut usize| {
             *leaves += 1;
-            *has_hints |= !leaf.join_hints().is_empty() || has_leads(leaf);
+            *has_hints |= leaf.has_join_hints() || has_leads(leaf);
         };
         match plan {
             Logical::Join(join) if is_inner(join) => {
@@ -340,5 +347,9 @@ fn can_lift(child: &Logical, exprs: &[Expr], schema: &[ColumnRef]) -> bool {
         (own.code, own.decimals, own.collation, own.is_unsigned())
             == (shown.code, shown.decimals, shown.collation, shown.is_unsigned())
     };
-    is_movable(child) && exprs.iter().all(never_fails) && exprs.iter().zip(schema).all(is_its_type)
+    // A view that a hint names is joined as a whole.
+    is_movable(child)
+        && !child.has_join_hints()
+        && exprs.iter().all(never_fails)
+        && exprs.iter().zip(schema).all(is_its_type)
 }

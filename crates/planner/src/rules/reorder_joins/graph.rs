@@ -92,7 +92,7 @@ impl Graph {
                 rows_per_row: attachment.rows_per_row(&leaf.plan, rows, &estimator),
                 builds: attachment.join.kind != JoinKind::LeftOuter,
             });
-            let avoids_hash = leaf.plan.join_hints().iter().any(|hint| !hint.allows(JoinMethod::Hash));
+            let avoids_hash = !chain.allows(leaf, JoinMethod::Hash);
             graph.nodes.push(Node { rows, attached, avoids_hash, ..Node::default() });
         }
         let keys = graph.add_conditions(chain, &estimator);
@@ -222,7 +222,7 @@ impl Graph {
                 let rows_wanted = Some(node.rows * wanted.share_of(all));
                 node.leading_cost = Some(prices.table_cost(&leaf.plan, &wanted.taking(rows_wanted))?);
             }
-            if !leaf.plan.join_hints().iter().all(|hint| hint.allows(JoinMethod::Index)) {
+            if !chain.allows(leaf, JoinMethod::Index) {
                 continue;
             }
             for index in prices.lookups(&leaf.plan) {

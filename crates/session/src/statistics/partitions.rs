@@ -1,0 +1,133 @@
+//! `mysql.partition_stats`: the statistics of each partition, and its part of the table's sample.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tidewater_codec::{PhysicalTableId, TableId};
+use tidewater_stats::{KeptSample, TableStats};
+use tidewater_types::{Datum, SqlError};
+
+use super::LOADED_AT_ONCE;
+use crate::database::Database;
+use crate::privileges::read_rows;
+use crate::session::Session;
+use crate::statements::{hex_literal, quoted};
+
+type ByPartition<T> = BTreeMap<PhysicalTableId, T>;
+
+/// The records of one table.
+pub(crate) struct PartitionRecords {
+    session: Box<Session>,
+    table: TableId,
+}
+
+/// What is known of a stored sample without reading it.
+#[derive(Clone, Copy)]
+pub(crate) struct SampleRecord {
+    /// Of the partition.
+    pub(crate) rows: u64,
+    pub(crate) rate: f64,
+    pub(crate) bytes: usize,
+}
+
+impl PartitionRecords {
+    pub(crate) fn of(database: &Arc<Database>, table: TableId) -> Result<Self, SqlError> {
+        Ok(Self { session: Box::new(database.internal_session()?), table })
+    }
+
+    /// A sample comes with the shape of its builder. Loaded statistics have none.
+    pub(crate) async fn put(
+        &mut self,
+        partition: PhysicalTableId,
+        stats: &TableStats,
+        sample: Option<(u64, &KeptSample)>,
+    ) -> Result<(), SqlError> {
+        let (shape, rate, bytes) =
+            sample.map_or((0, 0.0, &[][..]), |(shape, kept)| (shape, kept.rate, &kept.bytes));
+        let sql = format!(
+            "REPLACE INTO mysql.partition_stats VALUES ({}, {partition}, {}, {}, {shape}, {rate:e}, {}, {})",
+            self.table,
+            stats.version,
+            stats.row_count as u64,
+            quoted(&stats.to_json()),
+            hex_literal(bytes),
+        );
+        self.session.query(&sql).await.map(drop)
+    }
+
+    /// Deletes the records of all other partitions.
+    pub(crate) async fn keep_only(
+        &mut self,
+        kept: impl Iterator<Item = &PhysicalTableId>,
+    ) -> Result<(), SqlError> {
+        let kept: String = kept.map(|id| format!(", {id}")).collect();
+        self.session
+            .query(&format!("DELETE {} AND partition_id NOT IN (0{kept})", self.rows()))
+            .await
+            .map(drop)
+    }
+
+    /// Reads those that are not `known` in their stored version.
+    pub(super) async fn stats(
+        &mut self,
+        known: &ByPartition<Arc<TableStats>>,
+    ) -> Result<ByPartition<Arc<TableStats>>, SqlError> {
+        let (mut all, mut wanted) = (BTreeMap::new(), Vec::new());
+        for (id, row) in self.select("version", "TRUE").await? {
+            match known.get(&id).filter(|own| row[0].parse() == Ok(own.version)) {
+                Some(own) => drop(all.insert(id, Arc::clone(own))),
+                None => wanted.push(id.to_string()),
+            }
+        }
+        for ids in wanted.chunks(LOADED_AT_ONCE) {
+            for (id, row) in self.select("stats", &format!("partition_id IN ({})", ids.join(", "))).await? {
+                match TableStats::from_json(&row[0]) {
+                    Ok(stats) => drop(all.insert(id, Arc::new(stats))),
+                    Err(error) => tracing::warn!(%error, partition = id.0, "the table's statistics are used"),
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    /// The samples that a builder of this shape can merge.
+    pub(crate) async fn samples(&mut self, shape: u64) -> Result<ByPartition<SampleRecord>, SqlError> {
+        let rows = self.select("row_count, rate, LENGTH(sample)", &format!("shape = {shape}")).await?;
+        let record = |(id, row): (_, Vec<String>)| {
+            Some((
+                id,
+                SampleRecord {
+                    rows: row[0].parse().ok()?,
+                    rate: row[1].parse().ok()?,
+                    bytes: row[2].parse().ok()?,
+                },
+            ))
+        };
+        Ok(rows.into_iter().filter_map(record).collect())
+    }
+
+    pub(crate) async fn sample(
+        &mut self,
+        partition: PhysicalTableId,
+        shape: u64,
+    ) -> Result<Option<KeptSample>, SqlError> {
+        let sql =
+            format!("SELECT rate, sample {} AND partition_id = {partition} AND shape = {shape}", self.rows());
+        let (fields, chunks) = self.session.query(&sql).await?;
+        let row = chunks.iter().find(|chunk| chunk.num_rows() > 0);
+        Ok(match row.map(|chunk| [0, 1].map(|at| chunk.datum(0, at, &fields[at].field_type))) {
+            Some([Datum::Double(rate), Datum::Bytes(bytes)]) => Some(KeptSample { rate, bytes }),
+            _ => None,
+        })
+    }
+
+    async fn select(&mut self, columns: &str, condition: &str) -> Result<ByPartition<Vec<String>>, SqlError> {
+        let sql = format!("SELECT {columns}, partition_id {} AND {condition}", self.rows());
+        let rows = read_rows(&mut self.session, &sql).await?.into_iter();
+        Ok(rows.filter_map(|mut row| Some((PhysicalTableId(row.pop()?.parse().ok()?), row))).collect())
+    }
+
+    fn rows(&self) -> String {
+        format!("FROM mysql.partition_stats WHERE table_id = {}", self.table)
+    }
+}

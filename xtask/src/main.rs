@@ -6,14 +6,13 @@
 mod ci;
 mod measure;
 mod metrics;
-mod rocksdb;
 mod run;
 mod sim;
 mod sources;
 mod tidy;
 
 use clap::{Parser, Subcommand};
-use xtask::{command, system, totals};
+use xtask::{command, rocksdb, system, totals};
 
 /// Chores of the Tidewater workspace.
 #[derive(Parser)]
@@ -51,6 +50,8 @@ enum Task {
     TpchData(measure::Options),
     /// Run a whole-system benchmark against MariaDB on this machine.
     Bench(measure::Options),
+    /// Build the fastest server: profile-guided, trained on the benchmarks.
+    Pgo(measure::Options),
 }
 
 fn main() -> anyhow::Result<()> {
@@ -68,5 +69,6 @@ fn main() -> anyhow::Result<()> {
         Task::FuzzSql(options) => measure::run("fuzz-sql", &options),
         Task::TpchData(options) => measure::run("tpch-data", &options),
         Task::Bench(options) => measure::run("bench", &options),
+        Task::Pgo(options) => measure::run("pgo", &options),
     }
 }

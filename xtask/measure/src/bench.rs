@@ -8,14 +8,14 @@
 mod idle;
 mod ladder;
 mod load;
-mod oltp;
+pub mod oltp;
 mod operators;
 mod optimizer;
 mod replica;
 mod servers;
 mod start;
 mod tpcds;
-mod tpch_queries;
+pub mod tpch_queries;
 
 use std::path::PathBuf;
 
@@ -47,7 +47,7 @@ pub struct Options {
     #[arg(
         long,
         value_delimiter = ',',
-        default_value = "oltp_point_select,oltp_read_only,oltp_read_write,oltp_write_only,oltp_insert,oltp_update_index,oltp_update_non_index,oltp_delete"
+        default_value = oltp::WORKLOADS
     )]
     workloads: Vec<String>,
     /// With `--db-ps-mode=disable`: statements as text.

@@ -41,7 +41,17 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     } else {
         println!("without MariaDB, which is not installed here");
     }
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(play(options, &servers))
+    runtime()?.block_on(play(options, &servers))
+}
+
+/// Plays the first seeds on one server, compared with itself.
+pub fn exercise(server: &Server, minutes: f64) -> anyhow::Result<()> {
+    let options = Options { minutes, seed: 1, program: None, differences: 1 };
+    runtime()?.block_on(play(&options, std::slice::from_ref(server)))
+}
+
+fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()
 }
 
 async fn play(options: &Options, servers: &[Server]) -> anyhow::Result<()> {

@@ -10,6 +10,7 @@ mod clients;
 mod cluster;
 mod conformance;
 mod fuzz_sql;
+mod pgo;
 mod tpch;
 mod usage;
 
@@ -40,6 +41,8 @@ enum Task {
     TpchData(tpch::Options),
     /// Run a whole-system benchmark against MariaDB on this machine.
     Bench(bench::Options),
+    /// Build the fastest server: profile-guided, trained on the benchmarks.
+    Pgo(pgo::Options),
 }
 
 fn main() -> anyhow::Result<()> {
@@ -51,5 +54,6 @@ fn main() -> anyhow::Result<()> {
         Task::FuzzSql(options) => fuzz_sql::run(&options),
         Task::TpchData(options) => tpch::run(&options),
         Task::Bench(options) => bench::run(options),
+        Task::Pgo(options) => pgo::run(&options),
     }
 }

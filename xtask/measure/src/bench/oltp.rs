@@ -8,7 +8,23 @@ use anyhow::Context;
 use super::{Options, geometric_mean, servers::Server};
 use crate::command;
 
+/// The scripts that run unless others are named.
+pub const WORKLOADS: &str = "oltp_point_select,oltp_read_only,oltp_read_write,oltp_write_only,oltp_insert,\
+    oltp_update_index,oltp_update_non_index,oltp_delete";
 const CLIENTS: [u32; 2] = [1, 32];
+
+/// How sysbench is run.
+#[derive(Clone, Copy)]
+pub struct Sysbench {
+    /// Tables, which are all alike.
+    pub tables: u32,
+    /// Of each table.
+    pub rows: u32,
+    /// Of each run.
+    pub seconds: u32,
+    /// Whether statements are sent as text, and not prepared.
+    pub text: bool,
+}
 
 /// One measurement.
 pub struct Figures {
@@ -23,9 +39,10 @@ pub struct Figures {
 /// Prepares both servers, lets them take turns, prints the table.
 pub fn run(options: &Options, program: &Path) -> anyhow::Result<()> {
     let servers = [Server::tidewater(program)?, Server::mariadb()?];
+    let Options { tables, rows, seconds, text, .. } = *options;
+    let sysbench = Sysbench { tables, rows, seconds, text };
     for server in &servers {
-        server.sql("", "CREATE DATABASE sbtest")?;
-        sysbench(options, server, "oltp_read_write", 4, "prepare")?;
+        sysbench.prepare(server)?;
         eprintln!("{}: {} tables of {} rows prepared", server.name, options.tables, options.rows);
     }
     println!(
@@ -35,8 +52,8 @@ pub fn run(options: &Options, program: &Path) -> anyhow::Result<()> {
     let mut ratios = Vec::new();
     for workload in &options.workloads {
         for &clients in if options.clients.is_empty() { &CLIENTS[..] } else { &options.clients } {
-            let ours = measure(options, &servers[0], workload, clients)?;
-            let theirs = measure(options, &servers[1], workload, clients)?;
+            let ours = sysbench.measure(&servers[0], workload, clients)?;
+            let theirs = sysbench.measure(&servers[1], workload, clients)?;
             let ratio = ours.transactions_per_second / theirs.transactions_per_second;
             ratios.push(ratio);
             println!(
@@ -54,29 +71,32 @@ pub fn run(options: &Options, program: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn measure(options: &Options, server: &Server, workload: &str, clients: u32) -> anyhow::Result<Figures> {
-    let report = sysbench(options, server, workload, clients, "run")?;
-    parse(&report).with_context(|| format!("cannot read sysbench's report:\n{report}"))
-}
-
-fn sysbench(
-    options: &Options,
-    server: &Server,
-    workload: &str,
-    clients: u32,
-    action: &str,
-) -> anyhow::Result<String> {
-    let mut sysbench = Command::new("sysbench");
-    sysbench.args([workload, "--mysql-host=127.0.0.1", "--mysql-user=root", "--mysql-db=sbtest"]);
-    sysbench.arg(format!("--mysql-port={}", server.port));
-    sysbench.arg(format!("--tables={}", options.tables)).arg(format!("--table-size={}", options.rows));
-    sysbench.arg(format!("--threads={clients}")).arg(format!("--time={}", options.seconds));
-    // Write conflicts and deadlocks are for the client to retry; anything else ends the run with an error.
-    sysbench.arg("--mysql-ignore-errors=1213,1205,1020,9007,8002,8022,8028");
-    if options.text {
-        sysbench.arg("--db-ps-mode=disable");
+impl Sysbench {
+    /// Makes and fills the tables.
+    pub fn prepare(self, server: &Server) -> anyhow::Result<()> {
+        server.sql("", "CREATE DATABASE sbtest")?;
+        self.call(server, "oltp_read_write", 4, "prepare").map(drop)
     }
-    command::output(sysbench.arg(action))
+
+    /// Runs one script.
+    pub fn measure(self, server: &Server, workload: &str, clients: u32) -> anyhow::Result<Figures> {
+        let report = self.call(server, workload, clients, "run")?;
+        parse(&report).with_context(|| format!("cannot read sysbench's report:\n{report}"))
+    }
+
+    fn call(self, server: &Server, workload: &str, clients: u32, action: &str) -> anyhow::Result<String> {
+        let mut sysbench = Command::new("sysbench");
+        sysbench.args([workload, "--mysql-host=127.0.0.1", "--mysql-user=root", "--mysql-db=sbtest"]);
+        sysbench.arg(format!("--mysql-port={}", server.port));
+        sysbench.arg(format!("--tables={}", self.tables)).arg(format!("--table-size={}", self.rows));
+        sysbench.arg(format!("--threads={clients}")).arg(format!("--time={}", self.seconds));
+        // Write conflicts and deadlocks are for the client to retry; anything else ends the run with an error.
+        sysbench.arg("--mysql-ignore-errors=1213,1205,1020,9007,8002,8022,8028");
+        if self.text {
+            sysbench.arg("--db-ps-mode=disable");
+        }
+        command::output(sysbench.arg(action))
+    }
 }
 
 /// Reads what sysbench prints at its end.

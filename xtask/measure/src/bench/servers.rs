@@ -97,10 +97,15 @@ impl Server {
         self.wait_for_greeting(now())
     }
 
-    /// Asks it to stop, as an operator does, and starts it on the same data.
-    pub fn stop_and_start(&mut self) -> anyhow::Result<()> {
+    /// Asks it to stop, as an operator does, and waits for that.
+    pub fn stop(&mut self) -> anyhow::Result<()> {
         command::output(Command::new("sh").args(["-c", &format!("kill {}", self.child.id())]))?;
-        self.child.wait()?;
+        Ok(self.child.wait().map(drop)?)
+    }
+
+    /// Stops it, and starts it on the same data.
+    pub fn stop_and_start(&mut self) -> anyhow::Result<()> {
+        self.stop()?;
         self.child = self.command.spawn()?;
         self.wait_for_greeting(now())
     }

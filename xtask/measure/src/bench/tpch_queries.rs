@@ -14,20 +14,8 @@ const RUNS: usize = 3;
 /// Loads both servers, compares answers and times.
 pub fn run(options: &Options, program: &Path) -> anyhow::Result<()> {
     let mut servers = [Server::tidewater(program)?, Server::mariadb()?];
-    // Both get the indexes on foreign keys without which MariaDB's nested loops never end.
-    let indexes = std::fs::read_to_string(tpch::folder().join("foreign_key_indexes.sql"))?;
-    for server in &servers {
-        load::tables(server, options.scale, tpch::TABLES)?;
-        let (_, elapsed) = servers::timed(|| server.sql("tpch", &indexes))?;
-        eprintln!("{}: indexes on foreign keys made in {:.1} s", server.name, elapsed.as_secs_f64());
-        server.sql("tpch", &format!("ANALYZE TABLE {}", tpch::TABLES.join(", ")))?;
-    }
-    let text_of = |query| {
-        let text = std::fs::read_to_string(tpch::folder().join(format!("q{query}.sql")))?;
-        // Every run computes its answer.
-        anyhow::Ok(format!("\n{text}").replacen("\nSELECT ", "\nSELECT SQL_NO_CACHE ", 1))
-    };
-    let texts = tpch::QUERIES.map(text_of).collect::<anyhow::Result<Vec<_>>>()?;
+    servers.iter().try_for_each(|server| prepare(server, options.scale))?;
+    let texts = texts()?;
     let all =
         |server: &Server| texts.iter().map(|text| fastest(server, text)).collect::<anyhow::Result<Vec<_>>>();
     let (cached, in_duckdb) = (all(&servers[0])?, in_duckdb(options.scale)?);
@@ -58,6 +46,24 @@ pub fn run(options: &Options, program: &Path) -> anyhow::Result<()> {
         bail!("{different} queries gave other answers than MariaDB");
     }
     Ok(())
+}
+
+/// Loads and analyzes the tables, with the indexes on foreign keys without which MariaDB's nested loops never end.
+pub fn prepare(server: &Server, scale: f64) -> anyhow::Result<()> {
+    let indexes = std::fs::read_to_string(tpch::folder().join("foreign_key_indexes.sql"))?;
+    load::tables(server, scale, tpch::TABLES)?;
+    let (_, elapsed) = servers::timed(|| server.sql("tpch", &indexes))?;
+    eprintln!("{}: indexes on foreign keys made in {:.1} s", server.name, elapsed.as_secs_f64());
+    server.sql("tpch", &format!("ANALYZE TABLE {}", tpch::TABLES.join(", "))).map(drop)
+}
+
+/// The queries, so that every run computes its answer.
+pub fn texts() -> anyhow::Result<Vec<String>> {
+    let text_of = |query| {
+        let text = std::fs::read_to_string(tpch::folder().join(format!("q{query}.sql")))?;
+        Ok(format!("\n{text}").replacen("\nSELECT ", "\nSELECT SQL_NO_CACHE ", 1))
+    };
+    tpch::QUERIES.map(text_of).collect()
 }
 
 /// Seconds of each query in DuckDB, on tables of its own.

@@ -217,7 +217,7 @@ impl Replicas {
 impl TableInfo {
     /// Where its keys are stored, with the name of the policy of each place. A partition without one follows its table.
     pub fn placed_parts(&self) -> impl Iterator<Item = (PhysicalTableId, &CiName)> {
-        let partitions = self.partition.iter().flat_map(|info| &info.definitions);
+        let partitions = self.partitions().iter();
         let mut parts = BTreeMap::new();
         if let Some(policy) = &self.placement_policy {
             parts.extend(self.all_physical_tables().into_iter().map(|id| (id, policy)));
@@ -230,7 +230,7 @@ impl TableInfo {
 
     /// The policies that it and its partitions name.
     pub fn placement_policies(&self) -> impl Iterator<Item = &CiName> {
-        let partitions = self.partition.iter().flat_map(|info| &info.definitions);
+        let partitions = self.partitions().iter();
         self.placement_policy
             .iter()
             .chain(partitions.filter_map(|definition| definition.placement_policy.as_ref()))

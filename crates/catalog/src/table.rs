@@ -362,7 +362,7 @@ impl TableInfo {
     /// Where its rows and index entries are stored.
     pub fn physical_tables(&self) -> impl Iterator<Item = PhysicalTableId> + '_ {
         let whole = self.partition.is_none().then(|| self.whole());
-        let partitions = self.partition.iter().flat_map(|info| &info.definitions);
+        let partitions = self.partitions().iter();
         whole.into_iter().chain(partitions.map(|definition| definition.id))
     }
 
@@ -371,6 +371,11 @@ impl TableInfo {
         let copies = self.partition_change.iter().flat_map(|change| change.to.physical_tables());
         let global = self.has_global_index().then(|| self.global_place());
         self.physical_tables().chain(copies).chain(global).chain(self.change_log).collect()
+    }
+
+    /// In the order of their definition; none if the table is not partitioned.
+    pub fn partitions(&self) -> &[crate::PartitionDefinition] {
+        self.partition.as_ref().map_or(&[], |info| &info.definitions)
     }
 
     /// Whether some index has the entries of all partitions together.

@@ -120,8 +120,7 @@ fn is_altered(database: &Database, table: &TableInfo) -> bool {
     stats.row_count(table.id) >= Some(MODIFIED_ROWS_MIN) && {
         let stats = stats.table_stats(table.id);
         let is_new = |index: &tidewater_catalog::IndexInfo| !stats.indices.contains_key(&index.id);
-        let partitions =
-            || table.physical_tables().filter(|_| table.partition.is_some()).collect::<BTreeSet<_>>();
+        let partitions = || table.partitions().iter().map(|own| own.id).collect::<BTreeSet<_>>();
         stats.version < table.update_ts
             && (table.ordered_indices().any(is_new) || partitions().iter().ne(stats.partition_rows.keys()))
     }
@@ -153,7 +152,7 @@ impl Altered {
         let dropped: BTreeSet<_> =
             partitioned.into_iter().filter(|id| schema.table_by_id(*id).is_none()).collect();
         for table in dropped.difference(&self.purged) {
-            PartitionRecords::of(database, *table)?.keep_only([].iter()).await?;
+            PartitionRecords::of(database, *table)?.clear().await?;
         }
         (self.versions, self.purged) = ((schema.version(), version), dropped);
         Ok(())

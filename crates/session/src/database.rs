@@ -95,7 +95,7 @@ pub struct Database {
     accounts: ArcSwap<Accounts>,
     /// Global plan bindings.
     bindings: ArcSwap<Bindings>,
-    /// Tables whose statistics stay as they are.
+    /// Tables and partitions whose statistics stay as they are; see [`Database::has_locked_stats`].
     locked_stats: ArcSwap<BTreeSet<i64>>,
     stats: Arc<StatsCache>,
     status: Mutex<BTreeMap<&'static str, u64>>,
@@ -209,6 +209,7 @@ impl Database {
         for (name, value) in [("autocommit", "ON"), ("sql_select_limit", "18446744073709551615")] {
             session.vars.set_known(name, value);
         }
+        // `quoted` escapes backslashes.
         let mode = self.global_variable("sql_mode").unwrap_or_default();
         let mode: Vec<_> = mode.split(',').filter(|part| *part != "NO_BACKSLASH_ESCAPES").collect();
         session.vars.set_known("sql_mode", &mode.join(","));

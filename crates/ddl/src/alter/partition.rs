@@ -284,8 +284,7 @@ impl Planner<'_> {
     ) -> Result<(), DdlError> {
         let (schema_id, other) = (self.ctx.table)(other).map_err(DdlError::Rejected)?;
         check_exchange(&self.table, &other, name)?;
-        let partition =
-            self.table.partition.iter().flat_map(|info| &info.definitions).find(|own| own.name.matches(name));
+        let partition = self.table.partitions().iter().find(|own| own.name.matches(name));
         let policy =
             partition.and_then(|own| own.placement_policy.as_ref()).or(self.table.placement_policy.as_ref());
         if policy != other.placement_policy.as_ref() {

@@ -68,9 +68,10 @@ impl DataSource {
     }
 
     fn reading(&self, left: PartitionsLeft) -> DataSource {
-        let stats = match (&left, &self.table.info.partition) {
-            (PartitionsLeft::These(left), Some(info)) if left.len() < info.definitions.len() => {
-                self.table_stats.of_partitions(left.iter().map(|position| info.definitions[*position].id))
+        let defined = self.table.info.partitions();
+        let stats = match &left {
+            PartitionsLeft::These(left) if left.len() < defined.len() => {
+                self.table_stats.of_partitions(left.iter().map(|position| defined[*position].id))
             }
             _ => None,
         };

@@ -66,7 +66,7 @@ pub(super) async fn all(session: &Session, source: &Source) -> Result<Table, Sql
         for table in schema.tables(home.name.lower()) {
             if source.privileges.sees_table(home.name.lower(), table.name.lower()) {
                 rows.extend(survey.table(home.name.as_str(), table, None).await?);
-                for partition in table.partition.iter().flat_map(|info| &info.definitions) {
+                for partition in table.partitions().iter() {
                     rows.extend(survey.table(home.name.as_str(), table, Some(partition)).await?);
                 }
             }
@@ -95,7 +95,7 @@ pub(super) async fn of_table(
     }
     let (home, table) = session.known_table(&source.schema, name)?;
     table.named_partitions(partition.map(Ident::as_str))?;
-    let mut partitions = table.partition.iter().flat_map(|info| &info.definitions);
+    let mut partitions = table.partitions().iter();
     let partition = partition.and_then(|name| partitions.find(|own| own.name.matches(name)));
     Ok(Table::of_text(
         COLUMNS,

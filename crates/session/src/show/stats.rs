@@ -96,7 +96,7 @@ fn readable_tables(source: &Source) -> impl Iterator<Item = (&str, &TableInfo)> 
 
 /// A table and its partitions, each with what `Partition_name` shows.
 fn scopes(table: &TableInfo) -> impl Iterator<Item = (StatsScope, &str)> {
-    let partitions = table.partition.iter().flat_map(|info| &info.definitions);
+    let partitions = table.partitions().iter();
     let whole = (table.id.into(), if table.partition.is_some() { "global" } else { "" });
     [whole]
         .into_iter()

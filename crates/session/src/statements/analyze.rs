@@ -46,7 +46,7 @@ impl Session {
             let privileges = self.privileges();
             privileges.check_table(&database, table.name.lower(), Rights::SELECT, "SELECT")?;
             privileges.check_table(&database, table.name.lower(), Rights::INSERT, "INSERT")?;
-            let named = named_partitions(&table, &analyze.partitions)?;
+            let named = table.named_partitions(analyze.partitions.iter().map(|name| name.as_str()))?;
             let status = if !table.is_base_table() {
                 "The storage engine for the table doesn't support analyze"
             } else {
@@ -58,7 +58,8 @@ impl Session {
                     skip(String::new());
                     continue;
                 }
-                let named = (!named.is_empty()).then(|| named.iter().map(|own| own.id).collect());
+                let named =
+                    (!named.is_empty()).then(|| named.iter().map(|at| table.partitions()[*at].id).collect());
                 chosen(&table, named.as_ref())
                     .filter(|own| self.db.has_locked_stats(StatsScope::partition(table.id, own.id)))
                     .for_each(|own| skip(format!(" partition ({})", own.name)));
@@ -161,15 +162,15 @@ impl Session {
         run: &Run<'_>,
         partition: Option<&PartitionDefinition>,
         expected: Option<u64>,
-        rate_for: impl Fn(u64) -> f64,
+        rate_by_rows: impl Fn(u64) -> f64,
     ) -> Result<(StatsBuilder<StdRng>, f64), SqlError> {
-        let (mut rate, done) = (expected.map_or(1.0, &rate_for), run.job.lock().rows);
+        let (mut rate, done) = (expected.map_or(1.0, &rate_by_rows), run.job.lock().rows);
         loop {
             let mut builder = run.builder(self.db.next_seed());
             let progress = |rows| run.job.lock().rows = done + rows;
             self.sample_rows(&all_rows(run.database, run.table, partition), &mut builder, rate, progress)
                 .await?;
-            let wanted = rate_for(builder.sample().row_count);
+            let wanted = rate_by_rows(builder.sample().row_count);
             if wanted <= 4.0 * rate {
                 return Ok((builder, rate));
             }
@@ -245,20 +246,12 @@ fn rate_for(wanted: usize, rows: u64) -> f64 {
     (2.0 * wanted as f64 / rows.max(1) as f64).min(1.0)
 }
 
-pub(super) fn named_partitions<'t>(
-    table: &'t TableInfo,
-    names: &[ast::Ident],
-) -> Result<Vec<&'t PartitionDefinition>, SqlError> {
-    let positions = table.named_partitions(names.iter().map(|name| name.as_str()))?;
-    Ok(table.partition.iter().flat_map(|info| positions.iter().map(|at| &info.definitions[*at])).collect())
-}
-
 /// The partitions with these ids, or all.
 fn chosen<'t>(
     table: &'t TableInfo,
     ids: Option<&BTreeSet<PhysicalTableId>>,
 ) -> impl Iterator<Item = &'t PartitionDefinition> {
-    let all = table.partition.iter().flat_map(|info| &info.definitions);
+    let all = table.partitions().iter();
     all.filter(move |own| ids.is_none_or(|ids| ids.contains(&own.id)))
 }
 

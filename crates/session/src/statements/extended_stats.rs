@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tidewater_catalog::TableInfo;
 use tidewater_codec::{ColumnId, TableId};
 use tidewater_parser::ast::{AlterExtendedStats, Ident};
-use tidewater_stats::{ColumnGroup, GroupKind, TableStats};
+use tidewater_stats::{ColumnGroup, GroupKind, StatsProvider, TableStats};
 use tidewater_types::{ErrorCode, SqlError, Warning, WarningLevel};
 
 use super::quoted;
@@ -28,7 +28,10 @@ impl Session {
             return Err(wrong_object(format!("'{database}.{}' is not BASE TABLE", table.name)));
         }
         let (id, name, groups) = (table.id, alter.name.lower(), self.db.column_groups(table.id).await?);
-        let exists = groups.iter().any(|group| group.name == name);
+        // LOAD STATS brings groups without declarations.
+        let is_in_use = || self.db.stats().table_stats(id).extended.iter().any(|own| own.group.name == name);
+        let exists =
+            groups.iter().any(|group| group.name == name) || (alter.definition.is_none() && is_in_use());
         if exists == alter.definition.is_some() {
             let state = if exists { "already exist" } else { "do not exist" };
             let message = format!("extended statistics '{name}' of table '{}' {state}", table.name);

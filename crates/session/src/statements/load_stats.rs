@@ -52,7 +52,7 @@ impl Session {
         if let Some(info) = &table.partition {
             let (mut records, version) =
                 (PartitionRecords::of(&self.db, table.id)?, self.current_ts().await?.into_inner());
-            records.keep_only([].iter()).await?;
+            records.clear().await?;
             for partition in &info.definitions {
                 let Some(own) = dump.partition_stats(partition.name.lower(), &columns, &indices) else {
                     continue;

@@ -39,8 +39,17 @@ const PLANS_MAX: u32 = 256;
 const SYSTEM_DATABASE: &str = "mysql";
 
 fn is_system_table(name: &str) -> bool {
-    matches!(name, "user" | "db" | "tables_priv" | "columns_priv" | "procs_priv" | "table_stats")
-        || matches!(name, "partition_stats" | "stats_groups")
+    matches!(
+        name,
+        "user"
+            | "db"
+            | "tables_priv"
+            | "columns_priv"
+            | "procs_priv"
+            | "table_stats"
+            | "partition_stats"
+            | "stats_groups"
+    )
 }
 
 /// Whether an action needs the right to drop tables.

@@ -7,7 +7,6 @@ use tidewater_ddl::StatsScope;
 use tidewater_parser::ast::{AlterStats, StatsAction};
 use tidewater_types::{SqlError, Warning, WarningLevel};
 
-use super::analyze::named_partitions;
 use crate::database::Database;
 use crate::privileges::{Rights, read_rows};
 use crate::result::OkResult;
@@ -25,8 +24,10 @@ impl Session {
             privileges.check_table(&database, table, Rights::INSERT, "INSERT")?;
             privileges.check_table(&database, table, Rights::SELECT, "SELECT")?;
             let (database, table) = self.known_table(&schema, name)?;
-            let named = named_partitions(&table, &alter.partitions)?;
-            for partition in named.iter().map(Some).chain(named.is_empty().then_some(None)) {
+            let named = table.named_partitions(alter.partitions.iter().map(|name| name.as_str()))?;
+            for partition in
+                named.iter().map(|at| table.partitions().get(*at)).chain(named.is_empty().then_some(None))
+            {
                 let scope = StatsScope { table: table.id, partition: partition.map(|own| own.id) };
                 let is_locked = self.db.has_locked_stats(scope);
                 if (alter.action == StatsAction::Lock) == is_locked && alter.action != StatsAction::Drop {

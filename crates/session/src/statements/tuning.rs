@@ -114,7 +114,7 @@ impl Session {
         let columns: Vec<_> =
             table.public_columns().map(|own| (own.name.lower(), own.id, &own.field_type)).collect();
         let indices: Vec<_> = table.ordered_indices().map(|index| (index.name.lower(), index.id)).collect();
-        let partitions = table.partition.iter().flat_map(|info| &info.definitions);
+        let partitions = table.partitions().iter();
         let partitions: Vec<_> = partitions.map(|own| (own.name.lower(), own.id)).collect();
         Ok(TidbDump::write((database, table.name.as_str()), &stats, &columns, &indices, &partitions))
     }

@@ -55,8 +55,18 @@ impl PartitionRecords {
         self.session.query(&sql).await.map(drop)
     }
 
+    pub(crate) async fn clear(&mut self) -> Result<(), SqlError> {
+        self.keep_only(std::iter::empty()).await
+    }
+
+    /// The stored statistics of a partition, if they can be read.
+    pub(crate) async fn get(&mut self, partition: PhysicalTableId) -> Result<Option<TableStats>, SqlError> {
+        let rows = self.select("stats", &format!("partition_id = {partition}")).await?;
+        Ok(rows.get(&partition).and_then(|row| TableStats::from_json(&row[0]).ok()))
+    }
+
     /// Deletes the records of all other partitions.
-    pub(crate) async fn keep_only(
+    pub(super) async fn keep_only(
         &mut self,
         kept: impl Iterator<Item = &PhysicalTableId>,
     ) -> Result<(), SqlError> {

@@ -124,6 +124,14 @@ async fn a_locked_partition_keeps_its_statistics() {
     assert_eq!(values(&mut session, "SHOW STATS_LOCKED").await, "test t p0 locked");
     assert_eq!(row_counts(&mut session).await, "7400 2000 1800 1800 1800 0");
     assert_eq!(column(&mut session, "SHOW STATS_META", 4).await[1], "200");
+    // Also where they are not in memory, and a new index needs a new sample.
+    must(
+        &mut session,
+        "SET GLOBAL tidb_stats_cache_mem_quota = 1; ANALYZE TABLE t; SET GLOBAL tidb_stats_cache_mem_quota = 0;
+        ALTER TABLE t ADD KEY (zip); ANALYZE TABLE t",
+    )
+    .await;
+    assert_eq!(row_counts(&mut session).await, "7200 2000 1800 1800 1800 0");
     must(&mut session, "UNLOCK STATS t PARTITION (p0); ANALYZE TABLE t").await;
     assert_eq!(row_counts(&mut session).await, "7200 1800 1800 1800 1800 0");
     assert_eq!(code(&mut session, "LOCK STATS t PARTITION none").await, 1735);
@@ -176,6 +184,11 @@ async fn declared_groups_count_combinations() {
     assert!((950.0..1050.0).contains(&estimate(&mut session, grouped).await));
     assert!(values(&mut session, "SHOW STATS_EXTENDED").await.contains("late [id,open] correlation 0.74"));
     must(&mut session, "ALTER TABLE t DROP STATS_EXTENDED `IT'S`").await;
+    assert!(estimate(&mut session, equal).await < 2.0);
+    // Loaded again, it has no declaration.
+    load(&mut session, "LOAD STATS 'file'", &file).await.unwrap();
+    assert_eq!(estimate(&mut session, equal).await, 8.0);
+    must(&mut session, "ALTER TABLE t DROP STATS_EXTENDED `it's`").await;
     assert!(estimate(&mut session, equal).await < 2.0);
     must(&mut session, "ALTER TABLE t DROP open; ANALYZE TABLE t").await;
     assert_eq!(values(&mut session, "SHOW STATS_EXTENDED").await, "");
@@ -246,4 +259,15 @@ async fn names_keep_their_backslashes_whatever_the_global_mode_is() {
     .await;
     assert_eq!(column(&mut session, "SHOW STATS_EXTENDED", 2).await, [r"a\b"]);
     assert_eq!(values(&mut session, "SELECT User FROM mysql.user WHERE User <> 'root'").await, r"a\b");
+}
+
+#[tokio::test]
+async fn many_partitions_are_coarser_than_their_table() {
+    let mut session = orders().await;
+    must(&mut session, "ALTER TABLE t PARTITION BY HASH (id) PARTITIONS 64; ANALYZE TABLE t WITH 8 BUCKETS")
+        .await;
+    for (name, buckets) in [("global", 8), ("p1", 4)] {
+        let sql = format!("SHOW STATS_BUCKETS WHERE column_name = 'id' AND partition_name = '{name}'");
+        assert_eq!(column(&mut session, &sql, 0).await.len(), buckets);
+    }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidewater_codec::PhysicalTableId;
 use tidewater_ddl::StatsScope;
-use tidewater_stats::{KeptSample, StatsProvider, TableStats};
+use tidewater_stats::{KeptSample, TableStats};
 use tidewater_types::{ErrorCode, SqlError};
 
 use super::{Run, chosen, rate_for};
@@ -56,8 +56,7 @@ impl Session {
         records: &mut PartitionRecords,
         samples: &mut BTreeMap<PhysicalTableId, SampleRecord>,
     ) -> Result<(), SqlError> {
-        let (before, count) =
-            (self.db.stats().table_stats(run.table.id), run.table.physical_tables().count());
+        let count = run.table.partitions().len();
         let (shape, version) = (run.builder(0).shape(), self.current_ts().await?.into_inner());
         let own_wanted = run.options.of_partition(count).sample_rows_max;
         let mut total: u64 = samples.values().map(|own| own.rows).sum();
@@ -71,8 +70,9 @@ impl Session {
             let (stats, kept) = builder.finish_partition(count, rate.min(for_table(rows)));
             let stats = TableStats { version, ..stats };
             let is_locked = self.db.has_locked_stats(StatsScope::partition(run.table.id, partition.id));
-            let locked = before.partitions.get(&partition.id).filter(|_| is_locked);
-            records.put(partition.id, locked.map_or(&stats, |own| own), Some((shape, &kept))).await?;
+            // Those in memory may be gone for the quota.
+            let locked = if is_locked { records.get(partition.id).await? } else { None };
+            records.put(partition.id, &locked.unwrap_or(stats), Some((shape, &kept))).await?;
             samples.insert(partition.id, SampleRecord { rows, rate: kept.rate, bytes: kept.bytes.len() });
             total = others + rows;
         }

@@ -6,6 +6,7 @@
 
 mod ingest;
 mod journal;
+mod settler;
 mod writer;
 
 use std::{
@@ -25,7 +26,7 @@ use rocksdb::{
 };
 use tidewater_codec::Pairs;
 
-use self::{ingest::Ingester, writer::Writer};
+use self::{ingest::Ingester, settler::Settler, writer::Writer};
 use super::{
     Cf, Durability, Engine, EngineError, EngineIterator, IteratorOptions, IteratorUse, Snapshot, WriteBatch,
     WriteCost, WriteOp,
@@ -67,6 +68,7 @@ pub struct RocksEngine {
     db: Arc<OpenDb>,
     writer: Writer,
     ingester: Ingester,
+    settler: Settler,
 }
 
 impl RocksEngine {
@@ -93,12 +95,15 @@ impl RocksEngine {
         let cache = Cache::new_lru_cache(config.block_cache_bytes);
         let families =
             Cf::ALL.map(|cf| ColumnFamilyDescriptor::new(cf.name(), family_options(cf, config, &cache)));
-        let journal = ColumnFamilyDescriptor::new(writer::FAMILY, Options::default());
+        let mut journal = Options::default();
+        journal.set_write_buffer_size(writer::MEMTABLE_BYTES);
+        let journal = ColumnFamilyDescriptor::new(writer::FAMILY, journal);
         let db = Db::open_cf_descriptors(&options, &path, families.into_iter().chain([journal]));
         let db = OpenDb::new(db.map_err(failed("open the database"))?)?;
         let writer = Writer::recover(db.clone(), path.as_ref())?;
         let ingester = Ingester::new(path.as_ref(), Cf::ALL.map(|cf| family_options(cf, config, &cache)));
-        Ok(Self { db, writer, ingester })
+        let settler = Settler::start(db.clone(), config.memtable_bytes, settler::LOOK_INTERVAL)?;
+        Ok(Self { db, writer, ingester, settler })
     }
 
     /// A plain iterator over a family, for comparisons: what the engine itself can do.
@@ -162,6 +167,7 @@ fn family_options(cf: Cf, config: &RocksConfig, cache: &Cache) -> Options {
             Some(has_ts),
         ));
         options.set_memtable_prefix_bloom_ratio(0.1);
+        options.set_level_zero_file_num_compaction_trigger(settler::LEVEL_0_FILES);
     }
     if cf == Cf::Lock {
         // Locks live for milliseconds: keep their tombstones from piling up under readers.
@@ -216,13 +222,16 @@ fn failed(operation: &'static str) -> impl FnOnce(rocksdb::Error) -> EngineError
 
 impl Engine for RocksEngine {
     fn snapshot(&self) -> Arc<dyn Snapshot> {
-        Arc::new(RocksSnapshot { inner: Arc::new(HeldSnapshot::new(self.db.clone())) })
+        Arc::new(RocksSnapshot { inner: self.writer.snapshot() })
     }
 
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         let value =
             self.db.db.get_pinned_cf(self.db.family(cf), key).map_err(read_failed(&self.db, "read"))?;
-        Ok(value.map(|value| Bytes::copy_from_slice(&value)))
+        match self.writer.hidden_behind() {
+            Some(inner) => RocksSnapshot { inner }.get(cf, key),
+            None => Ok(value.map(|value| Bytes::copy_from_slice(&value))),
+        }
     }
 
     fn write(&self, batch: WriteBatch, durability: Durability) -> Result<(), EngineError> {
@@ -233,13 +242,17 @@ impl Engine for RocksEngine {
                 WriteOp::Delete { cf, key } => writes.delete_cf(self.db.family(*cf), key),
             }
         }
-        self.writer.write(writes, durability)
+        let bytes = writes.size_in_bytes();
+        self.writer.write(writes, durability).map(|()| self.settler.note_written(bytes))
     }
 
     fn ingest(&self, cf: Cf, run: &Pairs) -> Result<(), EngineError> {
         match run.size() < ingest::FILE_BYTES_MIN {
             true => self.write(WriteBatch::of_pairs(cf, run), Durability::Sync),
-            false => self.writer.end_lap().and_then(|()| self.ingester.ingest(&self.db, cf, run)),
+            false => self
+                .writer
+                .ingest(|| self.ingester.ingest(&self.db, cf, run))
+                .map(|()| self.settler.note_written(run.size())),
         }
     }
 

@@ -25,6 +25,9 @@ const PAGE: usize = 4096;
 /// What tells the records of one lap from all others.
 pub(super) type Salt = [u8; 8];
 
+/// Names a record: the salt of its lap, and where it begins.
+pub(super) type Position = [u8; 16];
+
 pub(super) fn new_salt() -> Result<Salt, EngineError> {
     let failed = |error: getrandom::Error| EngineError::Failed {
         operation: "get random bytes",
@@ -59,14 +62,17 @@ impl Journal {
         Ok(Self { file: open().map_err(failed("make the journal"))?, salt, end: 0 })
     }
 
-    /// Gives `apply` the payloads of a lap, in order, unless one of them is damaged.
+    /// Gives `apply` the payloads of a lap, in order, unless one of them is damaged. It gets none if the record that
+    /// was `applied` last is missing: they would undo a part of it.
     pub(super) fn replay(
         folder: &Path,
         salt: &[u8],
+        applied: &[u8],
         apply: impl FnMut(&[u8]) -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
         let corrupt = |reason: String| EngineError::Corrupt { what: "journal", reason };
-        let bytes = std::fs::read(folder.join(FILE_NAME)).map_err(failed("read the file JOURNAL"))?;
+        let path = folder.join(FILE_NAME);
+        let bytes = std::fs::read(&path).map_err(failed("read the file JOURNAL"))?;
         if bytes.len() != CAPACITY {
             return Err(corrupt(format!("it has {} bytes in place of {CAPACITY}", bytes.len())));
         }
@@ -78,6 +84,11 @@ impl Journal {
         if (end..CAPACITY).any(|at| record_at(&bytes, at, salt).is_some()) {
             return Err(corrupt(format!("the record at byte {end} is damaged, and others follow it")));
         }
+        if applied.strip_prefix(salt).is_some_and(|at| at >= &(end as u64).to_be_bytes()[..]) {
+            return Ok(());
+        }
+        // A killed process may have left the last record unsynced.
+        File::open(path).and_then(|file| file.sync_data()).map_err(failed("sync the journal"))?;
         payloads.into_iter().try_for_each(apply)
     }
 
@@ -90,15 +101,33 @@ impl Journal {
         self.end + HEADER + payload.len() <= CAPACITY
     }
 
-    /// Returns when the record is durable. After a failure the lap must not go on.
-    pub(super) fn append(&mut self, payload: &[u8]) -> Result<(), EngineError> {
+    /// Sends a record to the device; [`Self::sync`] must follow. After a failure of either the lap must not go on.
+    pub(super) fn append(&mut self, payload: &[u8]) -> Result<Position, EngineError> {
         assert!(self.has_room_for(payload), "the file never grows");
         let at = self.end;
         let (length, crc) = ((payload.len() as u32).to_le_bytes(), checksum(at, payload));
         let record = [&self.salt[..], &length, &crc, payload].concat();
         self.end += record.len();
-        let written = self.file.write_all_at(&record, at as u64).and_then(|()| self.file.sync_data());
-        written.map_err(failed("write the journal"))
+        self.file.write_all_at(&record, at as u64).map_err(failed("write the journal"))?;
+        // Only a hint: the sync writes what is left, and reports errors.
+        #[cfg(target_os = "linux")]
+        // SAFETY: the file is open, and the call takes no memory.
+        unsafe {
+            libc::sync_file_range(
+                std::os::fd::AsRawFd::as_raw_fd(&self.file),
+                0,
+                0,
+                libc::SYNC_FILE_RANGE_WRITE,
+            );
+        }
+        let mut position = (at as u128).to_be_bytes();
+        position[..self.salt.len()].copy_from_slice(&self.salt);
+        Ok(position)
+    }
+
+    /// Returns when the last record is durable.
+    pub(super) fn sync(&self) -> Result<(), EngineError> {
+        self.file.sync_data().map_err(failed("sync the journal"))
     }
 
     /// Begins another lap. The records of the last one stay until the next [`Self::append`].

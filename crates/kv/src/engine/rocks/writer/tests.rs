@@ -2,6 +2,8 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::sync::{Barrier, mpsc};
+use std::time::Duration;
 
 use tempfile::TempDir;
 use tidewater_codec::Pairs;
@@ -33,7 +35,20 @@ impl Running {
 
     fn get(&self, key: &str) -> Option<String> {
         let value = self.engine.get(Cf::Default, key.as_bytes()).unwrap();
+        assert_eq!(self.engine.snapshot().get(Cf::Default, key.as_bytes()).unwrap(), value);
         value.map(|value| String::from_utf8(value.to_vec()).unwrap())
+    }
+
+    /// Puts a key by way of the journal, with `sync` in place of its sync.
+    fn put_syncing(
+        &self,
+        key: &str,
+        value: &str,
+        sync: impl FnOnce() -> Result<(), EngineError>,
+    ) -> Result<(), EngineError> {
+        let (mut batch, writer) = (rocksdb::WriteBatch::default(), &self.engine.writer);
+        batch.put(key, value);
+        writer.journal(&mut writer.state.write(), batch, |_| sync())
     }
 
     fn kill(&self) -> TempDir {
@@ -129,4 +144,69 @@ fn a_torn_end_is_left_out_and_other_damage_is_refused() {
     // Nothing was lost by trying.
     fs::copy(running.folder.path().join(FILE_NAME), copy.path().join(FILE_NAME)).unwrap();
     assert_eq!(Running::on(copy).get("k").as_deref(), Some("second"));
+}
+
+#[test]
+fn a_batch_is_hidden_until_its_record_is_synced() {
+    let running = Running::new();
+    running.put("k", "first", Sync);
+    let read = || {
+        assert_eq!(running.get("k").as_deref(), Some("first"));
+        Ok(())
+    };
+    running.put_syncing("k", "second", read).unwrap();
+    assert_eq!(running.get("k").as_deref(), Some("second"));
+
+    let fail = || Err(EngineError::Failed { operation: "sync", reason: "no device".into() });
+    running.put_syncing("k", "third", fail).unwrap_err();
+    for durability in [Sync, Buffered] {
+        let refused = running.engine.write(WriteBatch::new(), durability);
+        assert!(matches!(refused, Err(EngineError::ReadOnly { .. })), "{refused:?}");
+    }
+    assert_eq!(running.get("k").as_deref(), Some("second"));
+}
+
+#[test]
+fn a_batch_that_outlives_its_record_stays_whole() {
+    let running = Running::new();
+    running.put("k", "first", Sync);
+    let mut batch = WriteBatch::new();
+    ["k", "other"].into_iter().for_each(|key| batch.put(Cf::Default, key.into(), "second".into()));
+    running.engine.write(batch, Sync).unwrap();
+    running.engine.db.db.flush_wal(true).unwrap();
+    let copy = running.kill();
+    damage(&copy, "second");
+    let survivor = Running::on(copy);
+    assert_eq!(["k", "other"].map(|key| survivor.get(key).unwrap()), ["second"; 2]);
+    // That position says nothing of the next lap.
+    survivor.put("k", "3", Sync);
+    assert_eq!(Running::on(survivor.kill()).get("k").as_deref(), Some("3"));
+}
+
+#[test]
+fn a_file_is_seen_though_it_comes_while_a_batch_is_hidden() {
+    let running = Running::new();
+    let (engine, step) = (&running.engine, Barrier::new(2));
+    let mut run = Pairs::default();
+    run.push(b"file", b"ingested");
+    std::thread::scope(|scope| {
+        let (read, was_read) = mpsc::channel::<()>();
+        let (step, running) = (&step, &running);
+        let slow_sync = move || {
+            step.wait();
+            step.wait();
+            let _ = was_read.recv_timeout(Duration::from_millis(100));
+            Ok(())
+        };
+        let add = || {
+            scope.spawn(move || running.put_syncing("k", "v", slow_sync).unwrap());
+            step.wait();
+            let added = engine.ingester.ingest(&engine.db, Cf::Default, &run);
+            step.wait();
+            added
+        };
+        engine.writer.ingest(add).unwrap();
+        assert_eq!(running.get("file").as_deref(), Some("ingested"));
+        drop(read);
+    });
 }

@@ -9,6 +9,7 @@ mod point;
 mod reader;
 mod record;
 mod scanner;
+mod stride;
 mod txn;
 
 pub use point::PointGetter;

@@ -13,7 +13,7 @@ use tidewater_codec::{
 
 use super::{
     DataKey, IsolationLevel, LockVerdict, PassableLocks, check_younger, data_range, judge_lock,
-    key::split_ts, lock_error, record::WriteRef,
+    key::split_ts, lock_error, record::WriteRef, stride::Stride,
 };
 use crate::{
     Cf, EngineError, EngineIterator, IteratorOptions, IteratorUse, Snapshot, error::CommandError,
@@ -35,6 +35,7 @@ pub struct PointGetter<'a> {
     unlocked: Option<RangeInclusive<DataKey>>,
     /// For a cursor that sees all keys: the last one that was looked for.
     passed: Option<Vec<u8>>,
+    stride: Stride,
 }
 
 impl<'a> PointGetter<'a> {
@@ -55,11 +56,12 @@ impl<'a> PointGetter<'a> {
             writes: None,
             unlocked: None,
             passed: None,
+            stride: Stride::default(),
         }
     }
 
     /// Prepares for many keys below `end` that mostly exist and ascend. Filters would cost more than they save, and a
-    /// key that lies before the cursor needs no seek.
+    /// key that lies close to the last one needs no seek.
     pub(crate) fn expect_ascending(&mut self, end: &[u8]) {
         let (lower, upper) = data_range(&[], end);
         let options =
@@ -112,8 +114,8 @@ impl<'a> PointGetter<'a> {
         let key_len = key.as_bytes().len();
         let mut seek = key.with_ts(TimeStamp::MAX);
         let follows = self.passed.as_ref().is_some_and(|passed| !passed.is_empty() && *passed < seek);
-        let is_there = follows && (!writes.valid() || writes.key() >= seek.as_slice());
-        let mut valid = if is_there { writes.valid() } else { writes.seek(&seek)? };
+        let mut valid =
+            if follows { self.stride.advance(&mut **writes, &seek)? } else { writes.seek(&seek)? };
         self.passed.iter_mut().for_each(|passed| passed.clone_from(&seek));
         let (mut steps, mut is_topmost) = (0, true);
         // The newest version may be remembered: hence this begins at the top, not at the reader's timestamp.

@@ -18,6 +18,7 @@ use super::{
     lock_error,
     point::{load_long_value, locked_value},
     record::WriteRef,
+    stride::Stride,
 };
 use crate::{Cf, EngineIterator, IteratorOptions, Snapshot, error::CommandError};
 
@@ -71,6 +72,7 @@ pub enum ScanStep {
 pub struct Scanner {
     snapshot: Arc<dyn Snapshot>,
     writes: Box<dyn EngineIterator>,
+    stride: Stride,
     /// Absent when locks do not matter.
     locks: Option<Box<dyn EngineIterator>>,
     options: ScannerOptions,
@@ -125,6 +127,7 @@ impl Scanner {
         Self {
             snapshot: snapshot.clone(),
             writes,
+            stride: Stride::default(),
             locks,
             options,
             lower,
@@ -256,9 +259,9 @@ impl Scanner {
                 }
             }
             State::BeforeRange => {
-                advance_to(&mut *self.writes, &self.lower)?;
+                self.stride.advance(&mut *self.writes, &self.lower)?;
                 if let Some(locks) = &mut self.locks
-                    && !advance_to(&mut **locks, &self.lower)?
+                    && !Stride::default().advance(&mut **locks, &self.lower)?
                 {
                     self.locks = None;
                 }
@@ -555,17 +558,6 @@ impl Scanner {
         let key = self.writes.key();
         key.len() == self.current.len() + 8 && key[..self.current.len()] == self.current
     }
-}
-
-/// Moves a cursor forward to a key. The ranges of an index join often lie a few entries apart.
-fn advance_to(cursor: &mut dyn EngineIterator, key: &[u8]) -> Result<bool, CommandError> {
-    for _ in 0..STEPS_BEFORE_SEEK / 2 {
-        if !cursor.valid() || cursor.key() >= key {
-            return Ok(cursor.valid());
-        }
-        cursor.next()?;
-    }
-    Ok(cursor.seek(key)?)
 }
 
 fn seek_key(out: &mut Vec<u8>, key: &[u8], ts: TimeStamp) {

@@ -178,9 +178,10 @@ fn is_aggregated(select: &ast::Select) -> bool {
     !found.is_empty() || !select.group_by.is_empty()
 }
 
-/// Whether a query's FROM clauses name a table.
+/// Whether a query's FROM clauses name a table, and not one of its own WITH that has the same name.
 pub(super) fn mentions_table(query: &ast::Query, name: &str) -> bool {
-    mentioned_in(&query.body, name)
+    let mut own = query.with.iter().flat_map(|with| &with.tables);
+    !own.any(|table| table.name.eq_ignore_case(name)) && mentioned_in(&query.body, name)
 }
 
 fn mentioned_in(body: &ast::QueryBody, name: &str) -> bool {

@@ -9,7 +9,8 @@
 //! turn, so that every region under way has a page under way.
 //!
 //! Requests go on by themselves (`prefetch`) and stop with the stream. Memory is bounded by the number of tasks under
-//! way times the size of a page.
+//! way times the size of a page. Where memory runs short fewer tasks are under way, which may change the order of an
+//! unordered stream.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -44,6 +45,8 @@ const PAGE_ROWS_MAX: u64 = 64 * 1024;
 const PAGE_ROWS_MIN: u64 = 64;
 /// With fewer rows wanted than this, one region after the other is asked.
 const SERIAL_ROWS_MAX: u64 = 1024;
+/// Each task under way needs so much room in the quota: four of the stores' largest pages.
+const TASK_ROOM_BYTES: u64 = 12 << 20;
 
 /// A region's scan is cut into so many tasks at most: some per core, so that uneven ones even out.
 const PIECES_MAX: u32 = 16;
@@ -201,7 +204,9 @@ impl Fetch {
 
     /// Fills up what is under way.
     fn send_waiting(&mut self) {
-        while self.in_flight.len() < self.parallel_max
+        let affordable =
+            (self.shared.ctx.exec.memory.room() / TASK_ROOM_BYTES).clamp(1, self.parallel_max as u64);
+        while self.in_flight.len() < affordable as usize
             && let Some(pending) = self.waiting.pop_front()
         {
             let page = fetch_page(Arc::clone(&self.shared), pending);

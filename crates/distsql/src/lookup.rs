@@ -14,7 +14,7 @@ use tidewater_chunk::Chunk;
 use tidewater_codec::RowPlace;
 use tidewater_executor::{ExecError, MemoryReservation, Operator};
 use tidewater_plan::{HandlePositions, IndexLookUp, ScanColumn, TableScan};
-use tidewater_types::FieldType;
+use tidewater_types::{FieldType, TypeCode};
 
 use crate::context::ReadContext;
 use crate::dag::{DagBuilder, Fragment, handle_columns};
@@ -28,6 +28,10 @@ use crate::reader::{index_scan_ranges, order, rows_wanted, summaries};
 const BATCH_ROWS_FIRST: usize = 512;
 /// An order is mostly asked for by a limit: a page of rows, of which a filter drops some.
 const BATCH_ROWS_FIRST_ORDERED: usize = 32;
+/// A batch's rows come all at once, and take at most this part of the room in the quota.
+const BATCHES_IN_ROOM: u64 = 8;
+/// What a long text is taken for until rows have been seen.
+const TEXT_BYTES_GUESS_MAX: usize = 16 << 10;
 
 /// See the module documentation.
 pub struct IndexLookUpReader {
@@ -41,6 +45,8 @@ pub struct IndexLookUpReader {
     skip: u64,
     take: u64,
     batch_rows: usize,
+    /// Of a row of the last batch that had any.
+    row_bytes: usize,
     /// In order, which a limit mostly asks for, the first batch goes alone.
     batches_ahead: usize,
     pending: Vec<RowPlace>,
@@ -107,6 +113,7 @@ impl IndexLookUpReader {
             skip,
             take,
             batch_rows: first_rows.min(ctx.lookup_batch_rows.max(1)),
+            row_bytes: plan.base.schema.iter().map(|column| bytes_guess(&column.field_type)).sum(),
             batches_ahead: if plan.keep_order { 1 } else { ctx.lookup_concurrency.max(1) },
             pending: Vec::new(),
             index_done: false,
@@ -120,6 +127,8 @@ impl IndexLookUpReader {
 
     /// Reads handles until a batch is full or the index is at its end, and sends the batch.
     async fn send_batch(&mut self) -> Result<(), ExecError> {
+        let affordable = self.ctx.exec.memory.room() / BATCHES_IN_ROOM / self.row_bytes.max(1) as u64;
+        self.batch_rows = affordable.clamp(1, self.batch_rows as u64) as usize;
         while self.pending.len() < self.batch_rows && !self.index_done {
             self.ctx.exec.kill.check()?;
             let chunk = if self.take == 0 { None } else { self.index.next().await? };
@@ -150,6 +159,13 @@ impl IndexLookUpReader {
         let is_awaited = self.in_flight.is_empty();
         self.in_flight.push_back(if is_awaited { Prefetch::awaited(batch) } else { Prefetch::beside(batch) });
         Ok(())
+    }
+}
+
+fn bytes_guess(field_type: &FieldType) -> usize {
+    match field_type.is_string() || field_type.code == TypeCode::Json {
+        true => usize::try_from(field_type.length).unwrap_or(usize::MAX).min(TEXT_BYTES_GUESS_MAX),
+        false => size_of::<i128>(),
     }
 }
 
@@ -305,6 +321,9 @@ impl Operator for IndexLookUpReader {
                         self.memory.grow(chunk.memory_size())?;
                         self.ready.push_back(chunk);
                     }
+                    let rows = self.ready.iter().map(Chunk::num_rows).sum();
+                    self.row_bytes =
+                        (self.memory.bytes() as usize).checked_div(rows).unwrap_or(self.row_bytes);
                 }
                 None => return Ok(None),
             }

@@ -91,6 +91,12 @@ impl MemoryTracker {
         self.0.consumed_max.load(Ordering::Relaxed)
     }
 
+    /// Bytes that can be charged before a quota, this one's or an ancestor's, is passed.
+    pub fn room(&self) -> u64 {
+        let own = self.0.quota.load(Ordering::Relaxed).saturating_sub(self.consumed());
+        self.0.parent.as_ref().map_or(own, |parent| own.min(parent.room()))
+    }
+
     /// Charges `bytes` here and in all ancestors; on a passed quota nothing stays charged.
     pub fn consume(&self, bytes: u64) -> Result<(), ExecError> {
         let mut node = Some(self);

@@ -9,7 +9,8 @@
 //! # Paging
 //! With `paging_size` a streaming pipeline stops after so many rows (or bytes) and the answer says which part of the
 //! ranges it covers; the client continues with the rest. Nobody ever holds a whole large scan. An aggregation or top-N
-//! swallows its input, so it runs to the end of the ranges in one go.
+//! swallows its input, so it runs to the end of the ranges in one go. For our own clients its scan ends early once it
+//! holds more than a page: they merge its results anyway, and can spill.
 //!
 //! # Cutting
 //! A client that does not care for the order may say into how many pieces a long scan may be cut (`pieces_max`). Such a
@@ -238,6 +239,11 @@ fn prepare(
     if pieces_max > 1 {
         source.lock().stop_after(config.cut_after_rows);
     }
+    let samples = dag.executors.iter().any(|executor| executor.sample.is_some());
+    if request.paging_size > 0 && dag.own_dialect && !pipeline.is_streaming && !samples {
+        // A hash table takes about twice the bytes of its result.
+        source.lock().stop_at_bytes(2 * config.page_bytes_max as u64);
+    }
     Ok(Task { pipeline, dag, source, bounds, config, page_rows, pieces_max })
 }
 
@@ -254,6 +260,7 @@ impl Task {
             rows += chunk.num_rows() as u64;
             bytes += chunk.memory_size();
             chunks.push(chunk);
+            self.source.lock().note_held(bytes as u64);
             if self.page_is_full(rows, bytes) {
                 break;
             }

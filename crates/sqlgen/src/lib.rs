@@ -7,11 +7,11 @@
 //! * **The same seed gives the same case**, on every machine.
 //! * **An answer does not depend on the plan.** Rows are compared as a multiset, `LIMIT` stands behind an order without
 //!   ties, and values of which a collation lets the server pick one (`'a'` or `'A'` of a group) are not shown.
-//! * **What is written means the same in MySQL 8 and MariaDB.**
+//! * **What a case has means the same in MySQL 8 and MariaDB.**
 //!
 //! # Tour
 //! [`Case`] is made of `schema` (tables), `change` (INSERT to DELETE) and `query`; `expression` writes conditions for
-//! the last two, and `value` knows what is worth trying for each type.
+//! the last two, and `value` knows what is worth trying for each type. [`Pressure`] has queries that must spill.
 //!
 //! # Example
 //! ```
@@ -27,6 +27,7 @@ mod case;
 mod change;
 mod compare;
 mod expression;
+mod pressure;
 mod query;
 mod schema;
 mod sql;
@@ -34,5 +35,6 @@ mod value;
 
 pub use case::Case;
 pub use compare::{Connection, Difference, Outcome, Rows, differences};
+pub use pressure::{Pressed, Pressure};
 pub use sql::{Source, Sql};
 pub use value::Value;

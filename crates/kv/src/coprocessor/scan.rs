@@ -62,6 +62,7 @@ impl Scan {
 
     fn read(&mut self, rows: usize) -> Result<Option<Chunk>, ScanError> {
         let mut source = self.source.lock();
+        source.note_held(self.ctx.memory.consumed());
         let Some(segments) = self.segments.as_mut().filter(|_| source.is_plain()) else {
             return decode(&mut source, &mut self.decoder, &self.schema, rows);
         };

@@ -77,6 +77,8 @@ pub(super) struct RangeSource {
     without_keys: bool,
     /// Rows after which it gives no more, though there may be some.
     stop_after: u64,
+    /// Bytes held by the request at which it gives no more.
+    stop_at_bytes: u64,
     /// Rows of each range so far, in the order of reading, if they are counted.
     range_counts: Option<Vec<i64>>,
     /// Which entries of an index may be left out.
@@ -110,6 +112,7 @@ impl RangeSource {
             given: 0,
             without_keys: false,
             stop_after: u64::MAX,
+            stop_at_bytes: u64::MAX,
             range_counts: None,
             loose: None,
             range_end: Bytes::new(),
@@ -164,6 +167,17 @@ impl RangeSource {
     /// Gives no more after `rows` rows (a chunk's more at most).
     pub(super) fn stop_after(&mut self, rows: u64) {
         self.stop_after = rows;
+    }
+
+    /// Gives no more once [`Self::note_held`] tells of so many bytes.
+    pub(super) fn stop_at_bytes(&mut self, bytes: u64) {
+        self.stop_at_bytes = bytes;
+    }
+
+    /// Takes note of what the request holds, in its operators or in its answer.
+    pub(super) fn note_held(&mut self, bytes: u64) {
+        // Each request gives at least one row, or the client would never get on.
+        self.stop_after = if bytes >= self.stop_at_bytes { 1 } else { self.stop_after };
     }
 
     /// True when it gives no more, though something is left.

@@ -1,11 +1,12 @@
 //! Random statements give the same answer with and without indexes, prepared and plain, and whatever the store
-//! computes.
+//! computes; in memory and spilled, in one worker and in several.
 
 use tidewater_session::{AnswerEncoding, Parameter, PushdownTarget, Session, StatementResult, StoreProtocol};
-use tidewater_sqlgen::{Case, Connection, Outcome, Rows, Value, differences};
+use tidewater_sqlgen::{Case, Connection, Outcome, Pressed, Pressure, Rows, Value, differences};
 use tidewater_types::{Datum, SqlError};
 
-use crate::harness::{Regions, open_with, root};
+use crate::harness::{Regions, open, open_with, root};
+use crate::nodes::values;
 
 /// Cases of a test run; `cargo xtask fuzz-sql` plays more.
 const SEEDS: u64 = 12;
@@ -62,6 +63,30 @@ async fn answers_do_not_depend_on_the_plan() {
         public.close().await;
     }
     assert!(found.is_empty(), "{} differences:\n{}", found.len(), found.join("\n"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn answers_do_not_depend_on_memory() {
+    let pressure = Pressure { quota: 25 << 20, one_in: 3 };
+    let mut client = Client(root(&open(Regions::Alone).await));
+    pressure.prepare(&mut client).await.unwrap();
+    for seed in 0..SEEDS {
+        if let Pressed::Wrong(difference) = pressure.play(seed, &mut client).await {
+            panic!("seed {seed}: {difference}");
+        }
+    }
+
+    // What a store gathers for these is larger than the quota, unless it comes in parts.
+    for (query, rows_and_sum) in [
+        ("SELECT COUNT(*) n, s FROM wide GROUP BY s", "27307/40960"),
+        ("SELECT /*+ STREAM_AGG() */ COUNT(*) n, MAX(s) s FROM wide GROUP BY k", "20480/40960"),
+        ("SELECT id n, s FROM wide ORDER BY -id LIMIT 40000", "40000/838380000"),
+        ("SELECT 1 n, s FROM wide FORCE INDEX (k) WHERE k >= 0 ORDER BY k LIMIT 50000", "40958/40958"),
+    ] {
+        let digest =
+            format!("SELECT CONCAT(COUNT(IF(CONNECTION_ID() >= 0, s, NULL)), '/', SUM(n)) FROM ({query}) q");
+        assert_eq!(values(&mut client.0, &digest).await, rows_and_sum, "{query}");
+    }
 }
 
 fn parameter(value: &Value) -> Parameter {

@@ -26,8 +26,11 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     steps.time("packages", system::ensure_build_packages)?;
     steps.time("format", || command::run(command::cargo().args(["fmt", "--all", "--check"])))?;
     steps.time("tidy", tidy::run)?;
-    let library =
-        if options.unity_rocksdb { steps.time("RocksDB", rocksdb::environment) } else { Default::default() };
+    let library = if options.unity_rocksdb {
+        steps.time("RocksDB", || rocksdb::environment(None))
+    } else {
+        Default::default()
+    };
     let cargo = || {
         let mut cargo = command::cargo();
         cargo.envs(library.clone());
@@ -39,7 +42,8 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     // tests need.
     let tests = ["test", "--workspace", "--no-fail-fast"];
     steps.time("build", || command::run(cargo().args(tests).arg("--no-run")))?;
-    let totals = steps.time("tests", || Totals::of(cargo().args(tests)))?;
+    let totals =
+        steps.time("tests", || Totals::of(cargo().args(tests).env("TIDEWATER_TPCH_SCALE", "0.1")))?;
     if !options.no_docs {
         let mut docs = cargo();
         docs.args(["doc", "--workspace", "--no-deps"]).env("RUSTDOCFLAGS", "--deny warnings");

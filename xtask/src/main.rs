@@ -58,7 +58,7 @@ fn main() -> anyhow::Result<()> {
     match Arguments::parse().task {
         Task::Run(options) => run::run(options),
         Task::Ci(options) => ci::run(&options),
-        Task::Rocksdb => rocksdb::build().map(|folder| println!("{}", folder.display())),
+        Task::Rocksdb => rocksdb::build(None).map(|folder| println!("{}", folder.display())),
         Task::Tidy => tidy::run(),
         Task::Metrics(options) => metrics::run(&options),
         Task::Sim(options) => sim::run(&options),

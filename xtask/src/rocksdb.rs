@@ -42,10 +42,39 @@ const PER_REQUEST: &str = "cache/cache_key.cc cache/clock_cache.cc db/builder.cc
     file/random_access_file_reader.cc file/writable_file_writer.cc monitoring/instrumented_mutex.cc port/port_posix.cc \
     table/block_based/binary_search_index_reader.cc table/block_based/block_prefetcher.cc table/block_based/index_ \
     table/block_fetcher.cc table/format.cc table/sst_file_writer.cc";
+/// With a profile, all of the sources above are one unit: a virtual call is inlined only where its target is seen.
+/// Beside the steps of scans, GCC would take those of a commit for cold.
+const GUIDED: &str = "-O2 --param inline-unit-growth=100 --param hot-bb-count-fraction=1000000";
 /// Bytes of source in a unit, which then takes the compiler about 2 GB.
 const UNIT_BYTES: u64 = 2_300_000;
 /// Compilers at once, for the sake of memory.
 const COMPILERS_MAX: usize = 4;
+
+/// A step of a profile-guided build, with the folder of the counts.
+#[derive(Clone, Copy)]
+pub enum Profile<'a> {
+    /// A program with this library adds its counts when it ends.
+    Generate(&'a Path),
+    /// The library is optimised by the counts.
+    Use(&'a Path),
+}
+
+impl Profile<'_> {
+    /// Without the prefix, the counts would be named after the folder in which the compiler works.
+    fn flags(self, work: &Path) -> Vec<String> {
+        let prefix = format!("-fprofile-prefix-path={}", work.display());
+        match self {
+            Self::Generate(counts) => vec![prefix, format!("-fprofile-generate={}", counts.display())],
+            Self::Use(counts) => vec![
+                prefix,
+                format!("-fprofile-use={}", counts.display()),
+                // Threads lose some of each other's counts.
+                "-fprofile-correction".into(),
+                "-fprofile-partial-training".into(),
+            ],
+        }
+    }
+}
 
 /// Files that one run of the compiler takes.
 #[derive(Hash)]
@@ -56,11 +85,11 @@ struct Unit {
 
 /// The variables that have a build link the library, unless the user has named another. If it cannot be made, the build
 /// script compiles RocksDB its own way.
-pub fn environment() -> Vec<(&'static str, std::ffi::OsString)> {
+pub fn environment(profile: Option<Profile<'_>>) -> Vec<(&'static str, std::ffi::OsString)> {
     if std::env::var_os("ROCKSDB_LIB_DIR").is_some() {
         return Vec::new();
     }
-    let built = build()
+    let built = build(profile)
         .inspect_err(|error| eprintln!("RocksDB is compiled file by file, which takes longer: {error:#}"));
     built
         .map(|folder| vec![("ROCKSDB_LIB_DIR", folder.into()), ("ROCKSDB_STATIC", "1".into())])
@@ -68,7 +97,7 @@ pub fn environment() -> Vec<(&'static str, std::ffi::OsString)> {
 }
 
 /// Builds `librocksdb.a` for this machine unless it is there, and gives its folder.
-pub fn build() -> anyhow::Result<PathBuf> {
+pub fn build(profile: Option<Profile<'_>>) -> anyhow::Result<PathBuf> {
     ensure!(cfg!(target_os = "linux"), "the unity build is for Linux");
     let [package, lz4, zstd] = package_folders(["librocksdb-sys", "lz4-sys", "zstd-sys"])?;
     let includes = [
@@ -77,9 +106,13 @@ pub fn build() -> anyhow::Result<PathBuf> {
         lz4.join("liblz4/lib"),
         zstd.join("zstd/lib"),
     ];
-    let (units, flags) = (units(&package)?, flags(&includes));
+    let (units, flags) = (units(&package, profile.is_some())?, flags(&includes));
     let mut inputs = DefaultHasher::new();
     (&units, &flags).hash(&mut inputs);
+    profile.iter().for_each(|profile| profile.flags(Path::new("")).hash(&mut inputs));
+    if let Some(Profile::Use(counts)) = profile {
+        fs::read(counts.join("0.gcda")).context("there are no counts of RocksDB")?.hash(&mut inputs);
+    }
     let folder =
         std::path::absolute(command::target_dir().join(format!("rocksdb/{:016x}", inputs.finish())))?;
     if folder.join("librocksdb.a").exists() {
@@ -87,9 +120,13 @@ pub fn build() -> anyhow::Result<PathBuf> {
     }
     let work = folder.join(format!("work-{}", std::process::id()));
     fs::create_dir_all(&work)?;
-    compile(&units, &flags, &work)?;
+    compile(&units, &flags, profile, &work.canonicalize()?)?;
     // Of the copies of an inline function a linker keeps the first: one object fixes that to an optimised copy.
-    let objects = (0..units.len()).map(|number| format!("{number}.o"));
+    let mut objects: Vec<_> = (0..units.len()).map(|number| format!("{number}.o")).collect();
+    if let Some(Profile::Generate(_)) = profile {
+        objects
+            .push(command::output(Command::new("g++").arg("-print-file-name=libgcov.a"))?.trim().to_owned());
+    }
     command::output(Command::new("ld").current_dir(&work).args(["-r", "-o", "rocksdb.o"]).args(objects))?;
     command::output(Command::new("ar").current_dir(&work).args(["crs", "librocksdb.a", "rocksdb.o"]))?;
     fs::rename(work.join("librocksdb.a"), folder.join("librocksdb.a"))?;
@@ -118,15 +155,15 @@ fn package_folders<const N: usize>(names: [&str; N]) -> anyhow::Result<[PathBuf;
 }
 
 /// The optimised units come first.
-fn units(package: &Path) -> anyhow::Result<Vec<Unit>> {
+fn units(package: &Path, is_guided: bool) -> anyhow::Result<Vec<Unit>> {
     let list = fs::read_to_string(package.join("rocksdb_lib_sources.txt"))?;
     let names = list.split_whitespace().filter(|name| *name != "util/build_version.cc");
     let names: Vec<_> = names.chain(["../build_version.cc"]).collect();
     let mut units = Vec::new();
-    for optimisation in [INLINING, "-O2", "-O1", "-O0"] {
+    for optimisation in [GUIDED, INLINING, "-O2", "-O1", "-O0"] {
         let (mut files, mut bytes) = (Vec::new(), 0);
-        for name in names.iter().filter(|name| optimisation_of(name) == optimisation) {
-            if bytes >= UNIT_BYTES {
+        for name in names.iter().filter(|name| optimisation_of(name, is_guided) == optimisation) {
+            if bytes >= UNIT_BYTES && optimisation != GUIDED {
                 units.push(Unit { optimisation, files: std::mem::take(&mut files) });
                 bytes = 0;
             }
@@ -136,13 +173,18 @@ fn units(package: &Path) -> anyhow::Result<Vec<Unit>> {
         }
         units.push(Unit { optimisation, files });
     }
+    units.retain(|unit| !unit.files.is_empty());
     Ok(units)
 }
 
-fn optimisation_of(source: &str) -> &'static str {
+fn optimisation_of(source: &str, is_guided: bool) -> &'static str {
     let is_in = |prefixes: &str| prefixes.split_whitespace().any(|prefix| source.starts_with(prefix));
     let tiers = [(PER_STEP, INLINING), (PER_KEY, "-O2"), (PER_REQUEST, "-O1")];
-    tiers.into_iter().find(|(sources, _)| is_in(sources)).map_or("-O0", |(_, optimisation)| optimisation)
+    match tiers.into_iter().find(|(sources, _)| is_in(sources)) {
+        Some(_) if is_guided => GUIDED,
+        Some((_, optimisation)) => optimisation,
+        None => "-O0",
+    }
 }
 
 fn flags(includes: &[PathBuf]) -> Vec<String> {
@@ -158,21 +200,28 @@ fn flags(includes: &[PathBuf]) -> Vec<String> {
     flags.into_iter().map(str::to_owned).chain(defines).chain(includes).collect()
 }
 
-fn compile(units: &[Unit], flags: &[String], folder: &Path) -> anyhow::Result<()> {
+fn compile(
+    units: &[Unit],
+    flags: &[String],
+    profile: Option<Profile<'_>>,
+    folder: &Path,
+) -> anyhow::Result<()> {
     let next = AtomicUsize::new(0);
     let compiler = || loop {
         let number = next.fetch_add(1, Ordering::Relaxed);
         let Some(unit) = units.get(number) else { return anyhow::Ok(()) };
         eprintln!("   Compiling RocksDB, part {} of {}", number + 1, units.len());
-        let source = folder.join(format!("{number}.cc"));
+        let source = format!("{number}.cc");
         let lines: Vec<_> =
             unit.files.iter().map(|file| format!("#include \"{}\"\n", file.display())).collect();
-        fs::write(&source, lines.concat())?;
+        fs::write(folder.join(&source), lines.concat())?;
+        let profile = profile.filter(|_| unit.optimisation == GUIDED);
         command::output(
             Command::new("g++")
                 .current_dir(folder)
                 .args(flags)
                 .args(unit.optimisation.split_whitespace())
+                .args(profile.iter().flat_map(|profile| profile.flags(folder)))
                 .arg(source),
         )?;
     };

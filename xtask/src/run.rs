@@ -38,7 +38,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     let mut build = command::cargo();
     // A release is built as `cargo build --release` builds it, so that neither makes the other begin again.
     if !options.release_build {
-        build.envs(rocksdb::environment());
+        build.envs(rocksdb::environment(None));
     }
     command::run(build.args(["build", "--profile", profile, "--package", "tidewater"]))?;
     let mut server = std::process::Command::new(program);

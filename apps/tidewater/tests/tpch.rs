@@ -13,7 +13,7 @@ use tpchgen::generators::{
 
 use crate::server_process::ServerProcess;
 
-/// The scale; the slow suite sets `TIDEWATER_TPCH_SCALE=0.1`.
+/// The scale; `cargo xtask ci` sets `TIDEWATER_TPCH_SCALE=0.1`.
 fn scale() -> String {
     std::env::var("TIDEWATER_TPCH_SCALE").unwrap_or_else(|_| "0.01".to_owned())
 }

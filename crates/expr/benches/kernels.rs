@@ -7,9 +7,16 @@ use tidewater_chunk::{Chunk, ChunkBuilder, MAX_CHUNK_ROWS};
 use tidewater_expr::{AggregateCall, AggregateFunction, EvalContext, Expr, build_function, filter_mask};
 use tidewater_types::{Datum, Decimal, FieldType, Time};
 
-/// price decimal(15,2), discount decimal(15,2), ship date, comment.
+/// price decimal(15,2), discount decimal(15,2), ship date, comment, two doubles.
 fn types() -> Vec<FieldType> {
-    vec![FieldType::decimal(15, 2), FieldType::decimal(15, 2), FieldType::date(), FieldType::varchar(44)]
+    vec![
+        FieldType::decimal(15, 2),
+        FieldType::decimal(15, 2),
+        FieldType::date(),
+        FieldType::varchar(44),
+        FieldType::double(),
+        FieldType::double(),
+    ]
 }
 
 fn line_items() -> Chunk {
@@ -26,6 +33,8 @@ fn line_items() -> Chunk {
             Datum::Decimal(Decimal::from_i128(i128::from(row % 11), 2)),
             Datum::Time(date.expect("a date")),
             Datum::Bytes(comment.into_bytes()),
+            Datum::Double(row as f64),
+            Datum::Double(row as f64 / 7.0),
         ]);
     }
     builder.finish()
@@ -51,6 +60,10 @@ fn kernels(c: &mut Criterion) {
         ("date_before_constant", call("le", vec![column(2), Expr::string("1998-09-02")])),
         ("decimal_between_constants", call("between", vec![column(1), hundredths(5), hundredths(7)])),
         ("decimal_revenue", revenue.clone()),
+        (
+            "double_product_and_sum",
+            call("plus", vec![call("mul", vec![column(4), hundredths(80)]), column(5)]),
+        ),
         ("like_two_pieces", call("like", vec![column(3), Expr::string("%special%requests%")])),
         ("like_prefix", call("like", vec![column(3), Expr::string("carefully 1%")])),
         ("extract_year", call("extract", vec![Expr::string("YEAR"), column(2)])),

@@ -34,6 +34,9 @@ pub struct Options {
     /// Seconds for each OLTP workload.
     #[arg(long, default_value_t = 10)]
     seconds: u32,
+    /// How often the servers take turns at each workload of `oltp`. Many short turns even out a noisy machine.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    turns: u32,
     /// Numbers of clients: 1 and 32 for the OLTP workloads, 1, 16 and 128 for the ladder if none are given.
     #[arg(long, value_delimiter = ',')]
     clients: Vec<u32>,

@@ -9,7 +9,7 @@ use clap::Args;
 use mysql_async::consts::ColumnType;
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, OptsBuilder, Params, QueryResult, Row};
-use tidewater_sqlgen::{Case, Connection, Outcome, Value, differences};
+use tidewater_sqlgen::{Case, Connection, Outcome, Pressed, Pressure, Value, differences};
 use tokio::time::Instant;
 
 use crate::bench::Server;
@@ -30,12 +30,27 @@ pub struct Options {
     /// Stop after so many differences.
     #[arg(long, default_value_t = 20)]
     differences: usize,
+    #[command(flatten)]
+    pressure: PressureOptions,
+}
+
+#[derive(Args, Default)]
+struct PressureOptions {
+    /// Play large queries under a memory quota of so many MiB instead, compared with their answers without one.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1024))]
+    quota_mib: Option<u64>,
+    /// One of so many of these queries reads more than the quota holds.
+    #[arg(long, default_value_t = 2, requires = "quota_mib")]
+    one_in: u64,
 }
 
 /// Plays seed after seed; differences are printed and make an error at the end.
 pub fn run(options: &Options) -> anyhow::Result<()> {
     let program = command::release_program(options.program.as_deref())?;
     let mut servers = vec![Server::tidewater(&program)?];
+    if let PressureOptions { quota_mib: Some(mib), one_in } = options.pressure {
+        return runtime()?.block_on(press(options, Pressure { quota: mib << 20, one_in }, &servers[0]));
+    }
     if command::exists("mariadb-install-db") {
         servers.push(Server::mariadb()?);
     } else {
@@ -46,7 +61,8 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
 
 /// Plays the first seeds on one server, compared with itself.
 pub fn exercise(server: &Server, minutes: f64) -> anyhow::Result<()> {
-    let options = Options { minutes, seed: 1, program: None, differences: 1 };
+    let options =
+        Options { minutes, seed: 1, program: None, differences: 1, pressure: PressureOptions::default() };
     runtime()?.block_on(play(&options, std::slice::from_ref(server)))
 }
 
@@ -74,6 +90,38 @@ async fn play(options: &Options, servers: &[Server]) -> anyhow::Result<()> {
     println!("{} cases, {found} differences", seed - options.seed);
     anyhow::ensure!(found == 0, "answers differ");
     Ok(())
+}
+
+async fn press(options: &Options, pressure: Pressure, server: &Server) -> anyhow::Result<()> {
+    let mut client = Client::in_new_database(server).await?;
+    pressure
+        .prepare(&mut client)
+        .await
+        .map_err(|code| anyhow::anyhow!("error {code} in filling the table"))?;
+    let end = Instant::now() + Duration::from_secs_f64(options.minutes * 60.0);
+    let (mut seed, mut cancelled, mut found) = (options.seed, 0, 0);
+    while Instant::now() < end && found < options.differences {
+        match pressure.play(seed, &mut client).await {
+            Pressed::Right => {}
+            Pressed::Cancelled(query) => {
+                cancelled += 1;
+                eprintln!("seed {seed} ends in 8175: {query}");
+            }
+            Pressed::Wrong(difference) => {
+                found += 1;
+                println!("seed {seed}: {difference}\n");
+            }
+        }
+        seed += 1;
+    }
+    let files = server.unnamed_files()?;
+    println!(
+        "{} queries, {cancelled} cancelled, {found} differences, {files} files left",
+        seed - options.seed
+    );
+    anyhow::ensure!(found == 0, "answers differ");
+    anyhow::ensure!(files == 0, "spilled files are still open");
+    Ok(client.0.disconnect().await?)
 }
 
 struct Client(Conn);

@@ -11,12 +11,16 @@ use std::process::Command;
 
 use anyhow::{Context, ensure};
 use clap::Args;
+use xtask::rocksdb::{self, Profile};
 
 use crate::bench::oltp::{Sysbench, WORKLOADS};
 use crate::bench::{Server, tpch_queries};
 use crate::{command, fuzz_sql, system};
 
 type Training = fn(&mut Server) -> anyhow::Result<()>;
+
+/// The folder of GCC's counts, within that of rustc's.
+const ROCKSDB_COUNTS: &str = "rocksdb";
 
 /// Each with the weight of its counts. Beside the loops of scans, the steps of a statement would count as cold.
 const TRAININGS: [(&str, u32, Training); 3] = [
@@ -64,7 +68,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         if !named.exists() {
             fs::copy(&merged, &named)?;
         }
-        println!("{}", build("profile-use", &named)?.display());
+        println!("{}", build("profile-use", &named, Profile::Use(&folder.join(ROCKSDB_COUNTS)))?.display());
     }
     Ok(())
 }
@@ -73,7 +77,7 @@ fn count(folder: &Path, merged: &Path) -> anyhow::Result<()> {
     system::ensure_bench_packages()?;
     let mut merge = Command::new(profdata()?);
     merge.args(["merge", "--output"]).arg(merged);
-    let program = build("profile-generate", folder)?;
+    let program = build("profile-generate", folder, Profile::Generate(&folder.join(ROCKSDB_COUNTS)))?;
     if folder.exists() {
         fs::remove_dir_all(folder)?;
     }
@@ -121,12 +125,14 @@ fn analytics(server: &mut Server) -> anyhow::Result<()> {
 }
 
 /// With a target, build scripts and macros are compiled without the flag.
-fn build(flag: &str, path: &Path) -> anyhow::Result<PathBuf> {
+fn build(flag: &str, path: &Path, of_rocksdb: Profile<'_>) -> anyhow::Result<PathBuf> {
     ensure!(std::env::var_os("RUSTFLAGS").is_none(), "RUSTFLAGS would replace the flags of this build");
     let (host, flag) = (rustc_prints("host-tuple")?, format!("-C{flag}={}", path.display()));
     let mut cargo = command::cargo();
     cargo.args(["build", "--package", "tidewater", "--profile", "pgo", "--target", &host, "--config"]);
-    command::run(cargo.arg(format!("build.rustflags=[{flag:?}]")).envs(xtask::rocksdb::environment()))?;
+    command::run(
+        cargo.arg(format!("build.rustflags=[{flag:?}]")).envs(rocksdb::environment(Some(of_rocksdb))),
+    )?;
     Ok(std::path::absolute(command::target_dir().join(host).join("pgo/tidewater"))?)
 }
 

@@ -27,6 +27,7 @@ pub struct Sysbench {
 }
 
 /// One measurement.
+#[derive(Default)]
 pub struct Figures {
     /// Transactions in a second.
     pub transactions_per_second: f64,
@@ -44,6 +45,7 @@ pub fn run(options: &Options, program: &Path) -> anyhow::Result<()> {
     for server in &servers {
         sysbench.prepare(server)?;
         eprintln!("{}: {} tables of {} rows prepared", server.name, options.tables, options.rows);
+        server.wait_until_idle()?;
     }
     println!(
         "| workload | clients | tidewater tps | p95 ms | errors | mariadb tps | p95 ms | errors | ratio |"
@@ -52,8 +54,16 @@ pub fn run(options: &Options, program: &Path) -> anyhow::Result<()> {
     let mut ratios = Vec::new();
     for workload in &options.workloads {
         for &clients in if options.clients.is_empty() { &CLIENTS[..] } else { &options.clients } {
-            let ours = sysbench.measure(&servers[0], workload, clients)?;
-            let theirs = sysbench.measure(&servers[1], workload, clients)?;
+            let mut means = [Figures::default(), Figures::default()];
+            for _ in 0..options.turns {
+                for (server, mean) in servers.iter().zip(&mut means) {
+                    let turn = sysbench.measure(server, workload, clients)?;
+                    mean.transactions_per_second += turn.transactions_per_second / f64::from(options.turns);
+                    mean.latency_p95_ms += turn.latency_p95_ms / f64::from(options.turns);
+                    mean.errors += turn.errors;
+                }
+            }
+            let [ours, theirs] = means;
             let ratio = ours.transactions_per_second / theirs.transactions_per_second;
             ratios.push(ratio);
             println!(

@@ -13,6 +13,8 @@ use crate::usage::Usage;
 
 /// How long a server may take until it answers.
 const START_TIME_MAX: Duration = Duration::from_secs(60);
+/// A server is idle after so many seconds in which it hardly computes. A store begins to settle within 10.
+const IDLE_SECONDS: usize = 12;
 
 /// A running server.
 pub struct Server {
@@ -132,6 +134,33 @@ impl Server {
 
     fn log(&self) -> String {
         std::fs::read_to_string(self.folder.join("log")).unwrap_or_default()
+    }
+
+    /// Waits for the work that follows a load, which would slow the next measurement, and says how much it was.
+    pub fn wait_until_idle(&self) -> anyhow::Result<()> {
+        let cpu = || Usage::of(self.child.id()).map(|usage| usage.cpu);
+        let (first, mut idle_seconds) = (cpu()?, 0);
+        for _ in 0..600 {
+            let before = cpu()?;
+            std::thread::park_timeout(Duration::from_secs(1));
+            idle_seconds = if cpu()? - before < Duration::from_millis(200) { idle_seconds + 1 } else { 0 };
+            if idle_seconds == IDLE_SECONDS {
+                eprintln!(
+                    "{}: idle after {:.1} s more of one core",
+                    self.name,
+                    (before - first).as_secs_f64()
+                );
+                return Ok(());
+            }
+        }
+        bail!("{} is still busy 10 minutes after the load", self.name)
+    }
+
+    /// How many open files have no name, as those that statements spill to.
+    pub fn unnamed_files(&self) -> anyhow::Result<usize> {
+        let open = std::fs::read_dir(format!("/proc/{}/fd", self.child.id()))?.flatten();
+        let paths = open.filter_map(|entry| std::fs::read_link(entry.path()).ok());
+        Ok(paths.filter(|path| path.to_string_lossy().ends_with(" (deleted)")).count())
     }
 
     /// Resident memory in bytes.

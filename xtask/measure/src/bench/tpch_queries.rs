@@ -10,11 +10,16 @@ use crate::{command, tpch};
 
 /// Each query runs this often on each server; the fastest counts.
 const RUNS: usize = 3;
+/// Decodes four columns on one core, and gives the number of rows.
+const SCAN: &str = "SET tidb_distsql_scan_concurrency = 1; SELECT SQL_NO_CACHE COUNT(*) FROM lineitem \
+    WHERE l_quantity > 0 AND l_extendedprice > 0 AND l_discount >= 0 AND l_shipdate > '1990-01-01'";
 
 /// Loads both servers, compares answers and times.
 pub fn run(options: &Options, program: &Path) -> anyhow::Result<()> {
     let mut servers = [Server::tidewater(program)?, Server::mariadb()?];
-    servers.iter().try_for_each(|server| prepare(server, options.scale))?;
+    servers
+        .iter()
+        .try_for_each(|server| prepare(server, options.scale).and_then(|()| server.wait_until_idle()))?;
     let texts = texts()?;
     let all =
         |server: &Server| texts.iter().map(|text| fastest(server, text)).collect::<anyhow::Result<Vec<_>>>();
@@ -42,6 +47,11 @@ pub fn run(options: &Options, program: &Path) -> anyhow::Result<()> {
             speeds[0], speeds[1]
         );
     }
+    let (rows, seconds) = fastest(&servers[0], SCAN)?;
+    println!(
+        "scan of four columns on one core: {:.1} million rows/s",
+        rows.trim().parse::<f64>()? / seconds / 1e6
+    );
     if different > 0 {
         bail!("{different} queries gave other answers than MariaDB");
     }

@@ -9,18 +9,21 @@ use arrow::buffer::{BooleanBuffer, Buffer};
 const WORD_ROWS: usize = u64::BITS as usize;
 
 /// Runs `work`, which is inlined here, with the best instructions there are.
+///
+/// Only as an argument is `out` known to overlap nothing else. Otherwise a constant that `work` borrows is loaded again
+/// after each store, and the loop is not vectorised.
 #[inline(always)]
-fn with_best_instructions<R>(work: impl FnOnce() -> R) -> R {
+fn with_best_instructions<T, R>(out: &mut [T], work: impl FnOnce(&mut [T]) -> R) -> R {
     #[cfg(target_arch = "x86_64")]
     if std::arch::is_x86_feature_detected!("avx2") {
         #[target_feature(enable = "avx2")]
-        fn with_avx2<R>(work: impl FnOnce() -> R) -> R {
-            work()
+        fn with_avx2<T, R>(out: &mut [T], work: impl FnOnce(&mut [T]) -> R) -> R {
+            work(out)
         }
         // SAFETY: the processor has these instructions.
-        return unsafe { with_avx2(work) };
+        return unsafe { with_avx2(out, work) };
     }
-    work()
+    work(out)
 }
 
 /// Which values pass a test.
@@ -37,8 +40,9 @@ pub fn mask_of_pairs<A: Copy, B: Copy>(
     let mut words = vec![0_u64; left.len().div_ceil(WORD_ROWS)];
     let pieces = left.chunks(WORD_ROWS).zip(right[..left.len()].chunks(WORD_ROWS));
     with_best_instructions(
+        &mut words,
         #[inline(always)]
-        || {
+        |words| {
             for (word, (left, right)) in words.iter_mut().zip(pieces) {
                 let mut bits = 0;
                 for bit in 0..left.len().min(right.len()) {
@@ -61,15 +65,17 @@ pub fn map_pairs<A: Copy, B: Copy, R: Copy + Default>(
     let right = &right[..left.len()];
     let mut results = Vec::with_capacity(left.len());
     let is_flagged = with_best_instructions(
+        results.spare_capacity_mut(),
         #[inline(always)]
-        || {
-            let (room, mut is_flagged) = (&mut results.spare_capacity_mut()[..left.len()], false);
-            for row in 0..left.len() {
-                let (result, flag) = operation(left[row], right[row]);
-                room[row].write(result);
-                is_flagged |= flag;
+        |room| {
+            // A count has lanes as wide as the values; truth values would have to be packed.
+            let mut flags = 0_u64;
+            for ((room, left), right) in room.iter_mut().zip(left).zip(right) {
+                let (result, flag) = operation(*left, *right);
+                room.write(result);
+                flags += u64::from(flag);
             }
-            is_flagged
+            flags != 0
         },
     );
     // SAFETY: the loop has written so many.
@@ -82,9 +88,10 @@ pub fn map_pairs<A: Copy, B: Copy, R: Copy + Default>(
 pub fn narrowed(values: &[i128]) -> Option<(Vec<i64>, i64)> {
     let mut narrow = Vec::with_capacity(values.len());
     let (magnitudes, high_bits) = with_best_instructions(
+        narrow.spare_capacity_mut(),
         #[inline(always)]
-        || {
-            let room = &mut narrow.spare_capacity_mut()[..values.len()];
+        |room| {
+            let room = &mut room[..values.len()];
             let (mut magnitudes, mut high_bits) = (0, 0);
             for row in 0..values.len() {
                 let (low, high) = (values[row] as i64, (values[row] >> 64) as i64);

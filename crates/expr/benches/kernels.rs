@@ -7,6 +7,10 @@ use tidewater_chunk::{Chunk, ChunkBuilder, MAX_CHUNK_ROWS};
 use tidewater_expr::{AggregateCall, AggregateFunction, EvalContext, Expr, build_function, filter_mask};
 use tidewater_types::{Datum, Decimal, FieldType, Time};
 
+/// The allocator of the servers: each kernel allocates its result.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// price decimal(15,2), discount decimal(15,2), ship date, comment, two doubles.
 fn types() -> Vec<FieldType> {
     vec![
@@ -53,6 +57,8 @@ fn kernels(c: &mut Criterion) {
     let chunk = line_items();
     let one = Expr::literal(Datum::Decimal(Decimal::from_i64(1)), FieldType::decimal(1, 0));
     let hundredths = |v| Expr::literal(Datum::Decimal(Decimal::from_i128(v, 2)), FieldType::decimal(3, 2));
+    // As the planner has folded it.
+    let factor = Expr::literal(Datum::Double(0.8), FieldType::double());
     let revenue = call("mul", vec![column(0), call("minus", vec![one, column(1)])]);
     let mut group = c.benchmark_group("kernels");
     group.throughput(Throughput::Elements(MAX_CHUNK_ROWS as u64));
@@ -60,10 +66,7 @@ fn kernels(c: &mut Criterion) {
         ("date_before_constant", call("le", vec![column(2), Expr::string("1998-09-02")])),
         ("decimal_between_constants", call("between", vec![column(1), hundredths(5), hundredths(7)])),
         ("decimal_revenue", revenue.clone()),
-        (
-            "double_product_and_sum",
-            call("plus", vec![call("mul", vec![column(4), hundredths(80)]), column(5)]),
-        ),
+        ("double_product_and_sum", call("plus", vec![call("mul", vec![column(4), factor]), column(5)])),
         ("like_two_pieces", call("like", vec![column(3), Expr::string("%special%requests%")])),
         ("like_prefix", call("like", vec![column(3), Expr::string("carefully 1%")])),
         ("extract_year", call("extract", vec![Expr::string("YEAR"), column(2)])),

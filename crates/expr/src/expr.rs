@@ -466,13 +466,21 @@ impl FunctionCall {
                 if let Some(value) = crate::small_decimals::evaluate(self, ctx, chunk) {
                     return Ok(value);
                 }
-                let args = self.eval_args(ctx, chunk)?;
-                if !args.is_empty() && rows != 1 && self.folds(&args) {
-                    // All arguments are constants: one row's work, one value.
-                    let result = kernel(&CallContext { rows: 1, ..call }, &args)?;
-                    return Ok(Value::Constant(result.datum(0, &self.field_type)));
+                let apply = |args: &[Value]| {
+                    if !args.is_empty() && rows != 1 && self.folds(args) {
+                        // All arguments are constants: one row's work, one value.
+                        let result = kernel(&CallContext { rows: 1, ..call }, args)?;
+                        return Ok(Value::Constant(result.datum(0, &self.field_type)));
+                    }
+                    kernel(&call, args)
+                };
+                match &self.args[..] {
+                    // Operators need no allocation.
+                    [left, right] => {
+                        apply(&[self.eval_arg(left, ctx, chunk)?, self.eval_arg(right, ctx, chunk)?])
+                    }
+                    _ => apply(&self.eval_args(ctx, chunk)?),
                 }
-                kernel(&call, &args)
             }
             Kernel::Row(kernel) => self.eval_rows(&call, chunk, kernel, false),
             Kernel::Strict(kernel) => self.eval_rows(&call, chunk, kernel, true),
@@ -484,14 +492,17 @@ impl FunctionCall {
     }
 
     fn eval_args(&self, ctx: &EvalContext, chunk: &Chunk) -> Result<Vec<Value>, ExprError> {
-        let masks = self.function.traits.contains(FunctionTraits::MASKS);
-        self.args
-            .iter()
-            .map(|arg| {
-                let value = arg.eval_value(ctx, chunk)?;
-                Ok(if masks { value } else { value.without_mask() })
-            })
-            .collect()
+        self.args.iter().map(|arg| self.eval_arg(arg, ctx, chunk)).collect()
+    }
+
+    #[inline]
+    fn eval_arg(&self, arg: &Expr, ctx: &EvalContext, chunk: &Chunk) -> Result<Value, ExprError> {
+        match arg.eval_value(ctx, chunk) {
+            Ok(mask @ Value::Boolean(_)) if !self.function.traits.contains(FunctionTraits::MASKS) => {
+                Ok(mask.without_mask())
+            }
+            value => value,
+        }
     }
 
     fn eval_rows(

@@ -1,15 +1,17 @@
 //! Errors and warnings as MySQL clients see them: a number, an SQLSTATE, a text.
 //!
-//! Inside, crates have error enums of their own; this is what the edge turns them into. The one table of numbers is in
-//! [`ErrorCode`].
+//! Inside, crates have error enums of their own; this is what the edge turns them into. Most numbers are listed in
+//! [`ErrorCode`]; the others are [`ErrorDefinition`] constants in the crates that raise them.
 
 mod codes;
+mod definition;
 mod failure;
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub use codes::ErrorCode;
+pub use definition::ErrorDefinition;
 pub use failure::{Failure, Remedy};
 
 /// An error as a MySQL client sees it.
@@ -71,28 +73,32 @@ impl ErrorCode {
 
     /// MySQL's text with its holes (`%s`, `%d`, `%-.192s`, ...) filled in order. Holes without an argument stay.
     pub fn message(self, arguments: &[&dyn fmt::Display]) -> String {
-        use fmt::Write;
-        let mut arguments = arguments.iter();
-        let mut message = String::new();
-        let mut rest = self.template();
-        while let Some(at) = rest.find('%') {
-            message.push_str(&rest[..at]);
-            rest = &rest[at..];
-            let Some(hole) = hole_len(rest) else {
-                message.push('%');
-                rest = rest.strip_prefix("%%").unwrap_or(&rest[1..]);
-                continue;
-            };
-            match arguments.next() {
-                // Writing to a String cannot fail, and a broken Display only shortens the text.
-                Some(argument) => drop(write!(message, "{argument}")),
-                None => message.push_str(&rest[..hole]),
-            }
-            rest = &rest[hole..];
-        }
-        message.push_str(rest);
-        message
+        format_template(self.template(), arguments)
     }
+}
+
+fn format_template(template: &str, arguments: &[&dyn fmt::Display]) -> String {
+    use fmt::Write;
+    let mut arguments = arguments.iter();
+    let mut message = String::new();
+    let mut rest = template;
+    while let Some(at) = rest.find('%') {
+        message.push_str(&rest[..at]);
+        rest = &rest[at..];
+        let Some(hole) = hole_len(rest) else {
+            message.push('%');
+            rest = rest.strip_prefix("%%").unwrap_or(&rest[1..]);
+            continue;
+        };
+        match arguments.next() {
+            // Writing to a String cannot fail, and a broken Display only shortens the text.
+            Some(argument) => drop(write!(message, "{argument}")),
+            None => message.push_str(&rest[..hole]),
+        }
+        rest = &rest[hole..];
+    }
+    message.push_str(rest);
+    message
 }
 
 /// Length of a printf conversion at the front of the text.

@@ -61,7 +61,7 @@ pub use convert::{ConvertContext, ConvertError, ValueKind, convert, convert_from
 pub use datum::Datum;
 pub use decimal::{DIV_SCALE_INCREMENT, Decimal, DecimalError, MAX_PRECISION, MAX_SCALE};
 pub use duration::{Duration, DurationError, ParsedDuration};
-pub use error::{ErrorCode, Failure, Remedy, SqlError, Warning, WarningLevel, Warnings};
+pub use error::{ErrorCode, ErrorDefinition, Failure, Remedy, SqlError, Warning, WarningLevel, Warnings};
 pub use field_type::{EvalType, FieldType, TypeCode, TypeFlags, UnknownTypeCode};
 pub use geometry::{Geometry, GeometryKind};
 pub use heap::on_heap;

@@ -1,4 +1,4 @@
-//! `docs/functions.md` lists the functions that the registry has.
+//! `docs/reference/functions.md` lists the functions that the registry has.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -141,7 +141,7 @@ fn list() -> String {
 #[test]
 fn the_list_of_functions_is_fresh() {
     let folder = std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo sets it");
-    let path = Path::new(&folder).join("../../docs/functions.md");
+    let path = Path::new(&folder).join("../../docs/reference/functions.md");
     let wanted = list();
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         std::fs::write(&path, &wanted).expect("the page can be written");
@@ -149,6 +149,6 @@ fn the_list_of_functions_is_fresh() {
     let found = std::fs::read_to_string(&path).expect("the page is there");
     assert!(
         found == wanted,
-        "docs/functions.md is not what the registry has: run this test with UPDATE_GOLDEN=1"
+        "docs/reference/functions.md is not what the registry has: run this test with UPDATE_GOLDEN=1"
     );
 }

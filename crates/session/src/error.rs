@@ -80,8 +80,8 @@ pub(crate) fn from_table(error: TableError) -> SqlError {
 
 /// 8028.
 pub(crate) const SCHEMA_CHANGED: &str = "Information schema is changed during the execution of the statement(for example, \
-                                         table definition may be updated by other DDL ran in parallel). If you see this \
-                                         error often, try increasing `tidb_max_delta_schema_count`. [try again later]";
+                                         table definition may be updated by other DDL ran in parallel). \
+                                         Retry the transaction. [try again later]";
 
 /// 8027.
 pub(crate) const SCHEMA_OUT_OF_DATE: &str = "Information schema is out of date: schema failed to update in 1 lease, \

@@ -19,8 +19,8 @@
 //! # Several nodes
 //! With [`DatabaseOptions::several_nodes`] a change of schema that was acknowledged by one node is visible on all
 //! (`ddl`). Accounts, global variables and statistics are loaded from other nodes within a second (`cache_reload`).
-//! Connection ids tell the node, and `KILL` reaches sessions of all nodes (`remote_sessions`). Each node's own are
-//! `SHOW PROCESSLIST`, the locks of `GET_LOCK()` and the counters of `SHOW STATUS`.
+//! Connection ids tell the node, and `KILL` reaches sessions of all nodes (`remote_sessions`). `GET_LOCK()`
+//! applies across nodes. `SHOW PROCESSLIST` and the counters of `SHOW STATUS` are local to each node.
 #![recursion_limit = "256"]
 
 mod access;

@@ -1,5 +1,5 @@
 //! A server that others can join becomes processes of their own, with three members of the placement driver, as
-//! `docs/operations.md` has it; and the same parts with certificates.
+//! `docs/operations/scale.md` describes; and the same parts with certificates.
 
 use std::process::{Command, Output};
 use std::time::Duration;

@@ -19,7 +19,7 @@ const ACCOUNTS: u64 = 30;
 const STAKE: u64 = 100;
 /// How long a client may be told to try again.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// As in `docs/operations.md`.
+/// As in `docs/operations/troubleshooting.md`.
 const RETRYABLE: [u16; 13] = [1053, 1205, 1213, 8002, 8022, 8028, 8501, 9001, 9002, 9004, 9005, 9006, 9007];
 
 /// The clients at work.

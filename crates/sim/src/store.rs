@@ -387,7 +387,7 @@ impl Line {
     }
 
     /// A piece of a region that was taken may come again, much later. (One that was refused for a broken disk, and
-    /// comes again when the disk is whole, gives the region two owners: docs/simulation.md.)
+    /// comes again when the disk is whole, gives the region two owners: docs/internals/testing.md.)
     fn maybe_straggle(&self, request: Option<StoreRequest>, answer: &Result<StoreResponse, TransportError>) {
         let is_refused =
             matches!(answer, Ok(StoreResponse::InstallRegion(answer)) if !answer.error.is_empty());

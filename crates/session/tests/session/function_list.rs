@@ -11,13 +11,11 @@ use tidewater_expr::{
 const HEAD: &str = "\
 # Functions
 
-What an expression may call. This page is made from the registry: `UPDATE_GOLDEN=1 cargo test -p tidewater-session
---test session function_list` writes it anew. How a function is added stands in
-[CONTRIBUTING.md](../CONTRIBUTING.md#adding-a-function).
+This page is generated from the function registry. To add a function or regenerate the page, see
+[Contributing](../../CONTRIBUTING.md#adding-a-function).
 
-A function that runs *on stores* may be part of what these filter and group by; any other is computed by the SQL node.
-`AS`, `FROM`, `USING` and the other words that some calls have between their arguments are MySQL's, and window functions
-and aggregates stand behind the list.
+Functions marked *on stores* can be pushed down in filters and aggregations; the others run on the SQL node. Keywords
+between arguments, such as `AS`, `FROM` and `USING`, follow MySQL. Aggregate and window functions are listed at the end.
 
 ";
 
@@ -149,6 +147,6 @@ fn the_list_of_functions_is_fresh() {
     let found = std::fs::read_to_string(&path).expect("the page is there");
     assert!(
         found == wanted,
-        "docs/reference/functions.md is not what the registry has: run this test with UPDATE_GOLDEN=1"
+        "docs/reference/functions.md is out of date: run this test with UPDATE_GOLDEN=1"
     );
 }

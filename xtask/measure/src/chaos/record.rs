@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// What a client may be told while something is broken; whoever gets one of these may do the same again.
-/// `docs/operations.md` lists them.
+/// `docs/operations/troubleshooting.md` lists them.
 pub const RETRYABLE: [u16; 13] =
     [1053, 1205, 1213, 8002, 8022, 8028, 8501, 9001, 9002, 9004, 9005, 9006, 9007];
 /// Of these, what leaves it open whether it was done.

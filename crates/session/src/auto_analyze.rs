@@ -17,6 +17,7 @@ use tidewater_types::SqlError;
 
 use crate::database::Database;
 use crate::statistics::PartitionRecords;
+use crate::variables::minute_of_day;
 
 const INTERVAL: Duration = Duration::from_secs(3);
 /// Fewer changed rows cannot spoil a plan by much.
@@ -175,17 +176,6 @@ fn is_in_window(database: &Database) -> bool {
 /// A window may span midnight.
 fn is_between(minute: i64, start: i64, end: i64) -> bool {
     (minute - start).rem_euclid(MINUTES_OF_DAY) <= (end - start).rem_euclid(MINUTES_OF_DAY)
-}
-
-/// The minute of the day in UTC of `02:30 +0100`, or of `02:30`, which is in UTC.
-pub(crate) fn minute_of_day(text: &str) -> Option<i64> {
-    let (time, offset) = text.trim().split_once(' ').unwrap_or((text.trim(), "+0000"));
-    let (hours, minutes) = time.split_once(':')?;
-    let (hours, minutes, offset): (u8, u8, i16) =
-        (hours.parse().ok()?, minutes.parse().ok()?, offset.parse().ok()?);
-    let minute = i64::from(hours) * 60 + i64::from(minutes) - i64::from(offset / 100 * 60 + offset % 100);
-    (hours < 24 && minutes < 60 && (-1400..=1400).contains(&offset))
-        .then_some(minute.rem_euclid(MINUTES_OF_DAY))
 }
 
 async fn analyze(database: &Arc<Database>, table: TableId) -> Result<(), SqlError> {

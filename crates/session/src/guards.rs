@@ -13,17 +13,7 @@ use crate::error::{sql_error, tidb_error};
 use crate::infoschema::key_parts;
 use crate::privileges::Rights;
 use crate::session::Session;
-
-/// Whether a server takes writes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Writes {
-    /// `read_only`: of accounts with SUPER.
-    OfAdministrators,
-    /// `super_read_only`: of none.
-    Refused,
-    /// `tidb_super_read_only`: of none, in TiDB's words.
-    RefusedAsByTidb,
-}
+use crate::variables::Writes;
 
 impl Session {
     /// Refuses a statement that a setting forbids, be it one that the statement's own hints make.

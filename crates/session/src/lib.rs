@@ -49,7 +49,6 @@ mod infoschema;
 mod leaves;
 mod load_data;
 mod login;
-mod memory_limit;
 mod monitor;
 mod named_locks;
 mod outfile;
@@ -79,9 +78,10 @@ mod table_locks;
 mod temporary;
 mod transaction;
 mod ttl;
-mod variables;
 mod warnings;
 mod written_rows;
+
+use tidewater_sysvars as variables;
 
 pub use auth::AuthInfo;
 pub use batch::Batch;

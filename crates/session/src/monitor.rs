@@ -19,8 +19,8 @@ use tidewater_executor::MemoryTracker;
 use tidewater_types::machine;
 
 use crate::database::Database;
-use crate::memory_limit::{MemoryLimit, resident_bytes};
 use crate::processes::Process;
+use crate::variables::MemoryLimit;
 
 const INTERVAL: Duration = Duration::from_millis(50);
 
@@ -147,5 +147,24 @@ impl Database {
         process.cancel_for_memory();
         let since = process.busy_since();
         *cancelled = Some(Victim { process, since, looks: 0 });
+    }
+}
+
+/// The memory that this process has from the system now, without what files share with the page cache.
+fn resident_bytes() -> Option<u64> {
+    let text = std::fs::read_to_string("/proc/self/status").ok()?;
+    let line = text.lines().find_map(|line| line.strip_prefix("RssAnon:"))?;
+    Some(line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()? * 1024)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_system_tells_what_there_is() {
+        let (total, resident) =
+            (tidewater_types::machine::memory_bytes().expect("Linux"), resident_bytes().expect("Linux"));
+        assert!(resident > 0 && resident < total, "{resident} of {total}");
     }
 }

@@ -30,6 +30,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("tidewater-pd-http", 8),
     ("tidewater-table", 8),
     ("tidewater-distsql", 8),
+    ("tidewater-sysvars", 8),
     ("tidewater-ddl", 9),
     ("tidewater-session", 10),
     ("tidewater-server", 11),

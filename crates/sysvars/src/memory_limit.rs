@@ -1,4 +1,4 @@
-//! Sizes of memory as variables name them, and how much memory this machine has.
+//! Sizes of memory as variables name them.
 
 use std::fmt;
 
@@ -9,7 +9,8 @@ pub(crate) const SESSION_MIN_SIZE_MIN_BYTES: u64 = 128;
 
 /// A value of `tidb_server_memory_limit`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum MemoryLimit {
+#[non_exhaustive]
+pub enum MemoryLimit {
     /// Of what the machine, or the control group of the process, has.
     Percent(u64),
     /// A number with its unit; 0 is no limit.
@@ -18,7 +19,7 @@ pub(crate) enum MemoryLimit {
 
 /// The unit that a size was written with; it is shown as it was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Unit {
+pub struct Unit {
     name: &'static str,
     shift: u32,
 }
@@ -37,7 +38,7 @@ const UNITS: [Unit; 9] = [
 
 impl MemoryLimit {
     /// Reads `80%`, `1073741824`, `32GB`; `None` for anything else.
-    pub(crate) fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         let text = text.trim();
         let digits = text.bytes().take_while(u8::is_ascii_digit).count();
         let (number, unit) = text.split_at(digits);
@@ -52,7 +53,7 @@ impl MemoryLimit {
     }
 
     /// In bytes, where `total` are there; `None` is no limit.
-    pub(crate) fn bytes(self, total: Option<u64>) -> Option<u64> {
+    pub fn bytes(self, total: Option<u64>) -> Option<u64> {
         match self {
             Self::Percent(percent) => total.map(|total| total / 100 * percent),
             Self::Size(0, _) => None,
@@ -70,13 +71,6 @@ impl fmt::Display for MemoryLimit {
     }
 }
 
-/// The memory that this process has from the system now, without what files share with the page cache.
-pub(crate) fn resident_bytes() -> Option<u64> {
-    let text = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = text.lines().find_map(|line| line.strip_prefix("RssAnon:"))?;
-    Some(line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()? * 1024)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -92,12 +86,5 @@ mod tests {
             assert_eq!(bytes(wrong), None, "{wrong}");
         }
         assert_eq!(MemoryLimit::parse("512MiB").map(|limit| limit.to_string()).as_deref(), Some("512MiB"));
-    }
-
-    #[test]
-    fn the_system_tells_what_there_is() {
-        let (total, resident) =
-            (tidewater_types::machine::memory_bytes().expect("Linux"), resident_bytes().expect("Linux"));
-        assert!(resident > 0 && resident < total, "{resident} of {total}");
     }
 }

@@ -7,13 +7,16 @@ use crate::memory_limit::{MemoryLimit, SERVER_LIMIT_MIN_BYTES, SESSION_MIN_SIZE_
 
 /// A value that `SET` may store. `truncated` is the text of warning 1292 where the value was brought into bounds.
 #[derive(Debug)]
-pub(crate) struct Checked {
-    pub(crate) value: String,
-    pub(crate) truncated: Option<String>,
+#[non_exhaustive]
+pub struct Checked {
+    /// The value in canonical form.
+    pub value: String,
+    /// The warning text, if the value was out of range.
+    pub truncated: Option<String>,
 }
 
 /// The type and value `SELECT @@name` gives.
-pub(crate) fn datum(definition: &Definition, value: &str) -> (Datum, FieldType) {
+pub fn datum(definition: &Definition, value: &str) -> (Datum, FieldType) {
     let text = || (Datum::Bytes(value.as_bytes().to_vec()), FieldType::string());
     match definition.kind {
         Kind::Bool => (Datum::Int(i64::from(value.eq_ignore_ascii_case("ON"))), FieldType::int()),
@@ -43,7 +46,7 @@ pub(crate) fn datum(definition: &Definition, value: &str) -> (Datum, FieldType) 
 }
 
 /// Checks a value for a variable; `text` is the value as text.
-pub(crate) fn check(definition: &Definition, value: &Datum, text: &str) -> Result<Checked, SqlError> {
+pub fn check(definition: &Definition, value: &Datum, text: &str) -> Result<Checked, SqlError> {
     if value.is_null() && definition.kind != Kind::CharsetOrNull {
         return Err(match definition.kind {
             Kind::Int(..)
@@ -100,7 +103,7 @@ pub(crate) fn check(definition: &Definition, value: &Datum, text: &str) -> Resul
             Ok(_) => text.to_owned(),
             Err(_) => return Err(SqlError::with(ErrorCode::UnknownTimeZone, &[&text])),
         },
-        Kind::TimeOfDay => match crate::auto_analyze::minute_of_day(text) {
+        Kind::TimeOfDay => match minute_of_day(text) {
             Some(_) => text.to_owned(),
             None => return Err(wrong_value(definition, text)),
         },
@@ -136,7 +139,7 @@ pub(crate) fn check(definition: &Definition, value: &Datum, text: &str) -> Resul
 }
 
 /// 1238.
-pub(crate) fn read_only(name: &str) -> SqlError {
+pub fn read_only(name: &str) -> SqlError {
     SqlError::new(ErrorCode::IncorrectGlobalLocalVar, format!("Variable '{name}' is a read only variable"))
 }
 
@@ -209,7 +212,7 @@ fn truncated_text(definition: &Definition, text: &str) -> String {
 }
 
 /// Seconds of a time span: `10m0s`, `1h`, `90s`.
-pub(crate) fn duration_secs(text: &str) -> Option<u64> {
+pub fn duration_secs(text: &str) -> Option<u64> {
     parse_duration(text).map(|nanos| nanos / 1_000_000_000)
 }
 
@@ -255,6 +258,16 @@ fn duration_text(nanos: u64) -> String {
         0 => format!("{minutes}m{seconds}s"),
         hours => format!("{hours}h{}m{seconds}s", minutes % 60),
     }
+}
+
+/// The minute of the day in UTC of `02:30 +0100`, or of `02:30`, which is in UTC.
+pub fn minute_of_day(text: &str) -> Option<i64> {
+    let (time, offset) = text.trim().split_once(' ').unwrap_or((text.trim(), "+0000"));
+    let (hours, minutes) = time.split_once(':')?;
+    let (hours, minutes, offset): (u8, u8, i16) =
+        (hours.parse().ok()?, minutes.parse().ok()?, offset.parse().ok()?);
+    let minute = i64::from(hours) * 60 + i64::from(minutes) - i64::from(offset / 100 * 60 + offset % 100);
+    (hours < 24 && minutes < 60 && (-1400..=1400).contains(&offset)).then_some(minute.rem_euclid(24 * 60))
 }
 
 #[cfg(test)]

@@ -2,10 +2,28 @@
 //!
 //! Values are kept as the text `SHOW VARIABLES` prints. What statements ask all the time (SQL mode, time zone, ...) is
 //! kept parsed in [`Hot`].
+//!
+//! Sits below `session`, which evaluates `SET`, checks privileges and stores global values.
+//!
+//! # Invariants
+//! * **No storage or network access.** Values live in memory.
+//! * **Reading takes no lock.** A session shares its values with the global scope until it sets one.
+//! * **A variable marked [`Effect::Works`] is read by some code**; a test checks this.
+//!
+//! # Use
+//! ```
+//! use tidewater_sysvars::{GlobalVariables, SessionVariables};
+//!
+//! let global = GlobalVariables::new("8.4.0");
+//! let mut session = SessionVariables::new(&global);
+//! session.set_known("autocommit", "OFF");
+//! assert!(!session.hot.autocommit && global.is_on("autocommit"));
+//! ```
 
 mod check;
 mod definitions;
 mod hot;
+mod memory_limit;
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
@@ -13,15 +31,14 @@ use std::sync::{Arc, LazyLock};
 use arc_swap::ArcSwap;
 use tidewater_types::{Charset, Collation, ErrorCode, SqlError};
 
-pub(crate) use check::{check, datum, duration_secs, read_only};
+pub use check::{Checked, check, datum, duration_secs, minute_of_day, read_only};
 use definitions::{ALIASES, HIDDEN, definitions};
-pub(crate) use hot::{Hot, Isolation, ScatterNew};
-
-use crate::guards::Writes;
+pub use hot::{Hot, Isolation, ScatterNew, Writes};
+pub use memory_limit::{MemoryLimit, Unit};
 
 /// Where a variable may be set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Scope {
+pub enum Scope {
     /// Global, and per session.
     Both,
     /// Only global.
@@ -34,7 +51,8 @@ pub(crate) enum Scope {
 
 /// What setting a variable does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Effect {
+#[non_exhaustive]
+pub enum Effect {
     /// What its name says.
     Works,
     /// Nothing: any value but the default is answered with a warning.
@@ -46,7 +64,8 @@ pub(crate) enum Effect {
 
 /// The type of a variable.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) enum Kind {
+#[non_exhaustive]
+pub enum Kind {
     /// `ON` or `OFF`.
     Bool,
     /// An integer within bounds.
@@ -89,7 +108,7 @@ pub(crate) enum Kind {
 
 impl Kind {
     /// The smallest and the largest number that the variable takes, in whole numbers.
-    pub(crate) fn bounds(self) -> Option<(i64, u64)> {
+    pub fn bounds(self) -> Option<(i64, u64)> {
         match self {
             Self::Int(min, max) => Some((min, u64::try_from(max).unwrap_or(0))),
             Self::Auto(_, max) => Some((-1, u64::try_from(max).unwrap_or(0))),
@@ -102,33 +121,40 @@ impl Kind {
 
 /// One line of the table.
 #[derive(Debug, Clone)]
-pub(crate) struct Definition {
-    pub(crate) name: &'static str,
-    pub(crate) scope: Scope,
-    pub(crate) kind: Kind,
-    pub(crate) default: &'static str,
-    pub(crate) effect: Effect,
+#[non_exhaustive]
+pub struct Definition {
+    /// The name, in lower case.
+    pub name: &'static str,
+    /// Where it can be set.
+    pub scope: Scope,
+    /// Its type and bounds.
+    pub kind: Kind,
+    /// The built-in default.
+    pub default: &'static str,
+    /// Whether setting it changes behavior.
+    pub effect: Effect,
 }
 
 impl Definition {
     /// Whether SHOW VARIABLES lists it.
-    pub(crate) fn is_listed(&self) -> bool {
+    pub fn is_listed(&self) -> bool {
         !HIDDEN.contains(&self.name)
     }
 }
 
 /// The number of a variable in the table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct VariableId(usize);
+pub struct VariableId(usize);
 
 impl VariableId {
-    pub(crate) fn definition(self) -> &'static Definition {
+    /// Returns the variable's definition.
+    pub fn definition(self) -> &'static Definition {
         &definitions()[self.0]
     }
 }
 
 /// Finds a variable, following synonyms.
-pub(crate) fn find(name: &str) -> Option<VariableId> {
+pub fn find(name: &str) -> Option<VariableId> {
     let lower = name.to_ascii_lowercase();
     let name = ALIASES.iter().find(|(alias, _)| *alias == lower).map_or(lower.as_str(), |(_, name)| name);
     find_exactly(name)
@@ -142,29 +168,31 @@ fn find_exactly(name: &str) -> Option<VariableId> {
 }
 
 /// 1193.
-pub(crate) fn unknown(name: &str) -> SqlError {
+pub fn unknown(name: &str) -> SqlError {
     SqlError::new(ErrorCode::UnknownSystemVariable, format!("Unknown system variable '{name}'"))
 }
 
 /// All definitions in order of their names.
-pub(crate) fn all() -> impl Iterator<Item = (VariableId, &'static Definition)> {
+pub fn all() -> impl Iterator<Item = (VariableId, &'static Definition)> {
     definitions().iter().enumerate().map(|(index, definition)| (VariableId(index), definition))
 }
 
 /// The values of one scope.
 #[derive(Debug, Clone)]
-pub(crate) struct Values(Arc<Vec<Arc<str>>>);
+pub struct Values(Arc<Vec<Arc<str>>>);
 
 impl Values {
     fn defaults() -> Self {
         Self(Arc::new(definitions().iter().map(|definition| Arc::from(definition.default)).collect()))
     }
 
-    pub(crate) fn get(&self, id: VariableId) -> &Arc<str> {
+    /// Returns the value of a variable.
+    pub fn get(&self, id: VariableId) -> &Arc<str> {
         &self.0[id.0]
     }
 
-    pub(crate) fn by_name(&self, name: &str) -> &str {
+    /// Returns the value of a variable, or an empty string if the name is unknown.
+    pub fn by_name(&self, name: &str) -> &str {
         find(name).map_or("", |id| self.get(id))
     }
 
@@ -188,7 +216,7 @@ impl Values {
     }
 
     /// A character set brings its default collation along, and the reverse.
-    pub(crate) fn companion(&self, id: VariableId, value: &str) -> Option<(VariableId, &'static str)> {
+    pub fn companion(&self, id: VariableId, value: &str) -> Option<(VariableId, &'static str)> {
         let name = id.definition().name;
         let (other, value) = if let Some(place) = name.strip_prefix("character_set_") {
             (format!("collation_{place}"), self.default_collation(Charset::from_name(value)?).name())
@@ -200,7 +228,7 @@ impl Values {
     }
 
     /// The collation that a character set has where none is named.
-    pub(crate) fn default_collation(&self, charset: Charset) -> Collation {
+    pub fn default_collation(&self, charset: Charset) -> Collation {
         let chosen = match charset {
             Charset::Utf8mb4 => Collation::from_name(self.by_name("default_collation_for_utf8mb4")),
             _ => None,
@@ -210,7 +238,7 @@ impl Values {
 }
 
 /// The global values.
-pub(crate) struct GlobalVariables(ArcSwap<GlobalState>);
+pub struct GlobalVariables(ArcSwap<GlobalState>);
 
 #[derive(Clone)]
 struct GlobalState {
@@ -222,7 +250,8 @@ struct GlobalState {
 }
 
 impl GlobalVariables {
-    pub(crate) fn new(server_version: &str) -> Self {
+    /// Creates the scope with its initial values.
+    pub fn new(server_version: &str) -> Self {
         let mut values = Values::defaults();
         if let Some(id) = find("version") {
             values.set(id, server_version);
@@ -231,42 +260,44 @@ impl GlobalVariables {
         Self(ArcSwap::from_pointee(GlobalState { defaults: values.clone(), values, hot }))
     }
 
-    pub(crate) fn values(&self) -> Values {
+    /// Returns the current values.
+    pub fn values(&self) -> Values {
         self.0.load().values.clone()
     }
 
-    pub(crate) fn get(&self, id: VariableId) -> Arc<str> {
+    /// Returns the value of a variable.
+    pub fn get(&self, id: VariableId) -> Arc<str> {
         Arc::clone(self.0.load().values.get(id))
     }
 
     /// Whether a switch is on.
-    pub(crate) fn is_on(&self, name: &str) -> bool {
+    pub fn is_on(&self, name: &str) -> bool {
         self.0.load().values.by_name(name) == "ON"
     }
 
     /// Whose writes the server takes; `None`: of all that may write.
-    pub(crate) fn writes(&self) -> Option<Writes> {
+    pub fn writes(&self) -> Option<Writes> {
         self.0.load().hot.writes
     }
 
     /// The folder for spilled rows and their quota in bytes; `None` if statements may not spill.
-    pub(crate) fn spilling(&self) -> Option<(Arc<std::path::Path>, u64)> {
+    pub fn spilling(&self) -> Option<(Arc<std::path::Path>, u64)> {
         self.0.load().hot.spilling.clone()
     }
 
     /// What DEFAULT means.
-    pub(crate) fn default_of(&self, id: VariableId) -> Arc<str> {
+    pub fn default_of(&self, id: VariableId) -> Arc<str> {
         Arc::clone(self.0.load().defaults.get(id))
     }
 
-    /// Sets a value that went through [`check`].
-    pub(crate) fn set(&self, id: VariableId, value: &str) {
+    /// Sets a value that went through [`check()`].
+    pub fn set(&self, id: VariableId, value: &str) {
         self.change(|state| state.values.set_with_companion(id, value));
     }
 
     /// Gives a variable another default than the table's. It has it as its value, too, unless it was set to something
     /// else.
-    pub(crate) fn set_default(&self, id: VariableId, value: &str) {
+    pub fn set_default(&self, id: VariableId, value: &str) {
         self.change(|state| {
             if state.values.get(id) == state.defaults.get(id) {
                 state.values.set_with_companion(id, value);
@@ -287,43 +318,47 @@ impl GlobalVariables {
 
 /// The values of one session.
 #[derive(Debug, Clone)]
-pub(crate) struct SessionVariables {
+pub struct SessionVariables {
     values: Values,
     /// Parsed forms.
-    pub(crate) hot: Hot,
+    pub hot: Hot,
 }
 
 impl SessionVariables {
-    pub(crate) fn new(global: &GlobalVariables) -> Self {
+    /// Creates the scope with its initial values.
+    pub fn new(global: &GlobalVariables) -> Self {
         let state = global.0.load();
         Self { values: state.values.clone(), hot: state.hot.clone() }
     }
 
-    pub(crate) fn get(&self, id: VariableId) -> &Arc<str> {
+    /// Returns the value of a variable.
+    pub fn get(&self, id: VariableId) -> &Arc<str> {
         self.values.get(id)
     }
 
-    pub(crate) fn values(&self) -> &Values {
+    /// Returns the current values.
+    pub fn values(&self) -> &Values {
         &self.values
     }
 
-    pub(crate) fn by_name(&self, name: &str) -> &str {
+    /// Returns the value of a variable, or an empty string if the name is unknown.
+    pub fn by_name(&self, name: &str) -> &str {
         self.values.by_name(name)
     }
 
-    /// Sets a value that went through [`check`].
-    pub(crate) fn set(&mut self, id: VariableId, value: &str) {
+    /// Sets a value that went through [`check()`].
+    pub fn set(&mut self, id: VariableId, value: &str) {
         self.values.set_with_companion(id, value);
         self.hot.refresh(id.definition().name, &self.values);
     }
 
     /// The collation of text for which only the charset is named.
-    pub(crate) fn default_collation(&self, charset: Charset) -> Collation {
+    pub fn default_collation(&self, charset: Charset) -> Collation {
         if charset == Charset::Utf8mb4 { self.hot.utf8mb4_collation } else { charset.default_collation() }
     }
 
     /// Sets by name; for values that are known to be right.
-    pub(crate) fn set_known(&mut self, name: &str, value: &str) {
+    pub fn set_known(&mut self, name: &str, value: &str) {
         if let Some(id) = find(name) {
             self.set(id, value);
         }
@@ -364,7 +399,7 @@ mod tests {
     fn what_works_is_read() {
         let crates = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the folder of all crates");
         let mut code = String::new();
-        for folder in ["session/src", "server/src", "expr/src"] {
+        for folder in ["sysvars/src", "session/src", "server/src", "expr/src"] {
             gather(&crates.join(folder), &mut code);
         }
         let works = |definition: &&Definition| {

@@ -9,11 +9,10 @@ use tidewater_txn::ReplicaRead;
 use tidewater_types::{Charset, Collation, SqlMode, TimeZone};
 
 use super::{Effect, Values};
-use crate::guards::Writes;
 
 /// The isolation levels we tell apart. READ UNCOMMITTED is run as READ COMMITTED.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Isolation {
+pub enum Isolation {
     /// Each statement reads a snapshot of its own.
     ReadCommitted,
     /// All statements of a transaction read one snapshot.
@@ -24,7 +23,7 @@ pub(crate) enum Isolation {
 
 impl Isolation {
     /// From a value of `transaction_isolation`.
-    pub(crate) fn named(level: &str) -> Self {
+    pub fn named(level: &str) -> Self {
         match level {
             "READ-COMMITTED" | "READ-UNCOMMITTED" => Self::ReadCommitted,
             "SERIALIZABLE" => Self::Serializable,
@@ -35,7 +34,7 @@ impl Isolation {
 
 /// Whether the regions of new tables are spread over the stores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ScatterNew {
+pub enum ScatterNew {
     /// Balance spreads them by and by.
     No,
     /// Those of each table for themselves.
@@ -44,68 +43,109 @@ pub(crate) enum ScatterNew {
     Together,
 }
 
+/// Whether a server takes writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Writes {
+    /// `read_only`: of accounts with SUPER.
+    OfAdministrators,
+    /// `super_read_only`: of none.
+    Refused,
+    /// `tidb_super_read_only`: of none, in TiDB's words.
+    RefusedAsByTidb,
+}
+
 /// Parsed variables.
 #[derive(Debug, Clone)]
-pub(crate) struct Hot {
-    pub(crate) autocommit: bool,
-    pub(crate) sql_mode: SqlMode,
-    pub(crate) time_zone: TimeZone,
-    pub(crate) collation_connection: Collation,
+#[non_exhaustive]
+pub struct Hot {
+    /// `autocommit`.
+    pub autocommit: bool,
+    /// `sql_mode`.
+    pub sql_mode: SqlMode,
+    /// `time_zone`.
+    pub time_zone: TimeZone,
+    /// `collation_connection`.
+    pub collation_connection: Collation,
     /// `default_collation_for_utf8mb4`.
-    pub(crate) utf8mb4_collation: Collation,
+    pub utf8mb4_collation: Collation,
     /// `character_set_client`.
-    pub(crate) client_charset: Charset,
+    pub client_charset: Charset,
     /// `character_set_results`; binary if results are not to be converted.
-    pub(crate) results_charset: Charset,
-    pub(crate) isolation: Isolation,
-    pub(crate) pessimistic: bool,
-    pub(crate) read_only: bool,
-    pub(crate) max_allowed_packet: u64,
-    pub(crate) wait_timeout_secs: u64,
-    pub(crate) lock_wait_timeout_ms: u64,
-    pub(crate) max_execution_time_ms: u64,
-    pub(crate) memory_quota: Option<u64>,
-    pub(crate) select_limit: u64,
-    pub(crate) group_concat_max_len: u64,
-    pub(crate) div_precision_increment: u8,
-    pub(crate) auto_increment_increment: u64,
-    pub(crate) auto_increment_offset: u64,
-    pub(crate) max_chunk_rows: usize,
-    pub(crate) init_chunk_rows: usize,
-    pub(crate) apply_cache_bytes: u64,
-    pub(crate) scan_concurrency: usize,
+    pub results_charset: Charset,
+    /// `transaction_isolation`.
+    pub isolation: Isolation,
+    /// `tidb_txn_mode`.
+    pub pessimistic: bool,
+    /// `transaction_read_only`.
+    pub read_only: bool,
+    /// `max_allowed_packet`.
+    pub max_allowed_packet: u64,
+    /// `wait_timeout`.
+    pub wait_timeout_secs: u64,
+    /// `innodb_lock_wait_timeout`.
+    pub lock_wait_timeout_ms: u64,
+    /// `max_execution_time`.
+    pub max_execution_time_ms: u64,
+    /// `tidb_mem_quota_query`.
+    pub memory_quota: Option<u64>,
+    /// `sql_select_limit`.
+    pub select_limit: u64,
+    /// `group_concat_max_len`.
+    pub group_concat_max_len: u64,
+    /// `div_precision_increment`.
+    pub div_precision_increment: u8,
+    /// `auto_increment_increment`.
+    pub auto_increment_increment: u64,
+    /// `auto_increment_offset`.
+    pub auto_increment_offset: u64,
+    /// `tidb_max_chunk_size`.
+    pub max_chunk_rows: usize,
+    /// `tidb_init_chunk_size`.
+    pub init_chunk_rows: usize,
+    /// `tidb_mem_quota_apply_cache`.
+    pub apply_cache_bytes: u64,
+    /// `tidb_distsql_scan_concurrency`.
+    pub scan_concurrency: usize,
     /// Tasks that may share the work of one operator, of a join, and of an aggregation.
-    pub(crate) executor_concurrency: usize,
-    pub(crate) join_concurrency: usize,
-    pub(crate) aggregate_concurrency: usize,
+    pub executor_concurrency: usize,
+    /// `tidb_hash_join_concurrency`.
+    pub join_concurrency: usize,
+    /// `tidb_hashagg_final_concurrency`.
+    pub aggregate_concurrency: usize,
     /// `SET timestamp = ...`: the time `NOW()` shows, microseconds since the epoch.
-    pub(crate) timestamp_micros: Option<i64>,
-    pub(crate) foreign_key_checks: bool,
-    pub(crate) retry_limit: u32,
+    pub timestamp_micros: Option<i64>,
+    /// `foreign_key_checks`.
+    pub foreign_key_checks: bool,
+    /// `tidb_retry_limit`.
+    pub retry_limit: u32,
     /// Which peers serve statements that only read.
-    pub(crate) replica_read: ReplicaRead,
+    pub replica_read: ReplicaRead,
     /// How far back statements that only read may look, outside of transactions.
-    pub(crate) read_staleness_secs: u64,
+    pub read_staleness_secs: u64,
     /// For how long SPLIT waits until its regions have been spread; `None` if it does not.
-    pub(crate) split_patience: Option<Duration>,
-    pub(crate) scatter_new: ScatterNew,
+    pub split_patience: Option<Duration>,
+    /// `tidb_scatter_region`.
+    pub scatter_new: ScatterNew,
     /// Whose writes the server takes, if it does not take all; of use in the global variables only.
-    pub(crate) writes: Option<Writes>,
+    pub writes: Option<Writes>,
     /// UPDATE and DELETE need a key in their WHERE, or a LIMIT.
-    pub(crate) safe_updates: bool,
+    pub safe_updates: bool,
     /// CREATE TABLE and ALTER TABLE need a primary key.
-    pub(crate) require_primary_key: bool,
+    pub require_primary_key: bool,
     /// Whether notes are among the warnings.
-    pub(crate) notes: bool,
+    pub notes: bool,
     /// The mode of WEEK() without one.
-    pub(crate) default_week_format: u8,
-    pub(crate) caches_prepared_plans: bool,
-    pub(crate) caches_plain_plans: bool,
-    pub(crate) plan_cache_size: usize,
+    pub default_week_format: u8,
+    /// `tidb_enable_prepared_plan_cache`.
+    pub caches_prepared_plans: bool,
+    /// `tidb_enable_non_prepared_plan_cache`.
+    pub caches_plain_plans: bool,
+    /// `tidb_session_plan_cache_size`.
+    pub plan_cache_size: usize,
     /// What variables say of planning; the rest is the statement's to fill in.
-    pub(crate) planner: PlannerVars,
+    pub planner: PlannerVars,
     /// The folder for spilled rows and their quota, if statements may spill; of use in the global variables only.
-    pub(crate) spilling: Option<(Arc<Path>, u64)>,
+    pub spilling: Option<(Arc<Path>, u64)>,
 }
 
 impl Hot {

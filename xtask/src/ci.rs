@@ -8,9 +8,12 @@ use clap::Args;
 use crate::totals::Totals;
 use crate::{command, rocksdb, system, tidy};
 
-/// What to leave out.
+/// What to run.
 #[derive(Args)]
 pub struct Options {
+    /// Run the long seed ranges, every SQL file in every configuration, and TPC-H at scale 0.1.
+    #[arg(long)]
+    full: bool,
     /// Skip the documentation build.
     #[arg(long)]
     no_docs: bool,
@@ -39,11 +42,19 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     let lints = ["clippy", "--workspace", "--all-targets", "--", "--deny", "warnings"];
     steps.time("clippy", || command::run(cargo().args(lints)))?;
     // Builds the programs, too. `cargo build` would compile most libraries once more: without the features that only
-    // tests need.
-    let tests = ["test", "--workspace", "--no-fail-fast"];
-    steps.time("build", || command::run(cargo().args(tests).arg("--no-run")))?;
-    let totals =
-        steps.time("tests", || Totals::of(cargo().args(tests).env("TIDEWATER_TPCH_SCALE", "0.1")))?;
+    // tests need. Clippy has checked the examples, so only the full run links them.
+    let tests = |targets: &str| {
+        let mut tests = cargo();
+        tests.args(["test", "--workspace", "--no-fail-fast", targets]);
+        if options.full {
+            tests.env("TIDEWATER_FULL_TESTS", "1").env("TIDEWATER_TPCH_SCALE", "0.1");
+        }
+        tests
+    };
+    let examples = options.full.then_some("--examples");
+    steps.time("build", || command::run(tests("--tests").args(examples).arg("--no-run")))?;
+    let mut totals = steps.time("tests", || Totals::of(&mut tests("--tests")))?;
+    totals += steps.time("documentation tests", || Totals::of(&mut tests("--doc")))?;
     if !options.no_docs {
         let mut docs = cargo();
         docs.args(["doc", "--workspace", "--no-deps"]).env("RUSTDOCFLAGS", "--deny warnings");

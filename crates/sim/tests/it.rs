@@ -31,7 +31,9 @@ fn replicated(seed: u64, workload: Workload) -> Options {
 fn play(kind: &str, runs: impl Iterator<Item = Options>) {
     let (mut count, mut acknowledged, mut unknown, mut simulated) = (0u64, 0, 0, Duration::ZERO);
     let (mut name, mut schema_changes) = ("", 0);
-    for options in runs {
+    // `cargo xtask ci --full` sets this variable.
+    let stride = if std::env::var_os("TIDEWATER_FULL_TESTS").is_some() { 1 } else { 4 };
+    for options in runs.step_by(stride) {
         let report = run(&options).unwrap_or_else(|failure| panic!("{failure}"));
         let Report { acknowledged: done, unknown: dark, simulated: took, .. } = report.clone();
         name = options.workload.name();

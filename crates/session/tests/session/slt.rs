@@ -47,10 +47,23 @@ fn files() -> Vec<PathBuf> {
     files
 }
 
-/// `TIDEWATER_SLT=name` runs only files whose name holds it.
-fn wanted(path: &Path) -> bool {
-    let filter = std::env::var("TIDEWATER_SLT").unwrap_or_default();
-    path.file_stem().is_some_and(|stem| stem.to_string_lossy().contains(&filter))
+/// The files that a configuration runs by default. Every file runs in one region and in one other configuration.
+#[derive(Clone, Copy)]
+enum Share {
+    All,
+    Sixth(u32),
+}
+
+/// `TIDEWATER_SLT=name` runs the files whose name contains it in every configuration; `TIDEWATER_FULL_TESTS` all files.
+fn wanted(path: &Path, share: Share) -> bool {
+    let name = path.file_stem().unwrap_or_default().to_string_lossy();
+    match (std::env::var("TIDEWATER_SLT"), share) {
+        (Ok(filter), _) => name.contains(&filter),
+        (_, Share::Sixth(part)) if std::env::var_os("TIDEWATER_FULL_TESTS").is_none() => {
+            name.bytes().map(u32::from).sum::<u32>() % 6 == part
+        }
+        _ => true,
+    }
 }
 
 /// Which answers of the store are kept.
@@ -62,8 +75,8 @@ enum Keep {
     All,
 }
 
-/// Runs all files, each on a database of its own; tells how many answers were given again.
-fn check_all(regions: Regions, protocol: StoreProtocol, keep: Keep) -> u64 {
+/// Runs the files, each on a database of its own; tells how many answers were given again.
+fn check_all(regions: Regions, protocol: StoreProtocol, keep: Keep, share: Share) -> u64 {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     match regions {
         Regions::Faulty => runtime.enable_time().start_paused(true),
@@ -71,7 +84,7 @@ fn check_all(regions: Regions, protocol: StoreProtocol, keep: Keep) -> u64 {
     };
 
     let (mut failed, mut hits) = (Vec::new(), 0);
-    for file in files().into_iter().filter(|file| wanted(file)) {
+    for file in files().into_iter().filter(|file| wanted(file, share)) {
         let cache = match keep {
             Keep::Usual => None,
             Keep::All => Some(Arc::new(ResultCache::keeping_from(Duration::ZERO))),
@@ -104,37 +117,37 @@ fn check_all(regions: Regions, protocol: StoreProtocol, keep: Keep) -> u64 {
 
 #[test]
 fn sql_files_give_the_same_answers_in_one_region() {
-    check_all(Regions::One, StoreProtocol::default(), Keep::Usual);
+    check_all(Regions::One, StoreProtocol::default(), Keep::Usual, Share::All);
 }
 
 #[test]
 fn sql_files_give_the_same_answers_in_many_regions() {
-    check_all(Regions::Many, StoreProtocol::default(), Keep::Usual);
+    check_all(Regions::Many, StoreProtocol::default(), Keep::Usual, Share::Sixth(0));
 }
 
 #[test]
 fn sql_files_give_the_same_answers_when_the_store_is_any_tikv() {
     let protocol = StoreProtocol { target: PushdownTarget::Tikv, answers: AnswerEncoding::Chunk };
-    check_all(Regions::Many, protocol, Keep::Usual);
+    check_all(Regions::Many, protocol, Keep::Usual, Share::Sixth(1));
 }
 
 #[test]
 fn sql_files_give_the_same_answers_row_by_row() {
     let protocol = StoreProtocol { target: PushdownTarget::Tikv, answers: AnswerEncoding::Datums };
-    check_all(Regions::One, protocol, Keep::Usual);
+    check_all(Regions::One, protocol, Keep::Usual, Share::Sixth(2));
 }
 
 #[test]
 fn sql_files_give_the_same_answers_when_all_of_them_are_kept() {
-    assert!(check_all(Regions::One, StoreProtocol::default(), Keep::All) > 0);
+    assert!(check_all(Regions::One, StoreProtocol::default(), Keep::All, Share::Sixth(3)) > 0);
 }
 
 #[test]
 fn sql_files_give_the_same_answers_over_a_bad_network() {
-    check_all(Regions::Faulty, StoreProtocol::default(), Keep::Usual);
+    check_all(Regions::Faulty, StoreProtocol::default(), Keep::Usual, Share::Sixth(4));
 }
 
 #[test]
 fn sql_files_give_the_same_answers_from_three_stores_by_grpc() {
-    check_all(Regions::Remote, StoreProtocol::default(), Keep::Usual);
+    check_all(Regions::Remote, StoreProtocol::default(), Keep::Usual, Share::Sixth(5));
 }

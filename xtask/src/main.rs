@@ -3,6 +3,7 @@
 //! This program has few libraries, so that a fresh clone gets to the server's build within seconds. Tasks that need
 //! more belong to `xtask/measure`, which is compiled when one of them is asked for.
 
+mod api;
 mod ci;
 mod measure;
 mod metrics;
@@ -28,6 +29,8 @@ enum Task {
     Run(run::Options),
     /// Format check, clippy, tidy, build, all tests and docs: what must be green before a change lands.
     Ci(ci::Options),
+    /// Check that the Rust API is compatible with the last release, and that changed crates have new versions.
+    Api(api::Options),
     /// Compile RocksDB in a few large units, and print the folder for `ROCKSDB_LIB_DIR` (with `ROCKSDB_STATIC=1`).
     Rocksdb,
     /// Check the floor plan, READMEs, licences, banned calls and links.
@@ -46,6 +49,8 @@ enum Task {
     Chaos(measure::Options),
     /// Run random statements and compare the answers: with and without indexes, prepared and plain, and with MariaDB's.
     FuzzSql(measure::Options),
+    /// Run an order workload beside schema changes and full-table updates, and check the results.
+    Orders(measure::Options),
     /// Make the TPC-H tables as text files.
     TpchData(measure::Options),
     /// Run a whole-system benchmark against MariaDB on this machine.
@@ -58,6 +63,7 @@ fn main() -> anyhow::Result<()> {
     match Arguments::parse().task {
         Task::Run(options) => run::run(options),
         Task::Ci(options) => ci::run(&options),
+        Task::Api(options) => api::run(&options),
         Task::Rocksdb => rocksdb::build(None).map(|folder| println!("{}", folder.display())),
         Task::Tidy => tidy::run(),
         Task::Metrics(options) => metrics::run(&options),
@@ -67,6 +73,7 @@ fn main() -> anyhow::Result<()> {
         Task::Conformance(options) => measure::run("conformance", &options),
         Task::Chaos(options) => measure::run("chaos", &options),
         Task::FuzzSql(options) => measure::run("fuzz-sql", &options),
+        Task::Orders(options) => measure::run("orders", &options),
         Task::TpchData(options) => measure::run("tpch-data", &options),
         Task::Bench(options) => measure::run("bench", &options),
         Task::Pgo(options) => measure::run("pgo", &options),

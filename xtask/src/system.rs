@@ -1,6 +1,6 @@
 //! The Debian packages a build needs, and installing them where we may.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::bail;
@@ -42,6 +42,24 @@ pub fn ensure_bench_packages() -> anyhow::Result<()> {
 /// Makes sure that PostgreSQL's programs are installed.
 pub fn ensure_postgresql() -> anyhow::Result<()> {
     ensure(&[Package { name: "postgresql", present: || Path::new("/usr/lib/postgresql").exists() }])
+}
+
+/// Returns the path of MySQL's server: `$MYSQLD`, or version 8.4 from conda-forge, since Debian does not package it.
+pub fn ensure_mysql() -> anyhow::Result<PathBuf> {
+    if let Some(program) = std::env::var_os("MYSQLD") {
+        return Ok(program.into());
+    }
+    let prefix = std::path::absolute(command::target_dir().join("mysql-8.4"))?;
+    let program = prefix.join("bin/mysqld");
+    if !program.exists() {
+        let Some(installer) = ["micromamba", "mamba", "conda"].into_iter().find(|name| command::exists(name))
+        else {
+            bail!("MySQL 8.4 is required: install micromamba, or set MYSQLD to the path of mysqld");
+        };
+        let create = ["create", "-y", "--override-channels", "-c", "conda-forge", "mysql-server=8.4", "-p"];
+        command::run(Command::new(installer).args(create).arg(&prefix))?;
+    }
+    Ok(program)
 }
 
 fn ensure(packages: &[Package]) -> anyhow::Result<()> {

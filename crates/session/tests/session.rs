@@ -20,6 +20,8 @@ mod guards;
 mod harness;
 #[path = "session/hints.rs"]
 mod hints;
+#[path = "session/interleavings.rs"]
+mod interleavings;
 #[path = "session/isolation.rs"]
 mod isolation;
 #[path = "session/kill.rs"]

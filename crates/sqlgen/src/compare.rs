@@ -15,7 +15,7 @@ pub trait Connection {
     /// Runs a statement.
     fn run(&mut self, sql: &str) -> impl Future<Output = Outcome>;
 
-    /// Prepares a statement, runs it with these parameters, and forgets it.
+    /// Runs a prepared statement with these parameters. The connection may keep it for later calls with the same text.
     fn run_prepared(&mut self, sql: &str, values: &[Value]) -> impl Future<Output = Outcome>;
 }
 

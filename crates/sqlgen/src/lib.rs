@@ -12,6 +12,7 @@
 //! # Tour
 //! [`Case`] is made of `schema` (tables), `change` (INSERT to DELETE) and `query`; `expression` writes conditions for
 //! the last two, and `value` knows what is worth trying for each type. [`Pressure`] has queries that must spill.
+//! [`Recording`] compares interleaved transactions with MySQL 8; [`run_orders`] runs an application beside DDL.
 //!
 //! # Example
 //! ```
@@ -26,7 +27,9 @@
 mod case;
 mod change;
 mod compare;
+mod concurrent;
 mod expression;
+mod orders;
 mod pressure;
 mod query;
 mod schema;
@@ -35,6 +38,8 @@ mod value;
 
 pub use case::Case;
 pub use compare::{Connection, Difference, Outcome, Rows, differences};
+pub use concurrent::{Recording, Replayed};
+pub use orders::{OrderReport, run_orders};
 pub use pressure::{Pressed, Pressure};
 pub use sql::{Source, Sql};
 pub use value::Value;

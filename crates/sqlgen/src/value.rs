@@ -1,9 +1,10 @@
 //! Types of columns, and values worth trying for each: few, so that they meet, with those at which types end.
 
 use rand::{Rng, RngExt};
+use serde::{Deserialize, Serialize};
 
 /// A value of a statement.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Value {
     /// No value.
     Null,

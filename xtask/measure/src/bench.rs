@@ -5,6 +5,7 @@
 //! commit is on disk before it is answered), get the same data over the same protocol from the same client program, and
 //! take turns.
 
+mod children;
 mod idle;
 mod ladder;
 mod load;
@@ -69,6 +70,8 @@ pub struct Options {
 enum What {
     /// sysbench workloads, transactions per second.
     Oltp,
+    /// Transactions per second that insert children of one parent row.
+    Children,
     /// The 22 TPC-H queries, seconds; the answers of both servers are compared.
     Tpch,
     /// The TPC-DS queries, seconds beside DuckDB; the answers of both are compared.
@@ -101,6 +104,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     let program = || command::release_program(options.program.as_deref());
     match options.what {
         What::Oltp => oltp::run(&options, &program()?),
+        What::Children => children::run(&options, &program()?),
         What::Tpch => tpch_queries::run(&options, &program()?),
         What::Tpcds => tpcds::run(&options, &program()?),
         What::Plans if options.program.is_some() => {

@@ -102,7 +102,12 @@ impl Cluster {
 
     /// The port of the first SQL node.
     pub fn sql_port(&self) -> anyhow::Result<u16> {
-        let ready = self.ready.get("sql-0").context("the cluster has no SQL node")?;
+        self.sql_port_of(0)
+    }
+
+    /// The port of the SQL node with this index.
+    pub fn sql_port_of(&self, node: u16) -> anyhow::Result<u16> {
+        let ready = self.ready.get(&format!("sql-{node}")).context("the cluster has no such SQL node")?;
         let port = ready.split_whitespace().skip_while(|&word| word != "-P").nth(1);
         Ok(port.with_context(|| format!("no port in: {ready}"))?.parse()?)
     }

@@ -1,22 +1,21 @@
 //! `cargo xtask fuzz-sql`: random cases against a server of ours, compared with itself and, where it is installed,
 //! MariaDB.
 
+mod concurrent;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::Context;
 use clap::Args;
-use mysql_async::consts::ColumnType;
-use mysql_async::prelude::Queryable;
-use mysql_async::{Conn, OptsBuilder, Params, QueryResult, Row};
-use tidewater_sqlgen::{Case, Connection, Outcome, Pressed, Pressure, Value, differences};
+use tidewater_sqlgen::{Case, Pressed, Pressure, differences};
 use tokio::time::Instant;
 
 use crate::bench::Server;
 use crate::command;
+use crate::sql_client::{Client, runtime};
 
 /// What to play.
-#[derive(Args)]
+#[derive(Args, Default)]
 pub struct Options {
     /// How long to go on.
     #[arg(long, default_value_t = 1.0)]
@@ -30,6 +29,12 @@ pub struct Options {
     /// Stop after so many differences.
     #[arg(long, default_value_t = 20)]
     differences: usize,
+    /// Interleave the transactions of this many clients instead, and compare them with MySQL 8.4.
+    #[arg(long, value_parser = clap::value_parser!(u8).range(2..=64), conflicts_with = "quota_mib")]
+    clients: Option<u8>,
+    /// Save MySQL's results for each seed in this directory, for use as regression tests.
+    #[arg(long, requires = "clients")]
+    recordings: Option<PathBuf>,
     #[command(flatten)]
     pressure: PressureOptions,
 }
@@ -48,6 +53,9 @@ struct PressureOptions {
 pub fn run(options: &Options) -> anyhow::Result<()> {
     let program = command::release_program(options.program.as_deref())?;
     let mut servers = vec![Server::tidewater(&program)?];
+    if let Some(clients) = options.clients {
+        return runtime()?.block_on(concurrent::run(options, clients.into(), &servers[0]));
+    }
     if let PressureOptions { quota_mib: Some(mib), one_in } = options.pressure {
         return runtime()?.block_on(press(options, Pressure { quota: mib << 20, one_in }, &servers[0]));
     }
@@ -61,13 +69,8 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
 
 /// Plays the first seeds on one server, compared with itself.
 pub fn exercise(server: &Server, minutes: f64) -> anyhow::Result<()> {
-    let options =
-        Options { minutes, seed: 1, program: None, differences: 1, pressure: PressureOptions::default() };
+    let options = Options { minutes, seed: 1, differences: 1, ..Options::default() };
     runtime()?.block_on(play(&options, std::slice::from_ref(server)))
-}
-
-fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()
 }
 
 async fn play(options: &Options, servers: &[Server]) -> anyhow::Result<()> {
@@ -76,14 +79,14 @@ async fn play(options: &Options, servers: &[Server]) -> anyhow::Result<()> {
     while Instant::now() < end && found < options.differences {
         let mut clients = Vec::new();
         for server in servers {
-            clients.push(Client::in_new_database(server).await?);
+            clients.push(Client::in_new_database(server.port).await?);
         }
         for difference in differences(&Case::new(seed), &mut clients).await {
             found += 1;
             println!("seed {seed}: {difference}\n");
         }
         for client in clients {
-            client.0.disconnect().await?;
+            client.disconnect().await?;
         }
         seed += 1;
     }
@@ -93,7 +96,7 @@ async fn play(options: &Options, servers: &[Server]) -> anyhow::Result<()> {
 }
 
 async fn press(options: &Options, pressure: Pressure, server: &Server) -> anyhow::Result<()> {
-    let mut client = Client::in_new_database(server).await?;
+    let mut client = Client::in_new_database(server.port).await?;
     pressure
         .prepare(&mut client)
         .await
@@ -121,81 +124,5 @@ async fn press(options: &Options, pressure: Pressure, server: &Server) -> anyhow
     );
     anyhow::ensure!(found == 0, "answers differ");
     anyhow::ensure!(files == 0, "spilled files are still open");
-    Ok(client.0.disconnect().await?)
-}
-
-struct Client(Conn);
-
-impl Client {
-    async fn in_new_database(server: &Server) -> anyhow::Result<Self> {
-        let address =
-            OptsBuilder::default().ip_or_hostname("127.0.0.1").tcp_port(server.port).user(Some("root"));
-        let mut connection =
-            Conn::new(address).await.with_context(|| format!("cannot connect to {}", server.name))?;
-        // MariaDB's defaults differ from MySQL's.
-        connection
-            .query_drop("SET sql_mode = 'ONLY_FULL_GROUP_BY,STRICT_TRANS_TABLES,ERROR_FOR_DIVISION_BY_ZERO'")
-            .await?;
-        connection.query_drop("SET NAMES utf8mb4 COLLATE utf8mb4_general_ci").await?;
-        connection.query_drop("DROP DATABASE IF EXISTS fuzz").await?;
-        connection.query_drop("CREATE DATABASE fuzz").await?;
-        connection.query_drop("USE fuzz").await?;
-        Ok(Self(connection))
-    }
-}
-
-/// MySQL's number of an error; 0 for those of the connection.
-fn code(error: &mysql_async::Error) -> u16 {
-    match error {
-        mysql_async::Error::Server(error) => error.code,
-        _ => 0,
-    }
-}
-
-async fn rows<P>(result: mysql_async::Result<QueryResult<'_, '_, P>>) -> Outcome
-where
-    P: mysql_async::prelude::Protocol,
-{
-    let mut result = result.map_err(|error| code(&error))?;
-    let rows: Vec<Row> = result.collect().await.map_err(|error| code(&error))?;
-    Ok(rows.iter().map(texts).collect())
-}
-
-/// The values as the text protocol has them, for rows of both protocols.
-fn texts(row: &Row) -> Vec<Option<String>> {
-    let text = |at: usize| match row.as_ref(at)? {
-        mysql_async::Value::NULL => None,
-        mysql_async::Value::Bytes(bytes) => Some(String::from_utf8_lossy(bytes).into_owned()),
-        mysql_async::Value::Int(value) => Some(value.to_string()),
-        mysql_async::Value::UInt(value) => Some(value.to_string()),
-        mysql_async::Value::Date(year, month, day, hour, minute, second, _) => {
-            let date = format!("{year:04}-{month:02}-{day:02}");
-            let is_date = row.columns_ref()[at].column_type() == ColumnType::MYSQL_TYPE_DATE;
-            Some(if is_date { date } else { format!("{date} {hour:02}:{minute:02}:{second:02}") })
-        }
-        other => Some(format!("{other:?}")),
-    };
-    (0..row.len()).map(text).collect()
-}
-
-impl Connection for Client {
-    async fn run(&mut self, sql: &str) -> Outcome {
-        rows(self.0.query_iter(sql).await).await
-    }
-
-    async fn run_prepared(&mut self, sql: &str, values: &[Value]) -> Outcome {
-        let values: Vec<mysql_async::Value> = values
-            .iter()
-            .map(|value| match value {
-                Value::Null => mysql_async::Value::NULL,
-                Value::Int(value) => (*value).into(),
-                Value::Text(text) => text.as_str().into(),
-            })
-            .collect();
-        let statement = self.0.prep(sql).await.map_err(|error| code(&error))?;
-        let parameters = if values.is_empty() { Params::Empty } else { Params::Positional(values) };
-        let outcome = rows(self.0.exec_iter(&statement, parameters).await).await;
-        self.0.close(statement).await.map_err(|error| code(&error))?;
-        outcome
-    }
+    client.disconnect().await
 }

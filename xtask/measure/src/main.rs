@@ -10,7 +10,9 @@ mod clients;
 mod cluster;
 mod conformance;
 mod fuzz_sql;
+mod orders;
 mod pgo;
+mod sql_client;
 mod tpch;
 mod usage;
 
@@ -37,6 +39,8 @@ enum Task {
     Chaos(chaos::Options),
     /// Run random statements and compare the answers: with and without indexes, prepared and plain, and with MariaDB's.
     FuzzSql(fuzz_sql::Options),
+    /// Run an order workload beside schema changes and full-table updates, and check the results.
+    Orders(orders::Options),
     /// Make the TPC-H tables as text files.
     TpchData(tpch::Options),
     /// Run a whole-system benchmark against MariaDB on this machine.
@@ -52,6 +56,7 @@ fn main() -> anyhow::Result<()> {
         Task::Conformance(options) => conformance::run(&options),
         Task::Chaos(options) => chaos::run(&options),
         Task::FuzzSql(options) => fuzz_sql::run(&options),
+        Task::Orders(options) => orders::run(&options),
         Task::TpchData(options) => tpch::run(&options),
         Task::Bench(options) => bench::run(options),
         Task::Pgo(options) => pgo::run(&options),

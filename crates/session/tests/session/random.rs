@@ -1,6 +1,8 @@
 //! Random statements give the same answer with and without indexes, prepared and plain, and whatever the store
 //! computes; in memory and spilled, in one worker and in several.
 
+use std::collections::HashMap;
+
 use tidewater_session::{AnswerEncoding, Parameter, PushdownTarget, Session, StatementResult, StoreProtocol};
 use tidewater_sqlgen::{Case, Connection, Outcome, Pressed, Pressure, Rows, Value, differences};
 use tidewater_types::{Datum, SqlError};
@@ -11,9 +13,16 @@ use crate::nodes::values;
 /// Cases of a test run; `cargo xtask fuzz-sql` plays more.
 const SEEDS: u64 = 12;
 
-struct Client(Session);
+pub struct Client {
+    session: Session,
+    prepared: HashMap<String, u32>,
+}
 
 impl Client {
+    pub fn new(session: Session) -> Self {
+        Self { session, prepared: HashMap::new() }
+    }
+
     async fn rows(result: Result<StatementResult, SqlError>) -> Outcome {
         let StatementResult::Rows(mut rows) = result.map_err(|error| error.code)? else {
             return Ok(Rows::new());
@@ -35,16 +44,16 @@ impl Client {
 
 impl Connection for Client {
     async fn run(&mut self, sql: &str) -> Outcome {
-        Self::rows(self.0.execute(sql).await).await
+        Self::rows(self.session.execute(sql).await).await
     }
 
     async fn run_prepared(&mut self, sql: &str, values: &[Value]) -> Outcome {
-        let prepared = self.0.prepare(sql).await.map_err(|error| error.code)?;
-        let outcome =
-            Self::rows(self.0.execute_prepared(prepared.id, values.iter().map(parameter).collect()).await)
-                .await;
-        self.0.close_prepared(prepared.id);
-        outcome
+        if !self.prepared.contains_key(sql) {
+            let prepared = self.session.prepare(sql).await.map_err(|error| error.code)?;
+            self.prepared.insert(sql.to_owned(), prepared.id);
+        }
+        let parameters = values.iter().map(parameter).collect();
+        Self::rows(self.session.execute_prepared(self.prepared[sql], parameters).await).await
     }
 }
 
@@ -55,7 +64,7 @@ async fn answers_do_not_depend_on_the_plan() {
     for seed in 0..SEEDS {
         let own = open_with(Regions::Many, StoreProtocol::default(), None).await;
         let public = open_with(Regions::One, any_tikv, None).await;
-        let mut clients = [Client(root(&own)), Client(root(&public))];
+        let mut clients = [Client::new(root(&own)), Client::new(root(&public))];
         for difference in differences(&Case::new(seed), &mut clients).await {
             found.push(format!("seed {seed}: {difference}"));
         }
@@ -68,7 +77,7 @@ async fn answers_do_not_depend_on_the_plan() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
 async fn answers_do_not_depend_on_memory() {
     let pressure = Pressure { quota: 25 << 20, one_in: 3 };
-    let mut client = Client(root(&open(Regions::Alone).await));
+    let mut client = Client::new(root(&open(Regions::Alone).await));
     pressure.prepare(&mut client).await.unwrap();
     for seed in 0..SEEDS {
         if let Pressed::Wrong(difference) = pressure.play(seed, &mut client).await {
@@ -85,7 +94,7 @@ async fn answers_do_not_depend_on_memory() {
     ] {
         let digest =
             format!("SELECT CONCAT(COUNT(IF(CONNECTION_ID() >= 0, s, NULL)), '/', SUM(n)) FROM ({query}) q");
-        assert_eq!(values(&mut client.0, &digest).await, rows_and_sum, "{query}");
+        assert_eq!(values(&mut client.session, &digest).await, rows_and_sum, "{query}");
     }
 }
 

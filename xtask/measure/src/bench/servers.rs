@@ -77,6 +77,27 @@ impl Server {
         Self::start("mariadb", port, folder, start)
     }
 
+    /// Starts MySQL 8.4 as the reference for results. It is not durable, and so not suitable for benchmarks.
+    pub fn mysql() -> anyhow::Result<Self> {
+        let (program, folder, port) = (crate::system::ensure_mysql()?, fresh_folder("mysql")?, free_port()?);
+        let mysqld = || {
+            let mut mysqld = Command::new(&program);
+            mysqld.args([
+                "--no-defaults",
+                "--user=root",
+                "--skip-log-bin",
+                "--innodb-flush-log-at-trx-commit=0",
+            ]);
+            mysqld.arg(format!("--datadir={}", folder.join("data").display()));
+            mysqld
+        };
+        command::output(mysqld().arg("--initialize-insecure"))?;
+        let mut start = mysqld();
+        start.args(["--bind-address=127.0.0.1", "--mysqlx=OFF", &format!("--port={port}")]);
+        start.arg(format!("--socket={}", folder.join("socket").display()));
+        Self::start("mysql", port, folder, start)
+    }
+
     fn start(name: &'static str, port: u16, folder: PathBuf, mut command: Command) -> anyhow::Result<Self> {
         let log = std::fs::File::create(folder.join("log"))?;
         let begun = now();

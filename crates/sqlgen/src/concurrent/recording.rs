@@ -1,0 +1,256 @@
+//! Recording a schedule on MySQL, and replaying it on another server.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::clients::Clients;
+use super::schedule::{self, Step};
+use crate::{Connection, Outcome};
+
+const DEADLOCK: u16 = 1213;
+const TABLE_DEFINITION_CHANGED: u16 = 1412;
+/// Long enough for InnoDB's background thread to detect a deadlock.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// A replayed statement counts as waiting after this time. One that finishes later is still noticed at the next step.
+const WAIT_THRESHOLD: Duration = Duration::from_millis(100);
+/// The time allowed for a statement that did not wait on MySQL.
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The connections that wait on MySQL, each with the mode of the lock that it requests.
+const WAITS: &str = "\
+    SELECT processlist_id, lock_mode FROM performance_schema.data_locks \
+    JOIN performance_schema.threads USING (thread_id) WHERE lock_status = 'WAITING' \
+    UNION ALL SELECT processlist_id, 'METADATA' FROM performance_schema.metadata_locks \
+    JOIN performance_schema.threads ON thread_id = owner_thread_id WHERE lock_status = 'PENDING'";
+
+/// The results and waits of one schedule on MySQL. As text, it has one JSON object per statement and line.
+#[derive(Debug, Default, PartialEq)]
+pub struct Recording {
+    events: Vec<Event>,
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Event {
+    step: Step,
+    /// By client: the statements that finished before the next step, including those that this step unblocked.
+    finished: BTreeMap<usize, Outcome>,
+}
+
+/// How much of a recording was compared.
+#[derive(Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Replayed {
+    /// Statements with the expected behavior.
+    pub statements: usize,
+    /// Those among them that waited for a lock.
+    pub waits: usize,
+    /// Whether the final rows were reached and compared.
+    pub is_complete: bool,
+}
+
+impl Recording {
+    /// Runs the schedule of `seed` on MySQL 8. `monitor` is a further connection that may read `performance_schema`.
+    ///
+    /// Statements may still be waiting afterwards, so the connections must not be reused. An error is MySQL's number
+    /// for a failed monitoring query.
+    pub async fn record<C: Connection>(
+        seed: u64,
+        connections: &mut [C],
+        monitor: &mut C,
+    ) -> Result<Self, u16> {
+        let mut ids = Vec::new();
+        for connection in &mut *connections {
+            ids.extend(connection.run("SELECT CONNECTION_ID()").await?.into_iter().flatten());
+        }
+        let mut recorder = Recorder { clients: Clients::new(connections), monitor, ids, events: Vec::new() };
+        match recorder.run(seed).await {
+            Ok(()) | Err(Stop::IntendedDifference) => Ok(Self { events: recorder.events }),
+            Err(Stop::MonitorFailed(code)) => Err(code),
+        }
+    }
+
+    /// The number of connections that [`Self::replay`] needs.
+    pub fn clients(&self) -> usize {
+        self.events.iter().map(|event| event.step.client + 1).max().unwrap_or(0)
+    }
+
+    /// Runs the recorded statements in an empty database. An error describes the first difference and its history.
+    pub async fn replay<C: Connection>(&self, connections: &mut [C]) -> Result<Replayed, String> {
+        let mut clients = Clients::new(connections);
+        let mut replayed = Replayed::default();
+        for (index, event) in self.events.iter().enumerate() {
+            clients.start(event.step.clone());
+            let mut finished = BTreeMap::new();
+            loop {
+                let expects_more = event.finished.keys().any(|client| !finished.contains_key(client));
+                let timeout = if expects_more { STATEMENT_TIMEOUT } else { WAIT_THRESHOLD };
+                let Some((client, outcome)) = clients.next(timeout).await else { break };
+                let is_victim = outcome == Err(DEADLOCK);
+                if is_victim && event.has_error(DEADLOCK) && event.finished.get(&client) != Some(&outcome) {
+                    return Ok(replayed);
+                }
+                finished.insert(client, outcome);
+            }
+            if finished != event.finished {
+                let history: Vec<_> = self.events[..=index].iter().map(Event::to_string).collect();
+                let found = Event { step: event.step.clone(), finished };
+                return Err(format!(
+                    "MySQL:\n{}\nThe last step differs on this server:\n{found}",
+                    history.join("\n")
+                ));
+            }
+            replayed.statements += 1;
+            replayed.waits += usize::from(event.waits());
+        }
+        let steps: Vec<_> = self.events.iter().map(|event| event.step.clone()).collect();
+        replayed.is_complete = steps.ends_with(&schedule::final_reads());
+        Ok(replayed)
+    }
+}
+
+impl fmt::Display for Recording {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.events.iter().try_for_each(|event| writeln!(f, "{}", json(event)))
+    }
+}
+
+impl FromStr for Recording {
+    type Err = serde_json::Error;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        Ok(Self { events: text.lines().map(serde_json::from_str).collect::<Result<_, _>>()? })
+    }
+}
+
+impl Event {
+    fn waits(&self) -> bool {
+        !self.finished.contains_key(&self.step.client)
+    }
+
+    fn has_error(&self, code: u16) -> bool {
+        self.finished.values().any(|outcome| *outcome == Err(code))
+    }
+}
+
+impl fmt::Display for Event {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "  {}: {}", self.step.client, self.step.sql)?;
+        self.step.parameters.iter().try_for_each(|value| write!(f, " <{}>", value.literal()))?;
+        f.write_str(if self.waits() { " -- waits" } else { " --" })?;
+        self.finished.iter().try_for_each(|(client, outcome)| match outcome {
+            Ok(rows) => write!(f, " {client}: {}", json(rows)),
+            Err(code) => write!(f, " {client}: error {code}"),
+        })
+    }
+}
+
+fn json(value: &impl Serialize) -> String {
+    serde_json::to_string(value).expect("events consist of strings and integers")
+}
+
+struct Recorder<'a, C> {
+    clients: Clients<'a, C>,
+    monitor: &'a mut C,
+    /// The connection id of each client.
+    ids: Vec<Option<String>>,
+    events: Vec<Event>,
+}
+
+enum Stop {
+    IntendedDifference,
+    MonitorFailed(u16),
+}
+
+impl<C: Connection> Recorder<'_, C> {
+    async fn run(&mut self, seed: u64) -> Result<(), Stop> {
+        for step in schedule::generate(seed, self.ids.len()) {
+            let can_send = !self.clients.busy().contains(&step.client);
+            if can_send && self.send(step).await?.iter().any(|mode| mode == "METADATA") {
+                self.commit_all().await?;
+            }
+        }
+        self.commit_all().await?;
+        for step in schedule::final_reads() {
+            self.send(step).await?;
+        }
+        Ok(())
+    }
+
+    async fn commit_all(&mut self) -> Result<(), Stop> {
+        let mut open: Vec<_> = (0..self.ids.len()).collect();
+        while let Some(index) = open.iter().position(|client| !self.clients.busy().contains(client)) {
+            self.send(Step::new(open.remove(index), "COMMIT")).await?;
+        }
+        // MySQL does not detect a cycle that consists of both row locks and metadata locks.
+        if open.is_empty() { Ok(()) } else { Err(Stop::IntendedDifference) }
+    }
+
+    /// Starts a statement and returns the requested lock modes once every client is idle or waiting.
+    async fn send(&mut self, step: Step) -> Result<Vec<String>, Stop> {
+        self.clients.start(step.clone());
+        let mut event = Event { step, finished: BTreeMap::new() };
+        let mut previous = Vec::new();
+        let modes = loop {
+            while let Some((client, outcome)) = self.clients.next(POLL_INTERVAL).await {
+                event.finished.insert(client, outcome);
+            }
+            let modes = self.requested_modes().await?;
+            if modes.len() == self.clients.busy().len() && modes == previous {
+                break modes;
+            }
+            previous = modes;
+        };
+        let is_gap = |mode: &String| mode.contains("INSERT_INTENTION");
+        if modes.iter().any(is_gap) || event.has_error(TABLE_DEFINITION_CHANGED) {
+            return Err(Stop::IntendedDifference);
+        }
+        self.events.push(event);
+        Ok(modes)
+    }
+
+    async fn requested_modes(&mut self) -> Result<Vec<String>, Stop> {
+        let busy = self.clients.busy();
+        if busy.is_empty() {
+            return Ok(Vec::new());
+        }
+        let waits = self.monitor.run(WAITS).await.map_err(Stop::MonitorFailed)?;
+        let mode = |client: usize| waits.iter().find(|row| row[0] == self.ids[client])?[1].clone();
+        Ok(busy.into_iter().filter_map(mode).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Value;
+
+    /// Returns the same outcome for every statement, or waits forever.
+    struct Fixed(Option<Outcome>);
+
+    impl Connection for Fixed {
+        async fn run(&mut self, _: &str) -> Outcome {
+            let Some(outcome) = self.0.clone() else { return std::future::pending().await };
+            outcome
+        }
+
+        async fn run_prepared(&mut self, sql: &str, _: &[Value]) -> Outcome {
+            self.run(sql).await
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn replay_distinguishes_rows_errors_and_waits() {
+        let behaviors = [None, Some(Err(DEADLOCK)), Some(Ok(vec![])), Some(Ok(vec![vec![None]]))];
+        for recorded in &behaviors {
+            let finished = recorded.iter().map(|outcome| (0, outcome.clone())).collect();
+            let text = Recording { events: vec![Event { step: Step::new(0, "DO 1"), finished }] }.to_string();
+            for found in &behaviors {
+                let result = text.parse::<Recording>().unwrap().replay(&mut [Fixed(found.clone())]).await;
+                assert_eq!(result.is_ok(), recorded == found, "{recorded:?} and {found:?}");
+            }
+        }
+    }
+}

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use arrow::array::new_null_array;
 use async_trait::async_trait;
 use tidewater_chunk::{Chunk, arrow_type};
-use tidewater_types::FieldType;
+use tidewater_types::{ErrorCode, FieldType};
 
 use crate::context::ExecContext;
 use crate::error::ExecError;
 use crate::operator::{BoxedOperator, Operator};
 
-/// Gives one row: the child's, or all NULL when it has none; error 1242 when it has more.
+/// Gives one row: the child's, or all NULL when it has none; error 1242 when it has more (NULL under IGNORE).
 pub struct MaxOneRow {
     ctx: ExecContext,
     child: BoxedOperator,
@@ -51,7 +51,11 @@ impl Operator for MaxOneRow {
             return Ok(Some(null_row(self.child.schema())));
         };
         if chunk.num_rows() > 1 || self.child.next().await?.is_some() {
-            return Err(ExecError::MoreThanOneRow);
+            if !self.ctx.eval.ignore_errors {
+                return Err(ExecError::MoreThanOneRow);
+            }
+            self.ctx.eval.warn(ErrorCode::SubqueryNo1Row.number(), ExecError::MoreThanOneRow.to_string());
+            return Ok(Some(null_row(self.child.schema())));
         }
         Ok(Some(chunk))
     }

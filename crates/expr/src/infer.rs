@@ -491,10 +491,11 @@ impl Inference<'_> {
         }
     }
 
-    /// A constant argument's value.
+    /// A constant argument's value. Parameters and outer columns have none: the inferred type outlives their values.
     pub fn constant(&self, index: usize) -> Option<Datum> {
         let arg = self.args.get(index)?;
-        if arg.is_constant() { arg.eval_datum(self.ctx).ok() } else { None }
+        let is_bound_later = |part: &Expr| matches!(part, Expr::Parameter { .. } | Expr::Correlated { .. });
+        if arg.is_constant() && !arg.contains(&is_bound_later) { arg.eval_datum(self.ctx).ok() } else { None }
     }
 
     /// Works out the collation of all arguments, or fails with MySQL's error 1267.

@@ -10,6 +10,7 @@
 
 mod access;
 mod aggregate;
+mod assignments;
 mod common_table;
 mod comparison;
 mod constant_rows;

@@ -107,7 +107,7 @@ impl Session {
             if let Statement::Execute(execute) = statement {
                 // It is the statement that it names, which begins and ends once.
                 return match self.named_statement(execute) {
-                    Ok((id, values)) => Box::pin(self.execute_prepared(id, values)).await,
+                    Ok((prepared, arguments)) => self.run_prepared(&prepared, arguments).await,
                     Err(error) => {
                         self.begin_statement("Query", Some(sql));
                         self.row_count = -1;

@@ -104,14 +104,7 @@ impl Leaves for StatementLeaves {
             .calls
             .clone()
             .ok_or_else(|| ExecError::Sql(unsupported("stored functions in this statement")))?;
-        Ok(Box::new(CallFunction {
-            ctx: ctx.clone(),
-            child: rows,
-            schema: node.base.field_types(),
-            function: Arc::clone(function),
-            args: node.args.clone(),
-            session,
-        }))
+        Ok(Box::new(CallFunction::new(ctx, node, function, rows, session)))
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use tidewater_parser::ast::Statement;
+use tidewater_parser::ast::{Expr, Statement};
 
 use tidewater_types::{Datum, FieldType, TypeCode};
 
@@ -52,11 +52,53 @@ impl From<Datum> for Parameter {
 }
 
 /// A prepared statement of a session.
+#[derive(Clone)]
 pub(crate) struct Prepared {
     pub(crate) text: Arc<str>,
     pub(crate) statement: Arc<Statement>,
     /// Number of `?`.
     pub(crate) parameters: usize,
+    /// The default database when it was prepared, which applies to every execution.
+    pub(crate) database: Option<Arc<str>>,
+}
+
+impl Prepared {
+    /// Switches to the statement's database for one execution.
+    pub(crate) fn enter_database(&self, current: &mut Option<Arc<str>>) -> OuterDatabase {
+        if *current == self.database || matches!(*self.statement, Statement::Use(_)) {
+            return OuterDatabase::Unchanged;
+        }
+        OuterDatabase::Replaced(std::mem::replace(current, self.database.clone()))
+    }
+
+    /// Passes the variables of `EXECUTE .. USING` to a procedure by name, so that it can assign OUT parameters.
+    pub(crate) fn pass_variables(&mut self, using: &[String]) {
+        let Statement::Call(call) = &*self.statement else { return };
+        let mut call = call.clone();
+        for arg in &mut call.args {
+            if let Expr::Parameter(index) = arg {
+                *arg = Expr::UserVariable(using[*index].clone());
+            }
+        }
+        self.statement = Arc::new(Statement::Call(call));
+    }
+}
+
+/// The session's default database while a prepared statement runs.
+#[derive(Default)]
+#[must_use]
+pub(crate) enum OuterDatabase {
+    #[default]
+    Unchanged,
+    Replaced(Option<Arc<str>>),
+}
+
+impl OuterDatabase {
+    pub(crate) fn restore(self, current: &mut Option<Arc<str>>) {
+        if let Self::Replaced(database) = self {
+            *current = database;
+        }
+    }
 }
 
 /// The prepared statements of a session: by id for the protocol, by name for SQL.
@@ -65,13 +107,15 @@ pub(crate) struct PreparedStatements {
     by_id: HashMap<u32, Prepared>,
     names: HashMap<String, u32>,
     last_id: u32,
+    /// Kept here so that the next command restores it if the future of an execution is dropped.
+    pub(crate) outer_database: OuterDatabase,
 }
 
 impl PreparedStatements {
-    pub(crate) fn add(&mut self, text: Arc<str>, statement: Statement, parameters: usize) -> u32 {
+    pub(crate) fn add(&mut self, prepared: Prepared) -> u32 {
         self.last_id = self.last_id.wrapping_add(1).max(1);
         let id = self.last_id;
-        self.by_id.insert(id, Prepared { text, statement: Arc::new(statement), parameters });
+        self.by_id.insert(id, prepared);
         id
     }
 
@@ -84,11 +128,8 @@ impl PreparedStatements {
         self.names.retain(|_, named| *named != id);
     }
 
-    /// Gives a statement a name; one that had it before is forgotten.
     pub(crate) fn name(&mut self, name: &str, id: u32) {
-        if let Some(old) = self.names.insert(name.to_lowercase(), id) {
-            self.by_id.remove(&old);
-        }
+        self.names.insert(name.to_lowercase(), id);
     }
 
     pub(crate) fn named(&self, name: &str) -> Option<u32> {

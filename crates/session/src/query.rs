@@ -316,8 +316,9 @@ impl Session {
             });
             provider
         });
-        let mut builder =
-            Builder::new(StatementLeaves { read, virtual_rows, locks, calls: None }, self.workers());
+        // Workers read ahead, which would reorder the calls.
+        let workers = if plan.traits.calls_functions { Workers::ONE } else { self.workers() };
+        let mut builder = Builder::new(StatementLeaves { read, virtual_rows, locks, calls: None }, workers);
         builder.apply_cache_bytes = self.vars.hot.apply_cache_bytes;
         builder
     }
@@ -559,6 +560,7 @@ fn limit_number(expr: &ast::Expr, context: &Statement) -> Result<u64, SqlError> 
         ast::Expr::Parameter(index) => match context.eval.params.get(*index) {
             Some(Datum::Int(value)) => u64::try_from(*value).ok(),
             Some(Datum::UInt(value)) => Some(*value),
+            Some(Datum::Null) => Some(0),
             Some(Datum::Bytes(text)) => String::from_utf8_lossy(text).trim().parse().ok(),
             _ => None,
         },

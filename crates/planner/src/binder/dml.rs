@@ -14,6 +14,7 @@ use tidewater_parser::{ParserOptions, ast, parse_one};
 use tidewater_plan::{Assignment, SortItem, TableSource, WriteTable};
 use tidewater_types::{ConvertContext, Datum, ErrorCode, EvalType, FieldType, TypeCode};
 
+use super::assignments::{Assigned, AssignmentOrder};
 use super::common_table::Mentions;
 use super::from::From;
 use super::insertable_view::Insertable;
@@ -167,8 +168,9 @@ impl Binder<'_> {
         }
         env.clause = "field list";
         let mut targets: Vec<WriteTarget> = Vec::new();
-        for assignment in &update.assignments {
-            let found = env.scope.resolve(&assignment.column, env.clause)?.cloned().ok_or_else(|| {
+        let order = AssignmentOrder::new(&env, if notes.len() == 1 { &update.assignments } else { &[] });
+        for (position, assignment) in update.assignments.iter().enumerate() {
+            let found = order.scope.resolve(&assignment.column, env.clause)?.cloned().ok_or_else(|| {
                 PlanError::UnknownColumn { column: column_text(&assignment.column), clause: "field list" }
             })?;
             let id = found.column.unique_id;
@@ -196,6 +198,7 @@ impl Binder<'_> {
                 ast::Expr::Default(None) => None,
                 value => Some(stored(self.bind_expr(&mut env, &as_sent(value, column))?, column)),
             };
+            let value = order.publish(self, &mut env, Assigned { position, table: &info, column, id, value });
             let position = match targets.iter().position(|target| target.columns == note.columns) {
                 Some(position) => position,
                 None => {
@@ -206,6 +209,7 @@ impl Binder<'_> {
             };
             targets[position].assignments.push(Assignment { column: offset, value });
         }
+        env.scope = order.scope;
         refuse_moves_under_two_names(&targets)?;
         for target in &targets {
             let source = target.table.source.clone();
@@ -326,7 +330,7 @@ impl Binder<'_> {
         }
         let mut plan = env.plan;
         if !by.is_empty() {
-            plan = Logical::Sort { child: Box::new(plan), by };
+            plan = super::stored_function::sort_before_calls(plan, by);
         }
         if let Some(limit) = limit {
             let count = self.limit_number(limit)?;

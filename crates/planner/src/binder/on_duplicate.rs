@@ -12,6 +12,7 @@ use tidewater_expr::{ColumnRef, Expr};
 use tidewater_parser::ast;
 use tidewater_plan::{Assignment, TableSource};
 
+use super::assignments::{Assigned, AssignmentOrder};
 use super::dml::{generated, stored};
 use super::scope::column_text;
 use super::select::find_names;
@@ -93,11 +94,12 @@ impl Binder<'_> {
             positions: (0..row.len()).collect(),
             rows: 1.0,
             keys: vec![BTreeSet::new()],
-            schema: row,
+            schema: row.clone(),
         };
         let mut env = Env { scope: Rc::new(scope), plan, new_row: Some(&new), ..Env::empty("field list") };
         let mut assignments = Vec::new();
-        for assignment in &insert.on_duplicate {
+        let order = AssignmentOrder::new(&env, &insert.on_duplicate);
+        for (position, assignment) in insert.on_duplicate.iter().enumerate() {
             let is_own =
                 assignment.column.table.as_ref().is_none_or(|table| table.eq_ignore_case(&source.alias));
             let column = info.public_column(&assignment.column.name).filter(|_| is_own).ok_or_else(|| {
@@ -114,6 +116,8 @@ impl Binder<'_> {
                         .fold(self.cx.eval),
                 ),
             };
+            let id = row[column.offset].unique_id;
+            let value = order.publish(self, &mut env, Assigned { position, table: &info, column, id, value });
             assignments.push(Assignment { column: column.offset, value });
         }
         if matches!(env.plan, Logical::WorkingTable { .. }) {

@@ -161,6 +161,7 @@ impl Binder<'_> {
                 match self.cx.eval.params.get(*index) {
                     Some(Datum::Int(value)) => u64::try_from(*value).map_err(|_| bad()),
                     Some(Datum::UInt(value)) => Ok(*value),
+                    Some(Datum::Null) => Ok(0),
                     Some(Datum::Bytes(text)) => {
                         String::from_utf8_lossy(text).trim().parse().map_err(|_| bad())
                     }

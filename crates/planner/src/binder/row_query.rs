@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use tidewater_catalog::TableInfo;
+use tidewater_catalog::{ColumnInfo, TableInfo};
 use tidewater_expr::{ColumnRef, Expr, build_column_value};
 use tidewater_parser::ast;
 use tidewater_types::TypeFlags;
@@ -58,15 +58,25 @@ impl Binder<'_> {
 
     /// Has the name of a column mean this value, as the column would hold it.
     fn give_value(&mut self, env: &mut Env<'_>, info: &TableInfo, offset: usize, value: Expr) {
-        let mut field_type = info.columns[offset].field_type.clone();
-        field_type.flags.remove(TypeFlags::NOT_NULL);
-        let column = self.compute_once(&mut env.plan, build_column_value(value, field_type));
+        let column = self.compute_as_column(&mut env.plan, value, &info.columns[offset]);
         if let Some(own) = Rc::make_mut(&mut env.scope).columns.iter_mut().find(|own| own.ordinal == offset) {
             own.column = column;
         }
     }
 
-    fn compute_once(&mut self, plan: &mut Logical, value: Expr) -> ColumnRef {
+    /// Computes the value that `column` would store.
+    pub(super) fn compute_as_column(
+        &mut self,
+        plan: &mut Logical,
+        value: Expr,
+        column: &ColumnInfo,
+    ) -> ColumnRef {
+        let mut field_type = column.field_type.clone();
+        field_type.flags.remove(TypeFlags::NOT_NULL);
+        self.compute_once(plan, build_column_value(value, field_type))
+    }
+
+    pub(super) fn compute_once(&mut self, plan: &mut Logical, value: Expr) -> ColumnRef {
         let (column, mut schema) = (self.computed_column(value.field_type()), plan.schema());
         let exprs = schema.iter().cloned().map(Expr::Column).chain([value]).collect();
         schema.push(column.clone());

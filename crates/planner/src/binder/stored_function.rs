@@ -9,12 +9,12 @@ use std::sync::Arc;
 use tidewater_catalog::ProgramKind;
 use tidewater_expr::{ColumnRef, Expr, StoredFunction, TableFunction};
 use tidewater_parser::ast;
-use tidewater_plan::JoinKind;
-use tidewater_types::{ErrorCode, SqlError};
+use tidewater_plan::{JoinKind, SortItem};
+use tidewater_types::{ErrorCode, SqlError, deeper};
 
 use super::{Binder, Env};
 use crate::PlanError;
-use crate::expr_tools::{column_ids, same, visit};
+use crate::expr_tools::{column_ids, covered_by, same, visit};
 use crate::logical::{Generate, Logical};
 
 /// A call in GROUP BY, whose column the same call in later clauses reads.
@@ -172,6 +172,19 @@ pub(super) fn call_above(
         outer: false,
         has_distinct_rows: false,
     }))
+}
+
+/// Sorts below the calls at the top of a plan, so that they are made in that order.
+pub(super) fn sort_before_calls(plan: Logical, by: Vec<SortItem>) -> Logical {
+    match plan {
+        Logical::Generate(mut call)
+            if call.is_call() && by.iter().all(|item| covered_by(&item.expr, &call.child.column_ids())) =>
+        {
+            call.child.replace_with(|child| deeper(|| sort_before_calls(child, by)));
+            Logical::Generate(call)
+        }
+        plan => Logical::Sort { child: Box::new(plan), by },
+    }
 }
 
 fn is_known_beforehand(expr: &Expr) -> bool {

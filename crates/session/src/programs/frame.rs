@@ -96,14 +96,14 @@ impl Session {
     /// whose definer's privileges and half-done work must not stay.
     pub(crate) fn begin_command(&mut self) {
         self.process.kill_query.reset_statement();
-        if !self.programs.is_running() {
-            return;
+        if self.programs.is_running() {
+            while self.programs.is_running() {
+                self.leave_program();
+            }
+            self.programs = Default::default();
+            self.abandon_transaction();
         }
-        while self.programs.is_running() {
-            self.leave_program();
-        }
-        self.programs = Default::default();
-        self.abandon_transaction();
+        std::mem::take(&mut self.prepared.outer_database).restore(&mut self.current_db);
     }
 
     fn replace_surroundings(&mut self, new: Surroundings) -> Surroundings {

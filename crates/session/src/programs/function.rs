@@ -1,5 +1,6 @@
 //! Stored functions. An operator cannot reach the session, so it sends each call there and waits for the result.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -11,6 +12,7 @@ use tidewater_expr::{Expr, StoredFunction};
 use tidewater_types::{Datum, FieldType, SqlError};
 use tokio::sync::{mpsc, oneshot};
 
+use super::call_order::unbatched_calls;
 use super::{Host, no_such_program};
 use crate::context::Statement;
 use crate::dml::DmlError;
@@ -23,7 +25,15 @@ use crate::result::{RecordSet, Source};
 use crate::session::Session;
 use crate::transaction::Reads;
 
-pub(crate) type CallSender = mpsc::UnboundedSender<Call>;
+/// A batch of rows ends when its strings reach this size.
+const BATCH_BYTES: usize = 1 << 20;
+
+/// The operators' end of the calls of one statement.
+#[derive(Clone)]
+pub(crate) struct CallSender {
+    sender: mpsc::UnboundedSender<Call>,
+    unbatched: Arc<BTreeSet<u32>>,
+}
 
 pub(crate) struct Call {
     function: Arc<StoredFunction>,
@@ -45,7 +55,8 @@ impl Calls {
             return Self { receiver: None, host, tables: Vec::new() };
         }
         let (sender, receiver) = mpsc::unbounded_channel();
-        builder.leaves.calls = Some(sender);
+        builder.leaves.calls =
+            Some(CallSender { sender, unbatched: Arc::new(unbatched_calls(&planned.plan)) });
         Self { receiver: Some(receiver), host, tables: planned.tables().map(|table| table.id).collect() }
     }
 
@@ -141,16 +152,49 @@ impl Session {
 
 /// Adds the result of a stored function to each row.
 pub(crate) struct CallFunction {
-    pub(crate) ctx: ExecContext,
-    pub(crate) child: BoxedOperator,
-    pub(crate) schema: Vec<FieldType>,
-    pub(crate) function: Arc<StoredFunction>,
+    ctx: ExecContext,
+    child: BoxedOperator,
+    schema: Vec<FieldType>,
+    function: Arc<StoredFunction>,
     /// The guard, then the function's own.
-    pub(crate) args: Vec<Expr>,
-    pub(crate) session: CallSender,
+    args: Vec<Expr>,
+    session: CallSender,
+    batch_rows: usize,
+    /// The child's current chunk and the position of its next row; `None` after the last chunk.
+    input: Option<(Chunk, usize)>,
 }
 
 impl CallFunction {
+    pub(crate) fn new(
+        ctx: &ExecContext,
+        node: &tidewater_planner::Generate,
+        function: &Arc<StoredFunction>,
+        child: BoxedOperator,
+        session: CallSender,
+    ) -> Self {
+        Self {
+            ctx: ctx.clone(),
+            child,
+            schema: node.base.field_types(),
+            function: Arc::clone(function),
+            args: node.args.clone(),
+            batch_rows: if session.unbatched.contains(&node.base.id) { 1 } else { ctx.max_chunk_rows },
+            session,
+            input: Some((Chunk::new(Vec::new(), 0), 0)),
+        }
+    }
+
+    async fn next_input(&mut self) -> Result<Option<Chunk>, ExecError> {
+        while let Some((chunk, position)) = &mut self.input {
+            if *position < chunk.num_rows() {
+                *position += 1;
+                return Ok(Some(chunk.slice(*position - 1, 1)));
+            }
+            self.input = self.child.next().await?.map(|chunk| (chunk, 0));
+        }
+        Ok(None)
+    }
+
     async fn call(&mut self, row: Chunk) -> Result<Datum, ExecError> {
         let mut values = self.args.iter().map(|arg| {
             let value =
@@ -167,7 +211,7 @@ impl CallFunction {
             result,
         };
         // A session that does not answer has ended the statement.
-        self.session.send(call).map_err(|_| ExecError::Killed)?;
+        self.session.sender.send(call).map_err(|_| ExecError::Killed)?;
         answer.await.map_err(|_| ExecError::Killed)
     }
 }
@@ -183,17 +227,25 @@ impl Operator for CallFunction {
     }
 
     async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
-        let Some(chunk) = self.child.next().await? else { return Ok(None) };
-        let (rows, mut memory) = (chunk.num_rows(), self.ctx.memory.reservation());
-        let mut results = ChunkBuilder::new(std::slice::from_ref(&self.function.field_type), rows);
-        for row in 0..rows {
-            let result = self.call(chunk.slice(row, 1)).await?;
-            if let Datum::Bytes(text) = &result {
-                memory.grow(text.len())?;
+        let mut memory = self.ctx.memory.reservation();
+        let mut rows = ChunkBuilder::new(&self.schema, 1);
+        let (mut count, mut bytes) = (0, 0);
+        while count < self.batch_rows
+            && bytes < BATCH_BYTES
+            && let Some(row) = self.next_input().await?
+        {
+            let mut values = row.row(0, self.child.schema());
+            values.push(self.call(row).await?);
+            for value in &values {
+                if let Datum::Bytes(text) = value {
+                    memory.grow(text.len())?;
+                    bytes += text.len();
+                }
             }
-            results.push_row(&[result]);
+            rows.push_row(&values);
+            count += 1;
         }
-        Ok(Some(Chunk::new([chunk.into_columns(), results.finish().into_columns()].concat(), rows)))
+        Ok((count > 0).then(|| rows.finish()))
     }
 
     async fn close(&mut self) {

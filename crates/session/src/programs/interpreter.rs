@@ -41,6 +41,20 @@ enum Flow {
     Return(Datum),
 }
 
+/// Where a CONTINUE handler resumes if the instruction at `address` fails.
+fn statement_end(body: &ast::ProgramBody, address: usize) -> usize {
+    let is_case_operand =
+        |variable: &usize| matches!(body.variables[*variable], ast::ProgramVariable::Operand);
+    match &body.code[address] {
+        Instruction::JumpUnless { end, .. } => *end,
+        // The test of the first WHEN follows.
+        Instruction::Assign(variables, _) if variables.iter().any(is_case_operand) => {
+            statement_end(body, address + 1)
+        }
+        _ => address + 1,
+    }
+}
+
 impl Session {
     pub(super) fn run_program(
         &mut self,
@@ -111,14 +125,12 @@ impl Session {
                 self.warnings = WarningList::new(self.vars.hot.notes);
             }
             self.stale_read = None;
-            let behind =
-                if let Instruction::JumpUnless { end, .. } = instruction { *end } else { address + 1 };
             address = match self.step(program, address, &mut cursors).await {
                 Ok(Flow::Return(value)) => return Ok(value),
                 Ok(Flow::Jump(target)) => target,
                 Ok(Flow::Next) if has_own_warnings => self.handle_warnings(address).unwrap_or(address + 1),
                 Ok(Flow::Next) => address + 1,
-                Err(error) => self.handle_error(error, address, behind)?,
+                Err(error) => self.handle_error(error, address, statement_end(&program.body, address))?,
             };
         }
         match program.info.kind {
@@ -192,9 +204,11 @@ impl Session {
         }
         let result = match statement {
             Statement::Execute(execute) => {
-                let (id, values) = self.named_statement(execute)?;
-                let (statement, text, arguments) = self.bind_prepared(id, values)?;
-                Box::pin(self.dispatch(&statement, &text, arguments)).await
+                let (prepared, arguments) = self.named_statement(execute)?;
+                let outer = prepared.enter_database(&mut self.current_db);
+                let result = Box::pin(self.dispatch(&prepared.statement, &prepared.text, arguments)).await;
+                outer.restore(&mut self.current_db);
+                result
             }
             _ => Box::pin(self.dispatch(statement, &text.into(), arguments)).await,
         };

@@ -11,7 +11,7 @@ use crate::context::Arguments;
 use crate::dispatch::from_parse;
 use crate::error::{from_plan, sql_error};
 use crate::plan_cache::StatementKey;
-use crate::prepared::{Parameter, PreparedInfo};
+use crate::prepared::{Parameter, Prepared, PreparedInfo};
 use crate::query::result_fields;
 use crate::result::{OkResult, ResultField, StatementResult};
 use crate::session::Session;
@@ -46,7 +46,12 @@ impl Session {
             ));
         }
         let columns = self.columns_of(&parsed.statement, parsed.parameters)?;
-        let id = self.prepared.add(Arc::from(sql), parsed.statement, parsed.parameters);
+        let id = self.prepared.add(Prepared {
+            text: sql.into(),
+            statement: Arc::new(parsed.statement),
+            parameters: parsed.parameters,
+            database: self.current_db.clone(),
+        });
         let mut unknown = FieldType::binary_string();
         unknown.length = 0;
         unknown.flags = TypeFlags::BINARY;
@@ -95,22 +100,28 @@ impl Session {
         params: Vec<Parameter>,
     ) -> Result<StatementResult, SqlError> {
         self.begin_command();
-        let (statement, text, arguments) = self.bind_prepared(id, params)?;
-        self.run_statement(&statement, &text, arguments).await
+        let (prepared, arguments) = self.bind_prepared(id, params)?;
+        self.run_prepared(&prepared, arguments).await
     }
 
-    /// A prepared statement, its text, and what to run it with.
-    pub(crate) fn bind_prepared(
+    pub(crate) async fn run_prepared(
         &mut self,
-        id: u32,
-        params: Vec<Parameter>,
-    ) -> Result<(Arc<Statement>, Arc<str>, Arguments), SqlError> {
+        prepared: &Prepared,
+        arguments: Arguments,
+    ) -> Result<StatementResult, SqlError> {
+        self.prepared.outer_database = prepared.enter_database(&mut self.current_db);
+        let result = self.run_statement(&prepared.statement, &prepared.text, arguments).await;
+        std::mem::take(&mut self.prepared.outer_database).restore(&mut self.current_db);
+        result
+    }
+
+    /// A prepared statement, and what to run it with.
+    fn bind_prepared(&self, id: u32, params: Vec<Parameter>) -> Result<(Prepared, Arguments), SqlError> {
         let Some(prepared) = self.prepared.by_id(id) else { return Err(unknown_handler(&id.to_string())) };
         if prepared.parameters != params.len() {
             return Err(sql_error(ErrorCode::WrongArguments, "Incorrect arguments to mysqld_stmt_execute"));
         }
-        let (statement, text) = (Arc::clone(&prepared.statement), Arc::clone(&prepared.text));
-        Ok((statement, text, Arguments { values: params, key: Some(StatementKey::Prepared(id)) }))
+        Ok((prepared.clone(), Arguments { values: params, key: Some(StatementKey::Prepared(id)) }))
     }
 
     pub(crate) fn run_prepare(&mut self, prepare: &ast::Prepare) -> Result<OkResult, SqlError> {
@@ -124,13 +135,17 @@ impl Session {
                 }
             }
         };
+        // Even if the new text is invalid, EXECUTE must not run the earlier one.
+        if let Some(earlier) = self.prepared.named(&prepare.name) {
+            self.close_prepared(earlier);
+        }
         let info = self.prepare_text(&text)?;
         self.prepared.name(&prepare.name, info.id);
         Ok(self.ok())
     }
 
     /// The statement that an EXECUTE names, and its arguments.
-    pub(crate) fn named_statement(&self, execute: &ast::Execute) -> Result<(u32, Vec<Parameter>), SqlError> {
+    pub(crate) fn named_statement(&self, execute: &ast::Execute) -> Result<(Prepared, Arguments), SqlError> {
         let id = self.prepared.named(&execute.name).ok_or_else(|| unknown_handler(&execute.name))?;
         let params: Vec<Parameter> = {
             let vars = self.user_vars.lock();
@@ -148,7 +163,9 @@ impl Session {
         if self.prepared_param_count(id) != Some(params.len()) {
             return Err(sql_error(ErrorCode::WrongArguments, "Incorrect arguments to EXECUTE"));
         }
-        Ok((id, params))
+        let (mut prepared, arguments) = self.bind_prepared(id, params)?;
+        prepared.pass_variables(&execute.using);
+        Ok((prepared, arguments))
     }
 
     pub(crate) fn run_deallocate(&mut self, name: &str) -> Result<OkResult, SqlError> {

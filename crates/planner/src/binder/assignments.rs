@@ -1,0 +1,74 @@
+//! Left-to-right evaluation of the assignments of UPDATE and ON DUPLICATE KEY UPDATE.
+//!
+//! The writer evaluates assignments in order, so a plain expression sees the values assigned before it. Subqueries and
+//! stored functions are operators below the writer. The assignments that precede them are therefore computed by
+//! projections, and the names of their columns are redirected to the results.
+
+use std::rc::Rc;
+
+use tidewater_catalog::{ColumnInfo, TableInfo};
+use tidewater_expr::{Expr, function};
+use tidewater_parser::ast;
+use tidewater_types::deeper;
+
+use super::select::has_subquery;
+use super::{Binder, Env, Scope};
+
+/// The state of one list of assignments while it is bound.
+pub(super) struct AssignmentOrder {
+    /// The scope in which names mean the stored row.
+    pub(super) scope: Rc<Scope>,
+    /// The position of the last assignment that needs an operator.
+    last_operator: usize,
+}
+
+/// An assignment that has just been bound.
+pub(super) struct Assigned<'a> {
+    pub(super) position: usize,
+    pub(super) table: &'a TableInfo,
+    pub(super) column: &'a ColumnInfo,
+    /// The id of the column in [`AssignmentOrder::scope`].
+    pub(super) id: u64,
+    /// `None` is DEFAULT.
+    pub(super) value: Option<Expr>,
+}
+
+impl AssignmentOrder {
+    pub(super) fn new(env: &Env<'_>, assignments: &[ast::Assignment]) -> Self {
+        let needs_operator = |own: &ast::Assignment| has_subquery(&own.value) || may_call_program(&own.value);
+        let last_operator = assignments.iter().rposition(needs_operator).unwrap_or(0);
+        Self { scope: Rc::clone(&env.scope), last_operator }
+    }
+
+    /// Makes the value visible to later assignments, and returns the expression for the writer.
+    pub(super) fn publish(
+        &self,
+        binder: &mut Binder<'_>,
+        env: &mut Env<'_>,
+        assigned: Assigned<'_>,
+    ) -> Option<Expr> {
+        let Assigned { position, table, column, id, mut value } = assigned;
+        if self.last_operator == 0 {
+            return value;
+        }
+        let mut computed = None;
+        if position < self.last_operator {
+            // The writer converts the original value itself, since it must report truncation.
+            value = value.map(|value| Expr::Column(binder.compute_once(&mut env.plan, value)));
+            let visible =
+                value.clone().or_else(|| binder.default_value(table, column).ok().filter(Expr::is_constant));
+            computed = visible.map(|visible| binder.compute_as_column(&mut env.plan, visible, column));
+        }
+        for (current, original) in Rc::make_mut(&mut env.scope).columns.iter_mut().zip(&self.scope.columns) {
+            if original.column.unique_id == id {
+                current.column = computed.as_ref().unwrap_or(&original.column).clone();
+            }
+        }
+        value
+    }
+}
+
+fn may_call_program(expr: &ast::Expr) -> bool {
+    matches!(expr, ast::Expr::Function(call) if call.schema.is_some() || function(&call.name).is_none())
+        || expr.children().into_iter().any(|child| deeper(|| may_call_program(child)))
+}

@@ -9,6 +9,8 @@
 //! callers see the change of a leader as a delay. A call whose answer was lost may so be carried out twice, which does
 //! no harm to any but the founding of the cluster: that one is made again only if it certainly was not carried out.
 
+mod key_values;
+
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -19,7 +21,7 @@ use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tidewater_proto::keyspacepb::{self, keyspace_client::KeyspaceClient};
 use tidewater_proto::pdpb::{self, pd_client::PdClient};
-use tidewater_proto::{PdError, PdService, TransportError};
+use tidewater_proto::{KeyValues, PdError, PdService, TransportError};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
@@ -63,6 +65,7 @@ struct Connection {
     address: String,
     cluster_id: u64,
     pd: PdClient<Channel>,
+    channel: Channel,
     keyspaces: KeyspaceClient<Channel>,
     timestamps: Exchange<u32, pdpb::Timestamp>,
     heartbeats: Exchange<pdpb::RegionHeartbeatRequest, pdpb::RegionHeartbeatResponse>,
@@ -299,10 +302,11 @@ impl Search {
         Ok(Connection {
             address: address.to_owned(),
             cluster_id,
-            keyspaces: KeyspaceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX),
+            keyspaces: KeyspaceClient::new(channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX),
             timestamps: timestamps(pd.clone(), cluster_id),
             heartbeats: heartbeats(pd.clone(), cluster_id),
             pd,
+            channel,
         })
     }
 }
@@ -441,6 +445,10 @@ calls! {
 
 #[async_trait]
 impl PdService for GrpcPd {
+    fn key_values(&self) -> Option<&dyn KeyValues> {
+        Some(self)
+    }
+
     async fn timestamps(&self, count: u32) -> Result<pdpb::Timestamp, PdError> {
         let ask = |connection: Arc<Connection>| async move { Ok(connection.timestamps.ask(count).await?) };
         self.insist(Repeat::Always, ask).await

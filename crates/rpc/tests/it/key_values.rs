@@ -9,6 +9,8 @@ use tidewater_proto::etcdserverpb::{
     watch_request::RequestUnion,
 };
 use tidewater_proto::meta_storagepb::{self as meta, meta_storage_client::MetaStorageClient};
+use tidewater_proto::{KeyValueError, KeyValues};
+use tidewater_rpc::{ChannelOptions, GrpcPd};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
@@ -204,4 +206,18 @@ async fn the_same_keys_are_there_in_the_form_of_kvproto() {
     let last = ended.message().await.unwrap().unwrap();
     assert_eq!(last.compact_revision, 3);
     assert!(ended.message().await.unwrap().is_none());
+}
+
+#[tokio::test]
+async fn the_pd_client_writes_and_watches_keys() {
+    let stop = CancellationToken::new();
+    let _stop = stop.clone().drop_guard();
+    let (_, address, _) = start_pd(PdConfig::default(), &stop).await;
+    let pd = GrpcPd::connect(&[address], ChannelOptions::default()).await.unwrap();
+    let mut watch =
+        pd.watch(etcd::WatchCreateRequest { key: "a".into(), ..Default::default() }).await.unwrap();
+    assert_eq!(pd.put(put("", "1")).await.unwrap_err(), KeyValueError::EmptyKey);
+    let revision = pd.put(put("a", "1")).await.unwrap().header.unwrap().revision;
+    let changed = watch.next().await.unwrap().events.remove(0).kv.unwrap();
+    assert_eq!((pd.range(get("a")).await.unwrap().kvs, watch.revision()), (vec![changed], revision));
 }

@@ -9,7 +9,7 @@ use tidewater_codec::{DbId, TableId};
 
 use crate::{CiName, DbInfo, ForeignKeyInfo, PlacementPolicy, ProgramInfo, ProgramKind, TableInfo};
 
-/// Everything that exists at one schema version. Cloning costs four reference counts.
+/// Everything that exists at one schema version. Cloning costs a few reference counts.
 ///
 /// A statement holds one snapshot from binding to its end. [`InfoSchemaBuilder`] makes the next version out of the
 /// last one and shares all that did not change.
@@ -22,6 +22,8 @@ pub struct InfoSchema {
     /// The tables with a foreign key to a table of this name, in whichever database.
     children: SharedMap<CiName, SharedSet<TableId>>,
     policies: Arc<BTreeMap<CiName, PlacementPolicy>>,
+    /// See [`InfoSchemaBuilder::put_unlisted_table`].
+    unlisted: SharedSet<TableId>,
 }
 
 /// One database of a snapshot: its description and its tables by name.
@@ -55,7 +57,10 @@ impl InfoSchema {
 
     /// The table or view of this name.
     pub fn table(&self, database: &str, table: &str) -> Option<&Arc<TableInfo>> {
-        self.entry(database)?.tables.get(&*lower(table))
+        self.entry(database)?.tables.get(&*lower(table)).or_else(|| {
+            let mut unlisted = self.unlisted.iter().filter_map(|id| self.located_table(*id));
+            Some(unlisted.find(|(home, info)| home.matches(database) && info.name.matches(table))?.1)
+        })
     }
 
     /// The table with this id.
@@ -194,6 +199,14 @@ impl InfoSchemaBuilder {
             self.schema.children.insert_mut(key.ref_table.clone(), children.insert(table.id));
         }
         self.schema.by_id.insert_mut(table.id, (name, table));
+        self
+    }
+
+    /// Adds a virtual table to a stored database, which need not exist yet. The table is found by name and id, but
+    /// [`InfoSchema::tables`] omits it, so that dumps and maintenance do not take it for stored data.
+    pub fn put_unlisted_table(&mut self, database: CiName, table: TableInfo) -> &mut Self {
+        self.schema.unlisted.insert_mut(table.id);
+        self.schema.by_id.insert_mut(table.id, (database, Arc::new(table)));
         self
     }
 

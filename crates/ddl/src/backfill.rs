@@ -4,6 +4,9 @@
 //! its state was made public to them before the first batch began: whoever changes a row after the batch has read it
 //! writes to the same index entry (removing it, if nothing else) or to the row, and so is in conflict with the batch,
 //! which runs again. The rows need no locks of their own, which would leave a record on each.
+//!
+//! Conflicts shrink the batch. At one row it queues for that row's lock, so a hot row cannot starve the job, and a job
+//! that holds only one row cannot deadlock with a client.
 
 mod backdated;
 mod copier;
@@ -16,10 +19,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::future::BoxFuture;
 use tidewater_catalog::{Job, JobError, JobKind, PartitionInfo, Storage, TableInfo};
-use tidewater_codec::{IndexId, Key, PhysicalTableId, RowPlace, TableId, index_value, physical_key};
+use tidewater_codec::{IndexId, Key, PhysicalTableId, RowPlace, StartTs, TableId, index_value, physical_key};
 use tidewater_expr::Expr;
 use tidewater_table::{GeneratedColumns, Partitioner, TableError, TableLayout, mutation};
-use tidewater_txn::{Transaction, TxnError};
+use tidewater_txn::{Isolation, LockOptions, LockWait, Stage, Transaction, TxnError, TxnKind};
 use tidewater_types::{ErrorCode, TimeZone};
 
 use crate::define::refuse;
@@ -31,8 +34,10 @@ pub(crate) use rebuild::{complete_copy, copy_beside_writers};
 
 /// Rows of one batch.
 const BATCH_ROWS: usize = 2048;
-/// Rows of a batch where others write a lot.
-const BATCH_ROWS_MIN: usize = 8;
+/// How long an optimistic batch waits for a row lock. Meanwhile it blocks clients on its other rows.
+const BATCH_LOCK_WAIT: std::time::Duration = std::time::Duration::from_millis(50);
+/// How long a batch of one row waits for its lock before it checks again for cancellation.
+const ROW_LOCK_WAIT: std::time::Duration = std::time::Duration::from_secs(2);
 /// Warnings of a job that are kept.
 const WARNINGS_MAX: usize = 64;
 /// How often a paused job looks whether it may go on.
@@ -128,8 +133,12 @@ async fn batches(
     let mut tries = 0;
     let mut batch_rows = BATCH_ROWS;
     loop {
-        let Some(mut txn) = begin_batch(ddl, job, &cancelled).await? else { continue };
-        let rows = next_rows(&txn, &ranges, &start, batch_rows).await?;
+        // A rebuild writes no key that clients write.
+        let locks_row = batch_rows == 1 && layout.info.change_log.is_none();
+        let kind = if locks_row { TxnKind::Pessimistic } else { TxnKind::Optimistic };
+        let Some(mut txn) = begin_batch(ddl, job, &cancelled, kind).await? else { continue };
+        txn.set_lock_wait_timeout(if locks_row { ROW_LOCK_WAIT } else { BATCH_LOCK_WAIT });
+        let mut rows = next_rows(&txn, &ranges, &start, batch_rows).await?;
         let Some((last, _)) = rows.last() else {
             txn.rollback().await?;
             if job.snapshot_ver == 0 {
@@ -140,6 +149,17 @@ async fn batches(
         };
         let next = last.next();
         let count = rows.len();
+        if locks_row {
+            match lock_row(&mut txn, job, last.clone()).await {
+                Ok(row) => rows = row.into_iter().collect(),
+                Err(DdlError::Txn(error)) if is_contention(&error) => {
+                    txn.rollback().await?;
+                    continue;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        let stage = locks_row.then(|| txn.savepoint());
         let mut batch = Batch {
             txn: &mut txn,
             layout: &mut layout,
@@ -161,8 +181,8 @@ async fn batches(
         moved.snapshot_ver = txn.start_ts().into_inner();
         moved.backfill_position = Some(next.clone().into_bytes());
         Meta::new(&mut txn).put_job(&moved)?;
-        match txn.commit().await {
-            Ok(_) => {
+        match commit_batch(&mut txn, stage).await {
+            Ok(()) => {
                 *job = moved;
                 // What clients add behind the end is their own work: the job would never catch up with them.
                 if count < batch_rows {
@@ -173,17 +193,49 @@ async fn batches(
                 tries = 0;
                 batch_rows = (batch_rows * 2).min(BATCH_ROWS);
             }
+            // A client holds the row's unique key, for as long as it likes.
+            Err(TxnError::LockNotAvailable { .. }) => {
+                txn.rollback().await?;
+                tokio::time::sleep(BATCH_LOCK_WAIT).await;
+            }
             // A client changed one of the rows, or took a key: look again, at fewer rows.
-            Err(error)
-                if (may_retry(&error) || matches!(error, TxnError::KeyExists { .. }))
-                    && tries < TRIES_MAX =>
-            {
+            Err(error) if is_contention(&error) && tries < TRIES_MAX => {
                 tries += 1;
-                batch_rows = (batch_rows / 4).max(BATCH_ROWS_MIN);
+                batch_rows = (batch_rows / 4).max(1);
             }
             Err(error) => return Err(error.into()),
         }
     }
+}
+
+/// Locks a row and returns it as it is then, unless it was deleted.
+async fn lock_row(
+    txn: &mut Transaction,
+    job: &Job,
+    key: Key,
+) -> Result<Option<(Key, bytes::Bytes)>, DdlError> {
+    // The job's record is locked as of the time when ownership was checked, so that it conflicts with a new owner.
+    let stage = txn.savepoint();
+    Meta::new(txn).put_job(job)?;
+    txn.lock_written_since(stage, LockOptions::default()).await?;
+    txn.release(stage);
+    let value = txn.get_for_update(&key).await?;
+    txn.refresh_for_update_ts().await?;
+    Ok(value.map(|value| (key, value)))
+}
+
+/// Commits a batch. A pessimistic one first locks what it wrote in `stage`.
+async fn commit_batch(txn: &mut Transaction, stage: Option<Stage>) -> Result<(), TxnError> {
+    if let Some(stage) = stage {
+        txn.lock_written_since(stage, LockOptions { wait: LockWait::NoWait, ..LockOptions::default() })
+            .await?;
+        txn.release(stage);
+    }
+    txn.commit().await.map(drop)
+}
+
+fn is_contention(error: &TxnError) -> bool {
+    may_retry(error) || matches!(error, TxnError::KeyExists { .. } | TxnError::LockWaitTimeout { .. })
 }
 
 /// The transaction of the next batch; `None` after a wait, if the job is paused.
@@ -191,11 +243,12 @@ async fn begin_batch(
     ddl: &Ddl,
     job: &Job,
     cancelled: &Arc<AtomicBool>,
+    kind: TxnKind,
 ) -> Result<Option<Transaction>, DdlError> {
     if cancelled.load(Ordering::Relaxed) {
         return Err(DdlError::Cancelled);
     }
-    let mut txn = begin_unless(&ddl.client, cancelled).await?;
+    let mut txn = begin_unless(&ddl.client, cancelled, kind).await?;
     // Writers of rows do not check index entries: they must find themselves above this.
     txn.commit_in_two_phases();
     if let Err(error) = ddl.check_work(&mut Meta::new(&mut txn), job.id).await {
@@ -278,7 +331,8 @@ impl Batch<'_> {
         }
         let unique: Vec<&Key> =
             entries.iter().filter(|(entry, ..)| entry.distinct).map(|(entry, ..)| &entry.key).collect();
-        let present = if unique.is_empty() { Default::default() } else { self.txn.batch_get(unique).await? };
+        let snapshot = self.txn.snapshot_at(StartTs(self.txn.for_update_ts()), Isolation::Snapshot);
+        let present = if unique.is_empty() { Default::default() } else { snapshot.batch_get(unique).await? };
         for (entry, handle, row) in entries {
             if !entry.distinct {
                 self.txn.put(entry.key, entry.value)?;
@@ -342,7 +396,10 @@ impl Batch<'_> {
             let completed = self.layout.complete(&row).map_err(|error| refused(error, number))?;
             let completed = completed.0.into_owned();
             let rewritten = self.layout.row_value(&completed)?;
-            self.txn.put(key.clone(), rewritten.clone())?;
+            // Rows that clients have written since the change began have their new form already.
+            if rewritten[..] != value[..] {
+                self.txn.put(key.clone(), rewritten.clone())?;
+            }
             *value = rewritten.into();
         }
         let told = self.layout.take_warnings().into_iter();

@@ -6,8 +6,9 @@
 //! # Invariants
 //! * **One step, one schema version**: each step of a job commits together with the version it makes and the record of
 //!   what it changed ([`SchemaDiff`]).
-//! * **No commit goes by two versions**: a transaction's commit and a step shut each other out ([`Ddl::hold_schema`]),
-//!   so a backfill that starts after a step sees every row written without its object.
+//! * **A job waits for the transactions that use an earlier version of its table** ([`MetadataLocks`]), so a backfill
+//!   sees every row written without its object. A commit that no lock protects is refused if its tables have changed
+//!   ([`Ddl::hold_schema`]).
 //! * **A job survives its worker**: state and backfill position are in storage with the data they speak of.
 //! * **Two versions at most side by side**: where several SQL nodes work on a cluster ([`Membership`]), a step waits
 //!   until all work with the step before or are out of lease, and so does who wanted the job: what is acknowledged is
@@ -27,8 +28,11 @@ mod backfill;
 pub mod define;
 mod error;
 pub mod foreign_keys;
+mod job_locks;
+mod job_wait;
 mod members;
 mod meta;
+mod metadata_locks;
 mod modified_rows;
 mod named_locks;
 mod node_requests;
@@ -36,17 +40,24 @@ mod queue;
 mod reorg;
 mod runner;
 mod schema;
+mod signals;
+mod staged_tables;
 mod steps;
 mod table_leases;
 mod table_locks;
+mod table_versions;
 mod worker;
 
 pub use alter::{AlterContext, AlterStep, AlteredCopy, check_new_name, plan_alter, plan_copy};
 pub use error::{DdlError, is_outdated};
+pub use job_wait::JobOptions;
 pub use members::{Membership, NODE_NUMBERS, NodeInfo};
 pub use meta::{DeleteRange, Meta, Notices, SchemaDiff};
+pub use metadata_locks::{HeldLock, LockConflict, LockMode, LockScope, LockSet, MetadataLocks};
 pub use modified_rows::StatsScope;
 pub use schema::SchemaCache;
+pub use staged_tables::StagedTable;
 pub use table_leases::TableLease;
 pub use table_locks::{LockedTable, TableLock};
+pub use table_versions::for_older_snapshot;
 pub use worker::{Ddl, SchemaGuard};

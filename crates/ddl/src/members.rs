@@ -9,8 +9,9 @@
 //! ```
 //!
 //! Each node keeps a *record* in the store: the version it has loaded, and a timestamp until which that counts. A node
-//! looks for a new version every [`LOOK_INTERVAL`], and renews its record at least every [`RENEWAL_INTERVAL`]. Nobody
-//! tells it anything: there is no connection between SQL nodes.
+//! loads a new version when it is signaled (`signals`), and renews its record at least every [`RENEWAL_INTERVAL`]. The
+//! record also lists the metadata lock requests that the node has granted. A node that finds its record removed revokes
+//! the locks that jobs may have ignored, before it commits anything again.
 //!
 //! # Why a late commit does no harm
 //! * A commit asks the gate ([`Ddl::hold_schema`]) before each request that may commit. The gate lets it through while
@@ -40,15 +41,15 @@
 //! Beside this the record's background task looks at [`Notices`], counters of changes that other nodes should load.
 //!
 //! # What we leave out
-//! A lease of its own for the owner (TiDB asks etcd); hints from node to node, which would save the wait of up to
-//! [`LOOK_INTERVAL`] for each step; a read of one key at the newest timestamp, which costs no request to the placement
-//! driver, checks no lease (the session only sees that the schema it has did not change meanwhile): a node out of touch
-//! may answer it by an old one. All other reads wait for the lease ([`Ddl::await_schema`]).
+//! A lease of its own for the owner (TiDB asks etcd); a read of one key at the newest timestamp, which costs no request
+//! to the placement driver, checks no lease (the session only sees that the schema it has did not change meanwhile): a
+//! node out of touch may answer it by an old one. All other reads wait for the lease ([`Ddl::await_schema`]).
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tidewater_catalog::Job;
 use tidewater_codec::{CommitTs, StartTs, TimeStamp};
@@ -59,6 +60,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::error::DdlError;
 use crate::meta::{Meta, Notices};
+use crate::signals::{Signals, Topic};
 use crate::worker::{Ddl, SchemaGuard, begin};
 
 /// How long a record counts.
@@ -69,12 +71,8 @@ const LEASE_MARGIN: Duration = Duration::from_secs(1);
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 /// A renewal that takes longer is begun anew.
 const RENEWAL_PATIENCE: Duration = Duration::from_secs(4);
-/// How often a node looks for a new version.
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
-/// How often one who waits for other nodes looks at their records.
-const RECORDS_INTERVAL: Duration = Duration::from_millis(50);
-/// How often the owner looks for jobs of other nodes, and these for the jobs' ends.
-pub(crate) const JOBS_INTERVAL: Duration = Duration::from_millis(100);
+/// The pause after the store could not be read or written.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// How long a commit waits for the lease.
 const COMMIT_PATIENCE: Duration = Duration::from_secs(10);
 /// Numbers of nodes are below this. 0 is the number of a node that is alone.
@@ -107,8 +105,11 @@ pub struct NodeInfo {
 /// What a node says of itself.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct NodeRecord {
-    /// The version of the schema it works with.
+    /// It commits under no older schema version. Owners of releases without metadata locks wait for this.
     version: i64,
+    /// Absent in the records of those releases.
+    #[serde(default)]
+    acknowledged: Option<Acknowledged>,
     /// After this timestamp it commits nothing by that version, unless the record was renewed.
     expires_ts: u64,
     /// Small, and no other node's as long as this one is there.
@@ -118,7 +119,20 @@ pub(crate) struct NodeRecord {
     info: NodeInfo,
 }
 
+/// How far a node has followed the owner.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Acknowledged {
+    /// The schema version that new transactions use.
+    loaded: i64,
+    /// The ids of the metadata lock requests it has granted.
+    granted: Vec<u64>,
+}
+
 impl NodeRecord {
+    fn loaded_version(&self) -> i64 {
+        self.acknowledged.as_ref().map_or(self.version, |acknowledged| acknowledged.loaded)
+    }
+
     fn is_expired(&self, now: u64) -> bool {
         now > self.expires_ts
     }
@@ -132,8 +146,11 @@ pub(crate) struct Members {
     lease: watch::Sender<Lease>,
     /// A commit is beyond the lease: it should be renewed now.
     is_late: AtomicBool,
-    /// The version our record tells.
-    recorded: AtomicI64,
+    /// What our record acknowledges.
+    recorded: Mutex<Option<Acknowledged>>,
+    /// Our record was found missing, and no renewal has counted since.
+    was_absent: AtomicBool,
+    signals: Arc<Signals>,
     is_owner: AtomicBool,
     notices: watch::Sender<Notices>,
     /// Held while the record is written.
@@ -154,19 +171,21 @@ struct Renewed {
     /// The record was there before: see the module's essay.
     counts: bool,
     is_owner: bool,
-    version: i64,
+    acknowledged: Option<Acknowledged>,
     expires_ts: u64,
     notices: Notices,
 }
 
 impl Members {
-    pub(crate) fn new(node: i64, number: u16) -> Self {
+    pub(crate) fn new(node: i64, number: u16, signals: Arc<Signals>) -> Self {
         Self {
             node,
             number,
             lease: watch::Sender::new(Lease { until: Instant::now(), until_ts: 0 }),
             is_late: AtomicBool::new(false),
-            recorded: AtomicI64::new(-1),
+            recorded: Mutex::default(),
+            was_absent: AtomicBool::new(false),
+            signals,
             is_owner: AtomicBool::new(false),
             notices: watch::Sender::default(),
             renewing: tokio::sync::Mutex::default(),
@@ -178,6 +197,7 @@ impl Members {
         let lease = *self.lease.borrow();
         if ts.into_inner() > lease.until_ts {
             self.is_late.store(true, Ordering::Relaxed);
+            self.signals.wake(Topic::News);
             return None;
         }
         (lease.until > Instant::now() + window).then_some(lease)
@@ -240,6 +260,14 @@ impl Ddl {
     /// Whether this node carries out the jobs, and whatever else only one node should do.
     pub fn is_owner(&self) -> bool {
         self.members.as_ref().is_none_or(|members| members.is_owner.load(Ordering::Relaxed))
+    }
+
+    /// The id of the node that carries out the jobs, if there is one.
+    pub async fn owner(&self) -> Result<Option<i64>, DdlError> {
+        match self.members {
+            None => Ok(Some(self.node())),
+            Some(_) => self.with_meta(|meta| Box::pin(meta.owner())).await,
+        }
     }
 
     /// The id of this node, which no other ever had; 0 if it is alone.
@@ -333,12 +361,25 @@ impl Ddl {
     pub(crate) fn spawn_membership(self: &Arc<Self>) -> Option<JoinHandle<()>> {
         self.members.as_ref()?;
         let ddl = Arc::clone(self);
-        Some(tokio::spawn(async move { ddl.keep_record().await }))
+        Some(tokio::spawn(async move {
+            futures::future::join(ddl.keep_record(), ddl.exchange_signals()).await;
+        }))
+    }
+
+    async fn exchange_signals(&self) {
+        let Some(keys) = self.client.pd().key_values() else { return };
+        let mut stopped = self.stopped.subscribe();
+        tokio::select! {
+            biased;
+            _ = stopped.wait_for(|stopped| *stopped) => {}
+            () = self.signals.exchange(keys, self.node()) => {}
+        }
     }
 
     async fn keep_record(&self) {
         let Some(members) = &self.members else { return };
         let mut due = Instant::now();
+        let (mut news, mut releases) = (self.signals.listen(Topic::News), self.locks.releases());
         let mut stopped = self.stopped.subscribe();
         loop {
             if *stopped.borrow() {
@@ -347,22 +388,45 @@ impl Ddl {
             match self.look(members, due).await {
                 Ok(true) => due = Instant::now() + RENEWAL_INTERVAL,
                 Ok(false) => {}
-                Err(error) => tracing::warn!(%error, node = members.node, "the node's lease was not renewed"),
+                Err(error) => {
+                    tracing::warn!(%error, node = members.node, "the node's lease was not renewed");
+                    due = Instant::now() + RETRY_PAUSE;
+                }
             }
-            // A timeout is all there is to wait for, or the end.
-            let _ = timeout(LOOK_INTERVAL, stopped.wait_for(|stopped| *stopped)).await;
+            let has_grants = async { while releases.changed().await.is_ok() && self.is_recorded(members) {} };
+            tokio::select! {
+                biased;
+                _ = stopped.wait_for(|stopped| *stopped) => {}
+                _ = timeout_at(due, news.next()) => {}
+                () = has_grants => {}
+            }
         }
+    }
+
+    fn acknowledged(&self) -> Acknowledged {
+        Acknowledged { loaded: self.schema.get().version(), granted: self.locks.grant() }
+    }
+
+    fn is_recorded(&self, members: &Members) -> bool {
+        Some(self.acknowledged()) == *members.recorded.lock()
     }
 
     /// Looks what is new, and renews the record if it is due or tells too old a version. Gives whether it was renewed.
     async fn look(&self, members: &Members, due: Instant) -> Result<bool, DdlError> {
         let deadline = Instant::now() + RENEWAL_PATIENCE;
         let late = |_| DdlError::OutOfDate;
-        if Instant::now() < due && !members.is_late.swap(false, Ordering::Relaxed) {
-            let (version, notices) =
-                timeout_at(deadline, self.with_meta(|meta| Box::pin(meta.news()))).await.map_err(late)??;
+        if Instant::now() < due
+            && !members.is_late.swap(false, Ordering::Relaxed)
+            && self.is_recorded(members)
+        {
+            let load_news = async {
+                let mut txn = begin(&self.client).await?;
+                self.load(&mut txn).await?;
+                Meta::new(&mut txn).news().await
+            };
+            let (_, notices) = timeout_at(deadline, load_news).await.map_err(late)??;
             members.tell(notices);
-            if version <= members.recorded.load(Ordering::Relaxed) {
+            if self.is_recorded(members) {
                 return Ok(false);
             }
         }
@@ -389,11 +453,16 @@ impl Ddl {
         };
         txn.commit().await?;
         members.tell(renewed.notices);
-        members.recorded.store(renewed.version, Ordering::Relaxed);
+        let previous = std::mem::replace(&mut *members.recorded.lock(), renewed.acknowledged.clone());
+        if previous != renewed.acknowledged {
+            self.signals.broadcast(Topic::Progress.bit());
+        }
         if members.is_owner.swap(renewed.is_owner, Ordering::Relaxed) != renewed.is_owner {
             tracing::info!(node = members.node, is_owner = renewed.is_owner, "owner of schema changes");
+            self.signals.wake(Topic::Jobs);
         }
         if renewed.counts {
+            members.was_absent.store(false, Ordering::Relaxed);
             let until = begun + LEASE - LEASE_MARGIN;
             members.lease.send_replace(Lease { until, until_ts: renewed.expires_ts });
         }
@@ -403,13 +472,26 @@ impl Ddl {
     async fn write_record(&self, members: &Members, meta: &mut Meta<'_>) -> Result<Renewed, DdlError> {
         let node = members.node;
         let counts = meta.node(node).await?.is_some();
+        if members.was_absent.fetch_or(!counts, Ordering::Relaxed) || !counts {
+            self.locks.revoke_outdated(&self.schema.get());
+        }
         // At least what the transaction sees: a step of our own may have gone further.
-        let version = self.schema.get().version();
+        let acknowledged = Some(self.acknowledged());
+        let version = self.locks.oldest_version(&self.schema.get());
         let now = TimeStamp::new(meta.now());
         let lease_ms = u64::try_from(LEASE.as_millis()).unwrap_or(u64::MAX);
         let expires_ts = TimeStamp::compose(now.physical_ms().saturating_add(lease_ms), 0).into_inner();
         let info = self.info.lock().clone();
-        meta.put_node(node, &NodeRecord { version, expires_ts, number: members.number, info })?;
+        meta.put_node(
+            node,
+            &NodeRecord {
+                version,
+                acknowledged: acknowledged.clone(),
+                expires_ts,
+                number: members.number,
+                info,
+            },
+        )?;
         let mut owner = meta.owner().await?;
         if counts && owner != Some(node) && is_gone(meta, owner).await? {
             if let Some(gone) = owner {
@@ -419,7 +501,7 @@ impl Ddl {
             meta.put_owner(owner)?;
         }
         let (_, notices) = meta.news().await?;
-        Ok(Renewed { counts, is_owner: owner == Some(node), version, expires_ts, notices })
+        Ok(Renewed { counts, is_owner: owner == Some(node), acknowledged, expires_ts, notices })
     }
 
     /// Makes a step of a job conflict with a change of owners.
@@ -453,14 +535,15 @@ impl Ddl {
 
     /// Waits until a job of ours has ended, whoever carries it out, and gives it.
     pub(crate) async fn wait_for_end(&self, id: i64) -> Job {
+        let mut progress = self.signals.listen(Topic::Progress);
         loop {
-            sleep(JOBS_INTERVAL).await;
             let ended = self.with_meta(move |meta| Box::pin(meta.finished_job(id))).await;
             match ended {
                 Ok(Some(job)) => return job,
                 Ok(None) => {}
                 Err(error) => tracing::warn!(%error, job = id, "the end of a schema change cannot be read"),
             }
+            progress.next().await;
         }
     }
 
@@ -471,7 +554,7 @@ impl Ddl {
                 return Err(DdlError::Stopped);
             }
             tracing::warn!(%error, "the schema cannot be loaded");
-            sleep(JOBS_INTERVAL).await;
+            sleep(RETRY_PAUSE).await;
         }
         if self.members.is_none() {
             return Ok(());
@@ -480,9 +563,9 @@ impl Ddl {
     }
 
     /// Asks for the end of a job that another node carries out.
-    pub(crate) async fn cancel_elsewhere(&self, id: i64) {
+    pub(crate) async fn cancel_elsewhere(&self, id: i64) -> Result<(), DdlError> {
         if self.members.is_none() {
-            return;
+            return Ok(());
         }
         let asked = self.with_meta(move |meta| {
             Box::pin(async move {
@@ -490,9 +573,7 @@ impl Ddl {
                 if meta.job(id).await?.is_some() { meta.put_cancellation(id) } else { Ok(()) }
             })
         });
-        if let Err(error) = asked.await {
-            tracing::warn!(%error, job = id, "a schema change was not cancelled");
-        }
+        asked.await
     }
 
     /// Loads the newest version.
@@ -503,9 +584,19 @@ impl Ddl {
         loaded
     }
 
+    /// Loads the schema and then the lock requests, both as `txn` sees them.
+    async fn load(&self, txn: &mut Transaction) -> Result<(), DdlError> {
+        self.load_schema(txn).await?;
+        if self.members.is_some() {
+            let mut meta = Meta::new(txn);
+            self.locks.install_all(meta.lock_requests().await?, meta.now());
+        }
+        Ok(())
+    }
+
     /// Loads the version that `txn` sees, if it is newer than ours. It takes the place of the old one while no commit
     /// is under way.
-    async fn load(&self, txn: &mut Transaction) -> Result<(), DdlError> {
+    async fn load_schema(&self, txn: &mut Transaction) -> Result<(), DdlError> {
         let Some(newer) = self.schema.read_newer(txn).await? else { return Ok(()) };
         let _gate = self.close_gate().await;
         let changed = self.schema.put(newer);
@@ -513,10 +604,12 @@ impl Ddl {
             // Another node may have given a table new numbers, or moved its counters.
             changed.into_iter().for_each(|table| self.auto_ids.forget(table));
         }
+        self.locks.schema_changed();
         Ok(())
     }
 
     async fn wait_for_all(&self, version: i64, still: impl Fn() -> bool) -> Result<(), DdlError> {
+        let mut progress = self.signals.listen(Topic::Progress);
         loop {
             if *self.stopped.borrow() {
                 return Err(DdlError::Stopped);
@@ -524,17 +617,29 @@ impl Ddl {
             if !still() {
                 return Err(DdlError::NotOwner);
             }
-            match self.count_behind(version).await {
+            match self.count_behind(move |record| record.loaded_version() >= version).await {
                 Ok(0) => return Ok(()),
                 Ok(_) => {}
                 Err(error) => tracing::warn!(%error, "the records of the nodes cannot be read"),
             }
-            sleep(RECORDS_INTERVAL).await;
+            progress.next().await;
         }
     }
 
-    /// Nodes that may still commit by a version before this one. Records out of lease are removed.
-    async fn count_behind(&self, version: i64) -> Result<usize, DdlError> {
+    /// Whether every live node has granted a metadata lock request.
+    pub(crate) async fn is_granted(&self, request: u64) -> Result<bool, DdlError> {
+        let has_granted = move |record: &NodeRecord| {
+            record.acknowledged.as_ref().is_none_or(|acknowledged| acknowledged.granted.contains(&request))
+        };
+        Ok(self.locks.grant().contains(&request)
+            && (self.members.is_none() || self.count_behind(has_granted).await? == 0))
+    }
+
+    /// Counts the other nodes that have not acknowledged something. Their records are removed if they are out of lease.
+    async fn count_behind(
+        &self,
+        has_acknowledged: impl Fn(&NodeRecord) -> bool + Copy + Send + Sync + 'static,
+    ) -> Result<usize, DdlError> {
         let own = self.members.as_ref().map(|members| members.node);
         self.with_meta(move |meta| {
             Box::pin(async move {
@@ -542,7 +647,7 @@ impl Ddl {
                 let mut behind = 0;
                 for (node, record) in meta.nodes().await? {
                     // Our own schema was waited for before.
-                    if record.version >= version || Some(node) == own {
+                    if has_acknowledged(&record) || Some(node) == own {
                         continue;
                     }
                     if record.is_expired(now) {

@@ -1,5 +1,6 @@
 //! The schema in storage: TiDB's meta keys, seen through a transaction.
 
+mod pending;
 mod policies;
 mod programs;
 
@@ -13,6 +14,7 @@ use crate::error::DdlError;
 use crate::members::{NODE_NUMBERS, NodeRecord};
 use crate::named_locks::NamedLock;
 use crate::node_requests::NodeRequest;
+use crate::signals::Topic;
 use crate::table_leases::TableLease;
 use crate::table_locks::TableLock;
 
@@ -113,12 +115,18 @@ struct Plan {
 /// The stored schema through a transaction.
 pub struct Meta<'t> {
     txn: &'t mut Transaction,
+    /// The [`Topic`]s to broadcast after the commit.
+    pub(crate) topics: u8,
 }
 
 impl<'t> Meta<'t> {
     /// Looks through `txn`.
     pub fn new(txn: &'t mut Transaction) -> Self {
-        Self { txn }
+        Self { txn, topics: 0 }
+    }
+
+    pub(crate) fn signal(&mut self, topic: Topic) {
+        self.topics |= topic.bit();
     }
 
     /// The transaction's start as the time of a change.
@@ -141,6 +149,7 @@ impl<'t> Meta<'t> {
     pub async fn bump(&mut self, mut diff: SchemaDiff) -> Result<i64, DdlError> {
         diff.version = self.add(meta_key::schema_version(), 1).await?;
         self.put_json(meta_key::schema_diff(diff.version), &diff)?;
+        self.signal(Topic::News);
         Ok(diff.version)
     }
 
@@ -264,6 +273,7 @@ impl<'t> Meta<'t> {
 
     /// Writes a new job, with the `update_ts` of its table when it was planned.
     pub(crate) fn queue_job(&mut self, job: &Job, planned_ts: Option<u64>) -> Result<(), DdlError> {
+        self.signal(Topic::Jobs);
         self.put_json(job_key(QUEUE, job.id), &Queued { job, plan: Plan { planned_ts } })
     }
 
@@ -279,6 +289,8 @@ impl<'t> Meta<'t> {
         self.txn.delete(job_key(QUEUE, job.id))?;
         self.txn.delete(job_key(CANCELLATIONS, job.id))?;
         self.txn.delete(job_key(PAUSES, job.id))?;
+        self.signal(Topic::News);
+        self.signal(Topic::Progress);
         self.put_json(job_key(HISTORY, job.id), job)
     }
 
@@ -294,6 +306,7 @@ impl<'t> Meta<'t> {
 
     /// Asks whoever carries out a job to end its long work.
     pub fn put_cancellation(&mut self, id: i64) -> Result<(), DdlError> {
+        self.signal(Topic::Jobs);
         self.txn.put(job_key(CANCELLATIONS, id), b"1".to_vec())?;
         Ok(())
     }
@@ -430,6 +443,7 @@ impl<'t> Meta<'t> {
 
     /// Writes a question, or its answer.
     pub(crate) fn put_node_request(&mut self, id: i64, question: &NodeRequest) -> Result<(), DdlError> {
+        self.signal(Topic::Progress);
         self.put_json(job_key(QUESTIONS, id), question)
     }
 
@@ -532,6 +546,7 @@ impl<'t> Meta<'t> {
     pub async fn bump_notice(&mut self, bump: fn(&mut Notices)) -> Result<(), DdlError> {
         let (_, mut notices) = self.news().await?;
         bump(&mut notices);
+        self.signal(Topic::News);
         self.put_json(meta_key::hash_key(NOTICES, b""), &notices)
     }
 

@@ -8,14 +8,13 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tidewater_codec::TimeStamp;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::error::DdlError;
+use crate::signals::Topic;
 use crate::worker::Ddl;
 
-/// How often the asker looks for the answer.
-const LOOK_INTERVAL: Duration = Duration::from_millis(50);
-/// How long it does.
+/// How long a node waits for a response.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Whoever finds a question this old removes it: its asker has gone.
 const FORGOTTEN_MS: u64 = 60_000;
@@ -34,6 +33,7 @@ impl Ddl {
     /// Asks another node; `None` if it does not answer.
     pub async fn ask(&self, node: i64, text: String) -> Result<Option<String>, DdlError> {
         let id = self.take_ids(1).await?;
+        let mut progress = self.signals.listen(Topic::Progress);
         self.with_meta(move |meta| {
             let question = NodeRequest { node, asked_ts: meta.now(), text: text.clone(), answer: None };
             Box::pin(async move {
@@ -44,7 +44,7 @@ impl Ddl {
         .await?;
         let deadline = Instant::now() + PATIENCE;
         let answer = loop {
-            sleep(LOOK_INTERVAL).await;
+            progress.next().await;
             let question = self.with_meta(move |meta| Box::pin(meta.question(id))).await?;
             match question.map(|question| question.answer) {
                 Some(None) if Instant::now() < deadline => {}

@@ -11,7 +11,9 @@ use tidewater_types::ErrorCode;
 use tokio::sync::oneshot;
 
 use crate::error::{DdlError, job_failure, reject};
+use crate::job_wait::{JobOptions, JobWait};
 use crate::meta::Meta;
+use crate::signals::Topic;
 use crate::worker::{Ddl, begin, may_retry};
 
 /// Tries of a transaction of ours that met another.
@@ -32,7 +34,7 @@ pub(crate) struct Unfinished {
 }
 
 impl Ddl {
-    /// The waiting and running jobs in order. For the worker, whose first call comes before it has begun any.
+    /// The waiting and running jobs in order. The first call comes before the worker has begun any.
     pub(crate) async fn queued_jobs(&self) -> Result<Vec<Job>, DdlError> {
         let (is_complete, first) = {
             let unfinished = self.unfinished.lock();
@@ -56,8 +58,8 @@ impl Ddl {
         self.unfinished.lock().ids.remove(&id);
     }
 
-    /// Ends a job, of whichever node, before its next batch of rows, and has it taken back. A job that has no rows left
-    /// to go through finishes; the client that waits for it learns which it was.
+    /// Cancels a job of any node when it next waits for a lock or starts a batch of rows, and rolls it back. A job that
+    /// can no longer be rolled back finishes; the client that waits for it learns which it was.
     pub async fn cancel(&self, id: i64) -> Result<(), DdlError> {
         let is_queued =
             || self.with_meta(move |meta| Box::pin(async move { Ok(meta.job(id).await?.is_some()) }));
@@ -65,14 +67,21 @@ impl Ddl {
             return Err(job_not_found(id));
         }
         if self.is_owner() {
-            self.cancellation(id).store(true, Ordering::Relaxed);
+            self.flag_cancelled(id);
         }
-        self.cancel_elsewhere(id).await;
+        self.cancel_elsewhere(id).await?;
         // The worker removes the flag when the job ends, unless that was a moment ago.
         if !is_queued().await? {
             self.cancellations.lock().remove(&id);
         }
         Ok(())
+    }
+
+    pub(crate) fn flag_cancelled(&self, id: i64) {
+        if !self.cancellation(id).swap(true, Ordering::Relaxed) {
+            self.signals.wake(Topic::Jobs);
+            self.signals.wake(Topic::Progress);
+        }
     }
 
     /// Halts a job before its next batch of rows, across restarts, or lets it go on.
@@ -91,8 +100,7 @@ impl Ddl {
         self.run_unless(job, std::future::pending()).await
     }
 
-    /// Queues a job and waits for its end. Once `cancelled` is ready, long work ends at the next batch and is taken
-    /// back; steps that are short, or that cannot be taken back, are carried out all the same.
+    /// Queues a job and waits for its end. Once `cancelled` is ready, the job is [cancelled](Self::cancel).
     pub async fn run_unless(&self, job: Job, cancelled: impl Future<Output = ()>) -> Result<Job, DdlError> {
         self.run_as_planned(job, None, cancelled).await
     }
@@ -103,8 +111,19 @@ impl Ddl {
     /// [`is_outdated`](crate::is_outdated), and can be planned anew.
     pub async fn run_as_planned(
         &self,
-        mut job: Job,
+        job: Job,
         planned: Option<u64>,
+        cancelled: impl Future<Output = ()>,
+    ) -> Result<Job, DdlError> {
+        self.run_with(job, JobOptions { planned, ..JobOptions::default() }, cancelled).await
+    }
+
+    /// As [`run_unless`](Self::run_unless), with options. A cancelled job whose remaining steps wait for metadata locks
+    /// finishes them in the background.
+    pub async fn run_with(
+        &self,
+        mut job: Job,
+        options: JobOptions<'_>,
         cancelled: impl Future<Output = ()>,
     ) -> Result<Job, DdlError> {
         // Before anything is written: what waits for the end is found by the id, which no other job may ever have.
@@ -112,22 +131,10 @@ impl Ddl {
         let id = job.id;
         // Before the job is queued, so that the worker cannot finish it unheard.
         let (_listening, receiver) = self.listen(id);
-        self.enqueue(&job, planned).await?;
-        self.wake.notify_one();
+        self.enqueue(&job, &options).await?;
         let mut stopped = self.stopped.subscribe();
-        let ended = async {
-            let mut ended = std::pin::pin!(self.end_of(id, receiver));
-            tokio::select! {
-                biased;
-                job = &mut ended => return job,
-                () = cancelled => {}
-            }
-            self.cancellation(id).store(true, Ordering::Relaxed);
-            // Side by side: what one of them has begun the other may wait for.
-            let (job, ()) = tokio::join!(ended, self.cancel_elsewhere(id));
-            self.cancellations.lock().remove(&id);
-            job
-        };
+        let wait = JobWait { ddl: self, id, options: &options };
+        let ended = Box::pin(wait.run(self.end_of(id, receiver), cancelled));
         let job = tokio::select! {
             biased;
             job = ended => job?,
@@ -159,7 +166,8 @@ impl Ddl {
         (Listening { ddl: self, id }, receiver)
     }
 
-    fn enqueue<'a>(&'a self, job: &'a Job, planned: Option<u64>) -> BoxFuture<'a, Result<(), DdlError>> {
+    fn enqueue<'a>(&'a self, job: &'a Job, options: &JobOptions<'_>) -> BoxFuture<'a, Result<(), DdlError>> {
+        let JobOptions { planned, is_staged, .. } = *options;
         Box::pin(async move {
             let id = job.id;
             if self.members.is_none() {
@@ -169,6 +177,9 @@ impl Ddl {
                 let mut job = job.clone();
                 Box::pin(async move {
                     job.start_ts = meta.now();
+                    if is_staged {
+                        meta.confirm_staged_table(job.table_id).await?;
+                    }
                     meta.queue_job(&job, planned)
                 })
             });
@@ -177,7 +188,10 @@ impl Ddl {
                 // to report.
                 Err(DdlError::Txn(error @ TxnError::Undetermined { .. })) => match self.stored_job(id).await?
                 {
-                    Some(_) => Ok(()),
+                    Some(_) => {
+                        self.signals.broadcast(Topic::Jobs.bit());
+                        Ok(())
+                    }
                     None => Err(error.into()),
                 },
                 queued => queued.inspect_err(|_| self.forget_job(id)),
@@ -222,13 +236,18 @@ impl Ddl {
         let mut tries = 0;
         loop {
             let mut txn = begin(&self.client).await?;
-            let result = work(&mut Meta::new(&mut txn)).await?;
+            let mut meta = Meta::new(&mut txn);
+            let result = work(&mut meta).await?;
+            let topics = meta.topics;
             if txn.is_readonly() {
                 txn.rollback().await?;
                 return Ok(result);
             }
             match txn.commit().await {
-                Ok(_) => return Ok(result),
+                Ok(_) => {
+                    self.signals.broadcast(topics);
+                    return Ok(result);
+                }
                 Err(error) if may_retry(&error) && tries < TRIES_MAX => {
                     tries += 1;
                     give_way(tries).await;

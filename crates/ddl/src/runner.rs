@@ -10,20 +10,21 @@
 use std::collections::{BTreeMap, HashMap};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt;
 use tidewater_catalog::{Job, JobError, JobKind, JobState};
 use tidewater_codec::{DbId, TableId};
-use tidewater_txn::{Transaction, TxnError};
+use tidewater_txn::TxnError;
 use tidewater_types::ErrorCode;
 use tokio::task::JoinSet;
 
 use crate::error::{DdlError, reject};
-use crate::members::JOBS_INTERVAL;
+use crate::job_locks::{JobLocks, Requirement};
 use crate::meta::{Meta, SchemaDiff};
 use crate::queue::give_way;
+use crate::signals::{Listener, Topic};
 use crate::steps;
 use crate::worker::{Ddl, begin, may_retry};
 
@@ -35,8 +36,6 @@ const FAILURES_MAX: u32 = 32;
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// A pause after the queue could not be read.
 const QUEUE_PAUSE: Duration = Duration::from_secs(1);
-/// Jobs that are carried out side by side.
-const JOBS_MAX: usize = 16;
 
 /// What a step left to do.
 pub(crate) enum Outcome {
@@ -46,6 +45,13 @@ pub(crate) enum Outcome {
     Work(Work),
     /// The job is over.
     Finished,
+}
+
+/// The result of attempting a step.
+enum Step {
+    Committed(Outcome),
+    /// Nothing was changed: the job needs these locks first.
+    Requires(Requirement),
 }
 
 /// Long work of a job.
@@ -79,11 +85,12 @@ impl Ddl {
         let mut tasks = JoinSet::new();
         let mut under_way = HashMap::new();
         let mut stopped = self.stopped.subscribe();
+        let mut queue = self.signals.listen(Topic::Jobs);
         while !*stopped.borrow() {
-            if self.is_owner() && under_way.len() < JOBS_MAX {
+            if self.is_owner() {
                 match self.free_jobs(under_way.values()).await {
                     Ok(jobs) => {
-                        for job in jobs.into_iter().take(JOBS_MAX - under_way.len()) {
+                        for job in jobs {
                             let (ddl, reach) = (Arc::clone(&self), Reach::of(&job));
                             let id = job.id;
                             let task = tasks.spawn(async move { ddl.carry_out(job).await });
@@ -105,7 +112,7 @@ impl Ddl {
                     };
                     under_way.remove(&task);
                 }
-                () = self.wait_for_jobs() => {}
+                () = self.wait_for_jobs(&mut queue) => {}
                 _ = stopped.wait_for(|stopped| *stopped) => {}
             }
         }
@@ -113,12 +120,17 @@ impl Ddl {
         while tasks.join_next().await.is_some() {}
     }
 
-    async fn wait_for_jobs(&self) {
+    async fn wait_for_jobs(&self, queue: &mut Listener<'_>) {
         match self.members {
-            None => self.wake.notified().await,
-            // Other nodes queue jobs without telling us.
-            Some(_) => drop(tokio::time::timeout(JOBS_INTERVAL, self.wake.notified()).await),
+            None => queue.signaled().await,
+            Some(_) => queue.next().await,
         }
+    }
+
+    /// Whether a job was cancelled before its first step. It then ends without waiting for its turn.
+    fn is_withdrawn(&self, job: &Job) -> bool {
+        job.state == JobState::Queueing
+            && self.cancellations.lock().get(&job.id).is_some_and(|flag| flag.load(Ordering::Relaxed))
     }
 
     /// The jobs that nothing holds up.
@@ -129,11 +141,15 @@ impl Ddl {
         jobs.sort_by_key(|job| (job.state == JobState::Queueing, job.id));
         let mut free = Vec::new();
         for job in jobs {
+            let id = job.id;
+            if self.members.is_some() && self.with_meta(move |meta| Box::pin(meta.is_cancelled(id))).await? {
+                self.flag_cancelled(id);
+            }
             if before.contains_key(&job.id) {
                 continue;
             }
             let reach = Reach::of(&job);
-            let is_free = !before.values().any(|other| other.meets(&reach));
+            let is_free = self.is_withdrawn(&job) || !before.values().any(|other| other.meets(&reach));
             before.insert(job.id, reach);
             if is_free {
                 free.push(job);
@@ -143,17 +159,23 @@ impl Ddl {
     }
 
     async fn carry_out(&self, mut job: Job) {
+        let mut locks = JobLocks::new(self, job.id);
         while !job.state.is_final() {
             if *self.stopped.borrow() {
                 return;
             }
-            match self.advance(&mut job).await {
+            match self.advance(&mut job, &mut locks).await {
                 Ok(Outcome::Finished) => break,
                 Ok(Outcome::Next | Outcome::Work(_)) => {}
                 Err(DdlError::NotOwner | DdlError::Stopped) => return,
-                Err(error) => self.note_failure(&mut job, error).await,
+                Err(DdlError::Cancelled) if self.is_withdrawn(&job) => {}
+                Err(error) => {
+                    locks.forget();
+                    self.note_failure(&mut job, error).await;
+                }
             }
         }
+        drop(locks);
         self.forget_job(job.id);
         self.cancellations.lock().remove(&job.id);
         if let Some(sender) = self.waiting.lock().remove(&job.id) {
@@ -163,9 +185,25 @@ impl Ddl {
     }
 
     /// Makes a step, and does what it has left to do.
-    async fn advance(&self, job: &mut Job) -> Result<Outcome, DdlError> {
+    async fn advance(&self, job: &mut Job, locks: &mut JobLocks<'_>) -> Result<Outcome, DdlError> {
         let advanced = AssertUnwindSafe(async {
-            let outcome = self.step(job).await?;
+            if self.is_withdrawn(job) {
+                let ended = Job {
+                    state: JobState::Cancelled,
+                    error: DdlError::Cancelled.final_error(),
+                    ..job.clone()
+                };
+                self.note_end(&ended).await?;
+                *job = ended;
+                return Ok(Outcome::Finished);
+            }
+            let outcome = match Box::pin(self.step(job, locks)).await? {
+                Step::Committed(outcome) => outcome,
+                Step::Requires(required) => {
+                    return Box::pin(locks.acquire(job, &required)).await.map(|()| Outcome::Next);
+                }
+            };
+            locks.wait(job).await?;
             if let Outcome::Work(work) = &outcome {
                 self.long_work(job, work).await?;
             }
@@ -195,7 +233,7 @@ impl Ddl {
                 let given_up = job.error_count > FAILURES_MAX;
                 if given_up && final_error.is_some() {
                     self.abandon(job).await;
-                } else if given_up && steps::may_give_up(job) {
+                } else if given_up && steps::may_give_up(job) && !self.is_withdrawn(job) {
                     let code = ErrorCode::UnknownError.number();
                     job.error.get_or_insert(JobError { code, message: error.to_string() });
                     job.state = JobState::Rollingback;
@@ -222,7 +260,9 @@ impl Ddl {
         let mut meta = Meta::new(&mut txn);
         self.fence(&mut meta).await?;
         meta.finish_job(&Job { finish_ts: meta.now(), ..job.clone() })?;
+        let topics = meta.topics;
         txn.commit().await?;
+        self.signals.broadcast(topics);
         Ok(())
     }
 
@@ -235,6 +275,11 @@ impl Ddl {
 
     async fn long_work(&self, job: &mut Job, work: &Work) -> Result<(), DdlError> {
         self.settle().await?;
+        // Clients are waiting for work on a closed table, so it does not queue behind other jobs.
+        let _permit = match work {
+            Work::CompleteRebuild | Work::CheckRows => None,
+            _ => self.backfills.acquire().await.ok(),
+        };
         match work {
             Work::BackfillIndex(index) => crate::backfill::index(self, job, *index).await,
             Work::RewriteRows => crate::backfill::rows(self, job).await,
@@ -246,24 +291,28 @@ impl Ddl {
     }
 
     /// One step: the change, the new version and the job's state; then this node goes by them.
-    async fn step(&self, job: &mut Job) -> Result<Outcome, DdlError> {
+    async fn step(&self, job: &mut Job, locks: &mut JobLocks<'_>) -> Result<Step, DdlError> {
         let _stepping = self.stepping.lock().await;
         self.settle().await?;
         let mut tries = 0;
-        let changes = loop {
+        let (changes, request) = loop {
             let mut txn = begin(&self.client).await?;
             let mut changed = job.clone();
-            let changes = match self.apply(&mut txn, &mut changed).await {
-                Ok(changes) => changes,
-                Err(error) => {
+            let mut meta = Meta::new(&mut txn);
+            let (changes, required) = match self.apply(&mut meta, &mut changed).await {
+                Ok((changes, required)) if locks.satisfy(&required) => (changes, required),
+                refused => {
                     txn.rollback().await?;
-                    return Err(error);
+                    return refused.map(|(_, required)| Step::Requires(required));
                 }
             };
+            let request = locks.request_after(&mut meta, &changed, &required).await?;
+            let topics = meta.topics;
             match txn.commit().await {
                 Ok(_) => {
                     *job = changed;
-                    break changes;
+                    self.signals.broadcast(topics);
+                    break (changes, request);
                 }
                 Err(error) if may_retry(&error) && tries < TRIES_MAX => {
                     tries += 1;
@@ -275,8 +324,8 @@ impl Ddl {
         for table in changes.forget_counters {
             self.auto_ids.forget(table);
         }
-        self.catch_up().await?;
-        Ok(changes.outcome.unwrap_or(Outcome::Next))
+        locks.committed(request).await?;
+        Ok(Step::Committed(changes.outcome.unwrap_or(Outcome::Next)))
     }
 
     /// Whether a batch of long work should go on; to be asked in its transaction.
@@ -288,19 +337,19 @@ impl Ddl {
         Ok(())
     }
 
-    async fn apply(&self, txn: &mut Transaction, job: &mut Job) -> Result<Changes, DdlError> {
-        let mut meta = Meta::new(txn);
-        self.fence(&mut meta).await?;
+    async fn apply(&self, meta: &mut Meta<'_>, job: &mut Job) -> Result<(Changes, Requirement), DdlError> {
+        self.fence(meta).await?;
         let schema = self.schema.get();
         let mut changes = if job.state == JobState::Rollingback {
-            steps::roll_back(&mut meta, &schema, job).await?
+            steps::roll_back(meta, &schema, job).await?
         } else {
             if job.state == JobState::Queueing {
-                steps::check_planned(&mut meta, job).await?;
+                steps::check_planned(meta, job).await?;
             }
             job.state = JobState::Running;
-            steps::apply(&mut meta, &schema, job).await?
+            steps::apply(meta, &schema, job).await?
         };
+        let required = Requirement::of(meta, &schema, job, &changes).await?;
         if changes.diff != SchemaDiff::default() {
             job.schema_version = meta.bump(std::mem::take(&mut changes.diff)).await?;
         }
@@ -312,7 +361,7 @@ impl Ddl {
             }
             Some(Outcome::Next | Outcome::Work(_)) | None => meta.put_job(job)?,
         }
-        Ok(changes)
+        Ok((changes, required))
     }
 
     /// The flag of a job, for its long work.
@@ -323,7 +372,7 @@ impl Ddl {
 
 /// What a job changes. Jobs that meet run one after the other.
 #[derive(Debug, Clone)]
-struct Reach {
+pub(crate) struct Reach {
     tables: Vec<TableId>,
     databases: Vec<DbId>,
     /// Whether the job changes everything in its databases.
@@ -331,7 +380,7 @@ struct Reach {
 }
 
 impl Reach {
-    fn of(job: &Job) -> Self {
+    pub(crate) fn of(job: &Job) -> Self {
         match &job.kind {
             JobKind::RenameTables { renames } => Self {
                 tables: renames.iter().map(|rename| rename.table_id).collect(),
@@ -351,7 +400,7 @@ impl Reach {
         }
     }
 
-    fn meets(&self, other: &Self) -> bool {
+    pub(crate) fn meets(&self, other: &Self) -> bool {
         // Jobs on databases have no table; their table's id is 0.
         let same_table = |id: &TableId| id.0 != 0 && other.tables.contains(id);
         self.tables.iter().any(same_table)

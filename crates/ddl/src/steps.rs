@@ -12,7 +12,7 @@ mod program;
 mod rebuild;
 mod table;
 
-use tidewater_catalog::{CheckInfo, InfoSchema, Job, JobKind, JobState, SchemaState, TableInfo};
+use tidewater_catalog::{CheckInfo, InfoSchema, Job, JobKind, JobState, SchemaState, SubJob, TableInfo};
 use tidewater_codec::{DbId, TableId};
 use tidewater_types::ErrorCode;
 
@@ -211,6 +211,23 @@ pub(crate) fn may_give_up(job: &Job) -> bool {
             !changes.iter().any(|sub| sub.state == JobState::Running && drops(&sub.kind))
         }
         kind => !drops(kind),
+    }
+}
+
+/// Whether cancelling a job now would leave its table as it was.
+pub(crate) fn is_reversible(job: &Job) -> bool {
+    let destroyed_values = |sub: &SubJob| {
+        sub.state == JobState::Synced
+            && matches!(
+                sub.kind,
+                JobKind::DropColumn { .. } | JobKind::ModifyColumn { changing_column: Some(_), .. }
+            )
+    };
+    match (job.state, &job.kind) {
+        (JobState::Queueing, _) => true,
+        (JobState::Rollingback, _) => false,
+        (_, JobKind::MultiSchemaChange { changes }) if changes.iter().any(destroyed_values) => false,
+        _ => may_give_up(job),
     }
 }
 

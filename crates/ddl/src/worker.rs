@@ -1,10 +1,9 @@
 //! What a SQL node knows of the schema, and the way to change it.
 //!
-//! A job makes one step per schema version (F1, VLDB 2013). Two neighboring versions may be in use side by side, and on
-//! one node all commits go by the same: through the *gate*, which a commit holds shared while it checks that the tables
-//! it wrote are still as it saw them, and the snapshot of a new version alone while it takes the place of the old one.
-//! The worker begins no step before that has happened here, and on the other nodes of the cluster, if there may be any
-//! (`members`).
+//! A job makes one step per schema version (F1, VLDB 2013). Two neighboring versions of a table may be in use side by
+//! side; metadata locks prevent a third. A commit holds the *gate* shared while it checks that the tables it wrote are
+//! unchanged or locked, and the snapshot of a new version holds it exclusively while it replaces the old one. The
+//! worker begins no step before that has happened here, and on the other nodes of the cluster (`members`).
 //!
 //! So nobody holds the gate alone while he waits for a store.
 
@@ -16,17 +15,22 @@ use std::sync::atomic::AtomicBool;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tidewater_catalog::{InfoSchema, InfoSchemaBuilder, Job};
-use tidewater_codec::{Key, StartTs};
+use tidewater_codec::{Key, StartTs, TableId};
 use tidewater_table::AutoIds;
 use tidewater_txn::{Remedy, Transaction, TxnClient, TxnError, TxnKind, TxnOptions};
-use tokio::sync::{Notify, OwnedRwLockReadGuard, RwLock, RwLockWriteGuard, oneshot};
+use tokio::sync::{OwnedRwLockReadGuard, RwLock, RwLockWriteGuard, Semaphore, oneshot};
 use tokio::task::JoinHandle;
 
 use crate::error::DdlError;
 use crate::members::{Members, Membership, NodeInfo};
 use crate::meta::{DeleteRange, Meta};
+use crate::metadata_locks::MetadataLocks;
 use crate::queue::Unfinished;
 use crate::schema::SchemaCache;
+use crate::signals::{Signals, Topic};
+
+/// Jobs that backfill at the same time.
+const BACKFILLS_MAX: usize = 16;
 
 /// The schema of a node and the way to change it.
 pub struct Ddl {
@@ -38,7 +42,11 @@ pub struct Ddl {
     /// Where this node is, for people.
     pub(crate) info: Mutex<NodeInfo>,
     gate: Arc<RwLock<()>>,
-    pub(crate) wake: Notify,
+    pub(crate) signals: Arc<Signals>,
+    pub(crate) locks: Arc<MetadataLocks>,
+    pub(crate) backfills: Semaphore,
+    /// The unpublished tables that sessions of this node are filling.
+    pub(crate) staged: Mutex<BTreeSet<TableId>>,
     /// Sessions that wait for the end of a job, by the job's id.
     pub(crate) waiting: Mutex<HashMap<i64, oneshot::Sender<Job>>>,
     /// On a node that is alone: the jobs that may be in the queue. Unknown until the queue was read whole.
@@ -74,7 +82,10 @@ impl Ddl {
                 members: None,
                 info: Mutex::default(),
                 gate: Arc::default(),
-                wake: Notify::new(),
+                signals: Arc::default(),
+                locks: MetadataLocks::new(),
+                backfills: Semaphore::new(BACKFILLS_MAX),
+                staged: Mutex::default(),
                 waiting: Mutex::default(),
                 unfinished: Mutex::default(),
                 cancellations: Mutex::default(),
@@ -85,7 +96,7 @@ impl Ddl {
             if membership == Membership::OneOfSeveral {
                 let node = ddl.take_ids(1).await?;
                 let number = ddl.with_meta(|meta| Box::pin(meta.take_node_number())).await?;
-                ddl.members = Some(Members::new(node, number));
+                ddl.members = Some(Members::new(node, number, Arc::clone(&ddl.signals)));
             }
             Ok(Arc::new(ddl))
         })
@@ -94,6 +105,11 @@ impl Ddl {
     /// The newest snapshot of the schema.
     pub fn schema(&self) -> Arc<InfoSchema> {
         self.schema.get()
+    }
+
+    /// The metadata locks of this node.
+    pub fn metadata_locks(&self) -> &Arc<MetadataLocks> {
+        &self.locks
     }
 
     /// The schema as of a time in the past: the one that statements went by on this node, or, if that is not kept any
@@ -147,7 +163,7 @@ impl Ddl {
     /// Stops the worker after its current step. Jobs go on at the next start.
     pub fn stop(&self) {
         self.stopped.send_replace(true);
-        self.wake.notify_one();
+        self.signals.wake(Topic::Progress);
     }
 
     /// Whether the node is on its way out.
@@ -167,9 +183,10 @@ pub(crate) async fn begin(client: &TxnClient) -> Result<Transaction, TxnError> {
 pub(crate) async fn begin_unless(
     client: &TxnClient,
     cancelled: &Arc<AtomicBool>,
+    kind: TxnKind,
 ) -> Result<Transaction, TxnError> {
     let interrupt = Some(Arc::clone(cancelled));
-    client.begin(TxnOptions { kind: TxnKind::Optimistic, interrupt, ..TxnOptions::default() }).await
+    client.begin(TxnOptions { kind, interrupt, ..TxnOptions::default() }).await
 }
 
 /// Whether a transaction of ours may simply be run again.

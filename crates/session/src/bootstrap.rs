@@ -77,8 +77,11 @@ pub(crate) async fn run(database: &Arc<Database>, new: &NewDatabase) -> Result<b
         if database.ddl().is_owner() || version > 0 {
             match make_tables(database).await {
                 Ok(()) => break version,
-                // Another node does the same.
-                Err(error) if version > 0 && tries < UPGRADE_TRIES => {
+                // Another node does the same, or the lease ran out on an overloaded cluster.
+                Err(error)
+                    if (version > 0 || error.is(tidewater_types::ErrorCode::InfoSchemaExpired))
+                        && tries < UPGRADE_TRIES =>
+                {
                     tracing::info!(%error, "the system tables are brought up to date again");
                     tries += 1;
                 }

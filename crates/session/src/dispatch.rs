@@ -188,6 +188,7 @@ impl Session {
     pub(crate) fn begin_statement(&mut self, command: &'static str, sql: Option<&Arc<str>>) {
         self.warnings = WarningList::new(self.vars.hot.notes);
         self.stale_read = None;
+        self.metadata.staged = None;
         self.last_plan_from_binding = std::mem::take(&mut self.plan_from_binding);
         self.plan_cache.begin_statement();
         self.db.count_question();
@@ -206,6 +207,10 @@ impl Session {
             self.warnings.push_error(error);
         }
         let now = self.db.options.clock.now_micros();
+        self.process.release_query_locks();
+        if !self.locks_reads() {
+            self.metadata.early_locks = None;
+        }
         self.process.set_busy_since(0);
         self.process.update(|info| {
             info.command = "Sleep".into();

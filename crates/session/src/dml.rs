@@ -28,6 +28,7 @@ use tidewater_types::{Datum, ErrorCode, Failure, FieldType, SqlError, TimeZone};
 
 use crate::context::{Arguments, Statement};
 use crate::error::{from_exec, from_table, from_txn, sql_error};
+use crate::metadata_locks::plan_and_lock;
 use crate::programs::{Calls, Host};
 use crate::query::Planned;
 use crate::result::OkResult;
@@ -162,7 +163,7 @@ impl Session {
     pub(crate) async fn write(
         &mut self,
         context: &Statement,
-        plan: impl Fn(&mut Session, &Statement) -> Result<Planned, SqlError>,
+        mut plan: impl FnMut(&mut Session, &Statement) -> Result<Planned, SqlError>,
     ) -> Result<Counts, SqlError> {
         self.refuse_writes_in_stale_read()?;
         let mut tries = 0;
@@ -174,10 +175,7 @@ impl Session {
             }
             let locks_version = claims.is_empty().then(|| self.db.table_locks.version());
             self.open_transaction().await?.claims.append(&mut claims);
-            let planned = match plan(self, context) {
-                Ok(planned) => self.enter_tables_of(&planned.plan).await.map(|()| planned),
-                failed => failed,
-            };
+            let planned = plan_and_lock(self, context, &mut plan).await;
             let met_locks = locks_version.is_some_and(|version| version != self.db.table_locks.version());
             let result = match planned {
                 // The snapshot may be from the middle of another session's work under LOCK TABLES.
@@ -195,7 +193,7 @@ impl Session {
                     continue;
                 }
                 Ok(planned) => self.write_in_transaction(&planned, context).await,
-                Err(error) => Err(DmlError::Sql(error)),
+                Err(error) => Err(error),
             };
             if !autocommit {
                 return match result {
@@ -217,17 +215,13 @@ impl Session {
                 Err(error) => error,
             };
             let open = self.txn.take();
-            let is_changing = matches!(error, DmlError::Txn(TxnError::CommitRefused { .. }));
             let again =
                 error.may_retry(true) && tries < self.vars.hot.retry_limit.max(OPTIMISTIC_TRIES + 1) * 4;
             let reported = (!again).then(|| self.reported(open.as_ref(), error));
-            if let Some(mut open) = open {
-                if let Err(error) = open.txn.rollback().await {
-                    tracing::debug!(%error, "rollback");
-                }
-                if is_changing && again {
-                    self.until_writable(&open).await?;
-                }
+            if let Some(mut open) = open
+                && let Err(error) = open.txn.rollback().await
+            {
+                tracing::debug!(%error, "rollback");
             }
             match reported {
                 Some(error) => return Err(error),

@@ -99,6 +99,7 @@ pub(crate) async fn round(database: &Arc<Database>) -> Result<StartTs, SqlError>
     let now = database.client().current_timestamp().await.map_err(|error| from_txn(&error))?;
     let wanted = StartTs(TimeStamp::compose(now.physical_ms().saturating_sub(life_secs * 1000), 0));
     let safe_point = database.client().collect_garbage(wanted).await.map_err(|error| from_txn(&error))?;
+    tidewater_ddl::StagedTable::discard_abandoned(database.ddl()).await.map_err(from_ddl)?;
     // What was dropped as of the safe point: nobody reads as of then any more.
     for (key, range) in database.ddl().dropped_at(safe_point).await.map_err(from_ddl)? {
         let doomed = Key::new(range.start)..Key::new(range.end);

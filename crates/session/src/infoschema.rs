@@ -8,6 +8,7 @@ pub(crate) mod columns;
 mod definitions;
 pub(crate) mod jobs;
 mod keys;
+mod metadata_locks;
 pub(crate) mod programs;
 pub(crate) mod server_tables;
 
@@ -85,6 +86,10 @@ pub(crate) fn add_to(builder: &mut InfoSchemaBuilder) {
             builder.put_table(database, TableInfo::new_virtual(TableId(id()), *table, kind, columns));
         }
     }
+    let columns =
+        metadata_locks::MDL_VIEW.iter().map(|(name, column_type)| (*name, column_type.field_type()));
+    let blockers = TableInfo::new_virtual(TableId(id()), "tidb_mdl_view", VirtualKind::System, columns);
+    builder.put_unlisted_table("mysql".into(), blockers);
 }
 
 /// Whether a database is computed.
@@ -107,6 +112,8 @@ pub(crate) async fn ask_rows(
         None if table.name.matches("plan_history") && source.privileges.has_global(Rights::PROCESS) => {
             Ok(database.regressions.seen_plans().iter().map(crate::regressions::SeenPlan::row).collect())
         }
+        None if table.name.matches("metadata_locks") => metadata_locks::locks(source, database).await,
+        None if table.name.matches("tidb_mdl_view") => metadata_locks::blockers(source, database).await,
         None if table.name.matches("events") => programs::events(source, database).await,
         None => Ok(rows(source, table)),
     }

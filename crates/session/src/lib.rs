@@ -49,6 +49,7 @@ mod infoschema;
 mod leaves;
 mod load_data;
 mod login;
+mod metadata_locks;
 mod monitor;
 mod named_locks;
 mod outfile;

@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tidewater_ddl::NODE_NUMBERS;
+use tidewater_ddl::{LockSet, NODE_NUMBERS};
 use tidewater_executor::{ExecError, KillFlag, MemoryTracker};
 use tidewater_txn::TxnError;
 use tidewater_types::{ErrorCode, SqlError};
@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use crate::dml::DmlError;
 use crate::error::from_exec;
+use crate::metadata_locks::waits::{PendingLock, WAITING_STATE};
 use crate::result::StatusFlags;
 
 /// Connections are numbered in so many bits, beside those for the node.
@@ -46,6 +47,9 @@ pub struct Process {
     info: Mutex<ProcessInfo>,
     /// Of the running statement or the last one, for EXPLAIN FOR CONNECTION.
     pub(crate) last_plan: Mutex<Option<Arc<tidewater_planner::PhysicalPlan>>>,
+    /// The metadata locks of a query that runs outside a transaction.
+    pub(crate) query_locks: Mutex<Option<LockSet>>,
+    pub(crate) pending_locks: Mutex<Vec<PendingLock>>,
 }
 
 /// A row of the process list.
@@ -188,7 +192,17 @@ impl Process {
 
     /// A copy of what the process list shows.
     pub fn info(&self) -> ProcessInfo {
-        self.info.lock().clone()
+        let mut info = self.info.lock().clone();
+        if !self.pending_locks.lock().is_empty() {
+            info.state = WAITING_STATE.into();
+        }
+        info
+    }
+
+    /// Lets DDL proceed without waiting for the running query, which keeps reading its snapshot. A server calls this
+    /// when it opens a cursor. The locks of a transaction are not affected.
+    pub fn release_query_locks(&self) {
+        *self.query_locks.lock() = None;
     }
 
     pub(crate) fn update(&self, change: impl FnOnce(&mut ProcessInfo)) {
@@ -301,6 +315,8 @@ impl ProcessList {
             found_rows: AtomicU64::new(0),
             info: Mutex::new(info),
             last_plan: Mutex::default(),
+            query_locks: Mutex::default(),
+            pending_locks: Mutex::default(),
         });
         self.processes.lock().insert(id, process.clone());
         process

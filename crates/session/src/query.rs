@@ -21,6 +21,7 @@ use crate::dml::RowsRead;
 use crate::error::{SCHEMA_CHANGED, from_exec, from_expr, from_plan, sql_error, tidb_error};
 use crate::infoschema::{self, Row, Source as VirtualSource};
 use crate::leaves::{Builder, StatementLeaves, VirtualRows};
+use crate::metadata_locks::plan_and_lock;
 use crate::prepared::Parameter;
 use crate::result::{RecordSet, ResultField, Source, StatementResult};
 use crate::row_locks::LockList;
@@ -30,7 +31,7 @@ use crate::transaction::{NextTransaction, Reads};
 /// Plans that are expected to touch more rows than this run on the compute runtime.
 const INLINE_ROWS_MAX: f64 = 1_000.0;
 /// How often a query is planned because tables change under it.
-const PLANS_MAX: u32 = 5;
+const PLANS_MAX: u32 = 32;
 /// Chunks that wait for a slow client.
 const CHUNKS_AHEAD: usize = 4;
 
@@ -124,7 +125,10 @@ impl Session {
     ) -> Result<RecordSet, SqlError> {
         let mut left = PLANS_MAX - 1;
         loop {
-            let planned = plan(self, context)?;
+            let planned = match plan_and_lock(self, context, &mut plan).await {
+                Ok(planned) => planned,
+                Err(error) => return Err(on_heap(|| self.end_in_transaction(error)).await),
+            };
             let was_open = self.txn.is_some();
             let process = Arc::clone(&self.process);
             let running = on_heap(|| self.run_planned(&planned, context));
@@ -426,10 +430,16 @@ impl Session {
                 field_type,
             });
         }
-        let chunk = Box::pin(self.run_planned(&planned, &context)).await?.next().await?;
+        let (mut stored_type, mut first) = (FieldType::null(), Some(planned));
+        let plan = |session: &mut Self, context: &Statement| {
+            let planned = first.take().map_or_else(|| session.plan_statement(statement, context), Ok)?;
+            stored_type = planned.plan.root.field_types()[0].clone();
+            Ok(planned)
+        };
+        let mut rows = Box::pin(self.run_by_newest_schema(&context, plan)).await?;
         Ok(Parameter {
-            value: chunk.map_or(Datum::Null, |chunk| chunk.datum(0, 0, &planned.plan.root.field_types()[0])),
-            field_type,
+            value: rows.next().await?.map_or(Datum::Null, |chunk| chunk.datum(0, 0, &stored_type)),
+            field_type: rows.fields().first().map_or(field_type, |field| field.field_type.clone()),
         })
     }
 

@@ -9,6 +9,7 @@ use tidewater_types::SqlError;
 
 use crate::database::Database;
 use crate::error::from_ddl;
+use crate::metadata_locks::waits::LockReport;
 use crate::processes::{Killed, Killer, ProcessInfo};
 
 /// Characters of a statement that other nodes are told.
@@ -19,6 +20,7 @@ const STATEMENT_CHARS: usize = 256;
 enum NodeRequest {
     Kill { id: u64, killer: Killer },
     Processes,
+    MetadataLocks,
 }
 
 impl Database {
@@ -43,6 +45,14 @@ impl Database {
         Ok(self.ask(node, &NodeRequest::Processes).await?.unwrap_or_default())
     }
 
+    /// The metadata locks of a node; none if it does not respond.
+    pub(crate) async fn metadata_locks_of(&self, node: i64) -> Result<LockReport, SqlError> {
+        if node == self.ddl().node() {
+            return Ok(LockReport::of(self));
+        }
+        Ok(self.ask(node, &NodeRequest::MetadataLocks).await?.unwrap_or_default())
+    }
+
     async fn ask<A: for<'de> Deserialize<'de>>(
         &self,
         node: i64,
@@ -62,6 +72,7 @@ impl Database {
                     serde_json::to_string(&self.processes.kill(id, &killer))
                 }
                 Ok(NodeRequest::Processes) => serde_json::to_string(&self.told_processes()),
+                Ok(NodeRequest::MetadataLocks) => serde_json::to_string(&LockReport::of(self)),
                 Err(error) => {
                     tracing::warn!(%error, "another node asks what this one does not understand");
                     continue;

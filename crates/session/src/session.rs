@@ -75,6 +75,7 @@ pub struct Session {
     pub(crate) current_db: Option<Arc<str>>,
     pub(crate) txn: Option<OpenTransaction>,
     pub(crate) temporary: TemporaryTables,
+    pub(crate) metadata: crate::metadata_locks::SessionMetadata,
     /// BEGIN was said: the transaction lasts until COMMIT or ROLLBACK.
     pub(crate) explicit: bool,
     pub(crate) next_transaction: NextTransaction,
@@ -147,6 +148,7 @@ impl Session {
             current_db: None,
             txn: None,
             temporary: TemporaryTables::new(),
+            metadata: Default::default(),
             explicit: false,
             next_transaction: NextTransaction::default(),
             stale_read: None,

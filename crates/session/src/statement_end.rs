@@ -46,6 +46,7 @@ impl StatementEnd {
         if std::mem::replace(&mut self.finished, true) {
             return;
         }
+        self.process.release_query_locks();
         if let Some(watch) = self.watch.take() {
             watch.finish(self.rows);
         }

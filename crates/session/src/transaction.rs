@@ -1,18 +1,19 @@
 //! The session's open transaction: kind, snapshot of each statement, savepoints, and the check at commit that the
-//! tables it wrote are still as it saw them.
+//! tables it wrote are unchanged or still protected by its metadata locks.
 //!
 //! BEGIN opens nothing. The first statement that reads or writes a table does, and the first that reads without locking
-//! takes the *view*: the state that all such reads of a REPEATABLE READ transaction see, with the schema as it was
-//! then. So a transaction that first waited for a lock, or wrote, afterwards sees what it waited for. An optimistic
-//! transaction has its view from the start: it is what its commit checks.
+//! takes the *view*: the state that all such reads of a REPEATABLE READ transaction see. So a transaction that first
+//! waited for a lock, or wrote, afterwards sees what it waited for. An optimistic transaction has its view from the
+//! start: it is what its commit checks.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use tidewater_catalog::{InfoSchema, TableInfo};
 use tidewater_codec::{CommitTs, PhysicalTableId, StartTs, TableId, TimeStamp, physical_key};
+use tidewater_ddl::LockSet;
 use tidewater_executor::{ExecError, MemoryReservation, begin_long_computation};
 use tidewater_planner::AccessedTable;
 use tidewater_txn::{
@@ -24,18 +25,14 @@ use tidewater_types::{SqlError, Warning, WarningLevel};
 use crate::database::Database;
 use crate::dml::DmlError;
 use crate::error::{SCHEMA_CHANGED, SCHEMA_OUT_OF_DATE, from_ddl, from_exec, from_txn, tidb_error};
+use crate::metadata_locks::transaction_locks;
 use crate::processes::Process;
 use crate::query::Planned;
 use crate::session::Session;
 use crate::variables::{Hot, Isolation};
 
-/// How long a statement waits for a table that cannot be written to: longer than the lease of a SQL node that has gone
-/// without a word, for which the schema change waits.
-const WRITABLE_PATIENCE: Duration = Duration::from_secs(15);
 /// MySQL's number of the warning about an ignored snapshot: one of its storage engines' own.
 const SNAPSHOT_IGNORED: u16 = 138;
-/// How often it looks.
-const WRITABLE_INTERVAL: Duration = Duration::from_millis(5);
 
 /// What a statement reads of tables that are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,7 +90,14 @@ pub(crate) struct OpenTransaction {
     pub(crate) read_only: bool,
     /// The tables written or locked, as they were when that first happened.
     touched: BTreeMap<TableId, Arc<TableInfo>>,
-    savepoints: Vec<(String, Stage)>,
+    /// Its metadata locks.
+    locks: Arc<LockSet>,
+    /// A schema that is not newer than the time at which its writes read.
+    pub(crate) writer_schema: Arc<InfoSchema>,
+    /// It reads as of a past time, with the schema of that time.
+    is_stale: bool,
+    /// Each with the number of metadata locks held when it was set.
+    savepoints: Vec<(String, Stage, usize)>,
     /// Keep LOCK TABLES waiting for the tables that it writes.
     pub(crate) claims: Vec<crate::table_locks::Claim>,
     /// Rows written, by table and partition, for statistics; those of statements that were undone count, too.
@@ -132,7 +136,8 @@ impl OpenTransaction {
             };
         }
         let (touched, process) = (self.touched.clone(), Arc::clone(process));
-        let gate = SchemaGate { db: Arc::clone(db), touched, process, latest };
+        let gate =
+            SchemaGate { db: Arc::clone(db), touched, locks: Arc::downgrade(&self.locks), process, latest };
         self.txn.set_commit_gate(Arc::new(gate));
         if self.txn.buffer().len() > LONG_COMMIT_KEYS {
             begin_long_computation();
@@ -156,14 +161,18 @@ impl OpenTransaction {
     /// Notes a table that the transaction writes to.
     ///
     /// # Errors
-    /// It cannot be written to until its next version: the transaction has to begin anew (see
-    /// [`Session::until_writable`]).
+    /// The table is closed to writes. Only a transaction that no metadata lock protects can find it so.
     pub(crate) fn touch_to_write(&mut self, table: &Arc<TableInfo>) -> Result<(), TxnError> {
         self.touch(table);
         if table.writes_wait {
             return Err(TxnError::CommitRefused { reason: SCHEMA_CHANGED.to_owned() });
         }
         Ok(())
+    }
+
+    /// The schema at the time of the view, if there is one.
+    pub(crate) fn view_schema(&self) -> Option<&Arc<InfoSchema>> {
+        self.view.as_ref().map(|view| &view.schema)
     }
 
     pub(crate) fn is_pessimistic(&self) -> bool {
@@ -203,6 +212,8 @@ impl OpenTransaction {
 struct SchemaGate {
     db: Arc<Database>,
     touched: BTreeMap<TableId, Arc<TableInfo>>,
+    /// Weak, because the gate outlives the commit while secondary keys are committed.
+    locks: Weak<LockSet>,
     /// Whose KILL ends a wait for the lease.
     process: Arc<Process>,
     /// After this, caches of the tables that are written may hold again.
@@ -218,7 +229,8 @@ impl CommitGate for SchemaGate {
             () = self.process.query_killed() => return Err(Refusal::Interrupted),
         };
         let (guard, latest) = held.map_err(|_| Refusal::Unsure(SCHEMA_OUT_OF_DATE.to_owned()))?;
-        if !are_unchanged(&self.touched, &self.db.schema()) {
+        let locks = self.locks.upgrade().ok_or(Refusal::Interrupted)?;
+        if !are_unchanged(&self.touched, &locks.schema(self.db.schema())) {
             return Err(Refusal::Changed(SCHEMA_CHANGED.to_owned()));
         }
         if commit > self.latest {
@@ -226,7 +238,8 @@ impl CommitGate for SchemaGate {
                 "the commit took longer than writers may keep a cached table".to_owned(),
             ));
         }
-        Ok(CommitPass { latest: latest.min(self.latest), held: Box::new(guard) })
+        // A request without a response may still commit, so DDL keeps waiting until it is too late for that.
+        Ok(CommitPass { latest: latest.min(self.latest), held: Box::new((guard, locks)) })
     }
 }
 
@@ -271,18 +284,36 @@ impl Session {
         }
     }
 
-    /// The schema that a statement goes by. A transaction that reads one snapshot keeps the schema of that: rows as
-    /// they were then have no values in columns, and no entries in indexes, that came later, and whoever changes them
-    /// so leaves the entries behind that they have. What it writes is refused at its commit if the table has changed.
-    /// That holds for the transaction of a single statement, too, which is planned after its start.
+    /// The schema that a statement uses: the newest, with the table versions that its transaction has locked.
     pub(crate) fn schema(&self) -> Arc<InfoSchema> {
         if let Some(past) = &self.stale_read {
             return Arc::clone(past.schema());
         }
-        self.temporary.over(match self.txn.as_ref().and_then(|open| open.view.as_ref()) {
-            Some(view) => Arc::clone(&view.schema),
-            None => self.db.schema(),
+        let fixed = self.past_schema().or(self.metadata.snapshot_schema.as_ref());
+        self.temporary.over(match (fixed, self.metadata_locks()) {
+            (Some(schema), _) => Arc::clone(schema),
+            (None, Some(locks)) => locks.schema(self.db.schema()),
+            (None, None) => self.db.schema(),
         })
+    }
+
+    /// The schema of a statement or transaction that reads as of a past time.
+    pub(crate) fn past_schema(&self) -> Option<&Arc<InfoSchema>> {
+        match &self.stale_read {
+            Some(past) => Some(past.schema()),
+            None => self.txn.as_ref().filter(|open| open.is_stale)?.view_schema(),
+        }
+    }
+
+    pub(crate) fn metadata_locks(&self) -> Option<&Arc<LockSet>> {
+        self.txn.as_ref().map(|open| &open.locks).or(self.metadata.early_locks.as_ref())
+    }
+
+    /// The locks for a transaction that is being opened.
+    fn take_early_locks(&mut self) -> Arc<LockSet> {
+        let locks = transaction_locks(self);
+        self.metadata.early_locks = None;
+        locks
     }
 
     /// What a statement that writes or locks may have come to by reading rows as they are now, later than the schema
@@ -295,25 +326,11 @@ impl Session {
     ) -> Result<T, DmlError> {
         // Others read their snapshot, by the schema of that.
         let Some(open) = self.txn.as_ref().filter(|open| open.is_pessimistic()) else { return result };
-        let current = self.db.schema();
+        let current = open.locks.schema(self.db.schema());
         if are_unchanged(&open.touched, &current) && planned.fits(&current) {
             return result;
         }
         Err(DmlError::Txn(TxnError::CommitRefused { reason: SCHEMA_CHANGED.to_owned() }))
-    }
-
-    /// Waits, but not for ever, for the version in which all tables that a transaction has touched can be written to.
-    pub(crate) async fn until_writable(&self, open: &OpenTransaction) -> Result<(), SqlError> {
-        let deadline = tokio::time::Instant::now() + WRITABLE_PATIENCE;
-        loop {
-            let schema = self.db.schema();
-            let mut current = open.touched.keys().filter_map(|id| schema.table_by_id(*id));
-            if !current.any(|table| table.writes_wait) || tokio::time::Instant::now() > deadline {
-                return Ok(());
-            }
-            self.process.kill_query.check().map_err(from_exec)?;
-            tokio::time::sleep(WRITABLE_INTERVAL).await;
-        }
     }
 
     /// Begins a transaction, and gives the schema that it goes by. The schema is taken before the timestamp, so that
@@ -351,8 +368,32 @@ impl Session {
         if self.txn.as_ref().is_none_or(|open| open.view.is_none()) {
             self.await_schema(read).await?;
         }
-        // The view may have been taken after the plan was made.
-        match planned.fits(&self.schema()) {
+        let current = self.schema();
+        let open = self.txn.as_ref();
+        if Arc::ptr_eq(&planned.schema, &current) && open.is_none_or(|open| open.touched.is_empty()) {
+            return Ok(());
+        }
+        let is_readable = |id: &TableId| {
+            let version = |schema: &InfoSchema| schema.table_by_id(*id).map(|table| table.update_ts);
+            let used = version(&planned.schema);
+            match open {
+                _ if id.is_of_session() => true,
+                // After the loss of a metadata lock, the transaction's own rows may be in another format.
+                Some(open)
+                    if open.touched.get(id).is_some_and(|seen| Some(seen.update_ts) != used)
+                        && open.is_dirty(*id) =>
+                {
+                    false
+                }
+                _ => {
+                    used == version(&current)
+                        || open
+                            .and_then(OpenTransaction::view_schema)
+                            .is_some_and(|then| used == version(then))
+                }
+            }
+        };
+        match planned.plan.traits.stored_tables.iter().all(is_readable) {
             true => Ok(()),
             false => Err(tidb_error(8028, SCHEMA_CHANGED)),
         }
@@ -397,10 +438,14 @@ impl Session {
                 Isolation::RepeatableRead => reads || !pessimistic,
                 Isolation::Serializable => !pessimistic,
             };
-            let view = is_view.then(|| View { snapshot: txn.snapshot().clone(), schema });
+            let view =
+                is_view.then(|| View { snapshot: txn.snapshot().clone(), schema: Arc::clone(&schema) });
             self.txn = Some(OpenTransaction {
                 txn,
                 view,
+                locks: self.take_early_locks(),
+                writer_schema: schema,
+                is_stale: false,
                 isolation,
                 read_only,
                 touched: BTreeMap::new(),
@@ -479,6 +524,9 @@ impl Session {
         self.explicit = true;
         self.txn = Some(OpenTransaction {
             txn,
+            locks: self.take_early_locks(),
+            writer_schema: Arc::clone(&schema),
+            is_stale: true,
             view: Some(View { snapshot, schema }),
             isolation: Isolation::RepeatableRead,
             read_only: true,
@@ -558,6 +606,7 @@ impl Session {
     /// The transaction that BEGIN announced is over, also if no statement has opened it: its settings are not the next
     /// one's.
     fn end_explicit(&mut self) {
+        self.metadata.early_locks = None;
         if std::mem::take(&mut self.explicit) && self.txn.is_none() {
             self.next_transaction = NextTransaction::default();
         }
@@ -599,33 +648,35 @@ impl Session {
     pub(crate) fn set_savepoint(&mut self, name: &str) {
         let Some(open) = &mut self.txn else { return };
         // MySQL: a savepoint of the same name is replaced. Its stage stays open below, which does no harm.
-        open.savepoints.retain(|(known, _)| !known.eq_ignore_ascii_case(name));
+        open.savepoints.retain(|(known, ..)| !known.eq_ignore_ascii_case(name));
         let stage = open.txn.savepoint();
-        open.savepoints.push((name.to_owned(), stage));
+        open.savepoints.push((name.to_owned(), stage, open.locks.count()));
     }
 
     pub(crate) fn rollback_to_savepoint(&mut self, name: &str) -> bool {
         let Some(open) = &mut self.txn else { return false };
-        let Some(position) = open.savepoints.iter().position(|(known, _)| known.eq_ignore_ascii_case(name))
+        let Some(position) = open.savepoints.iter().position(|(known, ..)| known.eq_ignore_ascii_case(name))
         else {
             return false;
         };
-        let (name, stage) = open.savepoints[position].clone();
+        let (name, stage, lock_count) = open.savepoints[position].clone();
         open.savepoints.truncate(position);
         open.txn.rollback_to(stage);
+        // mysqldump relies on this to release each table after reading it. Row locks stay, and so do their tables.
+        open.locks.release_after(lock_count, |table| open.touched.contains_key(&table));
         // The savepoint itself stays.
         let stage = open.txn.savepoint();
-        open.savepoints.push((name, stage));
+        open.savepoints.push((name, stage, lock_count));
         true
     }
 
     pub(crate) fn release_savepoint(&mut self, name: &str) -> bool {
         let Some(open) = &mut self.txn else { return false };
-        let Some(position) = open.savepoints.iter().position(|(known, _)| known.eq_ignore_ascii_case(name))
+        let Some(position) = open.savepoints.iter().position(|(known, ..)| known.eq_ignore_ascii_case(name))
         else {
             return false;
         };
-        let (_, stage) = open.savepoints[position].clone();
+        let (_, stage, _) = open.savepoints[position].clone();
         open.savepoints.truncate(position);
         open.txn.release(stage);
         true

@@ -32,6 +32,8 @@ mod load_data;
 mod long_statements;
 #[path = "session/lookups.rs"]
 mod lookups;
+#[path = "session/metadata_locks.rs"]
+mod metadata_locks;
 #[path = "session/named_locks.rs"]
 mod named_locks;
 #[path = "session/nodes.rs"]

@@ -242,12 +242,13 @@ pub(crate) const INCONSISTENT: u16 = 8003;
 /// Nobody knows whether a commit has happened.
 const UNDETERMINED: u16 = 8501;
 /// What a client is told that nothing is wrong with: to try again, or that a schema change was quicker.
-const HARMLESS: [u16; 18] = [
+const HARMLESS: [u16; 19] = [
     9007, // a write conflict
     1213, // a deadlock
     1205, // a lock was waited for too long
     9004, // a lock could not be resolved
     8022, // a commit that was rolled back by others
+    1412, // the table was rewritten after the snapshot was taken
     8027, // the lease on the schema has run out
     8028, // the schema was changed under a transaction
     9005, // a region is not served

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use tidewater_catalog::Job;
 use tidewater_codec::{IndexId, Key, Pairs};
 use tidewater_table::TableLayout;
-use tidewater_txn::{ReservedMoment, Transaction, TxnClient};
+use tidewater_txn::{ReservedMoment, Transaction, TxnClient, TxnKind};
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant};
 
@@ -43,7 +43,7 @@ pub(super) async fn fill(ddl: &Ddl, job: &mut Job, rows: Rows, index: IndexId) -
     let mut reader = Reader { ranges, piece_rows: BATCH_ROWS, is_at_end: false };
     loop {
         let earlier = ddl.client.reserve_moment().await?;
-        let Some(mut txn) = begin_batch(ddl, job, &cancelled).await? else { continue };
+        let Some(mut txn) = begin_batch(ddl, job, &cancelled, TxnKind::Optimistic).await? else { continue };
         let mut moved = job.clone();
         let mut writes =
             Writes { writer: Arc::clone(&writer), earlier, tasks: JoinSet::new(), runs: Vec::new() };

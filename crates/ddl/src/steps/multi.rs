@@ -38,6 +38,12 @@ pub(super) async fn advance(
         if !is_done {
             break;
         }
+        // A step on a closed table cannot wait for metadata locks, which the next change may need on other tables.
+        let was_closed = schema.table_by_id(job.table_id).is_some_and(|table| table.writes_wait);
+        if was_closed && changes.iter().any(|sub| !sub.state.is_final()) {
+            all.outcome = Some(Outcome::Next);
+            break;
+        }
         all.outcome = Some(Outcome::Finished);
     }
     job.kind = JobKind::MultiSchemaChange { changes };

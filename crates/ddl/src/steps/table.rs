@@ -22,6 +22,7 @@ pub(super) async fn create(
     check_names_free(schema, job, &table.checks)?;
     let mut table = table.clone();
     put(meta, job.schema_id, &mut table)?;
+    meta.put_staged_table(table.id, None)?;
     if table.auto_inc_id > 1 {
         meta.raise_auto_increment(job.schema_id, &table, table.auto_inc_id as u64 - 1).await?;
     }

@@ -75,6 +75,7 @@ impl Connection {
 
     /// Sends the columns and keeps the rows for `COM_STMT_FETCH`.
     fn open_cursor(&mut self, id: u32, rows: RecordSet) -> Result<(), ConnectionError> {
+        self.session.process().release_query_locks();
         self.send_columns(rows.fields())?;
         self.send_end_of_rows(rows.warnings(), rows.status() | StatusFlags::CURSOR_EXISTS)?;
         if let Some(statement) = self.statements.get_mut(&id) {

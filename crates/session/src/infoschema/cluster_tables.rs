@@ -64,7 +64,7 @@ fn uint(value: u64) -> Datum {
     Datum::Int(i64::try_from(value).unwrap_or(i64::MAX))
 }
 
-fn moment(source: &Source, micros: i64) -> Datum {
+pub(super) fn moment(source: &Source, micros: i64) -> Datum {
     if micros == 0 {
         return Datum::Null;
     }

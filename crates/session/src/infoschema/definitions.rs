@@ -588,6 +588,7 @@ pub(super) const INFORMATION_SCHEMA: Tables = &[
 
 /// `performance_schema`.
 pub(super) const PERFORMANCE_SCHEMA: Tables = &[
+    ("metadata_locks", super::metadata_locks::METADATA_LOCKS),
     ("global_status", VARIABLES),
     ("global_variables", VARIABLES),
     ("session_status", VARIABLES),

@@ -1,14 +1,14 @@
 //! Schema changes, for `information_schema.ddl_jobs` and ADMIN SHOW DDL JOBS.
 
 use tidewater_catalog::Job;
-use tidewater_types::{Datum, SqlError, TimeZone};
+use tidewater_types::{Datum, FieldType, SqlError, TimeZone};
 
 use super::definitions::DDL_JOBS;
-use super::{Row, Source, table_time, text};
+use super::{Row, Source, optional, table_time, text};
 use crate::database::Database;
 use crate::error::from_ddl;
 use crate::privileges::Rights;
-use crate::show::Table;
+use crate::show::{Table, text_type};
 
 /// Finished jobs that the table shows.
 const HISTORY_MAX: usize = 10_000;
@@ -20,6 +20,20 @@ pub(super) async fn rows(source: &Source, database: &Database) -> Result<Vec<Row
     }
     let jobs = database.ddl().jobs(HISTORY_MAX).await.map_err(from_ddl)?;
     Ok(jobs.iter().map(|job| [row(job, &source.time_zone), vec![text(&job.query)]].concat()).collect())
+}
+
+/// ADMIN SHOW DDL. The node ids are those of `information_schema.cluster_info`.
+pub(crate) async fn status(database: &Database) -> Result<Table, SqlError> {
+    let (ddl, nodes) = (database.ddl(), database.cluster_nodes().await?);
+    let ids = [ddl.owner().await.map_err(from_ddl)?, Some(ddl.node())];
+    let address =
+        |id| nodes.iter().find(|(node, _)| Some(*node) == id).map(|(_, info)| info.address.as_str());
+    let mut columns = vec![("SCHEMA_VER", FieldType::int())];
+    columns.extend(["OWNER_ID", "SELF_ID", "OWNER_ADDRESS", "SELF_ADDRESS"].map(|name| (name, text_type())));
+    let mut row = vec![Datum::Int(database.schema().version())];
+    row.extend(ids.map(|id| optional(id.map(|id| id.to_string()))));
+    row.extend(ids.map(|id| optional(address(id))));
+    Ok(Table::new(&columns, vec![row]))
 }
 
 /// All columns but the statement.

@@ -16,6 +16,7 @@ use super::Loader;
 use crate::context::Statement;
 use crate::dml::{Counts, DmlError, OnDuplicate};
 use crate::error::{from_txn, sql_error};
+use crate::metadata_locks::plan_and_lock;
 use crate::session::Session;
 
 /// Times a batch that met another transaction is run again.
@@ -135,7 +136,6 @@ impl Session {
                     }
                     let is_changing = matches!(&error, DmlError::Txn(TxnError::CommitRefused { .. }));
                     if is_changing && tries < TRIES_MAX {
-                        self.until_writable(&open).await?;
                         tries += 1;
                         continue;
                     }
@@ -158,7 +158,9 @@ impl Session {
     async fn write_batch(&mut self, loader: &Loader, batch: &Batch) -> Result<Counts, DmlError> {
         let context = self.load_context(loader);
         loader.variables.set(&context.eval, &[]);
-        let planned = self.plan_insert(&loader.statement, &context)?;
+        let planned =
+            plan_and_lock(self, &context, |session, context| session.plan_insert(&loader.statement, context))
+                .await?;
         let PhysicalPlan::Insert(node) = &*planned.plan.root else {
             return Err(sql_error(ErrorCode::UnknownError, "LOAD DATA has no plan").into());
         };
@@ -168,7 +170,6 @@ impl Session {
             LoadConflict::Ignore => OnDuplicate::Skip,
             LoadConflict::Replace => OnDuplicate::Replace,
         };
-        self.enter_tables_of(&planned.plan).await?;
         let mut target = self.insert_target(&node.table, &context, mode)?;
         let mut rows = Vec::with_capacity(batch.rows.len());
         for (index, fields) in batch.rows.iter().enumerate() {

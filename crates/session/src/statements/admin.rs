@@ -182,11 +182,7 @@ impl Session {
                 Ok(StatementResult::Rows(rows_of(self, table)))
             }
             Admin::ShowDdl => {
-                let version = Datum::Int(self.db.schema().version());
-                let table = Table::new(
-                    &[("SCHEMA_VER", FieldType::int()), ("OWNER_ID", text_type()), ("SELF_ID", text_type())],
-                    vec![vec![version, text("1"), text("1")]],
-                );
+                let table = jobs::status(&self.db).await?;
                 Ok(StatementResult::Rows(rows_of(self, table)))
             }
             Admin::CheckTable(tables) => {

@@ -48,7 +48,19 @@ impl Session {
         if planned.is_err() && self.choose_as_of(statement).await? {
             planned = self.plan_statement(statement, &context);
         }
-        let planned = planned?;
+        let mut planned = planned?;
+        if explain.analyze && !writes {
+            let mut first = Some(planned);
+            let locked = crate::metadata_locks::plan_and_lock(self, &context, |session, context| {
+                first.take().map_or_else(|| session.plan_statement(statement, context), Ok)
+            })
+            .await;
+            planned = locked.map_err(|error| self.reported(None, error))?;
+            // The plan runs without a transaction under autocommit, whatever it locks.
+            if !self.locks_reads() {
+                self.metadata.early_locks = None;
+            }
+        }
         let format = self.explain_format(explain);
         if explain.analyze && !matches!(format, Format::Hint) {
             return self.explain_analyze(statement, planned, &context, format).await;

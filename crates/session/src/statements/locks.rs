@@ -1,13 +1,15 @@
 //! LOCK TABLES, FLUSH TABLES WITH READ LOCK and UNLOCK TABLES, and how other statements wait for them.
 
 use std::sync::Arc;
-use std::time::Duration;
 
+use tidewater_codec::{Key, StartTs};
 use tidewater_parser::ast::{self, LockTables, TableLockKind};
 use tidewater_planner::{PhysicalPlan, Plan, TableAccess};
+use tidewater_txn::TxnError;
 use tidewater_types::{ErrorCode, SqlError, Warning};
 
 use crate::error::from_exec;
+use crate::metadata_locks::waits::{lock_wait_timeout, unless_deadlocked};
 use crate::privileges::Rights;
 use crate::result::OkResult;
 use crate::session::Session;
@@ -145,7 +147,13 @@ impl Session {
         wanted.retain(|name, _| {
             self.txn.iter().flat_map(|open| &open.claims).all(|claim| !claim.tables.contains(name))
         });
-        if let Some((claim, open)) = self.enter_tables(&wanted).await?.zip(self.txn.as_mut()) {
+        let entered = self.enter_tables(&wanted).await;
+        if entered.as_ref().is_err_and(|error| error.is(ErrorCode::LockDeadlock)) {
+            let deadlock =
+                TxnError::Deadlock { key: Key::default(), holder: StartTs::new(0), chain: Vec::new() };
+            return Err(Box::pin(self.end_in_transaction(deadlock.into())).await);
+        }
+        if let Some((claim, open)) = entered?.zip(self.txn.as_mut()) {
             open.claims.push(claim);
         }
         Ok(())
@@ -158,6 +166,7 @@ impl Session {
         self.refuse_writes_under_read_lock(wanted)?;
         let is_awaited = self.locked_tables.is_some()
             || self.read_lock.is_some()
+            || self.metadata_locks().is_some_and(|locks| locks.count() > 0)
             || self.txn.as_ref().is_some_and(|open| !open.claims.is_empty());
         let gives_way = if is_awaited { GivesWay::ToGranted } else { GivesWay::ToAll };
         let enter = || self.db.table_locks.try_enter(self.process.id, wanted, gives_way);
@@ -172,7 +181,10 @@ impl Session {
             Err((_, name)) if self.locked_tables.is_some() => {
                 return Err(SqlError::with(ErrorCode::TableNotLocked, &[name]));
             }
-            Err(_) => Box::pin(self.within_lock_wait(self.db.table_locks.until(|| enter().ok()))).await?,
+            Err(_) => {
+                let entered = || unless_deadlocked(self, self.db.table_locks.until(|| enter().ok()));
+                tidewater_types::on_heap(|| self.within_lock_wait(entered())).await??
+            }
         };
         Ok((!claim.tables.is_empty()).then_some(claim))
     }
@@ -189,7 +201,7 @@ impl Session {
     }
 
     async fn within_lock_wait<T>(&self, wait: impl Future<Output = T>) -> Result<T, SqlError> {
-        let patience = Duration::from_secs(self.vars.by_name("lock_wait_timeout").parse().unwrap_or(1));
+        let patience = lock_wait_timeout(self);
         let waited =
             self.process.interruptible(tokio::time::timeout(patience, wait)).await.map_err(from_exec)?;
         waited.map_err(|_| SqlError::with(ErrorCode::LockWaitTimeout, &[]))

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use tidewater_catalog::{CiName, DbInfo, InfoSchema, Job, JobError, JobKind, TableInfo, TableRename};
 use tidewater_codec::{DbId, PhysicalTableId, TableId};
 use tidewater_ddl::define::DefineContext;
-use tidewater_ddl::{AlterContext, AlterStep, foreign_keys, plan_alter};
+use tidewater_ddl::{AlterContext, AlterStep, JobOptions, foreign_keys, plan_alter};
 use tidewater_parser::ast::{self, ObjectName, Temporary};
 use tidewater_types::{ErrorCode, Failure, Remedy, SqlError, Warning, WarningLevel};
 
@@ -106,7 +106,20 @@ impl Session {
         table: Option<&TableInfo>,
         sql: &str,
     ) -> Result<(), SqlError> {
-        self.run_planned_job(kind, database, table, None, sql).await
+        self.run_job_with(kind, database, table, JobOptions::default(), sql).await
+    }
+
+    /// Runs a job that undoes part of a failed statement, even after KILL.
+    async fn run_undo(
+        &mut self,
+        kind: JobKind,
+        database: &DbInfo,
+        table: &TableInfo,
+        sql: &str,
+    ) -> Result<(), SqlError> {
+        let mut options = JobOptions::default();
+        options.is_undo = true;
+        self.run_job_with(kind, database, Some(table), options, sql).await
     }
 
     /// Runs a job that was planned by looking at its table, whose `update_ts` is told.
@@ -118,6 +131,29 @@ impl Session {
         planned: Option<u64>,
         sql: &str,
     ) -> Result<(), SqlError> {
+        let mut options = JobOptions::default();
+        options.planned = planned;
+        self.run_job_with(kind, database, table, options, sql).await
+    }
+
+    async fn run_job_with(
+        &mut self,
+        kind: JobKind,
+        database: &DbInfo,
+        table: Option<&TableInfo>,
+        options: JobOptions<'_>,
+        sql: &str,
+    ) -> Result<(), SqlError> {
+        if let Some(table) = table.filter(|table| table.is_virtual()) {
+            return Err(SqlError::with(
+                ErrorCode::NoSystemTableAccess,
+                &[&"system table", &database.name, &table.name],
+            ));
+        }
+        if self.metadata_locks().is_some() {
+            // The job would wait for this session's own transaction.
+            Box::pin(self.commit_open()).await?;
+        }
         let name = |table: &TableInfo| (database.name.as_str().into(), table.name.as_str().into());
         let _claim = self
             .enter_tables(
@@ -126,8 +162,8 @@ impl Session {
             .await?;
         let job = Job::new(kind, database, table, sql);
         // On the heap: it would be a part of the future of every kind of schema statement.
-        let ended = Box::pin(self.db.ddl().run_as_planned(job, planned, self.process.query_killed()));
-        for warning in ended.await.map_err(from_ddl)?.warnings {
+        let ended = Box::pin(crate::metadata_locks::waits::run_job(self, job, options));
+        for warning in ended.await?.warnings {
             let JobError { code, message } = warning;
             self.warnings.push(Warning { level: WarningLevel::Warning, code, message });
         }
@@ -284,7 +320,7 @@ impl Session {
                     if let Err(error) = self.run_planned_job(kind, database, Some(table), planned, sql).await
                     {
                         if let Some(undo) = way_back {
-                            self.run_job(undo, database, Some(table), sql).await?;
+                            self.run_undo(undo, database, table, sql).await?;
                         }
                         return Err(error);
                     }
@@ -297,7 +333,7 @@ impl Session {
                 }
                 AlterStep::VerifyCheck { check, undo } => {
                     if let Err(error) = self.verify_check(table.id, &check).await {
-                        self.run_job(undo, database, Some(table), sql).await?;
+                        self.run_undo(undo, database, table, sql).await?;
                         return Err(error);
                     }
                     way_back = Some(undo);
@@ -305,7 +341,7 @@ impl Session {
                 AlterStep::VerifyForeignKey { .. } if !self.vars.hot.foreign_key_checks => {}
                 AlterStep::VerifyForeignKey { key, undo } => {
                     if let Err(error) = self.verify_foreign_key(table.id, &key).await {
-                        self.run_job(undo, database, Some(table), sql).await?;
+                        self.run_undo(undo, database, table, sql).await?;
                         return Err(error);
                     }
                 }

@@ -94,9 +94,7 @@ fn a_column_without_nulls_has_none_while_it_is_dropped() {
             while next_step(&mut on_a, &mut known, &altered).await {
                 steps += 1;
                 must(&mut on_a, &format!("INSERT INTO t (id, v) VALUES ({steps}, 0)")).await;
-                if let Err(error) = run(&mut on_b, &format!("UPDATE t SET v = 1 WHERE id = {steps}")).await {
-                    assert_eq!(error.code, 8028, "{column}: {error}");
-                }
+                run(&mut on_b, &format!("UPDATE t SET v = 1 WHERE id = {steps}")).await.expect(column);
             }
             altered.await.expect("no panic").expect("the column is dropped");
             assert!(steps >= 3, "{steps}");

@@ -76,7 +76,7 @@ fn a_global_index_stays_unique_and_whole_while_partitions_change() {
                     _ => format!("REPLACE INTO t VALUES ({client}, {b}, {step})"),
                 };
                 let code = code(&mut session, &sql).await;
-                assert!(matches!(code, 0 | 1062 | 1213 | 8028), "{sql}: {code}");
+                assert!(matches!(code, 0 | 1062 | 1213), "{sql}: {code}");
                 sleep(Duration::from_millis(40)).await;
             }
         }))

@@ -133,17 +133,16 @@ fn a_transaction_goes_by_the_schema_of_its_snapshot() {
         world.open(options.workload).await;
         let (database, _) = world.sql_nodes[0].running().expect("a node");
         let [mut early, mut other] = [(); 2].map(|()| connect(&database).expect("a connection"));
-        for sql in ["BEGIN OPTIMISTIC", "SELECT v FROM t WHERE id = 1"] {
+        for sql in ["BEGIN OPTIMISTIC", "SELECT @@tidb_current_ts"] {
             say(&mut early, sql).await.expect("a snapshot");
         }
-        for sql in ["ALTER TABLE t MODIFY COLUMN v VARCHAR(10)", "ALTER TABLE t ADD COLUMN b INT DEFAULT 7"] {
-            say(&mut other, sql).await.expect("another schema");
-        }
+        say(&mut other, "ALTER TABLE t MODIFY COLUMN v VARCHAR(10)").await.expect("the table is not in use");
         let row = say(&mut early, "SELECT * FROM t WHERE id < 2 ORDER BY id").await.expect("rows").rows;
         assert_eq!(row, [["0", "100"], ["1", "100"]], "as they were");
-        say(&mut early, "DELETE FROM t WHERE id = 1").await.expect("noted until the end");
-        let error = say(&mut early, "COMMIT").await.expect_err("the table has changed");
-        assert!([8028, 9007].contains(&error.code), "{error}");
+        let error = say(&mut early, "DELETE FROM t WHERE id = 1").await.expect_err("the table has changed");
+        assert_eq!(error.code, 1412, "{error}");
+        say(&mut early, "COMMIT").await.expect("nothing was written");
+        say(&mut other, "ALTER TABLE t ADD COLUMN b INT DEFAULT 7").await.expect("the lock is released");
         say(&mut early, "ADMIN CHECK TABLE t").await.expect("every entry has its row");
         let row = say(&mut early, "SELECT v, b FROM t WHERE id = 1").await.expect("rows").rows;
         assert_eq!(row, [["100", "7"]], "as it is");

@@ -100,7 +100,6 @@ pub(super) const TIDB: &[Definition] = &[
     idle("tidb_enable_legacy_instance_scope", Both, Bool, "ON"),
     idle("tidb_enable_list_partition", Both, Bool, "ON"),
     idle("tidb_enable_local_txn", Global, Bool, "OFF"),
-    idle("tidb_enable_metadata_lock", Global, Bool, "ON"),
     idle("tidb_enable_mutation_checker", Both, Bool, "OFF"),
     idle("tidb_enable_new_cost_interface", Both, Bool, "ON"),
     idle("tidb_enable_new_only_full_group_by_check", Both, Bool, "OFF"),

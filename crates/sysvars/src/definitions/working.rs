@@ -99,6 +99,7 @@ pub(super) const WORKING: &[Definition] = &[
     var("tidb_enable_auto_analyze", Global, Bool, "ON"),
     var("tidb_enable_clustered_index", Both, Enum(&["OFF", "ON", "INT_ONLY"]), "ON"),
     var("tidb_enable_index_merge", Both, Bool, "ON"),
+    var("tidb_enable_metadata_lock", Global, Bool, "ON"),
     var("tidb_enable_non_prepared_plan_cache", Both, Bool, "OFF"),
     var("tidb_enable_prepared_plan_cache", Both, Bool, "ON"),
     var("tidb_enable_tmp_storage_on_oom", Global, Bool, "ON"),

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use tidewater_catalog::{ColumnInfo, DbInfo, JobKind, TableInfo};
 use tidewater_codec::{Handle, IndexId, Key, TableId, physical_key};
 use tidewater_ddl::define::{build_table_like, build_table_with};
-use tidewater_ddl::foreign_keys;
+use tidewater_ddl::{JobOptions, StagedTable, foreign_keys};
 use tidewater_parser::ast::{self, ObjectName, Temporary};
 use tidewater_types::{Datum, ErrorCode, SqlError};
 
 use super::Plans;
+use super::temporary::COPY;
 use crate::context::Arguments;
 use crate::database::TableSplit;
 use crate::error::{from_ddl, from_txn, sql_error, wrong_object};
@@ -161,11 +162,16 @@ impl Session {
         if create.temporary {
             table.ttl = None;
         }
+        // While it is filled, the new table must neither hide nor be hidden by a table that the query can name.
+        let is_taken = self.newest_schema().table(database.name.lower(), &create.name.name).is_some();
+        let name = if is_taken { COPY } else { create.name.name.as_str() };
+        let target = ObjectName { schema: Some(database.name.as_str().into()), name: name.into() };
         if create.scope() == Temporary::Local {
-            self.add_temporary_table(database, table)?;
-            let filled = self.fill_new_table(create, query, &planned, database).await;
-            if filled.is_err() {
-                self.drop_temporary_table(&create.name)?;
+            self.add_temporary_table(database, TableInfo { name: name.into(), ..table.clone() })?;
+            let filled = self.fill_new_table(create, query, &planned, &target).await;
+            match self.temporary.find(database.name.lower(), name).map(|own| own.id) {
+                Some(id) if filled.is_ok() => self.temporary.describe(database, TableInfo { id, ..table }),
+                _ => _ = self.drop_temporary_table(&target)?,
             }
             return filled;
         }
@@ -174,15 +180,38 @@ impl Session {
             foreign_keys::check_new_table(&self.db.schema(), database, &table).map_err(from_ddl)?;
         }
         self.number_table(&mut table, create.scope()).await?;
-        let kind = JobKind::CreateTable { table: Box::new(table.clone()) };
-        self.run_job(kind, database, Some(&table), sql).await?;
-        let filled = self.fill_new_table(create, query, &planned, database).await;
-        if filled.is_err() {
-            // MySQL makes the table with its rows or not at all.
-            self.rollback_open().await;
-            self.run_job(JobKind::DropTable, database, Some(&table), sql).await?;
+        let _staged = StagedTable::create(self.db.ddl(), database.id, &table).await.map_err(from_ddl)?;
+        self.metadata.staged =
+            Some((database.id, Arc::new(TableInfo { name: name.into(), ..table.clone() })));
+        let filled = self.fill_new_table(create, query, &planned, &target).await;
+        self.metadata.staged = None;
+        match filled {
+            Ok(_) => Box::pin(self.publish_staged_table(database, &table, sql)).await?,
+            Err(_) => self.rollback_open().await,
         }
         filled
+    }
+
+    async fn publish_staged_table(
+        &mut self,
+        database: &DbInfo,
+        table: &TableInfo,
+        sql: &str,
+    ) -> Result<(), SqlError> {
+        let mut options = JobOptions::default();
+        options.is_staged = true;
+        let kind = JobKind::CreateTable { table: Box::new(table.clone()) };
+        self.run_job_with(kind, database, Some(table), options, sql).await?;
+        // Until now other sessions could delete parent rows without seeing these children.
+        for key in &table.foreign_keys {
+            if self.vars.hot.foreign_key_checks
+                && let Err(error) = self.verify_foreign_key(table.id, key).await
+            {
+                self.run_undo(JobKind::DropTable, database, table, sql).await?;
+                return Err(error);
+            }
+        }
+        Ok(())
     }
 
     /// An id that no table of this kind has.
@@ -198,14 +227,14 @@ impl Session {
         create: &ast::CreateTable,
         query: &ast::Query,
         planned: &Planned,
-        database: &DbInfo,
+        target: &ObjectName,
     ) -> Result<OkResult, SqlError> {
         let insert = ast::Insert {
             hints: Vec::new(),
             replace: create.on_duplicate == ast::LoadConflict::Replace,
             priority: None,
             ignore: create.on_duplicate == ast::LoadConflict::Ignore,
-            table: ObjectName { schema: Some(database.name.as_str().into()), name: create.name.name.clone() },
+            table: target.clone(),
             partitions: Vec::new(),
             columns: Some(
                 planned.fields.iter().map(|field| ast::ColumnName::bare(field.name.as_str())).collect(),
@@ -215,7 +244,11 @@ impl Session {
             on_duplicate: Vec::new(),
         };
         let arguments = Arguments { values: self.arguments.clone(), key: None };
-        let ok = Box::pin(self.run_dml(&ast::Statement::Insert(Box::new(insert)), arguments)).await?;
+        let renamed =
+            |error: SqlError| SqlError { message: error.message.replace(COPY, &create.name.name), ..error };
+        let ok = Box::pin(self.run_dml(&ast::Statement::Insert(Box::new(insert)), arguments))
+            .await
+            .map_err(renamed)?;
         if create.scope() != Temporary::Local {
             self.commit_open().await?;
         }

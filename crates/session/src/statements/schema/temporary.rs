@@ -16,7 +16,7 @@ use crate::session::Session;
 use crate::temporary::check_action;
 
 /// The name of the new table while it is filled. No statement can make a table whose name ends in a blank.
-const COPY: &str = "#sql-copy ";
+pub(super) const COPY: &str = "#sql-copy ";
 
 impl Session {
     /// `None` if the session has no table of this name.

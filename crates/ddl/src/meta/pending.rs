@@ -1,0 +1,64 @@
+//! Records of DDL in progress: lock requests and staged tables.
+
+use std::collections::BTreeMap;
+
+use tidewater_codec::{TableId, meta_key};
+
+use super::{Meta, QUEUE, job_key};
+use crate::error::{DdlError, outdated};
+use crate::metadata_locks::Request;
+use crate::signals::Topic;
+use crate::staged_tables::StagedRecord;
+
+/// Under the empty field: the metadata lock requests of all jobs.
+const LOCK_REQUESTS: &[u8] = b"TidewaterDDLLockRequests";
+/// Tables that are being filled, by id.
+const STAGED_TABLES: &[u8] = b"TidewaterStagedTables";
+
+impl Meta<'_> {
+    /// The lock requests by job. A request ends with its job, even if that did not withdraw it.
+    pub(crate) async fn lock_requests(&mut self) -> Result<BTreeMap<i64, Request>, DdlError> {
+        let stored: Option<BTreeMap<i64, Request>> =
+            self.get_json(&meta_key::hash_key(LOCK_REQUESTS, b"")).await?;
+        let mut requests = BTreeMap::new();
+        for (job, request) in stored.unwrap_or_default() {
+            if self.txn.get(&job_key(QUEUE, job)).await?.is_some() {
+                requests.insert(job, request);
+            }
+        }
+        Ok(requests)
+    }
+
+    pub(crate) async fn put_lock_request(
+        &mut self,
+        job: i64,
+        request: Option<&Request>,
+    ) -> Result<(), DdlError> {
+        let mut requests = self.lock_requests().await?;
+        requests.remove(&job);
+        requests.extend(request.map(|request| (job, request.clone())));
+        self.signal(Topic::News);
+        self.put_json(meta_key::hash_key(LOCK_REQUESTS, b""), &requests)
+    }
+
+    pub(crate) async fn staged_tables(&mut self) -> Result<Vec<StagedRecord>, DdlError> {
+        self.scan_json(meta_key::hash_prefix(STAGED_TABLES), |_| true).await
+    }
+
+    pub(crate) fn put_staged_table(
+        &mut self,
+        id: TableId,
+        record: Option<&StagedRecord>,
+    ) -> Result<(), DdlError> {
+        match record {
+            Some(record) => self.put_json(job_key(STAGED_TABLES, id.0), record),
+            None => Ok(self.txn.delete(job_key(STAGED_TABLES, id.0))?),
+        }
+    }
+
+    /// Fails if the table has been discarded, and conflicts with a transaction that is discarding it.
+    pub(crate) async fn confirm_staged_table(&mut self, id: TableId) -> Result<(), DdlError> {
+        let record = self.get_json(&job_key(STAGED_TABLES, id.0)).await?.ok_or_else(outdated)?;
+        self.put_staged_table(id, Some(&record))
+    }
+}

@@ -1,0 +1,77 @@
+use tidewater_catalog::DbInfo;
+
+use super::*;
+
+const ORDERS: TableId = TableId(10);
+const STOCK: TableId = TableId(11);
+
+/// Each version changes `orders` in a way that can coexist with the version before.
+fn schema(version: u32) -> Arc<InfoSchema> {
+    let mut builder = InfoSchemaBuilder::new();
+    builder.put_database(DbInfo::new(DbId(1), "shop"));
+    builder.put_table(DbId(1), TableInfo { update_ts: version.into(), ..TableInfo::new(ORDERS, "orders") });
+    builder.put_table(DbId(1), TableInfo::new(STOCK, "stock"));
+    Arc::new(builder.build(version.into()))
+}
+
+fn lock(set: &LockSet, table: TableId) -> Result<(), LockConflict> {
+    set.acquire(&[(schema(1).table_by_id(table).unwrap(), LockMode::Write)], || schema(1))
+}
+
+fn transaction(node: &Arc<MetadataLocks>, table: TableId) -> Result<LockSet, LockConflict> {
+    let set = node.lock_set(1, 0, LockScope::Transaction);
+    lock(&set, table).map(|()| set)
+}
+
+fn request(node: &MetadataLocks, id: u64, kind: RequestKind) {
+    node.install(1, Some(&Request { id, kind, tables: [ORDERS].into() }));
+}
+
+#[test]
+fn a_barrier_waits_only_for_earlier_locks_on_its_tables() {
+    let node = MetadataLocks::new();
+    let (earlier, _unrelated) = (transaction(&node, ORDERS).unwrap(), transaction(&node, STOCK).unwrap());
+    request(&node, 7, RequestKind::Barrier);
+    let _later = transaction(&node, ORDERS).unwrap();
+    assert!(node.grant().is_empty());
+    let releases = node.releases();
+    drop(earlier);
+    assert!(releases.has_changed().unwrap());
+    assert_eq!(node.grant(), [7]);
+}
+
+#[test]
+fn an_exclusive_request_stops_transactions_but_not_queries() {
+    let node = MetadataLocks::new();
+    request(&node, 7, RequestKind::Exclusive);
+    assert_eq!(transaction(&node, ORDERS).err(), Some(LockConflict::Closed(ORDERS)));
+    let query = node.lock_set(2, 0, LockScope::Query);
+    lock(&query, ORDERS).unwrap();
+    assert_eq!(node.grant(), [7]);
+}
+
+#[test]
+fn a_drain_lets_started_transactions_finish_and_stops_new_ones() {
+    let node = MetadataLocks::new();
+    request(&node, 7, RequestKind::Exclusive);
+    let started = transaction(&node, STOCK).unwrap();
+    assert_eq!(lock(&started, ORDERS), Err(LockConflict::Closed(ORDERS)));
+    request(&node, 8, RequestKind::Drain);
+    assert!(node.grant().is_empty());
+    assert_eq!(transaction(&node, STOCK).err(), Some(LockConflict::Closed(STOCK)));
+    lock(&started, ORDERS).unwrap();
+    drop(started);
+    assert_eq!(node.grant(), [8]);
+}
+
+#[test]
+fn a_transaction_keeps_its_version_until_the_lock_is_revoked() {
+    let node = MetadataLocks::new();
+    let set = transaction(&node, ORDERS).unwrap();
+    let seen = || set.schema(schema(2)).table_by_id(ORDERS).unwrap().update_ts;
+    assert_eq!((seen(), node.oldest_version(&schema(2))), (1, 1));
+    node.revoke_outdated(&schema(2));
+    assert_eq!((seen(), node.oldest_version(&schema(2))), (2, 2));
+    let outdated = set.acquire(&[(schema(1).table_by_id(ORDERS).unwrap(), LockMode::Read)], || schema(2));
+    assert_eq!(outdated, Err(LockConflict::Changed));
+}

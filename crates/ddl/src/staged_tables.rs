@@ -1,0 +1,81 @@
+//! Tables that are filled before they are published, so that `CREATE TABLE .. SELECT` is atomic.
+//!
+//! A record in the store names the table from before its first row until the step that publishes it. If the statement
+//! fails or its node dies, the record leads garbage collection to the rows. Queuing the job rewrites the record and
+//! discarding the table deletes it, so only one of the two can succeed.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use tidewater_catalog::TableInfo;
+use tidewater_codec::{DbId, TableId};
+
+use crate::error::DdlError;
+use crate::members::is_gone;
+use crate::worker::Ddl;
+
+/// Keeps the rows of an unpublished table from being discarded, until it is dropped.
+pub struct StagedTable {
+    ddl: Arc<Ddl>,
+    id: TableId,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct StagedRecord {
+    node: i64,
+    database: DbId,
+    table: TableInfo,
+}
+
+impl StagedTable {
+    /// Registers a table that has its ids. Publish it with [`JobOptions::is_staged`](crate::JobOptions::is_staged).
+    pub async fn create(ddl: &Arc<Ddl>, database: DbId, table: &TableInfo) -> Result<Self, DdlError> {
+        ddl.staged.lock().insert(table.id);
+        let staged = Self { ddl: Arc::clone(ddl), id: table.id };
+        ddl.with_meta(|meta| {
+            let record = StagedRecord { node: ddl.node(), database, table: table.clone() };
+            Box::pin(async move {
+                if let Ok(first @ 2..) = u64::try_from(record.table.auto_inc_id) {
+                    meta.raise_auto_increment(database, &record.table, first - 1).await?;
+                }
+                meta.put_staged_table(record.table.id, Some(&record))
+            })
+        })
+        .await?;
+        Ok(staged)
+    }
+
+    /// Hands the rows of tables that will never be published to garbage collection.
+    pub async fn discard_abandoned(ddl: &Arc<Ddl>) -> Result<(), DdlError> {
+        ddl.with_meta(|meta| {
+            let ddl = Arc::clone(ddl);
+            Box::pin(async move {
+                for StagedRecord { node, database, table } in meta.staged_tables().await? {
+                    let is_abandoned = match node == ddl.node() {
+                        true => !ddl.staged.lock().contains(&table.id),
+                        false => is_gone(meta, Some(node)).await?,
+                    };
+                    if !is_abandoned || meta.jobs().await?.iter().any(|job| job.table_id == table.id) {
+                        continue;
+                    }
+                    meta.put_staged_table(table.id, None)?;
+                    // An owner of an earlier release publishes the table without removing the record.
+                    ddl.catch_up().await?;
+                    if ddl.schema().table_by_id(table.id).is_none() {
+                        meta.drop_rows(&table).await?;
+                        meta.drop_table(database, table.id)?;
+                        ddl.auto_ids.forget(table.id);
+                    }
+                }
+                Ok(())
+            })
+        })
+        .await
+    }
+}
+
+impl Drop for StagedTable {
+    fn drop(&mut self) {
+        self.ddl.staged.lock().remove(&self.id);
+    }
+}

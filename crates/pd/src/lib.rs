@@ -76,4 +76,4 @@ pub use schedule::{
     SplitPolicy, Step,
 };
 pub use settings::{SettingSection, SettingValue};
-pub use storage::{Batch, FileStorage, MemoryStorage, Residence, Storage};
+pub use storage::{Batch, FileStorage, LogSummary, MemoryStorage, Residence, Storage};

@@ -2,6 +2,7 @@
 
 mod file;
 mod memory;
+mod summary;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use tidewater_proto::PdError;
 
 pub use file::FileStorage;
 pub use memory::MemoryStorage;
+pub use summary::LogSummary;
 
 use crate::StorageError;
 use crate::replica::Leadership;

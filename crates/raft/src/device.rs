@@ -44,6 +44,15 @@ pub enum DeviceError {
     },
 }
 
+impl DeviceError {
+    fn from_io(operation: &'static str) -> impl Fn(std::io::Error) -> Self {
+        move |error| match error.kind() {
+            std::io::ErrorKind::InvalidData => Self::Corrupt { what: "file", reason: error.to_string() },
+            _ => Self::Failed { operation, reason: error.to_string() },
+        }
+    }
+}
+
 /// One step of a write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LogOp {

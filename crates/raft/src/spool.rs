@@ -81,7 +81,8 @@ impl Spools {
     /// The folder cannot be made.
     pub fn in_folder(path: impl Into<PathBuf>) -> Result<Arc<Self>, SpoolError> {
         let path = path.into();
-        fs::create_dir_all(&path).map_err(failed("make the folder of", &path))?;
+        tidewater_disk::create_private_directory(&path).map_err(failed("make the folder of", &path))?;
+        tidewater_disk::restrict_directory(&path);
         Ok(Arc::new(Self { place: Place::Folder(path), bytes: AtomicU64::new(0) }))
     }
 

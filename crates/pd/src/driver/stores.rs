@@ -313,6 +313,11 @@ impl PlacementDriver {
             if is_tombstone(&known.store) {
                 return Err(PdError::StoreTombstone { store_id });
             }
+            if cluster.stores.iter().all(|(id, other)| *id == store_id || is_gone(&other.store)) {
+                return Err(invalid(format!(
+                    "store {store_id} is the last store of the cluster and cannot be marked as destroyed"
+                )));
+            }
             // An earlier leader may have heard of it a moment before this one began.
             let (heard, words) = match known.heard_micros < opened {
                 true => (opened, "may have been heard of"),

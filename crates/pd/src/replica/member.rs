@@ -198,6 +198,18 @@ impl Member {
         }
     }
 
+    /// Returns why this member can neither serve requests nor forward them to a leader.
+    pub fn check_health(&self) -> Result<(), String> {
+        if let Some(failure) = &*self.failure.borrow() {
+            return Err(failure.to_string());
+        }
+        let known = self.description();
+        match known.leader_id == 0 || known.silent_ids.contains(&known.leader_id) {
+            true => Err("the placement driver has no reachable leader".to_owned()),
+            false => Ok(()),
+        }
+    }
+
     /// Waits until this member is of use: it has its vote, and leads if it is the only one.
     ///
     /// # Errors

@@ -9,22 +9,25 @@
 //! A crash can only damage the last record, because each is durable before the next begins. So a bad record is *torn*,
 //! and is cut off, if nothing but zeros follows it, and is *corruption* otherwise, which is reported and never repaired
 //! silently. The length has a checksum of its own, or a flipped bit in it would make a damaged record look like the
-//! last one.
+//! last one. `pd.mark` records the synced length, so that the loss of acknowledged records is not mistaken for a tear.
 //!
 //! Rewriting goes to a second file that replaces the first by a rename, with the directory fsynced after it.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::io::{self, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
+use tidewater_disk::{DirectoryLock, Watermark, create_private_directory, create_private_file};
 
-use super::{Batch, Residence, Storage, apply};
+use super::{Batch, LogSummary, Residence, Storage, apply};
 use crate::StorageError;
 
 const FILE_NAME: &str = "pd.log";
 const REWRITE_NAME: &str = "pd.log.tmp";
+const WATERMARK_NAME: &str = "pd.mark";
+/// Earlier releases lock this file instead of the directory.
 const LOCK_NAME: &str = "pd.lock";
 const MAGIC: &[u8; 4] = b"TWPD";
 const VERSION: u32 = 1;
@@ -36,13 +39,16 @@ const RECORD_HEADER: usize = 12;
 const REWRITE_BYTES_MIN: u64 = 1 << 20;
 const DEAD_FACTOR: u64 = 4;
 
+type Records = BTreeMap<String, Vec<u8>>;
+
 /// Records in a directory of the local disk. See the source of the module for the format and its crash rules.
 #[derive(Debug)]
 pub struct FileStorage {
     path: PathBuf,
     state: Mutex<State>,
+    watermark: Watermark<1>,
     /// Held for the life of the storage, so that no second process writes to the same log.
-    _lock: File,
+    _lock: (DirectoryLock, File),
 }
 
 #[derive(Debug)]
@@ -60,29 +66,61 @@ impl FileStorage {
     /// Opens the log in `directory`, creating both if needed.
     pub fn open(directory: impl AsRef<Path>) -> Result<Self, StorageError> {
         let directory = directory.as_ref();
-        fs::create_dir_all(directory).map_err(failed("create", directory))?;
-        let lock = lock(directory)?;
+        create_private_directory(directory).map_err(failed("create", directory))?;
+        let directory_lock = DirectoryLock::acquire(directory).map_err(lock_failed(directory))?;
+        let stored = read_log(directory)?;
+        let lock = (directory_lock, lock(directory)?);
         let path = directory.join(FILE_NAME);
         let rewrite = directory.join(REWRITE_NAME);
         if rewrite.exists() {
             // A rewrite that was not renamed: the old file is still the whole truth.
             fs::remove_file(&rewrite).map_err(failed("remove", &rewrite))?;
         }
-        if !path.exists() {
+        if stored.is_none() {
             write_whole(directory, &BTreeMap::new()).map_err(|failure| failure.error)?;
         }
-        let mut file =
-            OpenOptions::new().read(true).write(true).open(&path).map_err(failed("open", &path))?;
-        let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes).map_err(failed("read", &path))?;
-        let (records, length) = parse(&path, &bytes)?;
-        if length < bytes.len() {
-            file.set_len(length as u64).map_err(failed("truncate", &path))?;
-            file.sync_all().map_err(failed("sync", &path))?;
+        let (records, length) = stored.unwrap_or((BTreeMap::new(), FILE_HEADER as u64));
+        let file = OpenOptions::new().write(true).open(&path).map_err(failed("open", &path))?;
+        if length < file.metadata().map_err(failed("read", &path))?.len() {
+            tracing::warn!(file = %path.display(), offset = length, "discarding an incomplete last record");
+            file.set_len(length).map_err(failed("truncate", &path))?;
         }
-        let (length, rewrite_from) = (length as u64, REWRITE_BYTES_MIN);
-        let state = State { file, length, records, rewrite_from, poisoned: false };
-        Ok(Self { path, state: Mutex::new(state), _lock: lock })
+        // The last process may have ended between a write and its sync.
+        file.sync_all().map_err(failed("sync", &path))?;
+        let watermark_path = directory.join(WATERMARK_NAME);
+        let watermark =
+            Watermark::create(&watermark_path, [length]).map_err(failed("write", &watermark_path))?;
+        let state = State { file, length, records, rewrite_from: REWRITE_BYTES_MIN, poisoned: false };
+        Ok(Self { path, state: Mutex::new(state), watermark, _lock: lock })
+    }
+
+    /// Verifies a closed log without writing. A directory that never had a log has an empty summary.
+    pub fn verify(directory: impl AsRef<Path>) -> Result<LogSummary, StorageError> {
+        let directory = directory.as_ref();
+        let _lock = DirectoryLock::acquire_if_exists(directory).map_err(lock_failed(directory))?;
+        if let Ok(file) = File::open(directory.join(LOCK_NAME)) {
+            file.try_lock_shared().map_err(|error| lock_failed(directory)(error.into()))?;
+            file.unlock().map_err(lock_failed(directory))?;
+        }
+        Ok(LogSummary::new(read_log(directory)?.unwrap_or_default().0))
+    }
+
+    /// Reads every intact record of a log that may be damaged or missing, without writing.
+    pub fn salvage(directory: impl AsRef<Path>) -> LogSummary {
+        let bytes = fs::read(directory.as_ref().join(FILE_NAME)).unwrap_or_default();
+        let (mut records, mut offset) = (BTreeMap::new(), FILE_HEADER);
+        // Trailing zeros hold no record, and would be rescanned from every offset.
+        let end = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
+        while offset < end {
+            offset += match read_record(&bytes[offset..]) {
+                Record::Good { payload, length } => {
+                    apply(&mut records, decode(payload).unwrap_or_default());
+                    length
+                }
+                Record::Torn | Record::Corrupt => 1,
+            };
+        }
+        LogSummary::new(records)
     }
 
     fn directory(&self) -> &Path {
@@ -106,12 +144,15 @@ impl FileStorage {
             return Err(failed("sync", &self.path)(source));
         }
         state.length += record.len() as u64;
+        self.watermark.advance([state.length]);
         Ok(())
     }
 
     fn rewrite(&self, state: &mut State) -> Result<(), StorageError> {
+        self.watermark.reset([0]).map_err(failed("reset the watermark of", &self.path))?;
         match write_whole(self.directory(), &state.records) {
             Ok((file, length)) => {
+                self.watermark.advance([length]);
                 (state.file, state.length, state.rewrite_from) = (file, length, REWRITE_BYTES_MIN);
                 Ok(())
             }
@@ -156,6 +197,32 @@ fn failed<'a>(action: &'static str, path: &'a Path) -> impl Fn(io::Error) -> Sto
     move |source| StorageError::Io { action, path: path.to_owned(), source }
 }
 
+/// The records of the log and the length of its intact part; `None` if the directory never had a log.
+fn read_log(directory: &Path) -> Result<Option<(Records, u64)>, StorageError> {
+    let (path, watermark_path) = (directory.join(FILE_NAME), directory.join(WATERMARK_NAME));
+    let synced = Watermark::read(&watermark_path).map_err(|error| match error.kind() {
+        io::ErrorKind::InvalidData => StorageError::Corrupt { path: watermark_path.clone(), offset: 0 },
+        _ => failed("read", &watermark_path)(error),
+    })?;
+    let (records, length) = match fs::read(&path) {
+        Ok(bytes) => parse(&path, &bytes)?,
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed("read", &path)(error)),
+        Err(error) if synced.is_some() => return Err(failed("find", &path)(error)),
+        Err(_) => return Ok(None),
+    };
+    match synced.is_some_and(|[synced]| (length as u64) < synced) {
+        true => Err(StorageError::Corrupt { path, offset: length as u64 }),
+        false => Ok(Some((records, length as u64))),
+    }
+}
+
+fn lock_failed(directory: &Path) -> impl Fn(io::Error) -> StorageError + '_ {
+    move |error| match error.kind() {
+        io::ErrorKind::WouldBlock => StorageError::InUse { path: directory.to_owned() },
+        _ => failed("lock", directory)(error),
+    }
+}
+
 fn lock(directory: &Path) -> Result<File, StorageError> {
     let path = directory.join(LOCK_NAME);
     let file = OpenOptions::new()
@@ -164,11 +231,8 @@ fn lock(directory: &Path) -> Result<File, StorageError> {
         .write(true)
         .open(&path)
         .map_err(failed("open", &path))?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(fs::TryLockError::WouldBlock) => Err(StorageError::InUse { path: directory.to_owned() }),
-        Err(fs::TryLockError::Error(source)) => Err(failed("lock", &path)(source)),
-    }
+    file.try_lock().map_err(|error| lock_failed(directory)(error.into()))?;
+    Ok(file)
 }
 
 /// Why there is no fresh log.
@@ -201,7 +265,7 @@ fn write_beside(path: &Path, records: &BTreeMap<String, Vec<u8>>) -> Result<(Fil
         let batch: Batch = records.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect();
         bytes.extend_from_slice(&frame(&encode(&batch)));
     }
-    let mut file = File::create(path).map_err(failed("create", path))?;
+    let mut file = create_private_file(path).map_err(failed("create", path))?;
     file.write_all(&bytes).map_err(failed("write", path))?;
     file.sync_all().map_err(failed("sync", path))?;
     Ok((file, bytes.len() as u64))

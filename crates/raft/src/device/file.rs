@@ -12,11 +12,13 @@
 //! nothing follows: a damaged one is *torn*, and is cut off, if no whole record follows it, and is *corruption*
 //! otherwise, which is reported and never repaired. Checksums cover the place of a record, so that a copy of one inside
 //! of another's payload is not taken for a record.
+//!
+//! `raft.mark` records the synced length, so that a missing or truncated file is not mistaken for a new or torn one.
 
 use std::{
     collections::BTreeMap,
     fs::{self, File, OpenOptions},
-    io::{self, Read, Write},
+    io::{self, Write},
     path::{Path, PathBuf},
     sync::Arc,
     thread::JoinHandle,
@@ -24,6 +26,7 @@ use std::{
 
 use crossbeam_channel::{Receiver, Sender};
 use parking_lot::RwLock;
+use tidewater_disk::{DirectoryLock, Watermark, create_private_directory, create_private_file};
 
 use super::{
     DeviceError, KeyAndValue, KeysAndValues, LogDevice, LogOp, Urgency, Written, memory::take_steps,
@@ -31,6 +34,8 @@ use super::{
 
 const FILE_NAME: &str = "raft.log";
 const REWRITE_NAME: &str = "raft.log.tmp";
+const WATERMARK_NAME: &str = "raft.mark";
+/// Earlier releases lock this file instead of the directory.
 const LOCK_NAME: &str = "raft.lock";
 const MAGIC: &[u8; 4] = b"TWRL";
 /// Raised when older releases could not read what is written.
@@ -58,7 +63,7 @@ pub struct FileDevice {
     queue: Option<Sender<Job>>,
     thread: Option<JoinHandle<()>>,
     /// Held for the life of the device, so that no second process writes to the same log.
-    _lock: File,
+    _lock: (DirectoryLock, File),
 }
 
 struct Job {
@@ -76,9 +81,16 @@ impl FileDevice {
         Self::open_with(directory.as_ref(), REWRITE_BYTES_MIN)
     }
 
+    /// Verifies a closed log without writing. Returns whether there is one.
+    pub fn verify(directory: impl AsRef<Path>) -> Result<bool, DeviceError> {
+        Ok(read_log(directory.as_ref())?.is_some())
+    }
+
     fn open_with(directory: &Path, rewrite_bytes_min: u64) -> Result<Self, DeviceError> {
-        fs::create_dir_all(directory).map_err(failed("create its directory"))?;
-        let lock = lock(directory)?;
+        create_private_directory(directory).map_err(failed("create its directory"))?;
+        let directory_lock = DirectoryLock::acquire(directory).map_err(failed("open"))?;
+        let stored = read_log(directory)?;
+        let lock = (directory_lock, lock(directory)?);
         let path = directory.join(FILE_NAME);
         match fs::remove_file(directory.join(REWRITE_NAME)) {
             // It was not put in place: the old file is still the whole truth.
@@ -86,17 +98,15 @@ impl FileDevice {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(failed("remove an unfinished file")(error)),
         }
-        if !path.exists() {
-            write_whole(directory, &Map::new()).map_err(failed("create its file"))?;
-        }
-        let mut file =
-            OpenOptions::new().read(true).append(true).open(&path).map_err(failed("open its file"))?;
-        let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes).map_err(failed("read its file"))?;
-        let (map, length) = parse(&bytes)?;
-        if length < bytes.len() {
-            tracing::info!(file = %path.display(), bytes = bytes.len() - length, "a torn end is cut off");
-            file.set_len(length as u64).map_err(failed("cut its torn end"))?;
+        let (map, length) = match stored {
+            Some(stored) => stored,
+            None => (Map::new(), write_whole(directory, &Map::new()).map_err(failed("create its file"))?),
+        };
+        let file = OpenOptions::new().append(true).open(&path).map_err(failed("open its file"))?;
+        let torn_bytes = file.metadata().map_err(failed("read its file"))?.len().saturating_sub(length);
+        if torn_bytes > 0 {
+            tracing::info!(file = %path.display(), bytes = torn_bytes, "a torn end is cut off");
+            file.set_len(length).map_err(failed("cut its torn end"))?;
         }
         // The last process may have ended between its last write and the sync.
         file.sync_all().map_err(failed("sync its file"))?;
@@ -104,7 +114,9 @@ impl FileDevice {
         let mut writer = Writer {
             directory: directory.to_owned(),
             file,
-            length: length as u64,
+            length,
+            watermark: Watermark::create(&directory.join(WATERMARK_NAME), [length])
+                .map_err(failed("write its watermark"))?,
             rewrite_at: 0,
             rewrite_bytes_min,
             map: map.clone(),
@@ -160,6 +172,7 @@ struct Writer {
     /// Open for appending: a record always goes to the end.
     file: File,
     length: u64,
+    watermark: Watermark<1>,
     /// The length at which the file is written anew.
     rewrite_at: u64,
     rewrite_bytes_min: u64,
@@ -211,7 +224,10 @@ impl Writer {
         let file = &mut self.file;
         let appended = file.write_all(&record).and_then(|()| file.sync_data());
         match appended.and_then(|()| file.write_all(&seal)) {
-            Ok(()) => self.length = end + seal.len() as u64,
+            Ok(()) => {
+                self.length = end + seal.len() as u64;
+                self.watermark.advance([end]);
+            }
             Err(error) => self.failure = Some(failed("write")(error)),
         }
         metrics::counter!("tidewater_raft_log_writes_total").increment(1);
@@ -220,7 +236,9 @@ impl Writer {
 
     /// Puts a file in place that holds what is live, with what is waiting.
     fn rewrite(&mut self) {
-        let written = write_whole(&self.directory, &self.map.read()).and_then(|length| {
+        let written = self.watermark.reset([0]).and_then(|()| {
+            let length = write_whole(&self.directory, &self.map.read())?;
+            self.watermark.advance([length]);
             let path = self.directory.join(FILE_NAME);
             Ok((OpenOptions::new().read(true).append(true).open(path)?, length))
         });
@@ -245,6 +263,29 @@ impl Writer {
 
 fn failed(operation: &'static str) -> impl Fn(io::Error) -> DeviceError {
     move |error| DeviceError::Failed { operation, reason: error.to_string() }
+}
+
+/// The content of the log and the length of its intact part; `None` if the directory never had a log.
+fn read_log(directory: &Path) -> Result<Option<(Map, u64)>, DeviceError> {
+    let path = directory.join(FILE_NAME);
+    let synced = Watermark::read(&directory.join(WATERMARK_NAME)).map_err(DeviceError::from_io("open"))?;
+    let lost = |problem: &str| DeviceError::Corrupt {
+        what: "file",
+        reason: format!(
+            "{} {problem}; remove this member from its cluster and join it again empty",
+            path.display()
+        ),
+    };
+    let (map, length) = match fs::read(&path) {
+        Ok(bytes) => parse(&bytes)?,
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed("read its file")(error)),
+        Err(_) if synced.is_some() => return Err(lost("is missing")),
+        Err(_) => return Ok(None),
+    };
+    match synced.is_some_and(|[synced]| (length as u64) < synced) {
+        true => Err(lost("has lost synced records at its end")),
+        false => Ok(Some((map, length as u64))),
+    }
 }
 
 fn lock(directory: &Path) -> Result<File, DeviceError> {
@@ -277,7 +318,7 @@ fn write_whole(directory: &Path, map: &Map) -> io::Result<u64> {
     }
     bytes.extend(frame(bytes.len() as u64, &[]));
     let path = directory.join(REWRITE_NAME);
-    let mut file = File::create(&path)?;
+    let mut file = create_private_file(&path)?;
     file.write_all(&bytes)?;
     file.sync_all()?;
     fs::rename(&path, directory.join(FILE_NAME))?;

@@ -7,6 +7,9 @@ use rocksdb::{
     BlockBasedOptions, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode, IteratorMode, LogLevel,
     Options, ReadOptions, WriteBatch, WriteOptions,
 };
+use tidewater_disk::{
+    DirectoryLock, RocksState, RocksWatermark, create_private_directory, restrict_directory,
+};
 
 use super::{DeviceError, KeyAndValue, KeysAndValues, LogDevice, LogOp, Urgency, Written};
 
@@ -27,6 +30,9 @@ pub struct RocksDevice {
     db: Arc<DB>,
     queue: Option<Sender<Job>>,
     thread: Option<JoinHandle<()>>,
+    // Dropped in this order, after the database is closed.
+    _watermark: Arc<RocksWatermark>,
+    _lock: DirectoryLock,
 }
 
 struct Job {
@@ -36,35 +42,88 @@ struct Job {
 }
 
 impl RocksDevice {
-    /// Opens or creates the log in a directory.
+    /// Opens or creates the log in a directory. A log that has lost synced writes is refused and left unchanged.
     pub fn open(path: impl AsRef<Path>) -> Result<Self, DeviceError> {
-        let mut options = Options::default();
-        options.create_if_missing(true);
-        options.set_log_level(LogLevel::Warn);
-        options.set_keep_log_file_num(3);
-        options.set_stats_dump_period_sec(0);
-        options.set_max_total_wal_size(256 << 20);
-        // A torn end was never acknowledged; damage before it is an error, not a shorter log.
-        options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
-        let family = ColumnFamilyDescriptor::new(FAMILY, family_options());
-        let db = DB::open_cf_descriptors(&options, path, [family]).map_err(failed("open"))?;
-        check_format(&db)?;
+        let path = path.as_ref();
+        create_private_directory(path).map_err(DeviceError::from_io("create its directory"))?;
+        let lock = DirectoryLock::acquire(path).map_err(DeviceError::from_io("open"))?;
+        let state = RocksWatermark::verify(path).map_err(DeviceError::from_io("open"))?;
+        if state != RocksState::Empty {
+            open_read_only(path, state)?;
+        }
+        restrict_directory(path);
+        let db =
+            DB::open_cf_descriptors(&database_options(state), path, [family()]).map_err(failed("open"))?;
+        if !check_format(&db)? {
+            let mut options = WriteOptions::default();
+            options.set_sync(true);
+            db.put_opt(FORMAT_KEY, FORMAT.to_be_bytes(), &options).map_err(failed("write its format"))?;
+        }
+        let watermark = RocksWatermark::start(path, [db.latest_sequence_number(), 0, 0]);
+        let watermark = Arc::new(watermark.map_err(DeviceError::from_io("write its watermark"))?);
         let db = Arc::new(db);
         let (queue, jobs) = crossbeam_channel::unbounded();
-        let writer = db.clone();
+        let (writer, synced) = (db.clone(), watermark.clone());
         // A thread of its own: an fsync in the middle of an async runtime would stop its other tasks.
         let thread = std::thread::Builder::new()
             .name("raft-log".into())
-            .spawn(move || write_jobs(&writer, &jobs))
+            .spawn(move || write_jobs(&writer, &synced, &jobs))
             .map_err(|error| DeviceError::Failed {
                 operation: "start its thread",
                 reason: error.to_string(),
             })?;
-        Ok(Self { db, queue: Some(queue), thread: Some(thread) })
+        Ok(Self { db, queue: Some(queue), thread: Some(thread), _watermark: watermark, _lock: lock })
+    }
+
+    /// Whether the directory holds a log, or the remains of one.
+    pub fn exists(path: impl AsRef<Path>) -> bool {
+        !matches!(RocksWatermark::verify(path.as_ref()), Ok(RocksState::Empty))
+    }
+
+    /// Reads a closed log completely and verifies it, without writing.
+    pub fn verify(path: impl AsRef<Path>) -> Result<(), DeviceError> {
+        let path = path.as_ref();
+        let _lock = DirectoryLock::acquire(path).map_err(DeviceError::from_io("open"))?;
+        let db = open_read_only(path, RocksWatermark::verify(path).map_err(DeviceError::from_io("open"))?)?;
+        db.iterator(IteratorMode::Start).try_for_each(|entry| entry.map(drop).map_err(failed("read")))
     }
 }
 
-fn family_options() -> Options {
+/// Recovers the log in memory, and checks that every synced write is there.
+fn open_read_only(path: &Path, state: RocksState) -> Result<DB, DeviceError> {
+    let mut options = database_options(state);
+    options.create_if_missing(false);
+    let db = DB::open_cf_descriptors_read_only(&options, path, [family()], false).map_err(failed("open"))?;
+    check_format(&db)?;
+    match (state, db.latest_sequence_number()) {
+        (RocksState::Marked([synced, ..]), found) if found < synced => Err(DeviceError::Corrupt {
+            what: "file",
+            reason: format!(
+                "{}/*.log is missing, truncated or damaged: {found} of {synced} synced writes were recovered",
+                path.display()
+            ),
+        }),
+        _ => Ok(db),
+    }
+}
+
+fn database_options(state: RocksState) -> Options {
+    let mut options = Options::default();
+    options.create_if_missing(state == RocksState::Empty);
+    options.set_log_level(LogLevel::Warn);
+    options.set_keep_log_file_num(3);
+    options.set_stats_dump_period_sec(0);
+    options.set_max_total_wal_size(256 << 20);
+    options.set_track_and_verify_wals_in_manifest(true);
+    // Stopping at the first damaged record is safe only if a watermark shows that it was never synced.
+    options.set_wal_recovery_mode(match state {
+        RocksState::Marked(_) => DBRecoveryMode::PointInTime,
+        _ => DBRecoveryMode::TolerateCorruptedTailRecords,
+    });
+    options
+}
+
+fn family() -> ColumnFamilyDescriptor {
     let mut table = BlockBasedOptions::default();
     table.set_block_size(64 << 10);
     let mut options = Options::default();
@@ -74,7 +133,7 @@ fn family_options() -> Options {
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_level_compaction_dynamic_level_bytes(true);
     options.set_block_based_table_factory(&table);
-    options
+    ColumnFamilyDescriptor::new(FAMILY, options)
 }
 
 fn failed(operation: &'static str) -> impl Fn(rocksdb::Error) -> DeviceError {
@@ -85,23 +144,20 @@ fn failed(operation: &'static str) -> impl Fn(rocksdb::Error) -> DeviceError {
     }
 }
 
-fn check_format(db: &DB) -> Result<(), DeviceError> {
-    let Some(stored) = db.get(FORMAT_KEY).map_err(failed("read its format"))? else {
-        let mut options = WriteOptions::default();
-        options.set_sync(true);
-        return db.put_opt(FORMAT_KEY, FORMAT.to_be_bytes(), &options).map_err(failed("write its format"));
-    };
+/// Refuses an unknown format. Returns whether the log has a format record.
+fn check_format(db: &DB) -> Result<bool, DeviceError> {
+    let Some(stored) = db.get(FORMAT_KEY).map_err(failed("read its format"))? else { return Ok(false) };
     let found = stored.try_into().map(u32::from_be_bytes).map_err(|stored: Vec<u8>| {
         DeviceError::Corrupt { what: "format version", reason: format!("{} bytes", stored.len()) }
     })?;
     match found <= FORMAT {
-        true => Ok(()),
+        true => Ok(true),
         false => Err(DeviceError::NewerFormat { found, supported: FORMAT }),
     }
 }
 
 /// Ends when the device is dropped. After a failure everything fails: nobody knows what is on disk.
-fn write_jobs(db: &DB, jobs: &Receiver<Job>) {
+fn write_jobs(db: &DB, watermark: &RocksWatermark, jobs: &Receiver<Job>) {
     let mut failure: Option<DeviceError> = None;
     while let Ok(first) = jobs.recv() {
         let mut batch = WriteBatch::default();
@@ -126,6 +182,11 @@ fn write_jobs(db: &DB, jobs: &Receiver<Job>) {
         }
         let result = failure.clone().map_or(Ok(()), Err);
         waiting.into_iter().for_each(|written| written(result.clone()));
+        // After the callbacks, so that no commit waits for it.
+        if result.is_ok() && urgency == Urgency::Now {
+            watermark.record([db.latest_sequence_number(), 0, 0]);
+            watermark.publish();
+        }
     }
 }
 

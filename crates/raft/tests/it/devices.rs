@@ -76,6 +76,30 @@ async fn a_log_of_a_newer_release_is_refused() {
     assert!(error.contains("format 9") && error.contains("newer release"), "{error}");
 }
 
+#[tokio::test]
+async fn lost_synced_writes_are_refused_and_an_unsynced_tail_is_ignored() {
+    let folder = tempfile::tempdir().unwrap();
+    write(&RocksDevice::open(folder.path()).unwrap(), vec![put("vote", "7")]).await;
+    let log = tidewater_disk::files_with_extension(folder.path(), "log").unwrap().remove(0);
+    let current = folder.path().join("CURRENT");
+    let manifest = folder.path().join(std::fs::read_to_string(&current).unwrap().trim());
+    let is_refused = || matches!(RocksDevice::open(folder.path()), Err(DeviceError::Corrupt { .. }));
+    for file in [&log, &current, &manifest] {
+        let intact = std::fs::read(file).unwrap();
+        std::fs::write(file, &intact[..intact.len() - 1]).unwrap();
+        assert!(is_refused(), "truncated {file:?}");
+        std::fs::remove_file(file).unwrap();
+        assert!(is_refused(), "missing {file:?}");
+        std::fs::write(file, intact).unwrap();
+    }
+    // A complete record with a wrong checksum.
+    std::fs::write(&log, [std::fs::read(&log).unwrap(), vec![9, 9, 9, 9, 1, 0, 1, 9]].concat()).unwrap();
+    RocksDevice::verify(folder.path()).unwrap();
+    for _ in 0..3 {
+        assert_eq!(RocksDevice::open(folder.path()).unwrap().get(b"vote").unwrap().unwrap(), b"7");
+    }
+}
+
 /// A store goes on without the group whose log is damaged, which it cannot do without its device.
 #[tokio::test]
 async fn damaged_data_is_told_from_a_device_that_fails() {

@@ -54,12 +54,11 @@ fn every_torn_tail_is_cut_off_and_written_over() {
 }
 
 #[test]
-fn damage_in_the_middle_is_reported_not_repaired() {
+fn damage_to_synced_records_is_reported_not_repaired() {
     let whole = TempDir::new().unwrap();
     let path = written(&whole, &three_batches());
     let bytes = fs::read(&path).unwrap();
-    let last = RECORD_HEADER + encode(&three_batches()[2]).len();
-    for position in FILE_HEADER..bytes.len() - last {
+    for position in FILE_HEADER..bytes.len() {
         let mut damaged = bytes.clone();
         damaged[position] ^= 0x10;
         fs::write(&path, &damaged).unwrap();
@@ -67,6 +66,30 @@ fn damage_in_the_middle_is_reported_not_repaired() {
         assert!(matches!(opened, Err(StorageError::Corrupt { .. })), "flipped at {position}: {opened:?}");
         assert_eq!(fs::read(&path).unwrap(), damaged, "the evidence is left alone");
     }
+}
+
+#[test]
+fn a_truncated_or_missing_log_is_refused() {
+    let directory = TempDir::new().unwrap();
+    let path = written(&directory, &three_batches());
+    let bytes = fs::read(&path).unwrap();
+    for length in FILE_HEADER..bytes.len() {
+        fs::write(&path, &bytes[..length]).unwrap();
+        assert!(matches!(FileStorage::open(directory.path()), Err(StorageError::Corrupt { .. })), "{length}");
+    }
+    fs::remove_file(&path).unwrap();
+    assert!(matches!(FileStorage::open(directory.path()), Err(StorageError::Io { action: "find", .. })));
+    assert!(!path.exists());
+}
+
+#[test]
+fn salvage_reads_past_a_damaged_record() {
+    let directory = TempDir::new().unwrap();
+    let path = written(&directory, &[vec![put("keyspace/1", "lost")], vec![put("keyspace/2", "kept")]]);
+    let mut bytes = fs::read(&path).unwrap();
+    bytes[FILE_HEADER] ^= 1;
+    fs::write(&path, bytes).unwrap();
+    assert_eq!(FileStorage::salvage(directory.path()).portable_records(0)[1..], [put("keyspace/2", "kept")]);
 }
 
 #[test]

@@ -32,6 +32,23 @@ fn three_records(folder: &Path) -> Vec<usize> {
     ends
 }
 
+fn set_synced_length(folder: &Path, length: usize) {
+    Watermark::create(&folder.join(WATERMARK_NAME), [length as u64]).unwrap();
+}
+
+#[test]
+fn a_truncated_or_missing_log_is_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    let ends = three_records(folder.path());
+    let path = folder.path().join(FILE_NAME);
+    fs::write(&path, &read(folder.path())[..ends[2] - 1]).unwrap();
+    assert!(matches!(FileDevice::open(folder.path()), Err(DeviceError::Corrupt { .. })));
+    assert_eq!(read(folder.path()).len(), ends[2] - 1);
+    fs::remove_file(&path).unwrap();
+    assert!(matches!(FileDevice::open(folder.path()), Err(DeviceError::Corrupt { .. })));
+    assert!(!path.exists());
+}
+
 #[test]
 fn a_torn_end_is_cut_off_wherever_it_tears() {
     let folder = tempfile::tempdir().unwrap();
@@ -39,6 +56,7 @@ fn a_torn_end_is_cut_off_wherever_it_tears() {
     let whole = read(folder.path());
     for torn in FILE_HEADER..=whole.len() {
         fs::write(folder.path().join(FILE_NAME), &whole[..torn]).unwrap();
+        set_synced_length(folder.path(), FILE_HEADER);
         let device = FileDevice::open(folder.path()).unwrap();
         let kept = ends.iter().filter(|end| **end <= torn).count();
         assert_eq!(content(&device).len(), kept, "torn at {torn}");
@@ -57,6 +75,7 @@ fn an_end_whose_first_pages_did_not_reach_the_disk_is_torn_too() {
     // Nobody was told that the last one is durable.
     bytes.truncate(ends[2]);
     bytes[ends[1] + RECORD_HEADER..][..30].fill(0);
+    set_synced_length(folder.path(), ends[1]);
     fs::write(folder.path().join(FILE_NAME), &bytes).unwrap();
     assert_eq!(content(&FileDevice::open(folder.path()).unwrap()).len(), 2);
 }

@@ -17,7 +17,9 @@ use tidewater_codec::Pairs;
 
 pub use memory::MemoryEngine;
 #[cfg(feature = "rocksdb")]
-pub use rocks::{RocksConfig, RocksEngine};
+pub use rocks::{
+    KeySpan, Loss, OfflineStore, RocksConfig, RocksEngine, StoreProblem, StoreSurvey, VerifiedEngine,
+};
 
 /// A column family: one ordered map of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -273,5 +275,13 @@ pub trait Engine: Send + Sync {
     /// [`EngineError::Corrupt`].
     fn corruptions(&self) -> u64 {
         0
+    }
+    /// Why a write would fail or hang now, such as a failed flush or compaction. May block for a few seconds.
+    fn write_error(&self) -> Option<EngineError> {
+        None
+    }
+    /// The files in which damage was found and which are still in use.
+    fn damaged_files(&self) -> Vec<std::path::PathBuf> {
+        Vec::new()
     }
 }

@@ -165,6 +165,10 @@ impl Health {
         self.failed.notify_waiters();
     }
 
+    pub(crate) fn failure_reason(&self) -> Option<&String> {
+        self.failure.get()
+    }
+
     /// Waits until the Raft log or the engine has failed.
     pub(crate) async fn failure(&self) -> String {
         loop {

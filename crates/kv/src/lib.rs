@@ -70,7 +70,9 @@ pub use engine::{
     Snapshot, WriteBatch, WriteCost, WriteOp,
 };
 #[cfg(feature = "rocksdb")]
-pub use engine::{RocksConfig, RocksEngine};
+pub use engine::{
+    KeySpan, Loss, OfflineStore, RocksConfig, RocksEngine, StoreProblem, StoreSurvey, VerifiedEngine,
+};
 pub use error::{Assertion, CommandError, ConflictReason};
 #[doc(hidden)]
 pub use flaws::Flaws;

@@ -11,6 +11,9 @@ use crate::{Cf, Durability, Engine, EngineError, IteratorOptions, Snapshot, Writ
 const FORMAT_VERSION: u32 = 2;
 const FORMAT_MAGIC: &[u8] = b"tidewater-kv\0";
 
+/// The first byte of every key of this module.
+#[cfg(feature = "rocksdb")]
+pub(crate) const PREFIX: u8 = 0x01;
 const FORMAT_KEY: &[u8] = b"\x01format";
 const IDENT_KEY: &[u8] = b"\x01ident";
 const CLUSTER_KEY: &[u8] = b"\x01cluster";
@@ -159,6 +162,21 @@ pub(crate) fn load_applied(
 ) -> Result<Option<(u64, Applied)>, EngineError> {
     let record = load_applied_record(engine, region_id)?;
     Ok(record.map(|record| (record.peer_id, decode_applied(record))))
+}
+
+/// Whether a replica of one of the regions has applied entries of a Raft log.
+pub(crate) fn has_applied_entries(
+    engine: &dyn Engine,
+    regions: &[metapb::Region],
+) -> Result<bool, EngineError> {
+    for region in regions {
+        if load_applied(engine, region.id)?
+            .is_some_and(|(_, applied)| applied.position > Some(Position::ORIGIN))
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// The last entry of a region's log that was durable when the replica was last written, and has to be there; 0 if that

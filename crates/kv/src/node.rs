@@ -62,6 +62,8 @@ use crate::{
 pub use consistency::{ConsistencyError, ConsistencyReport, Finding};
 pub(crate) use follower::FollowerView;
 pub use open::NodeError;
+#[cfg(feature = "rocksdb")]
+pub(crate) use open::check_cluster;
 pub use replicas::ReplicaInfo;
 pub use split::SplitError;
 

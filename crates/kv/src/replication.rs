@@ -102,7 +102,7 @@ impl Failure {
     }
 
     fn note(&self, error: &EngineError) {
-        tracing::error!(%error, "a write failed, the store is read-only from now on");
+        tracing::error!(%error, "write failed: the store is read-only until it is restarted");
         let _ = self.reason.set(error.to_string());
         self.happened.store(true, Ordering::Release);
     }
@@ -231,6 +231,13 @@ impl LocalReplication {
     /// Whether writes are still accepted.
     pub(crate) fn check_writable(&self) -> Result<(), EngineError> {
         self.failure.check()
+    }
+
+    /// Refuses all further writes, after the engine has failed in the background.
+    pub(crate) fn stop_writes(&self, error: &EngineError) {
+        if self.failure.check().is_ok() {
+            self.failure.note(error);
+        }
     }
 
     /// Makes a batch visible (and durable, as asked). `release` runs in any case, also when the caller goes away.

@@ -4,14 +4,21 @@
 //! the key without its timestamp on `write` (an iterator opened for [`IteratorUse::Versions`] asks it), index and
 //! filter blocks of level 0 kept in the cache. Scans read in total order and ignore the filters.
 
+#[cfg(test)]
+mod damage_tests;
 mod ingest;
 mod journal;
+mod offline;
+mod quarantine;
+mod reclaim;
 mod settler;
+mod table_file;
+mod verify;
 mod writer;
 
 use std::{
     mem::ManuallyDrop,
-    path::Path,
+    path::{Path, PathBuf},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -25,8 +32,13 @@ use rocksdb::{
     ReadOptions, SliceTransform, SnapshotWithThreadMode,
 };
 use tidewater_codec::Pairs;
+use tidewater_disk::{DirectoryLock, RocksState, RocksWatermark};
 
-use self::{ingest::Ingester, settler::Settler, writer::Writer};
+pub use self::offline::{KeySpan, Loss, OfflineStore, StoreProblem, StoreSurvey};
+pub use self::verify::VerifiedEngine;
+use self::{
+    ingest::Ingester, quarantine::Quarantine, reclaim::DeletedRanges, settler::Settler, writer::Writer,
+};
 use super::{
     Cf, Durability, Engine, EngineError, EngineIterator, IteratorOptions, IteratorUse, Snapshot, WriteBatch,
     WriteCost, WriteOp,
@@ -35,6 +47,9 @@ use super::{
 type Db = DBWithThreadMode<MultiThreaded>;
 
 const TS_LEN: usize = 8;
+const PREFIX_EXTRACTOR: &str = "tidewater.key-without-timestamp";
+/// All column families, in the order of their RocksDB ids.
+const FAMILIES: [&str; 4] = [Cf::Default.name(), Cf::Lock.name(), Cf::Write.name(), writer::FAMILY];
 
 /// Sizes of the RocksDB engine.
 #[derive(Debug, Clone)]
@@ -77,31 +92,34 @@ impl RocksEngine {
         Self::open_with(path, &RocksConfig::default())
     }
 
-    /// Opens or creates a database.
+    /// Opens or creates a database. One that has lost synced writes is refused and left unchanged.
     pub fn open_with(path: impl AsRef<Path>, config: &RocksConfig) -> Result<Self, EngineError> {
-        let mut options = Options::default();
-        options.create_if_missing(true);
-        options.create_missing_column_families(true);
-        options.set_max_background_jobs(config.background_jobs);
-        options.set_max_open_files(config.open_files_max);
-        options.set_max_total_wal_size(config.wal_bytes_max);
-        // A torn end was never acknowledged; damage before it is an error, not a shorter history.
-        options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
-        options.set_manual_wal_flush(true);
-        options.set_log_level(LogLevel::Warn);
-        options.set_keep_log_file_num(5);
-        options.set_stats_dump_period_sec(0);
-        options.set_bytes_per_sync(1 << 20);
+        VerifiedEngine::new(path)?.open(config)
+    }
+
+    fn open_verified(
+        path: &Path,
+        config: &RocksConfig,
+        state: RocksState,
+        lock: DirectoryLock,
+    ) -> Result<Self, EngineError> {
         let cache = Cache::new_lru_cache(config.block_cache_bytes);
-        let families =
-            Cf::ALL.map(|cf| ColumnFamilyDescriptor::new(cf.name(), family_options(cf, config, &cache)));
-        let mut journal = Options::default();
-        journal.set_write_buffer_size(writer::MEMTABLE_BYTES);
-        let journal = ColumnFamilyDescriptor::new(writer::FAMILY, journal);
-        let db = Db::open_cf_descriptors(&options, &path, families.into_iter().chain([journal]));
-        let db = OpenDb::new(db.map_err(failed("open the database"))?)?;
-        let writer = Writer::recover(db.clone(), path.as_ref())?;
-        let ingester = Ingester::new(path.as_ref(), Cf::ALL.map(|cf| family_options(cf, config, &cache)));
+        let quarantine = Quarantine::load(path, state).map_err(io_failed("list damaged files"))?;
+        let families = FAMILIES.map(|name| {
+            let mut options = options_of(name, config, &cache);
+            // Until `Quarantine::scrub` has run.
+            options.set_disable_auto_compactions(state != RocksState::Empty);
+            ColumnFamilyDescriptor::new(name, options)
+        });
+        let mut options = database_options(config, state);
+        options.create_if_missing(state == RocksState::Empty);
+        options.create_missing_column_families(true);
+        let db = Db::open_cf_descriptors(&options, path, families).map_err(failed("open the database"))?;
+        let progress = if let RocksState::Marked(progress) = state { progress } else { [0; 3] };
+        let watermark = RocksWatermark::start(path, progress).map_err(io_failed("write the watermark"))?;
+        let db = OpenDb::new(db, quarantine, watermark, lock)?;
+        let writer = Writer::recover(db.clone(), path)?;
+        let ingester = Ingester::new(path, Cf::ALL.map(|cf| family_options(cf, config, &cache)));
         let settler = Settler::start(db.clone(), config.memtable_bytes, settler::LOOK_INTERVAL)?;
         Ok(Self { db, writer, ingester, settler })
     }
@@ -128,6 +146,48 @@ impl RocksEngine {
     }
 }
 
+impl Drop for RocksEngine {
+    fn drop(&mut self) {
+        // Quarantines the file that a compaction may just have failed on.
+        self.db.background_error();
+        // The settler thread may be waiting for a long compaction.
+        self.db.db.cancel_all_background_work(false);
+    }
+}
+
+fn database_options(config: &RocksConfig, state: RocksState) -> Options {
+    let mut options = Options::default();
+    options.set_max_background_jobs(config.background_jobs);
+    options.set_max_open_files(config.open_files_max);
+    options.set_max_total_wal_size(config.wal_bytes_max);
+    // Stopping at the first damaged record is safe only if a watermark shows that it was never synced.
+    options.set_wal_recovery_mode(match state {
+        RocksState::Marked(_) => DBRecoveryMode::PointInTime,
+        _ => DBRecoveryMode::TolerateCorruptedTailRecords,
+    });
+    // The watermark covers the end of the newest log; this covers the logs before it.
+    options.set_track_and_verify_wals_in_manifest(true);
+    options.set_manual_wal_flush(true);
+    options.set_log_level(LogLevel::Warn);
+    options.set_keep_log_file_num(5);
+    options.set_stats_dump_period_sec(0);
+    options.set_bytes_per_sync(1 << 20);
+    options
+}
+
+fn data_family(name: &str) -> Option<Cf> {
+    Cf::ALL.into_iter().find(|cf| cf.name() == name)
+}
+
+fn options_of(family: &str, config: &RocksConfig, cache: &Cache) -> Options {
+    if let Some(cf) = data_family(family) {
+        return family_options(cf, config, cache);
+    }
+    let mut options = Options::default();
+    options.set_write_buffer_size(writer::MEMTABLE_BYTES);
+    options
+}
+
 /// A scan looks for the next lock behind its first key, and passes all that were there. After a large transaction that
 /// is every key it has written: pages of a scan would take the longer the more there are. What was flushed is
 /// compacted, and then they are gone.
@@ -144,6 +204,7 @@ fn family_options(cf: Cf, config: &RocksConfig, cache: &Cache) -> Options {
     table.set_cache_index_and_filter_blocks(true);
     table.set_cache_index_and_filter_blocks_with_high_priority(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    // `table_file` reads this version only.
     table.set_format_version(5);
     table.set_whole_key_filtering(cf != Cf::Write);
     let mut options = Options::default();
@@ -161,11 +222,7 @@ fn family_options(cf: Cf, config: &RocksConfig, cache: &Cache) -> Options {
     });
     options.set_memtable_whole_key_filtering(cf != Cf::Write);
     if cf == Cf::Write {
-        options.set_prefix_extractor(SliceTransform::create(
-            "tidewater.key-without-timestamp",
-            without_ts,
-            Some(has_ts),
-        ));
+        options.set_prefix_extractor(SliceTransform::create(PREFIX_EXTRACTOR, without_ts, Some(has_ts)));
         options.set_memtable_prefix_bloom_ratio(0.1);
         options.set_level_zero_file_num_compaction_trigger(settler::LEVEL_0_FILES);
     }
@@ -208,6 +265,7 @@ fn read_failed<'d>(
     move |error| {
         if error.kind() == rocksdb::ErrorKind::Corruption {
             db.corruptions.fetch_add(1, Ordering::Relaxed);
+            db.quarantine.add(&db.db, error.as_ref());
         }
         failed(operation)(error)
     }
@@ -217,6 +275,13 @@ fn failed(operation: &'static str) -> impl FnOnce(rocksdb::Error) -> EngineError
     move |error| match error.kind() {
         rocksdb::ErrorKind::Corruption => EngineError::Corrupt { what: "data", reason: error.into_string() },
         _ => EngineError::Failed { operation, reason: error.into_string() },
+    }
+}
+
+fn io_failed(operation: &'static str) -> impl FnOnce(std::io::Error) -> EngineError {
+    move |error| match error.kind() {
+        std::io::ErrorKind::InvalidData => EngineError::Corrupt { what: "file", reason: error.to_string() },
+        _ => EngineError::Failed { operation, reason: error.to_string() },
     }
 }
 
@@ -269,12 +334,14 @@ impl Engine for RocksEngine {
             .map_err(failed("delete files"))?;
         let mut writes = rocksdb::WriteBatch::default();
         writes.delete_range_cf(self.db.family(cf), start, end);
-        self.writer.write(writes, Durability::Buffered)
+        self.writer.write(writes, Durability::Buffered)?;
+        self.db.deleted.add(cf, start, end);
+        Ok(())
     }
 
     fn flush(&self) -> Result<(), EngineError> {
         self.writer.end_lap()?;
-        self.db.families.iter().try_for_each(|family| self.db.db.flush_cf(family).map_err(failed("flush")))
+        self.db.flush().map_err(failed("flush"))
     }
 
     fn approximate_size(&self, cf: Cf, start: &[u8], end: &[u8]) -> u64 {
@@ -290,6 +357,14 @@ impl Engine for RocksEngine {
     fn corruptions(&self) -> u64 {
         self.db.corruptions.load(Ordering::Relaxed)
     }
+
+    fn write_error(&self) -> Option<EngineError> {
+        self.db.background_error().or_else(|| self.writer.check_responsive().err())
+    }
+
+    fn damaged_files(&self) -> Vec<PathBuf> {
+        self.db.quarantine.files()
+    }
 }
 
 /// The database with its family handles looked up once.
@@ -299,11 +374,21 @@ struct OpenDb {
     db: Db,
     /// Reads that have met damaged data.
     corruptions: AtomicU64,
+    quarantine: Quarantine,
+    deleted: DeletedRanges,
+    // After `db`: the watermark covers the final manifest, and the lock is released last.
+    watermark: RocksWatermark,
+    _lock: DirectoryLock,
 }
 
 impl OpenDb {
-    fn new(db: Db) -> Result<Arc<Self>, EngineError> {
-        let families = [Cf::Default.name(), Cf::Lock.name(), Cf::Write.name(), writer::FAMILY].map(|name| {
+    fn new(
+        db: Db,
+        quarantine: Quarantine,
+        watermark: RocksWatermark,
+        directory_lock: DirectoryLock,
+    ) -> Result<Arc<Self>, EngineError> {
+        let families = FAMILIES.map(|name| {
             let family = db.cf_handle(name)?;
             // SAFETY: the handle borrows the database, whose address inside RocksDB does not depend on where `db` is
             // moved. `Drop` releases the handles before `db` is dropped.
@@ -318,7 +403,31 @@ impl OpenDb {
             });
         };
         let families = [default, lock, write, journal];
-        Ok(Arc::new(Self { families: ManuallyDrop::new(families), db, corruptions: AtomicU64::new(0) }))
+        Ok(Arc::new(Self {
+            families: ManuallyDrop::new(families),
+            db,
+            corruptions: AtomicU64::new(0),
+            quarantine,
+            deleted: DeletedRanges::default(),
+            watermark,
+            _lock: directory_lock,
+        }))
+    }
+
+    fn flush(&self) -> Result<(), rocksdb::Error> {
+        self.families.iter().try_for_each(|family| self.db.flush_cf(family))?;
+        self.watermark.refresh();
+        Ok(())
+    }
+
+    /// The flush or compaction error that has stopped writes, if any.
+    fn background_error(&self) -> Option<EngineError> {
+        self.db.property_int_value("rocksdb.background-errors").ok()?.filter(|count| *count > 0)?;
+        // RocksDB reveals the error only to a writer.
+        let mut options = rocksdb::WriteOptions::default();
+        options.set_no_slowdown(true);
+        let error = self.db.write_opt(rocksdb::WriteBatch::default(), &options).err()?;
+        (error.kind() != rocksdb::ErrorKind::Incomplete).then(|| read_failed(self, "flush or compact")(error))
     }
 
     fn family(&self, cf: Cf) -> &Arc<BoundColumnFamily<'static>> {

@@ -323,7 +323,7 @@ pub(super) fn approximate_bytes(engine: &dyn Engine, region: &Region) -> u64 {
 }
 
 /// The placement driver's cluster has to be the store's, as far as they know.
-async fn check_cluster(engine: &dyn Engine, pd: &dyn PdService) -> Result<(), NodeError> {
+pub(crate) async fn check_cluster(engine: &dyn Engine, pd: &dyn PdService) -> Result<(), NodeError> {
     let answer = pd.get_gc_safe_point(pdpb::GetGcSafePointRequest::default()).await?;
     let theirs = answer.header.map_or(0, |header| header.cluster_id);
     match meta::load_cluster_id(engine)? {

@@ -358,13 +358,8 @@ impl Node {
         events: Events,
     ) -> Result<(), NodeError> {
         let Some(replicas) = &self.replicas else { return Ok(()) };
-        if replicas.raft.is_device_empty()? {
-            for region in &stored {
-                let applied = meta::load_applied(&*self.scheduler.engine, region.id)?;
-                if applied.is_some_and(|(_, applied)| applied.position > Some(Position::ORIGIN)) {
-                    return Err(NodeError::LogMissing);
-                }
-            }
+        if replicas.raft.is_device_empty()? && meta::has_applied_entries(&*self.scheduler.engine, &stored)? {
+            return Err(NodeError::LogMissing);
         }
         for Unfinished { region_id, peer_id, reason } in &unfinished {
             let region = meta::load_region(&*self.scheduler.engine, *region_id)?;

@@ -11,30 +11,38 @@ use tokio::{sync::watch, time::Instant};
 
 use super::Node;
 use crate::{
+    EngineError,
     health::{DiskWatch, LOOK_INTERVAL},
     region::RegionError,
 };
 
-/// Looks at how much room there is until the node is gone.
+/// Watches free space and engine failures until the node is gone.
 pub(super) async fn watch_space(node: Weak<Node>, watched: DiskWatch) {
     loop {
         let disk = watched.disk.clone();
+        let Some(engine) = node.upgrade().map(|node| node.scheduler.engine.clone()) else { return };
         // A look may hang as long as the device does.
-        let space = tokio::task::spawn_blocking(move || disk.space()).await.ok().flatten();
+        let look = tokio::task::spawn_blocking(move || (disk.space(), engine.write_error()));
+        let (space, write_error) = look.await.unwrap_or_default();
         let Some(node) = node.upgrade() else { return };
+        // Other errors may pass, such as a stall or a flush that ran out of space.
+        if let Some(error @ EngineError::Corrupt { .. }) = write_error {
+            node.scheduler.replication.stop_writes(&error);
+        }
+        if let Err(EngineError::ReadOnly { reason }) = node.scheduler.replication.check_writable() {
+            node.health.note_failure(reason);
+        }
         if let Some(space) = space
             && node.health.note_space(space, watched.reserve_bytes)
         {
             let (available, reserve) = (space.available, watched.reserve_bytes);
             match (node.health.is_full(), node.health.is_exhausted()) {
                 (_, true) => {
-                    tracing::error!(available, reserve, "the disk is full: nothing is taken in any more")
+                    tracing::error!(available, reserve, "disk full: rejecting writes")
                 }
-                (true, false) => tracing::error!(
-                    available,
-                    reserve,
-                    "the disk is nearly full: nothing is taken in any more that makes the data larger"
-                ),
+                (true, false) => {
+                    tracing::error!(available, reserve, "disk nearly full: rejecting writes that add data")
+                }
                 (false, false) => tracing::info!(available, "the disk has room again"),
             }
         }
@@ -79,8 +87,30 @@ pub(super) async fn watch_latency(node: Weak<Node>) {
 }
 
 impl Node {
-    /// Waits until the Raft log or the engine of a store with replicas has failed, and says how: from then on no region
-    /// is replicated here, and the process had better end, for others lead its regions as soon as it does.
+    /// Returns why the store cannot serve every request: a failed or stalled write, damaged data, or a full disk.
+    pub async fn check_health(&self) -> Result<(), String> {
+        if let Some(reason) = self.health.failure_reason() {
+            return Err(format!("the store rejects writes until it is restarted: {reason}"));
+        }
+        self.scheduler.replication.check_writable().map_err(|error| error.to_string())?;
+        let engine = self.scheduler.engine.clone();
+        let probe = tokio::task::spawn_blocking(move || (engine.write_error(), engine.damaged_files()));
+        let (write_error, damaged_files) = probe.await.map_err(|error| error.to_string())?;
+        if let Some(error) = write_error {
+            return Err(error.to_string());
+        }
+        if let Some(file) = damaged_files.first() {
+            return Err(format!("{} is damaged; stop the server and run `tidewater check`", file.display()));
+        }
+        match self.damaged_count() {
+            0 if self.health.is_full() => Err("disk full: free space is below the reserve".to_owned()),
+            0 => Ok(()),
+            count => Err(format!("{count} damaged replicas are waiting to be replaced")),
+        }
+    }
+
+    /// Waits until the Raft log or the engine has failed, and returns the reason. The store accepts no writes from then
+    /// on, so the process should exit. A store without replicas reports this only if its disk is watched.
     pub async fn failed(&self) -> String {
         self.health.failure().await
     }

@@ -7,13 +7,13 @@
 //!
 //! The records of a lap have the same salt. It is random, so that neither a record of an earlier lap nor a value in
 //! one is taken for a record of this lap. Each record is synced before the next one is written: a damaged one is *torn*
-//! if no whole record follows it, and is *corruption* otherwise.
+//! if no whole record follows it, and is *corruption* otherwise. The watermark detects a lost end (see `verify`).
 
 use std::fs::{File, OpenOptions};
-use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use super::io_failed as failed;
 use crate::EngineError;
 
 pub(super) const FILE_NAME: &str = "JOURNAL";
@@ -62,39 +62,14 @@ impl Journal {
         Ok(Self { file: open().map_err(failed("make the journal"))?, salt, end: 0 })
     }
 
-    /// Gives `apply` the payloads of a lap, in order, unless one of them is damaged. It gets none if the record that
-    /// was `applied` last is missing: they would undo a part of it.
-    pub(super) fn replay(
-        folder: &Path,
-        salt: &[u8],
-        applied: &[u8],
-        apply: impl FnMut(&[u8]) -> Result<(), EngineError>,
-    ) -> Result<(), EngineError> {
-        let corrupt = |reason: String| EngineError::Corrupt { what: "journal", reason };
-        let path = folder.join(FILE_NAME);
-        let bytes = std::fs::read(&path).map_err(failed("read the file JOURNAL"))?;
-        if bytes.len() != CAPACITY {
-            return Err(corrupt(format!("it has {} bytes in place of {CAPACITY}", bytes.len())));
-        }
-        let (mut payloads, mut end) = (Vec::new(), 0);
-        while let Some(payload) = record_at(&bytes, end, salt) {
-            payloads.push(payload);
-            end += HEADER + payload.len();
-        }
-        if (end..CAPACITY).any(|at| record_at(&bytes, at, salt).is_some()) {
-            return Err(corrupt(format!("the record at byte {end} is damaged, and others follow it")));
-        }
-        if applied.strip_prefix(salt).is_some_and(|at| at >= &(end as u64).to_be_bytes()[..]) {
-            return Ok(());
-        }
-        // A killed process may have left the last record unsynced.
-        File::open(path).and_then(|file| file.sync_data()).map_err(failed("sync the journal"))?;
-        payloads.into_iter().try_for_each(apply)
-    }
-
     /// Whether the lap has no record, not even a part of one.
     pub(super) fn is_empty(&self) -> bool {
         self.end == 0
+    }
+
+    /// The offset of the next record.
+    pub(super) fn end(&self) -> u64 {
+        self.end as u64
     }
 
     pub(super) fn has_room_for(&self, payload: &[u8]) -> bool {
@@ -136,6 +111,71 @@ impl Journal {
     }
 }
 
+/// The records of one lap, as found in the file.
+pub(super) struct Lap {
+    bytes: Vec<u8>,
+    salt: Salt,
+}
+
+impl Lap {
+    /// Reads a lap that has no damaged record, except possibly a torn last one.
+    pub(super) fn read(folder: &Path, salt: Salt) -> Result<Self, EngineError> {
+        let lap = Self::read_unchecked(folder, Some(salt))?;
+        if lap.bytes.len() != CAPACITY {
+            return Err(corrupt(folder, &format!("has {} bytes instead of {CAPACITY}", lap.bytes.len())));
+        }
+        let mut end = 0;
+        for (offset, payload) in lap.records() {
+            if offset != end {
+                return Err(corrupt(folder, &format!("has a damaged record at offset {end}")));
+            }
+            end += (HEADER + payload.len()) as u64;
+        }
+        Ok(lap)
+    }
+
+    /// Reads a lap that may be damaged. Without a salt, it is the lap that was written last.
+    pub(super) fn read_unchecked(folder: &Path, salt: Option<Salt>) -> Result<Self, EngineError> {
+        let bytes = std::fs::read(folder.join(FILE_NAME)).map_err(|error| match error.kind() {
+            std::io::ErrorKind::NotFound => corrupt(folder, "is missing"),
+            _ => failed("read the file JOURNAL")(error),
+        })?;
+        Ok(Self { salt: salt.or(bytes.first_chunk().copied()).unwrap_or_default(), bytes })
+    }
+
+    /// The offset and payload of every intact record.
+    pub(super) fn records(&self) -> impl Iterator<Item = (u64, &[u8])> {
+        let mut end = 0;
+        std::iter::from_fn(move || {
+            let (at, payload) =
+                memchr::memmem::find_iter(&self.bytes[end..], &self.salt).find_map(|skipped| {
+                    Some((end + skipped, record_at(&self.bytes, end + skipped, &self.salt)?))
+                })?;
+            end = at + HEADER + payload.len();
+            Some((at as u64, payload))
+        })
+    }
+
+    pub(super) fn last_offset(&self) -> Option<u64> {
+        self.records().last().map(|(offset, _)| offset)
+    }
+
+    /// The payloads to replay. There are none if the record that was `applied` last is missing: they would undo a part
+    /// of it.
+    pub(super) fn payloads_to_replay(&self, applied: Option<u64>) -> Vec<&[u8]> {
+        match applied > self.last_offset() {
+            true => Vec::new(),
+            false => self.records().map(|(_, payload)| payload).collect(),
+        }
+    }
+
+    /// Whether an incomplete record follows the intact ones.
+    pub(super) fn is_torn(&self) -> bool {
+        let end = self.records().last().map_or(0, |(at, payload)| at as usize + HEADER + payload.len());
+        self.bytes[end..].starts_with(&self.salt)
+    }
+}
+
 /// The payload of the whole record of a lap that begins at `at`.
 fn record_at<'b>(bytes: &'b [u8], at: usize, salt: &[u8]) -> Option<&'b [u8]> {
     let (length, rest) = bytes.get(at..)?.strip_prefix(salt)?.split_first_chunk()?;
@@ -151,6 +191,9 @@ fn checksum(at: usize, payload: &[u8]) -> [u8; 4] {
     hasher.finalize().to_le_bytes()
 }
 
-fn failed(operation: &'static str) -> impl FnOnce(io::Error) -> EngineError {
-    move |error| EngineError::Failed { operation, reason: error.to_string() }
+pub(super) fn corrupt(folder: &Path, problem: &str) -> EngineError {
+    EngineError::Corrupt {
+        what: "journal",
+        reason: format!("{} {problem}", folder.join(FILE_NAME).display()),
+    }
 }

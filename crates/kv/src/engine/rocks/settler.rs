@@ -2,6 +2,8 @@
 //!
 //! A seek goes into every file of level 0, whatever keys it holds. RocksDB compacts them when there are four, so up to
 //! three would slow every index join between one load and the next.
+//!
+//! The same thread reclaims the space of deleted ranges and resumes compaction after a damaged file is gone.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -34,7 +36,10 @@ impl Settler {
         let written = Arc::new(AtomicUsize::new(0));
         let (counter, mut policy) = (written.clone(), Policy::new(bytes_min));
         let look = move || {
+            db.quarantine.scrub(&db.db);
             while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
+                db.quarantine.release_deleted(&db.db);
+                db.deleted.reclaim(&db);
                 if let Some(mode) = policy.look(counter.swap(0, Ordering::Relaxed))
                     && let Err(error) = mode.apply(&db)
                 {

@@ -53,7 +53,10 @@ impl Running {
 
     fn kill(&self) -> TempDir {
         let copy = tempfile::tempdir().unwrap();
-        for entry in fs::read_dir(self.folder.path()).unwrap().map(Result::unwrap) {
+        let mut entries: Vec<_> = fs::read_dir(self.folder.path()).unwrap().map(Result::unwrap).collect();
+        // The copy is not atomic, and the watermark must not be newer than the other files.
+        entries.sort_by_key(|entry| entry.file_name() != "WATERMARK");
+        for entry in entries {
             // Folders, and files that have just become obsolete, are not needed.
             let _ = fs::copy(entry.path(), copy.path().join(entry.file_name()));
         }
@@ -128,8 +131,13 @@ fn a_lap_counts_until_its_end_is_durable() {
 fn a_torn_end_is_left_out_and_other_damage_is_refused() {
     let running = Running::new();
     running.put("k", "first", Sync);
-    running.put("k", "second", Sync);
-    let torn = running.kill();
+    let mut torn = None;
+    let crash = || {
+        torn = Some(running.kill());
+        Ok(())
+    };
+    running.put_syncing("k", "second", crash).unwrap();
+    let torn = torn.unwrap();
     damage(&torn, "second");
     assert_eq!(Running::on(torn).get("k").as_deref(), Some("first"));
 

@@ -1,0 +1,246 @@
+//! Damaged directories are refused unchanged, and what is intact in them can be read offline.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use tempfile::TempDir;
+use tidewater_codec::mvcc::{Lock, LockType, Write, WriteType};
+use tidewater_codec::{Key, Pairs, StartTs, TimeStamp};
+
+use crate::mvcc::DataKey;
+use crate::{
+    Cf, Durability, Engine, EngineError, IteratorOptions, Loss, MemoryEngine, OfflineStore, RocksEngine,
+    StoreSurvey, WriteBatch,
+};
+
+type Files = BTreeMap<String, Vec<u8>>;
+
+fn key(number: u32) -> DataKey {
+    DataKey::from_raw(&number.to_be_bytes())
+}
+
+fn noise(seed: u32, length: u32) -> Vec<u8> {
+    (0..length / 8)
+        .flat_map(|at| xxhash_rust::xxh3::xxh3_64_with_seed(&at.to_le_bytes(), seed.into()).to_le_bytes())
+        .collect()
+}
+
+/// Commits rows whose values of 1,000 bytes lie in `default`.
+fn commit(engine: &dyn Engine, numbers: impl IntoIterator<Item = u32>) {
+    let mut batch = WriteBatch::new();
+    for number in numbers {
+        batch.put(Cf::Default, key(number).with_ts(TimeStamp::new(1)), noise(number, 1000));
+        let write = Write::new(WriteType::Put, StartTs::new(1), None);
+        batch.put(Cf::Write, key(number).with_ts(TimeStamp::new(2)), write.to_bytes());
+    }
+    engine.write(batch, Durability::Sync).unwrap();
+}
+
+fn files(directory: &Path) -> Files {
+    let entries = fs::read_dir(directory).unwrap().map(Result::unwrap);
+    entries
+        .filter_map(|entry| Some((entry.file_name().into_string().ok()?, fs::read(entry.path()).ok()?)))
+        .collect()
+}
+
+/// What a killed process leaves: 200 rows in table files, 100 in the write-ahead log and 10 in the journal.
+fn killed() -> Files {
+    let directory = TempDir::new().unwrap();
+    let engine = RocksEngine::open(directory.path()).unwrap();
+    commit(&engine, 0..200);
+    engine.flush().unwrap();
+    commit(&engine, 200..300);
+    (300..310).for_each(|number| commit(&engine, [number]));
+    engine.db.watermark.refresh();
+    files(directory.path())
+}
+
+/// Writes the files, after changing the largest one whose name contains `part`. An emptied file is left out.
+fn damaged(files: &Files, part: &str, damage: impl FnOnce(&mut Vec<u8>)) -> (TempDir, PathBuf) {
+    let (directory, mut files) = (TempDir::new().unwrap(), files.clone());
+    let candidates = files.iter_mut().filter(|(name, _)| name.contains(part));
+    let (name, bytes) = candidates
+        .max_by_key(|(name, bytes)| (name.ends_with(".sst").then_some(bytes.len()), *name))
+        .unwrap();
+    damage(bytes);
+    let path = directory.path().join(name);
+    files.retain(|_, bytes| !bytes.is_empty());
+    files.iter().for_each(|(name, bytes)| fs::write(directory.path().join(name), bytes).unwrap());
+    (directory, path)
+}
+
+fn entries(engine: &dyn Engine, cf: Cf) -> Vec<(Vec<u8>, Vec<u8>)> {
+    let (mut cursor, mut found) = (engine.snapshot().iterator(cf, IteratorOptions::default()), Vec::new());
+    cursor.seek(&[]).unwrap();
+    while cursor.valid() {
+        found.push((cursor.key().to_vec(), cursor.value().to_vec()));
+        cursor.next().unwrap();
+    }
+    found
+}
+
+fn salvage(directory: &TempDir) -> (StoreSurvey, MemoryEngine) {
+    let target = MemoryEngine::new();
+    (OfflineStore::open(directory.path()).unwrap().survey(&[], Some(&target)).unwrap(), target)
+}
+
+#[test]
+fn damage_is_refused_without_a_change_and_the_rest_is_salvaged() {
+    type Damage = fn(&mut Vec<u8>);
+    let (remove, shorten): (Damage, Damage) = (Vec::clear, |bytes| bytes.truncate(bytes.len() - 1));
+    let cases: [(&str, Damage, usize); 12] = [
+        ("CURRENT", remove, 310),
+        ("MANIFEST", remove, 310),
+        ("MANIFEST", shorten, 310),
+        ("WATERMARK", remove, 310),
+        ("WATERMARK", shorten, 310),
+        (".log", remove, 210),
+        (".log", shorten, 210),
+        (".log", |bytes| bytes[50_000] ^= 1, 210),
+        ("JOURNAL", |bytes| bytes.fill(0), 300),
+        ("JOURNAL", |bytes| bytes[500] ^= 1, 309),
+        (".sst", remove, 110),
+        (".sst", shorten, 310),
+    ];
+    let intact = killed();
+    for (case, (part, damage, rows)) in cases.into_iter().enumerate() {
+        let (directory, _) = damaged(&intact, part, damage);
+        let before = files(directory.path());
+        let error = RocksEngine::open(directory.path()).err();
+        assert!(matches!(error, Some(EngineError::Corrupt { .. })), "{case} {part}: {error:?}");
+        let (survey, copy) = salvage(&directory);
+        assert_eq!(entries(&copy, Cf::Write).len(), rows, "{case} {part}: {:?}", survey.problems);
+        assert!(
+            survey.problems.iter().any(|problem| rows == 310 || problem.loss != Loss::Nothing),
+            "{case} {part}"
+        );
+        assert!(files(directory.path()) == before, "{case} {part}: files changed");
+    }
+}
+
+#[test]
+fn garbage_in_the_unsynced_tail_of_the_log_is_ignored() {
+    let (directory, _) = damaged(&killed(), ".log", |bytes| bytes.extend(noise(0, 70_000)));
+    assert!(salvage(&directory).0.problems.is_empty());
+    for _ in 0..2 {
+        assert_eq!(entries(&RocksEngine::open(directory.path()).unwrap(), Cf::Write).len(), 310);
+    }
+}
+
+#[test]
+fn a_damaged_block_costs_only_its_keys_and_does_not_stop_writes() {
+    let (directory, file) = damaged(&killed(), ".sst", |bytes| bytes[80_000] ^= 1);
+    let (survey, _) = salvage(&directory);
+    let Loss::Keys(span) = &survey.problems[0].loss else { panic!("{:?}", survey.problems) };
+    let lost: Vec<_> =
+        (0..310_u32).filter(|number| !survey.values.contains_key(&number.to_be_bytes()[..])).collect();
+    let is_listed = |number: u32| {
+        span.overlaps(
+            &(Key::new(number.to_be_bytes().to_vec())..Key::new((number + 1).to_be_bytes().to_vec())),
+        )
+    };
+    assert!((1..40).contains(&lost.len()) && lost.into_iter().all(is_listed));
+    assert!(!is_listed(0) && !is_listed(199));
+
+    for _ in 0..2 {
+        let engine = RocksEngine::open(directory.path()).unwrap();
+        assert!((0..6000).any(|_| {
+            std::thread::park_timeout(Duration::from_millis(10));
+            engine.damaged_files() == std::slice::from_ref(&file)
+        }));
+        for _ in 0..5 {
+            commit(&engine, [0, 199]);
+            engine.flush().unwrap();
+        }
+        engine.db.db.wait_for_compact(&Default::default()).unwrap();
+        assert_eq!(engine.write_error(), None);
+    }
+}
+
+#[test]
+fn a_compaction_that_finds_damage_stops_writes_only_until_the_next_start() {
+    let directory = TempDir::new().unwrap();
+    let engine = RocksEngine::open(directory.path()).unwrap();
+    for rows in [0..200, 0..1] {
+        commit(&engine, rows);
+        engine.flush().unwrap();
+    }
+    let (name, mut bytes) =
+        files(directory.path()).into_iter().find(|(name, _)| name.ends_with(".sst")).unwrap();
+    bytes[80_000] ^= 1;
+    fs::write(directory.path().join(name), bytes).unwrap();
+    engine.compact();
+    assert!(matches!(engine.write_error(), Some(EngineError::Corrupt { .. })));
+    drop(engine);
+    let engine = RocksEngine::open(directory.path()).unwrap();
+    assert_eq!(engine.damaged_files().len(), 1);
+    commit(&engine, [500]);
+}
+
+#[test]
+fn offline_reading_agrees_with_rocksdb_with_and_without_a_manifest() {
+    let directory = TempDir::new().unwrap();
+    let engine = RocksEngine::open(directory.path()).unwrap();
+    for round in 0..3 {
+        engine.flush().unwrap();
+        commit(&engine, round * 50..round * 50 + 100);
+        let mut batch = WriteBatch::new();
+        batch.put(Cf::Default, b"r-overwritten".to_vec(), vec![round as u8; 500]);
+        batch.delete(Cf::Write, key(round).with_ts(TimeStamp::new(2)));
+        batch.put(
+            Cf::Lock,
+            key(round).to_vec(),
+            Lock::new(LockType::Delete, vec![1], StartTs::new(9), 1).to_bytes(),
+        );
+        engine.write(batch, Durability::Sync).unwrap();
+        engine
+            .delete_range(Cf::Write, key(round * 30 + 20).as_bytes(), key(round * 30 + 45).as_bytes())
+            .unwrap();
+    }
+    let mut run = Pairs::default();
+    for number in 1000..6000 {
+        let write = Write::new(WriteType::Put, StartTs::new(1), Some(vec![7; 250]));
+        run.push(&key(number).with_ts(TimeStamp::new(2)), &write.to_bytes());
+    }
+    engine.ingest(Cf::Write, &run).unwrap();
+    let expected = Cf::ALL.map(|cf| entries(&engine, cf));
+    drop(engine);
+    for problems in 0..2 {
+        let (survey, copy) = salvage(&directory);
+        assert_eq!(
+            (survey.problems.len(), survey.newest_ts),
+            (problems, TimeStamp::new(9)),
+            "{:?}",
+            survey.problems
+        );
+        assert!(Cf::ALL.map(|cf| entries(&copy, cf)) == expected);
+        fs::write(directory.path().join("CURRENT"), "").unwrap();
+    }
+}
+
+#[test]
+fn a_second_engine_is_refused_even_without_the_lock_file() {
+    let directory = TempDir::new().unwrap();
+    let _first = RocksEngine::open(directory.path()).unwrap();
+    fs::remove_file(directory.path().join("LOCK")).unwrap();
+    assert!(RocksEngine::open(directory.path()).err().unwrap().to_string().contains("in use"));
+    assert!(!directory.path().join("LOCK").exists());
+}
+
+#[test]
+fn a_deleted_range_returns_its_space_without_further_writes() {
+    let directory = TempDir::new().unwrap();
+    let engine = RocksEngine::open(directory.path()).unwrap();
+    commit(&engine, 0..2000);
+    engine.flush().unwrap();
+    commit(&engine, 2000..4000);
+    engine.delete_range(Cf::Default, key(1).as_bytes(), key(3999).as_bytes()).unwrap();
+    engine.db.deleted.reclaim(&engine.db);
+    assert!((0..600).any(|_| {
+        std::thread::park_timeout(Duration::from_millis(50));
+        files(directory.path()).values().map(Vec::len).sum::<usize>() < super::journal::CAPACITY + 500_000
+    }));
+    assert_eq!(entries(&engine, Cf::Default).len(), 2);
+}

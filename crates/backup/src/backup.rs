@@ -83,11 +83,14 @@ pub async fn backup(
     Ok(manifest)
 }
 
-fn make_folder(folder: &Path) -> Result<(), BackupError> {
-    std::fs::create_dir_all(folder).map_err(BackupError::io(folder))?;
+pub(crate) fn make_folder(folder: &Path) -> Result<(), BackupError> {
+    tidewater_disk::create_private_directory(folder).map_err(BackupError::io(folder))?;
     let mut content = std::fs::read_dir(folder).map_err(BackupError::io(folder))?;
     match content.next() {
-        None => Ok(()),
+        None => {
+            tidewater_disk::restrict_directory(folder);
+            Ok(())
+        }
         Some(_) => Err(BackupError::NotEmptyFolder(folder.to_owned())),
     }
 }

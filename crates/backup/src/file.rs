@@ -6,7 +6,8 @@
 
 use std::{
     fs::File,
-    io::{BufWriter, Read, Write},
+    io::{BufWriter, Read, Seek, SeekFrom, Write},
+    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
 };
 
@@ -42,7 +43,12 @@ pub(crate) struct FileWriter {
 impl FileWriter {
     pub(crate) fn create(folder: &Path, name: String, space: Space) -> Result<Self, BackupError> {
         let path = folder.join(&name);
-        let file = File::create_new(&path).map_err(BackupError::io(&path))?;
+        let file = File::options()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&path)
+            .map_err(BackupError::io(&path))?;
         let mut writer = Self {
             path,
             name,
@@ -127,6 +133,9 @@ impl FileWriter {
 pub(crate) struct FileReader {
     path: PathBuf,
     file: std::io::BufReader<File>,
+    /// The pairs and bytes that the manifest promises.
+    expected: Option<(u64, u64)>,
+    found: (u64, u64),
 }
 
 impl FileReader {
@@ -134,8 +143,7 @@ impl FileReader {
     pub(crate) fn open(folder: &Path, entry: &FileEntry) -> Result<Self, BackupError> {
         let path = folder.join(&entry.name);
         check(&path, entry)?;
-        let file = File::open(&path).map_err(BackupError::io(&path))?;
-        let mut reader = Self { file: std::io::BufReader::new(file), path };
+        let mut reader = Self { expected: Some((entry.pairs, entry.bytes)), ..Self::at(path, 0)? };
         let mut magic = [0; MAGIC.len()];
         reader.fill(&mut magic)?;
         match magic == *MAGIC {
@@ -144,10 +152,27 @@ impl FileReader {
         }
     }
 
+    /// Opens a file that may be damaged. After an error, [`Self::next_block`] continues with the next block.
+    pub(crate) fn open_unchecked(path: PathBuf) -> Result<Self, BackupError> {
+        Self::at(path, MAGIC.len() as u64)
+    }
+
+    fn at(path: PathBuf, offset: u64) -> Result<Self, BackupError> {
+        let mut file = File::open(&path).map_err(BackupError::io(&path))?;
+        file.seek(SeekFrom::Start(offset)).map_err(BackupError::io(&path))?;
+        Ok(Self { file: std::io::BufReader::new(file), path, expected: None, found: (0, 0) })
+    }
+
     /// The pairs of the next block; `None` at the end.
     pub(crate) fn next_block(&mut self) -> Result<Option<Vec<Pair>>, BackupError> {
         let mut len = [0; 4];
         match self.file.read(&mut len[..1]).map_err(BackupError::io(&self.path))? {
+            0 if self.expected.is_some_and(|expected| expected != self.found) => {
+                return Err(BackupError::damaged(
+                    &self.path,
+                    "its pairs do not add up to the counts in the manifest",
+                ));
+            }
             0 => return Ok(None),
             _ => self.fill(&mut len[1..])?,
         }
@@ -169,7 +194,12 @@ impl FileReader {
         let block = lz4_flex::decompress_size_prepended(&packed)
             .map_err(|error| BackupError::damaged(&self.path, error))?;
         match cut(Bytes::from(block)) {
-            Some(pairs) => Ok(Some(pairs)),
+            Some(pairs) => {
+                self.found.0 += pairs.len() as u64;
+                self.found.1 +=
+                    pairs.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum::<u64>();
+                Ok(Some(pairs))
+            }
             None => Err(BackupError::damaged(&self.path, "a block ends within a pair")),
         }
     }

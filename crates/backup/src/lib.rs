@@ -27,12 +27,14 @@ mod manifest;
 mod protection;
 mod restore;
 mod space;
+mod survey;
 
 pub use backup::{BackupOptions, backup};
 pub use error::BackupError;
 pub use manifest::{FileEntry, KeyspaceEntry, Manifest};
 pub use restore::{RestoreOptions, restore};
 pub use space::Space;
+pub use survey::{BackupProblem, BackupSurvey, is_backup, survey};
 
 /// How far it is.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -1,6 +1,7 @@
 //! What a backup consists of.
 
 use std::{
+    collections::BTreeSet,
     fs::{self, File},
     io::{self, Write},
     path::Path,
@@ -12,7 +13,7 @@ use tidewater_proto::keyspacepb::KeyspaceMeta;
 use crate::{BackupError, Space};
 
 /// Its name in the backup's directory.
-const NAME: &str = "backup.json";
+pub(crate) const NAME: &str = "backup.json";
 /// Raise it when an older release could not read what a newer one writes. Format 1 had transactional keys and no names
 /// of keyspaces.
 const FORMAT: u32 = 2;
@@ -92,6 +93,25 @@ impl Manifest {
     /// # Errors
     /// There is none, it is damaged, or a later release made it.
     pub fn load(folder: &Path) -> Result<Self, BackupError> {
+        let manifest = Self::parse(folder)?;
+        let sum = |of: fn(&FileEntry) -> u64| manifest.files.iter().map(of).fold(0, u64::saturating_add);
+        let (pairs, bytes) = (sum(|file| file.pairs), sum(|file| file.bytes));
+        let names: BTreeSet<_> = manifest.files.iter().map(|file| &file.name).collect();
+        let reason = if (pairs, bytes) != (manifest.pairs, manifest.bytes) {
+            format!(
+                "its files hold {pairs} of {} pairs and {bytes} of {} bytes",
+                manifest.pairs, manifest.bytes
+            )
+        } else if names.len() != manifest.files.len() {
+            "it lists a file twice".to_owned()
+        } else {
+            return Ok(manifest);
+        };
+        Err(BackupError::Manifest { path: folder.join(NAME), reason })
+    }
+
+    /// Reads a manifest whose list of files may be incomplete.
+    pub(crate) fn parse(folder: &Path) -> Result<Self, BackupError> {
         let path = folder.join(NAME);
         let text = match fs::read(&path) {
             Ok(text) => text,
@@ -127,7 +147,7 @@ impl Manifest {
         let text = serde_json::to_vec_pretty(self)
             .map_err(|error| BackupError::Manifest { path: path.clone(), reason: error.to_string() })?;
         let write = || {
-            let mut file = File::create(&draft)?;
+            let mut file = tidewater_disk::create_private_file(&draft)?;
             file.write_all(&text)?;
             file.sync_all()?;
             fs::rename(&draft, &path)?;

@@ -30,6 +30,7 @@ mod batches;
 pub mod blocking;
 mod connection;
 mod direct;
+mod directory;
 mod error;
 mod open;
 mod parameters;
@@ -39,6 +40,7 @@ mod values;
 
 pub use arrow::record_batch::RecordBatch;
 pub use connection::Connection;
+pub use directory::DataDirectory;
 pub use error::Error;
 pub use open::{Database, KeyValueStore, OpenError, OpenOptions};
 pub use parameters::{Parameters, ToValue};

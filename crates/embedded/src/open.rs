@@ -1,24 +1,17 @@
 //! Wiring store, placement driver and SQL layer together.
 
-use std::collections::HashSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
-use parking_lot::Mutex;
-use tidewater_kv::{
-    DiskWatch, Engine, EngineError, FolderDisk, MemoryEngine, Node, NodeConfig, NodeError, RocksConfig,
-    RocksEngine,
-};
-use tidewater_pd::{FileStorage, MemoryStorage, PdConfig, PlacementDriver, Storage, StorageError};
+use tidewater_kv::{DiskWatch, Engine, EngineError, FolderDisk, MemoryEngine, Node, NodeConfig, NodeError};
+use tidewater_pd::{MemoryStorage, PdConfig, PlacementDriver, Storage, StorageError};
 use tidewater_proto::PdService;
 use tidewater_session::{DatabaseOptions, NewDatabase, Session, SessionOptions, TableSplit, ThreadSleeper};
 use tidewater_txn::{OnePhaseCommit, TxnClient, TxnConfig};
 use tidewater_types::SqlError;
 use tidewater_types::clock::{SystemClock, WallClock};
 use tokio::runtime::Handle;
-use tokio::time::Instant;
 
 use crate::direct::DirectConnector;
 use crate::{Connection, Error};
@@ -28,31 +21,6 @@ const DISK_RESERVE_BYTES: u64 = 1 << 30;
 
 /// What `@@version` answers: clients look for MySQL's version in front.
 const SERVER_VERSION: &str = concat!("8.0.11-Tidewater-v", env!("CARGO_PKG_VERSION"));
-
-/// How long opening waits for an earlier database of this process on the same folder. One that was dropped closes its
-/// files when its background tasks have ended.
-const CLOSING_PATIENCE: Duration = Duration::from_secs(5);
-const CLOSING_PAUSE: Duration = Duration::from_millis(20);
-
-/// Folders that this process has opened at any time.
-static OPENED: Mutex<Option<HashSet<PathBuf>>> = Mutex::new(None);
-
-/// Opens the engine of a folder.
-async fn open_engine(path: &Path, cache_bytes: Option<usize>) -> Result<RocksEngine, EngineError> {
-    let mut config = RocksConfig::default();
-    config.block_cache_bytes = cache_bytes.unwrap_or(config.block_cache_bytes);
-    let folder = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    let is_new = OPENED.lock().get_or_insert_default().insert(folder);
-    let deadline = Instant::now() + CLOSING_PATIENCE;
-    loop {
-        match RocksEngine::open_with(path.join("kv"), &config) {
-            Err(EngineError::Failed { .. }) if !is_new && Instant::now() < deadline => {
-                tokio::time::sleep(CLOSING_PAUSE).await;
-            }
-            opened => return opened,
-        }
-    }
-}
 
 /// Where the data lies and how the parts run.
 #[derive(Default)]
@@ -91,6 +59,30 @@ pub enum OpenError {
     Sql(#[from] SqlError),
 }
 
+impl OpenError {
+    /// Whether files are damaged or missing, as opposed to being in use, inaccessible or of a newer release.
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::Engine(error) | Self::Node(NodeError::Engine(error)) => {
+                matches!(error, EngineError::Corrupt { .. })
+            }
+            Self::PdStorage(StorageError::Io { source, .. }) => source.kind() == std::io::ErrorKind::NotFound,
+            Self::PdStorage(error) => {
+                matches!(error, StorageError::Corrupt { .. } | StorageError::NotOurs { .. })
+            }
+            Self::Pd(error) => matches!(error, tidewater_pd::OpenError::Record { .. }),
+            Self::Node(error) => matches!(
+                error,
+                NodeError::ClusterForgotten
+                    | NodeError::LogMissing
+                    | NodeError::OtherCluster { .. }
+                    | NodeError::Region(_)
+            ),
+            Self::Sql(_) => false,
+        }
+    }
+}
+
 /// An open database without its SQL layer: transactions of keys and values.
 pub struct KeyValueStore {
     /// Reads and writes.
@@ -106,10 +98,10 @@ impl KeyValueStore {
     pub async fn open(options: OpenOptions) -> Result<Self, OpenError> {
         let clock: Arc<dyn WallClock> = Arc::new(SystemClock);
         let (engine, storage): (Arc<dyn Engine>, Arc<dyn Storage>) = match &options.path {
-            Some(path) => (
-                Arc::new(open_engine(path, options.cache_bytes).await?),
-                Arc::new(FileStorage::open(path.join("pd"))?),
-            ),
+            Some(path) => {
+                let (engine, storage) = crate::directory::open(path, &options).await?;
+                (Arc::new(engine), Arc::new(storage))
+            }
             None => (Arc::new(MemoryEngine::new()), Arc::new(MemoryStorage::new())),
         };
         let pd = PlacementDriver::open(PdConfig::default(), storage, clock)?;
@@ -135,6 +127,8 @@ impl KeyValueStore {
         let connector = Arc::new(DirectConnector(node.clone()));
         let config = TxnConfig { seed: options.seed, one_phase_commit, ..TxnConfig::default() };
         let client = TxnClient::new(pd.clone(), connector, config);
+        // No other store could take the write.
+        client.fail_fast_on_full_disk();
         Ok(Self { client, pd, node })
     }
 }
@@ -214,6 +208,11 @@ impl Database {
     /// The placement driver, for its pages.
     pub fn placement_driver(&self) -> &Arc<PlacementDriver> {
         &self.pd
+    }
+
+    /// The store, for its health.
+    pub fn store(&self) -> &Arc<Node> {
+        &self.node
     }
 
     /// Ends all sessions and background work. The next start then has no log to replay.

@@ -24,8 +24,16 @@ const DISCLAIM_PATIENCE: Duration = Duration::from_secs(2);
 pub(crate) fn spawn(database: &Arc<Database>) {
     let database = Arc::downgrade(database);
     tokio::spawn(async move {
+        let mut waited = Duration::ZERO;
         while let Some(wait) = interval(&database) {
-            tokio::time::sleep(wait).await;
+            // In steps, so that an operator who needs disk space can shorten a wait that has begun.
+            if waited < wait {
+                let step = (wait - waited).min(Duration::from_secs(INTERVAL_SECS_MIN));
+                tokio::time::sleep(step).await;
+                waited += step;
+                continue;
+            }
+            waited = Duration::ZERO;
             let Some(database) = database.upgrade() else { return };
             // One node of a cluster is enough.
             if !database.ddl().is_owner()

@@ -85,6 +85,8 @@ pub(crate) struct Backoff {
     /// No pause is made, it is reported as if patience had run out: the caller has something to do before, and makes it
     /// up.
     pub(crate) reports_pauses: bool,
+    /// A full disk is reported instead of waited for.
+    pub(crate) reports_full_disk: bool,
 }
 
 impl Backoff {
@@ -101,6 +103,7 @@ impl Backoff {
             interrupt: None,
             given_up: None,
             reports_pauses: false,
+            reports_full_disk: false,
         }
     }
 
@@ -115,6 +118,7 @@ impl Backoff {
         fork.waited = self.waited;
         fork.attempts = self.attempts;
         fork.replica = self.replica;
+        fork.reports_full_disk = self.reports_full_disk;
         fork.interrupt.clone_from(&self.interrupt);
         fork.given_up.clone_from(&self.given_up);
         fork
@@ -162,7 +166,7 @@ impl Backoff {
         longest: Duration,
         answer: impl fmt::Display,
     ) -> Result<(), TxnError> {
-        if self.reports_pauses {
+        if self.reports_pauses || (self.reports_full_disk && kind == Pause::DiskFull) {
             return Err(self.exhausted(kind, answer));
         }
         let (first, cap) = kind.bounds();

@@ -31,6 +31,19 @@ impl TxnClient {
         Self { cluster: Arc::new(Cluster::new(pd, connector, config, Mode::Transactions)) }
     }
 
+    /// Makes writes of this client and its clones fail immediately on a full disk. By default they wait for space.
+    pub fn fail_fast_on_full_disk(&self) {
+        self.cluster.reports_full_disk.store(true, std::sync::atomic::Ordering::Relaxed);
+    }
+
+    /// Returns why the placement driver, or the store that holds the schema, does not respond. Retries like any read,
+    /// so callers should apply a timeout.
+    pub async fn check_health(&self) -> Result<(), String> {
+        self.pd().timestamps(1).await.map_err(|error| format!("the placement driver failed: {error}"))?;
+        let read = self.snapshot(Snapshot::LATEST).get(&tidewater_codec::meta_key::bootstrap()).await;
+        read.map(drop).map_err(|error| format!("cannot read the schema: {error}"))
+    }
+
     /// The placement driver.
     pub fn pd(&self) -> &Arc<dyn PdService> {
         &self.cluster.pd

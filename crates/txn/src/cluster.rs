@@ -9,7 +9,7 @@
 //! "failed" from "unknown".
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -34,6 +34,7 @@ pub(crate) struct Cluster {
     pub(crate) stores: Stores,
     pub(crate) outcomes: Mutex<Outcomes>,
     pub(crate) kept: Arc<OpenSnapshots>,
+    pub(crate) reports_full_disk: AtomicBool,
     key_form: KeyForm,
     oracle: Oracle,
     /// How many back-offs were made: each gets a seed of its own.
@@ -68,6 +69,7 @@ impl Cluster {
             outcomes: Mutex::new(Outcomes::new(config.outcomes_cached_max)),
             backoffs: AtomicU64::new(0),
             kept: Arc::default(),
+            reports_full_disk: AtomicBool::new(false),
             pd,
             config,
         }
@@ -75,7 +77,9 @@ impl Cluster {
 
     pub(crate) fn backoff(&self, budget: Duration) -> Backoff {
         let number = self.backoffs.fetch_add(1, Ordering::Relaxed);
-        Backoff::new(budget, self.config.seed ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15))
+        let mut backoff = Backoff::new(budget, self.config.seed ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        backoff.reports_full_disk = self.reports_full_disk.load(Ordering::Relaxed);
+        backoff
     }
 
     pub(crate) async fn timestamp(&self) -> Result<TimeStamp, TxnError> {

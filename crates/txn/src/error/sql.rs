@@ -4,6 +4,7 @@ use tidewater_codec::TimeStamp;
 use tidewater_types::{ErrorCode, Failure, Remedy, SqlError, TimeZone};
 
 use super::TxnError;
+use crate::backoff::Pause;
 
 impl Failure for TxnError {
     fn remedy(&self) -> Remedy {
@@ -44,7 +45,9 @@ fn for_client(error: &TxnError) -> SqlError {
         TxnError::RolledBack { .. } => {
             tidb_error(8022, format!("Error: KV error safe to retry {error} [try again later]"))
         }
-        TxnError::Undetermined { .. } => tidb_error(8501, "execution result undetermined"),
+        TxnError::Undetermined { gave_up, .. } => {
+            tidb_error(8501, format!("execution result undetermined: {}", gave_up.last_answer))
+        }
         TxnError::CommitRefused { reason } => tidb_error(8028, reason.clone()),
         TxnError::CommitUnsure { reason } => tidb_error(8027, reason.clone()),
         TxnError::TooLarge { bytes, .. } => {
@@ -61,6 +64,13 @@ fn for_client(error: &TxnError) -> SqlError {
         TxnError::Interrupted => {
             SqlError::new(ErrorCode::QueryInterrupted, "Query execution was interrupted")
         }
+        TxnError::Unavailable { gave_up } if gave_up.last_pause == Pause::DiskFull => SqlError::new(
+            ErrorCode::DiskFull,
+            format!(
+                "Disk full ({}); free some space or lower the reserve-space setting",
+                gave_up.last_answer
+            ),
+        ),
         TxnError::Unavailable { .. } => tidb_error(9005, format!("Region is unavailable: {error}")),
         TxnError::Pd(_) => tidb_error(9001, format!("PD server timeout: {error}")),
         TxnError::Store { .. } | TxnError::Protocol { .. } => {

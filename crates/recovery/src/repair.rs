@@ -1,0 +1,176 @@
+//! Makes a copy that has lost records usable: reachable tables, counters ahead of the data, indexes that match rows.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+
+use tidewater_catalog::{CiName, DbInfo, quote_identifier};
+use tidewater_codec::{Handle, Key, meta_key, physical_key};
+use tidewater_embedded::{Connection, Database, Error, KeyValueStore, OpenOptions};
+use tidewater_kv::{DiskWatch, FolderDisk};
+use tidewater_txn::{Transaction, TxnError, TxnKind, TxnOptions};
+
+use crate::schema::{Schema, Table, with_prefix};
+use crate::{RecoveryError, Report};
+
+/// The oldest version of the system tables whose upgrade changes no global variable. From it, the SQL layer recreates
+/// whatever is missing and keeps the accounts.
+const SYSTEM_TABLES_BASE_VERSION: &str = "3";
+
+/// Restores what the SQL layer needs in order to start, to reach every table and to allocate unused ids.
+pub(crate) async fn metadata(
+    path: &Path,
+    schema: &mut Schema,
+    report: &mut Report,
+) -> Result<(), RecoveryError> {
+    let store = KeyValueStore::open(options(path)).await?;
+    let mut txn =
+        store.client.begin(TxnOptions { kind: TxnKind::Optimistic, ..TxnOptions::default() }).await?;
+    restore_definitions(&mut txn, schema, report)?;
+    raise_counters(&mut txn, schema).await?;
+    let has_accounts = match schema.tables.values().find(|table| schema.name_of(table) == "mysql.user") {
+        Some(table) => last_key(&mut txn, physical_key::row_range(table.info.whole())).await?.is_some(),
+        None => false,
+    };
+    if !has_accounts {
+        txn.delete(meta_key::bootstrap())?;
+        report
+            .repairs
+            .push("all accounts were lost: created root WITHOUT A PASSWORD; set one now".to_owned());
+    } else if txn.get(&meta_key::bootstrap()).await?.is_none() {
+        txn.put(meta_key::bootstrap(), SYSTEM_TABLES_BASE_VERSION.as_bytes().to_vec())?;
+    }
+    txn.commit().await?;
+    Ok(())
+}
+
+/// Brings the indexes and `AUTO_INCREMENT` counters of the tables that may have lost keys in line with their rows.
+pub(crate) async fn tables(
+    path: &Path,
+    schema: &Schema,
+    is_lost: impl Fn(&Range<Key>) -> bool,
+    report: &mut Report,
+) -> Result<(), RecoveryError> {
+    let database = Database::open_with(options(path)).await?;
+    let mut connection = database.connect()?;
+    for table in schema.tables.values().filter(|table| table.info.is_base_table()) {
+        if table.info.all_physical_tables().into_iter().any(|part| is_lost(&physical_key::table_range(part)))
+            && let Err(error) = repair_table(&mut connection, schema, table, report).await
+        {
+            report.add(
+                format!("cannot repair {}; dump and reload it: {error}", schema.name_of(table)),
+                Vec::new(),
+            );
+        }
+    }
+    drop(connection);
+    database.close().await;
+    Ok(())
+}
+
+fn options(path: &Path) -> OpenOptions {
+    let mut options = OpenOptions { path: Some(path.to_owned()), ..OpenOptions::default() };
+    options.store.disk = Some(DiskWatch { disk: Arc::new(FolderDisk(path.to_owned())), reserve_bytes: 0 });
+    options
+}
+
+fn restore_definitions(
+    txn: &mut Transaction,
+    schema: &mut Schema,
+    report: &mut Report,
+) -> Result<(), RecoveryError> {
+    let used: BTreeSet<_> = schema.tables.values().map(|table| table.database).collect();
+    for id in used.into_iter().filter(|id| !schema.databases.contains_key(id)) {
+        let name = schema.database_name(id);
+        report.repairs.push(format!("recreated a lost database as {name}"));
+        txn.put(meta_key::database(id), serde_json::to_vec(&DbInfo::new(id, name))?)?;
+    }
+    // A dropped table reappears if the record of its drop is lost. The newest table keeps a contested name.
+    let (mut names, mut restored) = (BTreeSet::new(), Vec::new());
+    for Table { database, info, is_orphaned } in schema.tables.values_mut().rev() {
+        let is_duplicate = !names.insert((*database, info.name.clone()));
+        if is_duplicate {
+            info.name = CiName::from(format!("salvaged_{}", info.id));
+        }
+        if *is_orphaned || is_duplicate {
+            txn.put(meta_key::table(*database, info.id), serde_json::to_vec(info)?)?;
+            restored.push(info.id);
+        }
+    }
+    let names = restored.iter().rev().map(|id| schema.name_of(&schema.tables[id]));
+    report.repairs.extend(names.map(|name| format!("restored the definition of {name}")));
+    Ok(())
+}
+
+/// A counter that has fallen back would give new tables and rows the keys of existing ones.
+async fn raise_counters(txn: &mut Transaction, schema: &Schema) -> Result<(), TxnError> {
+    let last = last_key(txn, with_prefix(&[physical_key::TABLE_PREFIX])).await?;
+    let mut ids = Vec::from_iter(last.and_then(|key| physical_key::table_of(key.as_bytes())).map(|id| id.0));
+    ids.extend(schema.databases.keys().map(|id| id.0));
+    for Table { database, info, .. } in schema.tables.values() {
+        ids.extend(info.all_physical_tables().iter().map(|part| part.0).chain([database.0, info.id.0]));
+        let mask = info.row_id_sharding().map_or(i64::MAX, |sharding| sharding.counter_max() as i64);
+        for part in info.physical_tables().filter(|_| !info.is_clustered()) {
+            // The last row of each shard.
+            let mut rows = physical_key::row_range(part);
+            while let Some(key) = last_key(txn, rows.clone()).await?
+                && let Ok((_, Handle::Int(row_id))) = physical_key::decode_row_key(key.as_bytes())
+            {
+                raise(txn, meta_key::row_id(*database, info.id), row_id.max(0) & mask).await?;
+                rows.end = physical_key::row_key(part, &Handle::Int(row_id & !mask));
+            }
+        }
+    }
+    raise(txn, meta_key::schema_version(), 1).await?;
+    raise(txn, meta_key::next_global_id(), ids.into_iter().max().unwrap_or(0)).await
+}
+
+async fn raise(txn: &mut Transaction, counter: Key, minimum: i64) -> Result<(), TxnError> {
+    let stored = txn.get(&counter).await?.and_then(|value| str::from_utf8(&value).ok()?.parse::<i128>().ok());
+    if stored.is_none_or(|stored| stored < i128::from(minimum)) {
+        txn.put(counter, minimum.to_string().into_bytes())?;
+    }
+    Ok(())
+}
+
+async fn last_key(txn: &mut Transaction, range: Range<Key>) -> Result<Option<Key>, TxnError> {
+    Ok(txn.scan_reverse(range).collect(1).await?.pop().map(|(key, _)| key))
+}
+
+async fn repair_table(
+    connection: &mut Connection,
+    schema: &Schema,
+    table: &Table,
+    report: &mut Report,
+) -> Result<(), Error> {
+    let quote = |name: &CiName| quote_identifier(&name.to_string(), '`');
+    let (info, database) = (&table.info, schema.database_name(table.database));
+    let name = format!("{}.{}", quote_identifier(&database, '`'), quote(&info.name));
+    let check = format!("ADMIN CHECK TABLE {name}");
+    if connection.execute(&check, ()).await.is_err() {
+        for index in info.public_indices().filter(|index| !(index.primary && info.is_clustered())) {
+            for action in ["CLEANUP", "RECOVER"] {
+                connection
+                    .execute(&format!("ADMIN {action} INDEX {name} {}", quote(&index.name)), ())
+                    .await?;
+            }
+        }
+        connection.execute(&check, ()).await?;
+        report.repairs.push(format!("rebuilt the indexes of {}", schema.name_of(table)));
+    }
+    let Some(column) = info.auto_increment_column().filter(|column| column.auto_random.is_none()) else {
+        return Ok(());
+    };
+    let count_ahead = format!(
+        "SELECT COUNT(*) FROM {name} WHERE {} >= (SELECT IFNULL(MAX(auto_increment), 1) \
+         FROM information_schema.tables WHERE table_schema = ? AND table_name = ?)",
+        quote(&column.name)
+    );
+    if connection.query_one::<i64>(&count_ahead, (database, info.name.to_string())).await? > 0 {
+        // A value that is too low continues after the largest one in the table.
+        connection.execute(&format!("ALTER TABLE {name} AUTO_INCREMENT = 1"), ()).await?;
+        report.repairs.push(format!("raised AUTO_INCREMENT of {}", schema.name_of(table)));
+    }
+    Ok(())
+}

@@ -1,0 +1,104 @@
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use tempfile::TempDir;
+use tidewater_embedded::blocking::Database;
+
+use crate::{RecoveryError, check, salvage};
+
+/// Runs statements on a data directory, and returns the number that the last one selects.
+fn run(path: &Path, statements: &[&str]) -> i64 {
+    let database = Database::open(path).unwrap();
+    let mut connection = database.connect().unwrap();
+    let (query, changes) = statements.split_last().unwrap();
+    for statement in changes {
+        connection.execute(statement, ()).unwrap_or_else(|error| panic!("{statement}: {error}"));
+    }
+    let number = connection.query_one(query, ()).unwrap();
+    drop(connection);
+    database.close();
+    number
+}
+
+/// A source with a table that spans several blocks followed by a small one, and an empty target.
+fn directories() -> (TempDir, TempDir) {
+    let source = TempDir::new().unwrap();
+    run(
+        source.path(),
+        &[
+            "CREATE TABLE test.big (id INT AUTO_INCREMENT PRIMARY KEY, n INT, s TEXT, KEY (n))",
+            "INSERT INTO test.big (n, s) WITH RECURSIVE c (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM c WHERE n < 900) \
+         SELECT n, CONCAT(SHA2(n, 512), SHA2(n, 384)) FROM c",
+            "CREATE TABLE test.small (n INT)",
+            "INSERT INTO test.small VALUES (1), (2)",
+            "SELECT 1",
+        ],
+    );
+    (source, TempDir::new().unwrap())
+}
+
+fn flip_in_largest_table(source: &TempDir, percent: usize) -> PathBuf {
+    let files = tidewater_disk::files_with_extension(&source.path().join("kv"), "sst").unwrap();
+    let file = files.into_iter().max_by_key(|file| file.metadata().unwrap().len()).unwrap();
+    let mut bytes = fs::read(&file).unwrap();
+    let at = bytes.len() * percent / 100;
+    bytes[at] ^= 1;
+    fs::write(&file, bytes).unwrap();
+    file
+}
+
+#[test]
+fn a_damaged_block_is_reported_by_table_and_the_copy_is_consistent() {
+    let (source, target) = directories();
+    assert!(check(source.path()).unwrap().is_intact());
+    let file = flip_in_largest_table(&source, 50);
+    let report = check(source.path()).unwrap();
+    assert!(report.problems[0].description.contains(file.to_str().unwrap()), "{report}");
+    assert_eq!(report.problems[0].affected, ["rows of test.big"]);
+
+    let report = salvage(source.path(), target.path()).unwrap();
+    assert_eq!(
+        (report.problems.len(), report.repairs.join(";").as_str()),
+        (1, "rebuilt the indexes of test.big"),
+        "{report}"
+    );
+    assert!(check(target.path()).unwrap().is_intact());
+    let rows = run(target.path(), &["ADMIN CHECK TABLE test.big", "SELECT COUNT(*) FROM test.big"]);
+    assert!((700..900).contains(&rows), "{rows}");
+}
+
+#[test]
+fn tables_survive_the_loss_of_the_block_with_the_schema() {
+    let (source, target) = directories();
+    flip_in_largest_table(&source, 0);
+    let report = salvage(source.path(), target.path()).unwrap();
+    assert_eq!(report.problems.len(), 1, "{report}");
+    let text = report.to_string();
+    let name = text.split_whitespace().find_map(|word| word.strip_suffix(".small")).unwrap();
+    let rows = run(
+        target.path(),
+        &[
+            &format!("USE {name}"),
+            "CREATE TABLE fresh (n INT)",
+            "INSERT INTO small VALUES (3)",
+            "INSERT INTO big (n) VALUES (0)",
+            "ADMIN CHECK TABLE big",
+            "SELECT COUNT(*) FROM (SELECT n FROM big UNION ALL SELECT n FROM small UNION ALL SELECT n FROM fresh) t",
+        ],
+    );
+    assert_eq!(rows, 904, "{report}");
+}
+
+#[test]
+fn a_lost_placement_driver_costs_no_rows() {
+    let (source, target) = directories();
+    fs::remove_dir_all(source.path().join("pd")).unwrap();
+    assert!(!check(source.path()).unwrap().is_intact());
+    assert!(matches!(salvage(source.path(), &source.path().join("a/b")), Err(RecoveryError::BadTarget(_))));
+    salvage(source.path(), target.path()).unwrap();
+    assert!(matches!(salvage(source.path(), target.path()), Err(RecoveryError::BadTarget(_))));
+    assert_eq!(
+        run(target.path(), &["INSERT INTO test.big (n) VALUES (0)", "SELECT COUNT(*) FROM test.big"]),
+        901
+    );
+}

@@ -93,6 +93,8 @@ pub fn serve(settings: Settings, stop: CancellationToken) -> BoxFuture<'static, 
         let ports = Ports::bind(&settings).await?;
         let folder = settings.data_dir.clone();
         let left = || format!("cannot use the data in {}; it was left as it is", folder.display());
+        // Before the other log is opened, so that a refused start changes no file.
+        FileDevice::verify(folder.join("raft")).with_context(left)?;
         let storage = Arc::new(FileStorage::open(&folder).with_context(left)?);
         let device = Arc::new(FileDevice::open(folder.join("raft")).with_context(left)?);
         let channels = ChannelOptions { security: settings.security.clone(), ..ChannelOptions::default() };
@@ -101,7 +103,8 @@ pub fn serve(settings: Settings, stop: CancellationToken) -> BoxFuture<'static, 
         let member = Member::open(config, storage, device, connector, Arc::new(SystemClock))
             .await
             .with_context(|| format!("cannot start the member {} on {}", settings.name, folder.display()))?;
-        let pages = StatusPages::new(report(&settings, &member), metrics);
+        let pages = StatusPages::new(report(&settings, &member), metrics)
+            .with_health_check(member.clone(), |member| async move { member.check_health() });
         let mut routes = pd_member_routes(member.clone(), member.clone(), channels);
         let router = routes.axum_router_mut();
         let leading = member.clone();

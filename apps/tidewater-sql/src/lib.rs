@@ -40,6 +40,9 @@ pub struct Options {
     /// Port for status and metrics over HTTP; 0 takes a free one.
     #[arg(long = "status")]
     status_port: Option<u16>,
+    /// Address for status and metrics over HTTP; that of --host if absent.
+    #[arg(long)]
+    status_host: Option<String>,
     /// Addresses of the placement driver's members, separated by commas.
     #[arg(long)]
     path: Option<String>,
@@ -55,6 +58,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         set(&mut settings.host, options.host);
         set(&mut settings.port, options.port);
         set(&mut settings.status.status_port, options.status_port);
+        set(&mut settings.status.status_host, options.status_host);
         set(&mut settings.path, options.path);
         settings.mysql_defaults |= options.mysql_defaults;
     };
@@ -82,7 +86,7 @@ pub fn serve(
         let txn = TxnClient::new(pd, connector, TxnConfig { seed, ..TxnConfig::default() });
         let first_start = FirstStart::new(settings.mysql_defaults)?;
         let database_options = DatabaseOptions {
-            txn: Arc::new(txn),
+            txn: Arc::new(txn.clone()),
             clock,
             compute: Some(compute),
             seed,
@@ -114,7 +118,8 @@ pub fn serve(
         } else {
             &settings.status.status_host
         };
-        let pages = StatusPages::new(status_report(database.clone()), metrics);
+        let pages = StatusPages::new(status_report(database.clone()), metrics)
+            .with_health_check(txn, |txn| async move { txn.check_health().await });
         let status_address = format!("{host}:{}", settings.status.status_port);
         let status = StatusServer::bind(&status_address, Security::default(), pages).await?;
         let (sql, http) = (server.local_addr()?, status.local_addr()?);

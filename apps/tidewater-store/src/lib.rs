@@ -14,7 +14,7 @@ use clap::Args;
 use futures::future::BoxFuture;
 use serde_json::json;
 use tidewater_daemon::{CommonOptions, reachable, set};
-use tidewater_kv::{EngineError, Node, NodeError, RocksEngine};
+use tidewater_kv::{EngineError, Node, NodeError, RocksEngine, VerifiedEngine};
 use tidewater_proto::{PdError, PdService};
 use tidewater_raft::{DeviceError, RocksDevice, Spools};
 use tidewater_rpc::{
@@ -123,18 +123,15 @@ pub fn serve(
         let folder = settings.storage.data_dir.clone();
         let left = || format!("cannot use the data in {}; it was left as it is", folder.display());
         let is_damaged = |error: &EngineError| matches!(error, EngineError::Corrupt { .. });
-        let engine = RocksEngine::open_with(folder.join("kv"), &settings.engine());
+        let engine = VerifiedEngine::new(folder.join("kv"));
         let engine = engine.map_err(advise(DAMAGED, is_damaged)).with_context(left)?;
-        let raft = match settings.raftstore.replicated {
-            true => {
-                spare_memory();
-                let is_damaged = |error: &DeviceError| matches!(error, DeviceError::Corrupt { .. });
-                let log = RocksDevice::open(folder.join("raft"));
-                let log = log.map_err(advise(DAMAGED, is_damaged)).with_context(left)?;
-                Some(settings.raft(Arc::new(log), Spools::in_folder(folder.join("snap")).with_context(left)?))
-            }
-            false => None,
-        };
+        engine.check_cluster(&*pd).await.with_context(left)?;
+        if settings.raftstore.replicated {
+            engine.check_raft_log(&folder.join("raft")).with_context(left)?;
+            spare_memory();
+        } else if engine.needs_raft_log().with_context(left)? {
+            return Err(NodeError::Replicated).with_context(left);
+        }
         // The pages are there before what they tell of: the placement driver is told where they are.
         let opened = Arc::new(OnceLock::<Weak<Node>>::new());
         let pages = {
@@ -155,9 +152,21 @@ pub fn serve(
             };
             StatusPages::new(report, metrics)
         };
+        let pages = pages.with_health_check(opened.clone(), |opened| async move {
+            opened
+                .get()
+                .and_then(Weak::upgrade)
+                .ok_or("the store is starting or stopping")?
+                .check_health()
+                .await
+        });
         let status =
             StatusServer::bind(&settings.server.status_addr(), settings.security.clone(), pages).await?;
         let http = status.local_addr()?;
+        let (engine, log) = open_files(engine, &settings).with_context(left)?;
+        // Also without replicas: `tidewater check` tells a store from a standalone server by this directory.
+        let spools = Spools::in_folder(folder.join("snap")).with_context(left)?;
+        let raft = log.map(|log| settings.raft(Arc::new(log), spools));
         let mut config = settings.node(address.clone(), raft, compute);
         config.status_address = advertised(http, &address);
         let connector = Arc::new(GrpcConnector::new(channels));
@@ -187,6 +196,25 @@ pub fn serve(
         eprintln!("Store {} has stopped.", node.store_id());
         served
     })
+}
+
+/// Opens the engine and, with replicas, the Raft log. An existing log comes first, because it can still refuse the
+/// start. A new log comes last, because a log without an engine counts as damage.
+fn open_files(
+    engine: VerifiedEngine,
+    settings: &Settings,
+) -> anyhow::Result<(RocksEngine, Option<RocksDevice>)> {
+    let open_log = || {
+        let log =
+            settings.raftstore.replicated.then(|| RocksDevice::open(settings.storage.data_dir.join("raft")));
+        log.transpose()
+            .map_err(advise(DAMAGED, |error: &DeviceError| matches!(error, DeviceError::Corrupt { .. })))
+    };
+    if engine.is_empty() {
+        return Ok((engine.open(&settings.engine())?, open_log()?));
+    }
+    let log = open_log()?;
+    Ok((engine.open(&settings.engine())?, log))
 }
 
 /// A store that keeps regions in another way than the placement driver thinks would get orders that it cannot carry

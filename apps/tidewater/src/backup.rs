@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use clap::Args;
-use tidewater::{KeyValueStore, OpenOptions};
+use tidewater::{DataDirectory, KeyValueStore, OpenOptions};
 use tidewater_backup::{BackupOptions, Progress, RestoreOptions, backup, restore};
 use tidewater_codec::StartTs;
 use tidewater_daemon::Size;
+use tidewater_kv::{DiskWatch, FolderDisk};
 use tidewater_proto::PdService;
 use tidewater_rpc::{ChannelOptions, GrpcConnector, GrpcPd};
 use tidewater_txn::{TxnClient, TxnConfig};
@@ -29,6 +30,9 @@ struct Place {
     /// Folder of a one-binary server. It may be running for a backup, and is stopped for a restore.
     #[arg(long)]
     data: Option<PathBuf>,
+    /// Disk space to keep free in that folder; see `tidewater serve --help`.
+    #[arg(long, value_name = "SIZE", default_value = "1GiB", conflicts_with = "pd")]
+    reserve_space: Size,
     #[command(flatten)]
     tls: ClusterTls,
     /// What to log.
@@ -71,8 +75,11 @@ struct Opened {
 impl Place {
     async fn open(self, compute: Handle, stop: &CancellationToken) -> anyhow::Result<Opened> {
         if let Some(folder) = self.data {
-            let options =
+            let mut options =
                 OpenOptions { path: Some(folder.clone()), compute: Some(compute), ..OpenOptions::default() };
+            let reserve_bytes = self.reserve_space.as_u64();
+            options.store.disk =
+                Some(DiskWatch { disk: Arc::new(FolderDisk(folder.clone())), reserve_bytes });
             let opened = KeyValueStore::open(options).await;
             let opened = opened.with_context(|| {
                 let folder = folder.display();
@@ -104,6 +111,11 @@ pub fn run_backup(options: Backup) -> anyhow::Result<()> {
                 && let Some(made) = control::ask_for_backup(folder, &options.to, options.at, &show).await?
             {
                 return Ok(made);
+            }
+            if let Some(folder) = &options.place.data
+                && DataDirectory::verify(folder).is_ok_and(|directory| directory.is_empty())
+            {
+                bail!("{} is not a data directory: it holds no database", folder.display());
             }
             let opened = options.place.open(compute, &stop).await?;
             let at = options.at.map(StartTs::new);

@@ -61,6 +61,9 @@ pub struct Join {
     /// their copies in different zones if they can, and on different hosts.
     #[arg(long, value_name = "KEY=VALUE,...", value_delimiter = ',', value_parser = parse_label)]
     labels: Vec<(String, String)>,
+    /// Disk space to keep free; see `tidewater serve --help`.
+    #[arg(long, value_name = "SIZE", default_value = "1GiB")]
+    reserve_space: tidewater_daemon::Size,
     /// Serve MySQL clients, too, on this port of the same address; 0 takes a free one.
     #[arg(long)]
     sql_port: Option<u16>,
@@ -82,6 +85,8 @@ pub struct SqlPlace {
     pub port: u16,
     /// Port for status over HTTP.
     pub status_port: u16,
+    /// Address for status over HTTP, if not `host`.
+    pub status_host: Option<String>,
     /// Most clients at the same time.
     pub max_connections: usize,
     /// Certificate chain and private key for MySQL clients; without them the node makes its own.
@@ -110,6 +115,7 @@ pub fn run_join(options: Join) -> anyhow::Result<()> {
         store.server.advertise_addr = options.advertise_addr.unwrap_or_default();
         store.server.labels.extend(options.labels);
         store.storage.data_dir = options.data;
+        store.storage.reserve_space = options.reserve_space;
         store.pd.endpoints.clone_from(&options.pd);
         store.security = security.clone();
         let sql = options.sql_port.map(|port| {
@@ -117,6 +123,7 @@ pub fn run_join(options: Join) -> anyhow::Result<()> {
                 host: host.to_owned(),
                 port,
                 status_port: 0,
+                status_host: None,
                 max_connections: 4096,
                 tls: None,
                 mysql_defaults: false,
@@ -158,6 +165,7 @@ async fn own_address(pd: &[String]) -> anyhow::Result<IpAddr> {
 pub async fn serve(
     options: ClusterOptions,
     data: &Path,
+    reserve_space: tidewater_daemon::Size,
     sql: SqlPlace,
     compute: Handle,
     stop: CancellationToken,
@@ -173,6 +181,8 @@ pub async fn serve(
          stores are kept by `tidewater playground --replicas 1`, or by tidewater-pd and tidewater-store"
     );
     let security = Security::from(options.tls);
+    // The parts start concurrently, and none may write before it is known that the others can start.
+    tidewater::DataDirectory::verify(data).map_err(|error| crate::recovery::refusal(&error, data))?;
     let pd_address = format!("{host}:{}", options.pd_port);
     let mut pd = PdSettings {
         data_dir: data.join("pd"),
@@ -185,6 +195,7 @@ pub async fn serve(
     store.server.addr = format!("{host}:{}", options.store_port);
     store.server.status_addr = format!("{host}:0");
     store.server.labels.extend(options.labels);
+    store.storage.reserve_space = reserve_space;
     data.clone_into(&mut store.storage.data_dir);
     store.pd.endpoints = vec![pd_address.clone()];
     store.security = security.clone();
@@ -215,6 +226,7 @@ fn sql_settings(place: SqlPlace, pd: &[String], security: &Security) -> SqlSetti
         ..SqlSettings::default()
     };
     settings.status.status_port = place.status_port;
+    settings.status.status_host = place.status_host.unwrap_or_default();
     let tls = &mut settings.security;
     (tls.ssl_cert, tls.ssl_key) = place.tls.unwrap_or_default();
     tls.cluster_ssl_ca.clone_from(&security.ca_path);

@@ -21,7 +21,7 @@ use clap::{Args, Subcommand};
 use hyper::Method;
 use serde_json::Value;
 
-use http::{Client, Security};
+use http::{Client, Login, Security};
 
 /// Options of `ctl`, and what it is to do.
 #[derive(Debug, Args)]
@@ -42,6 +42,8 @@ pub struct Options {
     json: bool,
     #[command(flatten)]
     security: Security,
+    #[command(flatten)]
+    login: Login,
     #[command(subcommand)]
     command: Command,
 }
@@ -83,7 +85,7 @@ enum Answer {
 /// Asks, and prints the answer.
 pub fn run(options: Options) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let client = Client::new(&options.pd, &options.security)?;
+    let client = Client::new(&options.pd, &options.security, &options.login)?;
     let answer = runtime.block_on(ask(&client, options.command))?;
     print(&answer, options.json)
 }

@@ -6,7 +6,9 @@ mod cluster;
 mod control;
 mod ctl;
 mod playground;
+mod recovery;
 mod serve;
+mod status;
 mod tls;
 
 use clap::{Parser, Subcommand};
@@ -31,6 +33,10 @@ enum Command {
     Backup(backup::Backup),
     /// Restore a backup into an empty database.
     Restore(backup::Restore),
+    /// Verify the data directory of a stopped server, or a backup, without changing it.
+    Check(recovery::Source),
+    /// Copy what is readable in a damaged data directory or backup into a new one, and list what is not.
+    Salvage(recovery::Salvage),
     /// Look at a cluster and change it, through its placement driver.
     Ctl(ctl::Options),
     /// Run a placement driver, as the program tidewater-pd does.
@@ -49,6 +55,8 @@ fn main() -> std::process::ExitCode {
         Command::Join(options) => cluster::run_join(options),
         Command::Backup(options) => backup::run_backup(options),
         Command::Restore(options) => backup::run_restore(options),
+        Command::Check(source) => recovery::run_check(source),
+        Command::Salvage(options) => recovery::run_salvage(options),
         Command::Ctl(options) => ctl::run(options),
         Command::Pd(options) => tidewater_pd_server::run(options),
         Command::Store(options) => tidewater_store_server::run(options),

@@ -1,13 +1,14 @@
 //! `tidewater serve`: start, say so, run, stop.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
-use anyhow::{bail, ensure};
+use anyhow::{Context, bail, ensure};
 use clap::Args;
 use tidewater::{Database, OpenError, OpenOptions};
-use tidewater_kv::{NodeConfig, NodeError};
-use tidewater_rpc::{Security, StatusPages, StatusServer, install_metrics};
-use tidewater_server::{Server, ServerOptions, TlsSettings, status_report};
+use tidewater_kv::{DiskWatch, FolderDisk, NodeConfig, NodeError};
+use tidewater_rpc::{Security, install_metrics};
+use tidewater_server::{Server, ServerOptions, TlsSettings};
 use tidewater_sql_server::{FirstStart, parse_server_version};
 use tidewater_types::machine;
 use tokio::runtime::Handle;
@@ -34,6 +35,12 @@ pub struct Options {
     /// Port for status and metrics over HTTP; 0 takes a free one.
     #[arg(long, default_value_t = 10080)]
     status_port: u16,
+    /// Address for status and metrics over HTTP. The default is 127.0.0.1, or that of --host with --cluster.
+    #[arg(long, value_name = "HOST")]
+    status_host: Option<String>,
+    /// Disk space to keep free. With less, statements that add data fail with "Disk full"; 0 disables the reserve.
+    #[arg(long, value_name = "SIZE", default_value = "1GiB", conflicts_with = "in_memory")]
+    reserve_space: tidewater_daemon::Size,
     /// Most clients at the same time.
     #[arg(long, default_value_t = 4096)]
     max_connections: usize,
@@ -81,23 +88,36 @@ async fn serve(options: Options, compute: Handle, stop: CancellationToken) -> an
             host: options.host,
             port: options.port,
             status_port: options.status_port,
+            status_host: options.status_host,
             max_connections: options.max_connections,
             tls,
             mysql_defaults: options.mysql_defaults,
             secure_file_priv: options.secure_file_priv,
             server_version: options.server_version,
         };
-        return cluster::serve(options.cluster, &options.data, sql, compute, stop).await;
+        return cluster::serve(options.cluster, &options.data, options.reserve_space, sql, compute, stop)
+            .await;
     }
     ensure!(
         !Security::from(options.cluster.tls).is_enabled(),
         "--cacert is for the parts of a cluster (--cluster); MySQL clients are shown --tls-cert"
     );
-    let metrics = install_metrics();
+    let sql_address = format!("{}:{}", options.host, options.port);
+    let status_address =
+        format!("{}:{}", options.status_host.as_deref().unwrap_or("127.0.0.1"), options.status_port);
+    // A port that is taken must refuse the start before recovery changes any file.
+    for address in [&sql_address, &status_address] {
+        tokio::net::TcpListener::bind(address)
+            .await
+            .with_context(|| format!("cannot listen on {address}"))?;
+    }
+    install_metrics();
     let path = (!options.in_memory).then(|| options.data.clone());
     let cache_bytes =
         options.cache_size.map(|size| size.as_u64()).or(machine::memory_bytes().map(|all| all / 4));
-    let mut store = NodeConfig::default();
+    let reserve_bytes = options.reserve_space.as_u64();
+    let disk = path.clone().map(|path| DiskWatch { disk: Arc::new(FolderDisk(path)), reserve_bytes });
+    let mut store = NodeConfig { disk, ..NodeConfig::default() };
     let column_bytes =
         options.column_cache_size.map(|size| size.as_u64()).or(cache_bytes.map(|bytes| bytes / 2));
     store.column_cache_bytes = column_bytes.unwrap_or(store.column_cache_bytes);
@@ -120,7 +140,7 @@ async fn serve(options: Options, compute: Handle, stop: CancellationToken) -> an
         ) => {
             bail!("{error}\nIt is a part of a cluster: start it with --cluster, as before.")
         }
-        Err(error) => bail!("{error}\nThe data in {} was left as it is.", options.data.display()),
+        Err(error) => return Err(crate::recovery::refusal(&error, &options.data)),
     };
     let tls = match tls {
         Some((certificate, key)) => TlsSettings::Files { certificate, key },
@@ -131,12 +151,8 @@ async fn serve(options: Options, compute: Handle, stop: CancellationToken) -> an
         max_connections: options.max_connections,
         ..ServerOptions::new(database.sql().clone(), tidewater_daemon::secret_seed()?)
     };
-    let server = Server::bind(&format!("{}:{}", options.host, options.port), server_options).await?;
-    let status_address = format!("{}:{}", options.host, options.status_port);
-    let pages = StatusPages::new(status_report(database.sql().clone()), metrics);
-    let driver = database.placement_driver().clone();
-    let placement = tidewater_pd_http::pages(move || Some(driver.clone()));
-    let status = StatusServer::bind(&status_address, Security::default(), pages).await?.beside(placement);
+    let server = Server::bind(&sql_address, server_options).await?;
+    let status = crate::status::bind(&status_address, &database).await?;
     let control = match (!options.in_memory).then(|| ControlSocket::bind(&options.data)).transpose() {
         Ok(control) => control,
         Err(error) => {
@@ -166,7 +182,11 @@ async fn serve(options: Options, compute: Handle, stop: CancellationToken) -> an
         server.run(stop.clone()).await;
         stop.cancel();
     };
-    tokio::join!(served, controlled);
+    tokio::select! {
+        _ = async { tokio::join!(served, controlled) } => {}
+        // Only recovery can settle the failed write, and an orderly shutdown would need to write.
+        reason = database.store().failed() => bail!("stopping after a storage failure: {reason}"),
+    }
     let _ = status_task.await;
     database.close().await;
     eprintln!("Tidewater has stopped.");

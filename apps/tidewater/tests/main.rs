@@ -19,6 +19,7 @@ mod released;
 mod rolling;
 mod server_process;
 mod sql_nodes;
+mod status_port;
 mod taken_away;
 mod tpch;
 mod transfers;

@@ -1,6 +1,6 @@
 //! Starts that must fail: with a word that says why, an exit code, and the data as it was.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -43,9 +43,13 @@ fn files_with(folder: &Path, ending: &str) -> Vec<PathBuf> {
     paths.filter(|path| path.to_string_lossy().ends_with(ending)).collect()
 }
 
-/// The files that hold data; lists of them and diaries are written anew at each start.
-fn tables(kv: &Path) -> BTreeSet<PathBuf> {
-    files_with(kv, ".sst").into_iter().collect()
+/// The content of every file below a directory.
+fn contents(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let read = |path: PathBuf| match path.is_dir() {
+        true => contents(&path),
+        false => BTreeMap::from([(path.clone(), std::fs::read(&path).expect("the file is readable"))]),
+    };
+    files_with(folder, "").into_iter().flat_map(read).collect()
 }
 
 /// A data directory with a table in a table file, not only in the log.
@@ -65,16 +69,25 @@ async fn damaged_data_is_refused_with_the_reason_and_left_alone() {
     make_data(folder.path()).await;
     let kv = folder.path().join("kv");
     let mut cases = vec![kv.join("CURRENT"), folder.path().join("pd/pd.log")];
-    cases.extend(files_with(&kv, ".sst").pop());
+    cases.extend(files_with(&kv, ".sst").into_iter().max());
     assert_eq!(cases.len(), 3, "there is a table file to damage");
-    for damaged in cases {
-        let sound = std::fs::read(&damaged).expect("the file is readable");
-        std::fs::write(&damaged, b"not what was here\n").expect("the file is writable");
-        let before = tables(&kv);
+    cases.extend([kv.join("JOURNAL"), kv, folder.path().join("pd")]);
+    let (aside, data) = (folder.path().join("aside"), folder.path().to_str().expect("a plain path"));
+    let assert_refused = |damaged: &Path| {
+        let before = contents(folder.path());
         let said = refused(folder.path(), 0);
-        assert!(said.contains("was left as it is"), "{said}");
-        assert!(before.is_subset(&tables(&kv)), "files are gone after {}", damaged.display());
-        std::fs::write(&damaged, sound).expect("the file is writable");
+        assert!(said.contains("was left as it is") && said.contains("tidewater salvage"), "{said}");
+        assert!(refused_with(&["check", data]).contains("is damaged"), "{}", damaged.display());
+        assert!(before == contents(folder.path()), "files changed after damage to {}", damaged.display());
+    };
+    for damaged in cases {
+        std::fs::rename(&damaged, &aside).expect("it can be moved");
+        assert_refused(&damaged);
+        if aside.is_file() {
+            std::fs::write(&damaged, b"not what was here\n").expect("the file is writable");
+            assert_refused(&damaged);
+        }
+        std::fs::rename(&aside, &damaged).expect("it can be moved");
     }
     let server = ServerProcess::start(folder.path());
     let mut conn = server.connect().await;
@@ -90,7 +103,11 @@ async fn a_taken_port_and_taken_data_are_named() {
     assert_eq!(said.matches(&address).count(), 1, "{said}");
     assert_eq!(said.matches("Address already in use").count(), 1, "{said}");
     let said = refused(folder.path(), 0);
-    assert!(said.contains("LOCK"), "{said}");
+    assert!(said.contains("in use by another process"), "{said}");
+    let [data, empty] = [&folder, &other].map(|folder| folder.path().to_str().expect("a plain path"));
+    assert!(refused_with(&["check", "--data", data]).contains("in use by another process"));
+    assert!(refused_with(&["backup", "--data", empty, "--to", empty]).contains("holds no database"));
+    assert!(files_with(other.path(), "").is_empty(), "a refused command created files");
 }
 
 #[test]

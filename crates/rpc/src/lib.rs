@@ -20,12 +20,14 @@
 //! leader), [`GrpcPeerConnector`] members of it each other. [`Security`] is TLS for both. [`StatusServer`] is the HTTP
 //! port for operators.
 
+mod basic_auth;
 mod client;
 mod pd_error;
 mod security;
 mod server;
 mod status;
 
+pub use basic_auth::{Credentials, authenticate_changes};
 pub use client::{ChannelOptions, GrpcConnector, GrpcPd, GrpcPeerConnector};
 pub use security::{Security, SecurityError};
 pub use server::{

@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::State;
+use axum::http::StatusCode;
 use axum::response::Json;
 use axum::routing::get;
+use futures::future::{BoxFuture, FutureExt};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -22,6 +24,8 @@ const SECONDS: [f64; 15] =
 const BATCHES: [f64; 9] = [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 256.0, 1024.0];
 /// How often recorded samples are put into their buckets. Until then each takes memory.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
+/// A health check that takes longer has failed.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Collects what the crates count with the `metrics` macros. Once per process; further calls give the same.
 ///
@@ -42,11 +46,13 @@ pub fn install_metrics() -> Option<PrometheusHandle> {
 
 /// What `/status` answers.
 type Report = Arc<dyn Fn() -> serde_json::Value + Send + Sync>;
+type HealthCheck = Arc<dyn Fn() -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
 
 /// The pages for operators, for a port of their own ([`StatusServer`]) or beside others.
 #[derive(Clone)]
 pub struct StatusPages {
     report: Report,
+    health_checks: Vec<HealthCheck>,
     metrics: Option<PrometheusHandle>,
 }
 
@@ -56,7 +62,18 @@ impl StatusPages {
         report: impl Fn() -> serde_json::Value + Send + Sync + 'static,
         metrics: Option<PrometheusHandle>,
     ) -> Self {
-        Self { report: Arc::new(report), metrics }
+        Self { report: Arc::new(report), health_checks: Vec::new(), metrics }
+    }
+
+    /// Adds a check of `subject` to `/health`, which responds with status 503 and the reason if a check fails or does
+    /// not finish within three seconds.
+    pub fn with_health_check<S, F>(mut self, subject: S, check: fn(S) -> F) -> Self
+    where
+        S: Clone + Send + Sync + 'static,
+        F: Future<Output = Result<(), String>> + Send + 'static,
+    {
+        self.health_checks.push(Arc::new(move || check(subject.clone()).boxed()));
+        self
     }
 
     /// `/status`, `/metrics` and `/health`.
@@ -64,7 +81,7 @@ impl StatusPages {
         Router::new()
             .route("/status", get(status))
             .route("/metrics", get(metrics_text))
-            .route("/health", get(|| async { "ok\n" }))
+            .route("/health", get(health))
             .with_state(self.clone())
     }
 
@@ -82,6 +99,17 @@ impl StatusPages {
 
 async fn status(State(pages): State<StatusPages>) -> Json<serde_json::Value> {
     Json((pages.report)())
+}
+
+async fn health(State(pages): State<StatusPages>) -> (StatusCode, String) {
+    for check in &pages.health_checks {
+        let timed_out =
+            |_| Err(format!("no response from storage or the placement driver in {HEALTH_TIMEOUT:?}"));
+        if let Err(reason) = tokio::time::timeout(HEALTH_TIMEOUT, check()).await.unwrap_or_else(timed_out) {
+            return (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n"));
+        }
+    }
+    (StatusCode::OK, "ok\n".to_owned())
 }
 
 async fn metrics_text(State(pages): State<StatusPages>) -> String {

@@ -29,6 +29,7 @@
 //!
 //! [`SqlError`]: tidewater_types::SqlError
 
+mod administrator;
 mod auth;
 mod command;
 mod connection;
@@ -43,6 +44,7 @@ mod server;
 mod status;
 mod tls;
 
+pub use administrator::authenticate_administrator;
 pub use packet::{FLUSH_BYTES, LOGIN_PACKET_BYTES};
 pub use rows::{RowError, RowFormat, encode_chunk};
 pub use server::{Server, ServerError, ServerOptions};

@@ -9,10 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use clap::Args;
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::header::{CONTENT_TYPE, HOST, LOCATION};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, LOCATION};
 use hyper::{Method, Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::pem::PemObject;
@@ -45,10 +46,22 @@ pub(super) struct Security {
     cert_key: Option<PathBuf>,
 }
 
+/// The SQL account for changes to a standalone server. It is sent only to a server that asks for it.
+#[derive(Debug, Args)]
+pub(super) struct Login {
+    /// An account with SUPER, for changes to a standalone server.
+    #[arg(long, env = "TIDEWATER_USER", default_value = "root", global = true)]
+    user: String,
+    /// Its password. Prefer the environment variable: other users of the machine can see arguments.
+    #[arg(long, env = "TIDEWATER_PASSWORD", hide_env_values = true, global = true)]
+    password: Option<String>,
+}
+
 /// Knows where the members are.
 pub(super) struct Client {
     addresses: Vec<String>,
     tls: Option<TlsConnector>,
+    authorization: String,
 }
 
 /// Why one address was of no use.
@@ -60,7 +73,7 @@ enum Trouble {
 }
 
 impl Client {
-    pub(super) fn new(addresses: &[String], security: &Security) -> anyhow::Result<Self> {
+    pub(super) fn new(addresses: &[String], security: &Security, login: &Login) -> anyhow::Result<Self> {
         let tls = security.connector()?;
         let scheme = if tls.is_some() { "https" } else { "http" };
         let trimmed = addresses.iter().map(|address| address.trim().trim_end_matches('/'));
@@ -72,7 +85,8 @@ impl Client {
             })
             .collect();
         ensure!(!addresses.is_empty(), "--pd names no address");
-        Ok(Self { addresses, tls })
+        let credentials = format!("{}:{}", login.user, login.password.as_deref().unwrap_or_default());
+        Ok(Self { addresses, tls, authorization: format!("Basic {}", BASE64_STANDARD.encode(credentials)) })
     }
 
     /// A page under `/pd/api/v1/`.
@@ -115,8 +129,18 @@ impl Client {
     async fn ask_at(&self, mut url: String, method: &Method, body: Option<&Value>) -> Result<Value, Trouble> {
         let first = url.clone();
         for _ in 0..REDIRECTS_MAX {
-            let (status, location, page) = self.send(&url, method, body).await?;
+            let (status, location, page) = match self.send(&url, method, body, None).await? {
+                // Never after a redirect: the password is for the address that the user gave.
+                (StatusCode::UNAUTHORIZED, ..) if url == first => {
+                    self.send(&url, method, body, Some(&self.authorization)).await?
+                }
+                response => response,
+            };
             match (status, location) {
+                (StatusCode::UNAUTHORIZED, _) => {
+                    let error = anyhow::anyhow!("{url}: {}; set --user and TIDEWATER_PASSWORD", words(&page));
+                    return Err(Trouble::Final(error));
+                }
                 (StatusCode::TEMPORARY_REDIRECT, Some(location)) => url = location,
                 (StatusCode::SERVICE_UNAVAILABLE, _) => {
                     return Err(Trouble::Unreached(format!("{url}: {}", words(&page))));
@@ -141,6 +165,7 @@ impl Client {
         url: &str,
         method: &Method,
         body: Option<&Value>,
+        authorization: Option<&str>,
     ) -> Result<(StatusCode, Option<String>, Bytes), Trouble> {
         let unreached = |reason: String| Trouble::Unreached(format!("{url}: {reason}"));
         let uri: Uri = url.parse().map_err(|error| unreached(format!("this is not a URL: {error}")))?;
@@ -153,7 +178,11 @@ impl Client {
             Ok(connected) => connected.map_err(|error| unreached(error.to_string()))?,
             Err(_) => return Err(unreached(format!("no connection within {CONNECT_TIMEOUT:?}"))),
         };
-        let request = Request::builder()
+        let mut request = Request::builder();
+        if let Some(authorization) = authorization {
+            request = request.header(AUTHORIZATION, authorization);
+        }
+        let request = request
             .method(method)
             .uri(uri.path_and_query().map_or("/", |path| path.as_str()))
             .header(HOST, authority.as_str())

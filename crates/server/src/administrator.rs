@@ -1,0 +1,49 @@
+//! Logins of administrators outside the MySQL protocol.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use tidewater_session::{Database, SessionOptions, password};
+use tidewater_types::{ErrorCode, SqlError};
+
+/// Checks a clear-text password that arrived over an unencrypted connection, and that the account has SUPER.
+///
+/// Failed attempts count towards `FAILED_LOGIN_ATTEMPTS`. Locked accounts, expired passwords and accounts that require
+/// TLS are refused. Under `require_secure_transport`, only loopback clients are accepted.
+pub async fn authenticate_administrator(
+    db: &Arc<Database>,
+    user: &str,
+    password: &str,
+    client: IpAddr,
+) -> Result<(), SqlError> {
+    let host = client.to_string();
+    let denied =
+        || SqlError::new(ErrorCode::AccessDeniedError, format!("Access denied for user '{user}'@'{host}'"));
+    if !client.is_loopback() && db.global_variable("require_secure_transport").as_deref() == Some("ON") {
+        return Err(denied());
+    }
+    let account = db.lookup_user(user, &host).ok_or_else(denied)?;
+    db.check_blocked(&account)?;
+    let (stored, clear) = (account.auth_string.clone(), password.to_owned());
+    let verify = move || {
+        if stored.is_empty() { clear.is_empty() } else { password::verify(&stored, clear.as_bytes()) }
+    };
+    let is_verified = tokio::task::spawn_blocking(verify).await.unwrap_or(false);
+    db.note_login(&account, is_verified)?;
+    if !is_verified || account.locked || account.require_tls {
+        return Err(denied());
+    }
+    let session = db.session(SessionOptions {
+        user: user.to_owned(),
+        client_host: host,
+        account: Some((account.user, account.host)),
+        ..SessionOptions::default()
+    })?;
+    if session.is_password_expired() {
+        return Err(SqlError::with(ErrorCode::MustChangePasswordLogin, &[]));
+    }
+    match session.is_administrator() {
+        true => Ok(()),
+        false => Err(SqlError::with(ErrorCode::SpecificAccessDeniedError, &[&"SUPER"])),
+    }
+}

@@ -11,8 +11,24 @@ use tempfile::TempDir;
 use crate::cluster_process::{accepted, root_at};
 use crate::server_process::ServerProcess;
 
-const CHECK: &str = include_str!("released/check.sql");
-const ANSWERS: &str = include_str!("released/check.out");
+/// The data that a release wrote.
+struct Release {
+    folder: &'static str,
+    /// Scripts and their expected output. The last one selects the database of [`GO_ON`].
+    checks: &'static [(&'static str, &'static str)],
+}
+
+const COMMON_CHECK: (&str, &str) = (include_str!("released/check.sql"), include_str!("released/check.out"));
+/// Store format 1.
+const FIRST: Release = Release { folder: "0.1", checks: &[COMMON_CHECK] };
+/// Store format 2. The server was killed, so its last commits are only in the journal.
+const SECOND: Release = Release {
+    folder: "e2b79c0",
+    checks: &[
+        (include_str!("released/e2b79c0/check.sql"), include_str!("released/e2b79c0/check.out")),
+        COMMON_CHECK,
+    ],
+};
 
 /// Rows found, changed and deleted by way of index entries that lack the primary key's text, beside entries that have
 /// it.
@@ -59,47 +75,75 @@ const GO_ON: &[(&str, &str)] = &[
 ];
 
 #[tokio::test]
-async fn a_server_of_version_0_1() {
-    let folder = unpacked("server");
-    let server = ServerProcess::start(&folder.path().join("data"));
-    check(server.connect().await).await;
+async fn released_servers_open() {
+    for release in [FIRST, SECOND] {
+        let folder = unpacked(&release, "server");
+        run_in(&folder, &["check", "data"]);
+        let mut server = ServerProcess::start(&folder.path().join("data"));
+        check(&release, server.connect().await).await;
+        server.kill();
+        run_in(&folder, &["check", "data"]);
+    }
 }
 
 #[tokio::test]
-async fn a_backup_of_version_0_1() {
-    let folder = unpacked("backup");
-    let data = folder.path().join("new");
-    let mut restore = Command::new(env!("CARGO_BIN_EXE_tidewater"));
-    restore.args(["restore", "--data"]).arg(&data).arg("--from").arg(folder.path().join("backup"));
-    let output = restore.output().expect("the program runs");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let server = ServerProcess::start(&data);
-    check(server.connect().await).await;
+async fn released_servers_are_salvaged_without_their_placement_driver() {
+    for release in [FIRST, SECOND] {
+        let folder = unpacked(&release, "server");
+        std::fs::remove_file(folder.path().join("data/pd/pd.log")).expect("the log exists");
+        run_in(&folder, &["salvage", "--data", "data", "--to", "new"]);
+        let server = ServerProcess::start(&folder.path().join("new"));
+        check(&release, server.connect().await).await;
+    }
 }
 
 #[tokio::test]
-async fn a_cluster_of_version_0_1() {
-    let folder = unpacked("cluster");
-    let cluster = Playground::start(&folder.path().join("play"));
-    check(accepted(&root_at(cluster.port)).await).await;
+async fn released_backups_restore() {
+    for release in [FIRST, SECOND] {
+        let folder = unpacked(&release, "backup");
+        run_in(&folder, &["check", "backup"]);
+        run_in(&folder, &["restore", "--data", "new", "--from", "backup"]);
+        let server = ServerProcess::start(&folder.path().join("new"));
+        check(&release, server.connect().await).await;
+    }
+}
+
+#[tokio::test]
+async fn released_clusters_open() {
+    for release in [FIRST, SECOND] {
+        let folder = unpacked(&release, "cluster");
+        run_in(&folder, &["check", "play"]);
+        let cluster = Playground::start(&folder.path().join("play"));
+        check(&release, accepted(&root_at(cluster.port)).await).await;
+        drop(cluster);
+        run_in(&folder, &["check", "play"]);
+    }
+}
+
+fn run_in(folder: &TempDir, arguments: &[&str]) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_tidewater"));
+    let output = command.args(arguments).current_dir(folder).output().expect("the program runs");
+    assert!(output.status.success(), "{arguments:?}: {output:?}");
 }
 
 /// A copy of one of the files, in a folder of its own.
-fn unpacked(name: &str) -> TempDir {
+fn unpacked(release: &Release, name: &str) -> TempDir {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let archive = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo sets it"))
-        .join(format!("tests/released/0.1/{name}.tar.gz"));
+        .join(format!("tests/released/{}/{name}.tar.gz", release.folder));
     let status = Command::new("tar").arg("-xzf").arg(&archive).arg("-C").arg(folder.path()).status();
     assert!(status.expect("tar runs").success(), "{} unpacks", archive.display());
     folder
 }
 
-async fn check(mut conn: Conn) {
-    let mut answers = String::new();
-    for statement in CHECK.split(";\n").map(str::trim).filter(|statement| !statement.is_empty()) {
-        answers.push_str(&answer(&mut conn, statement).await);
+async fn check(release: &Release, mut conn: Conn) {
+    for (script, expected) in release.checks {
+        let mut answers = String::new();
+        for statement in script.split(";\n").map(str::trim).filter(|statement| !statement.is_empty()) {
+            answers.push_str(&answer(&mut conn, statement).await);
+        }
+        assert_eq!(answers, *expected, "{}", release.folder);
     }
-    assert_eq!(answers, ANSWERS);
     for (statement, expected) in GO_ON {
         assert_eq!(answer(&mut conn, statement).await, *expected, "{statement}");
     }

@@ -112,7 +112,9 @@ pub fn serve(
             max_connections: settings.max_server_connections,
             ..ServerOptions::new(database.clone(), tidewater_daemon::secret_seed()?)
         };
-        let server = Server::bind(&format!("{}:{}", settings.host, settings.port), options).await?;
+        let client_ca = Some(settings.security.ssl_ca.as_path()).filter(|path| !path.as_os_str().is_empty());
+        let address = format!("{}:{}", settings.host, settings.port);
+        let server = Server::bind_with_client_ca(&address, options, client_ca).await?;
         let host = if settings.status.status_host.is_empty() {
             &settings.host
         } else {

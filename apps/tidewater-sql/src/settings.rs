@@ -53,6 +53,8 @@ pub struct SqlSecurity {
     pub ssl_cert: PathBuf,
     /// PEM file with its private key.
     pub ssl_key: PathBuf,
+    /// PEM file with the authorities that sign client certificates; empty: accounts that require one cannot log in.
+    pub ssl_ca: PathBuf,
     /// PEM file with the authority of all components.
     pub cluster_ssl_ca: PathBuf,
     /// PEM file with this component's certificate chain.

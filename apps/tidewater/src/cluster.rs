@@ -14,7 +14,7 @@ use tokio::net::UdpSocket;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-use crate::tls::ClusterTls;
+use crate::tls::{ClusterTls, SqlTls};
 
 /// Where the parts of the first process of a cluster listen for others.
 #[derive(Args)]
@@ -71,6 +71,8 @@ pub struct Join {
     #[arg(long, value_name = "VERSION", value_parser = parse_server_version, requires = "sql_port")]
     server_version: Option<String>,
     #[command(flatten)]
+    sql_tls: SqlTls,
+    #[command(flatten)]
     tls: ClusterTls,
     /// What to log, such as `info` or `tidewater_kv=debug,info`.
     #[arg(long, default_value = "warn", env = "TIDEWATER_LOG")]
@@ -89,8 +91,8 @@ pub struct SqlPlace {
     pub status_host: Option<String>,
     /// Most clients at the same time.
     pub max_connections: usize,
-    /// Certificate chain and private key for MySQL clients; without them the node makes its own.
-    pub tls: Option<(PathBuf, PathBuf)>,
+    /// TLS for MySQL clients.
+    pub tls: SqlTls,
     /// Whether a new cluster gets MySQL's defaults.
     pub mysql_defaults: bool,
     /// `secure_file_priv`.
@@ -101,6 +103,10 @@ pub struct SqlPlace {
 
 /// Runs `tidewater join` until Ctrl-C or SIGTERM.
 pub fn run_join(options: Join) -> anyhow::Result<()> {
+    ensure!(
+        options.sql_port.is_some() || options.sql_tls == SqlTls::default(),
+        "--tls-cert, --tls-key and --tls-ca apply to MySQL clients and require --sql-port"
+    );
     let log = options.log.clone();
     tidewater_daemon::serve(&log, |compute, stop| async move {
         let address = match options.addr {
@@ -125,7 +131,7 @@ pub fn run_join(options: Join) -> anyhow::Result<()> {
                 status_port: 0,
                 status_host: None,
                 max_connections: 4096,
-                tls: None,
+                tls: options.sql_tls,
                 mysql_defaults: false,
                 secure_file_priv: String::new(),
                 server_version: options.server_version,
@@ -228,7 +234,8 @@ fn sql_settings(place: SqlPlace, pd: &[String], security: &Security) -> SqlSetti
     settings.status.status_port = place.status_port;
     settings.status.status_host = place.status_host.unwrap_or_default();
     let tls = &mut settings.security;
-    (tls.ssl_cert, tls.ssl_key) = place.tls.unwrap_or_default();
+    (tls.ssl_cert, tls.ssl_key) = place.tls.tls_cert.zip(place.tls.tls_key).unwrap_or_default();
+    tls.ssl_ca = place.tls.tls_ca.unwrap_or_default();
     tls.cluster_ssl_ca.clone_from(&security.ca_path);
     tls.cluster_ssl_cert.clone_from(&security.cert_path);
     tls.cluster_ssl_key.clone_from(&security.key_path);

@@ -51,12 +51,8 @@ pub struct Options {
     /// given, 0 for none.
     #[arg(long, value_name = "SIZE", conflicts_with = "cluster")]
     column_cache_size: Option<tidewater_daemon::Size>,
-    /// Certificate chain in PEM; without it the server makes one for itself.
-    #[arg(long, requires = "tls_key")]
-    tls_cert: Option<PathBuf>,
-    /// Private key in PEM.
-    #[arg(long, requires = "tls_cert")]
-    tls_key: Option<PathBuf>,
+    #[command(flatten)]
+    tls: crate::tls::SqlTls,
     /// Make a new server as MySQL would: text is compared by utf8mb4_0900_ai_ci, passwords are kept for
     /// caching_sha2_password, and root gets a random one, which is printed once.
     #[arg(long, env = "TIDEWATER_MYSQL_DEFAULTS")]
@@ -82,7 +78,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
 }
 
 async fn serve(options: Options, compute: Handle, stop: CancellationToken) -> anyhow::Result<()> {
-    let tls = options.tls_cert.zip(options.tls_key);
+    let tls = options.tls;
     if options.cluster.cluster {
         let sql = SqlPlace {
             host: options.host,
@@ -142,7 +138,8 @@ async fn serve(options: Options, compute: Handle, stop: CancellationToken) -> an
         }
         Err(error) => return Err(crate::recovery::refusal(&error, &options.data)),
     };
-    let tls = match tls {
+    let client_ca = tls.tls_ca;
+    let tls = match tls.tls_cert.zip(tls.tls_key) {
         Some((certificate, key)) => TlsSettings::Files { certificate, key },
         None => TlsSettings::SelfSigned,
     };
@@ -151,7 +148,7 @@ async fn serve(options: Options, compute: Handle, stop: CancellationToken) -> an
         max_connections: options.max_connections,
         ..ServerOptions::new(database.sql().clone(), tidewater_daemon::secret_seed()?)
     };
-    let server = Server::bind(&sql_address, server_options).await?;
+    let server = Server::bind_with_client_ca(&sql_address, server_options, client_ca.as_deref()).await?;
     let status = crate::status::bind(&status_address, &database).await?;
     let control = match (!options.in_memory).then(|| ControlSocket::bind(&options.data)).transpose() {
         Ok(control) => control,

@@ -1,11 +1,17 @@
 //! Logins as MySQL's own client library begins them, and the first password of `root`.
 
+use std::sync::Arc;
+
+use mysql_async::prelude::Queryable;
+use mysql_async::{Conn, OptsBuilder};
+use rcgen::{BasicConstraints, Certificate, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio_rustls::{TlsConnector, rustls};
 
 use crate::server_process::ServerProcess;
 
-async fn read_packet(socket: &mut TcpStream) -> Vec<u8> {
+async fn read_packet(socket: &mut (impl AsyncReadExt + Unpin)) -> Vec<u8> {
     let mut head = [0; 4];
     socket.read_exact(&mut head).await.expect("a packet");
     let mut payload = vec![0; usize::from(head[0]) | usize::from(head[1]) << 8];
@@ -13,7 +19,7 @@ async fn read_packet(socket: &mut TcpStream) -> Vec<u8> {
     payload
 }
 
-async fn write_packet(socket: &mut TcpStream, sequence: u8, payload: &[u8]) {
+async fn write_packet(socket: &mut (impl AsyncWriteExt + Unpin), sequence: u8, payload: &[u8]) {
     let len = u8::try_from(payload.len()).expect("a small packet");
     socket.write_all(&[&[len, 0, 0, sequence], payload].concat()).await.expect("the server listens");
 }
@@ -45,7 +51,6 @@ async fn a_library_without_the_old_plugin_is_asked_for_what_it_has() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let server = ServerProcess::start(folder.path());
     let mut conn = server.connect().await;
-    use mysql_async::prelude::Queryable;
     conn.query_drop("CREATE USER plain IDENTIFIED BY 'secret'")
         .await
         .expect("an account of the default plugin");
@@ -70,8 +75,6 @@ async fn a_library_without_the_old_plugin_is_asked_for_what_it_has() {
 
 #[tokio::test]
 async fn clients_are_told_the_version_that_the_operator_names() {
-    use mysql_async::prelude::Queryable;
-
     let folder = tempfile::tempdir().expect("a temporary folder");
     let server = ServerProcess::start_with(folder.path(), &["--server-version", "8.4.3-ours"]);
     let mut conn = server.connect().await;
@@ -79,4 +82,84 @@ async fn clients_are_told_the_version_that_the_operator_names() {
     let told: Option<(String, String)> =
         conn.query_first("SELECT VERSION(), @@version").await.expect("a row");
     assert_eq!(told, Some(("8.4.3-ours".to_owned(), "8.4.3-ours".to_owned())));
+}
+
+#[tokio::test]
+async fn both_passwords_work_during_a_rotation_and_connections_are_limited() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let server = ServerProcess::start(folder.path());
+    let mut admin = server.connect().await;
+    let login = async |password: &str| {
+        let options = OptsBuilder::from_opts(server.options()).user(Some("u")).pass(Some(password));
+        Conn::new(options.db_name(None::<&str>)).await.map_err(|error| error.to_string())
+    };
+    let user = "u@'127.0.0.0/8'";
+    for plugin in ["mysql_native_password", "caching_sha2_password"] {
+        let rotate = format!(
+            "DROP USER IF EXISTS {user}; CREATE USER {user} IDENTIFIED WITH {plugin} BY 'a'; \
+             ALTER USER {user} IDENTIFIED BY 'b' RETAIN CURRENT PASSWORD WITH MAX_USER_CONNECTIONS 2"
+        );
+        admin.query_drop(rotate).await.unwrap();
+        let _open = [login("a").await.unwrap(), login("b").await.unwrap()];
+        assert!(login("a").await.unwrap_err().contains("1226"));
+        admin.query_drop(format!("ALTER USER {user} DISCARD OLD PASSWORD")).await.unwrap();
+        assert!(login("a").await.unwrap_err().contains("1045"));
+    }
+}
+
+#[tokio::test]
+async fn client_certificates_are_verified() {
+    let params = |name: &str, is_ca| {
+        let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.is_ca = is_ca;
+        params
+    };
+    let [ca, untrusted] = [(); 2].map(|()| {
+        let params = params("ca", IsCa::Ca(BasicConstraints::Unconstrained));
+        CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
+    });
+    let key = KeyPair::generate().unwrap();
+    let [own, app, forged] = [("server", &ca), ("app", &ca), ("app", &untrusted)]
+        .map(|(name, issuer)| params(name, IsCa::NoCa).signed_by(&key, issuer).unwrap());
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let options = [("ca", ca.pem()), ("cert", own.pem()), ("key", key.serialize_pem())].map(|(name, pem)| {
+        std::fs::write(folder.path().join(name), pem).unwrap();
+        format!("--tls-{name}={}", folder.path().join(name).display())
+    });
+    let server =
+        ServerProcess::start_with(&folder.path().join("data"), &options.each_ref().map(String::as_str));
+    let create =
+        "CREATE USER signed REQUIRE X509; CREATE USER app REQUIRE SUBJECT '/CN=app' AND ISSUER '/CN=ca'";
+    server.connect().await.query_drop(create).await.unwrap();
+
+    let logs_in = async |user: &str, certificate: Option<&Certificate>| {
+        let mut roots = rustls::RootCertStore::empty();
+        roots.add(ca.der().clone()).unwrap();
+        let config = rustls::ClientConfig::builder().with_root_certificates(roots);
+        let key = key.serialize_der().try_into().unwrap();
+        let config = match certificate {
+            Some(certificate) => config.with_client_auth_cert(vec![certificate.der().clone()], key).unwrap(),
+            None => config.with_no_client_auth(),
+        };
+        let mut socket = TcpStream::connect(("127.0.0.1", server.port)).await.unwrap();
+        read_packet(&mut socket).await;
+        let mut response = response(user);
+        // CLIENT_SSL is bit 11 of the capabilities.
+        response[1] |= 1 << 3;
+        write_packet(&mut socket, 1, &response[..32]).await;
+        let mut socket =
+            TlsConnector::from(Arc::new(config)).connect("localhost".try_into().unwrap(), socket).await?;
+        socket.write_all(&[&[response.len() as u8, 0, 0, 2], &response[..]].concat()).await?;
+        let mut head = [0; 5];
+        socket.read_exact(&mut head).await.map(|_| head[4] == 0)
+    };
+    for (user, expected) in
+        [("root", [true; 3]), ("signed", [false, true, true]), ("app", [false, false, true])]
+    {
+        for (certificate, expected) in [None, Some(&own), Some(&app)].into_iter().zip(expected) {
+            assert_eq!(logs_in(user, certificate).await.unwrap(), expected, "{user}");
+        }
+    }
+    assert!(logs_in("app", Some(&forged)).await.is_err());
 }

@@ -1,189 +1,247 @@
-//! The image of the grant tables in memory.
+//! A snapshot of the grant tables.
 
-use super::{Rights, RoleGrant};
+use serde_json::Value;
+use tidewater_sysvars::Values;
+use tidewater_types::{Json, JsonValue, SqlError};
+
+use crate::errors::INVALID_ATTRIBUTE;
+use crate::limits::Limits;
+use crate::roles::RoleGrant;
+use crate::tls::TlsRequirement;
+use crate::{AccountName, ClientTls, Rights, host};
+
+pub(crate) const MICROS_PER_DAY: i64 = 86_400_000_000;
+
+/// All accounts and grants at one point in time.
+#[derive(Debug, Clone, Default)]
+pub struct Accounts {
+    pub(crate) users: Vec<Account>,
+    pub(crate) databases: Vec<ObjectGrant>,
+    pub(crate) tables: Vec<ObjectGrant>,
+    pub(crate) columns: Vec<ObjectGrant>,
+    pub(crate) routines: Vec<ObjectGrant>,
+    pub(crate) dynamic: Vec<DynamicGrant>,
+    pub(crate) roles: Vec<RoleGrant>,
+    pub(crate) default_roles: Vec<RoleGrant>,
+    pub(crate) history: Vec<PastPassword>,
+}
+
+impl Accounts {
+    /// Returns the snapshot with `'root'@'%'` as a new database has it: all privileges and the given password hash.
+    #[must_use]
+    pub fn with_root(&self, plugin: &str, auth_string: Vec<u8>, now_micros: i64) -> Self {
+        let (mut next, root) = (self.clone(), Account::new(&crate::roles::root(), plugin, now_micros));
+        next.put(Account { auth_string, rights: Rights::all(), ..root });
+        next
+    }
+
+    /// Returns the account with exactly this name.
+    pub fn find(&self, user: &str, host: &str) -> Option<&Account> {
+        self.users.iter().find(|account| account.user == user && account.host.eq_ignore_ascii_case(host))
+    }
+
+    /// Returns the account that a client logs in to. The most specific host wins, then a named user.
+    pub fn matching(&self, user: &str, client_host: &str) -> Option<&Account> {
+        self.users
+            .iter()
+            .filter(|account| account.user == user || account.user.is_empty())
+            .filter(|account| host::matches(&account.host, client_host))
+            .min_by_key(|account| (host::specificity(&account.host), account.user.is_empty()))
+    }
+
+    /// Returns an `ALTER USER` for each privileged account that other machines can use without a credential.
+    pub fn without_password(&self) -> Vec<String> {
+        let has_rights = |account: &Account| {
+            let mut grants =
+                [&self.databases, &self.tables, &self.columns, &self.routines].into_iter().flatten();
+            !account.rights.is_empty() || grants.any(|grant| grant.to == account.name())
+        };
+        let is_open = |account: &&Account| {
+            account.auth_string.is_empty()
+                && !account.locked
+                && !account.tls.needs_certificate()
+                && !matches!(account.host.as_str(), "localhost" | "127.0.0.1" | "::1")
+                && has_rights(account)
+        };
+        let statement = |account: &Account| {
+            format!("ALTER USER {} IDENTIFIED BY '...'", crate::show::quoted_name(&account.name()))
+        };
+        self.users.iter().filter(is_open).map(statement).collect()
+    }
+
+    /// Returns the snapshot without the grants on a routine, or `None` if there are none. The path is the database, the
+    /// routine, and `FUNCTION` or `PROCEDURE`; the database alone selects all of its routines.
+    pub fn without_routine_grants(&self, path: &[&str]) -> Option<Self> {
+        self.routines.iter().any(|grant| grant.is_under(path)).then(|| {
+            let mut rest = self.clone();
+            rest.routines.retain(|grant| !grant.is_under(path));
+            rest
+        })
+    }
+
+    pub(crate) fn put(&mut self, account: Account) {
+        match self.users.iter_mut().find(|old| old.user == account.user && old.host == account.host) {
+            Some(old) => *old = account,
+            None => self.users.push(account),
+        }
+    }
+
+    /// Removes all privileges except the static global ones, which are in the account's own row.
+    pub(crate) fn remove_grants(&mut self, name: &AccountName) {
+        for grants in self.object_grants() {
+            grants.retain(|grant| grant.to != *name);
+        }
+        self.dynamic.retain(|grant| grant.to != *name);
+    }
+
+    pub(crate) fn remove(&mut self, name: &AccountName) {
+        self.users.retain(|account| !account.is(name));
+        self.remove_grants(name);
+        for grants in [&mut self.roles, &mut self.default_roles] {
+            grants.retain(|grant| grant.to != *name && grant.role != *name);
+        }
+        self.history.retain(|past| past.account != *name);
+    }
+
+    pub(crate) fn rename(&mut self, from: &AccountName, to: &AccountName) {
+        // An account that was deleted from `mysql.user` directly may have left grants under the new name.
+        self.remove(to);
+        for account in self.users.iter_mut().filter(|account| account.is(from)) {
+            (account.user, account.host) = to.clone();
+        }
+        let rename = |name: &mut AccountName| {
+            if name == from {
+                name.clone_from(to);
+            }
+        };
+        self.object_grants().into_iter().flatten().for_each(|grant| rename(&mut grant.to));
+        self.dynamic.iter_mut().for_each(|grant| rename(&mut grant.to));
+        self.roles.iter_mut().chain(&mut self.default_roles).for_each(|grant| rename(&mut grant.to));
+        self.history.iter_mut().for_each(|past| rename(&mut past.account));
+    }
+
+    fn object_grants(&mut self) -> [&mut Vec<ObjectGrant>; 4] {
+        [&mut self.databases, &mut self.tables, &mut self.columns, &mut self.routines]
+    }
+}
 
 /// A row of `mysql.user`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Account {
-    pub(crate) user: String,
-    pub(crate) host: String,
-    pub(crate) plugin: String,
-    pub(crate) auth_string: Vec<u8>,
+pub struct Account {
+    /// The user name; empty for the anonymous user.
+    pub user: String,
+    /// An address, a network or a LIKE pattern.
+    pub host: String,
+    /// The authentication plugin.
+    pub plugin: String,
+    /// The hash of the primary password; empty if there is none.
+    pub auth_string: Vec<u8>,
+    /// `ACCOUNT LOCK`.
+    pub locked: bool,
     pub(crate) rights: Rights,
-    pub(crate) locked: bool,
-    pub(crate) require_tls: bool,
-    /// PASSWORD EXPIRE was said.
+    pub(crate) tls: TlsRequirement,
+    pub(crate) limits: Limits,
     pub(crate) expired: bool,
-    /// Days that a password holds: 0 is for ever, `None` as `default_password_lifetime` says.
+    pub(crate) changed_micros: i64,
+    // For these four options, `None` follows the global variable.
     pub(crate) lifetime_days: Option<u64>,
-    /// When the password was changed last, seconds since the epoch.
-    pub(crate) changed_secs: i64,
-    /// PASSWORD HISTORY.
     pub(crate) reuse_history: Option<u64>,
-    /// PASSWORD REUSE INTERVAL.
     pub(crate) reuse_days: Option<u64>,
-    /// FAILED_LOGIN_ATTEMPTS; 0 is no limit.
-    pub(crate) failed_logins_max: u64,
-    /// PASSWORD_LOCK_TIME; -1 is for ever.
-    pub(crate) lock_days: i64,
-    /// COMMENT and ATTRIBUTE, a JSON document.
-    pub(crate) attributes: Option<String>,
+    pub(crate) require_current: Option<bool>,
+    /// `User_attributes`, in MySQL's layout.
+    pub(crate) attributes: Value,
 }
 
-/// A row of `mysql.db`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct DatabaseGrant {
-    pub(crate) user: String,
-    pub(crate) host: String,
-    /// A LIKE pattern.
-    pub(crate) database: String,
+impl Account {
+    pub(crate) fn new(name: &AccountName, plugin: &str, changed_micros: i64) -> Self {
+        let ((user, host), attributes) = (name.clone(), serde_json::json!({}));
+        Self { user, host, plugin: plugin.to_owned(), changed_micros, attributes, ..Self::default() }
+    }
+
+    /// Returns the hash that `RETAIN CURRENT PASSWORD` kept.
+    pub fn secondary_password(&self) -> Option<&[u8]> {
+        self.attributes["additional_password"].as_str().filter(|hash| !hash.is_empty()).map(str::as_bytes)
+    }
+
+    /// Whether a connection satisfies the `REQUIRE` clause. `None` is an unencrypted connection.
+    pub fn accepts(&self, connection: Option<&ClientTls>) -> bool {
+        self.tls.accepts(connection)
+    }
+
+    /// Whether the account must change its password before it can run other statements.
+    pub fn is_password_expired(&self, globals: &Values, now_micros: i64) -> bool {
+        let days = self.lifetime_days.or_else(|| globals.by_name("default_password_lifetime").parse().ok());
+        let age_days = u64::try_from((now_micros - self.changed_micros) / MICROS_PER_DAY).unwrap_or(0);
+        self.expired
+            || (!self.auth_string.is_empty() && days.is_some_and(|days| days > 0 && age_days >= days))
+    }
+
+    pub(crate) fn name(&self) -> AccountName {
+        (self.user.clone(), self.host.clone())
+    }
+
+    pub(crate) fn is(&self, name: &AccountName) -> bool {
+        self.user == name.0 && self.host == name.1
+    }
+
+    /// Returns `FAILED_LOGIN_ATTEMPTS` and `PASSWORD_LOCK_TIME`, in which -1 is `UNBOUNDED`.
+    pub(crate) fn locking(&self) -> [i64; 2] {
+        ["failed_login_attempts", "password_lock_time_days"]
+            .map(|name| self.attributes["Password_locking"][name].as_i64().unwrap_or(0))
+    }
+
+    /// Returns `COMMENT` and `ATTRIBUTE` as MySQL prints JSON.
+    pub(crate) fn metadata(&self) -> Option<String> {
+        Some(Json::parse(&self.attributes.get("metadata")?.to_string()).ok()?.to_string())
+    }
+
+    /// Applies a JSON merge patch to the attributes.
+    pub(crate) fn patch_attributes(&mut self, patch: &Value) -> Result<(), SqlError> {
+        let merged = || {
+            let [old, patch] =
+                [&self.attributes, patch].map(|value| JsonValue::parse(&value.to_string()).ok());
+            serde_json::from_str(&old?.merge_patch(patch?).to_json().to_string()).ok()
+        };
+        self.attributes = merged().ok_or_else(|| INVALID_ATTRIBUTE.with(&[]))?;
+        Ok(())
+    }
+}
+
+/// A row of `mysql.db`, `tables_priv`, `columns_priv` or `procs_priv`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct ObjectGrant {
+    pub(crate) to: AccountName,
+    /// A database pattern; a database and table; those and a column; or a database, routine and routine type.
+    pub(crate) path: Vec<String>,
     pub(crate) rights: Rights,
+    /// Stored for tables only.
+    pub(crate) grantor: String,
 }
 
-/// A row of `mysql.tables_priv`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct TableGrant {
-    pub(crate) user: String,
-    pub(crate) host: String,
-    pub(crate) database: String,
-    pub(crate) table: String,
-    pub(crate) rights: Rights,
+impl ObjectGrant {
+    /// Whether the path starts with these names, ignoring case.
+    pub(crate) fn is_under(&self, path: &[&str]) -> bool {
+        self.path.iter().zip(path).all(|(own, name)| {
+            own == name
+                || own.chars().flat_map(char::to_lowercase).eq(name.chars().flat_map(char::to_lowercase))
+        })
+    }
 }
 
-/// A row of `mysql.global_grants`: a privilege that has a name and no column, such as `BACKUP_ADMIN`.
+/// A row of `mysql.global_grants`: a privilege without a column of its own, such as `BACKUP_ADMIN`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct DynamicGrant {
-    pub(crate) user: String,
-    pub(crate) host: String,
+    pub(crate) to: AccountName,
     /// In upper case.
     pub(crate) privilege: String,
     /// WITH GRANT OPTION.
     pub(crate) grantable: bool,
 }
 
-/// All accounts and grants.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Accounts {
-    /// In the order in which they are tried: most specific host first.
-    pub(crate) users: Vec<Account>,
-    pub(crate) databases: Vec<DatabaseGrant>,
-    pub(crate) tables: Vec<TableGrant>,
-    pub(crate) columns: Vec<super::PartGrant>,
-    pub(crate) routines: Vec<super::PartGrant>,
-    pub(crate) dynamic: Vec<DynamicGrant>,
-    pub(crate) roles: Vec<RoleGrant>,
-    pub(crate) default_roles: Vec<RoleGrant>,
-}
-
-impl Accounts {
-    pub(crate) fn new(
-        mut users: Vec<Account>,
-        databases: Vec<DatabaseGrant>,
-        tables: Vec<TableGrant>,
-    ) -> Self {
-        // MySQL sorts by host specificity; a named user goes before the anonymous one.
-        users.sort_by_key(|account| (specificity(&account.host), account.user.is_empty()));
-        Self { users, databases, tables, ..Self::default() }
-    }
-
-    /// The account of exactly this name.
-    pub(crate) fn find(&self, user: &str, host: &str) -> Option<&Account> {
-        self.users.iter().find(|account| account.user == user && account.host.eq_ignore_ascii_case(host))
-    }
-
-    /// The account a client from `client_host` logs in to.
-    pub(crate) fn matching(&self, user: &str, client_host: &str) -> Option<&Account> {
-        self.users.iter().find(|account| {
-            (account.user == user || account.user.is_empty()) && host_matches(&account.host, client_host)
-        })
-    }
-
-    /// Statements that mend accounts with rights and without a password, as far as other machines may use them.
-    pub(crate) fn without_password(&self) -> Vec<String> {
-        let has_rights = |account: &Account| {
-            let held = |user: &str, host: &str| user == account.user && host == account.host;
-            !account.rights.is_empty()
-                || self.databases.iter().any(|grant| held(&grant.user, &grant.host))
-                || self.tables.iter().any(|grant| held(&grant.user, &grant.host))
-                || self.columns.iter().chain(&self.routines).any(|grant| held(&grant.user, &grant.host))
-        };
-        let is_open = |account: &&Account| {
-            account.auth_string.is_empty()
-                && !account.locked
-                && !matches!(account.host.as_str(), "localhost" | "127.0.0.1" | "::1")
-                && has_rights(account)
-        };
-        let mend = |account: &Account| {
-            format!("ALTER USER '{}'@'{}' IDENTIFIED BY '...'", account.user, account.host)
-        };
-        self.users.iter().filter(is_open).map(mend).collect()
-    }
-}
-
-/// Literal hosts before patterns, longer patterns before shorter ones.
-fn specificity(host: &str) -> (u8, usize) {
-    match host.find(['%', '_']) {
-        None if host.is_empty() => (2, 0),
-        None => (0, 0),
-        Some(wildcard) => (1, usize::MAX - wildcard),
-    }
-}
-
-/// Whether a host pattern admits a client. `localhost` means the loopback addresses.
-pub(crate) fn host_matches(pattern: &str, client_host: &str) -> bool {
-    let is_loopback = matches!(client_host, "127.0.0.1" | "::1" | "localhost" | "");
-    if pattern == "%" || pattern.is_empty() {
-        return true;
-    }
-    if pattern.eq_ignore_ascii_case("localhost") {
-        return is_loopback;
-    }
-    crate::show::like(client_host, pattern)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn account(user: &str, host: &str) -> Account {
-        Account {
-            user: user.to_owned(),
-            host: host.to_owned(),
-            plugin: "mysql_native_password".to_owned(),
-            ..Account::default()
-        }
-    }
-
-    #[test]
-    fn the_most_specific_host_is_tried_first() {
-        let users =
-            vec![account("a", "%"), account("a", "10.0.%"), account("a", "10.0.0.7"), account("", "%")];
-        let accounts = Accounts::new(users, Vec::new(), Vec::new());
-        let host = |client: &str| accounts.matching("a", client).map(|account| account.host.as_str());
-        assert_eq!(host("10.0.0.7"), Some("10.0.0.7"));
-        assert_eq!(host("10.0.9.9"), Some("10.0.%"));
-        assert_eq!(host("192.168.0.1"), Some("%"));
-        assert_eq!(accounts.matching("b", "x").map(|account| account.user.as_str()), Some(""));
-    }
-
-    #[test]
-    fn open_accounts_are_named() {
-        let mut root = account("root", "%");
-        root.rights = Rights::SELECT;
-        let local = Account { host: "localhost".to_owned(), ..root.clone() };
-        let locked = Account { user: "locked".to_owned(), locked: true, ..root.clone() };
-        let accounts = |root| {
-            let users = vec![root, local.clone(), locked.clone(), account("harmless", "%")];
-            Accounts::new(users, Vec::new(), Vec::new())
-        };
-        assert_eq!(accounts(root.clone()).without_password(), ["ALTER USER 'root'@'%' IDENTIFIED BY '...'"]);
-        root.auth_string = b"*00".to_vec();
-        assert!(accounts(root).without_password().is_empty());
-    }
-
-    #[test]
-    fn localhost_is_the_loopback() {
-        assert!(host_matches("localhost", "127.0.0.1"));
-        assert!(!host_matches("localhost", "10.0.0.1"));
-    }
+/// A row of `mysql.password_history`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct PastPassword {
+    pub(crate) account: AccountName,
+    pub(crate) set_micros: i64,
+    pub(crate) hash: Vec<u8>,
 }

@@ -7,96 +7,76 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 use tidewater_types::SqlError;
 
-use crate::auth::AuthInfo;
-use crate::database::Database;
-use crate::error::tidb_error;
-use crate::privileges::Account;
+use crate::accounts::MICROS_PER_DAY;
+use crate::errors::BLOCKED;
+use crate::{Account, AccountName, Accounts};
 
-const MICROS_PER_DAY: i64 = 86_400_000_000;
-
-/// Wrong passwords in a row, by account. Only accounts with a limit are noted, so the map is as small as their number.
+/// Consecutive wrong passwords of the accounts that have a limit.
 #[derive(Default)]
-pub(crate) struct FailedLogins(Mutex<BTreeMap<(String, String), Failures>>);
+pub struct FailedLogins(Mutex<BTreeMap<AccountName, Failures>>);
 
 #[derive(Clone, Copy, Default)]
 struct Failures {
-    count: u64,
+    count: i64,
     /// When the limit was reached.
     blocked_micros: Option<i64>,
 }
 
-impl Database {
-    /// Refuses a login to an account that is blocked.
-    pub fn check_blocked(&self, account: &AuthInfo) -> Result<(), SqlError> {
-        let key = (account.user.clone(), account.host.clone());
-        let accounts = self.accounts();
-        let Some(known) = accounts.find(&key.0, &key.1) else { return Ok(()) };
-        let mut failed = self.failed_logins.0.lock();
-        let Some(failures) = failed.get(&key).copied() else { return Ok(()) };
-        match self.blocked_days(known, failures) {
-            Some(left) => Err(blocked(known, failures.count, left)),
-            None => {
-                if failures.blocked_micros.is_some() {
-                    failed.remove(&key);
-                }
-                Ok(())
-            }
+impl FailedLogins {
+    /// Returns error 3955 if the account is blocked.
+    pub fn check(&self, account: &Account, now_micros: i64) -> Result<(), SqlError> {
+        let mut failed = self.0.lock();
+        let Some(since) = failed.get(&account.name()).and_then(|failures| failures.blocked_micros) else {
+            return Ok(());
+        };
+        let [_, lock_days] = account.locking();
+        let days_left = lock_days.saturating_sub((now_micros - since).max(0) / MICROS_PER_DAY);
+        if lock_days < 0 || days_left > 0 {
+            return Err(blocked(account, days_left));
         }
+        failed.remove(&account.name());
+        Ok(())
     }
 
-    /// Counts a login whose password was checked; the one that reaches the limit is told so.
-    pub fn note_login(&self, account: &AuthInfo, verified: bool) -> Result<(), SqlError> {
-        let key = (account.user.clone(), account.host.clone());
-        let accounts = self.accounts();
-        let Some(known) = accounts.find(&key.0, &key.1) else { return Ok(()) };
-        let mut failed = self.failed_logins.0.lock();
-        if verified || known.failed_logins_max == 0 || known.lock_days == 0 {
-            failed.remove(&key);
+    /// Records a correct password. It does not lift a block that began during the login.
+    pub fn succeeded(&self, account: &Account, now_micros: i64) -> Result<(), SqlError> {
+        self.check(account, now_micros)?;
+        self.0.lock().remove(&account.name());
+        Ok(())
+    }
+
+    /// Records a wrong password; returns error 3955 if that blocks the account.
+    pub fn failed(&self, account: &Account, now_micros: i64) -> Result<(), SqlError> {
+        let [attempts, lock_days] = account.locking();
+        if attempts == 0 || lock_days == 0 {
             return Ok(());
         }
-        let failures = failed.entry(key).or_default();
+        let mut failed = self.0.lock();
+        let failures = failed.entry(account.name()).or_default();
         failures.count += 1;
-        if failures.count < known.failed_logins_max {
+        if failures.count < attempts {
             return Ok(());
         }
-        failures.blocked_micros = Some(self.options.clock.now_micros());
-        Err(blocked(known, failures.count, known.lock_days))
+        failures.blocked_micros = Some(now_micros);
+        Err(blocked(account, lock_days))
     }
 
-    /// Days for which an account stays blocked, -1 for ever; `None` if it is not.
-    fn blocked_days(&self, account: &Account, failures: Failures) -> Option<i64> {
-        let since = failures.blocked_micros?;
-        if account.lock_days < 0 {
-            return Some(-1);
-        }
-        let left = since + account.lock_days * MICROS_PER_DAY - self.options.clock.now_micros();
-        (left > 0).then(|| (left + MICROS_PER_DAY - 1) / MICROS_PER_DAY)
+    /// Forgets accounts that were dropped, unlocked or given other limits between two snapshots.
+    pub fn update(&self, old: &Accounts, new: &Accounts) {
+        self.0.lock().retain(|(user, host), _| {
+            let [old, new] = [old, new].map(|all| all.find(user, host)?.attributes.get("Password_locking"));
+            old == new
+        });
     }
 
-    /// Whether the account has to change its password before it may do anything else.
-    pub(crate) fn is_password_expired(&self, account: Option<&(String, String)>) -> bool {
-        let accounts = self.accounts();
-        let Some(account) = account.and_then(|(user, host)| accounts.find(user, host)) else { return false };
-        let default = || self.global_variable("default_password_lifetime")?.parse().ok();
-        let days = account.lifetime_days.or_else(default).unwrap_or(0);
-        let days = i64::try_from(days).unwrap_or(i64::MAX);
-        let age_secs = self.options.clock.now_micros() / 1_000_000 - account.changed_secs;
-        account.expired || (days > 0 && !account.auth_string.is_empty() && age_secs / 86_400 >= days)
+    /// Unblocks every account, as `FLUSH PRIVILEGES` does.
+    pub fn reset(&self) {
+        self.0.lock().clear();
     }
 }
 
-/// 3955.
-fn blocked(account: &Account, failures: u64, left: i64) -> SqlError {
+fn blocked(account: &Account, days_left: i64) -> SqlError {
     let days = |days: i64| if days < 0 { "unlimited".to_owned() } else { days.to_string() };
-    tidb_error(
-        3955,
-        format!(
-            "Access denied for user '{}'@'{}'. Account is blocked for {} day(s) ({} day(s) remaining) due to {failures} \
-             consecutive failed logins.",
-            account.user,
-            account.host,
-            days(account.lock_days),
-            days(left)
-        ),
-    )
+    let [attempts, lock_days] = account.locking();
+    BLOCKED.with(&[&account.user, &account.host, &days(lock_days), &days(days_left), &attempts])
 }

@@ -18,7 +18,16 @@ pub const NONCE_LEN: usize = 20;
 /// Rounds of SHA-256 crypt that one step of the stored iteration count stands for.
 const ROUNDS_PER_STEP: u32 = 1000;
 const SHA2_STEPS: u32 = 5;
-const CRYPT_ALPHABET: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+pub(crate) const CRYPT_ALPHABET: &[u8; 64] =
+    b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+
+/// Returns the stored form of a password for either plugin; `random` supplies the salt.
+pub fn hash(plugin: &str, password: &[u8], random: impl Fn() -> u64) -> Vec<u8> {
+    if plugin == "mysql_native_password" {
+        return native_hash(password);
+    }
+    sha2_hash(password, &std::array::from_fn(|_| salt_byte(random() as u8)))
+}
 
 /// The stored form of a password for `mysql_native_password`; empty for the empty password.
 pub fn native_hash(password: &[u8]) -> Vec<u8> {

@@ -1,61 +1,86 @@
-//! Who may do what.
-//!
-//! Accounts and grants live in `mysql.user`, `mysql.db` and `mysql.tables_priv`; [`Accounts`] is their image in memory,
-//! read again after every change. [`Privileges`] is what one session's account may do.
+//! Privileges, and the checks of what one session may do.
 
-mod accounts;
-mod grants;
 mod parts;
-mod roles;
 
 use std::sync::Arc;
 
 use bitflags::bitflags;
-use tidewater_types::{ErrorCode, SqlError};
+use tidewater_parser::ast::UserRef;
+use tidewater_types::{Datum, ErrorCode, SqlError};
 
-use crate::error::sql_error;
-use crate::infoschema::{Row, is_virtual_database, optional, text};
+use crate::accounts::ObjectGrant;
+use crate::{Account, AccountName, Accounts};
 
-pub(crate) use accounts::{Account, Accounts, DatabaseGrant, DynamicGrant, TableGrant};
-pub(crate) use grants::read_rows;
-pub(crate) use parts::{COLUMNS_PRIV, PROCS_PRIV, PartGrant, PartTable};
-pub(crate) use roles::{AccountName, RoleGrant};
+/// A row of an `information_schema` table.
+pub(crate) type Row = Vec<Datum>;
 
 bitflags! {
     /// MySQL's static privileges.
     #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-    pub(crate) struct Rights: u64 {
+    pub struct Rights: u64 {
+        /// `SELECT`.
         const SELECT = 1;
+        /// `INSERT`.
         const INSERT = 1 << 1;
+        /// `UPDATE`.
         const UPDATE = 1 << 2;
+        /// `DELETE`.
         const DELETE = 1 << 3;
+        /// `CREATE`.
         const CREATE = 1 << 4;
+        /// `DROP`.
         const DROP = 1 << 5;
+        /// `RELOAD`.
         const RELOAD = 1 << 6;
+        /// `SHUTDOWN`.
         const SHUTDOWN = 1 << 7;
+        /// `PROCESS`.
         const PROCESS = 1 << 8;
+        /// `FILE`.
         const FILE = 1 << 9;
+        /// `REFERENCES`.
         const REFERENCES = 1 << 10;
+        /// `INDEX`.
         const INDEX = 1 << 11;
+        /// `ALTER`.
         const ALTER = 1 << 12;
+        /// `SHOW DATABASES`.
         const SHOW_DATABASES = 1 << 13;
+        /// `SUPER`.
         const SUPER = 1 << 14;
+        /// `CREATE TEMPORARY TABLES`.
         const CREATE_TEMPORARY_TABLES = 1 << 15;
+        /// `LOCK TABLES`.
         const LOCK_TABLES = 1 << 16;
+        /// `EXECUTE`.
         const EXECUTE = 1 << 17;
+        /// `REPLICATION SLAVE`.
         const REPLICATION_SLAVE = 1 << 18;
+        /// `REPLICATION CLIENT`.
         const REPLICATION_CLIENT = 1 << 19;
+        /// `CREATE VIEW`.
         const CREATE_VIEW = 1 << 20;
+        /// `SHOW VIEW`.
         const SHOW_VIEW = 1 << 21;
+        /// `CREATE ROUTINE`.
         const CREATE_ROUTINE = 1 << 22;
+        /// `ALTER ROUTINE`.
         const ALTER_ROUTINE = 1 << 23;
+        /// `CREATE USER`.
         const CREATE_USER = 1 << 24;
+        /// `EVENT`.
         const EVENT = 1 << 25;
+        /// `TRIGGER`.
         const TRIGGER = 1 << 26;
+        /// `CREATE TABLESPACE`.
         const CREATE_TABLESPACE = 1 << 27;
+        /// `CREATE ROLE`.
         const CREATE_ROLE = 1 << 28;
+        /// `DROP ROLE`.
         const DROP_ROLE = 1 << 29;
+        /// `GRANT OPTION`.
         const GRANT = 1 << 30;
+        /// `CONFIG`.
         const CONFIG = 1 << 31;
     }
 }
@@ -98,7 +123,7 @@ pub(crate) const RIGHTS: &[(Rights, &str, &str)] = &[
 
 impl Rights {
     /// Rights that make sense on a database.
-    pub(crate) const DATABASE: Self = Self::SELECT
+    pub const DATABASE: Self = Self::SELECT
         .union(Self::INSERT)
         .union(Self::UPDATE)
         .union(Self::DELETE)
@@ -117,7 +142,7 @@ impl Rights {
         .union(Self::EVENT)
         .union(Self::TRIGGER);
     /// Rights that make sense on a table.
-    pub(crate) const TABLE: Self = Self::SELECT
+    pub const TABLE: Self = Self::SELECT
         .union(Self::INSERT)
         .union(Self::UPDATE)
         .union(Self::DELETE)
@@ -131,17 +156,25 @@ impl Rights {
         .union(Self::TRIGGER);
 
     /// The right of this SQL name.
-    pub(crate) fn named(name: &str) -> Option<Self> {
+    pub fn named(name: &str) -> Option<Self> {
         RIGHTS.iter().find(|(_, sql, _)| *sql == name).map(|(right, ..)| *right)
     }
 
     /// The SQL names, in MySQL's order, without GRANT OPTION.
-    pub(crate) fn names(self) -> Vec<&'static str> {
+    pub fn names(self) -> Vec<&'static str> {
         RIGHTS
             .iter()
             .filter(|(right, ..)| *right != Self::GRANT && self.contains(*right))
             .map(|(_, name, _)| *name)
             .collect()
+    }
+
+    /// Returns each privilege with its column in the grant tables.
+    pub(crate) fn columns(self) -> impl Iterator<Item = (Self, &'static str)> {
+        RIGHTS
+            .iter()
+            .filter(move |(right, ..)| self.contains(*right))
+            .map(|(right, _, column)| (*right, *column))
     }
 
     /// Everything but GRANT OPTION.
@@ -152,30 +185,27 @@ impl Rights {
 
 /// What an account may do.
 #[derive(Clone)]
-pub(crate) struct Privileges {
-    accounts: Arc<Accounts>,
+pub struct Privileges {
+    pub(crate) accounts: Arc<Accounts>,
     /// `None`: the library's own session, which may do everything.
-    pub(crate) account: Option<AccountName>,
+    pub account: Option<AccountName>,
     /// The account and its active roles.
-    holders: Vec<AccountName>,
+    pub(crate) holders: Vec<AccountName>,
 }
 
 impl Privileges {
-    pub(crate) fn new(
-        accounts: Arc<Accounts>,
-        account: Option<AccountName>,
-        active_roles: &[AccountName],
-    ) -> Self {
+    /// Returns the privileges of an account with its active roles.
+    pub fn new(accounts: Arc<Accounts>, account: Option<AccountName>, active_roles: &[AccountName]) -> Self {
         let holders = account.as_ref().map(|account| accounts.holders(account, active_roles));
         Self { accounts, account, holders: holders.unwrap_or_default() }
     }
 
     /// Whether what was granted to an account or role counts here.
-    pub(crate) fn counts(&self, user: &str, host: &str) -> bool {
+    pub fn counts(&self, user: &str, host: &str) -> bool {
         self.holders.iter().any(|(own_user, own_host)| own_user == user && own_host == host)
     }
 
-    fn global(&self) -> Rights {
+    pub(crate) fn global(&self) -> Rights {
         if self.account.is_none() {
             return Rights::all();
         }
@@ -186,53 +216,69 @@ impl Privileges {
     }
 
     fn on_database(&self, database: &str) -> Rights {
-        if self.account.is_none() {
-            return Rights::all();
-        }
-        self.accounts
-            .databases
-            .iter()
-            .filter(|grant| {
-                self.counts(&grant.user, &grant.host) && crate::show::like(database, &grant.database)
-            })
-            .fold(self.global(), |rights, grant| rights | grant.rights)
+        self.global() | self.held(&self.accounts.databases, |grant| crate::like(database, &grant.path[0]))
     }
 
-    fn on_table(&self, database: &str, table: &str) -> Rights {
-        if self.account.is_none() {
-            return Rights::all();
+    /// Returns the privileges that are held on every database that a pattern matches.
+    pub(crate) fn on_database_pattern(&self, pattern: &str) -> Rights {
+        self.global()
+            | self.held(&self.accounts.databases, |grant| crate::pattern::covers(&grant.path[0], pattern))
+    }
+
+    /// Returns the privileges on a whole table, from grants of any level.
+    pub fn on_table(&self, database: &str, table: &str) -> Rights {
+        self.on_database(database) | self.under(&self.accounts.tables, &[database, table])
+    }
+
+    fn under(&self, grants: &[ObjectGrant], path: &[&str]) -> Rights {
+        self.held(grants, |grant| grant.is_under(path))
+    }
+
+    fn held(&self, grants: &[ObjectGrant], applies: impl Fn(&ObjectGrant) -> bool) -> Rights {
+        let own = grants.iter().filter(|grant| self.holders.contains(&grant.to));
+        own.filter(|grant| applies(grant)).map(|grant| grant.rights).collect()
+    }
+
+    /// Resolves `CURRENT_USER`. A session without an account is `root`.
+    pub fn name_of(&self, user: &UserRef) -> AccountName {
+        match user {
+            UserRef::Named(name) => (name.user.clone(), name.host.clone()),
+            UserRef::Current => self.account.clone().unwrap_or_else(crate::roles::root),
         }
-        self.accounts
-            .tables
-            .iter()
-            .filter(|grant| {
-                self.counts(&grant.user, &grant.host)
-                    && grant.database.eq_ignore_ascii_case(database)
-                    && grant.table.eq_ignore_ascii_case(table)
-            })
-            .fold(self.on_database(database), |rights, grant| rights | grant.rights)
+    }
+
+    pub(crate) fn is(&self, name: &AccountName) -> bool {
+        self.account.as_ref() == Some(name)
+    }
+
+    /// Whether the account has SYSTEM_USER or SUPER. Only such accounts can alter one another or end their sessions.
+    pub fn is_system_user(&self) -> bool {
+        self.has_global(Rights::SUPER) || self.has_dynamic("SYSTEM_USER")
     }
 
     /// Whether everything is allowed, so that nothing need be looked up.
-    pub(crate) fn is_unlimited(&self) -> bool {
+    pub fn is_unlimited(&self) -> bool {
         self.account.is_none() || self.global().contains(Rights::all_but_grant())
     }
 
-    pub(crate) fn has_global(&self, right: Rights) -> bool {
+    /// Whether all of the privileges are held globally.
+    pub fn has_global(&self, right: Rights) -> bool {
         self.global().contains(right)
     }
 
-    pub(crate) fn has_database(&self, database: &str, right: Rights) -> bool {
+    /// Whether all of the privileges are held on a database.
+    pub fn has_database(&self, database: &str, right: Rights) -> bool {
         self.on_database(database).contains(right)
     }
 
-    pub(crate) fn has_table(&self, database: &str, table: &str, right: Rights) -> bool {
+    /// Whether all of the privileges are held on a table.
+    pub fn has_table(&self, database: &str, table: &str, right: Rights) -> bool {
         (is_virtual_database(database) && right == Rights::SELECT)
             || self.on_table(database, table).contains(right)
     }
 
     /// 1142 unless the account has the right on the table.
-    pub(crate) fn check_table(
+    pub fn check_table(
         &self,
         database: &str,
         table: &str,
@@ -243,68 +289,68 @@ impl Privileges {
             return Ok(());
         }
         let (user, host) = self.account.clone().unwrap_or_default();
-        Err(sql_error(
+        Err(SqlError::new(
             ErrorCode::TableaccessDeniedError,
             format!("{verb} command denied to user '{user}'@'{host}' for table '{table}'"),
         ))
     }
 
     /// 1044 unless the account has the right on the database.
-    pub(crate) fn check_database(&self, database: &str, right: Rights) -> Result<(), SqlError> {
+    pub fn check_database(&self, database: &str, right: Rights) -> Result<(), SqlError> {
         if self.has_database(database, right) { Ok(()) } else { Err(self.database_denied(database)) }
     }
 
-    pub(crate) fn database_denied(&self, database: &str) -> SqlError {
+    /// Returns error 1044.
+    pub fn database_denied(&self, database: &str) -> SqlError {
         let (user, host) = self.account.clone().unwrap_or_default();
-        sql_error(
+        SqlError::new(
             ErrorCode::DbaccessDeniedError,
             format!("Access denied for user '{user}'@'{host}' to database '{database}'"),
         )
     }
 
     /// Whether the account was granted a dynamic privilege.
-    pub(crate) fn has_dynamic(&self, privilege: &str) -> bool {
+    pub fn has_dynamic(&self, privilege: &str) -> bool {
         self.account.is_none()
             || self
                 .accounts
                 .dynamic
                 .iter()
-                .any(|grant| self.counts(&grant.user, &grant.host) && grant.privilege == privilege)
+                .any(|grant| self.holders.contains(&grant.to) && grant.privilege == privilege)
     }
 
     /// Whether the account may give a dynamic privilege to others.
     pub(crate) fn may_pass_on(&self, privilege: &str) -> bool {
         self.has_global(Rights::SUPER | Rights::GRANT)
             || self.accounts.dynamic.iter().any(|grant| {
-                self.counts(&grant.user, &grant.host) && grant.privilege == privilege && grant.grantable
+                self.holders.contains(&grant.to) && grant.privilege == privilege && grant.grantable
             })
     }
 
     /// 1227 unless the account has the global right, or one of the dynamic privileges that `name` lists beside it:
     /// `SUPER or SYSTEM_VARIABLES_ADMIN`.
-    pub(crate) fn check_global(&self, right: Rights, name: &str) -> Result<(), SqlError> {
+    pub fn check_global(&self, right: Rights, name: &str) -> Result<(), SqlError> {
         if self.has_global(right) || name.split(" or ").any(|privilege| self.has_dynamic(privilege)) {
             return Ok(());
         }
-        Err(sql_error(
+        Err(SqlError::new(
             ErrorCode::SpecificAccessDeniedError,
             format!("Access denied; you need (at least one of) the {name} privilege(s) for this operation"),
         ))
     }
 
     /// Whether any right touches a database.
-    pub(crate) fn sees_database(&self, database: &str) -> bool {
+    pub fn sees_database(&self, database: &str) -> bool {
         if is_virtual_database(database) || self.is_unlimited() || self.has_global(Rights::SHOW_DATABASES) {
             return true;
         }
         !(self.on_database(database) | self.on_columns(&[database]) | self.on_routines(&[database]))
             .is_empty()
-            || self.accounts.tables.iter().any(|grant| {
-                self.counts(&grant.user, &grant.host) && grant.database.eq_ignore_ascii_case(database)
-            })
+            || !self.under(&self.accounts.tables, &[database]).is_empty()
     }
 
-    pub(crate) fn sees_table(&self, database: &str, table: &str) -> bool {
+    /// Whether any privilege is held on a table or on one of its columns.
+    pub fn sees_table(&self, database: &str, table: &str) -> bool {
         is_virtual_database(database)
             || self.is_unlimited()
             || !(self.on_table(database, table) | self.on_columns(&[database, table])).is_empty()
@@ -314,7 +360,8 @@ impl Privileges {
         self.counts(user, host) || self.has_database("mysql", Rights::SELECT)
     }
 
-    pub(crate) fn sees_process(&self, user: &str) -> bool {
+    /// Whether the sessions of a user are visible in the process list.
+    pub fn sees_process(&self, user: &str) -> bool {
         self.has_global(Rights::PROCESS) || self.account.as_ref().is_none_or(|(own, _)| own == user)
     }
 
@@ -328,39 +375,53 @@ impl Privileges {
         })
     }
 
-    pub(crate) fn user_privilege_rows(&self) -> Vec<Row> {
+    /// Returns the visible rows of `information_schema.user_privileges`.
+    pub fn user_privilege_rows(&self) -> Vec<Row> {
         self.visible_accounts()
             .flat_map(|account| grant_rows(&account.user, &account.host, &[], account.rights, Some("USAGE")))
             .collect()
     }
 
-    pub(crate) fn user_attribute_rows(&self) -> Vec<Row> {
+    /// Returns the visible rows of `information_schema.user_attributes`.
+    pub fn user_attribute_rows(&self) -> Vec<Row> {
         self.visible_accounts()
             .map(|account| {
-                let attributes = optional(account.attributes.as_deref());
+                let attributes = account.metadata().map_or(Datum::Null, text);
                 vec![text(account.user.as_str()), text(account.host.as_str()), attributes]
             })
             .collect()
     }
 
-    pub(crate) fn schema_privilege_rows(&self) -> Vec<Row> {
-        let grants =
-            self.accounts.databases.iter().filter(|grant| self.sees_grants_of(&grant.user, &grant.host));
-        grants
-            .flat_map(|grant| grant_rows(&grant.user, &grant.host, &[&grant.database], grant.rights, None))
-            .collect()
+    /// Returns the visible rows of `information_schema.schema_privileges`.
+    pub fn schema_privilege_rows(&self) -> Vec<Row> {
+        self.object_rows(&self.accounts.databases)
     }
 
-    pub(crate) fn table_privilege_rows(&self) -> Vec<Row> {
-        let grants =
-            self.accounts.tables.iter().filter(|grant| self.sees_grants_of(&grant.user, &grant.host));
-        grants
-            .flat_map(|grant| {
-                let held_on = [grant.database.as_str(), grant.table.as_str()];
-                grant_rows(&grant.user, &grant.host, &held_on, grant.rights, None)
-            })
+    /// Returns the visible rows of `information_schema.table_privileges`.
+    pub fn table_privilege_rows(&self) -> Vec<Row> {
+        self.object_rows(&self.accounts.tables)
+    }
+
+    /// Returns the visible rows of `information_schema.column_privileges`.
+    pub fn column_privilege_rows(&self) -> Vec<Row> {
+        self.object_rows(&self.accounts.columns)
+    }
+
+    fn object_rows(&self, grants: &[ObjectGrant]) -> Vec<Row> {
+        let visible = grants.iter().filter(|grant| self.sees_grants_of(&grant.to.0, &grant.to.1));
+        visible
+            .flat_map(|grant| grant_rows(&grant.to.0, &grant.to.1, &grant.path, grant.rights, None))
             .collect()
     }
+}
+
+/// Whether a database consists of computed tables, which every account can read.
+pub fn is_virtual_database(name: &str) -> bool {
+    name.eq_ignore_ascii_case("information_schema") || name.eq_ignore_ascii_case("performance_schema")
+}
+
+pub(crate) fn text(value: impl Into<String>) -> Datum {
+    Datum::Bytes(value.into().into_bytes())
 }
 
 /// A row for each right: whose it is, what it is held on, its name (or what stands for none), and whether it may be
@@ -368,7 +429,7 @@ impl Privileges {
 fn grant_rows(
     user: &str,
     host: &str,
-    held_on: &[&str],
+    held_on: &[String],
     rights: Rights,
     instead_of_none: Option<&'static str>,
 ) -> Vec<Row> {
@@ -379,7 +440,7 @@ fn grant_rows(
     let grantable = if rights.contains(Rights::GRANT) { "YES" } else { "NO" };
     let row = |name| {
         let mut row = vec![text(format!("'{user}'@'{host}'")), text("def")];
-        row.extend(held_on.iter().map(|place| text(*place)));
+        row.extend(held_on.iter().map(text));
         row.extend([text(name), text(grantable)]);
         row
     };
@@ -389,6 +450,7 @@ fn grant_rows(
 /// The dynamic privileges of MySQL and TiDB, sorted. Those that a check names count there; the others are kept and
 /// listed.
 pub(crate) const DYNAMIC: &[&str] = &[
+    "ALLOW_NONEXISTENT_DEFINER",
     "APPLICATION_PASSWORD_ADMIN",
     "AUDIT_ABORT_EXEMPT",
     "AUDIT_ADMIN",
@@ -402,6 +464,7 @@ pub(crate) const DYNAMIC: &[&str] = &[
     "ENCRYPTION_KEY_ADMIN",
     "FIREWALL_EXEMPT",
     "FLUSH_OPTIMIZER_COSTS",
+    "FLUSH_PRIVILEGES",
     "FLUSH_STATUS",
     "FLUSH_TABLES",
     "FLUSH_USER_RESOURCES",
@@ -409,6 +472,7 @@ pub(crate) const DYNAMIC: &[&str] = &[
     "GROUP_REPLICATION_STREAM",
     "INNODB_REDO_LOG_ARCHIVE",
     "INNODB_REDO_LOG_ENABLE",
+    "OPTIMIZE_LOCAL_TABLE",
     "PASSWORDLESS_USER_ADMIN",
     "PERSIST_RO_VARIABLES_ADMIN",
     "PLACEMENT_ADMIN",
@@ -416,6 +480,7 @@ pub(crate) const DYNAMIC: &[&str] = &[
     "REPLICATION_SLAVE_ADMIN",
     "RESOURCE_GROUP_ADMIN",
     "RESOURCE_GROUP_USER",
+    "RESTORE_ADMIN",
     "RESTRICTED_CONNECTION_ADMIN",
     "RESTRICTED_PRIV_ADMIN",
     "RESTRICTED_REPLICA_WRITER_ADMIN",
@@ -427,6 +492,7 @@ pub(crate) const DYNAMIC: &[&str] = &[
     "SENSITIVE_VARIABLES_OBSERVER",
     "SERVICE_CONNECTION_ADMIN",
     "SESSION_VARIABLES_ADMIN",
+    "SET_ANY_DEFINER",
     "SET_USER_ID",
     "SHOW_ROUTINE",
     "SKIP_QUERY_REWRITE",
@@ -436,11 +502,12 @@ pub(crate) const DYNAMIC: &[&str] = &[
     "TELEMETRY_LOG_ADMIN",
     "TRAFFIC_CAPTURE_ADMIN",
     "TRAFFIC_REPLAY_ADMIN",
+    "TRANSACTION_GTID_TAG",
     "XA_RECOVER_ADMIN",
 ];
 
 /// SHOW PRIVILEGES.
-pub(crate) const PRIVILEGE_HELP: &[(&str, &str, &str)] = &[
+pub const PRIVILEGE_HELP: &[(&str, &str, &str)] = &[
     ("Alter", "Tables", "To alter the table"),
     ("Create", "Databases,Tables,Indexes", "To create new databases and tables"),
     ("Create view", "Tables", "To create new views"),

@@ -36,6 +36,7 @@ mod metadata_locks;
 mod modified_rows;
 mod named_locks;
 mod node_requests;
+mod notices;
 mod queue;
 mod reorg;
 mod runner;

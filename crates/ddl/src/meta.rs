@@ -544,10 +544,24 @@ impl<'t> Meta<'t> {
 
     /// Counts a notice up.
     pub async fn bump_notice(&mut self, bump: fn(&mut Notices)) -> Result<(), DdlError> {
-        let (_, mut notices) = self.news().await?;
+        let mut notices = if self.txn.is_pessimistic() {
+            // Such a transaction detects no conflict on what it read from its snapshot.
+            let latest = self.txn.get_for_update(&meta_key::hash_key(NOTICES, b"")).await?;
+            latest.map(|value| parse(&value)).transpose()?.unwrap_or_default()
+        } else {
+            self.news().await?.1
+        };
         bump(&mut notices);
         self.signal(Topic::News);
         self.put_json(meta_key::hash_key(NOTICES, b""), &notices)
+    }
+
+    /// Excludes other changes of accounts until this transaction ends.
+    pub async fn lock_accounts(&mut self) -> Result<(), DdlError> {
+        let key = meta_key::string_key(b"SqlAccountsLock");
+        self.txn.get_for_update(&key).await?;
+        // The write makes the commit fail if the lock was lost and another change has committed.
+        self.put_json(key, &self.now())
     }
 
     /// The version of the system tables; 0 before the first start.
@@ -575,14 +589,17 @@ impl<'t> Meta<'t> {
             .ok_or_else(|| DdlError::Corrupt { what: format!("the counter at {key}") })
     }
 
-    fn put_json<T: Serialize>(&mut self, key: Key, value: &T) -> Result<(), DdlError> {
+    pub(crate) fn put_json<T: Serialize>(&mut self, key: Key, value: &T) -> Result<(), DdlError> {
         let json =
             serde_json::to_vec(value).map_err(|error| DdlError::Corrupt { what: error.to_string() })?;
         self.txn.put(key, json)?;
         Ok(())
     }
 
-    async fn get_json<T: for<'de> Deserialize<'de>>(&mut self, key: &Key) -> Result<Option<T>, DdlError> {
+    pub(crate) async fn get_json<T: for<'de> Deserialize<'de>>(
+        &mut self,
+        key: &Key,
+    ) -> Result<Option<T>, DdlError> {
         self.txn.get(key).await?.map(|value| parse(&value)).transpose()
     }
 

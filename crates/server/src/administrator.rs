@@ -25,8 +25,17 @@ pub async fn authenticate_administrator(
     let account = db.lookup_user(user, &host).ok_or_else(denied)?;
     db.check_blocked(&account)?;
     let (stored, clear) = (account.auth_string.clone(), password.to_owned());
+    let secondary = db
+        .accounts()
+        .find(&account.user, &account.host)
+        .and_then(|own| own.secondary_password().map(<[u8]>::to_vec));
     let verify = move || {
-        if stored.is_empty() { clear.is_empty() } else { password::verify(&stored, clear.as_bytes()) }
+        let matches = |hash: &[u8]| password::verify(hash, clear.as_bytes());
+        if stored.is_empty() {
+            clear.is_empty()
+        } else {
+            matches(&stored) || secondary.as_deref().is_some_and(matches)
+        }
     };
     let is_verified = tokio::task::spawn_blocking(verify).await.unwrap_or(false);
     db.note_login(&account, is_verified)?;

@@ -21,6 +21,7 @@ mod rsa_key;
 
 use mysql_common::packets::{AuthMoreData, AuthSwitchRequest};
 use mysql_common::proto::MySerialize;
+use tidewater_accounts::Account;
 use tidewater_session::password::{self, NONCE_LEN};
 use tidewater_session::{AuthInfo, Database};
 use tidewater_types::{ErrorCode, SqlError};
@@ -98,11 +99,14 @@ pub async fn authenticate(
     nonce: &[u8; NONCE_LEN],
     mut claim: Claim,
 ) -> Result<AuthInfo, AuthError> {
-    let account = db.lookup_user(&claim.user, &claim.host);
+    let stored = db.accounts().matching(&claim.user, &claim.host).cloned();
+    let account = stored.as_ref().map(AuthInfo::from);
     if let Some(account) = &account {
         db.check_blocked(account).map_err(AuthError::Denied)?;
     }
     let checked = account.clone().unwrap_or_else(|| stand_in(db, &claim));
+    let mut hashes = vec![checked.auth_string.clone()];
+    hashes.extend(stored.as_ref().and_then(Account::secondary_password).map(<[u8]>::to_vec));
     let no_password = checked.auth_string.is_empty();
     let verified = if no_password && is_empty_proof(&claim.proof) {
         true
@@ -117,23 +121,23 @@ pub async fn authenticate(
         if no_password {
             is_empty_proof(&claim.proof)
         } else if plugin == NATIVE {
-            password::native_verify(&checked.auth_string, nonce, &claim.proof)
+            hashes.iter().any(|hash| password::native_verify(hash, nonce, &claim.proof))
         } else {
-            caching_sha2(stream, shared, &checked, nonce, &claim).await?
+            caching_sha2(stream, shared, hashes, nonce, &claim).await?
         }
     };
     if let Some(account) = &account {
         db.note_login(account, verified).map_err(AuthError::Denied)?;
     }
-    let account = account.filter(|_| verified).ok_or_else(|| AuthError::Denied(denied(&claim)))?;
+    let account = stored.filter(|_| verified).ok_or_else(|| AuthError::Denied(denied(&claim)))?;
     if account.locked {
         let message = format!("Access denied for user '{}'@'{}'. Account is locked.", claim.user, claim.host);
         return Err(AuthError::Denied(SqlError::new(ErrorCode::AccountHasBeenLocked, message)));
     }
-    if account.require_tls && !claim.secure {
+    if !account.accepts(stream.tls()) {
         return Err(AuthError::Denied(denied(&claim)));
     }
-    Ok(account)
+    Ok(checked)
 }
 
 /// What the proof of an unknown user is checked against: an account of the default plugin, with a password that nothing
@@ -195,27 +199,28 @@ async fn send(stream: &mut PacketStream, packet: &impl MySerialize) -> Result<()
 async fn caching_sha2(
     stream: &mut PacketStream,
     shared: &AuthShared,
-    account: &AuthInfo,
+    hashes: Vec<Vec<u8>>,
     nonce: &[u8; NONCE_LEN],
     claim: &Claim,
 ) -> Result<bool, AuthError> {
     if is_empty_proof(&claim.proof) {
         return Ok(false);
     }
-    if let Some(entry) = shared.passwords.get(account)
-        && password::sha2_fast_verify(&entry, nonce, &claim.proof)
+    if hashes
+        .iter()
+        .filter_map(|hash| shared.passwords.get(hash))
+        .any(|entry| password::sha2_fast_verify(&entry, nonce, &claim.proof))
     {
         send(stream, &AuthMoreData::new(&[FAST_OK][..])).await?;
         return Ok(true);
     }
     send(stream, &AuthMoreData::new(&[FULL_NEEDED][..])).await?;
     let Some(clear) = password_in_clear(stream, shared, nonce, claim.secure).await? else { return Ok(false) };
-    let stored = account.auth_string.clone();
+    let entry = password::sha2_cache_entry(&clear);
     // Thousands of hash rounds: not on an I/O thread.
-    let checked =
-        tokio::task::spawn_blocking(move || password::verify(&stored, &clear).then_some(clear)).await;
-    let Ok(Some(clear)) = checked else { return Ok(false) };
-    shared.passwords.put(account, password::sha2_cache_entry(&clear));
+    let matching = move || hashes.into_iter().find(|hash| password::verify(hash, &clear));
+    let Ok(Some(hash)) = tokio::task::spawn_blocking(matching).await else { return Ok(false) };
+    shared.passwords.put(hash, entry);
     Ok(true)
 }
 

@@ -48,7 +48,7 @@ pub async fn serve(
     let connection_id = shared.db.processes().next_connection_id();
     let greeted = handshake::welcome(&mut stream, &shared, connection_id, &peer.host, &peer.address);
     let welcome = match tokio::time::timeout(shared.login_timeout(), greeted).await {
-        Ok(Ok(welcome)) if place.is_extra && !welcome.session.is_administrator() => {
+        Ok(Ok(welcome)) if place.is_extra && !welcome.session.is_connection_administrator() => {
             end(&mut stream, &ConnectionError::Refused(too_many_connections())).await;
             return;
         }
@@ -413,6 +413,7 @@ impl Connection {
         self.options.database = None;
         self.options.collation_id = parsed.collation_id.unwrap_or(self.options.collation_id);
         let mut result = self.session.change_user(self.options.clone()).await;
+        self.session.enforce_account_limits().map_err(ConnectionError::Refused)?;
         if let (Ok(_), Some(database)) = (&result, parsed.database) {
             result = self.session.use_database(&database).await;
         }

@@ -122,6 +122,7 @@ async fn open_session(shared: &Arc<Shared>, options: &SessionOptions) -> Result<
     let database = options.database.clone();
     let without = SessionOptions { database: None, ..options.clone() };
     let mut session = shared.db.session(without).map_err(ConnectionError::Refused)?;
+    session.enforce_account_limits().map_err(ConnectionError::Refused)?;
     if let Some(database) = database {
         session.use_database(&database).await.map_err(ConnectionError::Refused)?;
     }

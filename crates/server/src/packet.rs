@@ -12,8 +12,11 @@ use std::time::Duration;
 use bytes::BytesMut;
 use mysql_common::proto::codec::PacketCodec;
 use mysql_common::proto::codec::error::PacketCodecError;
+use tidewater_accounts::ClientTls;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio_rustls::TlsAcceptor;
+
+use crate::tls::names;
 
 /// Waiting output above this size is sent before more is taken.
 pub const FLUSH_BYTES: usize = 64 * 1024;
@@ -110,6 +113,7 @@ pub struct PacketStream {
     packet: Vec<u8>,
     /// `packet` holds a packet that the caller has seen, not the first part of one that is still coming.
     delivered: bool,
+    tls: Option<ClientTls>,
 }
 
 impl PacketStream {
@@ -124,6 +128,7 @@ impl PacketStream {
             output: BytesMut::new(),
             packet: Vec::new(),
             delivered: false,
+            tls: None,
         }
     }
 
@@ -154,14 +159,26 @@ impl PacketStream {
                 .protocol_version()
                 .map(|version| format!("{version:?}").replace('_', "."))
                 .unwrap_or_default(),
-            // OpenSSL's name, which MySQL shows, has no version in it.
             cipher: session
                 .negotiated_cipher_suite()
-                .map(|suite| format!("{:?}", suite.suite()).replacen("TLS13_", "TLS_", 1))
+                .map(|suite| names::cipher(suite.suite()))
                 .unwrap_or_default(),
         };
+        let tls = ClientTls::new(facts.cipher.clone());
+        // The handshake fails unless a presented certificate is valid.
+        self.tls = Some(
+            match session.peer_certificates().and_then(|chain| names::subject_and_issuer(chain.first()?)) {
+                Some((subject, issuer)) => tls.with_certificate(subject, issuer),
+                None => tls,
+            },
+        );
         self.transport = Box::new(encrypted);
         Ok(facts)
+    }
+
+    /// Returns the cipher and the client certificate, or `None` if the connection is not encrypted.
+    pub fn tls(&self) -> Option<&ClientTls> {
+        self.tls.as_ref()
     }
 
     /// Reads one packet. The slice is good until the next call. Cancel safe.

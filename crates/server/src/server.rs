@@ -1,6 +1,7 @@
 //! Listening, accepting, and stopping.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -115,20 +116,38 @@ pub struct Server {
 impl Server {
     /// Takes the address; clients are accepted once [`Server::run`] is polled.
     pub async fn bind(address: &str, options: ServerOptions) -> Result<Self, ServerError> {
+        Self::bind_with_client_ca(address, options, None).await
+    }
+
+    /// Like [`Server::bind`], and verifies client certificates against the authorities in a PEM file. Without one,
+    /// accounts that require a certificate cannot log in.
+    pub async fn bind_with_client_ca(
+        address: &str,
+        options: ServerOptions,
+        client_ca: Option<&Path>,
+    ) -> Result<Self, ServerError> {
         let listener = TcpListener::bind(address)
             .await
             .map_err(|source| ServerError::Bind { address: address.to_owned(), source })?;
-        Ok(Self { shared: Arc::new(Self::shared(options)?), listener, tasks: TaskTracker::new() })
+        Ok(Self { shared: Arc::new(Self::shared(options, client_ca)?), listener, tasks: TaskTracker::new() })
     }
 
-    fn shared(options: ServerOptions) -> Result<Shared, ServerError> {
+    fn shared(options: ServerOptions, client_ca: Option<&Path>) -> Result<Shared, ServerError> {
+        let report = |name, path: &Path| options.database.set_variable_default(name, &path.to_string_lossy());
+        if let Some(path) = client_ca {
+            report("ssl_ca", path);
+        }
+        if let TlsSettings::Files { certificate, key } = &options.tls {
+            report("ssl_cert", certificate);
+            report("ssl_key", key);
+        }
         options.database.set_variable_default("max_connections", &options.max_connections.to_string());
         options
             .database
             .set_variable_default("connect_timeout", &options.login_timeout.as_secs().to_string());
         Ok(Shared {
             db: options.database,
-            tls: tls::acceptor(&options.tls)?,
+            tls: tls::acceptor(&options.tls, client_ca)?,
             auth: AuthShared::default(),
             login_timeout: options.login_timeout,
             stopping: CancellationToken::new(),

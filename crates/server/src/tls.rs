@@ -1,11 +1,14 @@
 //! TLS for clients: a given certificate, or a self-made one.
 
-use std::path::PathBuf;
+pub mod names;
+
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustls::ServerConfig;
-use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::WebPkiClientVerifier;
+use rustls::{RootCertStore, ServerConfig};
 use tokio_rustls::TlsAcceptor;
 
 /// Where the server's certificate comes from.
@@ -45,25 +48,45 @@ pub enum TlsError {
 }
 
 /// The acceptor for these settings; `None` when TLS is off.
-pub fn acceptor(settings: &TlsSettings) -> Result<Option<TlsAcceptor>, TlsError> {
+pub fn acceptor(settings: &TlsSettings, client_ca: Option<&Path>) -> Result<Option<TlsAcceptor>, TlsError> {
     let (chain, key) = match settings {
+        TlsSettings::Off if client_ca.is_some() => {
+            return Err(rustls::Error::General("a client CA requires TLS".to_owned()).into());
+        }
         TlsSettings::Off => return Ok(None),
         TlsSettings::SelfSigned => self_signed()?,
         TlsSettings::Files { certificate, key } => {
-            let chain = CertificateDer::pem_file_iter(certificate)
-                .and_then(Iterator::collect)
-                .map_err(|source| TlsError::Pem { path: certificate.clone(), source })?;
+            let chain = certificates(certificate)?;
             let key = PrivateKeyDer::from_pem_file(key)
                 .map_err(|source| TlsError::Pem { path: key.clone(), source })?;
             (chain, key)
         }
     };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let verifier = match client_ca {
+        None => WebPkiClientVerifier::no_client_auth(),
+        Some(path) => {
+            let mut roots = RootCertStore::empty();
+            certificates(path)?.into_iter().try_for_each(|certificate| roots.add(certificate))?;
+            // The account, which is not known yet, decides whether a certificate is required.
+            WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
+                .allow_unauthenticated()
+                .build()
+                .map_err(|error| rustls::Error::General(error.to_string()))?
+        }
+    };
     let config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
-        .with_no_client_auth()
+        .with_client_cert_verifier(verifier)
         .with_single_cert(chain, key)?;
     Ok(Some(TlsAcceptor::from(Arc::new(config))))
+}
+
+fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    CertificateDer::pem_file_iter(path)
+        .and_then(Iterator::collect)
+        .and_then(|all: Vec<_>| if all.is_empty() { Err(pem::Error::NoItemsFound) } else { Ok(all) })
+        .map_err(|source| TlsError::Pem { path: path.to_owned(), source })
 }
 
 fn self_signed() -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), TlsError> {
@@ -78,10 +101,10 @@ mod tests {
 
     #[test]
     fn a_certificate_is_made_and_a_missing_file_is_named() {
-        assert!(acceptor(&TlsSettings::SelfSigned).expect("a self-made certificate").is_some());
-        assert!(acceptor(&TlsSettings::Off).expect("nothing to do").is_none());
+        assert!(acceptor(&TlsSettings::SelfSigned, None).expect("a self-made certificate").is_some());
+        assert!(acceptor(&TlsSettings::Off, None).expect("nothing to do").is_none());
         let missing = TlsSettings::Files { certificate: "no-such.pem".into(), key: "no-such.key".into() };
-        let Err(error) = acceptor(&missing) else { panic!("a missing file was accepted") };
+        let Err(error) = acceptor(&missing, None) else { panic!("a missing file was accepted") };
         assert!(error.to_string().contains("no-such.pem"));
     }
 }

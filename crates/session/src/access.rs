@@ -55,7 +55,7 @@ impl Session {
             let of_definer = table.through.and_then(|view| self.privileges_of_view(view));
             if self.temporary.find(&table.database, &table.table).is_some()
                 || of_definer
-                    .is_some_and(|definer| definer.check_use(plan, table, Rights::SELECT, "SELECT").is_ok())
+                    .is_some_and(|definer| check_use(&definer, plan, table, Rights::SELECT, "SELECT").is_ok())
             {
                 continue;
             }
@@ -72,41 +72,39 @@ impl Session {
                     (Rights::UPDATE, "SELECT with locking clause")
                 }
             };
-            privileges.check_use(plan, table, right, verb)?;
+            check_use(&privileges, plan, table, right, verb)?;
         }
         Ok(())
     }
 }
 
-impl Privileges {
-    /// A right on the table, or on each of its columns that the plan uses.
-    fn check_use(
-        &self,
-        plan: &Plan,
-        table: &AccessedTable,
-        right: Rights,
-        verb: &str,
-    ) -> Result<(), SqlError> {
-        let on_columns = self.on_columns(&[&table.database, &table.table]);
-        if !on_columns.contains(right) {
-            self.check_table(&table.database, &table.table, right, verb)?;
-        }
-        if on_columns.is_empty() {
-            return Ok(());
-        }
-        // All uses, since ON DUPLICATE KEY UPDATE reads columns of a table that is only written.
-        let is_own = |own: &AccessedTable| {
-            (&own.database, &own.table, own.through) == (&table.database, &table.table, table.through)
-        };
-        plan.columns.iter().filter(|(own, _)| is_own(own)).try_for_each(|(own, column)| {
-            let right = match own.access {
-                TableAccess::Insert => Rights::INSERT,
-                TableAccess::Update => Rights::UPDATE,
-                _ => Rights::SELECT,
-            };
-            self.check_column([&table.database, &table.table, column], right)
-        })
+/// A right on the table, or on each of its columns that the plan uses.
+fn check_use(
+    privileges: &Privileges,
+    plan: &Plan,
+    table: &AccessedTable,
+    right: Rights,
+    verb: &str,
+) -> Result<(), SqlError> {
+    let on_columns = privileges.on_columns(&[&table.database, &table.table]);
+    if !on_columns.contains(right) {
+        privileges.check_table(&table.database, &table.table, right, verb)?;
     }
+    if on_columns.is_empty() {
+        return Ok(());
+    }
+    // All uses, since ON DUPLICATE KEY UPDATE reads columns of a table that is only written.
+    let is_own = |own: &AccessedTable| {
+        (&own.database, &own.table, own.through) == (&table.database, &table.table, table.through)
+    };
+    plan.columns.iter().filter(|(own, _)| is_own(own)).try_for_each(|(own, column)| {
+        let right = match own.access {
+            TableAccess::Insert => Rights::INSERT,
+            TableAccess::Update => Rights::UPDATE,
+            _ => Rights::SELECT,
+        };
+        privileges.check_column([&table.database, &table.table, column], right)
+    })
 }
 
 /// The first table of a statement that it names in this database.

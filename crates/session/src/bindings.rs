@@ -42,7 +42,6 @@ pub(crate) struct Binding {
 }
 
 /// Columns of [`Binding::row`].
-const DEFAULT_DB: usize = 2;
 const STATUS: usize = 3;
 
 /// In a binding, the name of any database.
@@ -261,11 +260,11 @@ impl Session {
         let global = self.db.bindings();
         let bindings = if scope == Some(VariableScope::Global) { &*global } else { &self.bindings };
         let privileges = self.privileges();
-        let is_visible = |binding: &&Arc<Binding>| {
-            let database = &binding.row[DEFAULT_DB];
-            privileges.is_unlimited() || (!database.is_empty() && privileges.sees_database(database))
-        };
-        let rows = bindings.values().filter(is_visible);
+        // Global bindings contain the statements of other users, with their literal values.
+        let is_visible = scope != Some(VariableScope::Global)
+            || privileges.has_global(Rights::SUPER)
+            || privileges.has_table("mysql", "bind_info", Rights::SELECT);
+        let rows = bindings.values().filter(|_| is_visible);
         Table::of_text(
             &COLUMNS,
             rows.map(|binding| binding.row.iter().map(|value| text(value.as_str())).collect()).collect(),

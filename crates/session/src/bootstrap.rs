@@ -3,17 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidewater_accounts::{ADDED_USER_COLUMNS, password};
 use tidewater_codec::meta_key;
 use tidewater_txn::{Snapshot, TxnClient};
 use tidewater_types::{ErrorCode, SqlError};
 
 use crate::database::Database;
 use crate::error::{from_ddl, from_txn, sql_error};
-use crate::privileges::RIGHTS;
-use crate::session::Session;
+use crate::privileges;
 
 /// The version of the system tables below.
-const VERSION: i64 = 5;
+const VERSION: i64 = 6;
 
 /// Times that a node tries to bring system tables up to date while others do it, too.
 const UPGRADE_TRIES: u32 = 50;
@@ -96,7 +96,7 @@ pub(crate) async fn run(database: &Arc<Database>, new: &NewDatabase) -> Result<b
         begin(database, new).await?;
     } else if version < 3 {
         // Its clients know ANALYZE TABLE with rows.
-        database.set_global_variable("tidewater_analyze_rows", "ON").await?;
+        database.set_global_variables(&[("tidewater_analyze_rows", "ON")]).await?;
     }
     database
         .ddl()
@@ -112,7 +112,7 @@ async fn make_tables(database: &Arc<Database>) -> Result<(), SqlError> {
     for statement in statements() {
         session.query(&statement).await?;
     }
-    for (name, kind) in LATER_COLUMNS {
+    for (name, kind) in ADDED_USER_COLUMNS {
         let table = database.schema().table("mysql", "user").cloned();
         let is_there = table.is_some_and(|table| {
             table.public_columns().any(|column| column.name.lower() == name.to_lowercase())
@@ -129,19 +129,31 @@ async fn make_tables(database: &Arc<Database>) -> Result<(), SqlError> {
             .await?;
         session.query("UPDATE mysql.user SET Config_priv = 'Y' WHERE Super_priv = 'Y'").await?;
     }
+    let unverified = "SELECT User, Host FROM mysql.user WHERE ssl_type IN ('X509', 'SPECIFIED')";
+    for account in privileges::read_rows(&mut session, unverified).await? {
+        tracing::warn!(
+            ?account,
+            "the account now needs a client certificate: configure a client CA and repeat its REQUIRE clause"
+        );
+    }
     session.close().await;
     Ok(())
 }
 
 /// What a new database has beside its system tables.
 async fn begin(database: &Arc<Database>, new: &NewDatabase) -> Result<(), SqlError> {
-    let mut session = database.internal_session()?;
+    let session = database.internal_session()?;
     let plugin = if new.mysql_defaults { "caching_sha2_password" } else { "mysql_native_password" };
-    session.query(&session.make_root(plugin, new.root_password.as_deref())).await?;
+    let clear = new.root_password.as_deref().unwrap_or_default();
+    let hash = password::hash(plugin, clear.as_bytes(), || session.random.next_u64());
+    let now = database.options.clock.now_micros();
+    // An interrupted start may have created root with a password that was never printed.
+    privileges::change(database, &session.process, |stored| {
+        Ok((stored.with_root(plugin, hash.clone(), now), ()))
+    })
+    .await?;
     session.close().await;
-    for (name, value) in new.variables() {
-        database.set_global_variable(name, value).await?;
-    }
+    database.set_global_variables(new.variables()).await?;
     // By the variables, as databases that clients make.
     let mut session = database.internal_session()?;
     session.query("CREATE DATABASE IF NOT EXISTS test").await?;
@@ -149,80 +161,11 @@ async fn begin(database: &Arc<Database>, new: &NewDatabase) -> Result<(), SqlErr
     Ok(())
 }
 
-impl Session {
-    /// The statement that makes `root`. An interrupted start has made it, perhaps, with a password that was never told.
-    fn make_root(&self, plugin: &str, password: Option<&str>) -> String {
-        let columns: String = RIGHTS.iter().map(|(_, _, column)| format!(", {column}")).collect();
-        let values: String = RIGHTS.iter().map(|_| ", 'Y'").collect();
-        let stored = hex::encode(password.map(|password| self.hash(plugin, password)).unwrap_or_default());
-        format!(
-            "REPLACE INTO mysql.user (Host, User{columns}, plugin, authentication_string, User_attributes) \
-             VALUES ('%', 'root'{values}, '{plugin}', x'{stored}', '{{}}')"
-        )
-    }
-}
-
-/// Columns of `mysql.user` that version 1 did not have.
-const LATER_COLUMNS: &[(&str, &str)] = &[
-    ("password_lifetime", "SMALLINT UNSIGNED"),
-    ("Password_reuse_history", "SMALLINT UNSIGNED"),
-    ("Password_reuse_time", "SMALLINT UNSIGNED"),
-    ("User_attributes", "JSON"),
-];
-
 /// All may be run twice: a start that was interrupted is repeated.
 fn statements() -> Vec<String> {
-    let later: String = LATER_COLUMNS.iter().map(|(name, kind)| format!(", {name} {kind}")).collect();
-    let all_rights: String = RIGHTS
-        .iter()
-        .map(|(_, _, column)| format!(", {column} ENUM('N','Y') NOT NULL DEFAULT 'N'"))
-        .collect();
-    let database_rights: String = RIGHTS
-        .iter()
-        .filter(|(right, ..)| {
-            crate::privileges::Rights::DATABASE.union(crate::privileges::Rights::GRANT).contains(*right)
-        })
-        .map(|(_, _, column)| format!(", {column} ENUM('N','Y') NOT NULL DEFAULT 'N'"))
-        .collect();
-    vec![
+    let mut statements = vec![
         // Names of users are told apart by case, whatever the default collation is.
         "CREATE DATABASE IF NOT EXISTS mysql CHARACTER SET utf8mb4 COLLATE utf8mb4_bin".to_owned(),
-        format!(
-            "CREATE TABLE IF NOT EXISTS mysql.user (Host CHAR(255) NOT NULL, User CHAR(32) NOT NULL{all_rights}, \
-             plugin CHAR(64) NOT NULL DEFAULT 'mysql_native_password', authentication_string TEXT, \
-             account_locked ENUM('N','Y') NOT NULL DEFAULT 'N', password_expired ENUM('N','Y') NOT NULL DEFAULT 'N', \
-             ssl_type ENUM('','ANY','X509','SPECIFIED') NOT NULL DEFAULT '', \
-             password_last_changed TIMESTAMP NULL DEFAULT CURRENT_TIMESTAMP{later}, PRIMARY KEY (Host, User))"
-        ),
-        format!(
-            "CREATE TABLE IF NOT EXISTS mysql.db (Host CHAR(255) NOT NULL, DB CHAR(64) NOT NULL, User CHAR(32) NOT NULL\
-             {database_rights}, PRIMARY KEY (Host, DB, User))"
-        ),
-        "CREATE TABLE IF NOT EXISTS mysql.tables_priv (Host CHAR(255) NOT NULL, DB CHAR(64) NOT NULL, \
-         User CHAR(32) NOT NULL, Table_name CHAR(64) NOT NULL, Grantor CHAR(93), \
-         `Timestamp` TIMESTAMP NULL DEFAULT CURRENT_TIMESTAMP, Table_priv VARCHAR(512) NOT NULL DEFAULT '', \
-         Column_priv VARCHAR(512) NOT NULL DEFAULT '', PRIMARY KEY (Host, DB, User, Table_name))"
-            .to_owned(),
-        crate::privileges::COLUMNS_PRIV.definition(),
-        crate::privileges::PROCS_PRIV.definition(),
-        "CREATE TABLE IF NOT EXISTS mysql.global_grants (USER CHAR(32) NOT NULL DEFAULT '', \
-         HOST CHAR(255) NOT NULL DEFAULT '', PRIV CHAR(32) NOT NULL DEFAULT '', \
-         WITH_GRANT_OPTION ENUM('N','Y') NOT NULL DEFAULT 'N', PRIMARY KEY (USER, HOST, PRIV))"
-            .to_owned(),
-        "CREATE TABLE IF NOT EXISTS mysql.password_history (Host CHAR(255) NOT NULL DEFAULT '', \
-         User CHAR(32) NOT NULL DEFAULT '', Password_timestamp TIMESTAMP(6) NOT NULL DEFAULT CURRENT_TIMESTAMP(6), \
-         Password TEXT, PRIMARY KEY (Host, User, Password_timestamp))"
-            .to_owned(),
-        "CREATE TABLE IF NOT EXISTS mysql.role_edges (FROM_HOST CHAR(255) NOT NULL DEFAULT '', \
-         FROM_USER CHAR(32) NOT NULL DEFAULT '', TO_HOST CHAR(255) NOT NULL DEFAULT '', \
-         TO_USER CHAR(32) NOT NULL DEFAULT '', WITH_ADMIN_OPTION ENUM('N','Y') NOT NULL DEFAULT 'N', \
-         PRIMARY KEY (FROM_HOST, FROM_USER, TO_HOST, TO_USER))"
-            .to_owned(),
-        "CREATE TABLE IF NOT EXISTS mysql.default_roles (HOST CHAR(255) NOT NULL DEFAULT '', \
-         USER CHAR(32) NOT NULL DEFAULT '', DEFAULT_ROLE_HOST CHAR(255) NOT NULL DEFAULT '%', \
-         DEFAULT_ROLE_USER CHAR(32) NOT NULL DEFAULT '', \
-         PRIMARY KEY (HOST, USER, DEFAULT_ROLE_HOST, DEFAULT_ROLE_USER))"
-            .to_owned(),
         "CREATE TABLE IF NOT EXISTS mysql.bind_info (original_sql TEXT NOT NULL, bind_sql TEXT NOT NULL, \
          default_db TEXT NOT NULL, status VARCHAR(16) NOT NULL, create_time TIMESTAMP(3) NOT NULL, \
          update_time TIMESTAMP(3) NOT NULL, charset VARCHAR(64) NOT NULL, collation VARCHAR(64) NOT NULL, \
@@ -243,5 +186,8 @@ fn statements() -> Vec<String> {
         "CREATE TABLE IF NOT EXISTS mysql.stats_groups (table_id BIGINT, name VARCHAR(64), type VARCHAR(16), \
          column_ids VARCHAR(512), PRIMARY KEY (table_id, name))"
             .to_owned(),
-    ]
+    ];
+    // The order decides the table ids.
+    statements.splice(1..1, tidewater_accounts::table_definitions());
+    statements
 }

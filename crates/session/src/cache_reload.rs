@@ -1,24 +1,57 @@
 //! What this node keeps copies of is loaded again when another node has changed it: accounts, global variables,
 //! statistics.
 //!
-//! The change is counted in the store ([`Notices`]), with it or right after it; every node looks at the counters a few
-//! times a second. A node that dies between a change of accounts and its count leaves the others with the old accounts
-//! until the next change.
+//! A change increments a counter in the store ([`Notices`]). For accounts and global variables it does so in its own
+//! transaction, and the statement then waits until every live node has acknowledged the new counter.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tidewater_ddl::Notices;
-use tidewater_types::SqlError;
+use tidewater_types::{ErrorCode, SqlError, Warning};
 
 use crate::database::Database;
 use crate::error::from_ddl;
+use crate::session::Session;
 
 /// Pause after a copy could not be loaded.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
+/// Several leases, so that only a live node that cannot load a change exceeds it.
+const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Each group has its own task, so that loading statistics does not delay the statements that wait for this node.
+#[derive(Clone, Copy)]
+enum Group {
+    Acknowledged,
+    Other,
+}
+
+/// Waits until a committed change of accounts or global variables is in force on every live node. The change stands
+/// even if the wait is killed or times out, so that is a warning.
+pub(crate) async fn wait_for_other_nodes(session: &Session) {
+    let wait = async {
+        while let Err(error) = session.db.ddl().wait_for_acknowledgements().await {
+            tracing::warn!(%error, "failed to read the acknowledgements of other SQL nodes");
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    };
+    let wait = Box::pin(async { tokio::time::timeout(ACKNOWLEDGEMENT_TIMEOUT, wait).await });
+    if session.db.ddl().is_one_of_several()
+        && !matches!(session.process.interruptible(wait).await, Ok(Ok(())))
+    {
+        let message = "The change is committed, but not every SQL node has confirmed that it is in force";
+        session.warnings.push(Warning::new(ErrorCode::UnknownError, message));
+    }
+}
+
 /// Starts to follow the counters; ends with the database. Alone on a cluster there is nothing to follow.
 pub(crate) fn spawn(database: &Arc<Database>) {
+    follow(database, Group::Acknowledged);
+    follow(database, Group::Other);
+}
+
+fn follow(database: &Arc<Database>, group: Group) {
     let Some(mut notices) = database.ddl().notices() else { return };
     let database = Arc::downgrade(database);
     tokio::spawn(async move {
@@ -30,7 +63,7 @@ pub(crate) fn spawn(database: &Arc<Database>) {
             if database.ddl().is_stopped() {
                 return;
             }
-            if let Err(error) = load(&database, loaded, told).await {
+            if let Err(error) = load(&database, group, loaded, told).await {
                 tracing::warn!(%error, "changes of another node were not loaded");
                 tokio::time::sleep(RETRY_PAUSE).await;
                 continue;
@@ -44,22 +77,38 @@ pub(crate) fn spawn(database: &Arc<Database>) {
     });
 }
 
-async fn load(database: &Arc<Database>, loaded: Option<Notices>, told: Notices) -> Result<(), SqlError> {
+async fn load(
+    database: &Arc<Database>,
+    group: Group,
+    loaded: Option<Notices>,
+    told: Notices,
+) -> Result<(), SqlError> {
     let is_new =
         |count: fn(&Notices) -> u64| loaded.as_ref().is_none_or(|loaded| count(loaded) != count(&told));
-    // Somebody is waiting for the answer.
-    if is_new(|notices| notices.questions) {
-        database.answer_node_requests().await?;
-    }
-    if is_new(|notices| notices.variables) {
-        database.load_global_variables().await?;
-    }
-    if is_new(|notices| notices.accounts) {
-        database.reload_accounts().await?;
-        database.reload_bindings().await?;
-    }
-    if is_new(|notices| notices.statistics) {
-        database.load_statistics().await?;
+    match group {
+        Group::Acknowledged => {
+            let (variables, accounts) =
+                (is_new(|notices| notices.variables), is_new(|notices| notices.accounts));
+            if variables {
+                database.load_global_variables().await?;
+            }
+            if accounts {
+                crate::privileges::reload(database).await?;
+                database.reload_bindings().await?;
+            }
+            if variables || accounts {
+                database.ddl().acknowledge(told).await.map_err(from_ddl)?;
+            }
+        }
+        Group::Other => {
+            // Somebody is waiting for the answer.
+            if is_new(|notices| notices.questions) {
+                database.answer_node_requests().await?;
+            }
+            if is_new(|notices| notices.statistics) {
+                database.load_statistics().await?;
+            }
+        }
     }
     Ok(())
 }

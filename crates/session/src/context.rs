@@ -86,7 +86,7 @@ impl Session {
             connection_id: self.id(),
             user: [&self.options.user, "@", &self.options.client_host].concat(),
             current_user: [user, "@", host].concat(),
-            current_role: self.current_role(),
+            current_role: self.db.accounts().current_role(self.options.account.as_ref(), &self.active_roles),
             database: self.current_db.as_deref().map(str::to_owned),
             last_insert_id: self.last_insert_id,
             found_rows,

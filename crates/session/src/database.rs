@@ -18,13 +18,11 @@ use tidewater_types::SqlError;
 use tidewater_types::clock::WallClock;
 use tokio::runtime::Handle;
 
-use crate::auth::AuthInfo;
 use crate::bindings::Bindings;
 use crate::bootstrap::NewDatabase;
 use crate::error::from_ddl;
-use crate::failed_logins::FailedLogins;
 use crate::monitor::Cancelled;
-use crate::privileges::Accounts;
+use crate::privileges::{AccountCache, Accounts};
 use crate::processes::ProcessList;
 use crate::session::{Session, SessionOptions};
 use crate::stack::on_growing_stack;
@@ -92,7 +90,7 @@ pub struct Database {
     pub(crate) shared_plans: crate::plan_cache::SharedPlans,
     pub(crate) analyze_jobs: crate::analyze_jobs::AnalyzeJobs,
     pub(crate) regressions: Arc<crate::regressions::Regressions>,
-    accounts: ArcSwap<Accounts>,
+    pub(crate) account_cache: AccountCache,
     /// Global plan bindings.
     bindings: ArcSwap<Bindings>,
     /// Tables and partitions whose statistics stay as they are; see [`Database::has_locked_stats`].
@@ -103,7 +101,8 @@ pub struct Database {
     questions: AtomicU64,
     seeds: AtomicU64,
     was_made: AtomicBool,
-    pub(crate) failed_logins: FailedLogins,
+    /// Held while global variables are loaded, so that older values never replace newer ones.
+    loading_variables: tokio::sync::Mutex<()>,
     started_micros: i64,
 }
 
@@ -141,7 +140,7 @@ impl Database {
             shared_plans: Default::default(),
             analyze_jobs: Default::default(),
             regressions: Arc::default(),
-            accounts: ArcSwap::from_pointee(Accounts::default()),
+            account_cache: AccountCache::default(),
             bindings: ArcSwap::default(),
             locked_stats: ArcSwap::default(),
             stats: Arc::default(),
@@ -149,7 +148,7 @@ impl Database {
             questions: AtomicU64::new(0),
             seeds: AtomicU64::new(options.seed),
             was_made: AtomicBool::new(false),
-            failed_logins: FailedLogins::default(),
+            loading_variables: Default::default(),
             started_micros: options.clock.now_micros(),
             options,
         });
@@ -168,8 +167,11 @@ impl Database {
             drop(self.ddl.spawn());
             let made = crate::bootstrap::run(self, new).await?;
             self.was_made.store(made, Ordering::Relaxed);
+            // Other nodes wait for this one once it has an acknowledgement and a lease. Reading the accounts waits
+            // for the lease, so it comes before the variables.
+            self.ddl.acknowledge(Default::default()).await.map_err(from_ddl)?;
+            crate::privileges::reload(self).await?;
             self.load_global_variables().await?;
-            self.reload_accounts().await?;
             self.reload_bindings().await?;
             self.load_statistics().await?;
             self.cluster_locks.start().await?;
@@ -216,18 +218,6 @@ impl Database {
         Ok(session)
     }
 
-    /// The account for a user name and a client address (`127.0.0.1`, `localhost`), the most specific host first.
-    pub fn lookup_user(&self, user: &str, client_host: &str) -> Option<AuthInfo> {
-        self.accounts.load().matching(user, client_host).map(|account| AuthInfo {
-            user: account.user.clone(),
-            host: account.host.clone(),
-            plugin: account.plugin.clone(),
-            auth_string: account.auth_string.clone(),
-            locked: account.locked,
-            require_tls: account.require_tls,
-        })
-    }
-
     /// Whether this node made the database when it opened it.
     pub fn was_made(&self) -> bool {
         self.was_made.load(Ordering::Relaxed)
@@ -235,7 +225,7 @@ impl Database {
 
     /// Statements that give a password to each account that has rights, has none, and is open to other machines.
     pub fn missing_passwords(&self) -> Vec<String> {
-        self.accounts.load().without_password()
+        self.accounts().without_password()
     }
 
     /// Where statements put rows that their quota has no room for.
@@ -264,17 +254,29 @@ impl Database {
         }
     }
 
-    /// Sets a global variable to a value that is known to be right, for all nodes and over restarts.
-    pub(crate) async fn set_global_variable(&self, name: &str, value: &str) -> Result<(), SqlError> {
-        let Some(id) = crate::variables::find(name) else { return Ok(()) };
-        let mut changes = vec![(id, value)];
-        changes.extend(self.variables.values().companion(id, value));
-        for (id, value) in changes {
-            self.persist_global_variable(id.definition().name, value).await?;
+    /// Stores validated values of global variables, and the notice to other nodes, in one transaction.
+    pub(crate) async fn set_global_variables(&self, values: &[(&str, &str)]) -> Result<(), SqlError> {
+        let (mut changes, mut pending) =
+            (Vec::new(), crate::variables::SessionVariables::new(&self.variables));
+        for (id, value) in
+            values.iter().filter_map(|(name, value)| Some((crate::variables::find(name)?, *value)))
+        {
+            for (id, value) in [(id, value)].into_iter().chain(pending.values().companion(id, value)) {
+                changes.push((id.definition().name, value.to_owned()));
+            }
+            pending.set(id, value);
         }
-        // The companion comes along.
-        self.variables.set(id, value);
-        Ok(())
+        self.ddl
+            .with_meta(move |meta| {
+                let changes = changes.clone();
+                Box::pin(async move {
+                    meta.bump_notice(|notices| notices.variables += 1).await?;
+                    changes.iter().try_for_each(|(name, value)| meta.put_global_variable(name, value))
+                })
+            })
+            .await
+            .map_err(from_ddl)?;
+        self.load_global_variables().await
     }
 
     /// `@@version`.
@@ -338,8 +340,9 @@ impl Database {
         Arc::clone(&self.stats)
     }
 
-    pub(crate) fn accounts(&self) -> Arc<Accounts> {
-        self.accounts.load_full()
+    /// Returns the accounts as this node last loaded them.
+    pub fn accounts(&self) -> Arc<Accounts> {
+        self.account_cache.current()
     }
 
     pub(crate) fn bindings(&self) -> Arc<Bindings> {
@@ -358,39 +361,21 @@ impl Database {
         self.locked_stats.store(Arc::new(tables));
     }
 
-    pub(crate) fn set_accounts(&self, accounts: Accounts) {
-        self.accounts.store(Arc::new(accounts));
-    }
-
     /// A seed that no other session has.
     pub(crate) fn next_seed(&self) -> u64 {
         self.seeds.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed)
     }
 
-    /// Keeps a global variable over restarts.
-    pub(crate) async fn persist_global_variable(&self, name: &str, value: &str) -> Result<(), SqlError> {
-        let (name, value) = (name.to_owned(), value.to_owned());
-        self.ddl
-            .with_meta(move |meta| {
-                let (name, value) = (name.clone(), value.clone());
-                Box::pin(async move {
-                    meta.bump_notice(|notices| notices.variables += 1).await?;
-                    meta.put_global_variable(&name, &value)
-                })
-            })
-            .await
-            .map_err(from_ddl)
-    }
-
     /// Reads the global variables that were set.
     pub(crate) async fn load_global_variables(&self) -> Result<(), SqlError> {
+        let _loading = self.loading_variables.lock().await;
         let stored = self
             .ddl
             .with_meta(|meta| Box::pin(async move { meta.global_variables().await }))
             .await
             .map_err(from_ddl)?;
         for (name, value) in stored {
-            if let Some(id) = crate::variables::find(&name) {
+            if let Some(id) = crate::variables::find(&name).filter(|id| *self.variables.get(*id) != *value) {
                 self.variables.set(id, &value);
             }
         }

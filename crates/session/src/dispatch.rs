@@ -16,7 +16,7 @@ use crate::error::{sql_error, unsupported};
 use crate::plan_cache::parametrize;
 use crate::result::{OkResult, StatementResult};
 use crate::session::Session;
-use crate::statements::run_show;
+use crate::statements::{accounts, run_show};
 use crate::warnings::WarningList;
 
 /// Parsing a longer text takes longer than a connection may keep a thread.
@@ -269,18 +269,18 @@ impl Session {
             Statement::CreateSequence(create) => on_heap(|| self.create_sequence(create, sql)).await?,
             Statement::AlterSequence(alter) => on_heap(|| self.alter_sequence(alter, sql)).await?,
             Statement::DropSequence(drop) => on_heap(|| self.drop_sequence(drop, sql)).await?,
-            Statement::CreateUser(create) => on_heap(|| self.create_user(create)).await?,
-            Statement::AlterUser(alter) => on_heap(|| self.alter_user(alter)).await?,
-            Statement::DropUser(drop) => on_heap(|| self.drop_user(drop)).await?,
-            Statement::RenameUser(rename) => on_heap(|| self.rename_user(rename)).await?,
-            Statement::Grant(grant) => on_heap(|| self.grant(grant)).await?,
-            Statement::Revoke(revoke) => on_heap(|| self.revoke(revoke)).await?,
-            Statement::SetPassword(set) => on_heap(|| self.set_password(set)).await?,
-            Statement::CreateRole(create) => on_heap(|| self.create_role(create)).await?,
-            Statement::GrantRole(grant) => on_heap(|| self.grant_role(grant)).await?,
-            Statement::RevokeRole(revoke) => on_heap(|| self.revoke_role(revoke)).await?,
-            Statement::SetDefaultRole(set) => on_heap(|| self.set_default_role(set)).await?,
-            Statement::SetRole(selection) => self.set_role(selection)?,
+            Statement::CreateUser(_)
+            | Statement::AlterUser(_)
+            | Statement::DropUser(_)
+            | Statement::RenameUser(_)
+            | Statement::Grant(_)
+            | Statement::Revoke(_)
+            | Statement::SetPassword(_)
+            | Statement::CreateRole(_)
+            | Statement::GrantRole(_)
+            | Statement::RevokeRole(_)
+            | Statement::SetDefaultRole(_) => return on_heap(|| accounts::run(self, statement)).await,
+            Statement::SetRole(selection) => accounts::set_role(self, selection)?,
             Statement::Set(items) => on_heap(|| self.run_set(items)).await?,
             Statement::SetTransaction(set) => on_heap(|| self.run_set_transaction(set)).await?,
             Statement::Show(show) => return on_heap(|| run_show(self, show)).await,
@@ -317,7 +317,7 @@ impl Session {
             Statement::Handler(handler) => return on_heap(|| self.run_handler(handler)).await,
             Statement::ChangePolicy(change) => on_heap(|| self.change_policy(change, sql)).await?,
             Statement::Shutdown => {
-                self.require_admin("SHUTDOWN")?;
+                self.privileges().check_global(crate::privileges::Rights::SHUTDOWN, "SHUTDOWN")?;
                 return Err(unsupported("SHUTDOWN"));
             }
             // MySQL: a comment is a statement that does nothing.

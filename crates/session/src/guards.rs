@@ -3,7 +3,9 @@
 //! They are asked before a statement does anything, its implicit COMMIT included.
 
 mod safe_updates;
+mod security;
 
+use tidewater_accounts::StatementKind;
 use tidewater_parser::ast::{
     AlterAction, AlterTable, ColumnDef, ColumnOption, CreateTable, IndexKind, Statement, TableConstraint,
 };
@@ -11,7 +13,6 @@ use tidewater_types::{ErrorCode, SqlError};
 
 use crate::error::{sql_error, tidb_error};
 use crate::infoschema::key_parts;
-use crate::privileges::Rights;
 use crate::session::Session;
 use crate::variables::Writes;
 
@@ -22,14 +23,21 @@ impl Session {
         if self.internal {
             return Ok(());
         }
-        if self.is_password_expired
-            && !matches!(statement, Statement::AlterUser(_) | Statement::SetPassword(_) | Statement::Set(_))
+        // As in MySQL, a call of a stored program counts as one statement.
+        if let Some(permit) = &self.permit
+            && permit.limits_statements()
+            && !self.programs.is_running()
         {
+            let kind = if writes(statement) { StatementKind::Write } else { StatementKind::Read };
+            permit.count_statement(kind, self.db.options.clock.now_micros())?;
+        }
+        if self.is_password_expired && !security::is_allowed_when_expired(&self.privileges(), statement) {
             return Err(SqlError::with(ErrorCode::MustChangePassword, &[]));
         }
         if writes(statement) {
             self.check_writable()?;
         }
+        security::check_definition(self, statement)?;
         match statement {
             // A transaction that wrote before the server became read-only does not become durable after it.
             Statement::Commit(_) if self.txn.as_ref().is_some_and(|open| !open.txn.is_readonly()) => {
@@ -58,7 +66,7 @@ impl Session {
     pub(crate) fn check_writable(&self) -> Result<(), SqlError> {
         let option = match self.db.variables.writes() {
             None => return Ok(()),
-            Some(Writes::OfAdministrators) if self.privileges().has_global(Rights::SUPER) => return Ok(()),
+            Some(Writes::OfAdministrators) if self.is_connection_administrator() => return Ok(()),
             Some(Writes::OfAdministrators) => "--read-only",
             Some(Writes::Refused) => "--super-read-only",
             Some(Writes::RefusedAsByTidb) => return Err(tidb_error(1836, "Running in read-only mode")),

@@ -22,6 +22,7 @@ use crate::database::Database;
 use crate::privileges::{Privileges, Rights};
 use crate::processes::ProcessInfo;
 use crate::variables::Values;
+pub(crate) use tidewater_accounts::is_virtual_database;
 
 pub(crate) use catalog_tables::table_time;
 pub(crate) use cluster_tables::bound_text;
@@ -90,11 +91,6 @@ pub(crate) fn add_to(builder: &mut InfoSchemaBuilder) {
         metadata_locks::MDL_VIEW.iter().map(|(name, column_type)| (*name, column_type.field_type()));
     let blockers = TableInfo::new_virtual(TableId(id()), "tidb_mdl_view", VirtualKind::System, columns);
     builder.put_unlisted_table("mysql".into(), blockers);
-}
-
-/// Whether a database is computed.
-pub(crate) fn is_virtual_database(name: &str) -> bool {
-    name.eq_ignore_ascii_case("information_schema") || name.eq_ignore_ascii_case("performance_schema")
 }
 
 /// The rows of a virtual table, in step with its columns, those included that others must be asked for.

@@ -18,7 +18,7 @@
 //!
 //! # Several nodes
 //! With [`DatabaseOptions::several_nodes`] a change of schema that was acknowledged by one node is visible on all
-//! (`ddl`). Accounts, global variables and statistics are loaded from other nodes within a second (`cache_reload`).
+//! (`ddl`). So is a change of accounts or global variables; statistics follow within a second (`cache_reload`).
 //! Connection ids tell the node, and `KILL` reaches sessions of all nodes (`remote_sessions`). `GET_LOCK()`
 //! applies across nodes. `SHOW PROCESSLIST` and the counters of `SHOW STATUS` are local to each node.
 #![recursion_limit = "256"]
@@ -38,7 +38,6 @@ mod database;
 mod dispatch;
 mod dml;
 mod error;
-mod failed_logins;
 mod files;
 mod function_services;
 mod gc;
@@ -53,8 +52,6 @@ mod metadata_locks;
 mod monitor;
 mod named_locks;
 mod outfile;
-pub mod password;
-mod password_policy;
 mod placement;
 mod plan_cache;
 mod prepared;
@@ -75,6 +72,7 @@ mod stale_read;
 mod statement_end;
 mod statements;
 mod statistics;
+mod system_sql;
 mod table_locks;
 mod temporary;
 mod transaction;
@@ -95,5 +93,6 @@ pub use result::{OkResult, RecordSet, ResultField, StatementResult, StatusFlags}
 pub use session::{Session, SessionOptions};
 pub use sleep::ThreadSleeper;
 pub use stack::on_growing_stack;
+pub use tidewater_accounts::password;
 pub use tidewater_distsql::{AnswerEncoding, ResultCache, StoreProtocol};
 pub use tidewater_planner::PushdownTarget;

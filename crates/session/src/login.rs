@@ -3,14 +3,34 @@
 use tidewater_types::{ErrorCode, SqlError};
 
 use crate::batch::Batch;
-use crate::privileges::Rights;
 use crate::result::StatementResult;
 use crate::session::Session;
 
 impl Session {
-    /// Whether the account has SUPER: such a client gets in when all connections are taken.
+    /// Whether the account has SUPER.
     pub fn is_administrator(&self) -> bool {
-        self.privileges().has_global(Rights::SUPER)
+        self.require_admin("SUPER").is_ok()
+    }
+
+    /// Whether the account has SUPER or CONNECTION_ADMIN: such a client gets in when all connections are taken.
+    pub fn is_connection_administrator(&self) -> bool {
+        self.require_admin("SUPER or CONNECTION_ADMIN").is_ok()
+    }
+
+    /// Counts the session towards the resource limits of its account. A server calls this after each authentication.
+    ///
+    /// # Errors
+    /// 1226 or 1203 if the account has too many connections.
+    pub fn enforce_account_limits(&mut self) -> Result<(), SqlError> {
+        self.permit = None;
+        let (db, accounts) = (&self.db, self.db.accounts());
+        if let Some(account) =
+            self.options.account.as_ref().and_then(|(user, host)| accounts.find(user, host))
+        {
+            let now = db.options.clock.now_micros();
+            self.permit = Some(db.account_cache.usage.connect(account, &db.variables.values(), now)?);
+        }
+        Ok(())
     }
 
     /// Whether the account may do nothing but change its password. A client that does not know of that is better
@@ -25,7 +45,7 @@ impl Session {
     /// 1184 if one fails: MySQL closes the connection.
     pub async fn run_init_connect(&mut self) -> Result<(), SqlError> {
         let statements = self.db.global_variable("init_connect").unwrap_or_default();
-        if statements.is_empty() || self.is_administrator() || self.is_password_expired {
+        if statements.is_empty() || self.is_connection_administrator() || self.is_password_expired {
             return Ok(());
         }
         let mut batch = Batch::new(&statements);

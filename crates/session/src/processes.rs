@@ -33,6 +33,8 @@ pub struct Process {
     /// Checked by every loop over chunks of the running statement.
     pub(crate) kill_query: KillFlag,
     kill_connection: AtomicBool,
+    /// Whether the account had SYSTEM_USER at login or at its last SET ROLE.
+    is_system_user: AtomicBool,
     killed: Notify,
     /// What the session holds: its statements, cursors and open transaction.
     pub(crate) memory: MemoryTracker,
@@ -111,6 +113,10 @@ impl Process {
     /// Has statements end whose client is gone although they never wait: `is_there` is asked from outside of them.
     pub fn watch_client(&self, is_there: impl Fn() -> bool + Send + Sync + 'static) {
         let _ = self.client.set(Box::new(is_there));
+    }
+
+    pub(crate) fn set_system_user(&self, is_system_user: bool) {
+        self.is_system_user.store(is_system_user, Ordering::Relaxed);
     }
 
     pub(crate) fn is_client_gone(&self) -> bool {
@@ -241,6 +247,9 @@ pub(crate) struct Killer {
     pub(crate) user: String,
     /// Whether it may end sessions of others, too.
     pub(crate) is_admin: bool,
+    /// It lacks SYSTEM_USER. Requests from nodes of older versions do not have this field.
+    #[serde(default)]
+    pub(crate) spares_system_users: bool,
 }
 
 /// What became of a `KILL`.
@@ -306,6 +315,7 @@ impl ProcessList {
             id,
             kill_query: KillFlag::of_connection(id),
             kill_connection: AtomicBool::new(false),
+            is_system_user: AtomicBool::new(false),
             killed: Notify::new(),
             memory,
             statement_memory,
@@ -354,7 +364,8 @@ impl ProcessList {
     /// One's own sessions may be killed always, others' with the right to.
     pub(crate) fn kill(&self, id: u64, killer: &Killer) -> Killed {
         let Some(process) = self.get(id) else { return Killed::Unknown };
-        if !killer.is_admin && process.info().user != killer.user {
+        let is_protected = killer.spares_system_users && process.is_system_user.load(Ordering::Relaxed);
+        if (is_protected || !killer.is_admin) && process.info().user != killer.user {
             return Killed::Denied;
         }
         match killer.target {

@@ -37,7 +37,6 @@ use tidewater_types::{Collation, ErrorCode, FieldType, SqlError};
 use crate::dispatch::from_parse;
 use crate::dml::DmlError;
 use crate::error::{from_ddl, unsupported};
-use crate::privileges::{Privileges, Rights};
 use crate::result::RecordSet;
 
 pub(crate) use event::spawn_scheduler;
@@ -134,33 +133,5 @@ pub(crate) fn no_such_program(kind: ProgramKind, database: &str, name: &str) -> 
         ProgramKind::Procedure | ProgramKind::Function => {
             SqlError::with(ErrorCode::SpDoesNotExist, &[&kind, &format_args!("{database}.{name}")])
         }
-    }
-}
-
-impl Privileges {
-    pub(crate) fn has_defined(&self, program: &ProgramInfo) -> bool {
-        self.counts(&program.definer.user, &program.definer.host)
-    }
-
-    /// 1370 unless the account has the right on the database, or has defined the routine.
-    pub(crate) fn check_routine(
-        &self,
-        database: &str,
-        routine: &ProgramInfo,
-        right: Rights,
-    ) -> Result<(), SqlError> {
-        if self.has_database(
-            database,
-            right - self.on_routines(&[database, routine.name.as_str(), &routine.kind.to_string()]),
-        ) || self.has_defined(routine)
-        {
-            return Ok(());
-        }
-        let ((user, host), verb) =
-            (self.account.clone().unwrap_or_default(), right.names().concat().to_lowercase());
-        Err(SqlError::with(
-            ErrorCode::ProcaccessDeniedError,
-            &[&verb, &user, &host, &format_args!("{database}.{}", routine.name)],
-        ))
     }
 }

@@ -115,6 +115,8 @@ pub struct Session {
     pub(crate) active_roles: Vec<AccountName>,
     /// The account's password has expired: the next thing is to change it.
     pub(crate) is_password_expired: bool,
+    /// Counts this connection towards the resource limits of its account.
+    pub(crate) permit: Option<tidewater_accounts::ConnectionPermit>,
     /// A piece of the system itself: no privileges are asked.
     pub(crate) internal: bool,
 }
@@ -171,6 +173,7 @@ impl Session {
             last_plan_from_binding: false,
             active_roles: Vec::new(),
             is_password_expired: false,
+            permit: None,
             internal: false,
         };
         session.apply_options()?;
@@ -194,6 +197,7 @@ impl Session {
             None => Vec::new(),
         };
         self.is_password_expired = self.db.is_password_expired(self.options.account.as_ref());
+        self.process.set_system_user(self.privileges().is_system_user());
         if self.options.interactive {
             let timeout = self.vars.by_name("interactive_timeout").to_owned();
             self.vars.set_known("wait_timeout", &timeout);
@@ -264,8 +268,10 @@ impl Session {
     pub async fn field_list(&mut self, table: &str, pattern: &str) -> Result<Vec<ResultField>, SqlError> {
         let schema = self.newest_schema();
         let (database, table) = self.known_table(&schema, &ObjectName::bare(table))?;
+        let privileges = self.privileges();
         Ok(table
             .public_columns()
+            .filter(|column| !privileges.on_column_of(&database, &table, column).is_empty())
             .filter(|column| pattern.is_empty() || crate::show::like(column.name.as_str(), pattern))
             .map(|column| ResultField {
                 db: database.clone(),

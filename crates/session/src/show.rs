@@ -15,6 +15,8 @@ use tidewater_types::{Collation, Datum, FieldType, SqlError};
 use crate::infoschema::{Row, Source};
 use crate::session::Session;
 
+pub(crate) use tidewater_accounts::like;
+
 /// The answer of a SHOW before it is filtered.
 pub(crate) struct Table {
     pub(crate) columns: Vec<(String, FieldType)>,
@@ -68,7 +70,7 @@ pub(crate) async fn compute(
         ShowKind::CreateDatabase { if_not_exists, name } => {
             catalog::create_database(source, name, *if_not_exists)
         }
-        ShowKind::CreateUser(user) => session.show_create_user(user),
+        ShowKind::CreateUser(user) => crate::statements::accounts::show_create_user(session, user),
         ShowKind::CreateProcedure(name) => programs::create(session, source, ProgramKind::Procedure, name),
         ShowKind::CreateFunction(name) => programs::create(session, source, ProgramKind::Function, name),
         ShowKind::CreateTrigger(name) => programs::create(session, source, ProgramKind::Trigger, name),
@@ -93,7 +95,9 @@ pub(crate) async fn compute(
         ShowKind::Charset => Ok(server::charsets(&session.vars)),
         ShowKind::Collation => Ok(server::collations(&session.vars)),
         ShowKind::ProcessList { full } => Ok(server::processlist(source, *full)),
-        ShowKind::Grants { user, using } => session.show_grants(user.as_ref(), using),
+        ShowKind::Grants { user, using } => {
+            crate::statements::accounts::show_grants(session, user.as_ref(), using)
+        }
         ShowKind::Privileges => Ok(server::privileges()),
         ShowKind::Plugins => Ok(server::plugins()),
         ShowKind::Triggers { schema } => {
@@ -138,45 +142,6 @@ pub(crate) fn filter_like(table: &mut Table, filter: Option<&ShowFilter>) {
     });
 }
 
-/// Case-insensitive LIKE with backslash as the escape.
-pub(crate) fn like(text: &str, pattern: &str) -> bool {
-    let text: Vec<char> = text.to_lowercase().chars().collect();
-    let pattern: Vec<char> = pattern.to_lowercase().chars().collect();
-    like_chars(&text, &pattern)
-}
-
-fn like_chars(text: &[char], pattern: &[char]) -> bool {
-    // Where to go on when the text after the last `%` does not fit.
-    let (mut t, mut p) = (0, 0);
-    let mut retry: Option<(usize, usize)> = None;
-    loop {
-        let matched = match pattern.get(p) {
-            Some('%') => {
-                retry = Some((t, p + 1));
-                p += 1;
-                continue;
-            }
-            Some('_') => (t < text.len()).then_some(1),
-            Some('\\') if p + 1 < pattern.len() => (text.get(t) == Some(&pattern[p + 1])).then_some(2),
-            Some(c) => (text.get(t) == Some(c)).then_some(1),
-            None if t == text.len() => return true,
-            None => None,
-        };
-        match (matched, retry) {
-            (Some(width), _) => {
-                p += width;
-                t += 1;
-            }
-            (None, Some((from, after))) if from < text.len() => {
-                retry = Some((from + 1, after));
-                t = from + 1;
-                p = after;
-            }
-            (None, _) => return false,
-        }
-    }
-}
-
 /// An evaluation context for pieces of SHOW (LIMIT of SHOW WARNINGS).
 pub(crate) fn literal_u64(expr: &tidewater_parser::ast::Expr, _eval: &EvalContext) -> Option<u64> {
     match expr {
@@ -185,27 +150,5 @@ pub(crate) fn literal_u64(expr: &tidewater_parser::ast::Expr, _eval: &EvalContex
         }
         tidewater_parser::ast::Expr::Literal(tidewater_parser::ast::Literal::UInt(value)) => Some(*value),
         _ => None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::like;
-
-    #[test]
-    fn patterns_match_as_mysqls() {
-        for (text, pattern, expected) in [
-            ("orders", "orders", true),
-            ("Orders", "ORD%", true),
-            ("orders", "%de%", true),
-            ("orders", "o_ders", true),
-            ("orders", "o_der", false),
-            ("a_b", "a\\_b", true),
-            ("axb", "a\\_b", false),
-            ("", "%", true),
-            ("abcabd", "%abd", true),
-        ] {
-            assert_eq!(like(text, pattern), expected, "{text} LIKE {pattern}");
-        }
     }
 }

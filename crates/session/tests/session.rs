@@ -1,5 +1,7 @@
 //! The SQL layer over the memory engine: SQL files, and what they cannot say.
 
+#[path = "session/accounts.rs"]
+mod accounts;
 #[path = "session/cached_tables.rs"]
 mod cached_tables;
 #[path = "session/concurrency.rs"]

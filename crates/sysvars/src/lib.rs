@@ -399,7 +399,7 @@ mod tests {
     fn what_works_is_read() {
         let crates = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the folder of all crates");
         let mut code = String::new();
-        for folder in ["sysvars/src", "session/src", "server/src", "expr/src"] {
+        for folder in ["sysvars/src", "accounts/src", "session/src", "server/src", "expr/src"] {
             gather(&crates.join(folder), &mut code);
         }
         let works = |definition: &&Definition| {

@@ -32,6 +32,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("tidewater-table", 8),
     ("tidewater-distsql", 8),
     ("tidewater-sysvars", 8),
+    ("tidewater-accounts", 9),
     ("tidewater-ddl", 9),
     ("tidewater-session", 10),
     ("tidewater-server", 11),

@@ -1,19 +1,20 @@
-//! GRANT and REVOKE: they change the tables of `mysql`, all rows of a statement or none.
-
-mod parts;
+//! GRANT and REVOKE of privileges.
 
 use std::collections::BTreeMap;
 
 use tidewater_catalog::ProgramKind;
-use tidewater_parser::ast::{self, GrantLevel, ObjectKind, UserName};
-use tidewater_types::{ErrorCode, SqlError, SqlMode, Warning, WarningLevel};
+use tidewater_parser::ast::{self, AccountOptions, GrantLevel, ObjectKind, UserRef};
+use tidewater_types::{ErrorCode, SqlError, SqlMode, WarningLevel};
 
-use super::users::{quoted, who};
-use crate::error::{sql_error, tidb_error};
-use crate::infoschema::is_virtual_database;
-use crate::privileges::{DYNAMIC, RIGHTS, Rights};
-use crate::result::OkResult;
-use crate::session::Session;
+use super::{Edit, users};
+use crate::accounts::{DynamicGrant, ObjectGrant};
+use crate::errors::{ILLEGAL_LEVEL, UNREGISTERED, needs};
+use crate::privileges::DYNAMIC;
+use crate::{AccountName, Accounts, Privileges, Rights, is_virtual_database};
+
+const IDENTIFIER_CHARS_MAX: usize = 64;
+/// The width of `mysql.tables_priv.Grantor`.
+const GRANTOR_CHARS_MAX: usize = 93;
 
 /// Privileges as a statement names them.
 #[derive(Default)]
@@ -25,6 +26,8 @@ struct Named {
     columns: BTreeMap<String, Rights>,
     /// ALL was said.
     all: bool,
+    /// Whether the dynamic privileges come with GRANT OPTION.
+    grantable: bool,
 }
 
 /// The object of a statement, with its database filled in.
@@ -35,263 +38,246 @@ enum Object {
     Routine(ProgramKind, String, String),
 }
 
-impl Session {
-    pub(crate) async fn grant(&mut self, grant: &ast::Grant) -> Result<OkResult, SqlError> {
-        let object = self.object(grant.object_kind, &grant.level)?;
-        let mut named = named(&grant.privileges, &object)?;
-        if let Some(unknown) = named.dynamic.iter().find(|name| !is_dynamic(name)) {
-            return Err(tidb_error(3929, unregistered(unknown)));
-        }
-        self.check_may_grant(&named, &object)?;
-        // A dynamic privilege has an option of its own.
-        if grant.with_grant_option && (named.dynamic.is_empty() || !named.rights.is_empty()) {
-            named.rights |= Rights::GRANT;
-        }
-        let accounts = self.db.accounts();
-        let mut statements = Vec::new();
-        for spec in &grant.users {
-            let name = self.named_user(&spec.user);
-            if accounts.find(&name.user, &name.host).is_none() {
-                // MySQL 5.7: GRANT .. IDENTIFIED BY makes the account, unless the mode forbids it.
-                let may_make = spec.auth.is_some()
-                    && !self.vars.hot.sql_mode.contains(SqlMode::NO_AUTO_CREATE_USER)
-                    && self.privileges().has_global(Rights::CREATE_USER);
-                if !may_make {
-                    return Err(sql_error(
-                        ErrorCode::CantCreateUserWithGrant,
-                        "You are not allowed to create a user with GRANT",
-                    ));
-                }
-                statements.extend(self.insert_user(&name, spec, &grant.options).await?);
-            }
-            statements.extend(self.grant_to(&name, &named, grant.with_grant_option, &object)?);
-            statements.extend(self.grant_parts(&name, &named, &object)?);
-        }
-        self.change_accounts(statements).await?;
-        Ok(self.ok())
+pub(super) fn grant(edit: &mut Edit<'_>, grant: &ast::Grant) -> Result<(), SqlError> {
+    let object = object(edit, grant.object_kind, &grant.level)?;
+    let mut named = named(&grant.privileges, &object)?;
+    if let Some(unknown) = named.dynamic.iter().find(|name| !is_dynamic(name)) {
+        return Err(SqlError::new(ErrorCode::SyntaxError, UNREGISTERED.with(&[unknown]).message));
     }
-
-    pub(crate) async fn revoke(&mut self, revoke: &ast::Revoke) -> Result<OkResult, SqlError> {
-        let object = self.object(revoke.object_kind, &revoke.level)?;
-        let mut named = named(&revoke.privileges, &object)?;
-        self.check_may_grant(&named, &object)?;
-        named.dynamic.retain(|name| {
-            if !is_dynamic(name) {
-                let (level, message) = (WarningLevel::Warning, unregistered(name));
-                self.warnings.push(Warning { level, code: 3929, message });
+    check_may_grant(&edit.actor, &named, &object)?;
+    // Virtual tables can only be read.
+    if let Object::Database(database) | Object::Table(database, _) = &object
+        && is_virtual_database(database)
+        && (database.eq_ignore_ascii_case("information_schema")
+            || !(Rights::SELECT | Rights::GRANT).contains(named.rights))
+    {
+        return Err(edit.actor.database_denied(database));
+    }
+    named.grantable = grant.with_grant_option || named.rights.contains(Rights::GRANT);
+    // A dynamic privilege has an option of its own.
+    if grant.with_grant_option && (named.dynamic.is_empty() || !named.rights.is_empty()) {
+        named.rights |= Rights::GRANT;
+    }
+    for spec in &grant.users {
+        let name = edit.resolve(&spec.user)?;
+        edit.check_system_user(&name)?;
+        // As in MySQL 5.7, IDENTIFIED BY and the account options create or alter the account.
+        if edit.find(&name).is_none() {
+            let may_create = spec.auth.is_some()
+                && !edit.ctx.sql_mode.contains(SqlMode::NO_AUTO_CREATE_USER)
+                && edit.actor.has_global(Rights::CREATE_USER);
+            if !may_create {
+                return Err(SqlError::with(ErrorCode::CantCreateUserWithGrant, &[]));
             }
-            is_dynamic(name)
+            users::insert(edit, &name, spec.auth.as_ref(), &grant.options)?;
+        } else if spec.auth.is_some() || grant.options != AccountOptions::default() {
+            users::update(edit, &name, spec.auth.as_ref(), &grant.options)?;
+        }
+        grant_to(edit, &name, &named, &object)?;
+    }
+    Ok(())
+}
+
+pub(super) fn revoke(edit: &mut Edit<'_>, revoke: &ast::Revoke) -> Result<(), SqlError> {
+    let object = object(edit, revoke.object_kind, &revoke.level)?;
+    let named = named(&revoke.privileges, &object)?;
+    match object {
+        Object::Everything if named.all => edit.check_user_admin("CREATE USER")?,
+        _ => check_may_grant(&edit.actor, &named, &object)?,
+    }
+    for unknown in named.dynamic.iter().filter(|name| !is_dynamic(name)) {
+        edit.warn(WarningLevel::Warning, UNREGISTERED.with(&[unknown]));
+    }
+    for user in &revoke.users {
+        let name = edit.resolve(user)?;
+        edit.check_system_user(&name)?;
+        let (user, host) = &name;
+        let no_grant = match &object {
+            Object::Everything if named.all => SqlError::with(ErrorCode::RevokeGrants, &[]),
+            Object::Everything | Object::Database(_) => {
+                SqlError::with(ErrorCode::NonexistingGrant, &[user, host])
+            }
+            Object::Table(_, table) => SqlError::with(ErrorCode::NonexistingTableGrant, &[user, host, table]),
+            Object::Routine(.., routine) => {
+                SqlError::with(ErrorCode::NonexistingProcGrant, &[user, host, routine])
+            }
+        };
+        let exists = edit.find(&name).is_some();
+        if exists && revoke_from(&mut edit.accounts, &name, &named, &object) {
+            continue;
+        }
+        match exists {
+            true if revoke.if_exists => edit.warn(WarningLevel::Warning, no_grant),
+            false if revoke.ignore_unknown => {
+                edit.warn(WarningLevel::Warning, SqlError::with(ErrorCode::BadUser, &[user]))
+            }
+            _ => return Err(no_grant),
+        }
+    }
+    Ok(())
+}
+
+fn object(edit: &Edit<'_>, kind: Option<ObjectKind>, level: &GrantLevel) -> Result<Object, SqlError> {
+    let identifier = |name: &str, invalid| match name.chars().count() {
+        len if len > IDENTIFIER_CHARS_MAX => Err(SqlError::with(ErrorCode::TooLongIdent, &[&name])),
+        len if len == 0 || name.ends_with(' ') => Err(SqlError::with(invalid, &[&name])),
+        _ => Ok(name.to_owned()),
+    };
+    let database = |name: Option<&str>| {
+        let name = name.or(edit.ctx.database).ok_or_else(|| SqlError::with(ErrorCode::NoDbError, &[]))?;
+        identifier(name, ErrorCode::WrongDbName)
+    };
+    let routine = match kind {
+        Some(ObjectKind::Function) => Some(ProgramKind::Function),
+        Some(ObjectKind::Procedure) => Some(ProgramKind::Procedure),
+        Some(ObjectKind::Table) | None => None,
+    };
+    Ok(match (routine, level) {
+        (None, GrantLevel::Global) => Object::Everything,
+        (None, GrantLevel::Database(name)) => Object::Database(database(name.as_deref())?),
+        (None, GrantLevel::Table(name)) => Object::Table(
+            database(name.schema.as_deref())?,
+            identifier(&name.name, ErrorCode::WrongTableName)?,
+        ),
+        (Some(kind), GrantLevel::Table(name)) => {
+            Object::Routine(kind, database(name.schema.as_deref())?, name.name.0.clone())
+        }
+        (Some(_), _) => return Err(SqlError::with(ErrorCode::IllegalGrantForTable, &[])),
+    })
+}
+
+/// An account can grant or revoke only the privileges that it holds with GRANT OPTION.
+fn check_may_grant(actor: &Privileges, named: &Named, object: &Object) -> Result<(), SqlError> {
+    let needed = named.rights | Rights::GRANT;
+    match object {
+        Object::Everything
+            if (!named.rights.is_empty() || named.dynamic.is_empty()) && !actor.has_global(needed) =>
+        {
+            let (user, host) = actor.name_of(&UserRef::Current);
+            let has_password =
+                actor.accounts.find(&user, &host).is_some_and(|own| !own.auth_string.is_empty());
+            Err(SqlError::with(
+                ErrorCode::AccessDeniedError,
+                &[&user, &host, &if has_password { "YES" } else { "NO" }],
+            ))
+        }
+        Object::Everything if named.dynamic.iter().all(|name| actor.may_pass_on(name)) => Ok(()),
+        Object::Everything => Err(needs("GRANT OPTION")),
+        Object::Database(pattern) if actor.on_database_pattern(pattern).contains(needed) => Ok(()),
+        Object::Database(pattern) => Err(actor.database_denied(pattern)),
+        Object::Table(database, table) => {
+            actor.check_table(database, &table.to_lowercase(), needed, "GRANT")?;
+            named
+                .columns
+                .iter()
+                .try_for_each(|(column, rights)| actor.check_column([database, table, column], *rights))
+        }
+        Object::Routine(kind, database, name) => {
+            actor.check_routine_grant([database, name, &kind.to_string()], needed)
+        }
+    }
+}
+
+fn grant_to(edit: &mut Edit<'_>, to: &AccountName, named: &Named, object: &Object) -> Result<(), SqlError> {
+    let (user, host) = edit.actor.name_of(&UserRef::Current);
+    let grantor: String = format!("{user}@{host}").chars().take(GRANTOR_CHARS_MAX).collect();
+    let add = |grants: &mut Vec<ObjectGrant>, path: &[&str], rights: Rights| {
+        if let Some(grant) = grants.iter_mut().find(|grant| grant.to == *to && grant.is_under(path)) {
+            grant.rights |= rights;
+            grant.grantor.clone_from(&grantor);
+        } else if !rights.is_empty() {
+            let path = path.iter().map(|name| (*name).to_owned()).collect();
+            grants.push(ObjectGrant { to: to.clone(), path, rights, grantor: grantor.clone() });
+        }
+    };
+    let (accounts, schema) = (&mut edit.accounts, edit.ctx.schema);
+    match object {
+        Object::Everything => {
+            accounts.users.iter_mut().filter(|own| own.is(to)).for_each(|own| own.rights |= named.rights);
+            for privilege in named.dynamic.iter().cloned() {
+                match accounts
+                    .dynamic
+                    .iter_mut()
+                    .find(|grant| grant.to == *to && grant.privilege == privilege)
+                {
+                    Some(grant) => grant.grantable |= named.grantable,
+                    None => accounts.dynamic.push(DynamicGrant {
+                        to: to.clone(),
+                        privilege,
+                        grantable: named.grantable,
+                    }),
+                }
+            }
+        }
+        Object::Database(database) => add(&mut accounts.databases, &[database], named.rights),
+        Object::Table(database, name) => {
+            let table = schema.table(database, name);
+            if table.is_none() && !(named.rights.contains(Rights::CREATE) && named.columns.is_empty()) {
+                return Err(SqlError::with(ErrorCode::NoSuchTable, &[database, name]));
+            }
+            add(&mut accounts.tables, &[database, name], named.rights);
+            for (column, rights) in &named.columns {
+                let found = table.and_then(|table| table.public_column(column));
+                let found = found.ok_or_else(|| SqlError::with(ErrorCode::BadFieldError, &[column, name]))?;
+                add(&mut accounts.columns, &[database, name, found.name.as_str()], *rights);
+            }
+        }
+        Object::Routine(kind, database, name) => {
+            if schema.program(database, *kind, name).is_none() {
+                return Err(SqlError::with(
+                    ErrorCode::SpDoesNotExist,
+                    &[kind, &format_args!("{database}.{name}")],
+                ));
+            }
+            add(&mut accounts.routines, &[database, name, &kind.to_string()], named.rights);
+        }
+    }
+    Ok(())
+}
+
+/// Revokes the named privileges that the account holds; returns whether it held all of them.
+fn revoke_from(accounts: &mut Accounts, from: &AccountName, named: &Named, object: &Object) -> bool {
+    // Returns the privileges that were held before.
+    let remove = |grants: &mut Vec<ObjectGrant>, path: &[&str], rights: Rights| {
+        let mut held = Rights::empty();
+        grants.retain_mut(|grant| {
+            if grant.to != *from || !grant.is_under(path) {
+                return true;
+            }
+            held |= grant.rights;
+            grant.rights -= rights;
+            !grant.rights.is_empty()
         });
-        let accounts = self.db.accounts();
-        let mut statements = Vec::new();
-        for user in &revoke.users {
-            let name = self.named_user(user);
-            if accounts.find(&name.user, &name.host).is_some() {
-                statements.extend(self.revoke_from(&name, &named, &object)?);
-                match self.revoke_parts(&name, &named, &object) {
-                    Err(error) if revoke.if_exists => self.warnings.push(error.into()),
-                    parts => statements.extend(parts?),
-                }
-            } else if !revoke.ignore_unknown {
-                return Err(no_grant(&name));
+        held
+    };
+    let suffices = |held: Rights| !held.is_empty() && (named.all || held.contains(named.rights));
+    match object {
+        Object::Everything => {
+            // REVOKE ALL ON *.* applies to every level, and to GRANT OPTION.
+            let rights = if named.all { Rights::all() } else { named.rights };
+            if named.all {
+                accounts.remove_grants(from);
             }
+            accounts.users.iter_mut().filter(|own| own.is(from)).for_each(|own| own.rights -= rights);
+            accounts.dynamic.retain(|grant| grant.to != *from || !named.dynamic.contains(&grant.privilege));
+            true
         }
-        self.change_accounts(statements).await?;
-        Ok(self.ok())
-    }
-
-    fn object(&self, kind: Option<ObjectKind>, level: &GrantLevel) -> Result<Object, SqlError> {
-        let routine = match kind {
-            Some(ObjectKind::Function) => Some(ProgramKind::Function),
-            Some(ObjectKind::Procedure) => Some(ProgramKind::Procedure),
-            Some(ObjectKind::Table) | None => None,
-        };
-        Ok(match (routine, level) {
-            (None, GrantLevel::Global) => Object::Everything,
-            (None, GrantLevel::Database(name)) => Object::Database(self.database_name(name.as_deref())?),
-            (None, GrantLevel::Table(name)) => {
-                Object::Table(self.database_name(name.schema.as_deref())?, name.name.0.clone())
+        Object::Database(database) => suffices(remove(&mut accounts.databases, &[database], named.rights)),
+        Object::Table(database, table) => {
+            let (mut held, mut has_columns) =
+                (remove(&mut accounts.tables, &[database, table], named.rights), true);
+            for (column, rights) in &named.columns {
+                let on_column = remove(&mut accounts.columns, &[database, table, column], *rights);
+                has_columns &= on_column.contains(*rights);
+                held |= on_column;
             }
-            (Some(kind), GrantLevel::Table(name)) => {
-                Object::Routine(kind, self.database_name(name.schema.as_deref())?, name.name.0.clone())
-            }
-            (Some(_), _) => return Err(SqlError::with(ErrorCode::IllegalGrantForTable, &[])),
-        })
-    }
-
-    /// Only what one has, with the right to pass it on, can be given or taken.
-    fn check_may_grant(&self, named: &Named, object: &Object) -> Result<(), SqlError> {
-        let privileges = self.privileges();
-        let needed = named.rights | Rights::GRANT;
-        match object {
-            Object::Everything => {
-                if !named.rights.is_empty() || named.dynamic.is_empty() {
-                    privileges.check_global(needed, "GRANT OPTION")?;
-                }
-                if named.dynamic.iter().all(|name| privileges.may_pass_on(name)) {
-                    return Ok(());
-                }
-                Err(SqlError::with(ErrorCode::SpecificAccessDeniedError, &[&"GRANT OPTION"]))
-            }
-            // What is computed can only be read.
-            Object::Database(database)
-                if is_virtual_database(database)
-                    && !(Rights::SELECT | Rights::GRANT).contains(named.rights) =>
-            {
-                Err(privileges.database_denied(database))
-            }
-            Object::Database(database) => privileges.check_database(database, needed),
-            Object::Table(database, table) => {
-                privileges.check_table(database, &table.to_lowercase(), needed, "GRANT")?;
-                named.columns.iter().try_for_each(|(column, rights)| {
-                    privileges.check_column([database, table, column], *rights)
-                })
-            }
-            Object::Routine(kind, database, name) => privileges.check_database(
-                database,
-                needed - privileges.on_routines(&[database, name, &kind.to_string()]),
-            ),
+            // A privilege that is revoked on a table is revoked on its columns too.
+            held |= remove(&mut accounts.columns, &[database, table], named.rights);
+            has_columns && suffices(held)
         }
-    }
-
-    fn grant_to(
-        &self,
-        name: &UserName,
-        named: &Named,
-        with_grant_option: bool,
-        object: &Object,
-    ) -> Result<Vec<String>, SqlError> {
-        let columns = columns(named.rights, 'Y');
-        Ok(match object {
-            Object::Everything => {
-                let mut statements = Vec::new();
-                if !columns.is_empty() {
-                    statements.push(format!("UPDATE mysql.user SET {columns} WHERE {}", who(name)));
-                }
-                let option = if with_grant_option { 'Y' } else { 'N' };
-                statements.extend(named.dynamic.iter().map(|privilege| {
-                    format!(
-                        "REPLACE INTO mysql.global_grants VALUES ({}, {}, '{privilege}', '{option}')",
-                        quoted(&name.user),
-                        quoted(&name.host)
-                    )
-                }));
-                statements
-            }
-            Object::Routine(..) => Vec::new(),
-            // USAGE is nothing to note.
-            Object::Database(_) if columns.is_empty() => Vec::new(),
-            Object::Database(database) => vec![
-                format!(
-                    "INSERT IGNORE INTO mysql.db (Host, DB, User) VALUES ({}, {}, {})",
-                    quoted(&name.host),
-                    quoted(database),
-                    quoted(&name.user)
-                ),
-                format!("UPDATE mysql.db SET {columns} WHERE {} AND DB = {}", who(name), quoted(database)),
-            ],
-            Object::Table(database, table) => {
-                let exists = self.db.schema().table(database, table).is_some();
-                if !exists && !named.rights.contains(Rights::CREATE) {
-                    return Err(crate::error::no_such_table(database, table));
-                }
-                if named.rights.is_empty() {
-                    return Ok(Vec::new());
-                }
-                let old = self.table_rights(name, database, table);
-                vec![self.put_table_rights(name, database, table, old | named.rights)]
-            }
-        })
-    }
-
-    fn revoke_from(&self, name: &UserName, named: &Named, object: &Object) -> Result<Vec<String>, SqlError> {
-        let columns = columns(named.rights, 'N');
-        let mut statements = Vec::new();
-        match object {
-            Object::Everything => {
-                if !columns.is_empty() {
-                    statements.push(format!("UPDATE mysql.user SET {columns} WHERE {}", who(name)));
-                }
-                // REVOKE ALL PRIVILEGES, GRANT OPTION leaves nothing on any level.
-                if named.all && named.rights.contains(Rights::GRANT) {
-                    for table in ["db", "tables_priv", "columns_priv", "procs_priv"] {
-                        statements.push(format!("DELETE FROM mysql.{table} WHERE {}", who(name)));
-                    }
-                }
-                if named.all {
-                    statements.push(format!("DELETE FROM mysql.global_grants WHERE {}", who(name)));
-                } else if !named.dynamic.is_empty() {
-                    let names: Vec<String> = named.dynamic.iter().map(|name| quoted(name)).collect();
-                    statements.push(format!(
-                        "DELETE FROM mysql.global_grants WHERE {} AND PRIV IN ({})",
-                        who(name),
-                        names.join(", ")
-                    ));
-                }
-            }
-            Object::Routine(..) => {}
-            _ if columns.is_empty() => {}
-            Object::Database(database) => {
-                let accounts = self.db.accounts();
-                let old = accounts.databases.iter().find(|grant| {
-                    grant.user == name.user
-                        && grant.host == name.host
-                        && grant.database.eq_ignore_ascii_case(database)
-                });
-                let Some(old) = old else { return Err(no_grant(name)) };
-                let row = format!("{} AND DB = {}", who(name), quoted(database));
-                statements.push(if old.rights.difference(named.rights).is_empty() {
-                    format!("DELETE FROM mysql.db WHERE {row}")
-                } else {
-                    format!("UPDATE mysql.db SET {columns} WHERE {row}")
-                });
-            }
-            Object::Table(database, table) => {
-                let left = self.table_rights(name, database, table).difference(named.rights);
-                statements.push(if left.is_empty() {
-                    format!(
-                        "DELETE FROM mysql.tables_priv WHERE {} AND DB = {} AND Table_name = {}",
-                        who(name),
-                        quoted(database),
-                        quoted(table)
-                    )
-                } else {
-                    self.put_table_rights(name, database, table, left)
-                });
-            }
+        Object::Routine(kind, database, name) => {
+            suffices(remove(&mut accounts.routines, &[database, name, &kind.to_string()], named.rights))
         }
-        Ok(statements)
-    }
-
-    fn table_rights(&self, name: &UserName, database: &str, table: &str) -> Rights {
-        self.db
-            .accounts()
-            .tables
-            .iter()
-            .find(|grant| {
-                grant.user == name.user
-                    && grant.host.eq_ignore_ascii_case(&name.host)
-                    && grant.database.eq_ignore_ascii_case(database)
-                    && grant.table.eq_ignore_ascii_case(table)
-            })
-            .map_or(Rights::empty(), |grant| grant.rights)
-    }
-
-    fn put_table_rights(&self, name: &UserName, database: &str, table: &str, rights: Rights) -> String {
-        let grantor = match &self.options.account {
-            Some((user, host)) => format!("{user}@{host}"),
-            None => self.options.user.clone(),
-        };
-        format!(
-            "REPLACE INTO mysql.tables_priv (Host, DB, User, Table_name, Grantor, Table_priv) \
-             VALUES ({}, {}, {}, {}, {}, {})",
-            quoted(&name.host),
-            quoted(database),
-            quoted(&name.user),
-            quoted(table),
-            quoted(&grantor),
-            quoted(&words(rights)),
-        )
     }
 }
 
@@ -333,63 +319,21 @@ fn named(privileges: &[ast::Privilege], object: &Object) -> Result<Named, SqlErr
         }
     }
     if !named.dynamic.is_empty() && !matches!(object, Object::Everything) {
-        return Err(tidb_error(
-            3619,
-            format!("Illegal privilege level specified for {}", named.dynamic.join(",")),
-        ));
+        return Err(ILLEGAL_LEVEL.with(&[&named.dynamic.join(",")]));
     }
     Ok(named)
 }
 
 fn wrong_level(object: &Object) -> SqlError {
     match object {
-        Object::Table(..) | Object::Routine(..) => sql_error(
+        Object::Table(..) | Object::Routine(..) => SqlError::new(
             ErrorCode::IllegalGrantForTable,
             "Illegal GRANT/REVOKE command; please consult the manual to see which privileges can be used",
         ),
-        _ => sql_error(ErrorCode::WrongUsage, "Incorrect usage of DB GRANT and GLOBAL PRIVILEGES"),
+        _ => SqlError::new(ErrorCode::WrongUsage, "Incorrect usage of DB GRANT and GLOBAL PRIVILEGES"),
     }
 }
 
 fn is_dynamic(name: &str) -> bool {
     DYNAMIC.binary_search(&name).is_ok()
-}
-
-fn unregistered(name: &str) -> String {
-    format!("Dynamic privilege '{name}' is not registered with the server.")
-}
-
-/// 1141.
-fn no_grant(name: &UserName) -> SqlError {
-    sql_error(
-        ErrorCode::NonexistingGrant,
-        format!("There is no such grant defined for user '{}' on host '{}'", name.user, name.host),
-    )
-}
-
-/// Assignments to the columns of rights.
-fn columns(rights: Rights, value: char) -> String {
-    let columns: Vec<String> = RIGHTS
-        .iter()
-        .filter(|(right, ..)| rights.contains(*right))
-        .map(|(.., column)| format!("{column} = '{value}'"))
-        .collect();
-    columns.join(", ")
-}
-
-/// Rights as the grant tables list them.
-fn words(rights: Rights) -> String {
-    let words: Vec<_> = rights
-        .names()
-        .into_iter()
-        .chain(rights.contains(Rights::GRANT).then_some("GRANT"))
-        .map(capitalized)
-        .collect();
-    words.join(",")
-}
-
-/// `CREATE VIEW` as MySQL writes it in a set: `Create View`.
-fn capitalized(words: &str) -> String {
-    let word = |word: &str| format!("{}{}", &word[..1], word[1..].to_lowercase());
-    words.split(' ').map(word).collect::<Vec<_>>().join(" ")
 }

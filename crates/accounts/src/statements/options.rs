@@ -1,83 +1,75 @@
-//! What CREATE and ALTER USER say beside the password, as assignments to the columns of `mysql.user`.
+//! The options of CREATE USER and ALTER USER other than the password.
 
-use tidewater_parser::ast::{AccountOptions, PasswordExpire, UserName};
-use tidewater_types::{ErrorCode, SqlError, Warning};
+use serde_json::{Value, json};
+use tidewater_parser::ast::{AccountOptions, PasswordExpire};
+use tidewater_types::{ErrorCode, SqlError};
 
-use super::users::{quoted, ssl_type};
-use crate::error::tidb_error;
-use crate::session::Session;
+use crate::Account;
+use crate::errors::{EXPIRE_ANONYMOUS, INVALID_ATTRIBUTE, unsupported};
+use crate::limits::LIMIT_NAMES;
+use crate::tls::TlsRequirement;
 
-impl Session {
-    /// The assignments that options stand for. Options that cannot be followed are warnings.
-    pub(super) fn option_assignments(
-        &self,
-        name: &UserName,
-        options: &AccountOptions,
-    ) -> Result<Vec<String>, SqlError> {
-        let mut assignments = Vec::new();
-        if let Some(locked) = options.locked {
-            assignments.push(format!("account_locked = '{}'", if locked { 'Y' } else { 'N' }));
-        }
-        if !options.require.is_empty() {
-            assignments.push(format!("ssl_type = '{}'", ssl_type(options)));
-        }
-        for (kind, _) in options.require.iter().filter(|(kind, _)| !matches!(kind.as_str(), "NONE" | "SSL")) {
-            self.warn_of(format!(
-                "REQUIRE {kind} counts as REQUIRE SSL: certificates of clients are not checked"
-            ));
-        }
-        for (limit, _) in options.resources.iter().filter(|(_, limit)| *limit > 0) {
-            self.warn_of(format!("{limit} has no effect in Tidewater"));
-        }
-        assignments.extend(match &options.password_expire {
-            None => None,
-            Some(PasswordExpire::Now) if name.user.is_empty() => {
-                return Err(tidb_error(3016, "The password for anonymous user cannot be expired."));
-            }
-            Some(PasswordExpire::Now) => Some("password_expired = 'Y'".to_owned()),
-            Some(PasswordExpire::Default) => Some("password_lifetime = NULL".to_owned()),
-            Some(PasswordExpire::Never) => Some("password_lifetime = 0".to_owned()),
-            Some(PasswordExpire::Days(days)) => Some(format!("password_lifetime = {}", (*days).min(65_535))),
-        });
-        let mut locking = Vec::new();
-        for (rule, value) in &options.password_rules {
-            let number = match value.parse::<u64>() {
-                Ok(number) => number.min(65_535).to_string(),
-                Err(_) => "NULL".to_owned(),
-            };
-            match rule.as_str() {
-                "PASSWORD HISTORY" => assignments.push(format!("Password_reuse_history = {number}")),
-                "PASSWORD REUSE INTERVAL" => assignments.push(format!("Password_reuse_time = {number}")),
-                "FAILED_LOGIN_ATTEMPTS" => locking.push(format!("'failed_login_attempts', {number}")),
-                // -1 is for ever, as MySQL writes it.
-                "PASSWORD_LOCK_TIME" if value == "UNBOUNDED" => {
-                    locking.push("'password_lock_time_days', -1".to_owned());
-                }
-                "PASSWORD_LOCK_TIME" => locking.push(format!("'password_lock_time_days', {number}")),
-                other => self.warn_of(format!("{other} has no effect in Tidewater")),
-            }
-        }
-        if !locking.is_empty() {
-            assignments.push(merged(&format!(
-                "JSON_OBJECT('Password_locking', JSON_OBJECT({}))",
-                locking.join(", ")
-            )));
-        }
-        let metadata = match (&options.comment, &options.attribute) {
-            (Some(comment), _) => Some(format!("JSON_OBJECT('comment', {})", quoted(comment))),
-            (None, Some(attribute)) => Some(format!("CAST({} AS JSON)", quoted(attribute))),
-            (None, None) => None,
-        };
-        assignments.extend(metadata.map(|metadata| merged(&format!("JSON_OBJECT('metadata', {metadata})"))));
-        Ok(assignments)
+const SMALLINT_MAX: u64 = 65_535;
+
+pub(super) fn apply(account: &mut Account, options: &AccountOptions) -> Result<(), SqlError> {
+    let AccountOptions { require, resources, locked, password_expire, password_rules, comment, attribute } =
+        options;
+    if !require.is_empty() {
+        account.tls = TlsRequirement::parse(require)?;
     }
-
-    fn warn_of(&self, message: String) {
-        self.warnings.push(Warning::new(ErrorCode::UnknownError, message));
+    for (name, limit) in resources {
+        let index =
+            LIMIT_NAMES.iter().position(|(option, _)| option == name).ok_or_else(|| unsupported(name))?;
+        account.limits[index] = u32::try_from(*limit).unwrap_or(u32::MAX);
     }
+    account.locked = locked.unwrap_or(account.locked);
+    if *locked == Some(false) && !account.locking().contains(&0) {
+        // Every node forgets the account's failed logins when it sees this object change.
+        let unlocks = account.attributes["Password_locking"]["unlocks"].as_u64().unwrap_or(0);
+        account.patch_attributes(&json!({"Password_locking": {"unlocks": unlocks.wrapping_add(1)}}))?;
+    }
+    match password_expire {
+        None => {}
+        Some(PasswordExpire::Now) if account.user.is_empty() => return Err(EXPIRE_ANONYMOUS.with(&[])),
+        Some(PasswordExpire::Now) => account.expired = true,
+        Some(PasswordExpire::Default) => account.lifetime_days = None,
+        Some(PasswordExpire::Never) => account.lifetime_days = Some(0),
+        Some(PasswordExpire::Days(days @ 1..=SMALLINT_MAX)) => account.lifetime_days = Some(*days),
+        Some(PasswordExpire::Days(days)) => {
+            return Err(SqlError::with(ErrorCode::WrongPartitionValue, &[&"DAY", days]));
+        }
+    }
+    for (rule, value) in password_rules {
+        apply_password_rule(account, rule, value)?;
+    }
+    if let Some(attribute) = attribute {
+        let object =
+            attribute.parse().ok().filter(Value::is_object).ok_or_else(|| INVALID_ATTRIBUTE.with(&[]))?;
+        account.patch_attributes(&json!({"metadata": object}))?;
+    }
+    if let Some(comment) = comment {
+        account.patch_attributes(&json!({"metadata": {"comment": comment}}))?;
+    }
+    Ok(())
 }
 
-/// New members come to those that an account has; a member that is null takes the old one away.
-fn merged(document: &str) -> String {
-    format!("User_attributes = JSON_MERGE_PATCH(COALESCE(User_attributes, JSON_OBJECT()), {document})")
+fn apply_password_rule(account: &mut Account, rule: &str, value: &str) -> Result<(), SqlError> {
+    let number = value.parse::<u64>().ok().map(|number| number.min(SMALLINT_MAX));
+    let locking = |key: &str| {
+        let number = if value == "UNBOUNDED" { Ok(-1) } else { value.parse::<i16>() };
+        number
+            .map(|number| json!({"Password_locking": {key: number}}))
+            .map_err(|_| SqlError::with(ErrorCode::WrongPartitionValue, &[&rule, &value]))
+    };
+    match rule {
+        "PASSWORD HISTORY" => account.reuse_history = number,
+        "PASSWORD REUSE INTERVAL" => account.reuse_days = number,
+        "PASSWORD REQUIRE CURRENT" => {
+            account.require_current = (value != "DEFAULT").then_some(value != "OPTIONAL")
+        }
+        "FAILED_LOGIN_ATTEMPTS" => account.patch_attributes(&locking("failed_login_attempts")?)?,
+        "PASSWORD_LOCK_TIME" => account.patch_attributes(&locking("password_lock_time_days")?)?,
+        other => return Err(unsupported(other)),
+    }
+    Ok(())
 }

@@ -1,117 +1,164 @@
-//! `PASSWORD HISTORY` and `PASSWORD REUSE INTERVAL`: passwords that may not come again.
-//!
-//! `mysql.password_history` holds the hashes of an account's passwords as long as a rule asks for them.
+//! Password changes: verification of the current password, dual passwords, generated passwords and the history.
 
-use tidewater_parser::ast::{AccountOptions, UserName};
-use tidewater_types::SqlError;
+use std::cmp::Reverse;
 
-use super::users::{NewPassword, hex_literal, quoted, who};
-use crate::error::tidb_error;
-use crate::password;
-use crate::privileges::read_rows;
-use crate::session::Session;
+use serde_json::json;
+use tidewater_parser::ast::{AuthOption, Credential, SetPassword, UserRef};
+use tidewater_types::{ErrorCode, SqlError};
 
-const MICROS_PER_DAY: i128 = 86_400_000_000;
+use super::Edit;
+use crate::accounts::{MICROS_PER_DAY, PastPassword};
+use crate::{Account, Rights, errors, password, password_policy};
 
-/// What may not come again: the last passwords, and those of the last days.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct Rules {
-    count: u64,
-    days: u64,
+/// MySQL's limit for `caching_sha2_password`, whose hashing time is quadratic in the length.
+const SHA2_PASSWORD_BYTES_MAX: usize = 256;
+
+pub(super) fn set(edit: &mut Edit<'_>, set: &SetPassword) -> Result<(), SqlError> {
+    let name = edit.resolve(set.user.as_ref().unwrap_or(&UserRef::Current))?;
+    if (!edit.actor.is(&name) || name.0.is_empty()) && !edit.actor.has_global(Rights::SUPER) {
+        edit.actor.check_database("mysql", Rights::UPDATE)?;
+        edit.check_system_user(&name)?;
+    }
+    let mut account =
+        edit.find(&name).cloned().ok_or_else(|| SqlError::with(ErrorCode::PasswordNoMatch, &[]))?;
+    let credential = set.password.clone().map_or(Credential::Random, Credential::Password);
+    change(edit, &mut account, &AuthOption { replace: set.replace.clone(), ..auth_option(credential) })?;
+    edit.accounts.put(account);
+    Ok(())
 }
 
-impl Session {
-    /// Statements that note a new password, or error 3638 if the account had it too recently.
-    pub(super) async fn note_password(
-        &mut self,
-        name: &UserName,
-        new: &NewPassword,
-        options: &AccountOptions,
-    ) -> Result<Vec<String>, SqlError> {
-        let rules = self.password_rules(name, options);
-        let forget = format!("DELETE FROM mysql.password_history WHERE {}", who(name));
-        if rules == (Rules { count: 0, days: 0 }) || new.is_of_other_plugin {
-            return Ok(vec![forget]);
-        }
-        if new.stored.is_empty() {
-            return Ok(Vec::new());
-        }
-        let mut session = self.db.internal_session()?;
-        let rows = read_rows(
-            &mut session,
-            &format!(
-                "SELECT Password, CAST(Password_timestamp AS CHAR), \
-                 TIMESTAMPDIFF(MICROSECOND, Password_timestamp, CURRENT_TIMESTAMP(6)) \
-                 FROM mysql.password_history WHERE {} ORDER BY Password_timestamp DESC",
-                who(name)
-            ),
-        )
-        .await?;
-        session.close().await;
-        let ages: Vec<i128> = rows.iter().map(|row| row[2].parse().unwrap_or(0)).collect();
-        let is_recent = |position: usize, count: u64| {
-            (position as u64) < count
-                || (rules.days > 0 && ages[position] < i128::from(rules.days) * MICROS_PER_DAY)
-        };
-        for (position, row) in rows.iter().enumerate() {
-            if is_recent(position, rules.count) && new.is(row[0].as_bytes()) {
-                return Err(tidb_error(
-                    3638,
-                    format!(
-                        "Cannot use these credentials for '{}@{}' because they contradict the password history policy.",
-                        name.user, name.host
-                    ),
-                ));
-            }
-        }
-        let mut statements = Vec::new();
-        // The new password takes the first place.
-        let first_old = (0..rows.len()).find(|position| !is_recent(*position, rules.count.saturating_sub(1)));
-        if let Some(old) = first_old {
-            statements.push(format!("{forget} AND Password_timestamp <= {}", quoted(&rows[old][1])));
-        }
-        // Later than the last one, though the clock may have gone back.
-        let ahead = ages.first().map_or(0, |age| (1 - age).max(0));
-        statements.push(format!(
-            "INSERT INTO mysql.password_history (Host, User, Password_timestamp, Password) \
-             VALUES ({}, {}, CURRENT_TIMESTAMP(6) + INTERVAL {ahead} MICROSECOND, {})",
-            quoted(&name.host),
-            quoted(&name.user),
-            hex_literal(&new.stored)
-        ));
-        Ok(statements)
-    }
+pub(super) fn auth_option(credential: Credential) -> AuthOption {
+    AuthOption { plugin: None, credential, replace: None, retain_current: false }
+}
 
-    /// The statement's rules come before the account's, and these before the server's.
-    fn password_rules(&self, name: &UserName, options: &AccountOptions) -> Rules {
-        let accounts = self.db.accounts();
-        let account = accounts.find(&name.user, &name.host);
-        let rule = |option: &str, own: Option<u64>, global: &str| {
-            let said = options.password_rules.iter().rev().find(|(rule, _)| rule == option);
-            let own = said.map_or(own, |(_, value)| value.parse().ok());
-            own.unwrap_or_else(|| self.db.variables.values().by_name(global).parse().unwrap_or(0))
-        };
-        Rules {
-            count: rule(
-                "PASSWORD HISTORY",
-                account.and_then(|account| account.reuse_history),
-                "password_history",
-            ),
-            days: rule(
-                "PASSWORD REUSE INTERVAL",
-                account.and_then(|account| account.reuse_days),
-                "password_reuse_interval",
-            ),
+/// Changes the passwords of an existing account.
+pub(super) fn change(edit: &mut Edit<'_>, account: &mut Account, auth: &AuthOption) -> Result<(), SqlError> {
+    if auth.retain_current || auth.discards_old_password() {
+        edit.check_user_admin("CREATE USER or APPLICATION_PASSWORD_ADMIN")?;
+    }
+    let discard = json!({"additional_password": null});
+    if auth.discards_old_password() {
+        return account.patch_attributes(&discard);
+    }
+    check_current(edit, account, auth.replace.as_deref())?;
+    let (old_plugin, old_hash) = (account.plugin.clone(), account.auth_string.clone());
+    assign(edit, account, auth)?;
+    // A plugin without a credential clears the password, so the user has to choose one.
+    account.expired = auth.credential == Credential::None && !account.user.is_empty();
+    let obstacle = [
+        (old_hash.is_empty(), errors::RETAIN_EMPTY),
+        (account.plugin != old_plugin, errors::RETAIN_WITH_NEW_PLUGIN),
+        (account.auth_string.is_empty(), errors::RETAIN_WITH_EMPTY),
+    ];
+    match (auth.retain_current, obstacle.iter().find(|(applies, _)| *applies)) {
+        (true, Some((_, error))) => Err(error.with(&[&account.user, &account.host])),
+        (true, None) => {
+            account.patch_attributes(&json!({"additional_password": String::from_utf8_lossy(&old_hash)}))
         }
+        (false, Some(_)) => account.patch_attributes(&discard),
+        (false, None) => Ok(()),
     }
 }
 
-impl NewPassword {
-    /// Whether an older hash is of the same password.
-    fn is(&self, stored: &[u8]) -> bool {
-        match &self.clear {
-            Some(clear) => password::verify(stored, clear.as_bytes()),
-            None => stored == self.stored,
+/// Checks the REPLACE clause.
+fn check_current(edit: &Edit<'_>, account: &Account, current: Option<&str>) -> Result<(), SqlError> {
+    let is_own = account.is(&edit.actor.name_of(&UserRef::Current));
+    let is_required =
+        account.require_current.unwrap_or(edit.ctx.globals.by_name("password_require_current") == "ON");
+    let is_correct = |current: &str| match account.auth_string.as_slice() {
+        [] => current.is_empty(),
+        stored => !is_too_long(account, current) && password::verify(stored, current.as_bytes()),
+    };
+    match current {
+        Some(_) if !is_own => Err(errors::REPLACE_FOR_OTHER.with(&[])),
+        Some(current) if !is_correct(current) => Err(errors::WRONG_CURRENT_PASSWORD.with(&[])),
+        None if is_own && is_required && edit.check_user_admin("CREATE USER").is_err() => {
+            Err(errors::MISSING_CURRENT_PASSWORD.with(&[]))
         }
+        _ => Ok(()),
     }
+}
+
+/// Sets the plugin and the primary password.
+pub(super) fn assign(edit: &mut Edit<'_>, account: &mut Account, auth: &AuthOption) -> Result<(), SqlError> {
+    let plugin = auth.plugin.as_ref().unwrap_or(&account.plugin).to_lowercase();
+    let is_hash = match plugin.as_str() {
+        "mysql_native_password" => password::is_native_hash,
+        "caching_sha2_password" => password::is_sha2_hash,
+        _ => {
+            return Err(SqlError::new(
+                ErrorCode::PluginIsNotLoaded,
+                format!("Plugin '{plugin}' is not loaded"),
+            ));
+        }
+    };
+    if plugin != account.plugin {
+        edit.accounts.history.retain(|past| !account.is(&past.account));
+    }
+    account.plugin = plugin;
+    account.changed_micros = edit.ctx.now_micros;
+    let clear = match &auth.credential {
+        Credential::Hash(hash) if hash.is_empty() || is_hash(hash.as_bytes()) => {
+            account.auth_string = hash.clone().into_bytes();
+            return record(edit, account, |past| past == hash.as_bytes());
+        }
+        Credential::Hash(_) => {
+            let message = "The password hash doesn't have the expected format.";
+            return Err(SqlError::new(ErrorCode::PasswordFormat, message));
+        }
+        Credential::None => String::new(),
+        Credential::Password(clear) => clear.clone(),
+        Credential::Random => generate(edit.ctx.random_password_chars)?,
+    };
+    if auth.credential == Credential::Random {
+        edit.outcome.generated_passwords.push((account.name(), clear.clone()));
+    } else {
+        password_policy::check(&edit.ctx.globals, &account.user, &clear)?;
+    }
+    if is_too_long(account, &clear) {
+        let message =
+            format!("A caching_sha2_password password can have at most {SHA2_PASSWORD_BYTES_MAX} bytes");
+        return Err(SqlError::new(ErrorCode::CannotUser, message));
+    }
+    account.auth_string = password::hash(&account.plugin, clear.as_bytes(), edit.ctx.random);
+    record(edit, account, |past| password::verify(past, clear.as_bytes()))
+}
+
+fn is_too_long(account: &Account, clear: &str) -> bool {
+    account.plugin == "caching_sha2_password" && clear.len() > SHA2_PASSWORD_BYTES_MAX
+}
+
+fn generate(len: usize) -> Result<String, SqlError> {
+    let mut bytes = vec![0; len];
+    getrandom::fill(&mut bytes).map_err(|error| {
+        SqlError::new(ErrorCode::UnknownError, format!("Cannot generate a password: {error}"))
+    })?;
+    Ok(bytes.iter().map(|byte| char::from(password::CRYPT_ALPHABET[usize::from(byte % 64)])).collect())
+}
+
+/// Adds the new password to the history and prunes it, or returns error 3638 if the password was used too recently.
+fn record(edit: &mut Edit<'_>, account: &Account, is_same: impl Fn(&[u8]) -> bool) -> Result<(), SqlError> {
+    let rule = |own: Option<u64>, global| {
+        own.unwrap_or_else(|| edit.ctx.globals.by_name(global).parse().unwrap_or(0))
+    };
+    let count = rule(account.reuse_history, "password_history");
+    let days = rule(account.reuse_days, "password_reuse_interval");
+    let (history, now) = (&mut edit.accounts.history, edit.ctx.now_micros);
+    if account.auth_string.is_empty() && count + days > 0 {
+        return Ok(());
+    }
+    let mut own: Vec<_> = history.extract_if(.., |past| account.is(&past.account)).collect();
+    own.sort_by_key(|past| Reverse(past.set_micros));
+    let is_recent = |position: u64, past: &PastPassword| {
+        position < count || u64::try_from((now - past.set_micros) / MICROS_PER_DAY).unwrap_or(0) < days
+    };
+    if (0..).zip(&own).any(|(position, past)| is_recent(position, past) && is_same(&past.hash)) {
+        return Err(errors::PASSWORD_REUSED.with(&[&account.user, &account.host]));
+    }
+    // The time is part of the primary key, and the clock may have gone back.
+    let set_micros = own.first().map_or(now, |last| now.max(last.set_micros + 1));
+    own.insert(0, PastPassword { account: account.name(), set_micros, hash: account.auth_string.clone() });
+    history
+        .extend((0..).zip(own).filter(|(position, past)| is_recent(*position, past)).map(|(_, past)| past));
+    Ok(())
 }

@@ -42,6 +42,13 @@ pub struct AuthOption {
     pub retain_current: bool,
 }
 
+impl AuthOption {
+    /// Whether this is `DISCARD OLD PASSWORD`, the only form with neither a plugin nor a credential.
+    pub fn discards_old_password(&self) -> bool {
+        self.plugin.is_none() && self.credential == Credential::None
+    }
+}
+
 /// What proves the account.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Credential {
@@ -244,7 +251,7 @@ pub struct SetDefaultRole {
     pub users: Vec<UserRef>,
 }
 
-/// SET PASSWORD.
+/// SET PASSWORD. With RETAIN CURRENT PASSWORD it is parsed as the equivalent [`AlterUser`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct SetPassword {
     /// FOR; `None` is the current user.

@@ -119,9 +119,29 @@ impl Cursor<'_> {
         } else {
             return self.fail();
         };
-        let replace = if self.eat_word("REPLACE") { Some(self.string()?) } else { None };
-        let retain_current = self.eat_words(&["RETAIN", "CURRENT", "PASSWORD"]);
-        Ok(AuthOption { plugin, credential, replace, retain_current })
+        Ok(AuthOption { plugin, credential, replace: None, retain_current: false })
+    }
+
+    /// An account in ALTER USER, which can also refer to its existing passwords.
+    fn altered_user_spec(&mut self) -> Result<UserSpec> {
+        let mut spec = self.user_spec()?;
+        if let Some(auth) = &mut spec.auth {
+            if matches!(auth.credential, Credential::Password(_) | Credential::Random)
+                && self.eat_word("REPLACE")
+            {
+                auth.replace = Some(self.string()?);
+            }
+            auth.retain_current =
+                auth.credential != Credential::None && self.eat_words(&["RETAIN", "CURRENT", "PASSWORD"]);
+        } else if self.eat_words(&["DISCARD", "OLD", "PASSWORD"]) {
+            spec.auth = Some(AuthOption {
+                plugin: None,
+                credential: Credential::None,
+                replace: None,
+                retain_current: false,
+            });
+        }
+        Ok(spec)
     }
 
     fn account_options(&mut self) -> Result<AccountOptions> {
@@ -141,7 +161,11 @@ impl Cursor<'_> {
                     return self.fail();
                 };
                 let value = if matches!(kind, "NONE" | "SSL" | "X509") { None } else { Some(self.string()?) };
+                let stands_alone = value.is_none();
                 options.require.push((kind.to_owned(), value));
+                if stands_alone {
+                    break;
+                }
                 self.eat_word("AND");
                 if !self.is_one_of(&["CIPHER", "ISSUER", "SUBJECT", "SAN", "TOKEN_ISSUER"]) {
                     break;
@@ -183,7 +207,7 @@ impl Cursor<'_> {
                 let value = self.eat_one_of(&["DEFAULT", "OPTIONAL"]).unwrap_or("").to_owned();
                 options.password_rules.push(("PASSWORD REQUIRE CURRENT".to_owned(), value));
             } else if let Some(rule) = self.eat_one_of(&["FAILED_LOGIN_ATTEMPTS", "PASSWORD_LOCK_TIME"]) {
-                let value = if self.eat_word("UNBOUNDED") {
+                let value = if rule == "PASSWORD_LOCK_TIME" && self.eat_word("UNBOUNDED") {
                     "UNBOUNDED".to_owned()
                 } else {
                     self.unsigned()?.to_string()
@@ -223,7 +247,7 @@ impl Cursor<'_> {
     /// Behind ALTER USER.
     pub fn alter_user(&mut self) -> Result<Statement> {
         let if_exists = self.eat_words(&["IF", "EXISTS"]);
-        let users = self.comma_separated(Self::user_spec)?;
+        let users = self.comma_separated(Self::altered_user_spec)?;
         let default_roles =
             if self.eat_words(&["DEFAULT", "ROLE"]) { Some(self.role_selection(false)?) } else { None };
         Ok(Statement::AlterUser(AlterUser {
@@ -332,6 +356,9 @@ impl Cursor<'_> {
             return self.unsupported("GRANT PROXY");
         }
         let privileges = self.comma_separated(Self::privilege)?;
+        if privileges.len() > 1 && privileges.iter().any(|privilege| privilege.name == "ALL") {
+            return self.fail();
+        }
         self.expect_word("ON")?;
         let (object_kind, level) = self.privilege_level()?;
         self.expect_word("TO")?;

@@ -1,8 +1,9 @@
 //! SET in all its meanings.
 
 use crate::ast::{
-    Expr, IsolationLevel, Literal, SetDefaultRole, SetItem, SetPassword, SetTransaction, SetValue, Statement,
-    StringLiteral, VariableScope,
+    AccountOptions, AlterUser, AuthOption, Credential, Expr, IsolationLevel, Literal, SetDefaultRole,
+    SetItem, SetPassword, SetTransaction, SetValue, Statement, StringLiteral, UserRef, UserSpec,
+    VariableScope,
 };
 use crate::cursor::{Cursor, Result};
 use crate::lexer::Kind;
@@ -186,7 +187,18 @@ impl Cursor<'_> {
             });
         }
         let replace = if self.eat_word("REPLACE") { Some(self.string()?) } else { None };
-        self.eat_words(&["RETAIN", "CURRENT", "PASSWORD"]);
+        if self.eat_words(&["RETAIN", "CURRENT", "PASSWORD"]) {
+            let credential = password.map_or(Credential::Random, Credential::Password);
+            let auth = Some(AuthOption { plugin: None, credential, replace, retain_current: true });
+            let users = vec![UserSpec { user: user.unwrap_or(UserRef::Current), auth }];
+            let options = AccountOptions::default();
+            return Ok(Statement::AlterUser(AlterUser {
+                if_exists: false,
+                users,
+                default_roles: None,
+                options,
+            }));
+        }
         Ok(Statement::SetPassword(SetPassword { user, password, replace }))
     }
 }

@@ -12,6 +12,9 @@ use crate::ast::{
 impl Display for UserSpec {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         self.user.fmt(f)?;
+        if self.auth.as_ref().is_some_and(AuthOption::discards_old_password) {
+            return f.write_str(" DISCARD OLD PASSWORD");
+        }
         write_some(f, " IDENTIFIED", self.auth.as_ref())
     }
 }

@@ -101,7 +101,8 @@ pub(super) fn create_table(session: &Session, source: &Source, name: &ObjectName
     let home = session.database_name(name.schema.as_deref())?;
     let privileges = session.privileges();
     let is_own = schema.table(&home, &name.name).is_some_and(|table| table.id.is_of_session());
-    if !is_own && !privileges.sees_table(&home.to_lowercase(), &name.name.lower()) {
+    // The definition names every column, so privileges on some columns are not enough.
+    if !is_own && !privileges.on_table(&home, &name.name).intersects(Rights::TABLE) {
         privileges.check_table(&home, &name.name, Rights::SELECT, "SHOW")?;
     }
     let (database, table) = session.known_table(&schema, name)?;

@@ -9,10 +9,13 @@ use crate::session::Session;
 use super::{Table, text_type};
 
 pub(super) fn columns(session: &Session, name: &ObjectName, full: bool) -> Result<Table, SqlError> {
-    let (_, table) = session.known_table(&session.newest_schema(), name)?;
+    let (database, table) = session.known_table(&session.newest_schema(), name)?;
+    let privileges = session.privileges();
     let rows = table
         .public_columns()
-        .map(|column| {
+        .map(|column| (column, privileges.on_column_of(&database, &table, column)))
+        .filter(|(_, rights)| !rights.is_empty())
+        .map(|(column, rights)| {
             let field_type = &column.field_type;
             let has_collation =
                 field_type.is_text() || matches!(field_type.code, TypeCode::Enum | TypeCode::Set);
@@ -27,7 +30,7 @@ pub(super) fn columns(session: &Session, name: &ObjectName, full: bool) -> Resul
                 text(columns_of::extra(column)),
             ]);
             if full {
-                row.extend([text("select,insert,update,references"), text(column.comment.as_str())]);
+                row.extend([text(rights.names().join(",").to_lowercase()), text(column.comment.as_str())]);
             }
             row
         })

@@ -39,14 +39,9 @@ impl Session {
     pub(crate) async fn run_flush(&mut self, flush: &Flush) -> Result<OkResult, SqlError> {
         for what in &flush.what {
             match what {
-                FlushTarget::Other(what) if what == "PRIVILEGES" => {
-                    self.privileges().check_global(Rights::RELOAD, "RELOAD")?;
-                    let db = Arc::clone(&self.db);
-                    db.notify(|notices| notices.accounts += 1).await?;
-                    db.reload_accounts().await?;
-                }
+                FlushTarget::Other(option) => super::accounts::flush(self, option).await?,
                 FlushTarget::Tables { tables, read_lock: true } => self.take_read_lock(tables).await?,
-                FlushTarget::Tables { .. } | FlushTarget::Other(_) => {}
+                FlushTarget::Tables { .. } => {}
             }
         }
         Ok(self.ok())

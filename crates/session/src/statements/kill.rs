@@ -23,8 +23,9 @@ impl Session {
 
     /// KILL and COM_PROCESS_KILL, of connections to any SQL node.
     pub async fn kill_process(&mut self, id: u64, target: KillTarget) -> Result<(), SqlError> {
-        let is_admin = self.require_admin("SUPER").is_ok();
-        let killer = Killer { target, user: self.options.user.clone(), is_admin };
+        let (is_admin, spares_system_users) =
+            (self.is_connection_administrator(), !self.privileges().is_system_user());
+        let killer = Killer { target, user: self.options.user.clone(), is_admin, spares_system_users };
         match self.db.kill(id, killer).await? {
             Killed::Done => Ok(()),
             Killed::Unknown => Err(sql_error(ErrorCode::NoSuchThread, format!("Unknown thread id: {id}"))),

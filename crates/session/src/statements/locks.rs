@@ -38,7 +38,7 @@ impl Session {
     /// FLUSH TABLES WITH READ LOCK, on the named tables or on all. The latter outlasts BEGIN, so that dump programs can
     /// begin their snapshots under it.
     pub(crate) async fn take_read_lock(&mut self, names: &[ast::ObjectName]) -> Result<(), SqlError> {
-        if let Err(denied) = self.privileges().check_global(Rights::RELOAD, "RELOAD") {
+        if let Err(denied) = self.privileges().check_global(Rights::RELOAD, "RELOAD or FLUSH_TABLES") {
             let message = format!("Tables are not locked: {}", denied.message);
             self.warnings.push(Warning { message, ..denied.into() });
             return Ok(());

@@ -44,7 +44,6 @@ impl Change {
     /// Whether storing the value may fail although it is right: where something is written or committed with it.
     fn may_fail(&self) -> bool {
         match self {
-            Self::System { target: Target::Global, .. } => true,
             Self::System { id, .. } => matches!(id.definition().name, "autocommit" | "tidb_snapshot"),
             Self::User { .. } | Self::Names(_) | Self::Charset(_) => false,
         }
@@ -58,6 +57,15 @@ impl Session {
         let mut changes = Vec::with_capacity(items.len());
         for item in items {
             changes.push(self.checked(item).await?);
+        }
+        let mut globals = Vec::new();
+        for change in &changes {
+            if let Change::System { id, target: Target::Global, value } = change {
+                globals.push((*id, value.as_str()));
+            }
+        }
+        if !globals.is_empty() {
+            self.store_globals(&globals).await?;
         }
         // What may fail goes first. The sort is stable: of two values for one variable, the later one stays.
         changes.sort_by_key(|change| !change.may_fail());
@@ -96,6 +104,9 @@ impl Session {
         match target {
             Target::Global => self.require_admin("SUPER or SYSTEM_VARIABLES_ADMIN")?,
             Target::NextTransaction if self.in_transaction() => return Err(transaction_in_progress()),
+            Target::Session if definition.name == "sql_require_primary_key" => {
+                self.require_admin("SUPER or SYSTEM_VARIABLES_ADMIN or SESSION_VARIABLES_ADMIN")?;
+            }
             Target::NextTransaction | Target::Session => {}
         }
         let value = match value {
@@ -145,6 +156,16 @@ impl Session {
                     ErrorCode::CollationCharsetMismatch,
                     format!("COLLATION '{value}' is not valid for CHARACTER SET 'utf8mb4'"),
                 ))
+            }
+            // A warning is not enough where the setting promises protection.
+            name @ ("default_table_encryption"
+            | "binlog_encryption"
+            | "innodb_redo_log_encrypt"
+            | "innodb_undo_log_encrypt"
+            | "tls_ciphersuites")
+                if value != definition.default =>
+            {
+                Err(crate::error::unsupported(name))
             }
             "require_secure_transport" if value == "ON" && !self.internal && self.options.tls.is_none() => {
                 // Whoever says it over a plain connection could not come back to take it back.
@@ -199,7 +220,8 @@ impl Session {
 
     async fn apply(&mut self, change: Change) -> Result<(), SqlError> {
         match change {
-            Change::System { id, target: Target::Global, value } => self.store_global(id, &value).await,
+            // Stored together, before the other changes.
+            Change::System { target: Target::Global, .. } => Ok(()),
             Change::System { id, target: Target::Session, value } => self.store_session(id, &value).await,
             Change::System { id, target: Target::NextTransaction, value } => {
                 self.next_transaction.set(id.definition().name, &value);
@@ -228,17 +250,22 @@ impl Session {
         self.vars.set_known("character_set_results", charset.name());
     }
 
-    async fn store_global(&self, id: VariableId, value: &str) -> Result<(), SqlError> {
-        let name = id.definition().name;
-        self.db.set_global_variable(name, value).await?;
-        // Read-only for all means read-only for the others, and the reverse of it.
-        let implied = match (name, value) {
-            ("super_read_only", "ON") => ("read_only", "ON"),
-            ("read_only", "OFF") => ("super_read_only", "OFF"),
-            ("tidb_restricted_read_only", "ON") => ("tidb_super_read_only", "ON"),
-            _ => return Ok(()),
-        };
-        self.db.set_global_variable(implied.0, implied.1).await
+    async fn store_globals(&self, assignments: &[(VariableId, &str)]) -> Result<(), SqlError> {
+        let mut values = Vec::new();
+        for (id, value) in assignments {
+            let assignment = (id.definition().name, *value);
+            values.push(assignment);
+            // Read-only for all means read-only for the others, and the reverse of it.
+            values.extend(match assignment {
+                ("super_read_only", "ON") => Some(("read_only", "ON")),
+                ("read_only", "OFF") => Some(("super_read_only", "OFF")),
+                ("tidb_restricted_read_only", "ON") => Some(("tidb_super_read_only", "ON")),
+                _ => None,
+            });
+        }
+        self.db.set_global_variables(&values).await?;
+        crate::cache_reload::wait_for_other_nodes(self).await;
+        Ok(())
     }
 
     async fn store_session(&mut self, id: VariableId, value: &str) -> Result<(), SqlError> {
@@ -291,7 +318,7 @@ impl Session {
                 Some(VariableScope::Session) => self.vars.set(id, value),
                 Some(_) => {
                     self.require_admin("SUPER or SYSTEM_VARIABLES_ADMIN")?;
-                    self.store_global(id, value).await?;
+                    self.store_globals(&[(id, value)]).await?;
                 }
             }
         }

@@ -51,11 +51,11 @@ async fn a_column_without_a_grant_cannot_be_reached() {
         "REPLACE INTO staff (id) VALUES (1)",
         "DELETE FROM staff",
         "CHECKSUM TABLE staff",
-        "SHOW CREATE USER root",
     ] {
         let code = code(&mut clerk, sql).await;
         assert!(matches!(code, 1142 | 1143 | 1356), "{sql}: {code}");
     }
+    assert_eq!(code(&mut clerk, "SHOW CREATE USER root").await, 1044);
     must(&mut admin, "REVOKE SELECT (name) ON staff FROM clerk").await;
     assert_eq!(code(&mut clerk, "EXECUTE s").await, 1143);
     must(&mut admin, "RENAME USER clerk TO aide").await;

@@ -152,6 +152,7 @@ impl Session {
             }
         }
         self.run_job(JobKind::DropDatabase, &database, None, sql).await?;
+        Box::pin(crate::statements::accounts::forget_routines(self, &[database.name.as_str()])).await?;
         if self.current_db.as_deref().is_some_and(|current| database.name.matches(current)) {
             self.current_db = None;
             self.process.update(|info| info.db = None);

@@ -23,11 +23,6 @@ impl Session {
                         "PRE_SPLIT_REGIONS other than {}",
                         table.pre_split_regions
                     )),
-                TableOption::Other { name, value }
-                    if name == "encryption" && value.eq_ignore_ascii_case("y") =>
-                {
-                    self.warn_without_effect("ENCRYPTION")
-                }
                 TableOption::Other { name, .. }
                     if ["affinity", "union", "connection"].contains(&name.as_str())
                         || (name == "ttl" && (table.ttl.is_none() || table.id.is_temporary())) =>

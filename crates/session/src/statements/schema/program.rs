@@ -122,7 +122,7 @@ impl Session {
         }
         self.apply_definition(&mut new, alter).await?;
         if old.invoker && !new.invoker && !self.privileges().has_defined(&new) {
-            self.require_admin("SUPER or SET_USER_ID")?;
+            self.require_admin("SUPER or SET_USER_ID or SET_ANY_DEFINER")?;
         }
         for option in &alter.options {
             let ProgramOption::RenameTo(to) = option else { continue };
@@ -176,7 +176,8 @@ impl Session {
             }
         }
         if let (Some(old), None) = (old, &new) {
-            Box::pin(self.forget_routine(old.kind, database.name.as_str(), old.name.as_str())).await?;
+            let path = [database.name.as_str(), old.name.as_str(), &old.kind.to_string()];
+            Box::pin(crate::statements::accounts::forget_routines(self, &path)).await?;
         }
         let old = old.map(|old| (old.kind, old.name.clone(), old.id));
         let kind = JobKind::ChangeProgram { old, new: new.map(Box::new), position: position.unwrap_or(0) };
@@ -226,7 +227,7 @@ impl Session {
         let own = self.options.account.clone().unwrap_or_else(|| ("root".to_owned(), "%".to_owned()));
         let (user, host) = named.map_or(own.clone(), |named| (named.user.clone(), named.host.clone()));
         if (&user, &host) != (&own.0, &own.1) {
-            self.require_admin("SUPER or SET_USER_ID")?;
+            self.require_admin("SUPER or SET_USER_ID or SET_ANY_DEFINER")?;
         }
         let definer = Definer { user, host };
         if let Err(missing) = self.definer_account(&definer) {

@@ -1,0 +1,89 @@
+//! This node's copy of the accounts, and the transactions that change the stored ones.
+//!
+//! A change locks one key that stands for all grant tables, because a statement also depends on rows that do not exist.
+//! It then reads the stored rows, never the copy, and commits its writes together with the notice to other nodes.
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use tidewater_accounts::{FailedLogins, ResourceUsage};
+use tidewater_types::SqlError;
+
+pub(crate) use tidewater_accounts::{AccountName, Accounts, PRIVILEGE_HELP, Privileges, Rights};
+
+use crate::database::Database;
+use crate::error::{from_ddl, from_exec};
+use crate::processes::Process;
+use crate::system_sql::SystemTransaction;
+pub(crate) use crate::system_sql::read_rows;
+
+/// Errors after which nothing was committed: deadlock, lost locks, schema change and write conflict.
+const RETRYABLE: [u16; 4] = [1213, 8022, 8028, 9007];
+const ATTEMPTS_MAX: u32 = 10;
+
+/// The accounts as this node last loaded them, and its counters for them.
+#[derive(Default)]
+pub(crate) struct AccountCache {
+    current: ArcSwap<Accounts>,
+    /// Held during a reload, so that an older snapshot never replaces a newer one.
+    reloading: tokio::sync::Mutex<()>,
+    pub(crate) failed_logins: FailedLogins,
+    pub(crate) usage: ResourceUsage,
+}
+
+impl AccountCache {
+    pub(crate) fn current(&self) -> Arc<Accounts> {
+        self.current.load_full()
+    }
+}
+
+/// Reads all grant tables from one snapshot.
+pub(crate) async fn reload(database: &Arc<Database>) -> Result<(), SqlError> {
+    let cache = &database.account_cache;
+    let _reloading = cache.reloading.lock().await;
+    let mut txn = SystemTransaction::begin(database).await?;
+    let new = Arc::new(Accounts::load(&mut txn).await?);
+    let old = cache.current.swap(Arc::clone(&new));
+    cache.failed_logins.update(&old, &new);
+    cache.usage.update(&new);
+    txn.commit().await
+}
+
+/// Changes the stored accounts atomically and reloads this node's copy. KILL applies until the commit begins.
+pub(crate) async fn change<T>(
+    database: &Arc<Database>,
+    process: &Process,
+    edit: impl Fn(&Arc<Accounts>) -> Result<(Accounts, T), SqlError>,
+) -> Result<T, SqlError> {
+    let mut attempts = 1;
+    loop {
+        let result = match process.interruptible(Box::pin(write(database, &edit))).await.map_err(from_exec)? {
+            Ok((txn, output)) => {
+                let committed = txn.commit().await;
+                // A commit whose response was lost may have succeeded.
+                Box::pin(reload(database)).await?;
+                committed.map(|()| output)
+            }
+            Err(error) => Err(error),
+        };
+        match result {
+            Err(error) if RETRYABLE.contains(&error.code) && attempts < ATTEMPTS_MAX => attempts += 1,
+            result => return result,
+        }
+    }
+}
+
+async fn write<T>(
+    database: &Arc<Database>,
+    edit: &impl Fn(&Arc<Accounts>) -> Result<(Accounts, T), SqlError>,
+) -> Result<(SystemTransaction, T), SqlError> {
+    let mut txn = SystemTransaction::begin(database).await?;
+    txn.meta().await?.lock_accounts().await.map_err(from_ddl)?;
+    let stored = Arc::new(Accounts::load(&mut txn).await?);
+    let (next, output) = edit(&stored)?;
+    next.save(&mut txn, &stored).await?;
+    if database.ddl().is_one_of_several() {
+        txn.meta().await?.bump_notice(|notices| notices.accounts += 1).await.map_err(from_ddl)?;
+    }
+    Ok((txn, output))
+}

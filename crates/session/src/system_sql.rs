@@ -1,0 +1,88 @@
+//! SQL that the server runs on its own system tables.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use tidewater_accounts::SystemSql;
+use tidewater_ddl::Meta;
+use tidewater_types::{Datum, FieldType, SqlError};
+
+use crate::database::Database;
+use crate::infoschema::optional;
+use crate::session::Session;
+
+/// A pessimistic transaction of an internal session. Its first query takes the snapshot; dropping it rolls it back.
+pub(crate) struct SystemTransaction(Box<Session>);
+
+impl SystemTransaction {
+    pub(crate) async fn begin(database: &Arc<Database>) -> Result<Self, SqlError> {
+        let mut session = Box::new(database.internal_session()?);
+        // The defaults for client sessions must not change the meaning of these statements.
+        for (name, value) in [
+            ("transaction_isolation", "REPEATABLE-READ"),
+            ("transaction_read_only", "OFF"),
+            ("sql_mode", "STRICT_ALL_TABLES"),
+            ("time_zone", "+00:00"),
+            ("collation_connection", "utf8mb4_bin"),
+            ("max_execution_time", "0"),
+            ("tidb_mem_quota_query", "0"),
+            ("innodb_lock_wait_timeout", "50"),
+        ] {
+            session.vars.set_known(name, value);
+        }
+        session.query("BEGIN PESSIMISTIC").await?;
+        Ok(Self(session))
+    }
+
+    pub(crate) async fn meta(&mut self) -> Result<Meta<'_>, SqlError> {
+        Ok(Meta::new(&mut self.0.open_transaction().await?.txn))
+    }
+
+    pub(crate) async fn commit(mut self) -> Result<(), SqlError> {
+        self.0.commit_open().await
+    }
+}
+
+#[async_trait]
+impl SystemSql for SystemTransaction {
+    async fn query(&mut self, sql: &str) -> Result<Vec<Vec<String>>, SqlError> {
+        read_rows(&mut self.0, sql).await
+    }
+
+    async fn execute(&mut self, sql: &str, parameters: &[Option<String>]) -> Result<(), SqlError> {
+        let id = self.0.prepare(sql).await?.id;
+        let parameters = parameters.iter().map(|value| optional(value.as_deref()).into()).collect();
+        let result = self.0.execute_prepared(id, parameters).await;
+        self.0.close_prepared(id);
+        result.map(drop)
+    }
+}
+
+/// The rows of a query as text; NULL is empty.
+pub(crate) async fn read_rows(session: &mut Session, sql: &str) -> Result<Vec<Vec<String>>, SqlError> {
+    let (fields, chunks) = session.query(sql).await?;
+    let types: Vec<FieldType> = fields.iter().map(|field| field.field_type.clone()).collect();
+    let mut rows = Vec::new();
+    for chunk in chunks {
+        for row in 0..chunk.num_rows() {
+            let values = types.iter().enumerate().map(|(column, field_type)| {
+                match chunk.datum(row, column, field_type) {
+                    Datum::Null => String::new(),
+                    value => tidewater_table::datum_text(&value, field_type),
+                }
+            });
+            rows.push(values.collect());
+        }
+    }
+    Ok(rows)
+}
+
+/// A string literal.
+pub(crate) fn quoted(text: &str) -> String {
+    format!("'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
+}
+
+/// Bytes as a literal.
+pub(crate) fn hex_literal(bytes: &[u8]) -> String {
+    if bytes.is_empty() { "''".to_owned() } else { format!("x'{}'", hex::encode(bytes)) }
+}

@@ -89,6 +89,10 @@ pub struct IndexColumn {
 pub const FULL_LENGTH: i32 = -1;
 
 impl IndexInfo {
+    /// The [`kind`](Self::kind) of a B-tree index that was created automatically for a foreign key. Such an index is
+    /// dropped when another index can take its place.
+    pub const IMPLICIT: u8 = 128;
+
     /// A public BTREE index on whole columns, given as (name, offset).
     pub fn new<'a>(
         id: IndexId,

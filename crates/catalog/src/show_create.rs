@@ -228,6 +228,8 @@ impl Printer<'_> {
         } else {
             if flags.contains(TypeFlags::NOT_NULL) {
                 text.push_str(" NOT NULL");
+            } else if field_type.code == TypeCode::Timestamp {
+                text.push_str(" NULL");
             }
             if let Some(srid) = field_type.srid() {
                 let _ = write!(text, " /*!80003 SRID {srid} */");
@@ -279,9 +281,7 @@ impl Printer<'_> {
         }
         let Some(value) = &column.default_value else {
             let may_be_null = !field_type.flags.contains(TypeFlags::NOT_NULL);
-            if may_be_null && field_type.code == TypeCode::Timestamp {
-                text.push_str(" NULL DEFAULT NULL");
-            } else if may_be_null
+            if may_be_null
                 && (!field_type.is_blob() || field_type.code == TypeCode::Geometry)
                 && field_type.code != TypeCode::Json
             {
@@ -335,7 +335,9 @@ impl Printer<'_> {
             let _ = write!(text, " WHERE {condition}");
         }
         if let Some(parser) = index.fulltext.as_ref().filter(|parser| !parser.is_empty()) {
-            let _ = write!(text, " /*!50100 WITH PARSER `{parser}` */");
+            // MySQL must skip the parsers that it does not have.
+            let version = if parser == "ngram" { "!50100" } else { "T!" };
+            let _ = write!(text, " /*{version} WITH PARSER `{parser}` */");
         }
         if !index.comment.is_empty() {
             let _ = write!(text, " COMMENT '{}'", escape(index.comment.as_bytes()));

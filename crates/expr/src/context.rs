@@ -186,7 +186,7 @@ impl EvalContext {
 
     /// The collation of text for which a statement names only the charset.
     pub fn default_collation(&self, charset: Charset) -> Collation {
-        if charset == Charset::Utf8mb4 { self.utf8mb4_collation } else { charset.default_collation() }
+        charset.default_collation_with(self.utf8mb4_collation)
     }
 
     /// What a text that is no number does.

@@ -51,10 +51,39 @@ impl Tokenizer {
 
     /// Whether indexes hold a word.
     pub fn is_indexed(self, word: &str) -> bool {
-        self == Self::Ngram
-            || ((WORD_MIN..=WORD_MAX).contains(&word.chars().count())
-                && !STOP_WORDS.iter().any(|stop| stop.eq_ignore_ascii_case(word)))
+        self == Self::Ngram || ((WORD_MIN..=WORD_MAX).contains(&word.chars().count()) && !is_stopword(word))
     }
+}
+
+/// The name of the default parser without its list of stopwords.
+pub const NO_STOPWORDS_PARSER: &str = "no_stopwords";
+
+/// The parser of a full-text index: a tokenizer, and whether stopwords are indexed.
+#[derive(Debug, Clone, Copy)]
+pub struct WordParser {
+    tokenizer: Tokenizer,
+    keeps_stopwords: bool,
+}
+
+impl WordParser {
+    /// The parser of `WITH PARSER name`; an unknown name selects the default parser.
+    pub fn named(name: &str) -> Self {
+        Self { tokenizer: Tokenizer::named(name), keeps_stopwords: name == NO_STOPWORDS_PARSER }
+    }
+
+    /// All words of a text in order, including those that are not indexed.
+    pub fn words(self, text: &str) -> Vec<&str> {
+        self.tokenizer.words(text)
+    }
+
+    /// Whether the index contains this word.
+    pub fn is_indexed(self, word: &str) -> bool {
+        self.tokenizer.is_indexed(word) || (self.keeps_stopwords && is_stopword(word))
+    }
+}
+
+fn is_stopword(word: &str) -> bool {
+    STOP_WORDS.iter().any(|stop| stop.eq_ignore_ascii_case(word))
 }
 
 fn is_in_word(letter: char) -> bool {

@@ -50,6 +50,19 @@ impl Charset {
         self.definition().default_collation
     }
 
+    /// The default collation for a given value of `default_collation_for_utf8mb4`.
+    /// A server that has chosen a case-insensitive one expects MySQL's defaults for the other character sets too.
+    pub fn default_collation_with(self, utf8mb4: Collation) -> Collation {
+        match self {
+            Self::Utf8mb4 => utf8mb4,
+            _ if utf8mb4 == Collation::Utf8mb4Bin => self.default_collation(),
+            Self::Utf8 => Collation::Utf8GeneralCi,
+            Self::Latin1 => Collation::Latin1SwedishCi,
+            Self::Ascii => Collation::AsciiGeneralCi,
+            _ => self.default_collation(),
+        }
+    }
+
     /// Its collation that goes by the codes of characters.
     pub fn bin_collation(self) -> Collation {
         Collation::from_name(&format!("{}_bin", self.name())).unwrap_or(Collation::Binary)

@@ -2,7 +2,7 @@
 
 use tidewater_types::{Collation, Datum, ErrorCode};
 
-use super::{Tokenizer, is_in_word};
+use super::{WordParser, is_in_word};
 use crate::error::ExprError;
 use crate::expr::Expr;
 
@@ -13,7 +13,7 @@ const NESTING_MAX: usize = 32;
 /// A search, ready to be tried on rows.
 #[derive(Debug)]
 pub struct Search {
-    tokenizer: Tokenizer,
+    tokenizer: WordParser,
     collation: Collation,
     terms: Vec<Term>,
     clauses: Vec<Clause>,
@@ -67,7 +67,7 @@ impl Search {
             }
             _ => Err(ExprError::refused(ErrorCode::WrongArguments, &[&"AGAINST"])),
         };
-        let (text, mode, tokenizer) = (constant(0)?, constant(1)?, Tokenizer::named(&constant(2)?));
+        let (text, mode, tokenizer) = (constant(0)?, constant(1)?, WordParser::named(&constant(2)?));
         let mut search = Self {
             tokenizer,
             collation: args[3].field_type_ref().collation,

@@ -4,7 +4,7 @@ use smallvec::{SmallVec, smallvec};
 use tidewater_catalog::IndexInfo;
 use tidewater_codec::RowPlace;
 use tidewater_expr::array_keys;
-use tidewater_expr::fulltext::Tokenizer;
+use tidewater_expr::fulltext::WordParser;
 use tidewater_types::{Datum, Geometry};
 
 use super::{IndexEntry, TableLayout};
@@ -77,7 +77,7 @@ impl TableLayout {
 }
 
 fn words(index: &IndexInfo, row: &[Datum]) -> Vec<Datum> {
-    let (tokenizer, mut all) = (Tokenizer::named(index.fulltext.as_deref().unwrap_or_default()), Vec::new());
+    let (tokenizer, mut all) = (WordParser::named(index.fulltext.as_deref().unwrap_or_default()), Vec::new());
     for part in &index.columns {
         let Datum::Bytes(text) = &row[part.offset] else { continue };
         let text = String::from_utf8_lossy(text);

@@ -62,6 +62,9 @@ fn in_charset(source: &Source<'_>, to: Charset) -> (Vec<u8>, Option<String>) {
 /// How many bytes fit, if not all do. Characters count in text, bytes in binary strings and in BLOB and TEXT.
 fn too_long(bytes: &[u8], to: &FieldType) -> Option<usize> {
     let limit = usize::try_from(to.length).ok()?;
+    if to.is_blob() && to.is_text() && !to.charset().is_utf8() {
+        return encoded_too_long(bytes, to.charset(), limit);
+    }
     if bytes.len() <= limit {
         return None;
     }
@@ -73,4 +76,16 @@ fn too_long(bytes: &[u8], to: &FieldType) -> Option<usize> {
         return Some(char_boundary_before(text, limit));
     }
     text.char_indices().nth(limit).map(|(at, _)| at)
+}
+
+/// The limit of a TEXT column counts bytes of its character set, although values are stored as UTF-8.
+fn encoded_too_long(bytes: &[u8], charset: Charset, limit: usize) -> Option<usize> {
+    if bytes.len().saturating_mul(charset.max_bytes()) <= limit {
+        return None;
+    }
+    let mut total = 0;
+    std::str::from_utf8(bytes).ok()?.char_indices().find_map(|(at, character)| {
+        total += charset.encode(&bytes[at..at + character.len_utf8()]).len();
+        (total > limit).then_some(at)
+    })
 }

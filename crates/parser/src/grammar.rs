@@ -22,6 +22,7 @@ mod sequence;
 mod set;
 mod show;
 mod table;
+mod table_name;
 
 pub(crate) use clause::time_unit;
 
@@ -150,7 +151,7 @@ impl Cursor<'_> {
             "DROP" => self.drop(),
             "TRUNCATE" => {
                 self.eat_word("TABLE");
-                Ok(Statement::TruncateTable(self.object_name()?))
+                Ok(Statement::TruncateTable(self.valid_table_name()?))
             }
             "RENAME" => self.rename(),
             "GRANT" => self.grant(),
@@ -391,7 +392,10 @@ impl Cursor<'_> {
         }
         if self.eat_one_of(&["DATABASE", "SCHEMA"]).is_some() {
             let if_exists = self.eat_words(&["IF", "EXISTS"]);
-            return Ok(Statement::DropDatabase(crate::ast::DropDatabase { if_exists, name: self.ident()? }));
+            return Ok(Statement::DropDatabase(crate::ast::DropDatabase {
+                if_exists,
+                name: self.valid_database_name()?,
+            }));
         }
         if self.eat_word("INDEX") {
             return self.drop_index();
@@ -455,7 +459,7 @@ impl Cursor<'_> {
             let renames = self.comma_separated(|cursor| {
                 let from = cursor.object_name()?;
                 cursor.expect_word("TO")?;
-                Ok((from, cursor.object_name()?))
+                Ok((from, cursor.valid_table_name()?))
             })?;
             return Ok(Statement::RenameTable(crate::ast::RenameTable { renames }));
         }

@@ -731,3 +731,22 @@ pub struct DropView {
     /// The views.
     pub views: Vec<ObjectName>,
 }
+
+/// Names of the [`TableOption::Other`] that represents a column's visibility. No table option has these names.
+const VISIBLE_COLUMN: &str = "visible column";
+const INVISIBLE_COLUMN: &str = "invisible column";
+
+impl AlterAction {
+    /// `ALTER COLUMN name SET VISIBLE | INVISIBLE`. It has no variant because callers match this enum exhaustively.
+    pub(crate) fn set_column_visibility(column: Ident, visible: bool) -> Self {
+        let name = if visible { VISIBLE_COLUMN } else { INVISIBLE_COLUMN };
+        Self::Options(vec![TableOption::Other { name: name.to_owned(), value: column.0 }])
+    }
+
+    /// For `ALTER COLUMN name SET VISIBLE | INVISIBLE`, returns the column and whether it becomes visible.
+    pub fn column_visibility(&self) -> Option<(&str, bool)> {
+        let Self::Options(options) = self else { return None };
+        let [TableOption::Other { name, value }] = options.as_slice() else { return None };
+        (name == VISIBLE_COLUMN || name == INVISIBLE_COLUMN).then_some((value, name == VISIBLE_COLUMN))
+    }
+}

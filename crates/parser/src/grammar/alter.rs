@@ -7,7 +7,7 @@ use crate::lexer::Kind;
 impl Cursor<'_> {
     /// Behind ALTER TABLE.
     pub fn alter_table(&mut self) -> Result<Statement> {
-        let table = self.object_name()?;
+        let table = self.valid_table_name()?;
         if let Some(statement) = self.extended_stats(&table)? {
             return Ok(statement);
         }
@@ -98,11 +98,17 @@ impl Cursor<'_> {
                 if self.eat_one_of(&["TO", "AS"]).is_none() {
                     self.eat(Kind::Eq);
                 }
-                Ok(AlterAction::RenameTable(self.object_name()?))
+                Ok(AlterAction::RenameTable(self.valid_table_name()?))
             }
             "ORDER" => {
                 let items = self.order_by()?;
-                if items.is_empty() { self.fail() } else { Ok(AlterAction::OrderBy(items)) }
+                let is_column =
+                    |item: &crate::ast::OrderItem| matches!(item.expr, crate::ast::Expr::Column(_));
+                if items.is_empty() || !items.iter().all(is_column) {
+                    self.fail()
+                } else {
+                    Ok(AlterAction::OrderBy(items))
+                }
             }
             "CONVERT" => {
                 self.advance();
@@ -184,11 +190,13 @@ impl Cursor<'_> {
             "COALESCE" => {
                 self.advance();
                 self.expect_word("PARTITION")?;
+                self.skip_binlog_option();
                 Ok(AlterAction::CoalescePartitions(self.unsigned()?))
             }
             "REORGANIZE" => {
                 self.advance();
                 self.expect_word("PARTITION")?;
+                self.skip_binlog_option();
                 if self.at_end() {
                     return Ok(AlterAction::ReorganizePartitions { names: Vec::new(), into: Vec::new() });
                 }
@@ -204,7 +212,7 @@ impl Cursor<'_> {
                 self.expect_word("PARTITION")?;
                 let name = self.ident()?;
                 self.expect_words(&["WITH", "TABLE"])?;
-                let table = self.object_name()?;
+                let table = self.valid_table_name()?;
                 let validate = !self.eat_words(&["WITHOUT", "VALIDATION"]);
                 if validate {
                     self.eat_words(&["WITH", "VALIDATION"]);
@@ -214,6 +222,7 @@ impl Cursor<'_> {
             "ANALYZE" | "CHECK" | "OPTIMIZE" | "REBUILD" | "REPAIR" => {
                 self.advance();
                 self.expect_word("PARTITION")?;
+                self.skip_binlog_option();
                 Ok(AlterAction::MaintainPartitions { verb, names: self.partition_names()? })
             }
             _ => {
@@ -221,6 +230,10 @@ impl Cursor<'_> {
                 if options.is_empty() { Err(self.error_at(start)) } else { Ok(AlterAction::Options(options)) }
             }
         }
+    }
+
+    fn skip_binlog_option(&mut self) {
+        self.eat_word("NO_WRITE_TO_BINLOG");
     }
 
     /// Names, or ALL, which gives none.
@@ -242,6 +255,10 @@ impl Cursor<'_> {
         if self.is_word("PARTITION") && !self.is_word_at(1, "BY") {
             self.advance();
             self.eat_words(&["IF", "NOT", "EXISTS"]);
+            self.skip_binlog_option();
+            if self.at_end() {
+                return Ok(AlterAction::AddPartitionCount(0));
+            }
             if self.eat_word("PARTITIONS") {
                 return Ok(AlterAction::AddPartitionCount(self.unsigned()?));
             }
@@ -311,7 +328,11 @@ impl Cursor<'_> {
         if self.eat_words(&["DROP", "DEFAULT"]) {
             return Ok(AlterAction::DropDefault(column));
         }
-        self.expect_words(&["SET", "DEFAULT"])?;
+        self.expect_word("SET")?;
+        if let Some(word) = self.eat_one_of(&["VISIBLE", "INVISIBLE"]) {
+            return Ok(AlterAction::set_column_visibility(column, word == "VISIBLE"));
+        }
+        self.expect_word("DEFAULT")?;
         let (value, parenthesised) = self.default_value()?;
         Ok(AlterAction::SetDefault { column, value, parenthesised })
     }

@@ -6,7 +6,7 @@ use crate::ast::{
 };
 use crate::cursor::{Cursor, Result};
 use crate::lexer::Kind;
-use tidewater_types::SqlMode;
+use tidewater_types::{ErrorCode, SqlMode};
 
 /// The types whose name is one word.
 const TYPES: &[(&str, TypeName)] = &[
@@ -116,11 +116,21 @@ impl Cursor<'_> {
                     data_type.length = Some(self.unsigned32()?);
                     if self.eat(Kind::Comma) {
                         data_type.scale = Some(self.unsigned32()?);
+                    } else if data_type.name == TypeName::Double {
+                        return self.fail();
                     }
                     self.expect(Kind::RightParen)?;
                 }
             }
-            TypeName::Bool | TypeName::Date | TypeName::Json => {}
+            TypeName::Bool
+            | TypeName::Date
+            | TypeName::Json
+            | TypeName::TinyText
+            | TypeName::MediumText
+            | TypeName::LongText
+            | TypeName::TinyBlob
+            | TypeName::MediumBlob
+            | TypeName::LongBlob => {}
             _ => {
                 if self.eat(Kind::LeftParen) {
                     data_type.length = Some(self.unsigned32()?);
@@ -174,7 +184,7 @@ impl Cursor<'_> {
                 data_type.charset = Some("binary".to_owned());
             } else if self.eat_word("BINARY") {
                 data_type.binary = true;
-            } else if self.eat_word("COLLATE") {
+            } else if data_type.collation.is_none() && self.eat_word("COLLATE") {
                 self.eat(Kind::Eq);
                 data_type.collation = Some(self.ident_or_text()?.to_lowercase());
             } else {
@@ -232,6 +242,16 @@ impl Cursor<'_> {
             self.column_options(&mut column)?;
             return Ok(column);
         }
+        let length = self.at(self.position + 2);
+        if self.kind_at(1) == Kind::LeftParen
+            && length.is(Kind::Integer)
+            && length.word_of(length.peek()).parse::<u32>().is_err()
+        {
+            return Err(super::table_name::rejected(
+                ErrorCode::TooBigDisplaywidth,
+                &[&name.as_str(), &u32::MAX],
+            ));
+        }
         let data_type = self.data_type()?;
         let mut column = ColumnDef { table, name, data_type, options: Vec::new() };
         self.column_options(&mut column)?;
@@ -284,7 +304,7 @@ impl Cursor<'_> {
                 ColumnOption::Srid(self.unsigned32()?)
             } else if self.eat_word("COMMENT") {
                 ColumnOption::Comment(self.string()?)
-            } else if self.eat_word("COLLATE") {
+            } else if column.data_type.collation.is_none() && self.eat_word("COLLATE") {
                 column.data_type.collation = Some(self.ident_or_text()?.to_lowercase());
                 continue;
             } else if self.is_words(&["GENERATED", "ALWAYS", "AS"]) || self.is_word("AS") {
@@ -312,9 +332,9 @@ impl Cursor<'_> {
             } else if self.is_word("REFERENCES") {
                 ColumnOption::References(self.references()?)
             } else if self.eat_word("COLUMN_FORMAT") {
-                ColumnOption::ColumnFormat(self.ident_or_text()?.to_uppercase())
+                ColumnOption::ColumnFormat(self.expect_one_of(&["FIXED", "DYNAMIC", "DEFAULT"])?.to_owned())
             } else if self.eat_word("STORAGE") {
-                ColumnOption::Storage(self.ident_or_text()?.to_uppercase())
+                ColumnOption::Storage(self.expect_one_of(&["DISK", "MEMORY", "DEFAULT"])?.to_owned())
             } else if self.eat_word("VISIBLE") {
                 ColumnOption::Visible(true)
             } else if self.eat_word("INVISIBLE") {
@@ -428,14 +448,14 @@ impl Cursor<'_> {
     pub fn references(&mut self) -> Result<ForeignKeyReference> {
         self.expect_word("REFERENCES")?;
         let mut reference = ForeignKeyReference {
-            table: self.object_name()?,
+            table: self.valid_table_name()?,
             columns: Vec::new(),
             matching: None,
             on_delete: None,
             on_update: None,
         };
         if self.is(Kind::LeftParen) {
-            reference.columns = self.parenthesised(Self::index_part)?;
+            reference.columns = self.parenthesised(Self::column_key_part)?;
         }
         if self.eat_word("MATCH") {
             match self.eat_one_of(&["FULL", "PARTIAL", "SIMPLE"]) {
@@ -444,9 +464,12 @@ impl Cursor<'_> {
             }
         }
         loop {
-            if self.eat_words(&["ON", "DELETE"]) {
+            if reference.on_delete.is_none() && self.eat_words(&["ON", "DELETE"]) {
                 reference.on_delete = Some(self.reference_action()?);
-            } else if self.is_words(&["ON", "UPDATE"]) && !self.is_word_at(2, "CURRENT_TIMESTAMP") {
+            } else if reference.on_update.is_none()
+                && self.is_words(&["ON", "UPDATE"])
+                && !self.is_word_at(2, "CURRENT_TIMESTAMP")
+            {
                 self.position += 2;
                 reference.on_update = Some(self.reference_action()?);
             } else {

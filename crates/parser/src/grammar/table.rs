@@ -49,6 +49,8 @@ const NUMBER_OPTIONS: &[&str] = &[
     "SEQUENCE",
 ];
 
+const ROW_FORMATS: &[&str] = &["DEFAULT", "DYNAMIC", "FIXED", "COMPRESSED", "REDUNDANT", "COMPACT", "PAGE"];
+
 impl Cursor<'_> {
     /// Behind CREATE \[TEMPORARY] TABLE.
     pub fn create_table(&mut self, temporary: Temporary) -> Result<Statement> {
@@ -57,7 +59,7 @@ impl Cursor<'_> {
             temporary: temporary != Temporary::No,
             global: temporary == Temporary::Global,
             if_not_exists,
-            name: self.object_name()?,
+            name: self.valid_table_name()?,
             like: None,
             columns: Vec::new(),
             constraints: Vec::new(),
@@ -67,13 +69,13 @@ impl Cursor<'_> {
             on_duplicate: LoadConflict::Error,
         };
         if self.eat_word("LIKE") {
-            table.like = Some(self.object_name()?);
+            table.like = Some(self.valid_table_name()?);
             self.on_commit(temporary)?;
             return Ok(Statement::CreateTable(Box::new(table)));
         }
         if self.is(Kind::LeftParen) && self.is_word_at(1, "LIKE") {
             self.position += 2;
-            table.like = Some(self.object_name()?);
+            table.like = Some(self.valid_table_name()?);
             self.expect(Kind::RightParen)?;
             self.on_commit(temporary)?;
             return Ok(Statement::CreateTable(Box::new(table)));
@@ -161,7 +163,7 @@ impl Cursor<'_> {
                 let index_name = self.ident()?;
                 name = name.or(Some(index_name));
             }
-            let columns = self.parenthesised(Self::index_part)?;
+            let columns = self.parenthesised(Self::column_key_part)?;
             let references = self.references()?;
             return Ok(Some(TableConstraint::ForeignKey(ForeignKey {
                 name,
@@ -198,9 +200,9 @@ impl Cursor<'_> {
             name = Some(self.ident()?);
         }
         let mut options = IndexOptions::default();
-        self.index_type(&mut options)?;
+        self.index_type(kind, &mut options)?;
         let parts = self.parenthesised(Self::index_part)?;
-        self.index_options(&mut options)?;
+        self.index_options(kind, &mut options)?;
         let name = if kind == IndexKind::Primary { None } else { name };
         Ok(TableConstraint::Index(IndexDef { kind, name, if_not_exists, parts, options }))
     }
@@ -209,8 +211,10 @@ impl Cursor<'_> {
         self.at(self.position + ahead).is_one_of(words)
     }
 
-    fn index_type(&mut self, options: &mut IndexOptions) -> Result<bool> {
-        if self.eat_one_of(&["USING", "TYPE"]).is_none() {
+    fn index_type(&mut self, kind: IndexKind, options: &mut IndexOptions) -> Result<bool> {
+        if matches!(kind, IndexKind::FullText | IndexKind::Spatial)
+            || self.eat_one_of(&["USING", "TYPE"]).is_none()
+        {
             return Ok(false);
         }
         match self.eat_one_of(&["btree", "hash", "rtree", "hypo", "hnsw", "inverted"]) {
@@ -218,6 +222,11 @@ impl Cursor<'_> {
             None => return self.fail(),
         }
         Ok(true)
+    }
+
+    /// A part of a foreign key, which cannot be an expression.
+    pub fn column_key_part(&mut self) -> Result<IndexPart> {
+        if self.is(Kind::LeftParen) { self.fail() } else { self.index_part() }
     }
 
     /// `column [(length)] [ASC | DESC]` or `(expr) [ASC | DESC]`.
@@ -239,9 +248,9 @@ impl Cursor<'_> {
         Ok(IndexPart { key, descending })
     }
 
-    fn index_options(&mut self, options: &mut IndexOptions) -> Result<()> {
+    fn index_options(&mut self, kind: IndexKind, options: &mut IndexOptions) -> Result<()> {
         loop {
-            if self.index_type(options)? {
+            if self.index_type(kind, options)? {
                 continue;
             }
             if self.eat_word("COMMENT") {
@@ -251,7 +260,7 @@ impl Cursor<'_> {
             } else if self.eat_word("KEY_BLOCK_SIZE") {
                 self.eat(Kind::Eq);
                 options.key_block_size = Some(self.unsigned()?);
-            } else if self.eat_words(&["WITH", "PARSER"]) {
+            } else if kind == IndexKind::FullText && self.eat_words(&["WITH", "PARSER"]) {
                 options.parser = Some(self.ident()?);
             } else if let Some(word) = self.eat_one_of(&["VISIBLE", "INVISIBLE"]) {
                 options.visible = Some(word == "VISIBLE");
@@ -318,60 +327,71 @@ impl Cursor<'_> {
             cursor.eat(Kind::Eq);
             cursor.unsigned()
         };
-        Ok(Some(if self.eat_one_of(&["ENGINE", "TYPE"]).is_some() {
-            self.eat(Kind::Eq);
-            TableOption::Engine(self.ident_or_text()?)
-        } else if self.eat_words(&["FORCE", "AUTO_INCREMENT"]) || self.eat_word("AUTO_INCREMENT") {
-            TableOption::AutoIncrement(number(self)?)
-        } else if self.eat_word("AUTO_ID_CACHE") {
-            TableOption::AutoIdCache(number(self)?)
-        } else if self.eat_words(&["FORCE", "AUTO_RANDOM_BASE"]) || self.eat_word("AUTO_RANDOM_BASE") {
-            TableOption::AutoRandomBase(number(self)?)
-        } else if self.eat_word("SHARD_ROW_ID_BITS") {
-            TableOption::ShardRowIdBits(number(self)?)
-        } else if self.eat_word("PRE_SPLIT_REGIONS") {
-            TableOption::PreSplitRegions(number(self)?)
-        } else if self.eat_word("KEY_BLOCK_SIZE") {
-            TableOption::KeyBlockSize(number(self)?)
-        } else if self.eat_word("COMMENT") {
-            self.eat(Kind::Eq);
-            TableOption::Comment(self.string()?)
-        } else if self.eat_word("ROW_FORMAT") {
-            self.eat(Kind::Eq);
-            TableOption::RowFormat(self.ident_or_text()?.to_uppercase())
-        } else if self.is_words(&["DATA", "DIRECTORY"]) || self.is_words(&["INDEX", "DIRECTORY"]) {
-            let name = format!("{} directory", self.word().to_lowercase());
-            self.position += 2;
-            self.eat(Kind::Eq);
-            TableOption::Other { name, value: self.string()? }
-        } else if self.eat_word("STORAGE") {
-            TableOption::Other { name: "storage".to_owned(), value: self.ident_or_text()? }
-        } else if self.eat_word("UNION") {
-            self.eat(Kind::Eq);
-            let tables = self.parenthesised0(Self::object_name)?;
-            let value = tables.iter().map(|table| table.name.0.as_str()).collect::<Vec<_>>().join(",");
-            TableOption::Other { name: "union".to_owned(), value }
-        } else if self.eat_word("TTL") {
-            self.eat(Kind::Eq);
-            let first = self.position;
-            self.expr()?;
-            TableOption::Other { name: "ttl".to_owned(), value: self.text_between(first, self.position - 1) }
-        } else if self.is_one_of(NUMBER_OPTIONS) {
-            let name = self.word().to_lowercase();
-            self.advance();
-            self.eat(Kind::Eq);
-            let value = match self.kind() {
-                Kind::Integer | Kind::Decimal => {
-                    let text = self.word_of(self.peek()).to_owned();
-                    self.advance();
-                    text
+        Ok(Some(
+            if self.eat_words(&["STORAGE", "ENGINE"]) || self.eat_one_of(&["ENGINE", "TYPE"]).is_some() {
+                self.eat(Kind::Eq);
+                TableOption::Engine(self.ident_or_text()?)
+            } else if self.eat_words(&["FORCE", "AUTO_INCREMENT"]) || self.eat_word("AUTO_INCREMENT") {
+                TableOption::AutoIncrement(number(self)?)
+            } else if self.eat_word("AUTO_ID_CACHE") {
+                TableOption::AutoIdCache(number(self)?)
+            } else if self.eat_words(&["FORCE", "AUTO_RANDOM_BASE"]) || self.eat_word("AUTO_RANDOM_BASE") {
+                TableOption::AutoRandomBase(number(self)?)
+            } else if self.eat_word("SHARD_ROW_ID_BITS") {
+                TableOption::ShardRowIdBits(number(self)?)
+            } else if self.eat_word("PRE_SPLIT_REGIONS") {
+                TableOption::PreSplitRegions(number(self)?)
+            } else if self.eat_word("KEY_BLOCK_SIZE") {
+                TableOption::KeyBlockSize(number(self)?)
+            } else if self.eat_word("COMMENT") {
+                self.eat(Kind::Eq);
+                TableOption::Comment(self.string()?)
+            } else if self.eat_word("ROW_FORMAT") {
+                self.eat(Kind::Eq);
+                if !self.is_one_of(ROW_FORMATS) && !self.word().to_ascii_uppercase().starts_with("TOKUDB_") {
+                    return self.fail();
                 }
-                _ => self.ident_or_text()?,
-            };
-            TableOption::Other { name, value }
-        } else {
-            return Ok(None);
-        }))
+                TableOption::RowFormat(self.ident_or_text()?.to_uppercase())
+            } else if self.is_words(&["DATA", "DIRECTORY"]) || self.is_words(&["INDEX", "DIRECTORY"]) {
+                let name = format!("{} directory", self.word().to_lowercase());
+                self.position += 2;
+                self.eat(Kind::Eq);
+                TableOption::Other { name, value: self.string()? }
+            } else if self.eat_word("STORAGE") {
+                TableOption::Other { name: "storage".to_owned(), value: self.ident_or_text()? }
+            } else if self.eat_word("UNION") {
+                self.eat(Kind::Eq);
+                let tables = self.parenthesised0(Self::valid_table_name)?;
+                let value = tables.iter().map(|table| table.name.0.as_str()).collect::<Vec<_>>().join(",");
+                TableOption::Other { name: "union".to_owned(), value }
+            } else if self.eat_word("TTL") {
+                self.eat(Kind::Eq);
+                let first = self.position;
+                self.expr()?;
+                TableOption::Other {
+                    name: "ttl".to_owned(),
+                    value: self.text_between(first, self.position - 1),
+                }
+            } else if self.is_one_of(NUMBER_OPTIONS) {
+                let name = self.word().to_lowercase();
+                self.advance();
+                self.eat(Kind::Eq);
+                let value = match self.kind() {
+                    Kind::Integer | Kind::Decimal => {
+                        let text = self.word_of(self.peek()).to_owned();
+                        self.advance();
+                        text
+                    }
+                    _ => self.ident_or_text()?,
+                };
+                if !is_valid_option(&name, &value) {
+                    return Err(self.error_at(self.position - 1));
+                }
+                TableOption::Other { name, value }
+            } else {
+                return Ok(None);
+            },
+        ))
     }
 
     /// `PARTITION BY ..`.
@@ -386,7 +406,13 @@ impl Cursor<'_> {
         let count = if self.eat_word("PARTITIONS") { Some(self.unsigned()?) } else { None };
         let mut subpartition = None;
         if self.eat_words(&["SUBPARTITION", "BY"]) {
+            if self.is_one_of(&["RANGE", "LIST"]) {
+                return self.fail();
+            }
             let method = self.partition_method()?;
+            if matches!(&method, PartitionMethod::Key { columns, .. } if columns.is_empty()) {
+                return Err(self.error_at(self.position - 1));
+            }
             let count = if self.eat_word("SUBPARTITIONS") { Some(self.unsigned()?) } else { None };
             subpartition = Some((method, count));
         }
@@ -435,6 +461,9 @@ impl Cursor<'_> {
             if self.eat_word("ALGORITHM") {
                 self.eat(Kind::Eq);
                 algorithm = Some(self.unsigned()?);
+                if !matches!(algorithm, Some(1 | 2)) {
+                    return Err(self.error_at(self.position - 1));
+                }
             }
             let columns = self.parenthesised0(Self::ident)?;
             return Ok(PartitionMethod::Key { linear, algorithm, columns });
@@ -506,11 +535,11 @@ impl Cursor<'_> {
         let if_not_exists = self.eat_words(&["IF", "NOT", "EXISTS"]);
         let name = Some(self.ident()?);
         let mut options = IndexOptions::default();
-        self.index_type(&mut options)?;
+        self.index_type(kind, &mut options)?;
         self.expect_word("ON")?;
-        let table = self.object_name()?;
+        let table = self.valid_table_name()?;
         let parts = self.parenthesised(Self::index_part)?;
-        self.index_options(&mut options)?;
+        self.index_options(kind, &mut options)?;
         let online = self.online_options()?;
         let index = IndexDef { kind, name, if_not_exists, parts, options };
         Ok(Statement::CreateIndex(Box::new(CreateIndex { index, table, online })))
@@ -538,7 +567,7 @@ impl Cursor<'_> {
         let if_exists = self.eat_words(&["IF", "EXISTS"]);
         let name = self.index_name()?;
         self.expect_word("ON")?;
-        let table = self.object_name()?;
+        let table = self.valid_table_name()?;
         let online = self.online_options()?;
         Ok(Statement::DropIndex(DropIndex { if_exists, name, table, online }))
     }
@@ -551,7 +580,7 @@ impl Cursor<'_> {
     /// Behind DROP \[TEMPORARY] TABLE.
     pub fn drop_table(&mut self, temporary: Temporary) -> Result<Statement> {
         let if_exists = self.eat_words(&["IF", "EXISTS"]);
-        let tables = self.comma_separated(Self::object_name)?;
+        let tables = self.comma_separated(Self::valid_table_name)?;
         self.eat_one_of(&["RESTRICT", "CASCADE"]);
         Ok(Statement::DropTable(DropTable {
             temporary: temporary != Temporary::No,
@@ -559,5 +588,18 @@ impl Cursor<'_> {
             if_exists,
             tables,
         }))
+    }
+}
+
+fn is_valid_option(name: &str, value: &str) -> bool {
+    let is_one_of = |words: &[&str]| words.iter().any(|word| word.eq_ignore_ascii_case(value));
+    match name {
+        "pack_keys" | "stats_persistent" | "stats_auto_recalc" => is_one_of(&["0", "1", "DEFAULT"]),
+        "stats_sample_pages" => is_one_of(&["DEFAULT"]) || value.parse::<u16>().is_ok_and(|pages| pages > 0),
+        "insert_method" => is_one_of(&["NO", "FIRST", "LAST"]),
+        "max_rows" | "min_rows" | "avg_row_length" | "checksum" | "delay_key_write" => {
+            value.parse::<f64>().is_ok()
+        }
+        _ => true,
     }
 }

@@ -480,7 +480,13 @@ impl Display for AlterAction {
                 )?;
                 write_some(f, " COLLATE ", collation.as_deref().map(CharsetName).as_ref())
             }
-            Self::Options(options) => write_list(f, options, |f, option| option.fmt(f)),
+            Self::Options(options) => match self.column_visibility() {
+                Some((column, visible)) => {
+                    let word = if visible { "VISIBLE" } else { "INVISIBLE" };
+                    write!(f, "ALTER COLUMN {} SET {word}", crate::ast::Ident::from(column))
+                }
+                None => write_list(f, options, |f, option| option.fmt(f)),
+            },
             Self::Keys(enable) => f.write_str(if *enable { "ENABLE KEYS" } else { "DISABLE KEYS" }),
             Self::Online(online) => f.write_str(online.to_string().trim_start()),
             Self::Validation(with) => {

@@ -1,0 +1,42 @@
+//! Names of tables and databases in schema statements.
+
+use tidewater_types::{ErrorCode, SqlError};
+
+use crate::ParseError;
+use crate::ast::{Ident, ObjectName};
+use crate::cursor::{Cursor, Result};
+
+const NAME_CHARS_MAX: usize = 64;
+
+impl Cursor<'_> {
+    /// `[database.]table`, where both are names that can exist.
+    pub fn valid_table_name(&mut self) -> Result<ObjectName> {
+        let name = self.object_name()?;
+        check(&name.name, ErrorCode::WrongTableName)?;
+        name.schema.iter().try_for_each(|schema| check(schema, ErrorCode::WrongDbName))?;
+        Ok(name)
+    }
+
+    /// A name that a database can have.
+    pub fn valid_database_name(&mut self) -> Result<Ident> {
+        let name = self.ident()?;
+        check(&name, ErrorCode::WrongDbName)?;
+        Ok(name)
+    }
+}
+
+fn check(name: &str, incorrect: ErrorCode) -> Result<()> {
+    if name.is_empty() || name.ends_with(' ') {
+        return Err(rejected(incorrect, &[&name]));
+    }
+    if name.chars().count() > NAME_CHARS_MAX {
+        return Err(rejected(ErrorCode::TooLongIdent, &[&name]));
+    }
+    Ok(())
+}
+
+/// An error that MySQL reports during parsing with a code of its own.
+pub(super) fn rejected(code: ErrorCode, arguments: &[&dyn std::fmt::Display]) -> ParseError {
+    let SqlError { code, message, .. } = SqlError::with(code, arguments);
+    ParseError::Program { code, message }
+}

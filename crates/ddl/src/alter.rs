@@ -1,14 +1,16 @@
 //! ALTER TABLE: each action becomes the jobs that carry it out, in order.
 //!
-//! The actions of one statement are planned against the table as the earlier ones leave it, and become one job: no
+//! The actions of one statement are planned in the sequence that `order` chooses, and become one job: no
 //! other comes between them, and if one fails those before it are taken back. Each becomes visible when it is done. A
 //! constraint that stored rows have to keep is looked at between two jobs. `group` finds the order in which a failure
 //! loses nothing; where there is none, `rebuild` copies the table.
 
+mod algorithm;
 mod check;
 mod column;
 mod group;
 mod index;
+mod order;
 mod partition;
 mod rebuild;
 mod swap;
@@ -17,29 +19,27 @@ mod undo;
 use std::sync::Arc;
 
 use tidewater_catalog::{
-    Caching, CheckInfo, CiName, ColumnInfo, DbInfo, ForeignKeyInfo, InfoSchema, JobKind, SubJob, TableInfo,
-    TableRename, TableSetting, named_policy,
+    Caching, CheckInfo, CiName, ColumnInfo, DbInfo, ForeignKeyInfo, IndexInfo, InfoSchema, JobKind, SubJob,
+    TableInfo, TableRename, TableSetting, named_policy,
 };
 use tidewater_codec::DbId;
-use tidewater_parser::ast::{self, AlterAction, IndexDef, IndexKind, TableConstraint, TableOption};
+use tidewater_parser::ast::{self, AlterAction, ColumnDef, TableConstraint, TableOption};
 use tidewater_types::{Charset, Collation, ErrorCode, SqlError, TypeFlags};
 
+use crate::codes;
 use crate::define::{
-    DefineContext, SHARD_BITS_MAX, build_ttl, check_auto_random, check_identifier, check_ttl,
-    collation_of_options, foreign_key_info, free_index_name, refuse, resolve_charset, set_default,
+    DefineContext, SHARD_BITS_MAX, build_ttl, charsets, check_auto_random, check_changed_table,
+    check_generated, check_identifier, check_options, check_same_charset, check_ttl, collation_of_options,
+    dependencies, foreign_key_info, refuse, resolve_charset, set_default, table_comment,
 };
-use crate::error::{DdlError, cant_drop, reject};
-use crate::foreign_keys::has_index;
-use crate::reorg::needs_reorganization;
+use crate::error::{DdlError, cant_drop, raise, reject};
+use crate::foreign_keys::{has_index, implicit_index, redundant_indexes};
 
-use partition::is_on_partitions;
+use partition::{is_on_partitions, replaces_partitioning};
 
-pub(crate) use column::{position_offset, set_implicit_origin_default};
+pub(crate) use column::{depends, position_offset, set_implicit_origin_default};
 pub(crate) use partition::check_exchange;
 pub use rebuild::{AlteredCopy, plan_copy};
-
-/// Longest comment of a table, in characters.
-const COMMENT_LENGTH_MAX: usize = 2048;
 
 /// Most of ALTER TABLE works on one table; RENAME needs the target's database, and EXCHANGE PARTITION another table.
 pub struct AlterContext<'a> {
@@ -88,25 +88,20 @@ pub fn plan_alter(
     table: &TableInfo,
     actions: &[AlterAction],
 ) -> Result<Vec<AlterStep>, DdlError> {
-    let is_change = |action: &&AlterAction| {
-        !matches!(
-            action,
-            AlterAction::Online(_)
-                | AlterAction::Validation(_)
-                | AlterAction::Force
-                | AlterAction::UpdateIndexes(_)
-        )
-    };
-    if actions.iter().any(is_on_partitions) && actions.iter().filter(is_change).count() > 1 {
-        let what = "multi schema change for partitions";
-        return Err(refuse(ErrorCode::UnsupportedDdlOperation, &[&what]));
+    if actions.iter().any(|action| is_on_partitions(action) && !replaces_partitioning(action))
+        && has_several_changes(actions)
+    {
+        return Err(reject(
+            ErrorCode::ParseError,
+            "A partition operation cannot be combined with other changes",
+        ));
     }
     let mut planner = Planner::after(ctx, database, table, actions)?;
     check_ttl(&planner.table)?;
     if !planner.rebuilds {
         check_auto_random(&planner.table)?;
     }
-    planner.steps = group::removals_last(std::mem::take(&mut planner.steps));
+    planner.steps = group::removals_last(table, std::mem::take(&mut planner.steps));
     // A temporary table has no rows that a job would see.
     let needs_copy = !table.id.is_temporary() && group::may_fail_too_late(table, &planner.steps);
     if planner.table.searches_handle() || needs_copy {
@@ -115,11 +110,7 @@ pub fn plan_alter(
     if planner.rebuilds {
         planner.plan_rebuild(table)?;
     }
-    let is_instant = |action: &AlterAction| matches!(action, AlterAction::Online(online) if online.algorithm.as_deref() == Some("INSTANT"));
-    if actions.iter().any(is_instant) && planner.steps.iter().any(|step| reads_rows(table, step)) {
-        let (algorithm, other) = ("ALGORITHM=INSTANT", "ALGORITHM=COPY/INPLACE");
-        return Err(refuse(ErrorCode::AlterOperationNotSupported, &[&algorithm, &other]));
-    }
+    algorithm::check(actions, table, &planner.table, &planner.steps)?;
     Ok(group::into_jobs(table, planner.steps))
 }
 
@@ -155,19 +146,28 @@ pub fn check_new_name(schema: &InfoSchema, table: &TableInfo, steps: &[AlterStep
     Ok(())
 }
 
-/// Whether a step has to look at every row, which `ALGORITHM=INSTANT` forbids.
-fn reads_rows(table: &TableInfo, step: &Planned) -> bool {
-    match step {
-        Planned::Change(change) => match &change.kind {
-            JobKind::AddIndex { .. } | JobKind::MoveRows { .. } => true,
-            JobKind::ModifyColumn { old_name, column, .. } => table
-                .column(old_name.lower())
-                .is_some_and(|old| needs_reorganization(&old.field_type, &column.field_type)),
-            _ => false,
-        },
-        Planned::Other(AlterStep::VerifyCheck { .. } | AlterStep::Job(JobKind::RebuildTable { .. })) => true,
-        Planned::Other(_) => false,
-    }
+fn has_several_changes(actions: &[AlterAction]) -> bool {
+    let is_modifier = |action: &AlterAction| {
+        matches!(
+            action,
+            AlterAction::Online(_)
+                | AlterAction::Validation(_)
+                | AlterAction::Force
+                | AlterAction::UpdateIndexes(_)
+        )
+    };
+    actions.iter().filter(|action| !is_modifier(action)).count() > 1
+}
+
+/// The column definitions of a statement.
+fn definitions(actions: &[AlterAction]) -> impl Iterator<Item = &ColumnDef> {
+    actions.iter().flat_map(|action| match action {
+        AlterAction::AddColumn { column, .. }
+        | AlterAction::ModifyColumn { column, .. }
+        | AlterAction::ChangeColumn { column, .. } => std::slice::from_ref(&**column),
+        AlterAction::AddColumns { columns, .. } => columns,
+        _ => &[],
+    })
 }
 
 struct Planner<'a> {
@@ -182,6 +182,10 @@ struct Planner<'a> {
     rebuilds: bool,
     /// Whether a new primary key is to be clustered then.
     clusters: Option<bool>,
+    /// All clauses of the statement.
+    actions: &'a [AlterAction],
+    /// The columns that the statement declares NULL, which therefore cannot join the primary key.
+    declared_null: Vec<CiName>,
 }
 
 /// A step before steps are grouped.
@@ -205,7 +209,7 @@ impl<'a> Planner<'a> {
         ctx: &'a AlterContext<'a>,
         database: &'a DbInfo,
         table: &TableInfo,
-        actions: &[AlterAction],
+        actions: &'a [AlterAction],
     ) -> Result<Self, DdlError> {
         let mut planner = Planner {
             ctx,
@@ -215,47 +219,67 @@ impl<'a> Planner<'a> {
             steps: Vec::new(),
             rebuilds: false,
             clusters: None,
+            actions,
+            declared_null: Vec::new(),
         };
-        let actions = swap::with_room_for_names(table, actions);
+        let actions = order::drops_first(table, actions);
+        order::check_targets(table, &actions)?;
+        let (repartitions, actions): (Vec<_>, Vec<_>) =
+            swap::with_room_for_names(table, &actions).into_iter().partition(replaces_partitioning);
+        if table.partition.is_none() && repartitions.contains(&AlterAction::RemovePartitioning) {
+            return Err(refuse(ErrorCode::PartitionMgmtOnNonpartitioned, &[]));
+        }
+        if !repartitions.is_empty() && has_several_changes(planner.actions) {
+            // One copy makes all changes, so the old partitioning does not restrict them.
+            planner.table.partition = None;
+            planner.rebuild();
+        }
         // UPDATE INDEXES says which indexes the PARTITION BY before it finds.
         let (scopes, others): (Vec<_>, Vec<_>) =
             actions.iter().partition(|action| matches!(action, AlterAction::UpdateIndexes(_)));
         // CONVERT TO holds for all columns, also for those that the statement defines behind it.
         let (converts, others): (Vec<_>, Vec<_>) =
             others.into_iter().partition(|action| matches!(action, AlterAction::ConvertCharset { .. }));
-        let mut waiting = Vec::new();
-        for action in scopes.into_iter().chain(others) {
-            match planner.comes_too_early(action) {
-                true => waiting.push(action),
-                false => planner.action(action)?,
-            }
+        // Keys and constraints see the final columns, and foreign keys see the final indexes.
+        let (mut constraints, others): (Vec<_>, Vec<_>) =
+            others.into_iter().partition(|action| matches!(action, AlterAction::AddConstraint(_)));
+        constraints.sort_by_key(|action| {
+            matches!(action, AlterAction::AddConstraint(TableConstraint::ForeignKey(_)))
+        });
+        for action in scopes.into_iter().chain(others).chain(converts.last().copied()).chain(constraints) {
+            planner.action(action)?;
         }
-        waiting.into_iter().chain(converts.last().copied()).try_for_each(|action| planner.action(action))?;
         if planner.table.public_columns().next().is_none() {
             return Err(refuse(ErrorCode::CantRemoveAllFields, &[]));
         }
+        for name in redundant_indexes(&planner.table) {
+            planner.drop_index(name.as_str(), false)?;
+        }
+        planner.table.renumber();
+        planner.retype_partitions(table)?;
+        repartitions.iter().try_for_each(|action| planner.action(action))?;
+        planner.check_result(table)?;
         Ok(planner)
     }
 
-    /// Whether a new key needs a column that is not there yet, or a name that is not free yet. MySQL adds keys last.
-    fn comes_too_early(&self, action: &AlterAction) -> bool {
-        let is_missing = |part: &ast::IndexPart| matches!(&part.key, ast::IndexPartKey::Column { name, .. } if self.table.column(name).is_none());
-        match action {
-            AlterAction::AddConstraint(ast::TableConstraint::Index(index)) => {
-                let is_taken = match &index.name {
-                    _ if index.kind == ast::IndexKind::Primary => {
-                        !self.table.primary_key_columns().is_empty()
-                    }
-                    Some(name) => !index.if_not_exists && self.table.index(name).is_some(),
-                    None => false,
-                };
-                is_taken || index.parts.iter().any(is_missing)
-            }
-            AlterAction::AddConstraint(ast::TableConstraint::ForeignKey(key)) => {
-                key.columns.iter().any(is_missing)
-            }
-            _ => false,
+    /// The rules that apply to the result of all clauses.
+    fn check_result(&self, old: &TableInfo) -> Result<(), DdlError> {
+        definitions(self.actions).try_for_each(|definition| check_generated(&self.table, definition))?;
+        if self.table.primary_key_columns().iter().any(|column| self.declared_null.contains(&column.name)) {
+            return Err(crate::define::primary_cant_be_null());
         }
+        for action in self.actions.iter().filter(|_| self.table.primary_key_columns().is_empty()) {
+            let AlterAction::OrderBy(items) = action else { continue };
+            if let Some(name) = items.iter().find_map(|item| self.missing_column(&item.expr)) {
+                return Err(refuse(ErrorCode::BadFieldError, &[&name, &"order clause"]));
+            }
+        }
+        check_changed_table(old, &self.table)
+    }
+
+    /// A column that the expression reads and the table does not have.
+    fn missing_column(&self, expr: &ast::Expr) -> Option<String> {
+        dependencies(expr).into_keys().find(|name| self.table.public_column(name).is_none())
     }
 
     /// Plans a change of the table as it is in `self.table`: to be called before that is brought up to date.
@@ -289,15 +313,7 @@ impl<'a> Planner<'a> {
             AlterAction::DropIndex { if_exists, name } => self.drop_index(name, *if_exists),
             AlterAction::DropPrimaryKey => self.drop_index("PRIMARY", false),
             AlterAction::DropForeignKey { if_exists, name } => self.drop_foreign_key(name, *if_exists),
-            AlterAction::DropConstraint(name) => {
-                if self.table.foreign_keys.iter().any(|key| key.name.matches(name)) {
-                    self.drop_foreign_key(name, false)
-                } else if self.table.checks.iter().any(|check| check.name.matches(name)) {
-                    self.drop_check(name)
-                } else {
-                    self.drop_index(name, false)
-                }
-            }
+            AlterAction::DropConstraint(name) => self.drop_constraint(name),
             AlterAction::ModifyColumn { if_exists, column, position } => {
                 self.modify_column(&column.name, column, position.as_ref(), *if_exists)
             }
@@ -338,7 +354,13 @@ impl<'a> Planner<'a> {
                 )?;
                 self.convert_charset(collation)
             }
-            AlterAction::Options(options) => self.options(options),
+            AlterAction::Options(options) => match action.column_visibility() {
+                Some((name, visible)) => {
+                    let changed = ColumnInfo { invisible: !visible, ..self.column(name)?.clone() };
+                    self.replace_column(name, changed)
+                }
+                None => self.options(options),
+            },
             // Accepted and meaningless here.
             AlterAction::OrderBy(_)
             | AlterAction::Keys(_)
@@ -369,8 +391,8 @@ impl<'a> Planner<'a> {
                 self.set(TableSetting::Ttl(None));
                 Ok(())
             }
-            AlterAction::RemovePartitioning
-            | AlterAction::FirstPartition(_)
+            AlterAction::RemovePartitioning => self.remove_partitioning(),
+            AlterAction::FirstPartition(_)
             | AlterAction::LastPartition(_)
             | AlterAction::AddPartitions(_)
             | AlterAction::AddPartitionCount(_)
@@ -396,18 +418,7 @@ impl<'a> Planner<'a> {
             TableConstraint::ForeignKey(key) => {
                 let info: ForeignKeyInfo = foreign_key_info(&self.ctx.define, &mut self.table, key)?;
                 if !has_index(&self.table, &info.columns) {
-                    let index = IndexDef {
-                        kind: IndexKind::Plain,
-                        name: Some(
-                            free_index_name(&self.table, crate::foreign_keys::index_name(key, &info))
-                                .as_str()
-                                .into(),
-                        ),
-                        if_not_exists: false,
-                        parts: key.columns.clone(),
-                        options: ast::IndexOptions::default(),
-                    };
-                    self.add_index_definition(&index)?;
+                    self.add_index(&implicit_index(&self.table, key, &info), Some(IndexInfo::IMPLICIT))?;
                 }
                 self.job(JobKind::AddForeignKey { foreign_key: info.clone() });
                 let undo = JobKind::DropForeignKey { name: info.name.clone() };
@@ -416,6 +427,26 @@ impl<'a> Planner<'a> {
                 Ok(())
             }
             TableConstraint::Check(check) => self.add_check(check, None),
+        }
+    }
+
+    /// Whether a foreign key, a CHECK constraint and a unique key have this name.
+    fn constraints_named(&self, name: &str) -> [bool; 3] {
+        let is_handle = self.table.pk_is_handle && name.eq_ignore_ascii_case("primary");
+        [
+            self.table.foreign_keys.iter().any(|key| key.name.matches(name)),
+            self.table.checks.iter().any(|check| check.name.matches(name)),
+            is_handle || self.table.index(name).is_some_and(|index| index.unique),
+        ]
+    }
+
+    fn drop_constraint(&mut self, name: &str) -> Result<(), DdlError> {
+        match self.constraints_named(name) {
+            [true, false, false] => self.drop_foreign_key(name, false),
+            [false, true, false] => self.drop_check(name),
+            [false, false, true] => self.drop_index(name, false),
+            [false, false, false] => Err(refuse(ErrorCode::ConstraintNotFound, &[&name])),
+            _ => Err(raise(codes::AMBIGUOUS_CONSTRAINT, &[&name])),
         }
     }
 
@@ -490,14 +521,12 @@ impl<'a> Planner<'a> {
     }
 
     fn options(&mut self, options: &[TableOption]) -> Result<(), DdlError> {
+        check_options(&self.ctx.define, self.table.name.as_str(), options)?;
         for option in options {
             match option {
                 TableOption::Comment(comment) => {
-                    if comment.chars().count() > COMMENT_LENGTH_MAX {
-                        let name = &self.table.name;
-                        return Err(refuse(ErrorCode::TooLongTableComment, &[name, &COMMENT_LENGTH_MAX]));
-                    }
-                    self.job(JobKind::AlterTableComment { comment: comment.clone() });
+                    let comment = table_comment(&self.ctx.define, self.table.name.as_str(), comment)?;
+                    self.job(JobKind::AlterTableComment { comment });
                 }
                 TableOption::ShardRowIdBits(bits) if !self.table.is_clustered() => {
                     self.set(TableSetting::ShardRowIdBits((*bits).min(SHARD_BITS_MAX.into())))
@@ -541,6 +570,11 @@ fn final_collation(
     table: &TableInfo,
     actions: &[AlterAction],
 ) -> Result<Collation, DdlError> {
+    check_same_charset(actions.iter().flat_map(|action| match action {
+        AlterAction::ConvertCharset { charset, .. } => charset.as_deref().into_iter().collect(),
+        AlterAction::Options(options) => charsets(options).collect(),
+        _ => Vec::new(),
+    }))?;
     actions.iter().try_fold(table.default_collation(), |before, action| match action {
         AlterAction::ConvertCharset { charset, collation } => {
             resolve_charset(charset.as_deref(), collation.as_deref(), database.default_collation())

@@ -10,6 +10,7 @@
 
 mod backdated;
 mod copier;
+pub(crate) mod numbering;
 mod rebuild;
 
 use std::collections::BTreeSet;

@@ -3,7 +3,7 @@
 use tidewater_catalog::JobError;
 use tidewater_table::TableError;
 use tidewater_txn::TxnError;
-use tidewater_types::{ErrorCode, SqlError};
+use tidewater_types::{ErrorCode, ErrorDefinition, SqlError};
 
 /// Why a schema change fails.
 #[derive(Debug, thiserror::Error)]
@@ -43,6 +43,11 @@ pub enum DdlError {
 /// A rejection with MySQL's number.
 pub fn reject(code: ErrorCode, message: impl Into<String>) -> DdlError {
     DdlError::Rejected(SqlError::new(code, message))
+}
+
+/// A rejection with an error that this crate defines.
+pub(crate) fn raise(error: ErrorDefinition, arguments: &[&dyn std::fmt::Display]) -> DdlError {
+    DdlError::Rejected(error.with(arguments))
 }
 
 /// The number of [`is_outdated`] errors; TiDB's for a schema that changed under a statement.

@@ -1,18 +1,50 @@
 //! What foreign keys demand of definitions: of the two tables they join, and of changes of these later.
 //!
-//! Pure functions over a snapshot of the schema, to be asked by statements that run with `foreign_key_checks`. Dumps
-//! switch that off, because their tables come in the order of names.
+//! Pure functions over a snapshot of the schema. Without `foreign_key_checks` a parent table may be missing, because
+//! dumps create tables in the order of their names. Tables that do exist must still match.
 
-use tidewater_catalog::{CiName, ColumnInfo, DbInfo, ForeignKeyInfo, InfoSchema, JobKind, TableInfo};
+use tidewater_catalog::{
+    CiName, ColumnInfo, DbInfo, ForeignKeyInfo, IndexInfo, InfoSchema, JobKind, TableInfo,
+};
+use tidewater_parser::ast::{ForeignKey, IndexDef, IndexKind, IndexOptions};
 use tidewater_types::{ErrorCode, SqlError};
 
-use crate::alter::{AlterStep, kinds};
-use crate::define::refuse;
-use crate::error::DdlError;
+use crate::alter::{AlterStep, depends, kinds};
+use crate::codes;
+use crate::define::{free_index_name, refuse};
+use crate::error::{DdlError, raise};
+
+/// The value of `foreign_key_checks`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Checks {
+    /// All rules apply.
+    On,
+    /// Parent tables may be missing, and key columns may be shortened or converted to another character set.
+    Off,
+}
+
+impl From<bool> for Checks {
+    fn from(enabled: bool) -> Self {
+        if enabled { Self::On } else { Self::Off }
+    }
+}
 
 /// Checks the foreign keys of a new table.
 pub fn check_new_table(schema: &InfoSchema, database: &DbInfo, table: &TableInfo) -> Result<(), DdlError> {
-    table.foreign_keys.iter().try_for_each(|key| check_key(schema, database, table, key))
+    check_new_table_with(Checks::On, schema, database, table)
+}
+
+/// Checks the foreign keys of a new table, and those that already refer to its name.
+pub fn check_new_table_with(
+    checks: Checks,
+    schema: &InfoSchema,
+    database: &DbInfo,
+    table: &TableInfo,
+) -> Result<(), DdlError> {
+    table.foreign_keys.iter().try_for_each(|key| check_key(checks, schema, database, table, key))?;
+    references_to(schema, database, table)
+        .try_for_each(|(_, child, key)| check_parent(checks, child, table, key))
 }
 
 /// Checks the steps of an ALTER TABLE against the foreign keys of the table and of those that refer to it.
@@ -22,15 +54,38 @@ pub fn check_alter(
     table: &TableInfo,
     steps: &[AlterStep],
 ) -> Result<(), DdlError> {
+    check_alter_with(Checks::On, schema, database, table, steps)
+}
+
+/// [`check_alter`] for a given value of `foreign_key_checks`.
+pub fn check_alter_with(
+    checks: Checks,
+    schema: &InfoSchema,
+    database: &DbInfo,
+    table: &TableInfo,
+    steps: &[AlterStep],
+) -> Result<(), DdlError> {
+    let partitions = |step: &AlterStep| match step {
+        AlterStep::Job(JobKind::RebuildTable { table: new, .. }) => {
+            table.partition.is_none() && new.partition.is_some()
+        }
+        AlterStep::Job(JobKind::MoveRows { by_new_method, .. }) => *by_new_method,
+        _ => false,
+    };
+    if steps.iter().any(partitions) && references_to(schema, database, table).next().is_some() {
+        return Err(refuse(ErrorCode::ForeignKeyOnPartitioned, &[]));
+    }
     let mut changed = table.clone();
     let mut dropped_index = None;
+    // A table of an earlier release may lack an index already, which must not keep others from being dropped.
+    let had_indexes = check_indexes_left(schema, database, table, &table.name).is_ok();
     for kind in kinds(steps) {
         match kind {
             JobKind::AddColumn { column, .. } => changed.columns.push((**column).clone()),
             JobKind::AddIndex { index } => changed.indices.push((**index).clone()),
             JobKind::DropForeignKey { name } => changed.foreign_keys.retain(|key| key.name != *name),
             JobKind::AddForeignKey { foreign_key } => {
-                check_key(schema, database, &changed, foreign_key)?;
+                check_key(checks, schema, database, &changed, foreign_key)?;
                 changed.foreign_keys.push(foreign_key.clone());
             }
             JobKind::DropColumn { name } => {
@@ -41,19 +96,16 @@ pub fn check_alter(
                 let index = changed.indices.iter().position(|index| index.name == *name);
                 let dropped = index.map(|at| changed.indices.remove(at));
                 let was_handle = name.matches("primary") && std::mem::take(&mut changed.pk_is_handle);
-                if (dropped.is_some() || was_handle)
+                if had_indexes
+                    && (dropped.is_some() || was_handle)
                     && check_indexes_left(schema, database, &changed, name).is_err()
                 {
                     dropped_index.get_or_insert(name);
                 }
             }
-            JobKind::MoveRows { by_new_method: true, .. }
-                if references_to(schema, database, table).next().is_some() =>
-            {
-                return Err(refuse(ErrorCode::ForeignKeyOnPartitioned, &[]));
-            }
+
             JobKind::ModifyColumn { old_name, column, .. } => {
-                check_modify(schema, database, &changed, old_name, column)?;
+                check_modify(checks, schema, database, &changed, old_name, column)?;
                 if let Some(old) = changed.columns.iter_mut().find(|old| old.name == *old_name) {
                     old.field_type = column.field_type.clone();
                 }
@@ -144,15 +196,73 @@ pub fn key_before(steps: &[AlterStep], table: &TableInfo, key: &ForeignKeyInfo) 
     Some(key)
 }
 
-/// What MySQL calls the index that it makes for a key: as the constraint, or else as its first column.
-pub(crate) fn index_name<'k>(
-    written: &tidewater_parser::ast::ForeignKey,
-    key: &'k ForeignKeyInfo,
-) -> &'k str {
-    key.columns.first().filter(|_| written.name.is_none()).unwrap_or(&key.name).as_str()
+/// The index for a foreign key that has none. It is named after the constraint, or else after its first column.
+pub(crate) fn implicit_index(table: &TableInfo, written: &ForeignKey, key: &ForeignKeyInfo) -> IndexDef {
+    let base = key.columns.first().filter(|_| written.name.is_none()).unwrap_or(&key.name);
+    IndexDef {
+        kind: IndexKind::Plain,
+        name: Some(free_index_name(table, base.as_str()).as_str().into()),
+        if_not_exists: false,
+        parts: written.columns.clone(),
+        options: IndexOptions::default(),
+    }
+}
+
+/// The indexes that were created for foreign keys and whose columns lead another index.
+pub(crate) fn redundant_indexes(table: &TableInfo) -> Vec<CiName> {
+    let (mut rest, mut redundant) = (table.clone(), Vec::new());
+    for index in table.indices.iter().filter(|index| index.kind == IndexInfo::IMPLICIT) {
+        rest.indices.retain(|other| other.name != index.name);
+        let columns: Vec<_> = index.columns.iter().map(|part| part.name.clone()).collect();
+        if has_index(&rest, &columns) {
+            redundant.push(index.name.clone());
+        } else {
+            rest.indices.push(index.clone());
+        }
+    }
+    redundant
+}
+
+/// Checks that the referencing columns of a table can take the values that referential actions assign.
+pub(crate) fn check_own_columns(table: &TableInfo) -> Result<(), DdlError> {
+    for key in &table.foreign_keys {
+        let assignment = match (key.on_update, key.on_delete) {
+            (ForeignKeyInfo::SET_NULL, _) => Some("ON UPDATE SET NULL"),
+            (ForeignKeyInfo::CASCADE, _) => Some("ON UPDATE CASCADE"),
+            (ForeignKeyInfo::SET_DEFAULT, _) => Some("ON UPDATE SET DEFAULT"),
+            (_, ForeignKeyInfo::SET_NULL) => Some("ON DELETE SET NULL"),
+            (_, ForeignKeyInfo::SET_DEFAULT) => Some("ON DELETE SET DEFAULT"),
+            _ => None,
+        };
+        for column in key.columns.iter().filter_map(|name| table.column(name.lower())) {
+            let name = &column.name;
+            if let Some(action) = assignment {
+                if column.is_generated() {
+                    return Err(refuse(ErrorCode::WrongFkOptionForGeneratedColumn, &[&action]));
+                }
+                if let Some(check) = table.checks.iter().find(|check| check.columns.contains(name)) {
+                    return Err(raise(codes::CHECK_ON_REFERENTIAL_ACTION, &[name, &check.name, &key.name]));
+                }
+            }
+            if column.is_virtual_generated() {
+                return Err(raise(codes::FOREIGN_KEY_ON_VIRTUAL_COLUMN, &[&key.name, name]));
+            }
+            if column.field_type.is_not_null()
+                && [key.on_delete, key.on_update].contains(&ForeignKeyInfo::SET_NULL)
+            {
+                return Err(refuse(ErrorCode::FkColumnNotNull, &[name, &key.name]));
+            }
+            let is_base = table.columns.iter().any(|other| other.generated_stored && depends(other, name));
+            if is_base && (assignment.is_some() || key.on_delete == ForeignKeyInfo::CASCADE) {
+                return Err(refuse(ErrorCode::CannotAddForeign, &[]));
+            }
+        }
+    }
+    Ok(())
 }
 
 fn check_key(
+    checks: Checks,
     schema: &InfoSchema,
     database: &DbInfo,
     table: &TableInfo,
@@ -165,25 +275,31 @@ fn check_key(
     if table.foreign_keys.iter().any(|other| other.name == key.name && other.id != key.id) {
         return Err(refuse(ErrorCode::DupConstraintName, &[&"foreign key", &key.name]));
     }
-    if [key.on_delete, key.on_update].contains(&ForeignKeyInfo::SET_DEFAULT) {
+    if checks == Checks::On && [key.on_delete, key.on_update].contains(&ForeignKeyInfo::SET_DEFAULT) {
         return Err(refuse(ErrorCode::CannotAddForeign, &[]));
     }
     let is_own = key.ref_schema == database.name && key.ref_table == table.name;
     let parent: &TableInfo = match schema.table(key.ref_schema.lower(), key.ref_table.lower()) {
         _ if is_own => table,
         Some(parent) if parent.is_base_table() => parent,
+        _ if checks == Checks::Off => return Ok(()),
         _ => return Err(refuse(ErrorCode::FkCannotOpenParent, &[&key.ref_table])),
     };
+    check_parent(checks, table, parent, key)
+}
+
+fn check_parent(
+    checks: Checks,
+    table: &TableInfo,
+    parent: &TableInfo,
+    key: &ForeignKeyInfo,
+) -> Result<(), DdlError> {
     if parent.partition.is_some() {
         return Err(refuse(ErrorCode::ForeignKeyOnPartitioned, &[]));
     }
     for (name, parent_name) in key.columns.iter().zip(&key.ref_columns) {
         let Some(column) = table.column(name.lower()) else { continue };
-        if column.field_type.is_not_null()
-            && [key.on_delete, key.on_update].contains(&ForeignKeyInfo::SET_NULL)
-        {
-            return Err(refuse(ErrorCode::FkColumnNotNull, &[name, &key.name]));
-        }
+
         let Some(parent_column) = parent.public_column(parent_name.lower()) else {
             return Err(refuse_raw(
                 3734,
@@ -194,7 +310,10 @@ fn check_key(
                 ),
             ));
         };
-        check_types(column, parent_column, key)?;
+        if parent_column.is_virtual_generated() {
+            return Err(raise(codes::FOREIGN_KEY_ON_VIRTUAL_COLUMN, &[&key.name, parent_name]));
+        }
+        check_types(checks, column, parent_column, key)?;
     }
     if !has_index(parent, &key.ref_columns) {
         return Err(refuse(ErrorCode::FkNoIndexParent, &[&key.name, &key.ref_table]));
@@ -204,13 +323,14 @@ fn check_key(
 
 /// Integers have to be as wide and have the same sign, texts the same collation; how long they are does not matter.
 fn check_types(
+    checks: Checks,
     column: &ColumnInfo,
     parent_column: &ColumnInfo,
     key: &ForeignKeyInfo,
 ) -> Result<(), DdlError> {
     let (own, parent) = (&column.field_type, &parent_column.field_type);
     let fits = if own.is_string() && parent.is_string() {
-        own.collation == parent.collation
+        checks == Checks::Off || own.collation == parent.collation
     } else {
         own.code == parent.code && own.is_unsigned() == parent.is_unsigned()
     };
@@ -228,8 +348,17 @@ pub(crate) fn has_index(table: &TableInfo, columns: &[CiName]) -> bool {
         || table.indices.iter().any(|index| {
             index.is_ordered()
                 && index.columns.len() >= columns.len()
-                && index.columns.iter().zip(columns).all(|(part, name)| part.name == *name)
+                && index
+                    .columns
+                    .iter()
+                    .zip(columns)
+                    .all(|(part, name)| part.name == *name && !part.is_prefix())
         })
+}
+
+/// Whether a key of `child` still exists: the statement that alters `parent` may have dropped a self-reference.
+fn remains(parent: &TableInfo, child: &TableInfo, key: &ForeignKeyInfo) -> bool {
+    child.id != parent.id || parent.foreign_keys.contains(key)
 }
 
 fn check_drop_column(
@@ -242,7 +371,7 @@ fn check_drop_column(
         return Err(refuse(ErrorCode::FkColumnCannotDrop, &[column, &key.name]));
     }
     let mut references = references_to(schema, database, table);
-    match references.find(|(_, _, key)| key.ref_columns.contains(column)) {
+    match references.find(|(_, other, key)| remains(table, other, key) && key.ref_columns.contains(column)) {
         Some((_, other, key)) => {
             Err(refuse(ErrorCode::FkColumnCannotDropChild, &[column, &key.name, &other.name]))
         }
@@ -259,9 +388,8 @@ fn check_indexes_left(
 ) -> Result<(), DdlError> {
     let own = table.foreign_keys.iter().any(|key| !has_index(table, &key.columns));
     let by_others = || {
-        references_to(schema, database, table).any(|(_, other, key)| {
-            (other.id != table.id || table.foreign_keys.contains(key)) && !has_index(table, &key.ref_columns)
-        })
+        references_to(schema, database, table)
+            .any(|(_, other, key)| remains(table, other, key) && !has_index(table, &key.ref_columns))
     };
     if own || by_others() {
         let message = format!("Cannot drop index '{dropped}': needed in a foreign key constraint");
@@ -271,6 +399,7 @@ fn check_indexes_left(
 }
 
 fn check_modify(
+    checks: Checks,
     schema: &InfoSchema,
     database: &DbInfo,
     table: &TableInfo,
@@ -278,28 +407,26 @@ fn check_modify(
     column: &ColumnInfo,
 ) -> Result<(), DdlError> {
     let Some(old) = table.column(old_name.lower()) else { return Ok(()) };
-    let is_narrower =
-        crate::reorg::needs_reorganization(&old.field_type.clone().not_null(), &column.field_type);
+    let is_narrower = checks == Checks::On
+        && crate::reorg::needs_reorganization(&old.field_type.clone().not_null(), &column.field_type);
     for key in &table.foreign_keys {
         let Some(at) = key.columns.iter().position(|name| name == old_name) else { continue };
         if let Some(parent) = schema.table(key.ref_schema.lower(), key.ref_table.lower())
-            && let Some(parent_column) = parent.column(key.ref_columns[at].lower())
+            && let Some(parent_column) = key.ref_columns.get(at).and_then(|name| parent.column(name.lower()))
         {
-            check_types(column, parent_column, key)?;
+            check_types(checks, column, parent_column, key)?;
         }
-        if column.field_type.is_not_null()
-            && [key.on_delete, key.on_update].contains(&ForeignKeyInfo::SET_NULL)
-        {
-            return Err(refuse(ErrorCode::FkColumnNotNull, &[old_name, &key.name]));
-        }
+
         if is_narrower {
             return Err(refuse(ErrorCode::FkColumnCannotChange, &[old_name, &key.name]));
         }
     }
-    for (home, other, key) in references_to(schema, database, table) {
+    for (home, other, key) in
+        references_to(schema, database, table).filter(|(_, other, key)| remains(table, other, key))
+    {
         let Some(at) = key.ref_columns.iter().position(|name| name == old_name) else { continue };
         if let Some(child) = key.columns.get(at).and_then(|name| other.column(name.lower())) {
-            check_types(child, column, key)?;
+            check_types(checks, child, column, key)?;
         }
         if is_narrower {
             let place = format!("{}.{}", home.name, other.name);

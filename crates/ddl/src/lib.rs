@@ -25,6 +25,7 @@
 
 mod alter;
 mod backfill;
+mod codes;
 pub mod define;
 mod error;
 pub mod foreign_keys;

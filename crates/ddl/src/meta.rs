@@ -129,6 +129,10 @@ impl<'t> Meta<'t> {
         self.topics |= topic.bit();
     }
 
+    pub(crate) fn txn(&self) -> &Transaction {
+        self.txn
+    }
+
     /// The transaction's start as the time of a change.
     pub fn now(&self) -> u64 {
         self.txn.start_ts().into_inner()

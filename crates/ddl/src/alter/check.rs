@@ -9,8 +9,9 @@ use tidewater_parser::ast::CheckConstraint;
 use tidewater_types::ErrorCode;
 
 use super::{AlterStep, Planned, Planner};
+use crate::codes;
 use crate::define::{build_check, refuse};
-use crate::error::DdlError;
+use crate::error::{DdlError, raise};
 
 impl Planner<'_> {
     pub(super) fn add_check(
@@ -18,6 +19,9 @@ impl Planner<'_> {
         check: &CheckConstraint,
         column: Option<&str>,
     ) -> Result<(), DdlError> {
+        if let Some(name) = self.missing_column(&check.expr).filter(|_| column.is_none()) {
+            return Err(refuse(ErrorCode::BadFieldError, &[&name, &"check constraint expression"]));
+        }
         let check = build_check(&self.table, check, column)?;
         let undo = JobKind::DropCheck { name: check.name.clone() };
         self.put_check(check, undo);
@@ -32,6 +36,9 @@ impl Planner<'_> {
     }
 
     pub(super) fn alter_check(&mut self, name: &str, enforced: bool) -> Result<(), DdlError> {
+        if let [true, false, _] | [_, false, true] = self.constraints_named(name) {
+            return Err(raise(codes::ENFORCEMENT_NOT_SUPPORTED, &[&name]));
+        }
         let old = self.check(name)?.clone();
         if old.enforced != enforced {
             let new = CheckInfo { enforced, ..old.clone() };

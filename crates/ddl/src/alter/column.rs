@@ -11,9 +11,9 @@ use tidewater_types::{
 
 use super::{Planned, Planner, unknown_column};
 use crate::define::{
-    DefineContext, build_column, check_auto_random_change, check_generated, check_indexed_type,
-    check_key_lengths, check_place, column_key, evaluate, is_hidden_key, parse_expression, refuse,
-    store_literal,
+    ColumnParts, DefineContext, build_column, check_auto_random_change, check_indexed_type,
+    check_key_lengths, check_place, column_key, dependencies, evaluate, is_hidden_key, parse_expression,
+    refuse, store_literal,
 };
 use crate::error::{DdlError, reject};
 use crate::reorg::{changes_values, is_kept, needs_reorganization};
@@ -41,8 +41,12 @@ impl Planner<'_> {
         if column.is_auto_increment() {
             self.rebuild();
         }
-        check_generated(&self.table, definition)?;
-        if self.table.columns.iter().any(|other| default_reads(&column, &other.name)) {
+        self.note_definition(definition, &parts);
+        let default = column
+            .default_value
+            .as_deref()
+            .filter(|_| column.default_is_expr && column.default_sequence.is_none());
+        if default.and_then(parse_expression).is_some_and(|expr| !dependencies(&expr).is_empty()) {
             self.rebuild();
         } else {
             set_origin_default(&self.ctx.define, &mut column)?;
@@ -71,6 +75,20 @@ impl Planner<'_> {
             self.add_index_definition(&column_key(IndexKind::Unique, definition))?;
         }
         parts.checks.iter().try_for_each(|check| self.add_check(check, Some(name.as_str())))
+    }
+
+    /// Records what can be judged only when all clauses are known.
+    fn note_definition(&mut self, definition: &ColumnDef, parts: &ColumnParts) {
+        if parts.explicit_null {
+            self.declared_null.push(definition.name.as_str().into());
+        }
+        // A later clause may add the missing column. Only a copy makes both appear at once.
+        if definition.options.iter().any(|option| match option {
+            ast::ColumnOption::Generated { expr, .. } => self.missing_column(expr).is_some(),
+            _ => false,
+        }) {
+            self.rebuild();
+        }
     }
 
     /// A column that this statement adds, and then makes NOT NULL for a primary key, has no NULL in the old rows.
@@ -194,8 +212,9 @@ impl Planner<'_> {
         if renamed {
             self.check_rename(&old.name)?;
         }
-        check_generated(&self.table, definition)?;
+
         let (mut column, parts) = build_column(&self.ctx.define, definition, self.collation)?;
+        self.note_definition(definition, &parts);
         // Newer weights of the same collation mean new keys: only who names the collation gets them.
         if column.field_type.collation == old.field_type.collation.current()
             && (self.is_in_handle(&old) || definition.data_type.collation.is_none())
@@ -212,15 +231,24 @@ impl Planner<'_> {
                 "'Changing the STORED status' is not supported for generated columns.",
             ));
         }
-        if self.is_in_handle(&old) {
+        if self.table.primary_key_columns().iter().any(|key| key.id == old.id) {
             column.field_type.flags |= TypeFlags::NOT_NULL | TypeFlags::PRI_KEY;
         }
-        if old.is_generated() != column.is_generated() {
+        // The copy assigns numbers to the rows that contain NULL or 0.
+        let is_numbered =
+            column.is_auto_increment() && !old.is_auto_increment() && !self.table.id.is_temporary();
+        if old.is_generated() != column.is_generated() || is_numbered {
             self.rebuild();
+        }
+        if !column.field_type.is_string() {
+            self.remove_prefixes(&old.name);
         }
         check_indexed_type(&self.table, &old.name, &column)?;
         check_auto_random_change(&old, &column)?;
-        self.check_retype(&old, &column)?;
+        self.check_retype(&old, &column);
+        if matches!(position, Some(ast::ColumnPosition::After(name)) if old.name.matches(name)) {
+            return Err(unknown_column(old_name, &self.table));
+        }
         let position = self.position(position)?;
         let change = Some(Box::new(self.column_change()));
         self.job(JobKind::ModifyColumn {
@@ -239,15 +267,26 @@ impl Planner<'_> {
         if old.field_type != column.field_type {
             check_key_lengths(&self.table, &column.name)?;
         }
-        if parts.primary.is_some()
-            && !self.table.primary_key_columns().iter().any(|key| key.name == column.name)
-        {
+        if parts.primary.is_some() {
             self.add_index_definition(&column_key(IndexKind::Primary, definition))?;
         }
         if parts.unique {
             self.add_index_definition(&column_key(IndexKind::Unique, definition))?;
         }
         parts.checks.iter().try_for_each(|check| self.add_check(check, Some(column.name.as_str())))
+    }
+
+    /// Makes indexes cover the whole column, whose new type has no prefixes.
+    fn remove_prefixes(&mut self, column: &CiName) {
+        let mut changed = false;
+        for part in self.table.indices.iter_mut().flat_map(|index| &mut index.columns) {
+            if part.name == *column && part.is_prefix() {
+                (part.length, changed) = (tidewater_catalog::FULL_LENGTH, true);
+            }
+        }
+        if changed {
+            self.rebuild();
+        }
     }
 
     /// Indexes and TTL go on to name a column that has a new name.
@@ -260,6 +299,11 @@ impl Planner<'_> {
             .filter(|part| part.name == *old)
         {
             part.name = new.clone();
+        }
+        for name in
+            self.table.foreign_keys.iter_mut().flat_map(|key| &mut key.columns).filter(|name| **name == *old)
+        {
+            *name = new.clone();
         }
         if let Some(mut ttl) = self.table.ttl.clone().filter(|ttl| ttl.column == *old && old != new) {
             ttl.column = new.clone();
@@ -279,12 +323,27 @@ impl Planner<'_> {
     }
 
     /// Refuses to take a column away from those that are computed from it.
-    fn check_dependent(&self, name: &CiName) -> Result<(), DdlError> {
-        if self.table.public_columns().any(|other| other.name != *name && default_reads(other, name)) {
+    fn check_dependent(&mut self, name: &CiName) -> Result<(), DdlError> {
+        let actions = self.actions;
+        let is_redefined =
+            |column: &ColumnInfo| super::definitions(actions).any(|new| column.name.matches(&new.name));
+        // The new definition is checked at the end. No client may see the table between the two changes.
+        if self
+            .table
+            .public_columns()
+            .any(|other| is_redefined(other) && (depends(other, name) || default_reads(other, name)))
+        {
+            self.rebuild();
+        }
+        if self
+            .table
+            .public_columns()
+            .any(|other| !is_redefined(other) && other.name != *name && default_reads(other, name))
+        {
             return Err(refuse(ErrorCode::DependentByDefaultGeneratedValue, &[name, &self.table.name]));
         }
-        let is_public = |column: &&ColumnInfo| column.state.is_public();
-        let mut dependent = self.table.columns.iter().filter(is_public).filter(|other| depends(other, name));
+        let stays = |column: &&ColumnInfo| column.state.is_public() && !is_redefined(column);
+        let mut dependent = self.table.columns.iter().filter(stays).filter(|other| depends(other, name));
         match dependent.next() {
             None => Ok(()),
             Some(column) if is_hidden_key(column) => Err(DdlError::Rejected(SqlError {
@@ -301,21 +360,20 @@ impl Planner<'_> {
     }
 
     /// Has the table rebuilt if values change that stand in the keys of its rows, or on which others rely.
-    fn check_retype(&mut self, old: &ColumnInfo, column: &ColumnInfo) -> Result<(), DdlError> {
+    fn check_retype(&mut self, old: &ColumnInfo, column: &ColumnInfo) {
         let (from, to) = (&old.field_type, &column.field_type);
-        self.check_partition_retype(old, to)?;
+
         let has_other_values = changes_values(from, to) || old.generated_expr != column.generated_expr;
         // The same values may be another text, as with more digits of a second.
         let reads_otherwise = has_other_values
             || from.decimals.max(0) != to.decimals.max(0)
             || ((from.flags | to.flags).contains(TypeFlags::ZEROFILL) && from != to);
         if (needs_reorganization(from, to) && self.is_in_handle(old))
-            || (has_other_values && (self.is_in_handle(old) || self.assigns_rows(&old.name)))
-            || (reads_otherwise && self.is_relied_on(&old.name))
+            || (has_other_values && self.is_in_handle(old))
+            || (reads_otherwise && (self.is_relied_on(&old.name) || self.assigns_rows(&old.name)))
         {
             self.rebuild();
         }
-        Ok(())
     }
 
     /// Whether stored values, index entries, places of rows or CHECK constraints follow from a column, be it through
@@ -340,7 +398,7 @@ impl Planner<'_> {
     pub(super) fn retype_column(&mut self, old: &ColumnInfo, field_type: FieldType) -> Result<(), DdlError> {
         let change = Some(Box::new(self.column_change()));
         let column = ColumnInfo { field_type, change, ..old.clone() };
-        self.check_retype(old, &column)?;
+        self.check_retype(old, &column);
         self.replace_column(old.name.as_str(), column)
     }
 
@@ -378,7 +436,7 @@ impl Planner<'_> {
 }
 
 /// Whether a column is computed from another. Descriptions of version 0.1 do not list what it is computed from.
-fn depends(generated: &ColumnInfo, column: &CiName) -> bool {
+pub(crate) fn depends(generated: &ColumnInfo, column: &CiName) -> bool {
     generated.is_generated()
         && match &generated.dependencies {
             Some(columns) => columns.contains_key(column.lower()),

@@ -46,7 +46,7 @@ fn job_of(mut changes: Vec<SubJob>) -> Option<JobKind> {
 
 /// Removals go behind what may fail, unless a later change needs the name that they free. A new name of the table comes
 /// at the very end: the job finds the table by its database.
-pub(super) fn removals_last(steps: Vec<Planned>) -> Vec<Planned> {
+pub(super) fn removals_last(table: &TableInfo, steps: Vec<Planned>) -> Vec<Planned> {
     let mut order: Vec<(u8, Planned)> = Vec::with_capacity(steps.len());
     for step in steps.into_iter().rev() {
         let rank = match (&step, step.change()) {
@@ -54,7 +54,7 @@ pub(super) fn removals_last(steps: Vec<Planned>) -> Vec<Planned> {
             (_, Some(kind @ (JobKind::DropColumn { .. } | JobKind::DropIndex { .. }))) => {
                 let mut later =
                     order.iter().filter(|(rank, _)| *rank == 0).filter_map(|(_, step)| step.change());
-                if later.any(|later| needs_first(later, kind)) { 0 } else { 2 }
+                if later.any(|later| needs_first(table, later, kind)) { 0 } else { 2 }
             }
             (Planned::Other(AlterStep::VerifyForeignKey { .. }), _) => 1,
             _ => 0,
@@ -95,14 +95,23 @@ fn may_fail(table: &TableInfo, step: &Planned) -> bool {
 }
 
 /// Whether a change counts on a removal that was written before it.
-fn needs_first(later: &JobKind, removal: &JobKind) -> bool {
+fn needs_first(table: &TableInfo, later: &JobKind, removal: &JobKind) -> bool {
     match (removal, later) {
         (JobKind::DropColumn { name }, JobKind::AddColumn { column, .. }) => column.name == *name,
-        (JobKind::DropColumn { name }, JobKind::ModifyColumn { column, .. }) => column.name == *name,
+        (JobKind::DropColumn { name }, JobKind::ModifyColumn { column, .. }) => {
+            // A computed column may read the modified one.
+            column.name == *name
+                || table.column(name.lower()).is_none_or(|old| old.is_generated() || old.default_is_expr)
+        }
         (JobKind::DropIndex { name, .. }, JobKind::AddIndex { index }) => index.name == *name,
         (JobKind::DropIndex { name, .. }, JobKind::RenameIndex { to, .. }) => to == name,
         // The index may be on that column, and not fit its new type.
-        (JobKind::DropIndex { .. }, JobKind::ModifyColumn { .. }) => true,
+        (JobKind::DropIndex { name, .. }, JobKind::ModifyColumn { column, .. }) => {
+            table.index(name.lower()).is_none_or(|index| {
+                let mut parts = index.columns.iter().map(|part| &table.columns[part.offset]);
+                parts.any(|part| part.id == column.id || part.is_generated())
+            })
+        }
         // A removal that has to stay where it is may be of what this one depends on.
         (JobKind::DropIndex { .. } | JobKind::DropColumn { .. }, JobKind::DropColumn { .. }) => true,
         _ => false,
@@ -118,7 +127,10 @@ mod tests {
 
     fn names(kinds: Vec<JobKind>) -> Vec<&'static str> {
         let changes = kinds.into_iter().map(|kind| Planned::Change(SubJob::new(kind, None))).collect();
-        removals_last(changes).iter().filter_map(|step| Some(step.change()?.name())).collect()
+        removals_last(&TableInfo::new(tidewater_codec::TableId(1), "t"), changes)
+            .iter()
+            .filter_map(|step| Some(step.change()?.name()))
+            .collect()
     }
 
     #[test]

@@ -7,12 +7,18 @@ use tidewater_types::{ErrorCode, TypeFlags};
 
 use super::{Planner, no_such_key};
 use crate::define::{
-    add_index_in_zone, check_global, check_unique_key, drop_hidden_keys, refuse, rename_hidden_keys,
+    add_index_in_zone, check_global, check_index_name, check_unique_key, drop_hidden_keys, fit_index, refuse,
+    rename_hidden_keys,
 };
 use crate::error::{DdlError, reject};
 
 impl Planner<'_> {
     pub(super) fn add_index_definition(&mut self, definition: &IndexDef) -> Result<(), DdlError> {
+        self.add_index(&fit_index(&self.ctx.define, &self.table, definition)?, None)
+    }
+
+    /// `kind` overrides the index type of the definition.
+    pub(super) fn add_index(&mut self, definition: &IndexDef, kind: Option<u8>) -> Result<(), DdlError> {
         if let Some(name) = &definition.name
             && definition.if_not_exists
             && self.table.index(name).is_some()
@@ -37,9 +43,16 @@ impl Planner<'_> {
                 self.rebuild();
             }
         }
-        check_global(&definition.options, self.table.partition.is_some())?;
+        let will_be_partitioned =
+            self.actions.iter().any(|action| matches!(action, ast::AlterAction::PartitionBy(_)));
+        check_global(&definition.options, self.table.partition.is_some() || will_be_partitioned)?;
+        if let Some(name) = definition.name.as_ref().filter(|_| self.replaces_implicit_namesake(definition)) {
+            self.drop_index(name, false)?;
+        }
         let zone = self.ctx.define.convert.time_zone.name();
-        let mut index: IndexInfo = add_index_in_zone(&mut self.table, definition, zone)?.clone();
+        let added = add_index_in_zone(&mut self.table, definition, zone)?;
+        added.kind = kind.unwrap_or(added.kind);
+        let mut index = added.clone();
         if let Some(partitions) = &self.table.partition {
             check_unique_key(&self.table, &index, partitions)?;
         }
@@ -50,6 +63,17 @@ impl Planner<'_> {
         index.id = IndexId(0);
         self.job(JobKind::AddIndex { index: Box::new(index) });
         Ok(())
+    }
+
+    /// Whether a new index takes both the place and the name of one that was created for a foreign key.
+    fn replaces_implicit_namesake(&self, new: &IndexDef) -> bool {
+        let Some(old) = new.name.as_ref().and_then(|name| self.table.index(name)) else { return false };
+        old.kind == IndexInfo::IMPLICIT
+            && old.columns.len() <= new.parts.len()
+            && old.columns.iter().zip(&new.parts).all(|(old, new)| match &new.key {
+                ast::IndexPartKey::Column { name, length: None } => old.name.matches(name),
+                _ => false,
+            })
     }
 
     /// An index of the table as a job has to be given it once it was dropped.
@@ -95,14 +119,10 @@ impl Planner<'_> {
     }
 
     pub(super) fn alter_index(&mut self, name: &str, visible: bool) -> Result<(), DdlError> {
-        let Some(index) = self.table.index(name) else { return Err(no_such_key(name, &self.table)) };
-        // Without a primary key the first unique index without NULLs stands for it.
-        let stands_for_key = |index: &&IndexInfo| index.unique && !self.has_nullable_part(index);
-        let implicit = self.table.public_indices().find(stands_for_key);
-        let has_key = self.table.is_clustered() || self.table.primary_index().is_some();
-        if !visible && (index.primary || (!has_key && implicit.is_some_and(|first| first.id == index.id))) {
-            return Err(refuse(ErrorCode::PkIndexCantBeInvisible, &[]));
+        if name.eq_ignore_ascii_case("primary") && !self.table.primary_key_columns().is_empty() {
+            return if visible { Ok(()) } else { Err(refuse(ErrorCode::PkIndexCantBeInvisible, &[])) };
         }
+        let Some(index) = self.table.index(name) else { return Err(no_such_key(name, &self.table)) };
         let name = index.name.clone();
         self.job(JobKind::AlterIndexVisibility { name: name.clone(), invisible: !visible });
         if let Some(index) = self.table.indices.iter_mut().find(|index| index.name == name) {
@@ -111,14 +131,9 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn has_nullable_part(&self, index: &IndexInfo) -> bool {
-        let is_nullable = |name: &CiName| {
-            self.table.column(name.lower()).is_none_or(|column| !column.field_type.is_not_null())
-        };
-        index.columns.iter().any(|part| is_nullable(&part.name))
-    }
-
     pub(super) fn rename_index(&mut self, from: &str, to: &str) -> Result<(), DdlError> {
+        check_index_name(from)?;
+        check_index_name(to)?;
         if self.table.index(from).is_none() {
             return Err(no_such_key(from, &self.table));
         }

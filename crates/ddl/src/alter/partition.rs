@@ -1,4 +1,4 @@
-//! ALTER TABLE on partitions. Each such action stands alone in its statement.
+//! ALTER TABLE on partitions. Only PARTITION BY and REMOVE PARTITIONING can be combined with other changes.
 //!
 //! RANGE and LIST get partitions, and lose them with their rows, without a look at the others. Whatever else is asked
 //! for moves rows: those of the partitions that are not among the new ones.
@@ -12,7 +12,7 @@ use tidewater_catalog::{
 };
 use tidewater_codec::PhysicalTableId;
 use tidewater_parser::ast::{AlterAction, Ident, ObjectName, PartitionBy, PartitionDef};
-use tidewater_types::{ErrorCode, FieldType, TypeCode, TypeFlags};
+use tidewater_types::{ErrorCode, TypeFlags};
 
 use super::Planner;
 use crate::define::{
@@ -39,7 +39,15 @@ pub(super) fn is_on_partitions(action: &AlterAction) -> bool {
     )
 }
 
+pub(super) fn replaces_partitioning(action: &AlterAction) -> bool {
+    matches!(action, AlterAction::PartitionBy(_) | AlterAction::RemovePartitioning)
+}
+
 impl Planner<'_> {
+    pub(super) fn remove_partitioning(&mut self) -> Result<(), DdlError> {
+        self.move_rows(Storage::Whole(PhysicalTableId(0)), false)
+    }
+
     pub(super) fn partition_by(&mut self, by: &PartitionBy) -> Result<(), DdlError> {
         let info = build_partitions(&self.ctx.define, &self.table, by)?;
         self.move_rows(Storage::Partitions(info), true)
@@ -59,7 +67,6 @@ impl Planner<'_> {
             return Err(refuse(ErrorCode::PartitionMgmtOnNonpartitioned, &[]));
         };
         match action {
-            AlterAction::RemovePartitioning => self.move_rows(Storage::Whole(PhysicalTableId(0)), false),
             AlterAction::AddPartitions(added) => self.add_partitions(info, added, added.len() as u64),
             AlterAction::FirstPartition(bound) => {
                 let names = Bounds::new(&self.ctx.define, &self.table, &info)?.before(bound)?;
@@ -82,7 +89,9 @@ impl Planner<'_> {
                 self.exchange_partition(name, table, *validate)
             }
             AlterAction::MaintainPartitions { verb, names } if verb == "REBUILD" => {
-                self.table.named_partitions(names.iter().map(Ident::as_str)).map_err(DdlError::Rejected)?;
+                if names.iter().any(|name| info.position(name).is_none()) {
+                    return Err(refuse(ErrorCode::DropPartitionNonExistent, &[&"REBUILD"]));
+                }
                 let message = "REBUILD PARTITION has no effect: stores compact their files by themselves";
                 self.note(ErrorCode::NotSupportedYet, message.to_owned());
                 Ok(())
@@ -210,8 +219,11 @@ impl Planner<'_> {
         names: &[Ident],
         into: &[PartitionDef],
     ) -> Result<(), DdlError> {
-        if info.method.is_numbered() {
-            return Err(refuse(ErrorCode::UnsupportedDdlOperation, &[&"reorganize partition"]));
+        if names.len() > info.definitions.len() {
+            return Err(refuse(ErrorCode::ReorgPartitionNotExist, &[]));
+        }
+        if info.method.is_numbered() && names.len() != into.len() {
+            return Err(refuse(ErrorCode::ReorgHashOnlyOnSameNo, &[]));
         }
         if names.is_empty() {
             return Err(refuse(ErrorCode::ReorgNoParamError, &[]));
@@ -222,21 +234,25 @@ impl Planner<'_> {
             let position =
                 position.ok_or_else(|| refuse(ErrorCode::DropPartitionNonExistent, &[&"REORGANIZE"]))?;
             if !replaced.insert(position) {
-                return Err(refuse(ErrorCode::SameNamePartition, &[&name.as_str()]));
+                return Err(refuse(ErrorCode::DropPartitionNonExistent, &[&"REORGANIZE"]));
             }
         }
         let old = std::mem::take(&mut info.definitions);
         let (first, last) = (*replaced.first().unwrap_or(&0), *replaced.last().unwrap_or(&0));
         let is_range = info.method == PartitionMethod::Range;
-        if is_range && last - first + 1 != replaced.len() {
+        if info.method != PartitionMethod::List && last - first + 1 != replaced.len() {
             return Err(refuse(ErrorCode::ConsecutiveReorgPartitions, &[]));
         }
-        add_definitions(&self.ctx.define, &self.table, &mut info, into)?;
+        if info.method.is_numbered() {
+            add_numbered(&self.ctx.define, &mut info, into, into.len())?;
+        } else {
+            add_definitions(&self.ctx.define, &self.table, &mut info, into)?;
+        }
         let new = std::mem::take(&mut info.definitions);
         let bound = |definition: Option<&PartitionDefinition>| definition.map(|one| one.less_than.clone());
         // Behind the last partition there is room.
         if is_range && last + 1 < old.len() && bound(new.last()) != bound(old.get(last)) {
-            return Err(refuse(ErrorCode::RangeNotIncreasingError, &[]));
+            return Err(refuse(ErrorCode::ReorgOutsideRange, &[]));
         }
         let mut definitions: Vec<PartitionDefinition> = Vec::with_capacity(old.len() + new.len());
         let mut new = Some(new);
@@ -283,6 +299,9 @@ impl Planner<'_> {
         validates: bool,
     ) -> Result<(), DdlError> {
         let (schema_id, other) = (self.ctx.table)(other).map_err(DdlError::Rejected)?;
+        if other.id == self.table.id {
+            return Err(refuse(ErrorCode::NonuniqTable, &[&other.name]));
+        }
         check_exchange(&self.table, &other, name)?;
         let partition = self.table.partitions().iter().find(|own| own.name.matches(name));
         let policy =
@@ -299,26 +318,16 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Refuses a change of a column after which the partitions' definitions would mean something else.
-    pub(super) fn check_partition_retype(&self, old: &ColumnInfo, new: &FieldType) -> Result<(), DdlError> {
-        let is_new = crate::reorg::changes_values(&old.field_type, new);
-        let by_columns = self.table.partition.as_ref().is_some_and(|info| !info.columns.is_empty());
-        let keeps_meaning = match (old.field_type.code, new.code) {
-            (TypeCode::Date, TypeCode::DateTime) => true,
-            _ if by_columns => false,
-            (TypeCode::DateTime, TypeCode::Date | TypeCode::DateTime) => true,
-            _ => {
-                old.field_type.is_integer()
-                    && new.is_integer()
-                    && old.field_type.is_unsigned() == new.is_unsigned()
-            }
+    /// Validates the partitions again if a partitioning column has changed its type.
+    pub(super) fn retype_partitions(&mut self, old: &TableInfo) -> Result<(), DdlError> {
+        let Some(info) = &self.table.partition else { return Ok(()) };
+        let is_retyped = |name: &CiName| {
+            old.column(name.lower()).zip(self.table.column(name.lower())).is_some_and(|(old, new)| {
+                crate::reorg::changes_values(&old.field_type, &new.field_type) || new.field_type.is_blob()
+            })
         };
-        if is_new && !keeps_meaning && self.assigns_rows(&old.name) {
-            return Err(reject(
-                ErrorCode::UnsupportedDdlOperation,
-                "Unsupported modify column: can't change the partitioning column, since it would require reorganize all \
-                 partitions",
-            ));
+        if partition_columns(info).iter().any(is_retyped) {
+            self.table.partition = Some(crate::define::retype_partitions(&self.table, info)?);
         }
         Ok(())
     }

@@ -34,6 +34,11 @@ impl Planner<'_> {
                 changes.push(change.kind.clone());
                 false
             }
+            // The copy starts numbering rows there.
+            Planned::Change(change) if matches!(change.kind, JobKind::RebaseAutoIncrement { .. }) => {
+                changes.push(change.kind.clone());
+                true
+            }
             // The job looks at the rows itself.
             Planned::Other(AlterStep::VerifyCheck { .. }) => false,
             _ => true,

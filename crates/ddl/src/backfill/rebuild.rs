@@ -21,6 +21,7 @@ use tidewater_codec::{Handle, Key, PhysicalTableId, RowPlace, StartTs, TimeStamp
 use tidewater_table::{TableLayout, change_log, mutation};
 
 use super::copier::Copier;
+use super::numbering::{Numbering, numbering_base};
 use super::{BATCH_ROWS, Batch, Rows, batches, layout, place_of, table};
 use crate::error::DdlError;
 use crate::worker::Ddl;
@@ -38,6 +39,8 @@ struct Rebuild {
     log: PhysicalTableId,
     /// The rows that go on living.
     kept: Vec<Range<Key>>,
+    /// AUTO_INCREMENT values start after this number.
+    base: u64,
 }
 
 /// What is done with the rows in the log.
@@ -114,7 +117,15 @@ impl Rebuild {
             }
             _ => old.physical_tables().map(physical_key::row_range).collect(),
         };
-        Ok(Arc::new(Self { old, planned: *planned, new: Arc::new(new), rules, log, kept }))
+        Ok(Arc::new(Self {
+            old,
+            planned: *planned,
+            new: Arc::new(new),
+            rules,
+            log,
+            kept,
+            base: numbering_base(&job.kind),
+        }))
     }
 }
 
@@ -185,9 +196,16 @@ impl Batch<'_> {
     ) -> Result<(), DdlError> {
         let mut copier = Copier::new(&rebuild.old, &rebuild.planned, &rebuild.rules)?;
         let (mut rows, mut keys) = (Vec::new(), Vec::new());
-        for Source { key, value, number } in &sources {
-            let row = self.layout.decode_row(&place_of(key)?.handle, value)?;
-            let row = copier.copy(self.layout, &row, *number)?;
+        let mut decoded = Vec::with_capacity(sources.len());
+        for Source { key, value, .. } in &sources {
+            decoded.push(self.layout.decode_row(&place_of(key)?.handle, value)?);
+        }
+        if let Some(numbering) = Numbering::new(&rebuild.old, &rebuild.planned, &rebuild.rules, rebuild.base)
+        {
+            numbering.assign(self.txn, rebuild.log, &mut decoded).await?;
+        }
+        for (Source { number, .. }, row) in sources.iter().zip(decoded) {
+            let row = copier.copy(self.layout, &row, number.saturating_add(rebuild.base))?;
             let place = new.place_for(&row)?;
             let unique = mutation::unique_keys(new, &row, &place)?.into_iter();
             keys.extend(unique.map(|(key, index)| (key, index, rows.len())));

@@ -61,6 +61,14 @@ const BOOLEAN: &[&str] = &[
     "is_ipv6",
     "is_uuid",
     "regexp_like",
+    "st_contains",
+    "st_crosses",
+    "st_disjoint",
+    "st_equals",
+    "st_intersects",
+    "st_overlaps",
+    "st_touches",
+    "st_within",
 ];
 
 /// The constraint a CHECK clause of `table` describes; at a column's definition it may read that `column` only.
@@ -81,13 +89,14 @@ pub fn build_check(
     if !is_boolean(&check.expr) {
         return Err(refuse(ErrorCode::NonBooleanExprForCheckConstraint, &[&name]));
     }
-    let mut columns = Vec::new();
-    read(table, &name, &check.expr, &mut columns)?;
+
     if let Some(own) = column
-        && columns.iter().any(|other| !other.matches(own))
+        && super::dependencies(&check.expr).keys().any(|other| *other != own.to_lowercase())
     {
         return Err(refuse(ErrorCode::ColumnCheckConstraintReferencesOtherColumn, &[&name]));
     }
+    let mut columns = Vec::new();
+    read(table, &name, &check.expr, &mut columns)?;
     let expr = Condition(&check.expr).to_string();
     Ok(CheckInfo { name, columns, enforced: check.enforced, expr, state: SchemaState::Public })
 }
@@ -115,13 +124,17 @@ fn is_boolean(expr: &Expr) -> bool {
         // Refused for a better reason.
         Expr::Exists(_) | Expr::Subquery(_) | Expr::InSubquery { .. } | Expr::Quantified { .. } => true,
         Expr::Literal(literal) => matches!(literal, tidewater_parser::ast::Literal::Bool(_)),
-        Expr::Function(call) => BOOLEAN.contains(&call.name.to_ascii_lowercase().as_str()),
+        Expr::Function(call) => {
+            let name = call.name.to_ascii_lowercase();
+            BOOLEAN.contains(&name.as_str()) || name.starts_with("mbr") || name.starts_with("st_is")
+        }
         _ => false,
     }
 }
 
 /// Collects the columns of a condition, and refuses what a condition must not contain.
 fn read(table: &TableInfo, name: &CiName, expr: &Expr, columns: &mut Vec<CiName>) -> Result<(), DdlError> {
+    super::generated::check_single_row(expr)?;
     match expr {
         Expr::Column(column) => {
             let unknown = || {
@@ -149,8 +162,6 @@ fn read(table: &TableInfo, name: &CiName, expr: &Expr, columns: &mut Vec<CiName>
         | Expr::Subquery(_)
         | Expr::InSubquery { .. }
         | Expr::Quantified { .. }
-        | Expr::Aggregate(_)
-        | Expr::Window(_)
         | Expr::Parameter(_)
         | Expr::Default(_)
         | Expr::Values(_)

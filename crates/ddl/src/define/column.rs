@@ -6,17 +6,17 @@ use tidewater_parser::ast::{
     CheckConstraint, ColumnDef, ColumnOption, Expr, ForeignKeyReference, Literal, UnaryOp,
 };
 use tidewater_table::datum_text;
-use tidewater_types::{Collation, Datum, ErrorCode, TypeCode, TypeFlags, convert};
+use tidewater_types::{Collation, ConvertContext, Datum, ErrorCode, SqlMode, TypeCode, TypeFlags, convert};
 
 use crate::error::{DdlError, reject};
 
 use super::auto_random::set_auto_random;
+use super::data_type::column_type;
 use super::default_text::default_text;
+use super::options::fit_comment;
 use super::sequence::{sequence_of_default, uses_sequence};
-use super::{DefineContext, build_field_type};
+use super::{DefineContext, refuse};
 
-/// Longest comment of a column, in characters.
-const COMMENT_LENGTH_MAX: usize = 1024;
 /// The name by which queries ask for the hidden ids of rows.
 const HIDDEN_ROW_ID: &str = "_tidb_rowid";
 /// Longest identifier, in characters.
@@ -44,7 +44,7 @@ pub fn build_column(
     table_collation: Collation,
 ) -> Result<(ColumnInfo, ColumnParts), DdlError> {
     check_identifier(&definition.name)?;
-    let field_type = build_field_type(&definition.name, &definition.data_type, table_collation)?;
+    let field_type = column_type(ctx, definition, table_collation)?;
     let mut column = ColumnInfo::new(ColumnId(0), definition.name.as_str(), 0, field_type);
     let mut parts = ColumnParts::default();
     let mut default = None;
@@ -56,8 +56,8 @@ pub fn build_column(
             }
             ColumnOption::NotNull => column.field_type.flags |= TypeFlags::NOT_NULL,
             ColumnOption::Default { value, parenthesised } => default = Some((value, *parenthesised)),
-            ColumnOption::OnUpdate(_) => {
-                if !matches!(column.field_type.code, TypeCode::Timestamp | TypeCode::DateTime) {
+            ColumnOption::OnUpdate(value) => {
+                if !is_now_for(&column, value) {
                     return Err(reject(
                         ErrorCode::InvalidOnUpdate,
                         format!("Invalid ON UPDATE clause for '{}' column", column.name),
@@ -80,9 +80,10 @@ pub fn build_column(
                 set_auto_random(&mut column, definition, shard_bits.unwrap_or(5), range_bits.unwrap_or(64))?
             }
             ColumnOption::Srid(srid) => {
-                let kind = column.field_type.geometry_kind().ok_or_else(|| {
-                    super::refuse(ErrorCode::WrongUsage, &[&"SRID", &"non-geometry column"])
-                })?;
+                let kind = column
+                    .field_type
+                    .geometry_kind()
+                    .ok_or_else(|| refuse(ErrorCode::WrongUsage, &[&"SRID", &"non-geometry column"]))?;
                 column.field_type = tidewater_types::FieldType::geometry(kind, Some(*srid))
                     .with_flags(column.field_type.flags);
             }
@@ -91,8 +92,11 @@ pub fn build_column(
             }
             ColumnOption::PrimaryKey { clustered } => parts.primary = Some(*clustered),
             ColumnOption::UniqueKey => parts.unique = true,
-            ColumnOption::Comment(comment) => column.comment = check_comment(comment, &column)?,
+            ColumnOption::Comment(comment) => {
+                column.comment = fit_comment(ctx, ErrorCode::TooLongFieldComment, &definition.name, comment)?
+            }
             ColumnOption::Generated { expr, stored, .. } => {
+                check_generated_options(&definition.options)?;
                 // Not as it was written: that may mean something else in another SQL mode.
                 column.generated_expr = default_text(expr);
                 column.generated_stored = *stored;
@@ -112,6 +116,9 @@ pub fn build_column(
         column.field_type.flags |= TypeFlags::NOT_NULL;
     }
     match default {
+        Some((Expr::Literal(Literal::Null), false)) if column.is_auto_increment() => {
+            parts.explicit_null = true
+        }
         Some((value, parenthesised)) => {
             set_default(ctx, &mut column, value, parenthesised)?;
             parts.explicit_null |= matches!(value, Expr::Literal(Literal::Null));
@@ -134,15 +141,18 @@ pub fn set_default(
     column.default_sequence = sequence_of_default(ctx.database, value).map(Box::new);
     let invalid =
         || reject(ErrorCode::InvalidDefault, format!("Invalid default value for '{}'", column.name));
-    if column.is_auto_increment()
-        || column.is_generated()
-        || (column.default_sequence.is_none() && uses_sequence(value))
-    {
+    if column.is_generated() {
+        return Err(refuse(ErrorCode::WrongUsage, &[&"DEFAULT", &"generated column"]));
+    }
+    if column.is_auto_increment() || (column.default_sequence.is_none() && uses_sequence(value)) {
         return Err(invalid());
     }
     // MariaDB's dumps have no parentheses around a call.
     let is_call = matches!(value, Expr::Function(call) if call.name != "now" || column.field_type.code == TypeCode::Date);
     if (parenthesised || is_call) && !matches!(value, Expr::Literal(_)) {
+        if column.default_sequence.is_none() {
+            super::default_expression::check_expression(&column.name, value)?;
+        }
         let quoted =
             |name: &tidewater_catalog::CiName| tidewater_catalog::quote_identifier(name.as_str(), '`');
         column.default_value = Some(match column.default_sequence.as_deref() {
@@ -153,19 +163,11 @@ pub fn set_default(
         column.field_type.flags.remove(TypeFlags::NO_DEFAULT_VALUE);
         return Ok(());
     }
-    if let Expr::Function(call) = value {
-        let is_time = matches!(column.field_type.code, TypeCode::Timestamp | TypeCode::DateTime);
-        if call.name != "now" || !is_time {
+    if let Expr::Function(_) = value {
+        if !is_now_for(column, value) {
             return Err(invalid());
         }
-        let fsp = match call.args.first() {
-            Some(Expr::Literal(Literal::Int(fsp))) => *fsp,
-            Some(_) => return Err(invalid()),
-            None => 0,
-        };
-        if fsp != i64::from(column.field_type.fsp()) {
-            return Err(invalid());
-        }
+        let fsp = column.field_type.fsp();
         column.default_value =
             Some(if fsp == 0 { "CURRENT_TIMESTAMP".to_owned() } else { format!("CURRENT_TIMESTAMP({fsp})") });
         column.field_type.flags.remove(TypeFlags::NO_DEFAULT_VALUE);
@@ -206,7 +208,8 @@ pub fn set_default(
             ));
         }
     }
-    let mut stored = convert(&datum, &column.field_type, &ctx.convert).map_err(|_| invalid())?;
+    let mut stored =
+        convert(&datum, &column.field_type, &default_rules(ctx, column)).map_err(|_| invalid())?;
     if let (Datum::Time(local), TypeCode::Timestamp) = (&stored, column.field_type.code) {
         let in_utc = ctx.convert.time_zone.local_to_timestamp(*local).map_err(|_| invalid())?;
         stored = Datum::Time(in_utc);
@@ -272,14 +275,37 @@ pub(crate) fn note_missing_default(column: &mut ColumnInfo) {
     column.field_type.flags.set(TypeFlags::NO_DEFAULT_VALUE, missing);
 }
 
-fn check_comment(comment: &str, column: &ColumnInfo) -> Result<String, DdlError> {
-    if comment.chars().count() > COMMENT_LENGTH_MAX {
-        return Err(reject(
-            ErrorCode::TooLongFieldComment,
-            format!("Comment for field '{}' is too long (max = {COMMENT_LENGTH_MAX})", column.name),
-        ));
+/// A generated column cannot get its values in a second way.
+fn check_generated_options(options: &[ColumnOption]) -> Result<(), DdlError> {
+    let conflict = options.iter().find_map(|option| match option {
+        ColumnOption::AutoIncrement => Some("AUTO_INCREMENT"),
+        ColumnOption::OnUpdate(_) => Some("ON UPDATE"),
+        _ => None,
+    });
+    conflict.map_or(Ok(()), |option| Err(refuse(ErrorCode::WrongUsage, &[&option, &"generated column"])))
+}
+
+/// Whether `value` is CURRENT_TIMESTAMP with the precision of the column.
+fn is_now_for(column: &ColumnInfo, value: &Expr) -> bool {
+    let Expr::Function(call) = value else { return false };
+    let fsp = match call.args.first() {
+        Some(Expr::Literal(Literal::Int(fsp))) => *fsp,
+        Some(_) => return false,
+        None => 0,
+    };
+    call.name == "now"
+        && matches!(column.field_type.code, TypeCode::Timestamp | TypeCode::DateTime)
+        && fsp == i64::from(column.field_type.fsp())
+}
+
+/// A default must fit its column in every SQL mode. Only zero dates depend on strict mode.
+fn default_rules(ctx: &DefineContext<'_>, column: &ColumnInfo) -> ConvertContext {
+    let mut rules =
+        ConvertContext { strict: true, column: column.name.as_str().into(), ..ctx.convert.clone() };
+    if !ctx.convert.strict {
+        rules.sql_mode.remove(SqlMode::NO_ZERO_DATE | SqlMode::NO_ZERO_IN_DATE);
     }
-    Ok(comment.to_owned())
+    rules
 }
 
 /// 1059 for names that are too long, 1166 for names that end in a blank.

@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
-use tidewater_parser::ast::{DataType, TypeName};
-use tidewater_types::{Collation, ErrorCode, FieldType, TypeCode, TypeFlags};
+use tidewater_parser::ast::{ColumnDef, ColumnOption, DataType, TypeName};
+use tidewater_types::{Collation, ErrorCode, FieldType, SqlError, TypeCode, TypeFlags};
 
-use crate::error::{DdlError, reject};
+use crate::codes;
+use crate::error::{DdlError, raise, reject};
 
-use super::resolve_charset;
+use super::options::fail_if_strict;
+use super::{DefineContext, refuse, resolve_charset};
 
 const PRECISION_MAX: u32 = 65;
 const SCALE_MAX: u32 = 30;
@@ -15,6 +17,8 @@ const BIT_LENGTH_MAX: u32 = 64;
 const CHAR_LENGTH_MAX: u32 = 255;
 const VARCHAR_BYTES_MAX: u32 = 65_535;
 const FSP_MAX: u32 = 6;
+const DISPLAY_WIDTH_MAX: u32 = 255;
+const ELEMENT_CHARS_MAX: usize = 255;
 
 /// The type of the column `name`; `default_collation` is the table's.
 pub fn build_field_type(
@@ -22,8 +26,67 @@ pub fn build_field_type(
     data_type: &DataType,
     default_collation: Collation,
 ) -> Result<FieldType, DdlError> {
+    let field_type = declared_type(name, data_type, default_collation)?;
+    duplicate_element(name, &field_type).map_or(Ok(field_type), |error| Err(DdlError::Rejected(error)))
+}
+
+/// [`build_field_type`] with the corrections that MySQL makes outside strict mode.
+pub(super) fn column_type(
+    ctx: &DefineContext<'_>,
+    column: &ColumnDef,
+    default_collation: Collation,
+) -> Result<FieldType, DdlError> {
+    let (name, data_type) = (column.name.as_str(), &column.data_type);
+    let has_default = column.options.iter().any(|option| matches!(option, ColumnOption::Default { .. }));
+    if matches!(data_type.name, TypeName::VarChar | TypeName::VarBinary)
+        && !ctx.convert.strict
+        && !has_default
+    {
+        let (from, to, default) = match data_type.name {
+            TypeName::VarBinary => ("VARBINARY", "BLOB", Collation::Binary),
+            _ => ("VARCHAR", "TEXT", default_collation),
+        };
+        let blob = build_blob(data_type, TypeCode::Blob, default)?;
+        if matches!(blob.code, TypeCode::MediumBlob | TypeCode::LongBlob) {
+            ctx.convert.warnings.push(SqlError::with(ErrorCode::AutoConvert, &[&name, &from, &to]).into());
+            return Ok(blob);
+        }
+    }
+    let field_type = declared_type(name, data_type, default_collation)?;
+    if let Some(error) = duplicate_element(name, &field_type) {
+        fail_if_strict(ctx, error)?;
+    }
+    if !field_type.is_text() {
+        let charset =
+            (field_type.is_binary_string() || field_type.code == TypeCode::Json).then_some("binary");
+        resolve_charset(charset, data_type.collation.as_deref(), Collation::Binary)?;
+    }
+    Ok(field_type)
+}
+
+fn duplicate_element(name: &str, field_type: &FieldType) -> Option<SqlError> {
+    let kind = match field_type.code {
+        TypeCode::Enum => "ENUM",
+        TypeCode::Set => "SET",
+        _ => return None,
+    };
+    let compare = |a: &&String, b: &&String| field_type.collation.compare(a.as_bytes(), b.as_bytes());
+    let mut sorted: Vec<&String> = field_type.elements.iter().collect();
+    sorted.sort_by(compare);
+    let pair = sorted.windows(2).find(|pair| compare(&pair[0], &pair[1]).is_eq())?;
+    Some(SqlError::with(ErrorCode::DuplicatedValueInType, &[&name, pair[1], &kind]))
+}
+
+fn declared_type(
+    name: &str,
+    data_type: &DataType,
+    default_collation: Collation,
+) -> Result<FieldType, DdlError> {
     use TypeCode as C;
     let integer = |code: C, signed: i32, unsigned: i32| {
+        if data_type.length > Some(DISPLAY_WIDTH_MAX) {
+            return Err(refuse(ErrorCode::TooBigDisplaywidth, &[&name, &DISPLAY_WIDTH_MAX]));
+        }
         let mut field_type = FieldType::new(code);
         field_type.length =
             data_type.length.map_or(if data_type.unsigned { unsigned } else { signed }, |length| {
@@ -32,10 +95,11 @@ pub fn build_field_type(
         Ok(with_signs(field_type, data_type))
     };
     match data_type.name {
+        TypeName::Bit if data_type.length == Some(0) => Err(raise(codes::INVALID_FIELD_SIZE, &[&name])),
         TypeName::Bit => {
-            let length = data_type.length.unwrap_or(1).max(1);
+            let length = data_type.length.unwrap_or(1);
             if length > BIT_LENGTH_MAX {
-                return Err(super::refuse(ErrorCode::TooBigDisplaywidth, &[&name, &BIT_LENGTH_MAX]));
+                return Err(refuse(ErrorCode::TooBigDisplaywidth, &[&name, &BIT_LENGTH_MAX]));
             }
             let mut field_type = FieldType::new(C::Bit).with_flags(TypeFlags::UNSIGNED);
             field_type.length = length as i32;
@@ -53,6 +117,7 @@ pub fn build_field_type(
         TypeName::BigInt => integer(C::LongLong, 20, 20),
         TypeName::Decimal => {
             let (precision, scale) = (data_type.length.unwrap_or(10), data_type.scale.unwrap_or(0));
+            check_scale(name, precision, scale)?;
             let precision = if precision == 0 { 10 } else { precision };
             if precision > PRECISION_MAX {
                 return Err(reject(
@@ -62,7 +127,7 @@ pub fn build_field_type(
                     ),
                 ));
             }
-            check_scale(name, precision, scale)?;
+
             Ok(with_signs(FieldType::decimal(precision as u8, scale as u8), data_type))
         }
         TypeName::Float | TypeName::Double => build_real(name, data_type),
@@ -71,6 +136,9 @@ pub fn build_field_type(
         TypeName::DateTime => Ok(FieldType::datetime(fsp(name, data_type)?)),
         TypeName::Timestamp => {
             Ok(FieldType::timestamp(fsp(name, data_type)?).with_flags(TypeFlags::TIMESTAMP))
+        }
+        TypeName::Year if data_type.length.is_some_and(|width| width != 4) => {
+            Err(raise(codes::INVALID_YEAR_WIDTH, &[]))
         }
         TypeName::Year => Ok(FieldType::new(C::Year).with_flags(TypeFlags::UNSIGNED | TypeFlags::ZEROFILL)),
         TypeName::Char => build_string(name, data_type, C::String, default_collation),
@@ -116,10 +184,10 @@ fn build_real(name: &str, data_type: &DataType) -> Result<FieldType, DdlError> {
     };
     let mut field_type = FieldType::new(code);
     if let (Some(precision), Some(scale)) = (data_type.length, data_type.scale) {
-        if precision > 255 {
-            return Err(too_long(name, 255));
-        }
         check_scale(name, precision, scale)?;
+        if !(1..=DISPLAY_WIDTH_MAX).contains(&precision) {
+            return Err(refuse(ErrorCode::TooBigDisplaywidth, &[&name, &DISPLAY_WIDTH_MAX]));
+        }
         field_type.length = precision as i32;
         field_type.decimals = scale as i32;
     }
@@ -193,14 +261,12 @@ fn build_enum(
     let collation = string_collation(data_type, default_collation)?;
     let elements: Arc<[String]> =
         data_type.elements.iter().map(|element| element.trim_end_matches(' ').to_owned()).collect();
-    for (index, element) in elements.iter().enumerate() {
-        let twin = |other: &String| collation.compare(other.as_bytes(), element.as_bytes()).is_eq();
-        if elements[..index].iter().any(twin) {
-            let kind = if code == TypeCode::Enum { "ENUM" } else { "SET" };
-            return Err(reject(
-                ErrorCode::DuplicatedValueInType,
-                format!("Column '{name}' has duplicated value '{element}' in {kind}"),
-            ));
+    for element in elements.iter() {
+        if element.chars().count() > ELEMENT_CHARS_MAX {
+            return Err(raise(codes::ELEMENT_TOO_LONG, &[&name]));
+        }
+        if code == TypeCode::Set && element.contains(',') {
+            return Err(refuse(ErrorCode::IllegalValueForType, &[&"set", element]));
         }
     }
     if code == TypeCode::Set && elements.len() > 64 {

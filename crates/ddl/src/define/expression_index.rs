@@ -7,10 +7,11 @@ use tidewater_codec::ColumnId;
 use tidewater_parser::ast::{DataType, Expr, Ident, IndexDef, IndexKind, IndexPart, IndexPartKey, TypeName};
 use tidewater_types::{Collation, ErrorCode, FieldType, SqlError, TypeCode, TypeFlags};
 
-use super::check::DISALLOWED;
+use super::check::is_disallowed;
 use super::default_text::default_text;
 use super::generated::dependencies;
-use crate::error::{DdlError, reject};
+use crate::codes;
+use crate::error::{DdlError, raise, reject};
 
 /// The name of an index whose first part is an expression, where it was given none.
 pub(super) const UNNAMED: &str = "expression_index";
@@ -34,8 +35,20 @@ pub(super) fn hide_expressions(
         if definition.kind == IndexKind::Primary {
             return Err(refused(3756, "The primary key cannot be an expression index"));
         }
+        if definition.kind == IndexKind::Spatial {
+            return Err(raise(codes::SPATIAL_FUNCTIONAL_INDEX, &[]));
+        }
         let column_name = format!("{HIDDEN_PREFIX}{name}_{position}");
         let column = hidden_column(table, expr, name, &column_name, time_zone)?;
+        if definition.kind == IndexKind::FullText {
+            return Err(raise(codes::FULLTEXT_FUNCTIONAL_INDEX, &[]));
+        }
+        if column.is_array && part.descending {
+            return Err(super::refuse(
+                ErrorCode::WrongUsage,
+                &[&"multi-valued index", &"explicit index order"],
+            ));
+        }
         part.key = IndexPartKey::Column { name: Ident::from(column_name.as_str()), length: None };
         hidden.push(column);
     }
@@ -110,7 +123,7 @@ fn not_yet(what: &str) -> DdlError {
 /// The type that the expression of the table's last column has.
 fn type_of_last(table: &TableInfo) -> Result<FieldType, DdlError> {
     let offset = table.columns.len() - 1;
-    let rejected = |error: tidewater_planner::PlanError| reject(ErrorCode::BadFieldError, error.to_string());
+    let rejected = |error: tidewater_planner::PlanError| DdlError::Rejected(error.to_sql_error());
     let generated = tidewater_planner::generated_columns(&Arc::new(table.clone())).map_err(rejected)?;
     let value = generated.into_iter().find(|column| column.column == offset).and_then(|column| column.value);
     Ok(value.map_or_else(FieldType::null, |value| value.field_type()))
@@ -152,6 +165,7 @@ fn check(table: &TableInfo, index: &str, expr: &Expr) -> Result<(), DdlError> {
         let message = format!("Expression of expression index '{index}' contains a disallowed function");
         refused(3758, message)
     };
+    super::generated::check_single_row(expr)?;
     match expr {
         Expr::Column(name) => {
             let Some(column) = table.public_column(&name.name) else {
@@ -167,7 +181,7 @@ fn check(table: &TableInfo, index: &str, expr: &Expr) -> Result<(), DdlError> {
         Expr::Function(call) => {
             let name = call.name.to_ascii_lowercase();
             let is_fixed = name == "unix_timestamp" && !call.args.is_empty();
-            if DISALLOWED.contains(&name.as_str()) && !is_fixed {
+            if is_disallowed(call) && !is_fixed {
                 return Err(disallowed());
             }
         }
@@ -176,15 +190,13 @@ fn check(table: &TableInfo, index: &str, expr: &Expr) -> Result<(), DdlError> {
             let message = format!("Expression of expression index '{index}' cannot refer to a row value");
             return Err(refused(3800, message));
         }
-        Expr::UserVariable(_)
-        | Expr::SystemVariable(_)
-        | Expr::Assign { .. }
-        | Expr::Exists(_)
+        Expr::UserVariable(_) | Expr::SystemVariable(_) | Expr::Assign { .. } => {
+            return Err(raise(codes::DEFAULT_VARIABLES, &[&index]));
+        }
+        Expr::Exists(_)
         | Expr::Subquery(_)
         | Expr::InSubquery { .. }
         | Expr::Quantified { .. }
-        | Expr::Aggregate(_)
-        | Expr::Window(_)
         | Expr::Parameter(_)
         | Expr::Default(_)
         | Expr::Values(_)

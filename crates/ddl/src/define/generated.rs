@@ -8,10 +8,11 @@ use tidewater_parser::ast::{ColumnDef, ColumnOption, Expr};
 use tidewater_types::ErrorCode;
 
 use super::check::{is_disallowed, refuse};
-use crate::error::{DdlError, reject};
+use crate::codes;
+use crate::error::{DdlError, raise, reject};
 
 /// The columns that an expression reads, by lower-case name, in the catalog's form.
-pub(super) fn dependencies(expr: &Expr) -> BTreeMap<String, Value> {
+pub(crate) fn dependencies(expr: &Expr) -> BTreeMap<String, Value> {
     let mut names = BTreeMap::new();
     collect(expr, &mut names);
     names
@@ -31,6 +32,7 @@ pub fn check_generated(table: &TableInfo, definition: &ColumnDef) -> Result<(), 
         _ => None,
     });
     match expr {
+        Some(Expr::Row(_)) => Err(raise(codes::GENERATED_ROW_VALUE, &[&definition.name.as_str()])),
         Some(expr) => check(table, &definition.name, expr),
         None => Ok(()),
     }
@@ -38,6 +40,7 @@ pub fn check_generated(table: &TableInfo, definition: &ColumnDef) -> Result<(), 
 
 fn check(table: &TableInfo, own: &str, expr: &Expr) -> Result<(), DdlError> {
     let not_allowed = || refuse(ErrorCode::GeneratedColumnFunctionIsNotAllowed, &[&own]);
+    check_single_row(expr)?;
     match expr {
         Expr::Column(name) => {
             let Some(column) = table.public_column(&name.name) else {
@@ -58,23 +61,34 @@ fn check(table: &TableInfo, own: &str, expr: &Expr) -> Result<(), DdlError> {
             // With an argument it is the same at any time.
             let is_fixed = name == "unix_timestamp" && !call.args.is_empty();
             if is_disallowed(call) && !is_fixed {
-                return Err(not_allowed());
+                return Err(raise(codes::GENERATED_NAMED_FUNCTION, &[&own, &name]));
             }
         }
-        Expr::UserVariable(_)
-        | Expr::SystemVariable(_)
-        | Expr::Assign { .. }
-        | Expr::Exists(_)
+        Expr::UserVariable(_) | Expr::SystemVariable(_) | Expr::Assign { .. } => {
+            return Err(raise(codes::DEFAULT_VARIABLES, &[&own]));
+        }
+        Expr::Values(_) => return Err(raise(codes::GENERATED_NAMED_FUNCTION, &[&own, &"values"])),
+        Expr::Exists(_)
         | Expr::Subquery(_)
         | Expr::InSubquery { .. }
         | Expr::Quantified { .. }
-        | Expr::Aggregate(_)
-        | Expr::Window(_)
         | Expr::Parameter(_)
         | Expr::Default(_)
-        | Expr::Values(_)
         | Expr::Match { .. } => return Err(not_allowed()),
         _ => {}
     }
     expr.children().into_iter().try_for_each(|child| check(table, own, child))
+}
+
+/// Rejects a node that needs more than one row: an aggregate or a window function.
+pub(super) fn check_single_row(expr: &Expr) -> Result<(), DdlError> {
+    match expr {
+        Expr::Aggregate(_) => Err(refuse(ErrorCode::InvalidGroupFuncUse, &[])),
+        Expr::Function(call) if call.name == "grouping" => Err(refuse(ErrorCode::InvalidGroupFuncUse, &[])),
+        Expr::Window(_) => {
+            let call = expr.to_string().to_lowercase();
+            Err(refuse(ErrorCode::WindowInvalidWindowFuncUse, &[&call.split('(').next().unwrap_or_default()]))
+        }
+        _ => Ok(()),
+    }
 }

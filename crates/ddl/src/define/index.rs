@@ -7,16 +7,16 @@ use tidewater_codec::IndexId;
 use tidewater_parser::ast::{
     ColumnDef, ColumnOption, IndexDef, IndexKind, IndexOptions, IndexPart, IndexPartKey,
 };
-use tidewater_types::{ErrorCode, FieldType, TypeCode, TypeFlags};
+use tidewater_types::{ErrorCode, FieldType, SqlError, TypeCode, TypeFlags};
 
 use crate::error::{DdlError, reject};
 
-use super::column::check_identifier;
 use super::expression_index::{UNNAMED, hide_expressions};
+use super::index_rules::{check_index_name, check_kind};
 use super::refuse;
 
 /// Most bytes of an index key.
-const KEY_BYTES_MAX: usize = 3072;
+pub(super) const KEY_BYTES_MAX: usize = 3072;
 /// Most indexes of a table.
 const KEYS_MAX: usize = 64;
 /// Most columns of an index.
@@ -46,6 +46,7 @@ pub fn add_index_in_zone<'t>(
             format!("Too many keys specified; max {KEYS_MAX} keys allowed"),
         ));
     }
+    check_kind(table, definition)?;
     let (definition, condition) = &with_condition(table, definition)?;
     let is_expression = |part: &IndexPart| matches!(part.key, IndexPartKey::Expr(_));
     let unnamed =
@@ -75,13 +76,7 @@ pub fn add_index_in_zone<'t>(
     let name = match (&definition.name, primary) {
         (_, true) => CiName::new("PRIMARY"),
         (Some(name), false) => {
-            check_identifier(name)?;
-            if name.eq_ignore_case("primary") {
-                return Err(reject(
-                    ErrorCode::WrongNameForIndex,
-                    format!("Incorrect index name '{}'", name.as_str()),
-                ));
-            }
+            check_index_name(name)?;
             if table.index(name).is_some() {
                 return Err(reject(ErrorCode::DupKeyname, format!("Duplicate key name '{}'", name.as_str())));
             }
@@ -188,7 +183,7 @@ fn check_spatial(column: &ColumnInfo) -> Result<(), DdlError> {
 
 fn parser_name(definition: &IndexDef) -> Result<String, DdlError> {
     let name = definition.options.parser.as_ref().map(|name| name.lower()).unwrap_or_default();
-    if name.is_empty() || name == "ngram" {
+    if name.is_empty() || name == "ngram" || name == tidewater_expr::fulltext::NO_STOPWORDS_PARSER {
         Ok(name)
     } else {
         Err(refuse(ErrorCode::FunctionNotDefined, &[&name]))
@@ -204,7 +199,7 @@ fn fulltext_columns(table: &TableInfo, parts: &[IndexPart]) -> Result<Vec<IndexC
             table.column(name).ok_or_else(|| refuse(ErrorCode::KeyColumnDoesNotExist, &[&name.0]))?;
         let own = column.field_type.collation.current();
         if !column.field_type.is_text()
-            || column.is_virtual_generated()
+            || column.field_type.charset().is_wide()
             || *collation.get_or_insert(own) != own
         {
             return Err(refuse(ErrorCode::BadFtColumn, &[&column.name]));
@@ -245,8 +240,12 @@ pub(crate) fn check_indexed_type(
         if column.field_type.is_blob() && !part.is_prefix() {
             return Err(blob_without_length(column));
         }
-        if !column.field_type.is_string() && part.is_prefix() {
-            return Err(wrong_sub_key());
+        if column.field_type.is_string() && column.field_type.length == 0 {
+            return Err(if part.is_prefix() {
+                wrong_sub_key()
+            } else {
+                refuse(ErrorCode::WrongKeyColumn, &[&column.name])
+            });
         }
     }
     Ok(())
@@ -335,13 +334,16 @@ fn check_key_bytes(key_bytes: usize) -> Result<(), DdlError> {
     if key_bytes <= KEY_BYTES_MAX {
         return Ok(());
     }
-    let message =
-        format!("Specified key was too long ({key_bytes} bytes); max key length is {KEY_BYTES_MAX} bytes");
-    Err(reject(ErrorCode::TooLongKey, message))
+    Err(DdlError::Rejected(key_too_long(key_bytes, KEY_BYTES_MAX)))
+}
+
+pub(super) fn key_too_long(bytes: usize, limit: usize) -> SqlError {
+    let message = format!("Specified key was too long ({bytes} bytes); max key length is {limit} bytes");
+    SqlError::new(ErrorCode::TooLongKey, message)
 }
 
 /// What a value takes in MySQL's keys: its longest text, or the bytes of its type.
-fn part_bytes(field_type: &FieldType, length: i32) -> usize {
+pub(super) fn part_bytes(field_type: &FieldType, length: i32) -> usize {
     if field_type.is_string() {
         let chars = if length == FULL_LENGTH { field_type.length } else { length };
         return chars.max(0) as usize * field_type.charset().max_bytes();
@@ -387,7 +389,7 @@ pub fn free_index_name(table: &TableInfo, base: &str) -> CiName {
     }
 }
 
-fn wrong_sub_key() -> DdlError {
+pub(super) fn wrong_sub_key() -> DdlError {
     reject(
         ErrorCode::WrongSubKey,
         "Incorrect prefix key; the used key part isn't a string, the used length is longer than the key part, \

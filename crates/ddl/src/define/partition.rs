@@ -5,6 +5,7 @@
 
 mod function;
 mod interval;
+mod subpartition;
 mod values;
 
 use tidewater_catalog::{
@@ -16,7 +17,8 @@ use tidewater_types::{ErrorCode, EvalType, SqlError, TypeCode, Warning};
 use super::check::refuse;
 use super::column::check_identifier;
 use super::table::DefineContext;
-use crate::error::{DdlError, reject};
+use crate::codes;
+use crate::error::{DdlError, raise, reject};
 
 pub(crate) use function::partition_columns;
 pub(crate) use interval::Bounds;
@@ -24,8 +26,8 @@ pub(crate) use values::evaluate;
 
 /// Most partitions of a table, as in MySQL and TiDB.
 const PARTITIONS_MAX: usize = 8192;
-/// Longest comment of a partition, in characters.
-const COMMENT_LENGTH_MAX: usize = 1024;
+/// Most columns in a partitioning column list.
+const COLUMNS_MAX: usize = 16;
 
 /// Partitions a table that is being defined.
 pub fn partition_table(
@@ -47,12 +49,8 @@ pub(crate) fn build_partitions(
         return Err(refuse(ErrorCode::ForeignKeyOnPartitioned, &[]));
     }
     let mut info = method_of(ctx, table, &by.method)?;
-    if by.subpartition.is_some() {
-        if info.method.is_numbered() {
-            return Err(refuse(ErrorCode::SubpartitionError, &[]));
-        }
-        warn(ctx, format!("Unsupported subpartitioning, only using {} partitioning", info.method.name()));
-    }
+    subpartition::check(ctx, table, &info, by)?;
+    check_engines(&by.partitions)?;
     let definitions = match &by.method {
         ast::PartitionMethod::Interval(interval) if by.partitions.is_empty() => {
             &Bounds::new(ctx, table, &info)?.expand(interval)?
@@ -64,18 +62,51 @@ pub(crate) fn build_partitions(
     }
     let is_other_count = |count: u64| !definitions.is_empty() && count != definitions.len() as u64;
     if by.count.is_some_and(is_other_count) {
-        return Err(refuse(ErrorCode::PartitionWrongNoPartError, &[]));
+        return Err(syntax_error(ErrorCode::PartitionWrongNoPartError));
     }
     if info.method.is_numbered() {
         let count = by.count.unwrap_or(1).max(definitions.len() as u64);
-        check_count(usize::try_from(count).unwrap_or(usize::MAX))?;
-        add_numbered(ctx, &mut info, definitions, count as usize)?;
+
+        add_numbered(ctx, &mut info, definitions, usize::try_from(count).unwrap_or(usize::MAX))?;
     } else {
         add_definitions(ctx, table, &mut info, definitions)?;
     }
     check_definitions(table, &info)?;
     check_unique_keys(table, &info)?;
     Ok(info)
+}
+
+/// The same partitions after a partitioning column has changed its type.
+pub(crate) fn retype_partitions(table: &TableInfo, old: &PartitionInfo) -> Result<PartitionInfo, DdlError> {
+    let mut info = old.clone();
+    check_columns(table, info.method, &info.columns)?;
+    if let Some(expr) = super::parse_expression(&info.expr) {
+        function::check(table, &expr)?;
+        info.is_unsigned = function::check_type(table, &info, &expr)?;
+    }
+    // Discards the map that was built for the old types.
+    info.set_definitions(old.definitions.clone());
+    check_definitions(table, &info)?;
+    Ok(info)
+}
+
+fn check_engines(partitions: &[PartitionDef]) -> Result<(), DdlError> {
+    let mut engines =
+        partitions.iter().flat_map(|partition| &partition.options).filter_map(|option| match option {
+            TableOption::Engine(name) => Some(name),
+            _ => None,
+        });
+    match engines.next() {
+        Some(first) if engines.any(|other| !other.eq_ignore_ascii_case(first)) => {
+            Err(raise(codes::MIXED_PARTITION_ENGINES, &[]))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// MySQL detects some errors in its parser and reports their text under code 1064.
+fn syntax_error(reason: ErrorCode) -> DdlError {
+    reject(ErrorCode::ParseError, SqlError::with(reason, &[]).message)
 }
 
 /// Adds partitions with VALUES to those that a description has.
@@ -101,6 +132,7 @@ pub(crate) fn add_numbered(
     added: &[PartitionDef],
     count: usize,
 ) -> Result<(), DdlError> {
+    check_count(count)?;
     let mut definitions = std::mem::take(&mut info.definitions);
     for definition in added {
         if let Some((method, values)) = values_named(&definition.values) {
@@ -134,7 +166,10 @@ pub(crate) fn check_definitions(table: &TableInfo, info: &PartitionInfo) -> Resu
         }
     }
     let map = info.map(table).ok_or_else(|| refuse(ErrorCode::WrongTypeColumnValueError, &[]))?;
-    if !map.is_ascending() {
+    // Nothing follows MAXVALUE in the first column, whatever the other columns say.
+    let unbounded =
+        info.definitions.iter().filter(|own| own.less_than.first().is_some_and(|bound| bound == "MAXVALUE"));
+    if !map.is_ascending() || unbounded.count() > 1 {
         return Err(refuse(ErrorCode::RangeNotIncreasingError, &[]));
     }
     let defaults = info.definitions.iter().filter(|definition| definition.is_default()).count();
@@ -252,6 +287,10 @@ fn primary_key(table: &TableInfo) -> Option<Vec<CiName>> {
 }
 
 fn check_columns(table: &TableInfo, method: PartitionMethod, names: &[CiName]) -> Result<(), DdlError> {
+    if names.len() > COLUMNS_MAX {
+        return Err(raise(codes::TOO_MANY_PARTITION_FIELDS, &[]));
+    }
+    let mut bytes = 0;
     for (position, name) in names.iter().enumerate() {
         let Some(column) = table.public_column(name.lower()) else {
             return Err(refuse(ErrorCode::FieldNotFoundPartError, &[]));
@@ -260,20 +299,24 @@ fn check_columns(table: &TableInfo, method: PartitionMethod, names: &[CiName]) -
             return Err(refuse(ErrorCode::SameNamePartitionField, &[name]));
         }
         let field_type = &column.field_type;
+        if field_type.is_blob() {
+            return Err(raise(codes::BLOB_IN_PARTITION_FUNCTION, &[]));
+        }
+        bytes += super::index::part_bytes(field_type, tidewater_catalog::FULL_LENGTH);
         let is_allowed = match method {
-            PartitionMethod::Key => !field_type.is_blob() && field_type.code != TypeCode::Json,
+            PartitionMethod::Key => field_type.code != TypeCode::Json,
             _ => match field_type.code {
                 TypeCode::Date | TypeCode::DateTime | TypeCode::Duration => true,
                 TypeCode::Enum | TypeCode::Set | TypeCode::Bit | TypeCode::Year => false,
-                _ => {
-                    field_type.is_integer()
-                        || (field_type.eval_type() == EvalType::String && !field_type.is_blob())
-                }
+                _ => field_type.is_integer() || field_type.eval_type() == EvalType::String,
             },
         };
         if !is_allowed {
             return Err(refuse(ErrorCode::FieldTypeNotAllowedAsPartitionField, &[name]));
         }
+    }
+    if bytes > super::index::KEY_BYTES_MAX {
+        return Err(refuse(ErrorCode::PartitionFieldsTooLong, &[]));
     }
     Ok(())
 }
@@ -324,14 +367,16 @@ fn named(ctx: &DefineContext<'_>, definition: &PartitionDef) -> Result<Partition
         return Err(refuse(ErrorCode::WrongPartitionName, &[]));
     }
     check_identifier(&definition.name)?;
+    super::check_options(ctx, &definition.name, &definition.options)?;
     let mut made = PartitionDefinition::new(definition.name.as_str());
     for option in &definition.options {
         if let TableOption::Comment(comment) = option {
-            if comment.chars().count() > COMMENT_LENGTH_MAX {
-                let name = definition.name.as_str();
-                return Err(refuse(ErrorCode::TooLongTablePartitionComment, &[&name, &COMMENT_LENGTH_MAX]));
-            }
-            made.comment.clone_from(comment);
+            made.comment = super::options::fit_comment(
+                ctx,
+                ErrorCode::TooLongTablePartitionComment,
+                &definition.name,
+                comment,
+            )?;
         } else if let TableOption::PlacementPolicy(name) = option {
             made.placement_policy = tidewater_catalog::named_policy(name);
         }

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use tidewater_catalog::{CheckInfo, CiName, ColumnInfo, DbInfo, ForeignKeyInfo, SchemaState, TableInfo};
+use tidewater_catalog::{
+    CheckInfo, CiName, ColumnInfo, DbInfo, ForeignKeyInfo, IndexInfo, SchemaState, TableInfo,
+};
 use tidewater_codec::{ColumnId, TableId};
 use tidewater_parser::ast::{
-    CreateTable, ForeignKey, IndexDef, IndexKind, IndexOptions, IndexPart, IndexPartKey, ReferenceAction,
-    TableConstraint, TableOption,
+    CreateTable, ForeignKey, IndexDef, IndexKind, IndexPart, IndexPartKey, ReferenceAction, TableConstraint,
+    TableOption,
 };
 use tidewater_types::{Charset, Collation, ConvertContext, ErrorCode};
 
@@ -15,8 +17,7 @@ use crate::error::{DdlError, reject};
 use super::column::{check_identifier, check_place, primary_cant_be_null};
 use super::expression_index::UNNAMED;
 use super::{
-    ColumnParts, add_index_in_zone, build_check, build_column, check_generated, check_global,
-    free_index_name, partition_table,
+    ColumnParts, add_index_in_zone, build_check, build_column, check_generated, check_global, partition_table,
 };
 
 /// Most columns of a table.
@@ -48,10 +49,13 @@ pub fn build_table_with(
 ) -> Result<TableInfo, DdlError> {
     check_identifier(&create.name.name)?;
     let mut table = TableInfo::new(TableId(0), create.name.name.as_str());
+    super::check_same_charset(super::charsets(&create.options))?;
+    super::check_options(ctx, &create.name.name, &create.options)?;
     let collation = collation_of_options(&create.options, ctx.database.default_collation())?;
     table.charset = collation.charset().name().to_owned();
     table.collation = collation.name().to_owned();
     apply_options(&mut table, &create.options);
+    table.comment = super::table_comment(ctx, &create.name.name, &table.comment)?;
 
     let mut all_parts = Vec::with_capacity(create.columns.len());
     for definition in &create.columns {
@@ -67,18 +71,8 @@ pub fn build_table_with(
         all_parts.push(parts);
     }
     add_selected(&mut table, selected)?;
-    if table.columns.is_empty() {
-        return Err(reject(
-            ErrorCode::TableMustHaveColumns,
-            "A table must have at least 1 column".to_owned(),
-        ));
-    }
-    if table.visible_columns().next().is_none() {
-        return Err(reject(
-            ErrorCode::TableWithoutVisibleColumn,
-            "A table must have at least one visible column.".to_owned(),
-        ));
-    }
+
+    super::table_rules::check_visible_column(&table)?;
     if table.columns.len() > COLUMNS_MAX {
         return Err(reject(ErrorCode::TooManyFields, "Too many columns".to_owned()));
     }
@@ -86,7 +80,7 @@ pub fn build_table_with(
     add_keys(ctx, &mut table, create, &all_parts)?;
     table.is_common_handle &= !table.searches_handle();
     super::check_auto_random(&table)?;
-    check_auto_increment(&table)?;
+
     table.ttl = super::build_ttl(&table, &create.options)?;
     super::check_ttl(&table)?;
     if table.is_clustered() {
@@ -106,6 +100,11 @@ pub fn build_table_with(
         super::column::note_missing_default(column);
     }
     table.refresh_key_flags();
+    super::table_rules::check_table(&table)?;
+    // The lengths of a query's columns are estimates, which the user did not choose.
+    if selected.is_empty() {
+        super::table_rules::check_row_size(&table)?;
+    }
     if let Some(by) = &create.partition {
         partition_table(ctx, &mut table, by)?;
     }
@@ -115,6 +114,8 @@ pub fn build_table_with(
 fn add_selected(table: &mut TableInfo, selected: &[ColumnInfo]) -> Result<(), DdlError> {
     let mut last: Vec<ColumnInfo> = Vec::with_capacity(selected.len());
     for column in selected {
+        check_identifier(column.name.as_str())
+            .map_err(|_| super::refuse(ErrorCode::WrongColumnName, &[&column.name]))?;
         if last.iter().any(|earlier| earlier.name == column.name) {
             return Err(duplicate_column(column.name.as_str()));
         }
@@ -214,6 +215,8 @@ pub fn foreign_key_info(
             .collect()
     };
     let columns = names(&key.columns);
+    key.name.iter().try_for_each(|name| super::check_index_name(name))?;
+    names(&key.references.columns).iter().try_for_each(|name| check_identifier(name.as_str()))?;
     for name in &columns {
         if table.column(name.lower()).is_none() {
             return Err(reject(
@@ -264,10 +267,7 @@ pub(crate) fn collation_of_options(
     options: &[TableOption],
     default: Collation,
 ) -> Result<Collation, DdlError> {
-    let charset = options.iter().rev().find_map(|option| match option {
-        TableOption::Charset(name) => Some(name.as_str()),
-        _ => None,
-    });
+    let charset = super::charsets(options).last();
     let collation = options.iter().rev().find_map(|option| match option {
         TableOption::Collate(name) => Some(name.as_str()),
         _ => None,
@@ -349,6 +349,7 @@ fn add_keys(
         _ => 2,
     });
     for definition in &definitions {
+        let definition = &super::fit_index(ctx, table, definition)?;
         check_global(&definition.options, create.partition.is_some())?;
         if definition.kind == IndexKind::Primary {
             add_primary_key(ctx, table, definition, create, parts)?;
@@ -362,6 +363,9 @@ fn add_keys(
             add_foreign_key_index(table, &info, key)?;
             table.foreign_keys.push(info);
         }
+    }
+    for name in crate::foreign_keys::redundant_indexes(table) {
+        table.indices.retain(|index| index.name != name);
     }
     Ok(())
 }
@@ -446,18 +450,8 @@ fn add_foreign_key_index(
     if crate::foreign_keys::has_index(table, &info.columns) {
         return Ok(());
     }
-    let name = free_index_name(table, crate::foreign_keys::index_name(key, info));
-    add_index_in_zone(
-        table,
-        &IndexDef {
-            kind: IndexKind::Plain,
-            name: Some(name.as_str().into()),
-            if_not_exists: false,
-            parts: key.columns.clone(),
-            options: IndexOptions::default(),
-        },
-        "",
-    )?;
+    add_index_in_zone(table, &crate::foreign_keys::implicit_index(table, key, info), "")?.kind =
+        IndexInfo::IMPLICIT;
     Ok(())
 }
 

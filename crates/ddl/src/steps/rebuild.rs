@@ -15,6 +15,7 @@ use super::foreign_key::follow_column;
 use super::partition::{number_partitions, open_again};
 use super::table::empty_storage;
 use super::{job_table, let_write, next, nothing_left, put};
+use crate::backfill::numbering::{last_number, numbering_base};
 use crate::error::DdlError;
 use crate::meta::Meta;
 use crate::reorg::needs_reorganization;
@@ -71,7 +72,12 @@ async fn replace(
     if is_numbered {
         meta.drop_table(job.schema_id, old.id)?;
     }
-    meta.raise_counters(job.schema_id, old.id, job.row_count).await?;
+    let last = match old.change_log {
+        _ if is_numbered => job.row_count.saturating_add(numbering_base(&job.kind)),
+        Some(log) => job.row_count.max(last_number(meta.txn(), log).await?),
+        None => job.row_count,
+    };
+    meta.raise_counters(job.schema_id, old.id, last).await?;
     // Jobs of other tables may have renamed what they refer to.
     new.foreign_keys = old
         .foreign_keys

@@ -1,19 +1,21 @@
-//! Collations in schema statements: where they name only `utf8mb4`, `default_collation_for_utf8mb4` is added; where they
-//! name one that another stands in for, the client is warned.
+//! Session defaults in schema statements: a character set without COLLATE gets its default collation, and a full-text
+//! index follows `innodb_ft_enable_stopword`. A collation that is replaced by another causes a warning.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use tidewater_parser::ast::{
-    AlterAction, AlterTable, ColumnDef, CreateTable, DataType, DatabaseOption, TableOption,
+    AlterAction, AlterTable, ColumnDef, CreateTable, DataType, DatabaseOption, IndexKind, TableConstraint,
+    TableOption,
 };
 use tidewater_types::{Charset, Collation, ErrorCode, Warning};
 
 use crate::session::Session;
 
-/// Adds the collation to what names `utf8mb4` alone.
+/// Writes the defaults of a session into a statement.
 struct Naming {
-    collation: &'static str,
+    utf8mb4: Collation,
+    stopwords: bool,
 }
 
 impl Session {
@@ -25,11 +27,12 @@ impl Session {
         }
     }
 
-    /// `None` while the variable says what holds anyway.
+    /// `None` if the session has the built-in defaults.
     fn naming(&self) -> Option<Naming> {
-        let collation = self.vars.default_collation(Charset::Utf8mb4);
-        let needed = collation != Charset::Utf8mb4.default_collation();
-        needed.then_some(Naming { collation: collation.name() })
+        let utf8mb4 = self.vars.default_collation(Charset::Utf8mb4);
+        let stopwords = self.vars.by_name("innodb_ft_enable_stopword") != "OFF";
+        (utf8mb4 != Charset::Utf8mb4.default_collation() || !stopwords)
+            .then_some(Naming { utf8mb4, stopwords })
     }
 
     /// CREATE TABLE with its collations named.
@@ -39,6 +42,7 @@ impl Session {
         let mut create = create.clone();
         naming.table_options(&mut create.options);
         create.columns.iter_mut().for_each(|column| naming.column(column));
+        create.constraints.iter_mut().for_each(|constraint| naming.constraint(constraint));
         Cow::Owned(create)
     }
 
@@ -60,15 +64,13 @@ impl Session {
             DatabaseOption::Collate(name) => Some(name.as_str()),
             _ => None,
         }));
-        let is_alone = |options: &[DatabaseOption]| {
-            let names_charset =
-                |option: &DatabaseOption| matches!(option, DatabaseOption::Charset(name) if is_utf8mb4(name));
-            let names_collation = |option: &DatabaseOption| matches!(option, DatabaseOption::Collate(_));
-            options.iter().any(names_charset) && !options.iter().any(names_collation)
-        };
-        match self.naming() {
-            Some(naming) if is_alone(options) => {
-                let collation = DatabaseOption::Collate(naming.collation.to_owned());
+        let charset = options.iter().find_map(|option| match option {
+            DatabaseOption::Charset(name) => Some(name.as_str()),
+            _ => None,
+        });
+        match self.naming().and_then(|naming| naming.collation(charset)) {
+            Some(collation) if !options.iter().any(|option| matches!(option, DatabaseOption::Collate(_))) => {
+                let collation = DatabaseOption::Collate(collation);
                 Cow::Owned([options, &[collation]].concat())
             }
             _ => Cow::Borrowed(options),
@@ -77,16 +79,31 @@ impl Session {
 }
 
 impl Naming {
+    fn collation(&self, charset: Option<&str>) -> Option<String> {
+        Some(Charset::from_name(charset?)?.default_collation_with(self.utf8mb4).name().to_owned())
+    }
+
+    fn constraint(&self, constraint: &mut TableConstraint) {
+        if let TableConstraint::Index(index) = constraint
+            && index.kind == IndexKind::FullText
+            && !self.stopwords
+        {
+            index.options.parser.get_or_insert_with(|| tidewater_expr::fulltext::NO_STOPWORDS_PARSER.into());
+        }
+    }
+
     fn action(&self, action: &mut AlterAction) {
         match action {
             AlterAction::AddColumn { column, .. }
             | AlterAction::ModifyColumn { column, .. }
             | AlterAction::ChangeColumn { column, .. } => self.column(column),
-            AlterAction::AddColumns { columns, .. } => {
-                columns.iter_mut().for_each(|column| self.column(column))
+            AlterAction::AddColumns { columns, constraints } => {
+                columns.iter_mut().for_each(|column| self.column(column));
+                constraints.iter_mut().for_each(|constraint| self.constraint(constraint));
             }
-            AlterAction::ConvertCharset { charset: Some(charset), collation } if is_utf8mb4(charset) => {
-                collation.get_or_insert_with(|| self.collation.to_owned());
+            AlterAction::AddConstraint(constraint) => self.constraint(constraint),
+            AlterAction::ConvertCharset { charset, collation: collation @ None } => {
+                *collation = self.collation(charset.as_deref())
             }
             AlterAction::Options(options) => self.table_options(options),
             _ => {}
@@ -95,17 +112,19 @@ impl Naming {
 
     fn column(&self, column: &mut ColumnDef) {
         let DataType { charset, collation, binary, .. } = &mut column.data_type;
-        if charset.as_deref().is_some_and(is_utf8mb4) && !*binary {
-            collation.get_or_insert_with(|| self.collation.to_owned());
+        if collation.is_none() && !*binary {
+            *collation = self.collation(charset.as_deref());
         }
     }
 
     fn table_options(&self, options: &mut Vec<TableOption>) {
-        let names_charset =
-            |option: &TableOption| matches!(option, TableOption::Charset(name) if is_utf8mb4(name));
-        let names_collation = |option: &TableOption| matches!(option, TableOption::Collate(_));
-        if options.iter().any(names_charset) && !options.iter().any(names_collation) {
-            options.push(TableOption::Collate(self.collation.to_owned()));
+        let charset = options.iter().find_map(|option| match option {
+            TableOption::Charset(name) => Some(name.as_str()),
+            _ => None,
+        });
+        let collation = self.collation(charset);
+        if !options.iter().any(|option| matches!(option, TableOption::Collate(_))) {
+            options.extend(collation.map(TableOption::Collate));
         }
     }
 }
@@ -131,8 +150,4 @@ fn named_by(action: &AlterAction) -> Vec<&str> {
         AlterAction::Options(options) => named(&[], options),
         _ => Vec::new(),
     }
-}
-
-fn is_utf8mb4(name: &str) -> bool {
-    Charset::from_name(name) == Some(Charset::Utf8mb4)
 }

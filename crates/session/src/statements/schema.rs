@@ -233,6 +233,7 @@ impl Session {
     }
 
     async fn alter_table_once(&mut self, alter: &ast::AlterTable, sql: &str) -> Result<OkResult, SqlError> {
+        let alter = &*self.with_new_collations_named(alter);
         if let Some(ok) = Box::pin(self.alter_temporary_table(&alter.table, &alter.actions)).await? {
             return Ok(ok);
         }
@@ -253,7 +254,7 @@ impl Session {
         if table.id.is_temporary() && alter.actions.iter().any(places_table) {
             return Err(crate::temporary::unsupported_on_temporary("placement"));
         }
-        let alter = &*self.with_new_collations_named(alter);
+
         let steps = {
             let context = AlterContext {
                 define: self.define_context(&database),
@@ -268,10 +269,17 @@ impl Session {
         {
             self.verify_exchange(&schema, &table, partition, *table_id).await?;
         }
+        foreign_keys::check_alter_with(
+            self.vars.hot.foreign_key_checks.into(),
+            &schema,
+            &database,
+            &table,
+            &steps,
+        )
+        .map_err(from_ddl)?;
         if !self.vars.hot.foreign_key_checks {
             return self.run_steps(steps, &database, &table, sql).await;
         }
-        foreign_keys::check_alter(&schema, &database, &table, &steps).map_err(from_ddl)?;
         // Rows are verified before, so that a refusal leaves nothing behind, and after, for what clients wrote
         // meanwhile.
         for key in foreign_keys::added_by(&steps) {
@@ -289,6 +297,12 @@ impl Session {
         name: &ObjectName,
     ) -> Result<(DbId, Arc<TableInfo>), SqlError> {
         let database = self.writable_database(schema, name.schema.as_deref())?;
+        if self.temporary.find(database.name.lower(), &name.name).is_some() {
+            return Err(SqlError::with(ErrorCode::PartitionExchangeTempTable, &[&name.name.as_str()]));
+        }
+        if schema.table(database.name.lower(), &name.name).is_some_and(|table| table.is_view()) {
+            return Err(SqlError::with(ErrorCode::CheckNoSuchTable, &[]));
+        }
         let table = self.base_table(schema, &database, name)?;
         self.check_right(&database, table.name.lower(), Rights::ALTER | Rights::DROP, "ALTER")?;
         self.check_right(&database, table.name.lower(), Rights::CREATE | Rights::INSERT, "INSERT")?;
@@ -399,6 +413,12 @@ impl Session {
             return Ok(self.ok());
         }
         let schema = self.db.schema();
+        let home = self.database_name(name.schema.as_deref())?;
+        if !is_virtual_database(&home)
+            && !schema.table(&home, &name.name).is_some_and(|table| table.is_base_table())
+        {
+            return Err(no_such_table(&home, &name.name));
+        }
         let database = self.writable_database(&schema, name.schema.as_deref())?;
         let table = self.base_table(&schema, &database, name)?;
         self.check_right(&database, table.name.lower(), Rights::DROP, "DROP")?;
@@ -450,6 +470,7 @@ impl Session {
                 None => {
                     let table = schema
                         .table(source.name.lower(), &from.name)
+                        .filter(|table| renames.iter().all(|earlier| earlier.table_id != table.id))
                         .ok_or_else(|| no_such_table(source.name.as_str(), &from.name))?;
                     self.check_not_system(&source, table)?;
                     first.get_or_insert_with(|| (Arc::clone(&source), Arc::clone(table)));
@@ -457,6 +478,9 @@ impl Session {
                 }
             };
             self.check_rename_rights((&source, &from.name), (&target, &to.name))?;
+            if source.id == target.id && from.name.as_str() == to.name.as_str() {
+                return Err(SqlError::with(ErrorCode::TableExistsError, &[&to.name.as_str()]));
+            }
             renames.push(TableRename {
                 table_id: id,
                 old_schema_id: source.id,
@@ -476,7 +500,7 @@ impl Session {
         sql: &str,
     ) -> Result<OkResult, SqlError> {
         let action = ast::AlterAction::AddConstraint(ast::TableConstraint::Index(create.index.clone()));
-        self.alter_index(&create.table, action, sql).await
+        self.alter_index(&create.table, action, &create.online, sql).await
     }
 
     pub(crate) async fn drop_index(
@@ -485,21 +509,27 @@ impl Session {
         sql: &str,
     ) -> Result<OkResult, SqlError> {
         let action = ast::AlterAction::DropIndex { if_exists: drop.if_exists, name: drop.name.clone() };
-        self.alter_index(&drop.table, action, sql).await
+        self.alter_index(&drop.table, action, &drop.online, sql).await
     }
 
     async fn alter_index(
         &mut self,
         table: &ObjectName,
         action: ast::AlterAction,
+        online: &ast::OnlineOptions,
         sql: &str,
     ) -> Result<OkResult, SqlError> {
-        if let Some(ok) = Box::pin(self.alter_temporary_table(table, std::slice::from_ref(&action))).await? {
+        let alter = ast::AlterTable {
+            table: table.clone(),
+            actions: vec![action, ast::AlterAction::Online(online.clone())],
+        };
+        let actions = &self.with_new_collations_named(&alter).actions;
+        if let Some(ok) = Box::pin(self.alter_temporary_table(table, actions)).await? {
             return Ok(ok);
         }
         let mut plans = Plans::default();
         loop {
-            match self.alter_index_once(table, &action, sql).await {
+            match self.alter_index_once(table, actions, sql).await {
                 Err(error) if plans.again(&error) => {}
                 result => return result,
             }
@@ -509,7 +539,7 @@ impl Session {
     async fn alter_index_once(
         &mut self,
         table: &ObjectName,
-        action: &ast::AlterAction,
+        actions: &[ast::AlterAction],
         sql: &str,
     ) -> Result<OkResult, SqlError> {
         let schema = self.db.schema();
@@ -522,11 +552,16 @@ impl Session {
                 database_id: &|name| schema.database(name).map(|database| database.id),
                 table: &|name| self.exchanged_table(&schema, name),
             };
-            plan_alter(&context, &database, &table, std::slice::from_ref(action)).map_err(from_ddl)?
+            plan_alter(&context, &database, &table, actions).map_err(from_ddl)?
         };
-        if self.vars.hot.foreign_key_checks {
-            foreign_keys::check_alter(&schema, &database, &table, &steps).map_err(from_ddl)?;
-        }
+        foreign_keys::check_alter_with(
+            self.vars.hot.foreign_key_checks.into(),
+            &schema,
+            &database,
+            &table,
+            &steps,
+        )
+        .map_err(from_ddl)?;
         self.run_steps(steps, &database, &table, sql).await
     }
 }

@@ -9,10 +9,12 @@ use tidewater_planner::partition_values;
 use tidewater_types::{ErrorCode, EvalType, FieldType, IntervalUnit, TypeCode, deeper};
 
 use super::super::check::refuse;
-use crate::error::{DdlError, reject};
+use crate::codes;
+use crate::error::{DdlError, raise, reject};
 
 /// Refuses an expression that may not assign rows.
 pub(super) fn check(table: &TableInfo, expr: &Expr) -> Result<(), DdlError> {
+    check_repeatable(expr)?;
     check_node(table, expr)?;
     let mut columns = Vec::new();
     collect(expr, &mut columns);
@@ -63,13 +65,22 @@ fn collect(expr: &Expr, columns: &mut Vec<CiName>) {
 fn check_node(table: &TableInfo, expr: &Expr) -> Result<(), DdlError> {
     match expr {
         Expr::Column(column) => {
-            if table.public_column(&column.name).is_none() {
+            let found = table
+                .public_column(&column.name)
+                .filter(|_| column.table.as_ref().is_none_or(|name| table.name.matches(name)));
+            if found.is_some_and(|found| found.field_type.is_blob()) {
+                return Err(raise(codes::BLOB_IN_PARTITION_FUNCTION, &[]));
+            }
+            if found.is_none() {
                 let name = column.name.as_str();
                 let message = format!("Unknown column '{name}' in 'partition function'");
                 return Err(reject(ErrorCode::BadFieldError, message));
             }
         }
-        Expr::Literal(Literal::Int(_) | Literal::UInt(_)) | Expr::Unit(_) => {}
+        Expr::Literal(
+            Literal::Int(_) | Literal::UInt(_) | Literal::Decimal(_) | Literal::Double(_) | Literal::Null,
+        )
+        | Expr::Unit(_) => {}
         Expr::Function(call) => {
             let types = types_of(table, &call.args)?;
             let unit = call.args.iter().find_map(|arg| match arg {
@@ -86,6 +97,20 @@ fn check_node(table: &TableInfo, expr: &Expr) -> Result<(), DdlError> {
         _ => return Err(refuse(ErrorCode::PartitionFunctionIsNotAllowed, &[])),
     }
     expr.children().into_iter().try_for_each(|child| deeper(|| check_node(table, child)))
+}
+
+/// Rejects what may have another value at another time: variables, subqueries, and functions such as RAND().
+pub(super) fn check_repeatable(expr: &Expr) -> Result<(), DdlError> {
+    let varies = match expr {
+        Expr::Function(call) if call.name == "unix_timestamp" => call.args.is_empty(),
+        Expr::Function(call) => super::super::check::is_disallowed(call),
+        Expr::UserVariable(_) | Expr::SystemVariable(_) | Expr::Subquery(_) | Expr::Exists(_) => true,
+        _ => false,
+    };
+    if varies {
+        return Err(super::syntax_error(ErrorCode::WrongExprInPartitionFuncError));
+    }
+    expr.children().into_iter().try_for_each(|child| deeper(|| check_repeatable(child)))
 }
 
 /// The operators that are allowed.

@@ -69,6 +69,7 @@ impl Values<'_> {
     }
 
     fn value(&self, expr: &Expr, field_type: &FieldType) -> Result<Datum, DdlError> {
+        super::function::check_repeatable(expr)?;
         let convert = &self.ctx.convert;
         let (value, from) = evaluate(self.ctx, expr)?;
         if value.is_null() {
@@ -80,7 +81,9 @@ impl Values<'_> {
         let wrong_type = || refuse(ErrorCode::WrongTypeColumnValueError, &[]);
         let is_text = from.is_string();
         let fits = match field_type.code {
-            TypeCode::Date | TypeCode::DateTime | TypeCode::Duration => is_text && !is_hex(expr),
+            TypeCode::Date | TypeCode::DateTime | TypeCode::Duration => {
+                (is_text && !is_hex(expr)) || from.code == field_type.code
+            }
             _ if field_type.is_integer() => from.is_integer() && !is_hex(expr),
             _ => {
                 is_text

@@ -51,6 +51,12 @@ impl Session {
         let schema = self.db.schema();
         let database = self.writable_database(&schema, create.name.schema.as_deref())?;
         let is_local = create.scope() == Temporary::Local;
+        if let Some(like) = &create.like {
+            let home = self.database_name(like.schema.as_deref())?;
+            if database.name.matches(&home) && like.name.eq_ignore_case(&create.name.name) {
+                return Err(SqlError::with(ErrorCode::NonuniqTable, &[&like.name.as_str()]));
+            }
+        }
         let exists = if is_local {
             self.privileges().check_database(database.name.lower(), Rights::CREATE_TEMPORARY_TABLES)?;
             self.temporary.find(database.name.lower(), &create.name.name).is_some()
@@ -74,14 +80,15 @@ impl Session {
         let mut table = match &create.like {
             Some(like) => {
                 let (home, like) = self.known_table(&self.newest_schema(), like)?;
-                if like.id.is_temporary() {
-                    return Err(unsupported_on_temporary("create table like"));
-                }
+
                 if like.is_view() || like.sequence.is_some() {
                     return Err(wrong_object(format!("'{}.{}' is not BASE TABLE", database.name, like.name)));
                 }
-                if !like.is_virtual() {
+                if !like.is_virtual() && !like.id.is_of_session() {
                     self.privileges().check_table(&home, like.name.lower(), Rights::SELECT, "SELECT")?;
+                }
+                if create.temporary && like.partition.is_some() {
+                    return Err(SqlError::with(ErrorCode::PartitionNoTemporary, &[]));
                 }
                 build_table_like(&like, &create.name.name)
             }
@@ -98,9 +105,13 @@ impl Session {
             self.add_temporary_table(&database, table)?;
             return Ok(self.ok());
         }
-        if self.vars.hot.foreign_key_checks {
-            foreign_keys::check_new_table(&schema, &database, &table).map_err(from_ddl)?;
-        }
+        foreign_keys::check_new_table_with(
+            self.vars.hot.foreign_key_checks.into(),
+            &schema,
+            &database,
+            &table,
+        )
+        .map_err(from_ddl)?;
         self.number_table(&mut table, create.scope()).await?;
         let id = table.id;
         let kind = JobKind::CreateTable { table: Box::new(table.clone()) };
@@ -176,9 +187,13 @@ impl Session {
             return filled;
         }
         self.place_new_table(&mut table, create, database)?;
-        if self.vars.hot.foreign_key_checks {
-            foreign_keys::check_new_table(&self.db.schema(), database, &table).map_err(from_ddl)?;
-        }
+        foreign_keys::check_new_table_with(
+            self.vars.hot.foreign_key_checks.into(),
+            &self.db.schema(),
+            database,
+            &table,
+        )
+        .map_err(from_ddl)?;
         self.number_table(&mut table, create.scope()).await?;
         let _staged = StagedTable::create(self.db.ddl(), database.id, &table).await.map_err(from_ddl)?;
         self.metadata.staged =

@@ -2,10 +2,10 @@
 
 use tidewater_catalog::{CiName, DbInfo, JobKind, named_policy};
 use tidewater_codec::DbId;
-use tidewater_ddl::define::resolve_charset;
+use tidewater_ddl::define::{check_same_charset, resolve_charset};
 use tidewater_ddl::foreign_keys;
 use tidewater_parser::ast::{self, DatabaseOption};
-use tidewater_types::{Collation, ErrorCode, SqlError};
+use tidewater_types::{Collation, ErrorCode, ErrorDefinition, SqlError};
 
 use super::Plans;
 use crate::error::{from_ddl, sql_error};
@@ -13,6 +13,8 @@ use crate::infoschema::is_virtual_database;
 use crate::privileges::Rights;
 use crate::result::OkResult;
 use crate::session::Session;
+
+const NO_SUCH_DATABASE: ErrorDefinition = ErrorDefinition::new(3503, b"42Y07", "Database '%s' doesn't exist");
 
 impl Session {
     pub(crate) async fn create_database(
@@ -91,6 +93,9 @@ impl Session {
         sql: &str,
     ) -> Result<OkResult, SqlError> {
         let schema = self.db.schema();
+        if let Some(name) = alter.name.as_deref().filter(|name| schema.database(name).is_none()) {
+            return Err(NO_SUCH_DATABASE.with(&[&name]));
+        }
         let database = self.writable_database(&schema, alter.name.as_deref())?;
         self.privileges().check_database(database.name.lower(), Rights::ALTER)?;
         let options = self.with_collation_named(&alter.options);
@@ -172,12 +177,23 @@ fn options_policy(options: &[DatabaseOption]) -> Option<Option<CiName>> {
 }
 
 fn options_collation(options: &[DatabaseOption], default: Collation) -> Result<Collation, SqlError> {
+    let charsets = options.iter().filter_map(|option| match option {
+        DatabaseOption::Charset(name) => Some(name.as_str()),
+        _ => None,
+    });
+    check_same_charset(charsets).map_err(from_ddl)?;
     let mut charset = None;
     let mut collation = None;
     for option in options {
         match option {
             DatabaseOption::Charset(name) => charset = Some(name.as_str()),
             DatabaseOption::Collate(name) => collation = Some(name.as_str()),
+            DatabaseOption::Encryption(value) if !matches!(value.as_str(), "y" | "Y" | "n" | "N") => {
+                return Err(SqlError::with(
+                    ErrorCode::WrongPartitionValue,
+                    &[&"argument (should be Y or N)", value],
+                ));
+            }
             DatabaseOption::Encryption(_)
             | DatabaseOption::PlacementPolicy(_)
             | DatabaseOption::ReadOnly(_) => {}

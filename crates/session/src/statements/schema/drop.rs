@@ -1,5 +1,8 @@
 //! DROP TABLE and DROP VIEW.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use tidewater_catalog::{DbInfo, JobKind, TableInfo};
 use tidewater_ddl::foreign_keys;
 use tidewater_parser::ast::{self, ObjectName, Temporary};
@@ -11,6 +14,8 @@ use crate::infoschema::is_virtual_database;
 use crate::privileges::Rights;
 use crate::result::OkResult;
 use crate::session::Session;
+
+type Located = (Arc<DbInfo>, Arc<TableInfo>);
 
 impl Session {
     pub(crate) async fn drop_table(
@@ -91,6 +96,24 @@ impl Session {
         Ok(())
     }
 
+    /// Finds a table or view and checks that the user may drop it.
+    fn object_to_drop(&self, name: &ObjectName, views: bool) -> Result<Option<Located>, SqlError> {
+        let schema = self.db.schema();
+        let home = self.database_name(name.schema.as_deref())?;
+        if is_virtual_database(&home) {
+            return Err(self.privileges().database_denied(&home));
+        }
+        let Some((database, table)) = schema.database(&home).zip(schema.table(&home, &name.name)) else {
+            return Ok(None);
+        };
+        self.check_right(database, table.name.lower(), Rights::DROP, "DROP")?;
+        self.check_not_system(database, table)?;
+        if views && !table.is_view() {
+            return Err(wrong_object(format!("'{}.{}' is not VIEW", database.name, table.name)));
+        }
+        Ok((table.is_view() == views).then(|| (Arc::clone(database), Arc::clone(table))))
+    }
+
     async fn drop_objects(
         &mut self,
         names: &[ObjectName],
@@ -101,47 +124,40 @@ impl Session {
         if self.vars.hot.foreign_key_checks && !views {
             self.check_references(names)?;
         }
-        let mut missing = Vec::new();
-        let mut plans = Plans::default();
-        let mut names = names.iter();
-        let mut next = names.next();
-        while let Some(name) = next {
-            if !views && self.drop_temporary_table(name)? {
-                next = names.next();
-                continue;
+        // MySQL drops all of the objects or none, so every name is checked first.
+        let (mut missing, mut seen) = (Vec::new(), BTreeSet::new());
+        for name in names {
+            let database = self.database_name(name.schema.as_deref())?;
+            if !seen.insert((database.to_lowercase(), name.name.lower())) {
+                return Err(SqlError::with(ErrorCode::NonuniqTable, &[&name.name.as_str()]));
             }
-            let schema = self.db.schema();
-            let database_name = self.database_name(name.schema.as_deref())?;
-            if is_virtual_database(&database_name) {
-                return Err(self.privileges().database_denied(&database_name));
+            let is_temporary = !views && self.temporary.find(&database, &name.name).is_some();
+            if !is_temporary && self.object_to_drop(name, views)?.is_none() {
+                missing.push(format!("{database}.{}", name.name.as_str()));
             }
-            let found = schema
-                .database(&database_name)
-                .cloned()
-                .and_then(|database| Some((schema.table(&database_name, &name.name)?.clone(), database)));
-            let Some((table, database)) = found else {
-                missing.push(format!("{database_name}.{}", name.name.as_str()));
-                next = names.next();
-                continue;
-            };
-            self.check_right(&database, table.name.lower(), Rights::DROP, "DROP")?;
-            self.check_not_system(&database, &table)?;
-            if table.is_view() != views {
-                if views {
-                    return Err(wrong_object(format!("'{}.{}' is not VIEW", database.name, table.name)));
-                }
-                missing.push(format!("{database_name}.{}", name.name.as_str()));
-                next = names.next();
-                continue;
-            }
-            let kind = if views { JobKind::DropView } else { JobKind::DropTable };
-            match self.run_job(kind, &database, Some(&table), sql).await {
-                Err(error) if plans.again(&error) => continue,
-                dropped => dropped?,
-            }
-            next = names.next();
         }
         self.report_missing(&missing, if_exists)?;
+        let mut plans = Plans::default();
+        for name in names {
+            if !views && self.drop_temporary_table(name)? {
+                continue;
+            }
+            loop {
+                let Some((database, table)) = self.object_to_drop(name, views)? else {
+                    // Without IF EXISTS, another session has dropped it since the check.
+                    if !if_exists {
+                        let database = self.database_name(name.schema.as_deref())?;
+                        self.report_missing(&[format!("{database}.{}", name.name.as_str())], false)?;
+                    }
+                    break;
+                };
+                let kind = if views { JobKind::DropView } else { JobKind::DropTable };
+                match self.run_job(kind, &database, Some(&table), sql).await {
+                    Err(error) if plans.again(&error) => {}
+                    dropped => break dropped?,
+                }
+            }
+        }
         Ok(self.ok())
     }
 }

@@ -271,6 +271,10 @@ impl Printer<'_> {
             if field_type.code == TypeCode::Bit {
                 let bits = bytes.iter().fold(0u64, |bits, byte| bits << 8 | u64::from(*byte));
                 let _ = write!(text, " DEFAULT b'{bits:b}'");
+            } else if field_type.is_blob() && !bytes.is_empty() {
+                text.push_str(" DEFAULT (0x");
+                text.extend(bytes.iter().map(|byte| format!("{byte:02X}")));
+                text.push(')');
             } else if std::str::from_utf8(bytes).is_err() {
                 text.push_str(" DEFAULT 0x");
                 text.extend(bytes.iter().map(|byte| format!("{byte:02X}")));
@@ -280,7 +284,7 @@ impl Printer<'_> {
             return;
         }
         let Some(value) = &column.default_value else {
-            let may_be_null = !field_type.flags.contains(TypeFlags::NOT_NULL);
+            let may_be_null = !field_type.flags.intersects(TypeFlags::NOT_NULL | TypeFlags::NO_DEFAULT_VALUE);
             if may_be_null
                 && (!field_type.is_blob() || field_type.code == TypeCode::Geometry)
                 && field_type.code != TypeCode::Json
@@ -292,6 +296,9 @@ impl Printer<'_> {
         let is_time = matches!(field_type.code, TypeCode::Timestamp | TypeCode::DateTime | TypeCode::Date);
         if column.default_is_expr {
             let _ = write!(text, " DEFAULT ({value})");
+        } else if (field_type.is_blob() || field_type.code == TypeCode::Json) && !value.is_empty() {
+            // These types accept a default only in parentheses.
+            let _ = write!(text, " DEFAULT ('{}')", escape(value.as_bytes()));
         } else if is_time && is_current_timestamp(value) {
             let _ = write!(text, " DEFAULT CURRENT_TIMESTAMP{}", fraction(field_type));
         } else {

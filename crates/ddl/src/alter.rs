@@ -24,7 +24,7 @@ use tidewater_catalog::{
 };
 use tidewater_codec::DbId;
 use tidewater_parser::ast::{self, AlterAction, ColumnDef, TableConstraint, TableOption};
-use tidewater_types::{Charset, Collation, ErrorCode, SqlError, TypeFlags};
+use tidewater_types::{Charset, Collation, ErrorCode, FieldType, SqlError, TypeCode, TypeFlags};
 
 use crate::codes;
 use crate::define::{
@@ -331,7 +331,9 @@ impl<'a> Planner<'a> {
                 changed.default_bytes = None;
                 changed.default_is_expr = false;
                 changed.default_sequence = None;
-                changed.field_type.flags.set(TypeFlags::NO_DEFAULT_VALUE, changed.field_type.is_not_null());
+                // Even a nullable column then requires a value.
+                let is_computed = changed.is_generated() || changed.is_auto_increment();
+                changed.field_type.flags.set(TypeFlags::NO_DEFAULT_VALUE, !is_computed);
                 self.replace_column(column, changed)
             }
             AlterAction::RenameColumn { from, to } => {
@@ -473,6 +475,12 @@ impl<'a> Planner<'a> {
     /// sorted by the collation. So are columns whose values may not be those of the new set, or on which other values
     /// rely. For the others it is only a word.
     fn convert_charset(&mut self, collation: Collation) -> Result<(), DdlError> {
+        for column in self.table.public_columns().cloned().collect::<Vec<_>>() {
+            if let Some(code) = wider_text(&column.field_type, collation.charset()) {
+                let length = FieldType::new(code).length;
+                self.retype_column(&column, FieldType { code, length, ..column.field_type.clone() })?;
+            }
+        }
         let is_indexed = |column: &ColumnInfo| {
             self.table.indices.iter().any(|index| index.columns.iter().any(|part| part.name == column.name))
         };
@@ -582,6 +590,17 @@ fn final_collation(
         AlterAction::Options(options) => collation_of_options(options, before),
         _ => Ok(before),
     })
+}
+
+/// The type that a TEXT column needs to hold as many characters in a wider character set.
+fn wider_text(old: &FieldType, new: Charset) -> Option<TypeCode> {
+    match old.code {
+        _ if !old.is_text() || new.max_bytes() <= old.charset().max_bytes() => None,
+        TypeCode::TinyBlob => Some(TypeCode::Blob),
+        TypeCode::Blob => Some(TypeCode::MediumBlob),
+        TypeCode::MediumBlob => Some(TypeCode::LongBlob),
+        _ => None,
+    }
 }
 
 /// Whether all stored text of one set is, byte for byte, a stored value of the other.

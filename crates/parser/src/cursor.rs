@@ -192,10 +192,15 @@ impl<'a> Cursor<'a> {
     /// Whether an identifier stands here.
     pub fn is_ident(&self) -> bool {
         match self.kind() {
-            Kind::QuotedName => true,
+            Kind::QuotedName => !self.is_empty_name(),
             Kind::Word => !words::is_reserved(self.word()),
             _ => false,
         }
+    }
+
+    /// Whether the next token is a pair of identifier quotes with nothing between them.
+    pub fn is_empty_name(&self) -> bool {
+        self.is(Kind::QuotedName) && self.source(self.peek()).len() == 2
     }
 
     pub fn ident(&mut self) -> Result<Ident> {
@@ -215,6 +220,9 @@ impl<'a> Cursor<'a> {
 
     /// A name after a period.
     pub fn ident_after_period(&mut self) -> Result<Ident> {
+        if self.is_empty_name() {
+            return self.fail();
+        }
         match self.kind() {
             Kind::Word | Kind::QuotedName => Ok(self.any_word()),
             _ => self.fail(),

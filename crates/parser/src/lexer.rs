@@ -423,7 +423,7 @@ impl<'a> Lexer<'a> {
                 Some(_) => position += 1,
             }
         }
-        if position == start + 1 || std::str::from_utf8(&self.text[start..position]).is_err() {
+        if std::str::from_utf8(&self.text[start..position]).is_err() {
             return Err(self.syntax_error(start));
         }
         self.position = position + 1;

@@ -229,11 +229,10 @@ impl Values {
 
     /// The collation that a character set has where none is named.
     pub fn default_collation(&self, charset: Charset) -> Collation {
-        let chosen = match charset {
-            Charset::Utf8mb4 => Collation::from_name(self.by_name("default_collation_for_utf8mb4")),
-            _ => None,
-        };
-        chosen.unwrap_or_else(|| charset.default_collation())
+        charset.default_collation_with(
+            Collation::from_name(self.by_name("default_collation_for_utf8mb4"))
+                .unwrap_or(Collation::Utf8mb4Bin),
+        )
     }
 }
 
@@ -354,7 +353,7 @@ impl SessionVariables {
 
     /// The collation of text for which only the charset is named.
     pub fn default_collation(&self, charset: Charset) -> Collation {
-        if charset == Charset::Utf8mb4 { self.hot.utf8mb4_collation } else { charset.default_collation() }
+        charset.default_collation_with(self.hot.utf8mb4_collation)
     }
 
     /// Sets by name; for values that are known to be right.

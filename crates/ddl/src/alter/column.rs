@@ -46,7 +46,12 @@ impl Planner<'_> {
             .default_value
             .as_deref()
             .filter(|_| column.default_is_expr && column.default_sequence.is_none());
-        if default.and_then(parse_expression).is_some_and(|expr| !dependencies(&expr).is_empty()) {
+        // There is no empty geometry for existing rows: the copy fails if it finds a row.
+        let lacks_value = column.field_type.code == TypeCode::Geometry
+            && column.default() == tidewater_catalog::DefaultValue::Missing;
+        if lacks_value
+            || default.and_then(parse_expression).is_some_and(|expr| !dependencies(&expr).is_empty())
+        {
             self.rebuild();
         } else {
             set_origin_default(&self.ctx.define, &mut column)?;
@@ -548,6 +553,7 @@ pub(crate) fn set_implicit_origin_default(column: &mut ColumnInfo) {
         Datum::Bytes(_) if column.field_type.is_binary_string() => {
             column.origin_default_bytes = Some(Vec::new());
         }
+        _ if column.field_type.code == TypeCode::Bit => column.origin_default_bytes = Some(vec![0]),
         zero => column.origin_default = Some(tidewater_table::datum_text(&zero, &column.field_type)),
     }
 }

@@ -252,7 +252,7 @@ impl Planner<'_> {
         let bound = |definition: Option<&PartitionDefinition>| definition.map(|one| one.less_than.clone());
         // Behind the last partition there is room.
         if is_range && last + 1 < old.len() && bound(new.last()) != bound(old.get(last)) {
-            return Err(refuse(ErrorCode::ReorgOutsideRange, &[]));
+            return Err(refuse(ErrorCode::RangeNotIncreasingError, &[]));
         }
         let mut definitions: Vec<PartitionDefinition> = Vec::with_capacity(old.len() + new.len());
         let mut new = Some(new);

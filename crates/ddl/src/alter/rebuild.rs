@@ -91,7 +91,19 @@ pub fn plan_copy(
 ) -> Result<AlteredCopy, DdlError> {
     let mut planner = Planner::after(ctx, database, table, actions)?;
     planner.rebuild();
-    let table = planner.rebuilt(table)?;
+    let mut table = planner.rebuilt(table)?;
+    for change in planner.steps.iter().filter_map(Planned::change) {
+        match change.clone() {
+            JobKind::RebaseAutoIncrement { next } => {
+                table.auto_inc_id = i64::try_from(next).unwrap_or(i64::MAX)
+            }
+            JobKind::AlterTableComment { comment } => table.comment = comment,
+            JobKind::AlterTableCharset { charset, collation, .. } => {
+                (table.charset, table.collation) = (charset, collation)
+            }
+            _ => {}
+        }
+    }
     let notes = planner.steps.into_iter().filter_map(|step| match step {
         Planned::Other(AlterStep::Note { code, message }) => Some((code, message)),
         _ => None,

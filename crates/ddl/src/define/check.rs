@@ -61,6 +61,7 @@ const BOOLEAN: &[&str] = &[
     "is_ipv6",
     "is_uuid",
     "regexp_like",
+    "strcmp",
     "st_contains",
     "st_crosses",
     "st_disjoint",
@@ -97,7 +98,7 @@ pub fn build_check(
     }
     let mut columns = Vec::new();
     read(table, &name, &check.expr, &mut columns)?;
-    let expr = Condition(&check.expr).to_string();
+    let expr = Condition(&super::default_text::unqualified(&check.expr)).to_string();
     Ok(CheckInfo { name, columns, enforced: check.enforced, expr, state: SchemaState::Public })
 }
 
@@ -141,9 +142,11 @@ fn read(table: &TableInfo, name: &CiName, expr: &Expr, columns: &mut Vec<CiName>
                 let column = column.to_string().replace('`', "");
                 refuse(ErrorCode::CheckConstraintRefersUnknownColumn, &[name, &column])
             };
-            // A qualified name would not outlive a RENAME TABLE.
-            let found =
-                table.public_column(&column.name).filter(|_| column.table.is_none()).ok_or_else(unknown)?;
+
+            let found = table
+                .public_column(&column.name)
+                .filter(|_| column.table.as_ref().is_none_or(|name| table.name.matches(name)))
+                .ok_or_else(unknown)?;
             if table.auto_increment_column().is_some_and(|auto| auto.id == found.id) {
                 return Err(refuse(ErrorCode::CheckConstraintRefersAutoIncrementColumn, &[name]));
             }

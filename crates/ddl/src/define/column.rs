@@ -174,7 +174,12 @@ pub fn set_default(
         return Ok(());
     }
     let Some(mut datum) = literal_datum(value) else { return Err(invalid()) };
-    if let (Expr::Literal(Literal::Hex(hex)), true) = (value, column.field_type.is_integer()) {
+    let is_number = column.field_type.is_integer()
+        || matches!(
+            column.field_type.code,
+            TypeCode::Float | TypeCode::Double | TypeCode::NewDecimal | TypeCode::Year
+        );
+    if let (Expr::Literal(Literal::Hex(hex)), true) = (value, is_number) {
         // A number to columns of numbers.
         datum = hex.value.iter().fold(Datum::UInt(0), |number, byte| match number {
             Datum::UInt(number) => Datum::UInt(number << 8 | u64::from(*byte)),
@@ -197,6 +202,7 @@ pub fn set_default(
         if column.field_type.is_not_null() {
             return Err(invalid());
         }
+        column.field_type.flags.remove(TypeFlags::NO_DEFAULT_VALUE);
         return Ok(());
     }
     if (column.field_type.is_blob() || column.field_type.code == TypeCode::Json) && !parenthesised {

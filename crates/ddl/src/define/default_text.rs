@@ -6,7 +6,7 @@ use tidewater_parser::{ParserOptions, is_introduced, parse_one, quoted_length};
 
 /// The text of an expression.
 pub(super) fn default_text(expr: &Expr) -> String {
-    let restored = expr.to_string();
+    let restored = unqualified(expr).to_string();
     if restored == "CURDATE()" {
         return "CURRENT_DATE".to_owned();
     }
@@ -25,6 +25,19 @@ pub(super) fn default_text(expr: &Expr) -> String {
         rest = &rest[length..];
     }
     text + &rest.to_ascii_lowercase()
+}
+
+/// Removes the table names before columns, which would be wrong after RENAME TABLE.
+pub(super) fn unqualified(expr: &Expr) -> Expr {
+    let mut copy = expr.clone();
+    let mut pending = vec![&mut copy];
+    while let Some(expr) = pending.pop() {
+        match expr {
+            Expr::Column(column) => (column.schema, column.table) = (None, None),
+            other => pending.extend(other.children_mut()),
+        }
+    }
+    copy
 }
 
 /// The expression that a stored text stands for.

@@ -43,7 +43,10 @@ fn check(table: &TableInfo, own: &str, expr: &Expr) -> Result<(), DdlError> {
     check_single_row(expr)?;
     match expr {
         Expr::Column(name) => {
-            let Some(column) = table.public_column(&name.name) else {
+            let Some(column) = table
+                .public_column(&name.name)
+                .filter(|_| name.table.as_ref().is_none_or(|own| table.name.matches(own)))
+            else {
                 let name = name.to_string().replace('`', "");
                 let message = format!("Unknown column '{name}' in 'generated column function'");
                 return Err(reject(ErrorCode::BadFieldError, message));

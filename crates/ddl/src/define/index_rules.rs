@@ -49,7 +49,11 @@ pub(crate) fn fit_index(
         let Some(chars) = length.or(declared).filter(|chars| declared.is_none_or(|all| *chars <= all)) else {
             continue;
         };
-        let limit = if field_type.code == TypeCode::TinyBlob { TINY_BLOB_BYTES } else { KEY_BYTES_MAX };
+        let limit = if field_type.code == TypeCode::TinyBlob && chars as usize > TINY_BLOB_BYTES {
+            TINY_BLOB_BYTES
+        } else {
+            KEY_BYTES_MAX
+        };
         let width = field_type.charset().max_bytes();
         let bytes = chars as usize * width;
         if bytes > limit {

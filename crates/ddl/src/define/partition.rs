@@ -138,6 +138,9 @@ pub(crate) fn add_numbered(
         if let Some((method, values)) = values_named(&definition.values) {
             return Err(refuse(ErrorCode::PartitionWrongValuesError, &[&method, &values]));
         }
+        if !definition.subpartitions.is_empty() {
+            return Err(refuse(ErrorCode::SubpartitionError, &[]));
+        }
         definitions.push(named(ctx, definition)?);
     }
     for number in definitions.len()..count {

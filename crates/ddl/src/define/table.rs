@@ -72,6 +72,9 @@ pub fn build_table_with(
     }
     add_selected(&mut table, selected)?;
 
+    if table.columns.is_empty() {
+        return Err(reject(ErrorCode::TableMustHaveColumns, "A table must have at least 1 column"));
+    }
     super::table_rules::check_visible_column(&table)?;
     if table.columns.len() > COLUMNS_MAX {
         return Err(reject(ErrorCode::TooManyFields, "Too many columns".to_owned()));

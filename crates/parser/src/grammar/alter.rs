@@ -1,5 +1,7 @@
 //! ALTER TABLE.
 
+use tidewater_types::ErrorCode;
+
 use crate::ast::{AlterAction, AlterTable, ColumnPosition, Ident, OnlineOptions, Statement};
 use crate::cursor::{Cursor, Result};
 use crate::lexer::Kind;
@@ -88,11 +90,13 @@ impl Cursor<'_> {
                 if self.eat_word("COLUMN") {
                     let from = self.ident()?;
                     self.expect_word("TO")?;
+                    self.reject_empty_name(ErrorCode::WrongColumnName)?;
                     return Ok(AlterAction::RenameColumn { from, to: self.ident()? });
                 }
                 if self.eat_one_of(&["INDEX", "KEY"]).is_some() {
                     let from = self.ident()?;
                     self.expect_word("TO")?;
+                    self.reject_empty_name(ErrorCode::WrongNameForIndex)?;
                     return Ok(AlterAction::RenameIndex { from, to: self.ident()? });
                 }
                 if self.eat_one_of(&["TO", "AS"]).is_none() {

@@ -222,6 +222,7 @@ impl Cursor<'_> {
 
     /// `name type attributes`.
     pub fn column_def(&mut self) -> Result<ColumnDef> {
+        self.reject_empty_name(ErrorCode::WrongColumnName)?;
         let mut name = self.ident()?;
         let mut table = None;
         if self.eat(Kind::Period) {
@@ -335,6 +336,9 @@ impl Cursor<'_> {
                 ColumnOption::ColumnFormat(self.expect_one_of(&["FIXED", "DYNAMIC", "DEFAULT"])?.to_owned())
             } else if self.eat_word("STORAGE") {
                 ColumnOption::Storage(self.expect_one_of(&["DISK", "MEMORY", "DEFAULT"])?.to_owned())
+            } else if self.eat_words(&["NOT", "SECONDARY"]) {
+                // There is no secondary engine from which to exclude the column.
+                continue;
             } else if self.eat_word("VISIBLE") {
                 ColumnOption::Visible(true)
             } else if self.eat_word("INVISIBLE") {

@@ -8,7 +8,7 @@ impl Cursor<'_> {
     /// Behind CREATE DATABASE.
     pub fn create_database(&mut self) -> Result<Statement> {
         let if_not_exists = self.eat_words(&["IF", "NOT", "EXISTS"]);
-        let name = self.ident()?;
+        let name = self.valid_database_name()?;
         Ok(Statement::CreateDatabase(CreateDatabase {
             if_not_exists,
             name,

@@ -1,5 +1,7 @@
 //! CREATE TABLE, CREATE INDEX and their parts, DROP TABLE, DROP INDEX.
 
+use tidewater_types::ErrorCode;
+
 use crate::ast::{
     CreateIndex, CreateTable, DropIndex, DropTable, ForeignKey, Ident, IndexDef, IndexKind, IndexOptions,
     IndexPart, IndexPartKey, LoadConflict, OnlineOptions, PartitionBy, PartitionDef, PartitionMethod,
@@ -192,6 +194,7 @@ impl Cursor<'_> {
     /// `[name] [USING ..] (parts) options`.
     fn index_tail(&mut self, kind: IndexKind, constraint_name: Option<Ident>) -> Result<TableConstraint> {
         let if_not_exists = self.eat_words(&["IF", "NOT", "EXISTS"]);
+        self.reject_empty_name(ErrorCode::WrongNameForIndex)?;
         let mut name = constraint_name;
         if self.is_ident()
             && !self.is_word("USING")
@@ -473,8 +476,11 @@ impl Cursor<'_> {
         }
         match self.eat_one_of(&["RANGE", "LIST"]) {
             Some(kind) => {
-                let columns =
-                    if self.eat_word("COLUMNS") { Some(self.parenthesised(Self::ident)?) } else { None };
+                let columns = if self.eat_one_of(&["COLUMNS", "FIELDS"]).is_some() {
+                    Some(self.parenthesised(Self::ident)?)
+                } else {
+                    None
+                };
                 Ok(match (kind, columns) {
                     ("RANGE", Some(columns)) => PartitionMethod::RangeColumns(columns),
                     ("RANGE", None) => PartitionMethod::Range(self.parenthesised_expr()?),
@@ -533,6 +539,7 @@ impl Cursor<'_> {
         };
         self.expect_word("INDEX")?;
         let if_not_exists = self.eat_words(&["IF", "NOT", "EXISTS"]);
+        self.reject_empty_name(ErrorCode::WrongNameForIndex)?;
         let name = Some(self.ident()?);
         let mut options = IndexOptions::default();
         self.index_type(kind, &mut options)?;

@@ -11,14 +11,21 @@ const NAME_CHARS_MAX: usize = 64;
 impl Cursor<'_> {
     /// `[database.]table`, where both are names that can exist.
     pub fn valid_table_name(&mut self) -> Result<ObjectName> {
+        self.reject_empty_name(ErrorCode::WrongTableName)?;
         let name = self.object_name()?;
         check(&name.name, ErrorCode::WrongTableName)?;
         name.schema.iter().try_for_each(|schema| check(schema, ErrorCode::WrongDbName))?;
         Ok(name)
     }
 
+    /// Reports an empty name with the error for its kind of object, instead of a syntax error.
+    pub fn reject_empty_name(&self, incorrect: ErrorCode) -> Result<()> {
+        if self.is_empty_name() { Err(rejected(incorrect, &[&""])) } else { Ok(()) }
+    }
+
     /// A name that a database can have.
     pub fn valid_database_name(&mut self) -> Result<Ident> {
+        self.reject_empty_name(ErrorCode::WrongDbName)?;
         let name = self.ident()?;
         check(&name, ErrorCode::WrongDbName)?;
         Ok(name)
@@ -26,7 +33,7 @@ impl Cursor<'_> {
 }
 
 fn check(name: &str, incorrect: ErrorCode) -> Result<()> {
-    if name.is_empty() || name.ends_with(' ') {
+    if name.ends_with(' ') {
         return Err(rejected(incorrect, &[&name]));
     }
     if name.chars().count() > NAME_CHARS_MAX {

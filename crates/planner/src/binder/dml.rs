@@ -463,7 +463,7 @@ impl Binder<'_> {
         let column = info
             .public_column(&name.name)
             .ok_or_else(|| PlanError::UnknownColumn { column: column_text(name), clause: "field list" })?;
-        self.default_value(info, column)
+        self.default_value(column)
     }
 
     /// The columns of a row of the table; a column's index is `base` plus its offset.
@@ -581,11 +581,7 @@ impl Binder<'_> {
     }
 
     /// A column's default as an expression.
-    pub(super) fn default_value(
-        &mut self,
-        table: &TableInfo,
-        column: &ColumnInfo,
-    ) -> Result<Expr, PlanError> {
+    pub(super) fn default_value(&mut self, column: &ColumnInfo) -> Result<Expr, PlanError> {
         let field_type = column.field_type.clone();
         let null = |field_type: FieldType| Expr::Literal { value: Datum::Null, field_type };
         match column.default() {
@@ -609,15 +605,14 @@ impl Binder<'_> {
                 let value = column.literal_datum(text.to_vec(), &context).unwrap_or(Datum::Null);
                 Ok(Expr::Literal { value, field_type })
             }
+            // There is no row here from which the expression could read other columns.
             DefaultValue::Expression(text) => {
-                let source = TableSource {
-                    database: Arc::from(""),
-                    alias: table.name.as_str().into(),
-                    info: Arc::new(table.clone()),
-                    partitions: None,
-                };
-                let scope = Rc::new(self.row_scope(&source, 0));
-                self.bind_text(&scope, text)
+                self.bind_text(&Rc::new(Scope { columns: Vec::new() }), text).map_err(|error| match error {
+                    PlanError::UnknownColumn { .. } => {
+                        PlanError::Sql(tidewater_types::SqlError::with(ErrorCode::DefaultAsValGenerated, &[]))
+                    }
+                    other => other,
+                })
             }
         }
     }

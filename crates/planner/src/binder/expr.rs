@@ -212,7 +212,7 @@ impl Binder<'_> {
         let found = env.scope.resolve(name, env.clause)?.ok_or_else(unknown)?;
         let table = self.cx.info_schema.table(&found.db, &found.org_table).ok_or_else(unknown)?;
         let column = table.public_column(&found.org_name).ok_or_else(unknown)?;
-        self.default_value(table, column)
+        self.default_value(column)
     }
 
     /// VALUES(column): the value that was to be inserted.

@@ -35,13 +35,13 @@ impl Binder<'_> {
         let mut env = Env { scope: Rc::new(named.clone()), ..Env::empty("field list") };
         // A column has its default until it is given a value.
         for column in named.columns.iter().map(|own| &info.columns[own.ordinal]) {
-            let default = self.default_value(info, column).ok().filter(Expr::is_constant);
+            let default = self.default_value(column).ok().filter(Expr::is_constant);
             self.give_value(&mut env, info, column.offset, default.unwrap_or_else(Expr::null));
         }
         let (mut exprs, mut outputs) = (Vec::new(), Vec::new());
         for (value, offset) in row.iter().zip(columns) {
             let mut expr = match value {
-                ast::Expr::Default(None) => self.default_value(info, &info.columns[*offset])?,
+                ast::Expr::Default(None) => self.default_value(&info.columns[*offset])?,
                 ast::Expr::Default(Some(name)) => self.named_default(info, name)?,
                 value => self.bind_expr(&mut env, value)?,
             };

@@ -78,6 +78,15 @@ impl RowMaker {
                         Default::Value(implicit_default(&column.field_type))
                     }
                     DefaultValue::Missing | DefaultValue::Expression(_) => Default::Missing,
+                    DefaultValue::Null
+                        if eval.sql_mode.is_strict()
+                            && column
+                                .field_type
+                                .flags
+                                .contains(tidewater_types::TypeFlags::NO_DEFAULT_VALUE) =>
+                    {
+                        Default::Missing
+                    }
                     DefaultValue::Null => Default::Value(Datum::Null),
                     DefaultValue::Literal(_) => Default::Literal(OnceLock::new()),
                 }

@@ -64,7 +64,7 @@ fn a_primary_key_changes_while_rows_come_go_and_swap_their_keys() {
         INSERT INTO t VALUES (0, 4), (9000, 2201); UPDATE t SET id = 8000 WHERE id = 5";
     for key in ["ADD PRIMARY KEY (u) CLUSTERED", "ADD PRIMARY KEY (u) NONCLUSTERED", "ADD UNIQUE KEY (u)"] {
         let (ended, rows) =
-            with_writes_half_way("", &format!("ALTER TABLE t DROP PRIMARY KEY, {key}, LOCK = NONE"), writes);
+            with_writes_half_way("", &format!("ALTER TABLE t DROP PRIMARY KEY, {key}"), writes);
         ended.unwrap();
         assert_eq!(rows, "0 4 1 -1 2 3 3 2 2200 1 8000 5 9000 2201", "{key}");
     }

@@ -78,7 +78,6 @@ pub(super) const ENGINES: &[Definition] = &[
     idle("innodb_ft_aux_table", Global, Text, ""),
     fixed("innodb_ft_cache_size", Int(0, BIG), "8000000"),
     idle("innodb_ft_enable_diag_print", Global, Bool, "OFF"),
-    idle("innodb_ft_enable_stopword", Both, Bool, "ON"),
     fixed("innodb_ft_max_token_size", Int(0, BIG), "84"),
     fixed("innodb_ft_min_token_size", Int(0, BIG), "3"),
     idle("innodb_ft_num_word_optimize", Global, Int(0, BIG), "2000"),

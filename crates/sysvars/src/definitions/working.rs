@@ -37,6 +37,7 @@ pub(super) const WORKING: &[Definition] = &[
     var("group_concat_max_len", Both, Int(4, BIG), "1024"),
     var("identity", Session, Unsigned(0), "0"),
     var("init_connect", Global, Text, ""),
+    var("innodb_ft_enable_stopword", Both, Bool, "ON"),
     var("innodb_lock_wait_timeout", Both, Int(1, 1_073_741_824), "50"),
     var("interactive_timeout", Both, Int(1, YEAR), "28800"),
     var("last_insert_id", Session, Unsigned(0), "0"),

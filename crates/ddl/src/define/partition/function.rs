@@ -99,12 +99,12 @@ fn check_node(table: &TableInfo, expr: &Expr) -> Result<(), DdlError> {
     expr.children().into_iter().try_for_each(|child| deeper(|| check_node(table, child)))
 }
 
-/// Rejects what may have another value at another time: variables, subqueries, and functions such as RAND().
+/// Rejects what may have another value at another time: variables and functions such as RAND().
 pub(super) fn check_repeatable(expr: &Expr) -> Result<(), DdlError> {
     let varies = match expr {
         Expr::Function(call) if call.name == "unix_timestamp" => call.args.is_empty(),
         Expr::Function(call) => super::super::check::is_disallowed(call),
-        Expr::UserVariable(_) | Expr::SystemVariable(_) | Expr::Subquery(_) | Expr::Exists(_) => true,
+        Expr::UserVariable(_) | Expr::SystemVariable(_) => true,
         _ => false,
     };
     if varies {

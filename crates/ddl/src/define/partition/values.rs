@@ -70,6 +70,7 @@ impl Values<'_> {
 
     fn value(&self, expr: &Expr, field_type: &FieldType) -> Result<Datum, DdlError> {
         super::function::check_repeatable(expr)?;
+
         let convert = &self.ctx.convert;
         let (value, from) = evaluate(self.ctx, expr)?;
         if value.is_null() {
@@ -95,7 +96,9 @@ impl Values<'_> {
             return Err(wrong_type());
         }
         let context = ConvertContext { strict: true, ..convert.clone() };
-        convert_from(&value, None, field_type, &context).map_err(|_| wrong_type())
+        // A hexadecimal literal holds bytes of the column's character set.
+        let bytes = is_hex(expr).then(FieldType::binary_string);
+        convert_from(&value, bytes.as_ref(), field_type, &context).map_err(|_| wrong_type())
     }
 
     /// A value of an expression: any integer.

@@ -128,7 +128,7 @@ impl Session {
         let (mut missing, mut seen) = (Vec::new(), BTreeSet::new());
         for name in names {
             let database = self.database_name(name.schema.as_deref())?;
-            if !seen.insert((database.to_lowercase(), name.name.lower())) {
+            if !seen.insert((database.to_lowercase(), name.name.lower())) && !if_exists {
                 return Err(SqlError::with(ErrorCode::NonuniqTable, &[&name.name.as_str()]));
             }
             let is_temporary = !views && self.temporary.find(&database, &name.name).is_some();

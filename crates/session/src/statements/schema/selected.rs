@@ -8,6 +8,8 @@ use tidewater_types::{EvalType, FieldType, TypeCode, TypeFlags};
 use crate::result::ResultField;
 use crate::session::Session;
 
+const VARCHAR_BYTES_MAX: usize = 65_532;
+
 impl Session {
     /// A column of a table keeps its default and its comment. Others that are never NULL get their type's zero.
     pub(super) fn selected_column(&self, field: &ResultField) -> ColumnInfo {
@@ -38,6 +40,9 @@ fn stored_type(shown: &FieldType) -> FieldType {
     match own.code {
         TypeCode::Null => FieldType { code: TypeCode::VarChar, length: 0, ..FieldType::binary_string() },
         TypeCode::VarString if own.length < 0 => FieldType::new(TypeCode::Blob).with_collation(own.collation),
+        TypeCode::VarString if own.length as usize * own.charset().max_bytes() > VARCHAR_BYTES_MAX => {
+            FieldType::new(TypeCode::LongBlob).with_collation(own.collation).with_flags(own.flags)
+        }
         TypeCode::VarString => FieldType { code: TypeCode::VarChar, ..own },
         // MySQL's widths for what was computed.
         TypeCode::Double if own.length < 0 => {

@@ -11,6 +11,7 @@ mod keys;
 mod metadata_locks;
 pub(crate) mod programs;
 pub(crate) mod server_tables;
+mod spatial;
 
 use std::sync::Arc;
 
@@ -123,6 +124,8 @@ pub(crate) fn rows(source: &Source, table: &TableInfo) -> Vec<Row> {
         "placement_policies" => catalog_tables::placement_policies(source),
         "sequences" => catalog_tables::sequences(source),
         "st_geometry_columns" => columns::geometry_columns(source),
+        "st_spatial_reference_systems" => spatial::reference_systems(),
+        "st_units_of_measure" => spatial::units(),
         "column_privileges" => source.privileges.column_privilege_rows(),
         "applicable_roles" => source.privileges.applicable_role_rows(),
         "enabled_roles" => source.privileges.enabled_role_rows(),

@@ -1,21 +1,22 @@
-//! New shapes out of others. All but the envelope are there for planes only.
+//! New shapes out of others. Most operations are defined for planes only.
 
 pub use geo::OpType as Overlay;
 use geo::algorithm::buffer::{BufferStyle, LineCap, LineJoin};
 use geo::orient::Direction;
 use geo::{
-    Area, BooleanOps, BoundingRect, Buffer, Centroid, ConvexHull, Coord, CoordsIter, GeometryCollection,
-    Intersects, LineString, MultiPolygon, Orient, Point, Polygon, unary_union,
+    Area, BooleanOps, BoundingRect, Buffer, Centroid, ConvexHull, Coord, CoordsIter, Distance, Euclidean,
+    Geodesic, GeometryCollection, InterpolatePoint, Intersects, LineString, MultiPolygon, Orient, Point,
+    Polygon, unary_union,
 };
 use tidewater_types::{Geometry, GeometryKind as Kind};
 
 use crate::error::guarded;
 use crate::part::{assemble, only};
 use crate::reference::{check_plane, check_same};
-use crate::{Shape, SpatialError};
+use crate::{Shape, SpatialError, geodesic, is_geographic};
 
 /// Round ends and corners have 32 points to the circle, as in MySQL.
-const ARC_STEP: f64 = std::f64::consts::TAU / 32.0;
+const ARC_STEP: f64 = std::f64::consts::TAU / geodesic::CIRCLE_VERTICES as f64;
 
 /// The bounding box; a line or a point if it has no area.
 pub fn envelope(shape: &Shape) -> Shape {
@@ -54,12 +55,51 @@ fn by_position(one: &Coord, other: &Coord) -> std::cmp::Ordering {
     one.x.total_cmp(&other.x).then(one.y.total_cmp(&other.y))
 }
 
-/// All points within a distance.
+/// Returns the points at ascending distances from the start of a line. A distance beyond its end yields the end.
+pub fn points_along(
+    geometry: &Geometry,
+    distances: impl Iterator<Item = f64>,
+) -> Result<Vec<Shape>, SpatialError> {
+    let Shape::LineString(line) = &geometry.shape else {
+        return Err(SpatialError::Unexpected(Kind::LineString, Kind::of(&geometry.shape)));
+    };
+    let points = match is_geographic(geometry.srid) {
+        true => interpolate(&Geodesic, line, distances),
+        false => interpolate(&Euclidean, line, distances),
+    };
+    points.ok_or(SpatialError::Invalid)
+}
+
+fn interpolate(
+    space: &(impl Distance<f64, Point, Point> + InterpolatePoint<f64>),
+    line: &LineString,
+    distances: impl Iterator<Item = f64>,
+) -> Option<Vec<Shape>> {
+    let (mut distances, mut passed, mut points) = (distances.peekable(), 0.0, Vec::new());
+    for (start, end) in line.lines().map(|edge| edge.points()) {
+        let length = space.distance(start, end);
+        while let Some(distance) = distances.next_if(|distance| *distance < passed + length) {
+            points.push(space.point_at_ratio_between(start, end, (distance - passed) / length).into());
+        }
+        passed += length;
+    }
+    let last = Point(*line.0.last()?);
+    points.extend(distances.map(|_| Shape::Point(last)));
+    Some(points)
+}
+
+/// All points within a distance. On the globe the distance is in metres, and the shape must be a point.
 pub fn buffer(geometry: &Geometry, distance: f64) -> Result<Shape, SpatialError> {
-    check_plane(geometry)?;
     if distance == 0.0 {
         return Ok(geometry.shape.clone());
     }
+    if let Shape::Point(center) = geometry.shape
+        && is_geographic(geometry.srid)
+        && distance > 0.0
+    {
+        return guarded(|| geodesic::circle(center, distance))?.ok_or(SpatialError::Geographic(Kind::Point));
+    }
+    check_plane(geometry)?;
     let style =
         BufferStyle::new(distance).line_cap(LineCap::Round(ARC_STEP)).line_join(LineJoin::Round(ARC_STEP));
     guarded(|| narrowest(Kind::MultiPolygon, geometry.shape.buffer_with_style(style)))

@@ -20,6 +20,7 @@
 
 pub mod derive;
 mod error;
+mod geodesic;
 mod geojson;
 mod grid;
 pub mod measure;
@@ -27,11 +28,13 @@ pub mod part;
 mod reference;
 mod relation;
 mod text;
+mod unit;
 
 pub use error::SpatialError;
 pub use geo::Geometry as Shape;
 pub use geojson::{from_geojson, to_geojson};
 pub use grid::{cell_ranges, cells};
-pub use reference::{check_coordinates, is_geographic, swap_axes};
+pub use reference::{ReferenceSystem, check_coordinates, is_geographic, swap_axes};
 pub use relation::Relation;
 pub use text::{from_wkt, to_wkt};
+pub use unit::LENGTH_UNITS;

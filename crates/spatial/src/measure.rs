@@ -10,11 +10,10 @@ use tidewater_types::{Geometry, GeometryKind as Kind};
 use crate::error::guarded;
 use crate::part::{dimension, lines, only};
 use crate::reference::{check_degrees, check_same};
-use crate::{Shape, SpatialError, is_geographic};
+use crate::{Shape, SpatialError, check_coordinates, geodesic, is_geographic};
 
-/// The radius that MySQL takes without a reference system, and the mean radius of WGS 84.
+/// The radius that MySQL takes without a reference system.
 const RADIUS_OF_PLANE: f64 = 6_370_986.0;
-const RADIUS_OF_GLOBE: f64 = 6_371_008.771_415_059;
 
 /// The length of lines; `None` for other shapes.
 pub fn length(geometry: &Geometry) -> Option<f64> {
@@ -32,11 +31,13 @@ pub fn area(Geometry { srid, shape }: &Geometry) -> Result<f64, SpatialError> {
     Ok(polygons.iter().map(of).sum())
 }
 
-/// The shortest distance; `None` if one is empty. On the globe it is there for points only.
+/// The shortest distance; `None` if one is empty.
 pub fn distance(one: &Geometry, other: &Geometry) -> Result<Option<f64>, SpatialError> {
     check_same(one, other)?;
     if is_geographic(one.srid) {
-        return nearest(&one.shape, &other.shape, |one, other| Geodesic.distance(one, other));
+        check_coordinates(one)?;
+        check_coordinates(other)?;
+        return Ok(geodesic::distance(&one.shape, &other.shape));
     }
     guarded(|| {
         dimension(&one.shape)
@@ -54,7 +55,7 @@ pub fn distance_on_sphere(
     check_same(one, other)?;
     let earth = match one.srid {
         0 => RADIUS_OF_PLANE,
-        srid if is_geographic(srid) => RADIUS_OF_GLOBE,
+        srid if is_geographic(srid) => geodesic::MEAN_RADIUS,
         srid => return Err(SpatialError::NotGeographic(srid)),
     };
     let sphere = HaversineMeasure::new(radius.unwrap_or(earth));

@@ -23,7 +23,9 @@ pub(super) fn geometry_columns(source: &Source) -> Vec<Row> {
     let rows = visible_tables(source).flat_map(|(database, table)| {
         table.public_columns().filter(|column| column.field_type.code == TypeCode::Geometry).map(|column| {
             let names = ["def", database.name.as_str(), table.name.as_str(), column.name.as_str()].map(text);
-            names.into_iter().chain([Datum::Null, srid(column), text(column.field_type.to_sql())]).collect()
+            let system = column.field_type.srid().and_then(tidewater_spatial::ReferenceSystem::find);
+            let system = system.map_or(Datum::Null, |system| text(system.name));
+            names.into_iter().chain([system, srid(column), text(column.field_type.to_sql())]).collect()
         })
     });
     rows.collect()

@@ -218,6 +218,26 @@ pub(super) const INFORMATION_SCHEMA: Tables = &[
         ],
     ),
     (
+        "ST_SPATIAL_REFERENCE_SYSTEMS",
+        &[
+            ("SRS_NAME", vc(80)),
+            ("SRS_ID", UInt),
+            ("ORGANIZATION", vc(256)),
+            ("ORGANIZATION_COORDSYS_ID", UInt),
+            ("DEFINITION", vc(4096)),
+            ("DESCRIPTION", vc(2048)),
+        ],
+    ),
+    (
+        "ST_UNITS_OF_MEASURE",
+        &[
+            ("UNIT_NAME", vc(255)),
+            ("UNIT_TYPE", vc(7)),
+            ("CONVERSION_FACTOR", Double),
+            ("DESCRIPTION", vc(255)),
+        ],
+    ),
+    (
         "COLUMN_PRIVILEGES",
         &[
             ("GRANTEE", vc(292)),

@@ -121,8 +121,14 @@ impl Duration {
             && let Ok(parsed) = Time::parse(text, fsp, SqlMode::empty())
             && parsed.has_time
         {
+            // Rounding up to midnight yields 24:00:00, and a day without a month counts as 24 hours.
+            let exact = Time::parse(text, fsp, SqlMode::TIME_TRUNCATE_FRACTIONAL).unwrap_or(parsed).time;
+            let days = if exact.year() == 0 && exact.month() == 0 { exact.day() } else { 0 };
+            let days = i64::from(days) + i64::from(exact.date() != parsed.time.date());
             return Ok(ParsedDuration {
-                duration: parsed.time.time_of_day(),
+                duration: Self::from_micros_clamped(
+                    parsed.time.time_of_day().0 + days * 24 * MICROS_PER_HOUR,
+                ),
                 truncated: parsed.truncated,
                 clamped: false,
                 fraction_digits: parsed.fraction_digits,
@@ -135,7 +141,7 @@ impl Duration {
         };
         let (hours, minutes, seconds, rest) = scan_clock(rest).ok_or(DurationError::Invalid)?;
         let (fraction, len) = scan_fraction(rest);
-        if minutes > 59 || seconds > 59 {
+        if minutes > 59 || seconds > 59 || hours > u64::from(u32::MAX) {
             return Err(DurationError::Invalid);
         }
         // Far beyond the range is as good as just beyond it, and cannot overflow.
@@ -305,7 +311,7 @@ mod tests {
             assert_eq!(parsed.duration.format(6), printed, "{text}");
             assert!(!parsed.truncated && !parsed.clamped, "{text}");
         }
-        for text in ["", "x", "-", ":10", "10:60:00", "10:00:60", "99"] {
+        for text in ["", "x", "-", ":10", "10:60:00", "10:00:60", "99", "99999999999999999999999 10:00"] {
             assert_eq!(Duration::parse(text, 6), Err(DurationError::Invalid), "{text}");
         }
     }
@@ -314,7 +320,7 @@ mod tests {
     fn clamps_and_truncates() {
         let parsed = Duration::parse("-999:00:00", 0).unwrap();
         assert_eq!((parsed.duration, parsed.clamped), (Duration::MIN, true));
-        let parsed = Duration::parse("99999999999999999999999 10:00", 0).unwrap();
+        let parsed = Duration::parse("9999999 10:00", 0).unwrap();
         assert_eq!((parsed.duration, parsed.clamped), (Duration::MAX, true));
         let parsed = Duration::parse("10:11:12 pm", 0).unwrap();
         assert_eq!((parsed.duration.to_number(), parsed.truncated), (101_112, true));

@@ -505,10 +505,12 @@ impl FieldType {
             (TypeCode::Float | TypeCode::Double, Datum::Double(value))
                 if (0..31).contains(&self.decimals) =>
             {
-                out.extend_from_slice(format!("{value:.*}", self.decimals as usize).as_bytes());
+                out.extend_from_slice(number::fixed_f64(*value, self.decimals as usize).as_bytes());
             }
             (TypeCode::Float, Datum::Float(value)) if (0..31).contains(&self.decimals) => {
-                out.extend_from_slice(format!("{value:.*}", self.decimals as usize).as_bytes());
+                out.extend_from_slice(
+                    number::fixed_f64(f64::from(*value), self.decimals as usize).as_bytes(),
+                );
             }
             (TypeCode::Float, Datum::Double(value)) => number::write_f32(*value as f32, out),
             (_, value) => value.write_text(out),

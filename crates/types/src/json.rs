@@ -431,7 +431,13 @@ impl<'a> JsonRef<'a> {
         }
         let mut found = Vec::new();
         for path in paths {
-            path.walk(self, &mut |value| found.push(value));
+            // `**` can reach a value by several routes.
+            let mut seen = path.legs().contains(&PathLeg::Ellipsis).then(std::collections::HashSet::new);
+            path.walk(self, &mut |value| {
+                if seen.as_mut().is_none_or(|seen| seen.insert(value.payload.as_ptr())) {
+                    found.push(value);
+                }
+            });
         }
         (!found.is_empty()).then(|| Json::array(&found))
     }

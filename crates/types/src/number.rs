@@ -162,6 +162,25 @@ pub fn write_f64(value: f64, out: &mut Vec<u8>) {
     write_float(value, value == 0.0, || format!("{value:e}"), out);
 }
 
+/// Formats a DOUBLE with a fixed number of decimals. Digits beyond those that identify the value are zeros.
+pub fn fixed_f64(value: f64, decimals: usize) -> String {
+    let shortest = value.to_string();
+    match shortest.split_once('.').unwrap_or((&shortest, "")) {
+        (whole, "") if decimals == 0 => whole.to_owned(),
+        (whole, fraction) if fraction.len() <= decimals => format!("{whole}.{fraction:0<decimals$}"),
+        _ => format!("{value:.decimals$}"),
+    }
+}
+
+/// The most precise notation of a number in at most `width` characters, if there is one.
+pub(crate) fn fitted_f64(value: f64, width: usize) -> Option<String> {
+    let roundings = (0..=f64::DIGITS as usize)
+        .rev()
+        .filter_map(|digits| format!("{value:.digits$e}").parse::<f64>().ok());
+    let notations = |rounded: f64| [rounded.to_string(), format!("{rounded:e}")];
+    roundings.filter(|rounded| rounded.is_finite()).flat_map(notations).find(|text| text.len() <= width)
+}
+
 /// Appends a FLOAT as MySQL prints it: six digits, as `FLT_DIG` promises.
 pub fn write_f32(value: f32, out: &mut Vec<u8>) {
     // MySQL prints a FLOAT with `%.6g` and cuts trailing zeros.
@@ -193,7 +212,9 @@ fn write_float(value: f64, zero: bool, scientific: impl Fn() -> String, out: &mu
         return;
     };
     let exponent: i32 = exponent.parse().unwrap_or(0);
-    if !(-15..15).contains(&exponent) {
+    let has_fraction =
+        exponent > 0 && mantissa.bytes().filter(u8::is_ascii_digit).count() as i32 > exponent + 1;
+    if !(-15..15).contains(&exponent) && !has_fraction {
         out.extend_from_slice(text.as_bytes());
         return;
     }

@@ -117,7 +117,7 @@ pub(super) fn to_real(source: &Source<'_>, to: &FieldType) -> Stored {
         let power = 10f64.powi(to.decimals);
         let rounded = (best * power).round_ties_even() / power;
         best = if rounded.is_finite() { rounded } else { best };
-        let limit = 10f64.powi(to.length - to.decimals) - 1.0 / power;
+        let limit = 10f64.powf(f64::from(to.length - to.decimals)) - 1.0 / power;
         best = best.clamp(-limit, limit);
     }
     let is_float = to.code == TypeCode::Float;

@@ -9,6 +9,13 @@ pub(super) fn to_string(source: &Source<'_>, to: &FieldType) -> Stored {
     let (mut bytes, wrong) = in_charset(source, to.charset());
     let mut problem = wrong.map(|value| ConvertError::IncorrectValue { kind: ValueKind::String, value });
     let mut noted = false;
+    // An approximate number is rounded to the width of the column.
+    if let (Datum::Double(value), Ok(width)) = (source.value, usize::try_from(to.length))
+        && bytes.len() > width
+        && let Some(fitted) = crate::number::fitted_f64(*value, width)
+    {
+        bytes = fitted.into_bytes();
+    }
     if let Some(kept) = too_long(&bytes, to) {
         // Spaces at the end do not count, so that their loss is no error.
         let only_spaces = to.is_text() && !to.is_blob() && bytes[kept..].iter().all(u8::is_ascii_whitespace);

@@ -17,8 +17,8 @@ pub(super) fn to_time(source: &Source<'_>, to: &FieldType, ctx: &ConvertContext)
         TypeCode::Timestamp => ValueKind::Timestamp,
         _ => ValueKind::DateTime,
     };
-    // A DATE keeps its day whatever the fraction: rounding happens in the type's own digits.
-    let fsp = if to.code == TypeCode::Date { 6 } else { to.fsp() };
+    // MySQL rounds to whole seconds before a DATE drops the time of day.
+    let fsp = if to.code == TypeCode::Date { 0 } else { to.fsp() };
     let found = match parse_time(source, fsp, ctx) {
         Ok(found) => found,
         Err(problem) => {

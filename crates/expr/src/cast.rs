@@ -6,8 +6,8 @@ use std::borrow::Cow;
 
 use tidewater_types::charset::shown_bytes;
 use tidewater_types::{
-    Charset, Collation, Datum, Decimal, Duration, EvalType, FieldType, Json, JsonType, MAX_PRECISION, Time,
-    TypeCode, number,
+    Charset, Collation, Datum, Decimal, Duration, ErrorCode, EvalType, FieldType, Geometry, Json, JsonError,
+    JsonType, MAX_PRECISION, Time, TypeCode, number,
 };
 
 use crate::context::EvalContext;
@@ -26,7 +26,7 @@ pub fn cast_datum(
     }
     match to.code {
         TypeCode::Null => return Ok(Datum::Null),
-        TypeCode::Year => return Ok(Datum::Int(to_i64(value, from, ctx)?)),
+        TypeCode::Year => return to_year(value, from, ctx),
         TypeCode::Enum | TypeCode::Set => return to_member(value, from, to, ctx),
         TypeCode::Bit => return Ok(Datum::UInt(to_u64(value, from, ctx)?)),
         _ => {}
@@ -41,6 +41,25 @@ pub fn cast_datum(
         EvalType::Duration => to_duration(value, from, to, ctx)?.map_or(Datum::Null, Datum::Duration),
         EvalType::Json => Datum::Json(parse_json(value, from, ctx)?),
     })
+}
+
+/// A number of one or two digits is a year from 1970 to 2069. The number 0 stays zero, but the string '0' is 2000.
+fn to_year(value: &Datum, from: &FieldType, ctx: &EvalContext) -> Result<Datum, ExprError> {
+    let number = match value {
+        Datum::Time(_) | Datum::Duration(_) => {
+            let time = to_time(value, from, &FieldType::date(), ctx)?;
+            return Ok(time.map_or(Datum::Null, |time| Datum::Int(time.year().into())));
+        }
+        Datum::Bytes(text) if !text.trim_ascii_start().first().is_some_and(u8::is_ascii_digit) => None,
+        other => Some(to_i64(other, from, ctx)?),
+    };
+    Ok(Datum::Int(match number {
+        Some(0) if !from.is_string() => 0,
+        Some(year @ 0..=69) => year + 2000,
+        Some(year @ 70..=99) => year + 1900,
+        Some(year @ 1901..=2155) => year,
+        _ => return ctx.truncated("YEAR", &text_of(value, from)).map(|()| Datum::Null),
+    }))
 }
 
 /// As a signed integer.
@@ -78,7 +97,7 @@ pub fn to_i64(value: &Datum, from: &FieldType, ctx: &EvalContext) -> Result<i64,
     })
 }
 
-/// As an unsigned integer; negative integers wrap, as CAST(-1 AS UNSIGNED) does.
+/// As an unsigned integer; negative numbers wrap, as CAST(-1 AS UNSIGNED) does.
 pub fn to_u64(value: &Datum, from: &FieldType, ctx: &EvalContext) -> Result<u64, ExprError> {
     Ok(match value {
         Datum::UInt(v) => *v,
@@ -90,13 +109,6 @@ pub fn to_u64(value: &Datum, from: &FieldType, ctx: &EvalContext) -> Result<u64,
                 u64::MAX
             }
         },
-        // Only integers wrap: a negative number with a fraction has nothing to wrap to.
-        Datum::Decimal(v) => {
-            if !v.round(0).is_ok_and(|rounded| rounded.is_zero()) {
-                ctx.truncated("DECIMAL", v.to_string().as_bytes())?;
-            }
-            0
-        }
         Datum::Bytes(v) if !v.trim_ascii_start().starts_with(b"-") => {
             let read = number::unsigned_prefix(v);
             if read.truncated || read.overflow {
@@ -171,6 +183,12 @@ fn to_real(value: &Datum, from: &FieldType, to: &FieldType, ctx: &EvalContext) -
         if rounded.is_finite() {
             real = rounded;
         }
+    }
+    if to.code == TypeCode::Float && (real as f32).is_infinite() {
+        return Err(ExprError::OutOfRange {
+            type_name: "DOUBLE",
+            expression: format!("cast({value} as float)"),
+        });
     }
     Ok(if to.code == TypeCode::Float { Datum::Float(real as f32) } else { Datum::Double(real) })
 }
@@ -328,7 +346,8 @@ pub fn to_time(
     to: &FieldType,
     ctx: &EvalContext,
 ) -> Result<Option<Time>, ExprError> {
-    let fsp = to.fsp();
+    // A date drops the time of day, so the fraction must not be rounded into the next day first.
+    let fsp = if to.code == TypeCode::Date { 6 } else { to.fsp() };
     let time = match value {
         Datum::Null => return Ok(None),
         Datum::Time(v) => Some(*v),
@@ -347,7 +366,9 @@ pub fn to_time(
             let micros = fraction.checked_mul(Decimal::from_i64(1_000_000)).ok()?.to_i64()?;
             whole.add_duration(Duration::from_micros_clamped(micros))
         }),
-        Datum::Double(v) if v.abs() < 1e15 => number_to_time(*v as i64, ctx),
+        Datum::Double(v) if v.abs() < 1e15 => {
+            return to_time(&Datum::Decimal(f64_to_decimal(*v, ctx)?), from, to, ctx);
+        }
         Datum::Json(v) => return to_time(&unquoted(v), &FieldType::string(), to, ctx),
         other => {
             let text = text_of(other, from);
@@ -377,7 +398,7 @@ pub fn to_time(
 }
 
 /// Evaluation takes zero and partial dates; only storing them is forbidden by the mode.
-fn lenient(ctx: &EvalContext) -> tidewater_types::SqlMode {
+pub(crate) fn lenient(ctx: &EvalContext) -> tidewater_types::SqlMode {
     use tidewater_types::SqlMode;
     ctx.sql_mode.difference(SqlMode::NO_ZERO_DATE | SqlMode::NO_ZERO_IN_DATE)
 }
@@ -411,7 +432,7 @@ pub fn to_duration(
         // A number beyond the range is no time, where a text is the range's end.
         Datum::Decimal(_) | Datum::Double(_) | Datum::Float(_) => {
             let parsed = Duration::parse(&String::from_utf8_lossy(&text_of(value, from)), fsp);
-            parsed.ok().filter(|parsed| !parsed.clamped).map(|parsed| parsed.duration)
+            parsed.ok().filter(|parsed| !parsed.clamped && !parsed.truncated).map(|parsed| parsed.duration)
         }
         Datum::Json(v) => return to_duration(&unquoted(v), &FieldType::string(), to, ctx),
         other => {
@@ -438,9 +459,20 @@ pub fn parse_json(value: &Datum, from: &FieldType, ctx: &EvalContext) -> Result<
     match value {
         // Bytes are no text: they become an opaque value.
         Datum::Bytes(_) if from.is_binary_string() => Ok(value_to_json(value, from, ctx)),
-        Datum::Bytes(text) => Ok(Json::parse(&String::from_utf8_lossy(text))?),
+        Datum::Bytes(text) => json_argument(text, 1, "cast_as_json"),
         other => Ok(value_to_json(other, from, ctx)),
     }
+}
+
+/// Parses the argument of a function; `position` counts from 1.
+pub(crate) fn json_argument(text: &[u8], position: usize, function: &str) -> Result<Json, ExprError> {
+    Json::parse(&String::from_utf8_lossy(text)).map_err(|error| match error {
+        JsonError::InvalidText { reason, position: offset } => ExprError::refused(
+            ErrorCode::InvalidJsonTextInParam,
+            &[&position, &function, &reason, &offset, &""],
+        ),
+        other => other.into(),
+    })
 }
 
 /// A value inside a JSON document: text becomes a JSON string.
@@ -448,6 +480,10 @@ pub fn value_to_json(value: &Datum, from: &FieldType, _ctx: &EvalContext) -> Jso
     match value {
         // Comparisons and IS TRUE give JSON booleans.
         Datum::Int(v) if from.length == 1 && from.code == TypeCode::LongLong => Json::from_bool(*v != 0),
+        Datum::Bytes(bytes) if from.code == TypeCode::Geometry => match Geometry::from_bytes(bytes) {
+            Some(geometry) => tidewater_spatial::to_geojson(&geometry, usize::MAX, 0).to_json(),
+            None => Json::from_datum(value, from),
+        },
         other => Json::from_datum(other, from),
     }
 }

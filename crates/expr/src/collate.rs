@@ -47,6 +47,9 @@ pub fn of(expr: &Expr) -> (Collation, Coercibility) {
     let text = field_type.is_string() || matches!(field_type.code, TypeCode::Enum | TypeCode::Set);
     let coercibility = match expr {
         Expr::Literal { value, .. } if value.is_null() => Coercibility::Ignorable,
+        Expr::Function(call) if matches!(call.function.name, "getvar" | "setvar") && text => {
+            Coercibility::Implicit
+        }
         // The texts a number was made of have no claim on it.
         _ if !text && field_type.eval_type() != EvalType::Json => Coercibility::Numeric,
         Expr::Function(call) => call.coercibility,
@@ -65,16 +68,24 @@ const JOINING: &[&str] = &[
     "concat_ws",
     "elt",
     "export_set",
+    "group_concat",
     "if",
     "ifnull",
-    "insert",
-    "lpad",
     "make_set",
-    "rpad",
     "union",
 ];
 /// Operations that go by the collation of their first argument, whatever the others say.
-const FIRST_DECIDES: &[&str] = &["replace", "substring_index", "trim", "trim_leading", "trim_trailing"];
+const FIRST_DECIDES: &[&str] = &[
+    "insert",
+    "instr",
+    "lpad",
+    "rpad",
+    "replace",
+    "substring_index",
+    "trim",
+    "trim_leading",
+    "trim_trailing",
+];
 
 /// A string and its claim.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -106,7 +117,12 @@ impl fmt::Display for Claim {
 /// The collation for an operation on these expressions, by the rules of MySQL's manual ("Collation Coercibility in
 /// Expressions").
 pub fn derive(operation: &str, args: &[Expr]) -> Result<(Collation, Coercibility), ExprError> {
-    let args = if FIRST_DECIDES.contains(&operation) { &args[..args.len().min(1)] } else { args };
+    let decisive = if operation == "locate" {
+        args.get(1)
+    } else {
+        args.first().filter(|_| FIRST_DECIDES.contains(&operation))
+    };
+    let args = decisive.filter(|arg| arg.field_type_ref().has_charset()).map_or(args, std::slice::from_ref);
     let claims: Vec<Claim> = args.iter().map(Claim::of).collect();
     let Some((first, others)) = claims.split_first() else {
         return Ok((Collation::default(), Coercibility::Ignorable));

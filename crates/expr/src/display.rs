@@ -127,7 +127,7 @@ fn write_call(call: &FunctionCall, out: &mut String) {
     }
 }
 
-fn operator(name: &str) -> Option<&'static str> {
+pub(crate) fn operator(name: &str) -> Option<&'static str> {
     Some(match name {
         "plus" => "+",
         "minus" => "-",

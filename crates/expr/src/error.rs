@@ -1,6 +1,6 @@
 //! What can go wrong with an expression.
 
-use tidewater_types::{ErrorCode, JsonError, SqlError};
+use tidewater_types::{ErrorCode, ErrorDefinition, JsonError, SqlError};
 
 /// Why an expression could not be built or evaluated.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
@@ -217,6 +217,11 @@ impl ExprError {
         Self::Refused(Box::new(SqlError::with(code, arguments)))
     }
 
+    /// An error that this crate defines.
+    pub(crate) fn defined(definition: ErrorDefinition, arguments: &[&dyn std::fmt::Display]) -> Self {
+        Self::Refused(Box::new(definition.with(arguments)))
+    }
+
     /// MySQL's number of this error.
     pub fn code(&self) -> u16 {
         match self {
@@ -257,6 +262,9 @@ impl ExprError {
 
     /// As the client sees it.
     pub fn to_sql_error(&self) -> SqlError {
+        if let Self::Refused(error) = self {
+            return (**error).clone();
+        }
         let code = ErrorCode::from_number(self.code()).unwrap_or(ErrorCode::UnknownError);
         SqlError { code: self.code(), ..SqlError::new(code, self.to_string()) }
     }

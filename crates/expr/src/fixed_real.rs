@@ -32,6 +32,12 @@ pub(crate) fn rounds(to: &FieldType) -> bool {
     is_fixed(&to.decimals) && to.length > to.decimals
 }
 
+/// The magnitude below which a sum of this type is only the error of binary fractions.
+pub(crate) fn noise(sum: &FieldType) -> f64 {
+    const GUARD_DIGITS: i32 = 9;
+    digits(sum).map_or(0.0, |digits| 10_f64.powi(-digits - GUARD_DIGITS))
+}
+
 /// The DOUBLE that is computed from values of these types, with `more` digits than the one that has most.
 pub(crate) fn computed_from<'t>(types: impl IntoIterator<Item = &'t FieldType>, more: u8) -> FieldType {
     let most = types.into_iter().try_fold(0, |most, own| Some(digits(own)?.max(most)));

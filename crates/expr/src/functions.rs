@@ -4,12 +4,14 @@ mod aes;
 mod arithmetic;
 mod between;
 mod bit;
+mod bit_string;
 mod case_value;
 mod column_value;
 mod compare;
 mod control;
 mod convert;
 mod digest;
+mod extreme;
 mod fulltext;
 mod gtid;
 mod in_list;
@@ -61,10 +63,12 @@ pub(crate) const FAMILIES: &[&[FunctionDef]] = &[
     arithmetic::FUNCTIONS,
     between::FUNCTIONS,
     bit::FUNCTIONS,
+    bit_string::FUNCTIONS,
     case_value::FUNCTIONS,
     column_value::FUNCTIONS,
     compare::FUNCTIONS,
     control::FUNCTIONS,
+    extreme::FUNCTIONS,
     convert::FUNCTIONS,
     in_list::FUNCTIONS,
     like::FUNCTIONS,

@@ -5,13 +5,15 @@
 
 use tidewater_types::{Datum, EvalType, FieldType, TypeFlags};
 
-use crate::expr::Expr;
+use crate::expr::{Expr, FunctionCall};
+use crate::infer::conversion;
 use crate::registry::function;
 
 /// Bytes of a number; a longer literal is the largest one.
 const NUMBER_BYTES: usize = 8;
 
-/// A hexadecimal or bit literal as the number it spells; any other expression as it is.
+/// A hexadecimal or bit literal as the number it spells, and likewise a date that a function returns as text. Any
+/// other expression is returned as it is.
 pub fn hex_as_number(expr: Expr) -> Expr {
     match &expr {
         Expr::Literal { value: Datum::Bytes(bytes), field_type }
@@ -32,6 +34,9 @@ pub fn hex_as_number(expr: Expr) -> Expr {
                 field_type: FieldType::uint().with_flags(field_type.flags & TypeFlags::NOT_NULL),
             }
         }
+        Expr::Function(call) if returns_time_as_text(call) => {
+            conversion("cast_temporal_number", expr, FieldType::double())
+        }
         // MySQL's DAYNAME() is a number of its own where one is wanted: Monday is 0.
         Expr::Function(call) if call.function.name == "dayname" => match function("weekday") {
             Some(weekday) => {
@@ -45,6 +50,15 @@ pub fn hex_as_number(expr: Expr) -> Expr {
         },
         _ => expr,
     }
+}
+
+fn returns_time_as_text(call: &FunctionCall) -> bool {
+    call.field_type.is_string()
+        && match call.function.name {
+            "date_add" | "date_sub" | "addtime" | "subtime" => true,
+            "greatest" | "least" => call.args.iter().any(|arg| arg.field_type_ref().is_time()),
+            _ => false,
+        }
 }
 
 /// The literal as a number where `wanted` is one.

@@ -10,6 +10,7 @@ use crate::expr::{Expr, FunctionCall, Prepared};
 use crate::fixed_real::{self, rounds};
 use crate::functions;
 use crate::hex::{hex_as_number, hex_for};
+use crate::hidden_digits::{self, keep_hidden_digits};
 use crate::registry::{FunctionDef, Inference, function};
 
 /// A call of the function with this (lower-case) name: checks the number of arguments, inserts MySQL's casts, and works
@@ -29,7 +30,7 @@ pub fn build_function(name: &str, args: Vec<Expr>, ctx: &EvalContext) -> Result<
     if args.len() < def.min_args || args.len() > def.max_args {
         return Err(ExprError::WrongArgumentCount { name: name.to_owned() });
     }
-    build_call(def, args, ctx)
+    hidden_digits::build(def, args, ctx)
 }
 
 /// As [`build_function`] for a function already looked up.
@@ -59,12 +60,17 @@ pub fn build_cast(expr: Expr, to: FieldType) -> Expr {
     if is_same_for_evaluation(expr.field_type_ref(), &to) {
         return expr;
     }
-    let (_, coercibility) = collate::of(&expr);
     let mut expr = expr;
-    if matches!(to.eval_type(), EvalType::Decimal | EvalType::Real) {
-        widen_quotient(&mut expr);
+    if matches!(to.eval_type(), EvalType::Int | EvalType::Decimal | EvalType::Real) {
+        keep_hidden_digits(&mut expr);
     }
-    let def = function("cast").expect("CAST is registered");
+    conversion("cast", expr, to)
+}
+
+/// A call of one of the internal functions that convert their argument to a given type.
+pub(crate) fn conversion(name: &str, expr: Expr, to: FieldType) -> Expr {
+    let (_, coercibility) = collate::of(&expr);
+    let def = function(name).expect("conversions are registered");
     Expr::Function(Box::new(FunctionCall {
         function: def,
         args: vec![expr],
@@ -159,8 +165,9 @@ pub fn fraction_digits(expr: &Expr) -> u8 {
             let fraction = text.iter().rposition(|b| *b == b'.').map_or(&[][..], |dot| &text[dot + 1..]);
             let digits = fraction.iter().take_while(|b| b.is_ascii_digit()).count();
             // '1.1.2020' has no fraction: a fraction comes after a colon or a long row of digits.
-            let timed =
-                text.contains(&b':') || text.iter().filter(|b| b.is_ascii_digit()).count() > 8 + digits;
+            let timed = text.contains(&b':')
+                || text.iter().filter(|b| b.is_ascii_punctuation()).count() == 1
+                || text.iter().filter(|b| b.is_ascii_digit()).count() > 8 + digits;
             if timed { digits.min(6) as u8 } else { 0 }
         }
         (_, EvalType::DateTime | EvalType::Duration) => ft.fsp(),
@@ -223,58 +230,6 @@ pub fn decimal_type_of(expr: &Expr) -> FieldType {
     }
 }
 
-/// Digits of a word of MySQL's decimals: quotients inside expressions have whole words of them.
-const WORD_DIGITS: i32 = 9;
-
-/// `2 / 3` shows four digits after the point, but has nine where an expression goes on with it: `(2 / 3) * 3` is 2.0000
-/// and not 2.0001. The caller has worked out the type of its own result before, from the digits that are shown.
-pub fn widen_quotient(expr: &mut Expr) {
-    let Expr::Function(call) = expr else { return };
-    if call.field_type.eval_type() != EvalType::Decimal {
-        return;
-    }
-    if call.function.name == "unaryminus" {
-        // A sign changes no digits.
-        widen_quotient(&mut call.args[0]);
-        let widened = call.args[0].field_type_ref();
-        (call.field_type.length, call.field_type.decimals) = (widened.length, widened.decimals);
-        return;
-    }
-    if call.function.name != "div" {
-        return;
-    }
-    let shown = call.field_type.decimals.max(0);
-    let words = (shown.max(1) + WORD_DIGITS - 1) / WORD_DIGITS;
-    let kept = (words * WORD_DIGITS).min(30);
-    call.field_type.length = (call.field_type.length + kept - shown).min(65);
-    call.field_type.decimals = kept;
-}
-
-/// Has a value that goes into a numeric column keep the digits that its quotients do not show, also through sums and
-/// products: `1 / 3 * 100` is stored from 33.333333300.
-pub fn keep_hidden_digits(expr: &mut Expr) {
-    widen_quotient(expr);
-    let Expr::Function(call) = expr else { return };
-    let name = call.function.name;
-    if call.field_type.eval_type() != EvalType::Decimal
-        || !matches!(name, "plus" | "minus" | "mul" | "unaryminus")
-    {
-        return;
-    }
-    tidewater_types::deeper(|| call.args.iter_mut().for_each(keep_hidden_digits));
-    let scales = call.args.iter().map(|arg| arg.field_type_ref().decimals.max(0));
-    let exact = if name == "mul" { scales.sum() } else { scales.max().unwrap_or(0) };
-    let more = (exact.min(30) - call.field_type.decimals).min(65 - call.field_type.length).max(0);
-    call.field_type.length += more;
-    call.field_type.decimals += more;
-}
-
-/// The expression as a condition. A quotient is true unless it is zero, also where it shows nothing but zeros.
-pub fn as_condition(mut expr: Expr) -> Expr {
-    widen_quotient(&mut expr);
-    expr
-}
-
 /// The string type that holds the text of values of this type.
 pub fn text_type_of(from: &FieldType, ctx: &EvalContext) -> FieldType {
     let own_collation =
@@ -325,7 +280,13 @@ pub fn common_type(types: &[&FieldType]) -> FieldType {
             .iter()
             .all(|ft| is_int_like(ft) || matches!(ft.eval_type(), EvalType::Decimal | EvalType::Real)) =>
         {
-            fixed_real::computed_from(known.iter().copied(), 0)
+            // MySQL widens a FLOAT beside INT, but not beside the other integer types.
+            let keeps_float = |ft: &&FieldType| {
+                ft.code == TypeCode::Float
+                    || (is_int_like(ft) && !matches!(ft.code, TypeCode::Long | TypeCode::Bit))
+            };
+            let code = if known.iter().all(keeps_float) { TypeCode::Float } else { TypeCode::Double };
+            FieldType { code, ..fixed_real::computed_from(known.iter().copied(), 0) }
         }
         () if known.iter().all(|ft| ft.is_time() || ft.code == TypeCode::Duration) => {
             FieldType::datetime(known.iter().map(|ft| ft.fsp()).max().unwrap_or(0))
@@ -363,7 +324,14 @@ fn same_code(types: &[&FieldType]) -> FieldType {
         _ => {}
     }
     for ft in &types[1..] {
-        merged.length = if merged.length < 0 || ft.length < 0 { -1 } else { merged.length.max(ft.length) };
+        // DOUBLE(M,D) needs room for the longest integer part and the longest fraction.
+        let more = if rounds(&merged) && rounds(ft) && ft.eval_type() == EvalType::Real {
+            ft.decimals - merged.decimals
+        } else {
+            0
+        };
+        let longest = (merged.length + more.max(0)).max(ft.length - more.min(0));
+        merged.length = if merged.length < 0 || ft.length < 0 { -1 } else { longest };
         merged.decimals =
             if merged.decimals < 0 || ft.decimals < 0 { -1 } else { merged.decimals.max(ft.decimals) };
     }
@@ -461,7 +429,7 @@ impl Inference<'_> {
 
     /// Quotients among the arguments keep the digits that MySQL keeps inside an expression.
     pub fn widen_quotients(&mut self) {
-        self.args.iter_mut().for_each(widen_quotient);
+        self.args.iter_mut().for_each(keep_hidden_digits);
     }
 
     /// Casts all arguments.
@@ -523,4 +491,10 @@ impl Inference<'_> {
 pub fn boolean_type(not_null: bool) -> FieldType {
     let field_type = FieldType { length: 1, ..FieldType::int() };
     if not_null { field_type.not_null() } else { field_type }
+}
+
+/// The result of a function that passes a truth value on is an ordinary integer, which shows in JSON.
+pub(crate) fn not_boolean(field_type: FieldType) -> FieldType {
+    let is_boolean = field_type.code == TypeCode::LongLong && field_type.length == 1;
+    if is_boolean { FieldType { length: 2, ..field_type } } else { field_type }
 }

@@ -43,6 +43,7 @@ mod fold;
 pub mod fulltext;
 mod functions;
 mod hex;
+mod hidden_digits;
 mod infer;
 mod json_table;
 mod kernels;
@@ -50,6 +51,7 @@ mod named_locks;
 pub mod pushdown;
 mod registry;
 mod small_decimals;
+mod strict;
 mod table_function;
 mod value;
 mod window;
@@ -65,9 +67,9 @@ pub use expr::{ColumnRef, Expr, FunctionCall, filter_mask};
 pub use functions::{FunctionServices, date_literal, time_literal, timestamp_literal};
 pub use functions::{build_column_value, to_column_value};
 pub use hex::hex_as_number;
+pub use hidden_digits::{as_condition, keep_hidden_digits};
 pub use infer::{
-    as_condition, boolean_type, build_cast, build_function, cast_to, common_type, decimal_type_of,
-    keep_hidden_digits, text_length, to_json,
+    boolean_type, build_cast, build_function, cast_to, common_type, decimal_type_of, text_length, to_json,
 };
 pub use json_table::{JsonColumn, JsonResponse, JsonTable};
 pub use named_locks::{Answer, LockAuthority, NamedLocks};
@@ -75,6 +77,7 @@ pub use registry::{
     CallContext, FunctionDef, FunctionTraits, Inference, Kernel, VARIADIC, all_functions, function,
     function_aliases,
 };
+pub use strict::check_call;
 pub use table_function::{SequenceCall, StoredFunction, TableFunction};
 pub use value::{Decimals, Operand, Strings, Value, datum_truth};
 pub use window::{Frame, FrameBound, WindowCall};

@@ -33,6 +33,7 @@
 //! exhaustive lowering stands between them, so that a statement may move from one grammar to the other unseen.
 
 pub mod ast;
+mod collect;
 mod cursor;
 mod dialect;
 mod digest;

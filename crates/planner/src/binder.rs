@@ -211,6 +211,7 @@ impl<'a> Binder<'a> {
     }
 
     fn call(&self, name: &str, args: Vec<Expr>) -> Result<Expr, PlanError> {
+        self.check_call(name, &args)?;
         let expr = crate::expr_tools::call(name, args, self.cx.eval)?;
         // These three mostly read a value, and are no reason to run a subquery again.
         if let Expr::Function(call) = &expr

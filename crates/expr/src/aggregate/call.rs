@@ -8,7 +8,8 @@ use super::{Aggregator, bits, concat, count, distinct, json, min_max, percentile
 use crate::context::EvalContext;
 use crate::error::ExprError;
 use crate::expr::Expr;
-use crate::infer::{build_cast, cast_to, numeric_context, text_type_of, to_json, widen_quotient};
+use crate::hidden_digits::keep_hidden_digits;
+use crate::infer::{build_cast, cast_to, numeric_context, text_type_of, to_json};
 
 /// The aggregate functions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -165,6 +166,8 @@ impl AggregateCall {
         if function == AggregateFunction::ApproxPercentile {
             check_percent(&args[1])?;
         }
+        let args =
+            if distinct && function == AggregateFunction::GroupConcat { bits_as_numbers(args) } else { args };
         // A FLOAT loses its digits in the cast to DOUBLE.
         let given = args[0].field_type();
         let mut args = prepare_args(function, args, ctx);
@@ -172,7 +175,7 @@ impl AggregateCall {
             if given.code == tidewater_types::TypeCode::Float { &given } else { args[0].field_type_ref() };
         let field_type = result_type(function, first, &args, ctx);
         if matches!(function, AggregateFunction::Sum | AggregateFunction::Avg) {
-            args.iter_mut().for_each(widen_quotient);
+            args.iter_mut().for_each(keep_hidden_digits);
         }
         // The extreme of a set is the extreme of the bag.
         let distinct = distinct && !matches!(function, AggregateFunction::Min | AggregateFunction::Max);
@@ -283,8 +286,18 @@ fn check_percent(percent: &Expr) -> Result<(), ExprError> {
     Err(ExprError::Refused(Box::new(SqlError::new(ErrorCode::UnknownError, message))))
 }
 
+/// GROUP_CONCAT(DISTINCT) lists BIT values as numbers, as MySQL does.
+fn bits_as_numbers(args: Vec<Expr>) -> Vec<Expr> {
+    let convert = |arg: Expr| match arg.field_type_ref().code {
+        TypeCode::Bit => build_cast(arg, FieldType::uint()),
+        _ => arg,
+    };
+    args.into_iter().map(convert).collect()
+}
+
 fn prepare_args(function: AggregateFunction, args: Vec<Expr>, ctx: &EvalContext) -> Vec<Expr> {
     let numeric = |expr: Expr| {
+        let expr = crate::hex_as_number(expr);
         let eval_type = numeric_context(expr.field_type_ref());
         cast_to(expr, eval_type, ctx)
     };
@@ -349,12 +362,15 @@ fn result_type(
                 .remove(tidewater_types::TypeFlags::NOT_NULL | tidewater_types::TypeFlags::AUTO_INCREMENT);
             if matches!(function, AggregateFunction::Min | AggregateFunction::Max) {
                 field_type.flags.remove(tidewater_types::TypeFlags::ZEROFILL);
+                field_type = crate::infer::not_boolean(field_type);
             }
             field_type
         }
         AggregateFunction::GroupConcat => {
-            let collation =
-                args.iter().map(|arg| arg.field_type_ref().collation).max_by_key(|c| *c == Collation::Binary);
+            let collation = match args.iter().any(|arg| arg.field_type_ref().is_binary_string()) {
+                true => Some(Collation::Binary),
+                false => crate::collate::derive("group_concat", args).ok().map(|(collation, _)| collation),
+            };
             FieldType {
                 length: i32::try_from(ctx.group_concat_max_len).unwrap_or(i32::MAX),
                 ..FieldType::string()

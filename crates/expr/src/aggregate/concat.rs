@@ -11,9 +11,14 @@ use crate::context::EvalContext;
 use crate::error::ExprError;
 
 pub(super) fn aggregator(call: &AggregateCall, ctx: &EvalContext) -> Box<dyn Aggregator> {
+    let mut order: Vec<_> =
+        call.order_by.iter().map(|item| (item.expr.field_type(), item.descending)).collect();
+    // Among rows with equal keys, MySQL lists the later one first.
+    order.push((FieldType::uint(), true));
     Box::new(Concat {
+        arrivals: 0,
         texts: call.args.len(),
-        order: call.order_by.iter().map(|item| (item.expr.field_type(), item.descending)).collect(),
+        order,
         separator: call.separator.clone().into_bytes(),
         limit: ctx.group_concat_max_len,
         merges: call.mode == AggregateMode::Final,
@@ -38,6 +43,8 @@ struct Concat {
     ctx: EvalContext,
     field_type: FieldType,
     groups: Vec<Vec<Row>>,
+    /// Rows received so far, which is the last sort key of an ordered row.
+    arrivals: u64,
     bytes: usize,
     /// Rows in the texts so far, for the warning.
     rows: u64,
@@ -85,8 +92,14 @@ impl Aggregator for Concat {
                     text.extend_from_slice(strings.value(row));
                 }
             }
-            let key =
-                keys.iter().zip(&self.order).map(|(a, (ft, _))| datum_at(a.as_ref(), row, ft)).collect();
+            self.arrivals += 1;
+            let arrival = (!keys.is_empty()).then_some(Datum::UInt(self.arrivals));
+            let key = keys
+                .iter()
+                .zip(&self.order)
+                .map(|(a, (ft, _))| datum_at(a.as_ref(), row, ft))
+                .chain(arrival)
+                .collect();
             self.push(*group as usize, (key, text));
         }
         Ok(())

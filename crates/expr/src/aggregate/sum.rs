@@ -62,7 +62,8 @@ pub(super) fn aggregator(call: &AggregateCall, _ctx: &EvalContext) -> Box<dyn Ag
             wide: HashMap::new(),
         })
     } else {
-        Box::new(DoubleSum { average, merges, sums: Vec::new(), counts: Vec::new() })
+        let noise = crate::fixed_real::noise(&call.field_type);
+        Box::new(DoubleSum { noise, average, merges, sums: Vec::new(), counts: Vec::new() })
     }
 }
 
@@ -302,6 +303,8 @@ fn add_counts(counts: &mut [i64], partial: &ArrayRef, group_ids: &[u32]) {
 
 /// Sums of doubles.
 struct DoubleSum {
+    /// A smaller sum is zero, and must not be displayed as -0.00.
+    noise: f64,
     average: bool,
     merges: bool,
     sums: Vec<f64>,
@@ -338,6 +341,7 @@ impl Aggregator for DoubleSum {
         let average = self.average;
         let values: Vec<f64> = sums
             .into_iter()
+            .map(|sum| if sum.abs() < self.noise { 0.0 } else { sum })
             .zip(counts)
             .map(|(sum, count)| if average { sum / count.max(1) as f64 } else { sum })
             .collect();

@@ -141,6 +141,7 @@ fn infer_intdiv(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
         i.cast_all(EvalType::Int);
     } else {
         i.cast_all(EvalType::Decimal);
+        i.widen_quotients();
     }
     Ok(if unsigned { FieldType::uint() } else { FieldType::int() })
 }
@@ -536,19 +537,43 @@ fn div(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
     {
         return Ok(value);
     }
-    decimal_division(call, a, b, |a, b| divide(a, b, scale))
+    let last = LastDigit::of(call);
+    decimal_division(call, a, b, |a, b| divide(a, b, scale, last))
 }
 
 /// The quotient in exactly `scale` digits.
-fn divide(a: Decimal, b: Decimal, scale: u8) -> Result<Decimal, DecimalError> {
+fn divide(a: Decimal, b: Decimal, scale: u8, last: LastDigit) -> Result<Decimal, DecimalError> {
     let shift = i32::from(scale) - i32::from(a.scale()) + i32::from(b.scale());
     if let (Some(x), Some(y), Ok(shift)) = (a.to_i128(), b.to_i128(), u32::try_from(shift)) {
         let scaled = 10i128.checked_pow(shift).and_then(|factor| x.checked_mul(factor));
         if let (Some(x), false) = (scaled, y == 0) {
-            return Ok(Decimal::from_i128(divide_rounded(x, y), scale));
+            return Ok(Decimal::from_i128(last.divide(x, y), scale));
         }
     }
-    a.checked_div_to(b, scale)
+    match last {
+        LastDigit::Rounded => a.checked_div_to(b, scale),
+        LastDigit::Truncated => Ok(a.checked_div_to(b, tidewater_types::MAX_SCALE)?.truncate(scale.into())),
+    }
+}
+
+/// How a quotient ends.
+#[derive(Clone, Copy)]
+enum LastDigit {
+    Rounded,
+    Truncated,
+}
+
+impl LastDigit {
+    fn of(call: &CallContext<'_>) -> Self {
+        if crate::hidden_digits::is_full_quotient(call.call) { Self::Truncated } else { Self::Rounded }
+    }
+
+    fn divide(self, a: i128, b: i128) -> i128 {
+        match self {
+            Self::Rounded => divide_rounded(a, b),
+            Self::Truncated => a / b,
+        }
+    }
 }
 
 /// Rounded half away from zero.
@@ -573,8 +598,9 @@ fn divide_by_constant(
     let factor = 10i128.checked_pow(u32::try_from(shift).ok()?)?;
     let divisor = divisor.to_i128().filter(|d| *d != 0)?;
     let mut values = DecimalVec::new(scale, call.rows);
+    let last = LastDigit::of(call);
     for value in column.values() {
-        values.push_i128(divide_rounded(value.checked_mul(factor)?, divisor));
+        values.push_i128(last.divide(value.checked_mul(factor)?, divisor));
     }
     Some(Value::Array(values.finish(column.nulls().cloned())))
 }

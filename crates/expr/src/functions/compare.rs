@@ -4,14 +4,14 @@ use std::cmp::Ordering;
 
 use arrow::array::{Array, BooleanArray};
 use arrow::buffer::{BooleanBuffer, NullBuffer};
-use tidewater_types::{Collation, Datum, Decimal, EvalType, FieldType, JsonRef, TypeCode};
+use tidewater_types::{Collation, Datum, Decimal, EvalType, FieldType, JsonRef, SqlMode, Time, TypeCode};
 
 use super::refine::refined;
 use crate::cast::cast_datum;
 use crate::context::EvalContext;
 use crate::error::ExprError;
 use crate::expr::Expr;
-use crate::infer::cast_to;
+use crate::infer::{cast_to, conversion, fraction_digits};
 use crate::kernels;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel};
 use crate::value::{Decimals, Operand, Strings, Value, constant_mask, is_unsigned};
@@ -52,7 +52,7 @@ impl Op {
         }
     }
 
-    fn holds(self, ordering: Ordering) -> bool {
+    pub(super) fn holds(self, ordering: Ordering) -> bool {
         match self {
             Self::Eq | Self::NullEq => ordering.is_eq(),
             Self::Ne => ordering.is_ne(),
@@ -76,6 +76,12 @@ pub(crate) fn compare_type(a: &Expr, b: &Expr) -> EvalType {
         matches!(ft.code, TypeCode::Enum | TypeCode::Set)
             && matches!(other, EvalType::Int | EvalType::Decimal | EvalType::Real)
     };
+    let is_no_date = |side: &Expr| match side {
+        Expr::Literal { value: Datum::Int(number), .. } => {
+            Time::from_number(*number, SqlMode::empty()).is_err()
+        }
+        _ => false,
+    };
     match (ka, kb) {
         _ if fa.code == TypeCode::Null => kb,
         _ if fb.code == TypeCode::Null => ka,
@@ -86,6 +92,10 @@ pub(crate) fn compare_type(a: &Expr, b: &Expr) -> EvalType {
         // A YEAR or a number against a date: MySQL turns a constant into the date's type.
         (EvalType::DateTime, EvalType::String | EvalType::Duration) => EvalType::DateTime,
         (EvalType::String | EvalType::Duration, EvalType::DateTime) => EvalType::DateTime,
+        (EvalType::Duration, EvalType::String) if varies(b) => EvalType::String,
+        (EvalType::String, EvalType::Duration) if varies(a) => EvalType::String,
+        (EvalType::DateTime, EvalType::Int) if is_no_date(b) => EvalType::Real,
+        (EvalType::Int, EvalType::DateTime) if is_no_date(a) => EvalType::Real,
         (EvalType::Duration, EvalType::String) | (EvalType::String, EvalType::Duration) => EvalType::Duration,
         (EvalType::DateTime, EvalType::Int | EvalType::Decimal) if b.is_constant() && !a.is_constant() => {
             EvalType::DateTime
@@ -97,6 +107,11 @@ pub(crate) fn compare_type(a: &Expr, b: &Expr) -> EvalType {
         (EvalType::Int, EvalType::Duration) if a.is_constant() && !b.is_constant() => EvalType::Duration,
         _ => EvalType::Real,
     }
+}
+
+/// Whether an operand depends on a row.
+fn varies(side: &Expr) -> bool {
+    !side.is_constant() || side.is_correlated()
 }
 
 fn infer(i: &mut Inference<'_>, op: Op) -> Result<FieldType, ExprError> {
@@ -114,12 +129,29 @@ fn infer(i: &mut Inference<'_>, op: Op) -> Result<FieldType, ExprError> {
     if i.args.iter().any(|side| side.field_type_ref().eval_type() == EvalType::Real) {
         crate::fixed_real::align(&mut i.args);
     }
+
     prepare(i, eval_type)?;
     let mut field_type = i.boolean();
     if op == Op::NullEq {
         field_type = crate::infer::boolean_type(true);
     }
     Ok(field_type)
+}
+
+/// An operand of BETWEEN or IN, converted in advance if `other` is a date: an invalid one is the zero date there.
+pub(super) fn beside_date(operand: &Expr, other: &Expr, ctx: &EvalContext) -> Expr {
+    match operand.field_type_ref().is_string() && other.field_type_ref().is_time() {
+        true => compared_as_date(operand.clone(), ctx),
+        false => operand.clone(),
+    }
+}
+
+fn compared_as_date(text: Expr, ctx: &EvalContext) -> Expr {
+    let to = FieldType::datetime(fraction_digits(&text));
+    match cast_for_comparison(text.clone(), EvalType::DateTime, ctx) {
+        valid @ Expr::Literal { .. } => valid,
+        _ => conversion("cast_compared", text, to),
+    }
 }
 
 /// Whether hexadecimal literals are numbers to a value of this type.
@@ -134,6 +166,7 @@ pub(crate) fn prepare(i: &mut Inference<'_>, eval_type: EvalType) -> Result<(), 
         i.derive_collation()?;
     } else {
         i.collation = Collation::Binary;
+        crate::hidden_digits::keep_in_comparison(&mut i.args);
     }
     let is_ready = |arg: &Expr| match (arg, eval_type) {
         (Expr::Literal { field_type, .. }, EvalType::Int) => field_type.is_integer(),
@@ -141,7 +174,16 @@ pub(crate) fn prepare(i: &mut Inference<'_>, eval_type: EvalType) -> Result<(), 
         _ => false,
     };
     for arg in i.args.iter_mut().filter(|arg| !is_ready(arg)) {
-        *arg = cast_for_comparison(std::mem::replace(arg, Expr::null()), eval_type, i.ctx);
+        let own = std::mem::replace(arg, Expr::null());
+        // An invalid constant that an operator could not reject stays NULL, and so selects no row.
+        let is_lenient = eval_type == EvalType::DateTime
+            && own.field_type_ref().is_string()
+            && (matches!(i.name, "in" | "between") || varies(&own));
+        *arg = if is_lenient {
+            compared_as_date(own, i.ctx)
+        } else {
+            cast_for_comparison(own, eval_type, i.ctx)
+        };
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! CASE, IF, IFNULL, NULLIF, COALESCE, GREATEST, LEAST: each branch is evaluated only on the rows that take it.
+//! CASE, IF, IFNULL, NULLIF, COALESCE: each branch is evaluated only on the rows that take it.
 
 use std::borrow::Cow;
 use std::cell::LazyCell;
@@ -6,13 +6,12 @@ use std::cell::LazyCell;
 use arrow::array::{Array, BooleanArray, UInt32Array};
 use arrow::buffer::NullBuffer;
 use tidewater_chunk::{Chunk, ColumnBuilder, concat_arrays, take_array};
-use tidewater_types::{EvalType, FieldType, TypeCode};
+use tidewater_types::{FieldType, TypeCode};
 
-use super::compare::{Op, compare_type, compare_values};
 use super::logic::cast_condition;
 use crate::error::ExprError;
 use crate::expr::Expr;
-use crate::infer::{build_cast, cast_to, common_type};
+use crate::infer::{build_cast, common_type, not_boolean};
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel, VARIADIC};
 use crate::value::{Value, truth};
 
@@ -23,8 +22,6 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = &[
     FunctionDef::new("ifnull", 2, 2, infer_coalesce, Kernel::Lazy(coalesce)),
     FunctionDef::new("coalesce", 1, VARIADIC, infer_coalesce, Kernel::Lazy(coalesce)),
     FunctionDef::new("nullif", 2, 2, infer_nullif, Kernel::Vector(nullif)),
-    FunctionDef::new("greatest", 2, VARIADIC, infer_extreme, Kernel::Vector(|c, a| extreme(c, a, Op::Gt))),
-    FunctionDef::new("least", 2, VARIADIC, infer_extreme, Kernel::Vector(|c, a| extreme(c, a, Op::Lt))),
 ];
 
 /// Which arguments of a CASE are results.
@@ -41,7 +38,7 @@ pub(super) fn unify(i: &mut Inference<'_>, results: impl Fn(usize) -> bool) -> F
         .filter(|(index, _)| results(*index))
         .map(|(_, arg)| arg.field_type_ref())
         .collect();
-    let mut field_type = common_type(&types);
+    let mut field_type = not_boolean(common_type(&types));
     let claims: Vec<Expr> =
         i.args.iter().enumerate().filter(|(index, _)| results(*index)).map(|(_, arg)| arg.clone()).collect();
     if field_type.is_string()
@@ -240,80 +237,4 @@ fn nullif(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
         None => equal,
     };
     Ok(Value::Array(arrow::compute::nullif(array.as_ref(), &mask)?))
-}
-
-fn infer_extreme(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
-    let mut eval_type = compare_type(&i.args[0], &i.args[1]);
-    for pair in i.args.windows(2) {
-        let next = compare_type(&pair[0], &pair[1]);
-        eval_type = match (eval_type, next) {
-            (a, b) if a == b => a,
-            (EvalType::Real, _) | (_, EvalType::Real) => EvalType::Real,
-            (EvalType::Decimal, EvalType::Int) | (EvalType::Int, EvalType::Decimal) => EvalType::Decimal,
-            (EvalType::DateTime, _) | (_, EvalType::DateTime) => EvalType::DateTime,
-            _ => EvalType::String,
-        };
-    }
-    // Dates among strings: the texts are compared as dates, the result is text.
-    let all_temporal = i.args.iter().all(|arg| !arg.field_type_ref().is_string());
-    if matches!(eval_type, EvalType::DateTime | EvalType::Duration) && !all_temporal {
-        eval_type = EvalType::String;
-    }
-    if eval_type == EvalType::Int
-        && i.args.iter().any(|a| crate::value::is_unsigned(a.field_type_ref()))
-        && i.args.iter().any(|a| !crate::value::is_unsigned(a.field_type_ref()))
-    {
-        eval_type = EvalType::Decimal;
-    }
-    if eval_type == EvalType::String {
-        i.derive_collation()?;
-    }
-    let ctx = i.ctx;
-    // A FLOAT loses its digits in the cast to DOUBLE.
-    let real = crate::fixed_real::computed_from(i.args.iter().map(Expr::field_type_ref), 0);
-    for arg in &mut i.args {
-        let expr = std::mem::replace(arg, Expr::null());
-        *arg = cast_to(expr, eval_type, ctx);
-    }
-    let types: Vec<&FieldType> = i.args.iter().map(Expr::field_type_ref).collect();
-    let mut field_type = common_type(&types);
-    if field_type.code == real.code {
-        field_type = FieldType { flags: field_type.flags, ..real };
-    }
-    if field_type.is_string() {
-        field_type = field_type.with_collation(i.collation);
-    } else {
-        for arg in &mut i.args {
-            let expr = std::mem::replace(arg, Expr::null());
-            *arg = build_cast(expr, field_type.clone());
-        }
-    }
-    Ok(field_type)
-}
-
-fn extreme(call: &CallContext<'_>, args: &[Value], op: Op) -> Result<Value, ExprError> {
-    if args.iter().any(Value::is_null_constant) {
-        return Ok(Value::NULL);
-    }
-    let ft = call.field_type();
-    let mut best = args[0].clone().into_array(ft, call.rows);
-    for arg in &args[1..] {
-        let other = arg.clone().into_array(ft, call.rows);
-        let (a, b) = (Value::Array(other.clone()), Value::Array(best.clone()));
-        let better = compare_values(&a, ft, &b, ft, call.call.collation, op, call.rows);
-        let valid = NullBuffer::union(best.nulls(), other.nulls());
-        let both: Vec<&dyn Array> = vec![best.as_ref(), other.as_ref()];
-        let all = concat_arrays(&both);
-        let rows = call.rows as u32;
-        let indices: UInt32Array = (0..rows)
-            .map(|row| {
-                let is_valid = valid.as_ref().is_none_or(|v| v.is_valid(row as usize));
-                is_valid.then(|| {
-                    if better.is_valid(row as usize) && better.value(row as usize) { rows + row } else { row }
-                })
-            })
-            .collect();
-        best = take_array(&all, &indices);
-    }
-    Ok(Value::Array(best))
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use arrow::array::{Array, AsArray, Float64Array, Int64Array, PrimitiveArray, UInt64Array, new_null_array};
 use arrow::datatypes::{DataType, Decimal128Type, Float32Type, Int64Type, UInt64Type};
 use tidewater_chunk::{ColumnBuilder, DecimalVec, arrow_type};
-use tidewater_types::{Charset, Collation, Datum, EvalType, FieldType, TypeCode};
+use tidewater_types::{Charset, Collation, Datum, EvalType, FieldType, Time, TypeCode, number};
 
-use crate::cast::{cast_datum, in_charset, value_to_json};
+use crate::cast::{cast_datum, in_charset, to_time, value_to_json};
 use crate::charset::is_same_text;
 use crate::collate::Coercibility;
 use crate::error::ExprError;
@@ -18,6 +18,15 @@ use crate::value::Value;
 pub(crate) const FUNCTIONS: &[FunctionDef] = &[
     // Built by `build_cast`, which knows the type wanted.
     FunctionDef::new("cast", 1, 1, infer_identity, Kernel::Vector(cast)),
+    FunctionDef::new(crate::hidden_digits::DISPLAYED, 1, 1, infer_identity, Kernel::Vector(cast)),
+    FunctionDef::new("cast_compared", 1, 1, |_| Ok(FieldType::datetime(6)), Kernel::Strict(compared_time)),
+    FunctionDef::new(
+        "cast_temporal_number",
+        1,
+        1,
+        |_| Ok(FieldType::double()),
+        Kernel::Strict(temporal_number),
+    ),
     FunctionDef::new("convert_json", 1, 1, infer_identity, Kernel::Row(convert_json)),
     FunctionDef::new("collate", 2, 2, infer_collate, Kernel::Vector(first)),
     FunctionDef::new("convert_using", 2, 2, infer_convert_using, Kernel::Row(convert_using)),
@@ -105,6 +114,20 @@ fn convert_json(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprErr
         return Ok(Datum::Null);
     }
     Ok(Datum::Json(value_to_json(&args[0], &call.arg_type(0), call.eval)))
+}
+
+/// A value that is compared with a date. If it is not a date, it counts as the zero date instead of NULL.
+fn compared_time(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
+    let time = to_time(&args[0], call.call.args[0].field_type_ref(), call.field_type(), call.eval)?;
+    Ok(Datum::Time(time.unwrap_or(Time::ZERO)))
+}
+
+/// The text of a date or time as a number: '2024-01-03' is 20240103.
+fn temporal_number(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
+    let text = args[0].to_text();
+    let digits: Vec<u8> = text.iter().copied().filter(|byte| !b"-: ".contains(byte)).collect();
+    let magnitude = number::parse_f64(&digits).value;
+    Ok(Datum::Double(if text.starts_with(b"-") { -magnitude } else { magnitude }))
 }
 
 /// The usual numeric casts column at a time, the others value by value.

@@ -30,6 +30,7 @@ pub(crate) fn common_compare_type(args: &[Expr]) -> Option<EvalType> {
     for pair in args[1..].windows(2) {
         if let [Expr::Literal { field_type: last, .. }, Expr::Literal { field_type: own, .. }] = pair
             && (last.code, last.flags) == (own.code, own.flags)
+            && !args[0].field_type_ref().is_time()
         {
             continue;
         }

@@ -162,7 +162,8 @@ fn infer_collation(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 }
 
 fn infer_coercibility(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
-    let (_, coercibility) = collate::of(&i.args[0]);
+    let is_variable = i.args[0].as_call("getvar").is_some();
+    let coercibility = if is_variable { crate::Coercibility::Implicit } else { collate::of(&i.args[0]).1 };
     i.args[0] = Expr::int(coercibility as i64);
     Ok(FieldType::int().not_null())
 }

@@ -1,12 +1,15 @@
 //! JSON. A document argument is a JSON value or text that is parsed; a value argument becomes JSON as it is, so text is
 //! a JSON string.
 
+use std::collections::HashMap;
+
 use tidewater_types::{
     Collation, Datum, ErrorCode, EvalType, FieldType, JSON_DEPTH_MAX, Json, JsonError, JsonPath, JsonRef,
     JsonType, JsonValue, ModifyMode, PathLeg, TypeCode,
 };
 
 use super::like::like_text;
+use crate::cast::json_argument;
 use crate::error::ExprError;
 use crate::expr::Expr;
 use crate::infer::{boolean_type, to_json};
@@ -228,7 +231,7 @@ fn infer_search(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 pub(super) fn document(call: &CallContext<'_>, args: &[Datum], index: usize) -> Result<Json, ExprError> {
     match &args[index] {
         Datum::Json(json) => Ok(json.clone()),
-        Datum::Bytes(text) => Ok(Json::parse(&String::from_utf8_lossy(text))?),
+        Datum::Bytes(text) => json_argument(text, index + 1, shown_name(call.call.function.name)),
         _ => Err(ExprError::JsonType { position: index + 1, function: shown_name(call.call.function.name) }),
     }
 }
@@ -279,7 +282,7 @@ fn unquote(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
         other => {
             let text = text(other);
             let quoted = text.len() >= 2 && text.starts_with('"') && text.ends_with('"');
-            if quoted { Json::parse(&text)?.as_ref().unquote() } else { text }
+            if quoted { json_argument(text.as_bytes(), 1, "json_unquote")?.as_ref().unquote() } else { text }
         }
     };
     Ok(Datum::Bytes(unquoted.into_bytes()))
@@ -410,7 +413,10 @@ fn keys(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
 }
 
 fn length(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    let length = part(call, args, |json| Some(if json.is_container() { json.length() } else { 1 }))?;
+    let json = document(call, args, 0)?;
+    let target = if args.len() > 1 { json.as_ref().extract(&paths(&args[1..])?) } else { Some(json) };
+    let length =
+        target.as_ref().map(Json::as_ref).map(|json| if json.is_container() { json.length() } else { 1 });
     Ok(length.map_or(Datum::Null, |length| Datum::Int(length as i64)))
 }
 
@@ -500,22 +506,19 @@ fn search(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let pattern = text(&args[2]);
     let escape = args.get(3).filter(|e| !e.is_null()).map_or_else(|| "\\".to_owned(), text);
     let starts = if args.len() > 4 { paths(&args[4..])? } else { vec![JsonPath::from_legs(Vec::new())] };
+    if escape.chars().count() > 1 {
+        return Err(ExprError::WrongArguments { function: "ESCAPE".to_owned() });
+    }
+    // A wildcard yields values without their paths. The address of a string identifies it within the document.
+    let mut matches = HashMap::new();
+    walk(json.as_ref(), &mut Vec::new(), &mut |text, legs| {
+        if like_text(text.as_bytes(), pattern.as_bytes(), escape.as_bytes()) {
+            matches.insert(text.as_ptr(), JsonPath::from_legs(legs.to_vec()).to_string());
+        }
+    });
     let mut found: Vec<String> = Vec::new();
-    for start in &starts {
-        if start.is_wildcard() {
-            return Err(ExprError::JsonWildcard);
-        }
-        if let Some(json) = json.as_ref().find(start) {
-            let mut legs = start.legs().to_vec();
-            walk(json, &mut legs, &mut |text, legs| {
-                if like_text(text.as_bytes(), pattern.as_bytes(), escape.as_bytes()) {
-                    let path = JsonPath::from_legs(legs.to_vec()).to_string();
-                    if !found.contains(&path) {
-                        found.push(path);
-                    }
-                }
-            });
-        }
+    for part in starts.iter().flat_map(|start| json.as_ref().find_all(start)) {
+        walk(part, &mut Vec::new(), &mut |text, _| found.extend(matches.remove(&text.as_ptr())));
     }
     Ok(match (&found[..], all) {
         ([], _) => Datum::Null,

@@ -39,7 +39,7 @@ fn infer_null_test(_: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 
 /// Text is true by its number, and complains if it is none; a quotient by all its digits.
 pub(super) fn cast_condition(i: &mut Inference<'_>, index: usize) {
-    crate::infer::widen_quotient(&mut i.args[index]);
+    crate::keep_hidden_digits(&mut i.args[index]);
     if i.arg(index).is_string() {
         i.cast(index, EvalType::Real);
     }

@@ -1,6 +1,6 @@
 //! Functions of numbers.
 
-use tidewater_types::{Datum, Decimal, EvalType, FieldType, MAX_SCALE, TypeCode, TypeFlags};
+use tidewater_types::{Datum, Decimal, EvalType, FieldType, TypeCode, TypeFlags};
 
 use super::string::{bytes, int};
 use crate::display::sql_text;
@@ -29,7 +29,7 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = &[
     FunctionDef::new("asin", 1, 1, infer_real, Kernel::Strict(asin)),
     FunctionDef::new("acos", 1, 1, infer_real, Kernel::Strict(acos)),
     FunctionDef::new("atan", 1, 2, infer_real, Kernel::Strict(atan)),
-    FunctionDef::new("atan2", 2, 2, infer_real, Kernel::Strict(atan)),
+    FunctionDef::new("atan2", 1, 2, infer_real, Kernel::Strict(atan)),
     FunctionDef::new("degrees", 1, 1, infer_real, Kernel::Strict(degrees)),
     FunctionDef::new("radians", 1, 1, infer_real, Kernel::Strict(radians)),
     FunctionDef::new("pi", 0, 0, infer_pi, Kernel::Strict(pi)),
@@ -67,6 +67,7 @@ fn infer_abs(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 }
 
 fn infer_sign(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
+    i.widen_quotients();
     infer_number(i)?;
     Ok(FieldType::int())
 }
@@ -86,8 +87,11 @@ fn infer_whole(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     })
 }
 
-/// The scale of the result is the second argument where that is constant, else the first one's own.
+/// The scale of the result is that of the first argument, or less if the second one is a smaller constant.
 fn infer_round(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
+    if i.arg(0).is_string() {
+        i.cast(0, EvalType::Real);
+    }
     let field_type = infer_number(i)?;
     i.cast(1, EvalType::Int);
     if field_type.eval_type() != EvalType::Decimal {
@@ -96,7 +100,7 @@ fn infer_round(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     let own = field_type.decimals.max(0);
     i.widen_quotients();
     let wanted = if i.args.len() == 1 { Some(0) } else { i.constant(1).map(|places| int(&places)) };
-    let scale = wanted.map_or(own, |wanted| wanted.clamp(0, i64::from(MAX_SCALE)) as i32);
+    let scale = wanted.map_or(own, |wanted| wanted.clamp(0, i64::from(own)) as i32);
     // Rounding may carry into one more digit.
     let digits = field_type.length - own + 1;
     Ok(FieldType::decimal(precision(digits + scale), scale as u8))
@@ -126,7 +130,7 @@ fn infer_conv(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     }
     i.cast(1, EvalType::Int);
     i.cast(2, EvalType::Int);
-    Ok(i.text(64))
+    Ok(i.text(65))
 }
 
 /// BIN and OCT are CONV from base 10: they read the text of a number, up to its point. Only BIT values and hexadecimal
@@ -135,7 +139,7 @@ fn infer_digits(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.collation = i.ctx.collation;
     i.hex_as_numbers();
     let arg = i.arg(0);
-    let is_number = arg.eval_type() == EvalType::Int || arg.code == TypeCode::Bit;
+    let is_number = arg.eval_type() == EvalType::Int && !arg.has_charset();
     i.cast(0, if is_number { EvalType::Int } else { EvalType::String });
     Ok(i.text(64))
 }

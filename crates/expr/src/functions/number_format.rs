@@ -13,6 +13,7 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = &[
 ];
 
 fn infer_format(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
+    i.widen_quotients();
     let is_real = i.arg(0).eval_type() == EvalType::Real || i.arg(0).is_string();
     i.cast(0, if is_real { EvalType::Real } else { EvalType::Decimal });
     i.cast(1, EvalType::Int);
@@ -42,7 +43,7 @@ fn format(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
             // Digits that do not fit are those of the fraction: the number is shown with fewer.
             rounded.unwrap_or(*value).to_string()
         }
-        Datum::Double(value) => format!("{value:.*}", places as usize),
+        Datum::Double(value) => tidewater_types::number::fixed_f64(*value, places as usize),
         _ => return Ok(Datum::Null),
     };
     Ok(Datum::Bytes(locale.group_digits(&text).into_bytes()))

@@ -17,15 +17,17 @@ pub(super) fn refined(other: &Expr, op: Op, constant: &Expr) -> Option<Expr> {
         // A hexadecimal literal: its bytes are a number, not its digits.
         EvalType::String if field_type.is_unsigned() => None,
         EvalType::Decimal | EvalType::Real | EvalType::String if to.is_integer() && !other.is_constant() => {
-            integer(exact(value)?, op, to)
+            let exact = exact(value)?;
+            // As a double, a number just outside the range of BIGINT would equal the values at the end of the range.
+            let needs_all_digits =
+                field_type.is_string() && exact.abs().to_f64() >= 10_f64.powi(DOUBLE_DIGITS);
+            integer(exact, op, to).or_else(|| needs_all_digits.then(|| decimal(exact)))
         }
         EvalType::Real | EvalType::String if to.eval_type() == EvalType::Decimal && !other.is_constant() => {
             // Several values of the column may be the same double.
             let limit = 10_f64.powi(DOUBLE_DIGITS - to.decimals);
             let is_too_long = matches!(value, Datum::Double(value) if value.abs() >= limit);
-            let exact = exact(value).filter(|_| !is_too_long)?;
-            let field_type = FieldType::decimal(tidewater_types::MAX_PRECISION, exact.scale()).not_null();
-            Some(Expr::Literal { value: Datum::Decimal(exact), field_type })
+            exact(value).filter(|_| !is_too_long).map(decimal)
         }
         _ => None,
     }
@@ -38,6 +40,13 @@ pub(super) fn refined_list(args: &[Expr]) -> Option<Vec<Expr>> {
     items.iter().find_map(refine)?;
     let items = items.iter().map(|item| refine(item).unwrap_or_else(|| item.clone()));
     Some(std::iter::once(operand.clone()).chain(items).collect())
+}
+
+fn decimal(exact: Decimal) -> Expr {
+    Expr::literal(
+        Datum::Decimal(exact),
+        FieldType::decimal(tidewater_types::MAX_PRECISION, exact.scale()).not_null(),
+    )
 }
 
 fn exact(value: &Datum) -> Option<Decimal> {

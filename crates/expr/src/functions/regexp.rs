@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use arrow::array::BooleanArray;
-use tidewater_types::{Collation, Datum, ErrorCode, EvalType, FieldType};
+use tidewater_types::{Collation, Datum, ErrorCode, ErrorDefinition, EvalType, FieldType};
 
 use super::string::{bytes, count_chars, int, limited};
 use crate::error::ExprError;
@@ -71,8 +71,41 @@ pub(super) enum Pattern {
 /// A match: where it is, and where its groups are.
 type Groups = Vec<Option<std::ops::Range<usize>>>;
 
-fn refuse(message: impl Into<String>) -> ExprError {
-    ExprError::Regexp { message: message.into() }
+/// POSIX classes cover all of Unicode in ICU, but only ASCII in `regex`.
+const UNICODE_CLASSES: &[(&str, &str)] = &[
+    ("[:alpha:]", r"[\p{Alphabetic}]"),
+    ("[:alnum:]", r"[\p{Alphabetic}\d]"),
+    ("[:lower:]", r"[\p{Lowercase}]"),
+    ("[:upper:]", r"[\p{Uppercase}]"),
+    ("[:digit:]", r"[\d]"),
+    ("[:space:]", r"[\s]"),
+];
+
+/// MySQL's errors, by a phrase in the message of `regex`.
+const SYNTAX_ERRORS: &[(&str, u16, &str)] = &[
+    ("escape sequence", 3689, "Unrecognized escape sequence in regular expression."),
+    ("ed group", 3691, "Mismatched parenthesis in regular expression."),
+    ("backreferences", 3694, "Invalid back-reference in regular expression."),
+    ("unclosed character class", 3696, "The regular expression contains an unclosed bracket expression."),
+    ("class range", 3697, "The regular expression contains an [x-y] character range where x comes after y."),
+    ("size limit", 3700, "The regular expression pattern exceeds limits on size or complexity."),
+];
+
+fn syntax_error(error: &regex::Error) -> ExprError {
+    let text = error.to_string();
+    let reason = text.lines().last().unwrap_or_default().trim_start_matches("error: ");
+    let known = SYNTAX_ERRORS.iter().find(|(phrase, ..)| reason.contains(phrase));
+    let (_, number, template) =
+        known.copied().unwrap_or(("", 3688, "Syntax error in regular expression: %s."));
+    ExprError::defined(ErrorDefinition::new(number, b"HY000", template), &[&reason])
+}
+
+fn wrong_arguments(function: &str) -> ExprError {
+    ExprError::WrongArguments { function: function.to_owned() }
+}
+
+fn out_of_bounds() -> ExprError {
+    ExprError::refused(ErrorCode::RegexpIndexOutOfBounds, &[])
 }
 
 impl Pattern {
@@ -83,7 +116,7 @@ impl Pattern {
         collation: Collation,
     ) -> Result<Self, ExprError> {
         if pattern.is_empty() {
-            return Err(refuse("Empty pattern is invalid"));
+            return Err(ExprError::refused(ErrorCode::RegexpIllegalArgument, &[]));
         }
         let mut insensitive = collation.is_case_insensitive();
         let (mut multi_line, mut dot_all) = (false, false);
@@ -95,10 +128,15 @@ impl Pattern {
                 b'n' => dot_all = true,
                 // Only line feeds end lines, which is so anyway.
                 b'u' => {}
-                _ => return Err(refuse("Invalid match type")),
+                _ => return Err(wrong_arguments("regexp_like")),
             }
         }
-        let pattern = String::from_utf8_lossy(pattern);
+        let mut pattern = String::from_utf8_lossy(pattern);
+        if collation != Collation::Binary && pattern.contains("[:") {
+            for (posix, unicode) in UNICODE_CLASSES {
+                pattern = pattern.replace(posix, unicode).into();
+            }
+        }
         let linear = regex::bytes::RegexBuilder::new(&pattern)
             .case_insensitive(insensitive)
             .multi_line(multi_line)
@@ -116,9 +154,7 @@ impl Pattern {
             .backtrack_limit(BACKTRACKS_MAX)
             .build()
             .map(Self::Backtracking)
-            .map_err(|_| {
-                refuse(error.to_string().lines().last().unwrap_or_default().trim_start_matches("error: "))
-            })
+            .map_err(|_| syntax_error(&error))
     }
 
     pub(super) fn is_match(&self, text: &[u8]) -> Result<bool, ExprError> {
@@ -219,10 +255,10 @@ impl Search {
             usize::try_from(args.get(position).map_or(1, int)).ok().and_then(|start| start.checked_sub(1));
         let start = match start {
             Some(0) => Some(0),
-            Some(start) => skipped.char_indices().nth(start).map(|(offset, _)| offset),
+            Some(start) => skipped.char_indices().map(|(offset, _)| offset).chain([skipped.len()]).nth(start),
             None => None,
         };
-        let start = start.ok_or_else(|| refuse("Index out of bounds in regular expression search"))?;
+        let start = start.ok_or_else(out_of_bounds)?;
         let occurrence = usize::try_from(args.get(position + 1).map_or(0, int)).unwrap_or(0);
         let text = skipped.split_off(start);
         Ok(Self { skipped, text, pattern, occurrence })
@@ -272,7 +308,7 @@ fn instr(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let at_end = match args.get(4).map_or(0, int) {
         0 => false,
         1 => true,
-        _ => return Err(refuse("Incorrect arguments to regexp_instr: return_option must be 1 or 0")),
+        _ => return Err(wrong_arguments("regexp_instr: return_option must be 1 or 0.")),
     };
     Ok(Datum::Int(search.find()?.map_or(0, |found| {
         let offset = if at_end { found.end } else { found.start };
@@ -301,7 +337,7 @@ fn replace(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
                 Piece::Group(group) => match groups.get(*group) {
                     Some(Some(group)) => out.extend_from_slice(&text[group.clone()]),
                     Some(None) => {}
-                    None => return Err(refuse("Substitution number is out of range")),
+                    None => return Err(out_of_bounds()),
                 },
             }
         }

@@ -2,7 +2,7 @@
 
 use tidewater_types::{Datum, EvalType, FieldType, TypeCode};
 
-use super::compare::compare_type;
+use super::compare::{beside_date, compare_type};
 use super::in_list::common_compare_type;
 use super::refine::refined_list;
 use crate::context::EvalContext;
@@ -33,12 +33,18 @@ pub(crate) fn rewrite(name: &str, args: &[Expr], ctx: &EvalContext) -> Result<Op
                     }
                 };
             }
+            let value = &beside_date(&beside_date(value, low, ctx), high, ctx);
             // All three are compared alike: one bound that is a number makes numbers of the texts.
             let is_text = |arg: &Expr| arg.field_type_ref().is_string();
             let is_number = |arg: &Expr| !is_text(arg) && compare_type(value, arg) == EvalType::Real;
             let as_numbers = is_text(value) && (is_number(low) || is_number(high));
-            let bound =
-                |own: &Expr| if as_numbers { cast_to(own.clone(), EvalType::Real, ctx) } else { own.clone() };
+            let bound = |own: &Expr| {
+                if as_numbers {
+                    cast_to(own.clone(), EvalType::Real, ctx)
+                } else {
+                    beside_date(own, value, ctx)
+                }
+            };
             let above = build_function("ge", vec![value.clone(), bound(low)], ctx)?;
             let below = build_function("le", vec![value.clone(), bound(high)], ctx)?;
             let inside = build_function("and", vec![above, below], ctx)?;
@@ -51,7 +57,13 @@ pub(crate) fn rewrite(name: &str, args: &[Expr], ctx: &EvalContext) -> Result<Op
         "in" if rows
             || (args.len() >= 2 && (has_short_year(args) || common_compare_type(args).is_none())) =>
         {
-            let equal = |item: &Expr| build_function("eq", vec![args[0].clone(), item.clone()], ctx);
+            let equal = |item: &Expr| {
+                build_function(
+                    "eq",
+                    vec![beside_date(&args[0], item, ctx), beside_date(item, &args[0], ctx)],
+                    ctx,
+                )
+            };
             let tests = args[1..].iter().map(equal).collect::<Result<Vec<_>, _>>()?;
             join("or", tests, ctx)?
         }
@@ -62,6 +74,9 @@ pub(crate) fn rewrite(name: &str, args: &[Expr], ctx: &EvalContext) -> Result<Op
         "from_unixtime" if args.len() == 2 => {
             let time = build_function("from_unixtime", vec![args[0].clone()], ctx)?;
             Some(build_function("date_format", vec![time, args[1].clone()], ctx)?)
+        }
+        _ if super::bit_string::applies(name, args) => {
+            Some(build_function("bitwise_bytes", [&[Expr::string(name)], args].concat(), ctx)?)
         }
         "row" => None,
         _ if rows => return Err(ExprError::OperandColumns { columns: 1 }),

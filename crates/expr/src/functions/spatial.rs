@@ -1,14 +1,40 @@
 //! The spatial functions: arguments and results. `tidewater-spatial` computes.
 
+use std::collections::HashSet;
+
 use tidewater_spatial::derive::{self, Overlay};
 use tidewater_spatial::{
-    self as spatial, Relation, Shape, SpatialError, is_geographic, measure, part, swap_axes,
+    self as spatial, LENGTH_UNITS, ReferenceSystem, Relation, Shape, SpatialError, is_geographic, measure,
+    part, swap_axes,
 };
-use tidewater_types::{Datum, ErrorCode, EvalType, FieldType, Geometry, GeometryKind as Kind, TypeCode};
+use tidewater_types::{
+    Datum, ErrorCode, ErrorDefinition, EvalType, FieldType, Geometry, GeometryKind as Kind, TypeCode,
+};
 
+use super::json::document;
 use super::string::bytes;
+use crate::display::sql_text;
 use crate::error::ExprError;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel, VARIADIC};
+
+const INVALID_RADIUS: ErrorDefinition = ErrorDefinition::new(
+    3706,
+    b"22003",
+    "Invalid radius provided to function %s: Radius must be greater than zero.",
+);
+const NO_LENGTH_UNIT: ErrorDefinition = ErrorDefinition::new(
+    3882,
+    b"SU001",
+    "The geometry passed to function %s is in SRID 0, which doesn't specify a length unit. Can't convert to '%s'.",
+);
+const UNKNOWN_UNIT: ErrorDefinition =
+    ErrorDefinition::new(3902, b"SU001", "There's no unit of measure named '%s'.");
+const MIXED_SRIDS: ErrorDefinition = ErrorDefinition::new(
+    4034,
+    b"22S05",
+    "Arguments to function %s contains geometries with different SRIDs: %u and %u. \
+     All geometries must have the same SRID.",
+);
 
 /// A line has names, least and most arguments, their types (the last one repeats), the result's type and the body.
 macro_rules! functions {
@@ -17,7 +43,7 @@ macro_rules! functions {
             $name,
             $least,
             $most,
-            |i| Ok(infer(i, &$args, $result)),
+            |i| infer(i, &$args, $result),
             Kernel::Strict(|call, args| run(call, args, $body)),
         ),)+)*]
     };
@@ -69,9 +95,10 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = functions! {
     "st_endpoint", 1..=1, [Geom], Geom, |a| a.derived(|own| Ok(part::points(&own.shape).and_then(|mut all| all.pop())));
     "st_exteriorring", 1..=1, [Geom], Geom, |a| a.derived(|own| Ok(part::exterior(&own.shape)));
 
-    "st_length", 1..=1, [Geom], Real, |a| real(measure::length(&a.geometry(0)?));
+    "st_length", 1..=2, [Geom, Text], Real, |a| a.in_unit(1, measure::length(&a.geometry(0)?));
     "st_area", 1..=1, [Geom], Real, |a| real(Some(measure::area(&a.geometry(0)?)?));
-    "st_distance", 2..=2, [Geom], Real, |a| real(measure::distance(&a.geometry(0)?, &a.geometry(1)?)?);
+    "st_distance", 2..=3, [Geom, Geom, Text], Real,
+        |a| a.in_unit(2, measure::distance(&a.geometry(0)?, &a.geometry(1)?)?);
     "st_distance_sphere", 2..=3, [Geom, Geom, Real], Real, distance_on_sphere;
     "st_contains" | "st_crosses" | "st_disjoint" | "st_equals" | "st_intersects" | "st_overlaps" | "st_touches"
         | "st_within" | "mbrcontains" | "mbrcoveredby" | "mbrcovers" | "mbrdisjoint" | "mbrequals" | "mbrintersects"
@@ -82,20 +109,36 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = functions! {
     "st_swapxy", 1..=1, [Geom], Geom, |a| stored(swap_axes(a.geometry(0)?));
     "st_centroid", 1..=1, [Geom], Geom, |a| a.derived(|own| derive::centroid(&own));
     "st_convexhull", 1..=1, [Geom], Geom, |a| a.derived(|own| derive::convex_hull(&own));
-    "st_buffer", 2..=2, [Geom, Real], Geom, |a| a.derived(|own| derive::buffer(&own, a.real(1)).map(Some));
+    "st_buffer", 2..=2, [Geom, Real], Geom, buffer;
+    "st_lineinterpolatepoint" | "st_lineinterpolatepoints" | "st_pointatdistance", 2..=2, [Geom, Real], Geom, along;
+    "st_collect", 2..=2, [Json, Int], Geom, collect;
     "st_union", 2..=2, [Geom], Geom, |a| a.overlay(Overlay::Union);
     "st_intersection", 2..=2, [Geom], Geom, |a| a.overlay(Overlay::Intersection);
     "st_difference", 2..=2, [Geom], Geom, |a| a.overlay(Overlay::Difference);
     "st_symdifference", 2..=2, [Geom], Geom, |a| a.overlay(Overlay::Xor);
 };
 
-fn infer(i: &mut Inference<'_>, args: &[Type], result: Type) -> FieldType {
+fn infer(i: &mut Inference<'_>, args: &[Type], result: Type) -> Result<FieldType, ExprError> {
     for position in 0..i.args.len() {
         let eval_type = match args[position.min(args.len() - 1)] {
+            Geom if Kind::from_name(i.name).is_some()
+                && !matches!(i.arg(position).code, TypeCode::Null)
+                && !i.arg(position).is_string() =>
+            {
+                let shown = sql_text(&i.args[position]);
+                return Err(ExprError::refused(ErrorCode::IllegalValueForType, &[&"non geometric", &shown]));
+            }
             Geom | Bytes | Text => EvalType::String,
             Int => EvalType::Int,
             Real => EvalType::Real,
-            Json => EvalType::Json,
+            Json if i.arg(position).is_text()
+                || matches!(i.arg(position).code, TypeCode::Json | TypeCode::Null) =>
+            {
+                continue;
+            }
+            Json => {
+                return Err(ExprError::refused(ErrorCode::InvalidTypeForJsonQuote, &[&"geojson", &i.name]));
+            }
         };
         i.cast(position, eval_type);
     }
@@ -114,12 +157,19 @@ fn infer(i: &mut Inference<'_>, args: &[Type], result: Type) -> FieldType {
         Json => FieldType::json(),
     };
     i.collation = field_type.collation;
-    field_type
+    Ok(field_type)
 }
 
 enum Failure {
     Spatial(SpatialError),
     WrongArguments,
+    Other(ExprError),
+}
+
+impl From<ExprError> for Failure {
+    fn from(error: ExprError) -> Self {
+        Self::Other(error)
+    }
 }
 
 impl From<SpatialError> for Failure {
@@ -133,14 +183,16 @@ type Outcome = Result<Datum, Failure>;
 fn run(call: &CallContext<'_>, values: &[Datum], body: fn(Args<'_>) -> Outcome) -> Result<Datum, ExprError> {
     let function = call.call.function.name;
     call.eval.check_killed()?;
-    body(Args { function, values }).map_err(|failure| match failure {
+    body(Args { call, function, values }).map_err(|failure| match failure {
         Failure::Spatial(error) => ExprError::Refused(Box::new(error.to_sql_error(function))),
+        Failure::Other(error) => error,
         Failure::WrongArguments => ExprError::refused(ErrorCode::WrongArguments, &[&function]),
     })
 }
 
 #[derive(Clone, Copy)]
 struct Args<'a> {
+    call: &'a CallContext<'a>,
     function: &'a str,
     values: &'a [Datum],
 }
@@ -165,6 +217,11 @@ impl Args<'_> {
             .ok_or(Failure::WrongArguments)
     }
 
+    fn srid(self, position: usize, default: u32) -> Result<u32, ExprError> {
+        self.number(position, default)
+            .map_err(|_| ExprError::refused(ErrorCode::DataOutOfRange, &[&"SRID", &self.function]))
+    }
+
     /// Between the order of axes that is stored and the one that the option at `position` asks for.
     fn reordered(self, geometry: Geometry, position: usize) -> Result<Geometry, Failure> {
         let option = self
@@ -179,6 +236,21 @@ impl Args<'_> {
             Some(_) => return Err(Failure::WrongArguments),
         };
         Ok(if is_latitude_first { swap_axes(geometry) } else { geometry })
+    }
+
+    /// Converts a length to the unit named at `position`, if there is one.
+    fn in_unit(self, position: usize, length: Option<f64>) -> Outcome {
+        let Some(unit) = self.values.get(position).map(|unit| String::from_utf8_lossy(bytes(unit))) else {
+            return real(length);
+        };
+        let srid = self.geometry(0)?.srid;
+        if srid == 0 {
+            return Err(ExprError::defined(NO_LENGTH_UNIT, &[&self.function, &unit]).into());
+        }
+        ReferenceSystem::find(srid).ok_or(SpatialError::UnknownSrid(srid))?;
+        let known = LENGTH_UNITS.iter().find(|(name, _)| name.eq_ignore_ascii_case(&unit));
+        let (_, metres) = known.ok_or_else(|| ExprError::defined(UNKNOWN_UNIT, &[&unit]))?;
+        real(length.map(|length| length / metres))
     }
 
     fn written(self) -> Result<Geometry, Failure> {
@@ -259,19 +331,19 @@ fn real(number: Option<f64>) -> Outcome {
 }
 
 fn from_text(a: Args<'_>) -> Outcome {
-    a.read(spatial::from_wkt(&String::from_utf8_lossy(bytes(&a.values[0])), a.number(1, 0)?)?)
+    a.read(spatial::from_wkt(&String::from_utf8_lossy(bytes(&a.values[0])), a.srid(1, 0)?)?)
 }
 
 fn from_wkb(a: Args<'_>) -> Outcome {
-    a.read(Geometry::from_wkb(bytes(&a.values[0]), a.number(1, 0)?).ok_or(SpatialError::Invalid)?)
+    a.read(Geometry::from_wkb(bytes(&a.values[0]), a.srid(1, 0)?).ok_or(SpatialError::Invalid)?)
 }
 
 fn from_geojson(a: Args<'_>) -> Outcome {
-    let (Datum::Json(document), option @ 1..=4) = (&a.values[0], a.number(1, 1u8)?) else {
+    let (document, option @ 1..=4) = (document(a.call, a.values, 0)?, a.number(1, 1u8)?) else {
         return Err(Failure::WrongArguments);
     };
     let geometry = spatial::from_geojson(document.as_ref(), if option == 1 { 2 } else { usize::MAX })?;
-    stored(Geometry { srid: a.number(2, geometry.srid)?, ..geometry })
+    stored(Geometry { srid: a.srid(2, geometry.srid)?, ..geometry })
 }
 
 fn to_geojson(a: Args<'_>) -> Outcome {
@@ -283,12 +355,62 @@ fn assemble(a: Args<'_>) -> Outcome {
     a.assembled(Kind::from_name(a.function).expect("these functions are named after types"), Shape::clone)
 }
 
+/// Completes the aggregate ST_Collect. The parser passes a JSON array with the geometries of the group in
+/// hexadecimal, and whether DISTINCT was specified.
+fn collect(a: Args<'_>) -> Outcome {
+    let (group, is_distinct) = (document(a.call, a.values, 0)?, a.number(1, 0u8)? != 0);
+    let (mut seen, mut shapes, mut srid) = (HashSet::new(), Vec::new(), None);
+    let members = group.as_ref().elements().filter_map(|member| member.as_str());
+    for digits in members.filter(|digits| !is_distinct || seen.insert(*digits)) {
+        let member = hex::decode(digits).ok().and_then(|bytes| Geometry::from_bytes(&bytes));
+        let member = member.ok_or(SpatialError::Invalid)?;
+        let first = *srid.get_or_insert(member.srid);
+        if first != member.srid {
+            return Err(ExprError::defined(MIXED_SRIDS, &[&a.function, &first, &member.srid]).into());
+        }
+        shapes.push(member.shape);
+    }
+    let Some(srid) = srid else { return Ok(Datum::Null) };
+    let kind = match Kind::of(&shapes[0]) {
+        first if shapes.iter().any(|shape| Kind::of(shape) != first) => Kind::GeomCollection,
+        Kind::Point => Kind::MultiPoint,
+        Kind::LineString => Kind::MultiLineString,
+        Kind::Polygon => Kind::MultiPolygon,
+        _ => Kind::GeomCollection,
+    };
+    stored(Geometry { srid, shape: part::assemble(kind, shapes).ok_or(SpatialError::Invalid)? })
+}
+
+fn buffer(a: Args<'_>) -> Outcome {
+    if a.real(1) < 0.0 && part::dimension(&a.shape()?).is_some_and(|dimension| dimension < 2) {
+        return Err(Failure::WrongArguments);
+    }
+    a.derived(|own| derive::buffer(&own, a.real(1)).map(Some))
+}
+
+/// The point at a distance along a line, or the points at all multiples of the distance.
+fn along(a: Args<'_>) -> Outcome {
+    let line = a.geometry(0)?;
+    let length =
+        measure::length(&line).ok_or(SpatialError::Unexpected(Kind::LineString, Kind::of(&line.shape)))?;
+    let (step, limit) =
+        if a.function == "st_pointatdistance" { (a.real(1), length) } else { (a.real(1) * length, 1.0) };
+    let repeats = a.function == "st_lineinterpolatepoints";
+    let count = if repeats && step > 0.0 { a.real(1).recip() as usize } else { 1 };
+    if !(0.0..=limit).contains(&a.real(1)) || count > a.call.eval.max_allowed_packet / size_of::<Shape>() {
+        return Err(ExprError::refused(ErrorCode::DataOutOfRange, &[&"Distance", &a.function]).into());
+    }
+    let mut points = derive::points_along(&line, (1..=count).map(|number| number as f64 * step))?;
+    let shape = if repeats { part::assemble(Kind::MultiPoint, points) } else { points.pop() };
+    stored(Geometry { srid: line.srid, shape: shape.ok_or(SpatialError::Invalid)? })
+}
+
 fn srid(a: Args<'_>) -> Outcome {
     let geometry = a.geometry(0)?;
     if a.values.len() == 1 {
         Ok(Datum::Int(geometry.srid.into()))
     } else {
-        stored(Geometry { srid: a.number(1, 0)?, ..geometry })
+        stored(Geometry { srid: a.srid(1, 0)?, ..geometry })
     }
 }
 
@@ -313,7 +435,7 @@ fn coordinate(a: Args<'_>) -> Outcome {
 fn distance_on_sphere(a: Args<'_>) -> Outcome {
     let radius = (a.values.len() > 2).then(|| a.real(2));
     if radius.is_some_and(|radius| radius <= 0.0) {
-        return Err(Failure::WrongArguments);
+        return Err(ExprError::defined(INVALID_RADIUS, &[&a.function]).into());
     }
     real(measure::distance_on_sphere(&a.geometry(0)?, &a.geometry(1)?, radius)?)
 }

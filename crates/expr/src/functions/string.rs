@@ -1,5 +1,6 @@
 //! Strings: building, cutting and changing them. Positions and lengths count characters, or bytes for binary strings.
 
+use base64::engine::general_purpose::{GeneralPurpose, PAD};
 use tidewater_types::{Collation, Datum, EvalType, FieldType};
 
 use crate::error::ExprError;
@@ -163,7 +164,7 @@ fn infer_char(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 
 fn infer_quote(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.cast(0, EvalType::String);
-    Ok(i.text(clamp_length(known_length(i.arg(0)) * 2 + 2)))
+    Ok(i.text(clamp_length(known_length(i.arg(0)).max(1) * 2 + 2)))
 }
 
 fn infer_elt(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
@@ -551,7 +552,9 @@ fn to_base64(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError>
 fn from_base64(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     use base64::Engine;
     let text: Vec<u8> = bytes(&args[0]).iter().copied().filter(|byte| !byte.is_ascii_whitespace()).collect();
-    Ok(base64::engine::general_purpose::STANDARD.decode(text).map_or(Datum::Null, Datum::Bytes))
+    const LENIENT: GeneralPurpose =
+        GeneralPurpose::new(&base64::alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
+    Ok(LENIENT.decode(text).map_or(Datum::Null, Datum::Bytes))
 }
 
 fn elt(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {

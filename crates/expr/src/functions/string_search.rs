@@ -43,7 +43,8 @@ fn infer_field(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
         field_type.code == TypeCode::Null || field_type.eval_type() == eval_type
     };
     let all = |eval_type| i.args.iter().all(|arg| typed(arg, eval_type));
-    if all(EvalType::String) {
+    if i.args.iter().all(|arg| typed(arg, EvalType::String) || arg.field_type_ref().has_charset()) {
+        i.cast_all(EvalType::String);
         i.derive_collation()?;
     } else if !all(EvalType::Int) {
         i.cast_all(EvalType::Real);

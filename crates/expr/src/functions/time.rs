@@ -11,9 +11,10 @@ use tidewater_types::{Datum, EvalType, FieldType, IntervalUnit, SqlMode, Time, T
 
 use super::locale::{self, Locale};
 use super::string::bytes;
+use super::time_arithmetic::{Moment, moment};
 use crate::error::ExprError;
 use crate::expr::Expr;
-use crate::infer::{build_cast, cast_to, fraction_digits};
+use crate::infer::fraction_digits;
 use crate::kernels;
 use crate::registry::{CallContext, FunctionDef, FunctionTraits, Inference, Kernel};
 use crate::value::Value;
@@ -390,17 +391,7 @@ fn infer_extract(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
         unit_at(&i.args, 0).ok_or_else(|| ExprError::WrongArguments { function: "extract".to_owned() })?;
     if is_date_unit(unit) {
         i.cast(1, EvalType::DateTime);
-    } else if i.arg(1).is_string() {
-        // A text may be either; as a datetime it also has the time of day.
-        let expr = std::mem::replace(&mut i.args[1], Expr::null());
-        let looks_like_date = matches!(&expr, Expr::Literal { value: Datum::Bytes(text), .. }
-            if text.iter().filter(|b| **b == b'-').count() >= 2);
-        i.args[1] = if looks_like_date || starts_with_day(unit) && !matches!(expr, Expr::Literal { .. }) {
-            build_cast(expr, FieldType::datetime(6))
-        } else {
-            cast_to(expr, EvalType::Duration, i.ctx)
-        };
-    } else {
+    } else if !starts_with_day(unit) {
         cast_time_of_day(i, 1);
     }
     Ok(FieldType::int())
@@ -423,6 +414,16 @@ fn extract(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
             sign * clock_part(unit, micros.abs(), 0)
         };
         return Ok(kernels::ints(kernels::map1::<i64, Int64Type>(args[1].ints(), call.rows, of)));
+    }
+    if !ft.is_time() {
+        // A string or number may be a date with a time or only a time.
+        let of = |row: usize| -> Result<Option<i64>, ExprError> {
+            Ok(moment(call, &args[1].datum(row, ft), 1)?.map(|moment| match moment {
+                Moment::Time(time) => clock_part(unit, micros_of_day(time.packed()), time.day().into()),
+                Moment::Duration(time) => time.micros().signum() * clock_part(unit, time.micros().abs(), 0),
+            }))
+        };
+        return (0..call.rows).map(of).collect::<Result<Int64Array, _>>().map(kernels::ints);
     }
     let of = move |packed: u64| match unit {
         U::Year => year(packed),

@@ -6,11 +6,11 @@ use tidewater_types::{
 };
 
 use super::time::{calendar_arg, int_arg, time_arg, unit_at};
-use crate::cast::{text_of, to_duration, to_time};
+use crate::cast::{lenient, text_of, to_duration, to_time};
 use crate::error::ExprError;
 use crate::expr::Expr;
 use crate::hex::hex_as_number;
-use crate::infer::fraction_digits;
+use crate::infer::{fraction_digits, numeric_context};
 use crate::registry::{CallContext, FunctionDef, FunctionTraits, Inference, Kernel};
 
 pub(crate) const FUNCTIONS: &[FunctionDef] = &[
@@ -46,11 +46,21 @@ fn infer_date_add(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
         2 => IntervalUnit::Day,
         _ => unit_at(&i.args, 2).ok_or_else(|| ExprError::WrongArguments { function: i.name.to_owned() })?,
     };
-    i.args[1] = hex_as_number(std::mem::replace(&mut i.args[1], Expr::null()));
+    // A simple unit takes a number, also of a value that has another text.
+    if is_rounded(unit) || unit == IntervalUnit::Second {
+        i.args[1] = hex_as_number(std::mem::replace(&mut i.args[1], Expr::null()));
+        match i.arg(1).code {
+            TypeCode::Bit => i.cast_as(1, FieldType::uint()),
+            _ if !i.arg(1).is_string() => i.cast(1, numeric_context(i.arg(1))),
+            _ => {}
+        }
+    }
     let base = i.arg(0).clone();
-    let micros = unit.has_microseconds()
-        || (unit == IntervalUnit::Second && (i.arg(1).eval_type() != EvalType::Int || i.arg(1).is_string()));
-    let fsp = if micros { 6 } else { base.fsp() };
+    let fsp = match unit {
+        IntervalUnit::Second => base.fsp().max(second_digits(&i.args[1])),
+        _ if unit.has_microseconds() => 6,
+        _ => base.fsp(),
+    };
     let result = match base.code {
         TypeCode::Date if unit.is_date_unit() => FieldType::date(),
         TypeCode::Date | TypeCode::DateTime | TypeCode::Timestamp => FieldType::datetime(fsp),
@@ -65,6 +75,15 @@ fn infer_date_add(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
         i.cast(0, EvalType::DateTime);
     }
     Ok(result)
+}
+
+/// Digits of the fraction in a number of seconds.
+fn second_digits(seconds: &Expr) -> u8 {
+    match seconds.field_type_ref() {
+        own if own.code == TypeCode::Geometry => 0,
+        own if own.is_string() => 6,
+        _ => fraction_digits(seconds),
+    }
 }
 
 /// The interval of the call's second argument; numbers count, text is read by the unit.
@@ -84,7 +103,7 @@ fn interval(
         Datum::Decimal(v) if is_rounded(unit) => v.to_i64().and_then(|v| Interval::from_int(v, unit)),
         Datum::Double(v) if is_rounded(unit) => {
             if v.abs() < 9e18 {
-                Interval::from_int(v.round() as i64, unit)
+                Interval::from_int(v.round_ties_even() as i64, unit)
             } else {
                 None
             }
@@ -151,7 +170,8 @@ fn date_add(call: &CallContext<'_>, args: &[Datum], backwards: bool) -> Result<D
     }
     // Text in, text out: a bare date stays one if the interval leaves the time of day alone.
     let text = text_of(&args[0], &from);
-    let bare_date = !text.contains(&b':') && text.len() <= 10;
+    let bare_date = Time::parse(&String::from_utf8_lossy(&text), 6, lenient(call.eval))
+        .map_or(text.len() <= 10, |parsed| !parsed.has_time);
     Ok(Datum::Bytes(if bare_date && unit.is_date_unit() && sum.time_of_day().micros() == 0 {
         sum.format_date().into_bytes()
     } else {
@@ -214,19 +234,24 @@ fn infer_timediff(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 }
 
 /// A date with time, or a TIME: text is whichever it looks like.
-enum Moment {
+pub(super) enum Moment {
     Time(Time),
     Duration(Duration),
 }
 
-fn moment(call: &CallContext<'_>, datum: &Datum, position: usize) -> Result<Option<Moment>, ExprError> {
+pub(super) fn moment(
+    call: &CallContext<'_>,
+    datum: &Datum,
+    position: usize,
+) -> Result<Option<Moment>, ExprError> {
     let from = call.arg_type(position);
     Ok(match datum {
         Datum::Time(time) => Some(Moment::Time(*time)),
         Datum::Duration(duration) => Some(Moment::Duration(*duration)),
         other => {
             let text = text_of(other, &from);
-            let dated = text.iter().skip(1).filter(|b| **b == b'-').count() >= 2;
+            let digits = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
+            let dated = digits >= 12 || text.iter().skip(1).filter(|b| **b == b'-').count() >= 2;
             if dated {
                 to_time(&Datum::Bytes(text), &FieldType::string(), &FieldType::datetime(6), call.eval)?
                     .map(Moment::Time)
@@ -255,7 +280,6 @@ fn timediff(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> 
 
 fn infer_addtime(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     let second_fsp = fraction_digits(&i.args[1]);
-    i.cast(1, EvalType::Duration);
     let first = i.arg(0).clone();
     let fsp = first.fsp().max(second_fsp);
     Ok(match first.code {
@@ -269,7 +293,7 @@ fn infer_addtime(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 }
 
 fn addtime(call: &CallContext<'_>, args: &[Datum], sign: i64) -> Result<Datum, ExprError> {
-    let Datum::Duration(by) = &args[1] else { return Ok(Datum::Null) };
+    let Some(Moment::Duration(by)) = moment(call, &args[1], 1)? else { return Ok(Datum::Null) };
     let by = by.micros() * sign;
     let text = call.field_type().is_string();
     Ok(match moment(call, &args[0], 0)? {
@@ -301,11 +325,7 @@ fn addtime(call: &CallContext<'_>, args: &[Datum], sign: i64) -> Result<Datum, E
 
 fn infer_maketime(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.hex_as_numbers();
-    let fsp = match i.arg(2).eval_type() {
-        EvalType::Int => 0,
-        EvalType::Decimal => i.arg(2).decimals.clamp(0, 6) as u8,
-        _ => 6,
-    };
+    let fsp = second_digits(&i.args[2]);
     i.cast_each(&[EvalType::Int, EvalType::Int, EvalType::Decimal]);
     Ok(FieldType::duration(fsp))
 }
@@ -329,11 +349,7 @@ fn maketime(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> 
 
 fn infer_sec_to_time(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.hex_as_numbers();
-    let fsp = match i.arg(0).eval_type() {
-        EvalType::Int => 0,
-        EvalType::Decimal => i.arg(0).decimals.clamp(0, 6) as u8,
-        _ => 6,
-    };
+    let fsp = second_digits(&i.args[0]);
     i.cast(0, EvalType::Decimal);
     Ok(FieldType::duration(fsp))
 }
@@ -381,11 +397,7 @@ fn unix_timestamp(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprE
 
 fn infer_from_unixtime(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.hex_as_numbers();
-    let fsp = match i.arg(0).eval_type() {
-        EvalType::Int => 0,
-        EvalType::Decimal => i.arg(0).decimals.clamp(0, 6) as u8,
-        _ => 6,
-    };
+    let fsp = second_digits(&i.args[0]);
     i.cast(0, EvalType::Decimal);
     Ok(FieldType::datetime(fsp))
 }

@@ -34,7 +34,7 @@ fn date_format(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprErro
     let mut out = Vec::new();
     for row in 0..call.rows {
         match (times.get(row).and_then(Time::from_packed), formats.get(row)) {
-            (Some(time), Some(format)) => {
+            (Some(time), Some(format)) if !format.is_empty() => {
                 out.clear();
                 match write_formatted(time, format, locale, &mut out) {
                     Some(()) => builder.append_bytes(&out),

@@ -66,7 +66,7 @@ pub fn timestamp_literal(text: &str, ctx: &EvalContext) -> Result<(Datum, FieldT
 /// `TIME 'text'`.
 pub fn time_literal(text: &str) -> Result<(Datum, FieldType), ExprError> {
     let digits = fraction_digits(text);
-    let parsed = Duration::parse(text, digits).ok().filter(|_| TIME.is_match(text));
+    let parsed = Duration::parse(text, digits).ok().filter(|parsed| !parsed.clamped && TIME.is_match(text));
     let parsed = parsed.ok_or_else(|| incorrect("time", text))?;
     Ok((Datum::Duration(parsed.duration), FieldType::duration(digits)))
 }

@@ -8,6 +8,7 @@ use crate::ast::{
     AggregateCall, AggregateFunction, BinaryOp, BytesLiteral, Expr, FrameBound, FrameUnit, FunctionCall,
     Literal, MatchModifier, StringLiteral, WindowCall, WindowFrame, WindowFunction, WindowSpec,
 };
+use crate::collect::Collect;
 use crate::cursor::{Cursor, Result};
 use crate::dialect::INTERNAL;
 use crate::grammar::time_unit;
@@ -138,6 +139,12 @@ impl Lowering<'_, '_> {
         let over = over.map(|over| self.window_type(over, depth)).transpose()?;
         let ignore_nulls = matches!(null_treatment, Some(upstream::NullTreatment::IgnoreNulls));
 
+        if name == "st_collect" && schema.is_none() {
+            if star || arguments.len() != 1 || !order_by.is_empty() || separator.is_some() {
+                return self.fail_at(span);
+            }
+            return Ok(Collect { geometry: arguments.remove(0), distinct, over }.into_expr());
+        }
         if let Some(function) = aggregate {
             let concat = function == AggregateFunction::GroupConcat;
             let well_formed =

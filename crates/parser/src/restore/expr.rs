@@ -322,6 +322,9 @@ impl Display for FunctionCall {
             write_name(f, &self.name)?;
             return write!(f, "({})", List(&self.args));
         }
+        if let Some(collect) = crate::collect::Collect::from_call(self) {
+            return collect.fmt(f);
+        }
         match (self.name.as_str(), self.args.as_slice()) {
             ("extract", [unit, value]) => write!(f, "EXTRACT({unit} FROM {value})"),
             ("trim", [string, remove, Expr::Literal(Literal::String(side))]) => {
@@ -414,7 +417,13 @@ impl Display for WindowCall {
                 }
             }
         }
-        match &self.over {
+        self.over.write_over(f)
+    }
+}
+
+impl WindowSpec {
+    pub(crate) fn write_over(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
             WindowSpec { bare: true, base: Some(name), .. } => write!(f, " OVER {name}"),
             spec => write!(f, " OVER ({spec})"),
         }

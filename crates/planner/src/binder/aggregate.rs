@@ -42,6 +42,7 @@ impl Binder<'_> {
         if let (AggregateFunction::ApproxPercentile, [_, percent]) = (function, &mut args[..]) {
             *percent = percent.clone().fold(self.cx.eval);
         }
+        self.check_call(function.name(), &args)?;
         let mut order_by = Vec::new();
         for item in &call.order_by {
             // `ORDER BY 2` means the second argument.
@@ -50,6 +51,11 @@ impl Binder<'_> {
                 Some(position) => at_position(&args, position, "order clause")?.clone(),
             };
             order_by.push(SortItem { expr, descending: item.descending });
+        }
+        // MySQL removes duplicates with a search tree, and applications rely on the resulting order.
+        if function == AggregateFunction::GroupConcat && call.distinct && order_by.is_empty() {
+            let keys = args.iter().filter(|arg| arg.is_deterministic() && !arg.is_constant());
+            order_by.extend(keys.map(|arg| SortItem { expr: arg.clone(), descending: false }));
         }
         let mut bound = AggregateCall::new(function, args, call.distinct, self.cx.eval)?;
         bound.order_by = order_by;

@@ -1,7 +1,7 @@
 //! Comparisons whose meaning or plan depends on what is compared. `id = '5'` has to find its row by the key, also where
 //! the text is a parameter or is computed.
 
-use tidewater_expr::{Expr, build_cast};
+use tidewater_expr::{Expr, build_cast, hex_as_number};
 use tidewater_types::{Datum, EvalType, FieldType, Time, TypeCode};
 
 use super::Binder;
@@ -54,7 +54,7 @@ impl Binder<'_> {
                 *value = build_cast(std::mem::replace(value, Expr::null()), FieldType::int());
             }
             _ if is_deferred(value) => self.cacheable &= !has_parameter(value),
-            _ => *value = std::mem::replace(value, Expr::null()).fold(self.cx.eval),
+            _ => *value = hex_as_number(std::mem::replace(value, Expr::null())).fold(self.cx.eval),
         }
     }
 }

@@ -84,7 +84,7 @@ impl Binder<'_> {
             E::Subquery(query) => {
                 let mut columns = self.bind_scalar_subquery(env, query)?;
                 match columns.len() {
-                    1 => Ok(columns.remove(0)),
+                    1 => Ok(without_boolean_type(columns.remove(0))),
                     _ => Err(PlanError::OperandColumns(1)),
                 }
             }
@@ -109,8 +109,9 @@ impl Binder<'_> {
             E::Case(case) => self.bind_case(env, case),
             E::Cast { expr, to, array: false } => {
                 let arg = self.bind_expr(env, expr)?;
-                let to = self.cast_type(to)?;
-                Ok(explicit_cast(arg, to))
+                let field_type = self.cast_type(to)?;
+                self.reject_call(cast_error(arg.field_type_ref(), to))?;
+                Ok(explicit_cast(arg, field_type))
             }
             E::Cast { array: true, .. } => Err(PlanError::Unsupported("CAST AS ARRAY".to_owned())),
             E::ConvertUsing { expr, charset: name } => {
@@ -372,7 +373,9 @@ impl Binder<'_> {
             let when = self.bind_expr(env, when)?;
             args.push(match &operand {
                 Some(operand) if volatile.is_none() => {
-                    self.call("eq", json_as_text([operand.clone(), when]))?
+                    // Unlike `=`, CASE and IN accept a string that is not a date.
+                    let has_date = [operand, &when].iter().any(|side| side.field_type_ref().is_time());
+                    self.call(if has_date { "in" } else { "eq" }, json_as_text([operand.clone(), when]))?
                 }
                 _ => when,
             });
@@ -426,8 +429,9 @@ impl Binder<'_> {
                     (Some(name), _) => {
                         Collation::from_name(name).ok_or_else(|| PlanError::UnknownCollation(name.clone()))?
                     }
+                    (None, Some(name)) if to.binary => charset(name)?.bin_collation(),
                     (None, Some(name)) => self.cx.eval.default_collation(charset(name)?),
-                    (None, None) if to.binary => Collation::Utf8mb4Bin,
+                    (None, None) if to.binary => self.cx.eval.collation.charset().bin_collation(),
                     (None, None) => self.cx.eval.collation,
                 };
                 FieldType { length, ..FieldType::string() }.with_collation(collation)
@@ -446,10 +450,38 @@ fn is_row(expr: &ast::Expr) -> bool {
     matches!(expr, ast::Expr::Row(_) | ast::Expr::Subquery(_))
 }
 
+/// A scalar subquery returns an integer even if it selects a condition, which shows in JSON.
+fn without_boolean_type(mut value: Expr) -> Expr {
+    if let Expr::Column(column) = &mut value
+        && (column.field_type.code, column.field_type.length) == (TypeCode::LongLong, 1)
+    {
+        column.field_type.length = 2;
+    }
+    value
+}
+
+/// The error with which MySQL rejects a CAST that could be evaluated.
+fn cast_error(from: &FieldType, to: &ast::CastType) -> Option<ExprError> {
+    use ast::TypeName as T;
+    let too_big = |code, given: u32, most: u32| Some(ExprError::refused(code, &[&given, &"CAST", &most]));
+    match (to.name, to.length, to.scale) {
+        (T::Decimal, Some(precision @ 66..), _) => too_big(ErrorCode::TooBigPrecision, precision, 65),
+        (T::Decimal, _, Some(scale @ 31..)) => too_big(ErrorCode::TooBigScale, scale, 30),
+        (T::Float, Some(precision @ 54..), _) => too_big(ErrorCode::TooBigPrecision, precision, 53),
+        (T::Int | T::BigInt | T::Decimal | T::Float | T::Double, ..) if from.code == TypeCode::Geometry => {
+            Some(ExprError::WrongArguments { function: "cast".to_owned() })
+        }
+        _ => None,
+    }
+}
+
 /// CAST to a shorter string type cuts, so it must not be optimised away as widening is.
 fn explicit_cast(arg: Expr, to: FieldType) -> Expr {
     let to = FieldType {
-        flags: if arg.field_type().is_not_null() && !to.is_time() {
+        flags: if arg.field_type().is_not_null()
+            && !to.is_time()
+            && !matches!(to.code, TypeCode::Year | TypeCode::Duration)
+        {
             to.flags | TypeFlags::NOT_NULL
         } else {
             to.flags

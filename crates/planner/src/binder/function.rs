@@ -1,11 +1,17 @@
 //! Function calls.
 
-use tidewater_expr::{Expr, FunctionTraits, function};
+use tidewater_catalog::ProgramKind;
+use tidewater_expr::{Expr, ExprError, FunctionTraits, build_cast, function};
 use tidewater_parser::ast;
-use tidewater_types::{Datum, IntervalUnit};
+use tidewater_types::{Datum, EvalType, FieldType, IntervalUnit};
 
 use super::{Binder, Env};
 use crate::PlanError;
+
+const OPERATORS: &[&str] = &[
+    "plus", "minus", "mul", "intdiv", "eq", "ne", "lt", "le", "gt", "ge", "bitand", "bitor", "bitxor",
+    "bitneg", "istrue", "isfalse", "getvar", "setvar",
+];
 
 impl Binder<'_> {
     pub(super) fn bind_function(
@@ -36,12 +42,15 @@ impl Binder<'_> {
                 other => args.push(self.bind_expr(env, other)?),
             }
         }
+        if matches!(call.name.as_str(), "greatest" | "least") {
+            numeric_parameters(&call.args, &mut args);
+        }
         let name = match call.name.as_str() {
             "any_value" => return args.into_iter().next().ok_or(PlanError::OperandColumns(1)),
             "trim" if args.len() == 3 => trim_of_side(&args.split_off(2)),
             name => name,
         };
-        let Some(def) = function(name).filter(|_| call.schema.is_none()) else {
+        let Some(def) = function(name).filter(|_| call.schema.is_none() && !self.is_shadowed(name)) else {
             self.variables.calls_function = true;
             return self.bind_stored_function(env, call, args);
         };
@@ -56,6 +65,31 @@ impl Binder<'_> {
         self.call(name, args)
     }
 
+    pub(super) fn check_call(&self, name: &str, args: &[Expr]) -> Result<(), PlanError> {
+        self.reject_call(tidewater_expr::check_call(name, args, self.cx.eval).err())
+    }
+
+    /// Rejects a call as MySQL does, unless it is part of a view or `tidewater_strict_queries` is off.
+    pub(super) fn reject_call(&self, error: Option<ExprError>) -> Result<(), PlanError> {
+        let is_strict = || {
+            !matches!(
+                (self.cx.system_variable)(None, "tidewater_strict_queries"),
+                Some((Datum::Int(0) | Datum::UInt(0), _))
+            )
+        };
+        match error {
+            Some(error) if self.views.is_empty() && is_strict() => Err(error.into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Operators have names in the registry that MySQL does not reserve, so a stored function takes precedence.
+    fn is_shadowed(&self, name: &str) -> bool {
+        let is_stored =
+            |database: &str| self.cx.info_schema.program(database, ProgramKind::Function, name).is_some();
+        OPERATORS.contains(&name) && self.home_of_call(None).is_ok_and(|database| is_stored(&database))
+    }
+
     fn unit(&mut self, unit: IntervalUnit) -> Result<Expr, PlanError> {
         self.bind_literal(&ast::Literal::String(ast::StringLiteral::new(unit.name())))
     }
@@ -67,5 +101,19 @@ fn trim_of_side(side: &[Expr]) -> &'static str {
         [Expr::Literal { value: Datum::Bytes(side), .. }] if side == b"leading" => "trim_leading",
         [Expr::Literal { value: Datum::Bytes(side), .. }] if side == b"trailing" => "trim_trailing",
         _ => "trim",
+    }
+}
+
+/// Among numbers, a parameter is a number even if the driver sends it as a string.
+fn numeric_parameters(written: &[ast::Expr], args: &mut [Expr]) {
+    let is_number =
+        |own: &FieldType| own.is_integer() || matches!(own.eval_type(), EvalType::Decimal | EvalType::Real);
+    if !args.iter().map(Expr::field_type_ref).any(is_number) {
+        return;
+    }
+    for (written, arg) in written.iter().zip(args) {
+        if matches!(written, ast::Expr::Parameter(_)) && arg.field_type_ref().is_string() {
+            *arg = build_cast(std::mem::replace(arg, Expr::null()), FieldType::double());
+        }
     }
 }

@@ -79,8 +79,20 @@ impl Grouping {
         }
         expr.transform(&mut |expr| match self.shown.iter().find(|(key, _)| same(key, &expr)) {
             Some((_, column)) => Expr::Column(column.clone()),
-            None => expr,
+            None => self.show_widened_key(expr),
         })
+    }
+
+    /// As an operand, a quotient has more digits than the same quotient as a key.
+    fn show_widened_key(&self, expr: Expr) -> Expr {
+        let is_key = |key: &Expr| {
+            key.field_type_ref() != expr.field_type_ref()
+                && same(&tidewater_expr::as_condition(key.clone()), &expr)
+        };
+        match self.shown.iter().find(|(key, _)| is_key(key)) {
+            Some((_, column)) => tidewater_expr::build_cast(Expr::Column(column.clone()), expr.field_type()),
+            None => expr,
+        }
     }
 
     /// Refuses an expression that has several values per group.

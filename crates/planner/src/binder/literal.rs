@@ -1,8 +1,8 @@
 //! Constants.
 
-use tidewater_expr::{Expr, date_literal, time_literal, timestamp_literal};
+use tidewater_expr::{Expr, ExprError, date_literal, time_literal, timestamp_literal};
 use tidewater_parser::ast;
-use tidewater_types::{Charset, Collation, Datum, Decimal, FieldType, TypeFlags};
+use tidewater_types::{Charset, Collation, Datum, Decimal, ErrorCode, FieldType, TypeFlags};
 
 use super::Binder;
 use crate::PlanError;
@@ -17,6 +17,9 @@ impl Binder<'_> {
             ast::Literal::Int(value) => return Ok(integer_literal(*value, FieldType::int())),
             ast::Literal::UInt(value) => (Datum::UInt(*value), sized(FieldType::uint(), digits(*value))),
             ast::Literal::Decimal(text) => self.decimal(text)?,
+            ast::Literal::Double(value) if !value.is_finite() => {
+                return Err(ExprError::refused(ErrorCode::IllegalValueForType, &[&"double", value]).into());
+            }
             ast::Literal::Double(value) => (Datum::Double(*value), FieldType::double()),
             ast::Literal::String(string) => {
                 let (collation, value) = match &string.charset {

@@ -104,6 +104,7 @@ impl Binder<'_> {
         expr: &Expr,
         first_column: u64,
     ) -> Result<(), PlanError> {
+        let expr = expr.as_call("cast_displayed").map_or(expr, |call| &call.args[0]);
         let Expr::Function(call) = expr else { return Ok(()) };
         let name = call.function.name;
         let (mut reached, mut unguarded) = (Expr::int(1), first_column);

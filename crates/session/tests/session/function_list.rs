@@ -26,6 +26,7 @@ const INTERNAL: &[&str] = &[
     "bitand",
     "bitneg",
     "bitor",
+    "bitwise_bytes",
     "bitxor",
     "fulltext_match",
     "fulltext_rank",
@@ -34,6 +35,9 @@ const INTERNAL: &[&str] = &[
     "cast",
     "collate",
     "column_value",
+    "cast_compared",
+    "cast_displayed",
+    "cast_temporal_number",
     "convert_json",
     "convert_using",
     "div",
@@ -60,6 +64,7 @@ const INTERNAL: &[&str] = &[
     "rightshift",
     "row",
     "setvar",
+    "st_collect",
     "trim_leading",
     "trim_trailing",
     "unaryminus",
@@ -131,7 +136,7 @@ fn list() -> String {
     text.push_str("\nAggregates: ");
     let names: Vec<String> =
         AGGREGATES.iter().map(|aggregate| format!("`{}`", aggregate.name().to_uppercase())).collect();
-    let _ = writeln!(text, "{}.", names.join(", "));
+    let _ = writeln!(text, "{}, `ST_COLLECT`.", names.join(", "));
     text.push_str(WINDOWS);
     text
 }

@@ -12,6 +12,7 @@ pub(crate) mod check_secondary_locks;
 pub(crate) mod check_txn_status;
 pub(crate) mod cleanup;
 pub(crate) mod commit;
+pub(crate) mod confirm_shared;
 pub(crate) mod gc;
 pub(crate) mod pessimistic_lock;
 pub(crate) mod pessimistic_rollback;
@@ -28,15 +29,19 @@ use crate::{
     Durability, Snapshot,
     concurrency::ConcurrencyManager,
     error::CommandError,
+    lock_wait::LockWaits,
     mvcc::{DataKey, MvccReader, MvccTxn},
     pessimistic::PessimisticLocks,
     row_cache::RowCache,
+    shared_locks::SharedLocks,
 };
 
 /// What a command may look at.
 pub(crate) struct CommandContext<'a> {
     pub reader: MvccReader<'a>,
     pub concurrency: &'a Arc<ConcurrencyManager>,
+    pub shared: &'a SharedLocks,
+    pub waits: &'a LockWaits,
 }
 
 impl<'a> CommandContext<'a> {
@@ -45,8 +50,14 @@ impl<'a> CommandContext<'a> {
         pessimistic: &'a PessimisticLocks,
         rows: &'a RowCache,
         concurrency: &'a Arc<ConcurrencyManager>,
+        waits: &'a LockWaits,
     ) -> Self {
-        Self { reader: MvccReader::new(snapshot, pessimistic, rows), concurrency }
+        Self {
+            reader: MvccReader::new(snapshot, pessimistic, rows),
+            concurrency,
+            shared: &pessimistic.shared,
+            waits,
+        }
     }
 }
 

@@ -111,7 +111,8 @@ pub(crate) fn lock_op(lock_type: LockType) -> kvrpcpb::Op {
     match lock_type {
         LockType::Put => kvrpcpb::Op::Put,
         LockType::Delete => kvrpcpb::Op::Del,
-        LockType::Lock | LockType::Shared => kvrpcpb::Op::Lock,
+        LockType::Lock => kvrpcpb::Op::Lock,
+        LockType::Shared => kvrpcpb::Op::SharedPessimisticLock,
         LockType::Pessimistic => kvrpcpb::Op::PessimisticLock,
     }
 }

@@ -60,6 +60,7 @@ mod replica;
 mod replication;
 mod row_cache;
 mod scheduler;
+mod shared_locks;
 
 pub use api::ApiError;
 pub use config::{NodeConfig, RaftSettings};

@@ -1,10 +1,15 @@
-//! The waiting room of pessimistic locks.
+//! The wait queues of pessimistic locks.
 //!
-//! A command that meets a lock and may wait queues up at the key *before it gives its latches back*, so no release can
-//! slip by. When the lock goes, the oldest transaction in the queue (smallest start timestamp, as in TiKV) is woken and
-//! tries again. If it gets the lock, the others now wait for it, which may close a circle: the newest of the circle's
-//! waiters is told. If it does not, the next is woken. A ticket that is dropped (timeout, caller gone) leaves the queue
-//! and passes its turn on.
+//! A request joins the queue of a key before it releases its latches, so it misses no release. It is blocked by the
+//! holders whose mode conflicts with its own or, if there are none, by the first conflicting waiter ahead of it. These
+//! are its edges in the wait-for graph. A waiter without blockers is woken, and keeps its place until it has the lock.
+//! Consecutive shared requests therefore proceed together, and a stream of them cannot starve an exclusive request.
+//!
+//! Fair requests queue in order of arrival, except that upgrades go first. Other requests rejoin after every conflict,
+//! so among them the oldest transaction goes first, as in TiKV.
+//!
+//! A request returns after a short time, so that its client can check whether the holder is alive. Meanwhile its place
+//! is *parked*. When an edge would close a cycle, the lightest waiter of the cycle fails.
 
 use std::{
     collections::BTreeMap,
@@ -15,9 +20,10 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 use tidewater_codec::StartTs;
 use tokio::{
-    sync::{mpsc, oneshot},
+    sync::{Notify, mpsc},
     time::{Duration, Instant},
 };
 
@@ -26,152 +32,401 @@ use crate::{
     detector::WaitEvent,
     error::CommandError,
     mvcc::DataKey,
+    shared_locks::SharedLocks,
 };
 
-#[derive(Default)]
+/// How long a place is kept for a client that is expected to repeat its request.
+const PARKING_TIME: Duration = Duration::from_secs(1);
+
 pub(crate) struct LockWaits {
-    /// Waiters in all; commands that release locks look further only when there are any.
-    count: AtomicUsize,
+    /// The number of tickets. Commands that change locks look at the queues only when there are any.
+    tickets: AtomicUsize,
+    shared: Arc<SharedLocks>,
     state: Mutex<State>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LockMode {
+    Shared,
+    Exclusive,
+}
+
+/// A transaction that asks for a lock.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Requester {
+    pub start_ts: StartTs,
+    pub mode: LockMode,
+    /// Its weight in deadlocks if the request is fair.
+    pub fair_weight: Option<u64>,
+}
+
+/// A place in a queue, which is given up when the ticket is dropped.
+pub(crate) struct Ticket {
+    waits: Arc<LockWaits>,
+    key: DataKey,
+    /// Also identifies the waiter.
+    signal: Arc<Notify>,
+}
+
+/// Why a wait ended.
+#[derive(Debug, Clone)]
+pub(crate) enum Wake {
+    TryAgain,
+    Deadlock(Box<CommandError>),
+    /// The transaction has rolled the key back.
+    Cancelled,
 }
 
 #[derive(Default)]
 struct State {
     edges: Edges,
     queues: BTreeMap<DataKey, Queue>,
-    next_id: u64,
 }
 
 #[derive(Default)]
 struct Queue {
-    /// Oldest transaction first.
-    waiters: BTreeMap<(StartTs, u64), Waiter>,
-    /// Someone was woken and has not finished trying.
-    turn_taken: bool,
+    /// The holder of the exclusive lock.
+    exclusive: Option<StartTs>,
+    waiters: Vec<Waiter>,
 }
 
 struct Waiter {
-    holder: StartTs,
+    requester: Requester,
+    /// Its edges in the graph.
+    blockers: Blockers,
     since: Instant,
-    wake: oneshot::Sender<Wake>,
+    signal: Arc<Notify>,
+    is_parked: bool,
+    /// Once set, the waiter neither blocks nor is blocked.
+    failure: Option<Wake>,
 }
 
-#[derive(Debug)]
-enum Wake {
-    /// The lock is gone: try again.
-    TryAgain,
-    /// The lock changed hands and waiting for the new holder would never end.
-    Deadlock(Box<CommandError>),
-}
-
-/// A place in a queue.
-pub(crate) struct Ticket {
-    waits: Arc<LockWaits>,
-    key: DataKey,
-    id: (StartTs, u64),
-    woken: oneshot::Receiver<Wake>,
-    /// Whether it is this ticket's turn, to be passed on when it is dropped.
-    has_turn: bool,
-    /// Whether the next in the queue may try when this ticket is dropped with the turn.
-    passes_on: bool,
-}
+type Blockers = SmallVec<[StartTs; 2]>;
 
 impl LockWaits {
-    /// Tells `listener` of every wait from now on.
+    pub(crate) fn new(shared: Arc<SharedLocks>) -> Self {
+        Self { tickets: AtomicUsize::new(0), shared, state: Mutex::default() }
+    }
+
+    /// Reports every wait to `listener` from now on.
     pub(crate) fn listen(&self, listener: mpsc::UnboundedSender<WaitEvent>) {
         self.state.lock().edges.listener = Some(listener);
     }
 
-    /// A wait was found to close a circle over several stores: the waiter is told.
-    pub(crate) fn break_circle(&self, edge: WaitEdge, chain: Vec<WaitEdge>) {
-        let key = DataKey::from_raw(edge.key.as_bytes());
-        let mut state = self.state.lock();
-        let Some(queue) = state.queues.get_mut(&key) else { return };
-        let waiting =
-            queue.waiters.iter().find(|(id, waiter)| id.0 == edge.waiter && waiter.holder == edge.holder);
-        let Some(id) = waiting.map(|(id, _)| *id) else { return };
-        let Some(waiter) = queue.waiters.remove(&id) else { return };
-        self.count.fetch_sub(1, Ordering::SeqCst);
-        state.edges.end(&edge);
-        let _ = waiter.wake.send(Wake::Deadlock(Box::new(deadlock(edge, chain))));
+    /// Fails a waiter whose edge closes a cycle across stores.
+    pub(crate) fn break_circle(&self, edge: WaitEdge, mut chain: Vec<WaitEdge>) {
+        chain.push(edge.clone());
+        self.state.lock().fail(&edge, chain, |waiter| waiter.blockers.contains(&edge.holder));
     }
 
-    /// Queues `waiter` up behind `holder`; the error is a deadlock.
+    /// The first waiter that a request must not overtake.
+    pub(crate) fn waiter_ahead(&self, key: &DataKey, requester: Requester) -> Option<StartTs> {
+        if self.is_idle() {
+            return None;
+        }
+        self.state.lock().queues.get(key)?.waiter_ahead(requester)
+    }
+
+    /// Queues a request, at the place of its previous ticket or its parked place if it has one.
     pub(crate) fn enter(
         self: &Arc<Self>,
-        key: &DataKey,
-        waiter: StartTs,
-        holder: StartTs,
-    ) -> Result<Ticket, CommandError> {
-        assert_ne!(waiter, holder, "nobody waits for a lock of its own");
+        key: DataKey,
+        requester: Requester,
+        exclusive: Option<StartTs>,
+        previous: Option<Ticket>,
+    ) -> Ticket {
+        let previous = previous.filter(|ticket| ticket.key == key);
+        // Counted before the holders are read, because shared locks may be released without latches.
+        self.tickets.fetch_add(1, Ordering::SeqCst);
+        let ticket = Ticket { waits: self.clone(), key, signal: Arc::default() };
         let mut state = self.state.lock();
-        let edge = WaitEdge { waiter, holder, key: key.raw() };
-        if let Err(chain) = state.edges.begin(&edge) {
-            return Err(deadlock(edge, chain));
+        let State { edges, queues } = &mut *state;
+        let queue = queues.entry(ticket.key.clone()).or_default();
+        queue.exclusive = exclusive;
+        let is_resumed = |waiter: &&mut Waiter| match &previous {
+            Some(previous) => previous.is_for(waiter),
+            None => waiter.is_parked && waiter.requester.start_ts == requester.start_ts,
+        };
+        if let Some(waiter) = queue.waiters.iter_mut().find(is_resumed) {
+            // The edges are added again below, which repeats their report to the cluster's detector.
+            waiter.retain_blockers(edges, &ticket.key, &[]);
+            (waiter.requester, waiter.signal, waiter.is_parked) = (requester, ticket.signal.clone(), false);
+        } else {
+            let is_upgrade = self.sharers(&ticket.key).contains(&requester.start_ts);
+            let place = if is_upgrade { 0 } else { queue.place_for(requester) };
+            let waiter = Waiter {
+                requester,
+                blockers: Blockers::new(),
+                since: Instant::now(),
+                signal: ticket.signal.clone(),
+                is_parked: false,
+                failure: None,
+            };
+            queue.waiters.insert(place, waiter);
         }
-        state.next_id += 1;
-        let id = (waiter, state.next_id);
-        let (wake, woken) = oneshot::channel();
-        state
-            .queues
-            .entry(key.clone())
-            .or_default()
-            .waiters
-            .insert(id, Waiter { holder, since: Instant::now(), wake });
-        self.count.fetch_add(1, Ordering::SeqCst);
-        Ok(Ticket { waits: self.clone(), key: key.clone(), id, woken, has_turn: false, passes_on: true })
-    }
-
-    /// Locks went away.
-    pub(crate) fn released(&self, keys: &[DataKey]) {
-        if keys.is_empty() || self.count.load(Ordering::SeqCst) == 0 {
-            return;
-        }
-        let mut state = self.state.lock();
-        for key in keys {
-            state.wake_next(key, &self.count);
-        }
-    }
-
-    /// Whoever waits for a key of a range looks again, one after the other: who cannot have the lock passes the turn
-    /// on.
-    pub(crate) fn wake_range(&self, lower: &DataKey, upper: &DataKey) {
-        if self.count.load(Ordering::SeqCst) == 0 {
-            return;
-        }
-        let state = self.state.lock();
-        let keys: Vec<_> = state.queues.keys().filter(|key| *key >= lower && *key < upper).cloned().collect();
+        state.refresh(&ticket.key, &self.sharers(&ticket.key));
+        // Dropping the previous ticket takes the mutex.
         drop(state);
-        self.released(&keys);
+        ticket
     }
 
-    /// Locks were taken: whoever waits at these keys waits for the new holders.
+    /// Exclusive locks were taken.
     pub(crate) fn acquired(&self, locks: &[(DataKey, StartTs)]) {
-        if locks.is_empty() || self.count.load(Ordering::SeqCst) == 0 {
-            return;
-        }
-        let mut state = self.state.lock();
         for (key, holder) in locks {
-            state.change_holder(key, *holder, &self.count);
+            self.update(key, |queue, _| queue.exclusive = Some(*holder));
         }
     }
 
-    /// Who waits for whom, and for how long, in the order of the keys.
+    /// Exclusive locks were released.
+    pub(crate) fn released(&self, keys: &[DataKey]) {
+        for key in keys {
+            self.update(key, |queue, _| queue.exclusive = None);
+        }
+    }
+
+    /// Shared locks were taken or released.
+    pub(crate) fn reshared(&self, keys: &[DataKey]) {
+        for key in keys {
+            self.update(key, |_, _| ());
+        }
+    }
+
+    /// Removes the requests of a transaction that no longer wants these keys.
+    pub(crate) fn cancel(&self, keys: &[DataKey], start_ts: StartTs) {
+        for key in keys {
+            self.update(key, |queue, edges| {
+                queue.remove(edges, key, |waiter| waiter.requester.start_ts == start_ts)
+            });
+        }
+    }
+
+    /// Wakes all waiters of a range, so that they notice that their region has changed.
+    pub(crate) fn wake_range(&self, lower: &DataKey, upper: &DataKey) {
+        let state = self.state.lock();
+        let queues = state.queues.iter().filter(|(key, _)| (lower..upper).contains(key));
+        queues.flat_map(|(_, queue)| &queue.waiters).for_each(|waiter| waiter.signal.notify_one());
+    }
+
+    /// Who waits for whom, and for how long, in key order.
     pub(crate) fn waiting(&self) -> Vec<(WaitEdge, Duration)> {
         let state = self.state.lock();
-        let mut waiting = Vec::with_capacity(self.count());
-        for (key, queue) in &state.queues {
-            for (id, waiter) in &queue.waiters {
-                let edge = WaitEdge { waiter: id.0, holder: waiter.holder, key: key.raw() };
-                waiting.push((edge, waiter.since.elapsed()));
-            }
-        }
-        waiting
+        let waiters = state
+            .queues
+            .iter()
+            .flat_map(|(key, queue)| queue.waiters.iter().map(move |waiter| (key, waiter)));
+        waiters
+            .flat_map(|(key, waiter)| {
+                waiter.blockers.iter().map(move |holder| (waiter.edge(key, *holder), waiter.since.elapsed()))
+            })
+            .collect()
     }
 
-    /// How many wait.
+    /// The number of blocked requests.
     pub(crate) fn count(&self) -> usize {
-        self.count.load(Ordering::SeqCst)
+        let state = self.state.lock();
+        state
+            .queues
+            .values()
+            .flat_map(|queue| &queue.waiters)
+            .filter(|waiter| !waiter.blockers.is_empty())
+            .count()
+    }
+
+    fn is_idle(&self) -> bool {
+        self.tickets.load(Ordering::SeqCst) == 0
+    }
+
+    fn sharers(&self, key: &DataKey) -> Vec<StartTs> {
+        self.shared.holders(key).iter().map(|holder| holder.start_ts).collect()
+    }
+
+    fn update(&self, key: &DataKey, change: impl FnOnce(&mut Queue, &mut Edges)) {
+        if self.is_idle() {
+            return;
+        }
+        let state = &mut *self.state.lock();
+        if let Some(queue) = state.queues.get_mut(key) {
+            change(queue, &mut state.edges);
+            state.refresh(key, &self.sharers(key));
+        }
+    }
+}
+
+impl Ticket {
+    pub(crate) async fn wait(&self) -> Wake {
+        self.signal.notified().await;
+        self.with_waiter(|waiter| waiter.failure.clone().unwrap_or(Wake::TryAgain)).unwrap_or(Wake::Cancelled)
+    }
+
+    /// Keeps the place for the transaction's next request.
+    pub(crate) fn park(self) {
+        self.with_waiter(|waiter| waiter.is_parked = true);
+        tokio::spawn(async move {
+            tokio::time::sleep(PARKING_TIME).await;
+            drop(self);
+        });
+    }
+
+    fn with_waiter<T>(&self, work: impl FnOnce(&mut Waiter) -> T) -> Option<T> {
+        let mut state = self.waits.state.lock();
+        state.queues.get_mut(&self.key)?.waiters.iter_mut().find(|waiter| self.is_for(waiter)).map(work)
+    }
+
+    fn is_for(&self, waiter: &Waiter) -> bool {
+        Arc::ptr_eq(&self.signal, &waiter.signal)
+    }
+}
+
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        self.waits
+            .update(&self.key, |queue, edges| queue.remove(edges, &self.key, |waiter| self.is_for(waiter)));
+        self.waits.tickets.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+impl State {
+    /// Brings the edges of a queue up to date and wakes the waiters that have none.
+    fn refresh(&mut self, key: &DataKey, sharers: &[StartTs]) {
+        while let Some(queue) = self.queues.get_mut(key) {
+            let Err(mut cycle) = queue.refresh(&mut self.edges, key, sharers) else {
+                if queue.waiters.is_empty() {
+                    self.queues.remove(key);
+                }
+                return;
+            };
+            // Among equals the victim is the waiter that closed the cycle, which is the last.
+            let victim = (0..cycle.len()).rev().min_by_key(|at| self.weight(&cycle[*at])).unwrap_or(0);
+            cycle.rotate_left(victim + 1);
+            let edge = cycle[cycle.len() - 1].clone();
+            self.fail(&edge, cycle, |_| true);
+        }
+    }
+
+    fn weight(&self, edge: &WaitEdge) -> Option<u64> {
+        let queue = self.queues.get(&DataKey::from_raw(edge.key.as_bytes()))?;
+        queue.waiters.iter().find(|waiter| waiter.requester.start_ts == edge.waiter)?.requester.fair_weight
+    }
+
+    /// Fails the waiter of `edge`, which is the last edge of the cycle.
+    fn fail(&mut self, edge: &WaitEdge, cycle: Vec<WaitEdge>, applies: impl Fn(&Waiter) -> bool) {
+        let key = DataKey::from_raw(edge.key.as_bytes());
+        // The key by which the cycle reaches the victim.
+        let deadlock_key = cycle.iter().nth_back(1).unwrap_or(edge).key.clone();
+        let error = CommandError::Deadlock {
+            key: edge.key.clone(),
+            lock_ts: edge.holder,
+            deadlock_key,
+            wait_chain: cycle,
+        };
+        for waiter in self.queues.get_mut(&key).into_iter().flat_map(|queue| &mut queue.waiters) {
+            if waiter.requester.start_ts == edge.waiter && applies(waiter) {
+                waiter.retain_blockers(&mut self.edges, &key, &[]);
+                waiter.failure = Some(Wake::Deadlock(Box::new(error.clone())));
+                waiter.signal.notify_one();
+            }
+        }
+    }
+}
+
+impl Queue {
+    /// Stops at an edge that would close a cycle, and returns the cycle with that edge last.
+    fn refresh(
+        &mut self,
+        edges: &mut Edges,
+        key: &DataKey,
+        sharers: &[StartTs],
+    ) -> Result<(), Vec<WaitEdge>> {
+        // A repeated request that got its lock at once has not resumed its place.
+        let exclusive = self.exclusive;
+        self.remove(edges, key, |waiter| waiter.is_parked && waiter.requester.is_granted(exclusive, sharers));
+        let blockers: Vec<_> = self.waiters.iter().map(|waiter| self.blockers(waiter, sharers)).collect();
+        // Outdated edges go first, or they could form a cycle with new ones.
+        for (waiter, blockers) in self.waiters.iter_mut().zip(&blockers) {
+            waiter.retain_blockers(edges, key, blockers);
+        }
+        for (waiter, blockers) in self.waiters.iter_mut().zip(blockers) {
+            if blockers.is_empty() {
+                waiter.signal.notify_one();
+            }
+            if waiter.blockers.len() == blockers.len() {
+                continue;
+            }
+            for holder in blockers {
+                if !waiter.blockers.contains(&holder) {
+                    let edge = waiter.edge(key, holder);
+                    edges.begin(&edge).map_err(|chain| [chain, vec![edge]].concat())?;
+                    waiter.blockers.push(holder);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn blockers(&self, waiter: &Waiter, sharers: &[StartTs]) -> Blockers {
+        let requester = waiter.requester;
+        if waiter.failure.is_some() || requester.is_granted(self.exclusive, sharers) {
+            return Blockers::new();
+        }
+        let mut blockers: Blockers = self.exclusive.into_iter().collect();
+        if blockers.is_empty() && requester.mode == LockMode::Exclusive {
+            blockers.extend(sharers.iter().copied().filter(|holder| *holder != requester.start_ts));
+        }
+        if blockers.is_empty() && !sharers.contains(&requester.start_ts) {
+            blockers.extend(self.waiter_ahead(requester));
+        }
+        blockers
+    }
+
+    fn waiter_ahead(&self, requester: Requester) -> Option<StartTs> {
+        let waiting =
+            self.waiters.iter().filter(|waiter| waiter.failure.is_none()).map(|waiter| waiter.requester);
+        let mut ahead = waiting.take_while(|other| other.start_ts != requester.start_ts);
+        ahead
+            .find(|other| [other.mode, requester.mode].contains(&LockMode::Exclusive))
+            .map(|other| other.start_ts)
+    }
+
+    fn place_for(&self, requester: Requester) -> usize {
+        let yields = |other: Requester| {
+            requester.fair_weight.or(other.fair_weight).is_none() && other.start_ts > requester.start_ts
+        };
+        self.waiters.iter().position(|waiter| yields(waiter.requester)).unwrap_or(self.waiters.len())
+    }
+
+    fn remove(&mut self, edges: &mut Edges, key: &DataKey, leaves: impl Fn(&Waiter) -> bool) {
+        for mut waiter in self.waiters.extract_if(.., |waiter| leaves(waiter)) {
+            waiter.retain_blockers(edges, key, &[]);
+            waiter.signal.notify_one();
+        }
+    }
+}
+
+impl Requester {
+    fn is_granted(self, exclusive: Option<StartTs>, sharers: &[StartTs]) -> bool {
+        match exclusive {
+            Some(holder) => holder == self.start_ts,
+            None => self.mode == LockMode::Shared && sharers.contains(&self.start_ts),
+        }
+    }
+}
+
+impl Waiter {
+    fn edge(&self, key: &DataKey, holder: StartTs) -> WaitEdge {
+        WaitEdge { waiter: self.requester.start_ts, holder, key: key.raw() }
+    }
+
+    fn retain_blockers(&mut self, edges: &mut Edges, key: &DataKey, kept: &[StartTs]) {
+        if self.blockers[..] == *kept {
+            return;
+        }
+        for holder in std::mem::take(&mut self.blockers) {
+            if kept.contains(&holder) {
+                self.blockers.push(holder)
+            } else {
+                edges.end(&self.edge(key, holder))
+            }
+        }
     }
 }
 
@@ -203,155 +458,70 @@ impl Edges {
     }
 }
 
-impl State {
-    fn wake_next(&mut self, key: &DataKey, count: &AtomicUsize) {
-        let Some(queue) = self.queues.get_mut(key) else { return };
-        if queue.turn_taken {
-            return;
-        }
-        while let Some((id, waiter)) = queue.waiters.pop_first() {
-            count.fetch_sub(1, Ordering::SeqCst);
-            self.edges.end(&WaitEdge { waiter: id.0, holder: waiter.holder, key: key.raw() });
-            if waiter.wake.send(Wake::TryAgain).is_ok() {
-                queue.turn_taken = true;
-                return;
-            }
-        }
-        self.queues.remove(key);
-    }
-
-    fn change_holder(&mut self, key: &DataKey, holder: StartTs, count: &AtomicUsize) {
-        let Some(queue) = self.queues.get_mut(key) else { return };
-        let raw = key.raw();
-        let ids = queue.waiters.keys().copied().collect::<Vec<_>>();
-        for id in ids {
-            let Some(waiter) = queue.waiters.get_mut(&id) else { continue };
-            if waiter.holder == holder || id.0 == holder {
-                continue;
-            }
-            self.edges.end(&WaitEdge { waiter: id.0, holder: waiter.holder, key: raw.clone() });
-            waiter.holder = holder;
-            let edge = WaitEdge { waiter: id.0, holder, key: raw.clone() };
-            if let Err(chain) = self.edges.begin(&edge)
-                && let Some(waiter) = queue.waiters.remove(&id)
-            {
-                count.fetch_sub(1, Ordering::SeqCst);
-                let _ = waiter.wake.send(Wake::Deadlock(Box::new(deadlock(edge, chain))));
-            }
-        }
-    }
-}
-
-impl Ticket {
-    /// Waits until it is this ticket's turn to try again.
-    pub(crate) async fn wait(&mut self) -> Result<(), CommandError> {
-        match (&mut self.woken).await {
-            Ok(Wake::TryAgain) => {
-                self.has_turn = true;
-                Ok(())
-            }
-            Ok(Wake::Deadlock(error)) => Err(*error),
-            // The sender lives in the queue as long as the ticket; gone means the node is closing.
-            Err(_) => Ok(()),
-        }
-    }
-
-    /// Ends the try without a turn for the next one: the lock is taken (by this transaction or another), so there is
-    /// nothing to try.
-    pub(crate) fn settle(mut self) {
-        self.passes_on = false;
-    }
-}
-
-impl Drop for Ticket {
-    fn drop(&mut self) {
-        let mut state = self.waits.state.lock();
-        let state = &mut *state;
-        if let Some(queue) = state.queues.get_mut(&self.key)
-            && let Some(waiter) = queue.waiters.remove(&self.id)
-        {
-            self.waits.count.fetch_sub(1, Ordering::SeqCst);
-            state.edges.end(&WaitEdge { waiter: self.id.0, holder: waiter.holder, key: self.key.raw() });
-        }
-        // Woken, though perhaps nobody looked: then the turn is ours to pass on.
-        self.has_turn |= matches!(self.woken.try_recv(), Ok(Wake::TryAgain));
-        if self.has_turn
-            && let Some(queue) = state.queues.get_mut(&self.key)
-        {
-            queue.turn_taken = false;
-            if self.passes_on {
-                state.wake_next(&self.key, &self.waits.count);
-            }
-        }
-        if state.queues.get(&self.key).is_some_and(|queue| queue.waiters.is_empty() && !queue.turn_taken) {
-            state.queues.remove(&self.key);
-        }
-    }
-}
-
-fn deadlock(edge: WaitEdge, chain: Vec<WaitEdge>) -> CommandError {
-    // The key by which the circle reaches the waiter: the last edge of the chain leads to it.
-    let deadlock_key = chain.last().map_or_else(|| edge.key.clone(), |last| last.key.clone());
-    let mut wait_chain = chain;
-    wait_chain.push(edge.clone());
-    CommandError::Deadlock { key: edge.key, lock_ts: edge.holder, deadlock_key, wait_chain }
-}
-
 #[cfg(test)]
 mod tests {
     use futures::FutureExt;
 
     use super::*;
 
-    fn ts(ts: u64) -> StartTs {
-        StartTs::new(ts)
+    fn waits() -> Arc<LockWaits> {
+        Arc::new(LockWaits::new(Arc::new(SharedLocks::new(Arc::default()))))
+    }
+
+    fn enter(
+        waits: &Arc<LockWaits>,
+        key: &[u8],
+        waiter: u64,
+        holder: u64,
+        fair_weight: Option<u64>,
+    ) -> Ticket {
+        let requester = Requester { start_ts: StartTs::new(waiter), mode: LockMode::Exclusive, fair_weight };
+        waits.enter(DataKey::from_raw(key), requester, Some(StartTs::new(holder)), None)
+    }
+
+    fn is_woken(ticket: &Ticket) -> bool {
+        ticket.wait().now_or_never().is_some()
+    }
+
+    #[test]
+    fn fair_requests_go_by_arrival_and_others_by_age() {
+        for weight in [None, Some(0)] {
+            let waits = waits();
+            let [young, old] = [30, 20].map(|ts| enter(&waits, b"k", ts, 1, weight));
+            let (first, second) = if weight.is_some() { (young, old) } else { (old, young) };
+            assert!(!is_woken(&first));
+            waits.released(&[DataKey::from_raw(b"k")]);
+            assert!(is_woken(&first) && !is_woken(&second));
+            drop(first);
+            assert!(is_woken(&second));
+            drop(second);
+            let state = waits.state.lock();
+            assert!(waits.is_idle() && state.queues.is_empty() && state.edges.graph.is_empty());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_parked_place_is_resumed_or_expires() {
+        let waits = waits();
+        let [first, second] = [20, 30].map(|ts| enter(&waits, b"k", ts, 1, Some(0)));
+        first.park();
+        let first = enter(&waits, b"k", 20, 1, Some(0));
+        tokio::time::sleep(PARKING_TIME * 2).await;
+        waits.released(&[DataKey::from_raw(b"k")]);
+        assert!(is_woken(&first) && !is_woken(&second));
+        first.park();
+        assert!(matches!(second.wait().await, Wake::TryAgain));
     }
 
     #[tokio::test]
-    async fn the_oldest_is_woken_first_and_passes_the_turn_on() {
-        let waits = Arc::<LockWaits>::default();
-        let key = DataKey::from_raw(b"k");
-        let mut young = waits.enter(&key, ts(30), ts(1)).unwrap();
-        let mut old = waits.enter(&key, ts(20), ts(1)).unwrap();
-        assert!(old.wait().now_or_never().is_none());
-        waits.released(std::slice::from_ref(&key));
-        assert!(old.wait().now_or_never().is_some());
-        waits.released(std::slice::from_ref(&key));
-        assert!(young.wait().now_or_never().is_none(), "one turn at a time");
-        drop(old);
-        assert!(young.wait().now_or_never().is_some());
-        drop(young);
-        assert_eq!(waits.count(), 0);
-        assert!(waits.state.lock().queues.is_empty() && waits.state.lock().edges.graph.is_empty());
-    }
-
-    #[tokio::test]
-    async fn who_gets_the_lock_is_waited_for() {
-        let waits = Arc::<LockWaits>::default();
-        let (a, b) = (DataKey::from_raw(b"a"), DataKey::from_raw(b"b"));
-        let mut winner = waits.enter(&a, ts(20), ts(1)).unwrap();
-        let mut loser = waits.enter(&a, ts(30), ts(1)).unwrap();
-        waits.released(std::slice::from_ref(&a));
-        winner.wait().await.unwrap();
-        waits.acquired(&[(a.clone(), ts(20))]);
-        winner.settle();
-        assert!(loser.wait().now_or_never().is_none());
-        // The loser waits for the winner now, so the winner must not wait for the loser.
-        assert!(matches!(waits.enter(&b, ts(20), ts(30)), Err(CommandError::Deadlock { .. })));
-        drop(loser);
-        assert!(waits.enter(&b, ts(20), ts(30)).is_ok());
-        assert_eq!(waits.count(), 0);
-    }
-
-    #[tokio::test]
-    async fn a_circle_closed_by_a_new_holder_is_told_to_the_waiter() {
-        let waits = Arc::<LockWaits>::default();
-        let (a, b) = (DataKey::from_raw(b"a"), DataKey::from_raw(b"b"));
-        let mut one = waits.enter(&a, ts(20), ts(1)).unwrap();
-        let _two = waits.enter(&b, ts(30), ts(20)).unwrap();
-        waits.acquired(&[(a, ts(30))]);
-        assert!(matches!(one.wait().await, Err(CommandError::Deadlock { lock_ts, .. }) if lock_ts == ts(30)));
-        drop(one);
-        assert_eq!(waits.count(), 1);
+    async fn a_cycle_closed_by_a_new_holder_fails_the_lightest_waiter() {
+        for (weights, victim) in [([1, 1], 0), ([1, 2], 0), ([2, 1], 1)] {
+            let waits = waits();
+            let tickets =
+                [enter(&waits, b"a", 20, 1, Some(weights[0])), enter(&waits, b"b", 30, 20, Some(weights[1]))];
+            waits.acquired(&[(DataKey::from_raw(b"a"), StartTs::new(30))]);
+            assert!(matches!(tickets[victim].wait().await, Wake::Deadlock(_)));
+            assert!(!is_woken(&tickets[1 - victim]));
+        }
     }
 }

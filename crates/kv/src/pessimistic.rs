@@ -12,21 +12,45 @@
 use std::{
     collections::BTreeMap,
     ops::Bound,
-    sync::atomic::{AtomicUsize, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
 };
 
 use parking_lot::RwLock;
-use tidewater_codec::mvcc::{Lock, LockType};
+use tidewater_codec::{
+    DecodeError,
+    mvcc::{Lock, LockType},
+};
 
-use crate::mvcc::{DataKey, PessimisticChange};
+use crate::{
+    mvcc::{DataKey, PessimisticChange},
+    shared_locks::{Holder, SharedLocks},
+};
 
-#[derive(Default)]
+/// Follows the record of a shared lock that is sent to another store.
+const SHARED_MARK: u8 = b'H';
+
 pub(crate) struct PessimisticLocks {
+    /// Added and forgotten through this table, under the same rules as exclusive locks.
+    pub shared: Arc<SharedLocks>,
     count: AtomicUsize,
     locks: RwLock<BTreeMap<DataKey, Lock>>,
 }
 
 impl PessimisticLocks {
+    pub(crate) fn new(shared: Arc<SharedLocks>) -> Self {
+        Self { shared, count: AtomicUsize::new(0), locks: RwLock::default() }
+    }
+
+    /// The shared locks on a key, followed by the exclusive one.
+    pub(crate) fn all_on(&self, key: &DataKey) -> Vec<(DataKey, Lock)> {
+        let shared = self.shared.holders(key).into_iter().map(|holder| holder.to_lock(key));
+        shared.chain(self.get(key)).map(|lock| (key.clone(), lock)).collect()
+    }
+
+    /// The exclusive lock on a key.
     pub(crate) fn get(&self, key: &DataKey) -> Option<Lock> {
         // Relaxed is enough: whoever writes this key holds its latch, as the caller does.
         if self.count.load(Ordering::Relaxed) == 0 {
@@ -37,7 +61,7 @@ impl PessimisticLocks {
 
     /// Whether there are none at the moment.
     pub(crate) fn is_empty(&self) -> bool {
-        self.count.load(Ordering::Relaxed) == 0
+        self.count.load(Ordering::Relaxed) == 0 && self.shared.is_empty()
     }
 
     /// Makes changes; locks are put in only if they still may be. That is asked while nobody else changes the table:
@@ -50,6 +74,10 @@ impl PessimisticLocks {
         let may_lock = may_lock();
         for change in changes {
             match change {
+                PessimisticChange::Put(key, lock) if may_lock && lock.lock_type == LockType::Shared => {
+                    self.shared.insert(key, Holder::of(&lock));
+                }
+                PessimisticChange::RemoveShared(key, start_ts) => self.shared.remove(&key, start_ts),
                 PessimisticChange::Put(key, lock) if may_lock => {
                     // Any other must survive this process.
                     assert_eq!(lock.lock_type, LockType::Pessimistic, "the lock on {}", key.raw());
@@ -69,6 +97,7 @@ impl PessimisticLocks {
         }
         let (lower, upper) = (DataKey::from_engine(lower), DataKey::from_engine(upper));
         let mut locks = self.locks.write();
+        self.shared.forget(&lower..&upper);
         let keys: Vec<_> = locks.range(lower..upper).map(|(key, _)| key.clone()).collect();
         keys.iter().for_each(|key| drop(locks.remove(key)));
         self.count.store(locks.len(), Ordering::Relaxed);
@@ -77,10 +106,15 @@ impl PessimisticLocks {
     /// The locked data keys in `lower..upper`, at most `limit`.
     pub(crate) fn keys(&self, lower: &[u8], upper: &[u8], limit: usize) -> Vec<DataKey> {
         let (lower, upper) = (DataKey::from_engine(lower), DataKey::from_engine(upper));
-        self.range(&lower, Some(&upper), limit, |_| true).into_iter().map(|(key, _)| key).collect()
+        let mut keys = self.shared.keys(&lower..&upper, limit);
+        keys.extend(self.range(&lower, Some(&upper), limit, |_| true).into_iter().map(|(key, _)| key));
+        keys.sort_unstable();
+        keys.dedup();
+        keys.truncate(limit);
+        keys
     }
 
-    /// Locks on data keys `lower..upper` that satisfy `wanted`, in key order, at most `limit`.
+    /// Exclusive locks on data keys `lower..upper` that satisfy `wanted`, in key order, at most `limit`.
     pub(crate) fn range(
         &self,
         lower: &DataKey,
@@ -100,4 +134,22 @@ impl PessimisticLocks {
             .map(|(key, lock)| (key.clone(), lock.clone()))
             .collect()
     }
+}
+
+/// Encodes an in-memory lock for another store. A release without shared locks stops at the mark and reads an exclusive
+/// lock.
+pub(crate) fn encode_for_peer(lock: Lock) -> Vec<u8> {
+    let mark = (lock.lock_type == LockType::Shared).then_some(SHARED_MARK);
+    let mut bytes = Lock { lock_type: LockType::Pessimistic, ..lock }.to_bytes();
+    bytes.extend(mark);
+    bytes
+}
+
+/// The inverse of [`encode_for_peer`].
+pub(crate) fn decode_from_peer(bytes: &[u8]) -> Result<Lock, DecodeError> {
+    let mut lock = Lock::decode(bytes)?;
+    if bytes.get(lock.to_bytes().len()) == Some(&SHARED_MARK) {
+        lock.lock_type = LockType::Shared;
+    }
+    Ok(lock)
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use smallvec::SmallVec;
+use tidewater_codec::mvcc::LockType;
 use tokio::time::{Duration, Instant, timeout_at};
 
 use crate::{
@@ -14,14 +15,26 @@ use crate::{
     concurrency::ConcurrencyManager,
     error::CommandError,
     latch::{LatchGuard, Latches},
-    lock_wait::{LockWaits, Ticket},
+    lock_wait::{LockWaits, Ticket, Wake},
     mvcc::{DataKey, MvccTxn},
     pessimistic::PessimisticLocks,
     raw::EarliestExpiry,
     region::{Region, Written},
     replication::{LocalReplication, Outcome, Release, Waiting, WriteError, replicate},
     row_cache::RowCache,
+    shared_locks::SharedLocks,
 };
+
+/// Keys that a fair request locks under one set of latches. This bounds the work that is repeated after each wait.
+const LOCK_STEP_KEYS: usize = 256;
+
+/// How a lock request waits.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LockPatience {
+    pub timeout: Duration,
+    /// The client will repeat the request after the timeout.
+    pub keeps_place: bool,
+}
 
 pub(crate) struct Scheduler {
     pub engine: Arc<dyn Engine>,
@@ -40,13 +53,14 @@ impl Scheduler {
         concurrency: Arc<ConcurrencyManager>,
         row_cache_bytes: u64,
     ) -> Result<Self, EngineError> {
+        let shared = Arc::new(SharedLocks::new(concurrency.clone()));
         Ok(Self {
             replication: LocalReplication::new(engine.clone())?,
             engine,
             latches: Latches::new(),
             concurrency,
-            pessimistic: Arc::default(),
-            waits: Arc::default(),
+            pessimistic: Arc::new(PessimisticLocks::new(shared.clone())),
+            waits: Arc::new(LockWaits::new(shared)),
             rows: RowCache::new(row_cache_bytes),
             raw_expiry: Arc::default(),
         })
@@ -80,62 +94,67 @@ impl Scheduler {
         Ok(answer)
     }
 
-    /// Locks keys; waits up to `wait` for others to give them up.
+    /// Locks keys. A fair request that may wait takes them in order and keeps those that it has, also if it fails. Any
+    /// other request takes all or none.
     pub(crate) async fn pessimistic_lock(
         &self,
         region: &Arc<Region>,
-        command: &PessimisticLock,
-        wait: Option<Duration>,
+        command: &PessimisticLock<'_>,
+        patience: Option<LockPatience>,
     ) -> Result<Vec<LockedValue>, CommandError> {
         self.replication.check_writable()?;
-        let deadline = wait.map(|wait| Instant::now() + wait);
-        let mut ticket: Option<(DataKey, Ticket)> = None;
+        let begun = Instant::now();
+        let in_order = command.fair_weight.is_some() && patience.is_some();
+        let step_max = if in_order { LOCK_STEP_KEYS } else { usize::MAX };
+        let (mut values, mut step_len) = (Vec::new(), step_max);
+        let mut ticket: Option<Ticket> = None;
         loop {
-            let latches = self.latches.acquire(command.keys().map(DataKey::as_bytes)).await;
-            let (locked, holder) = match (self.execute(command), deadline) {
-                (Ok((txn, values)), _) => {
-                    self.submit(
-                        std::slice::from_ref(region),
-                        txn,
-                        latches,
-                        PessimisticLock::DURABILITY,
-                        Waiting::Asleep,
-                    )
-                    .await?;
-                    if let Some((_, ticket)) = ticket {
-                        ticket.settle();
+            let rest = &command.keys[values.len()..];
+            let step = PessimisticLock { keys: &rest[..rest.len().min(step_len)], ..*command };
+            let latches = self.latches.acquire(step.keys().map(DataKey::as_bytes)).await;
+            let (key, lock, patience) = match (self.execute(&step), patience) {
+                (Ok((txn, found)), _) => {
+                    let regions = std::slice::from_ref(region);
+                    self.submit(regions, txn, latches, PessimisticLock::DURABILITY, Waiting::Asleep).await?;
+                    values.extend(found);
+                    if values.len() == command.keys.len() {
+                        return Ok(values);
                     }
-                    return Ok(values);
+                    (ticket, step_len) = (None, step_max);
+                    continue;
                 }
-                (Err(CommandError::Locked { key, lock }), Some(deadline)) if Instant::now() < deadline => {
-                    let holder = lock.start_ts;
-                    (CommandError::Locked { key, lock }, holder)
-                }
+                (Err(CommandError::Locked { key, lock }), Some(patience)) => (key, lock, patience),
                 (Err(error), _) => return Err(error),
             };
-            let CommandError::Locked { key, .. } = &locked else { return Err(locked) };
-            let key = DataKey::from_raw(key.as_bytes());
-            // Under the latches still: the holder cannot slip away between the look and the queue.
-            let entered = self.waits.enter(&key, command.start_ts, holder);
-            if let Some((old_key, old)) = ticket.take()
-                && old_key == key
-            {
-                old.settle();
+            let blocked = DataKey::from_raw(key.as_bytes());
+            if in_order && let Some(free @ 1..) = step.keys.iter().position(|wanted| wanted.key == blocked) {
+                step_len = free;
+                continue;
             }
-            let mut entered = entered?;
+            // Still under the latches, so that the holder cannot leave unnoticed.
+            let exclusive = (lock.lock_type != LockType::Shared).then_some(lock.start_ts);
+            let entered =
+                self.waits.enter(blocked, command.requester(values.len()), exclusive, ticket.take());
             drop(latches);
-            match timeout_at(deadline.unwrap_or_else(Instant::now), entered.wait()).await {
-                Ok(woken) => woken?,
-                Err(_) => return Err(locked),
+            match timeout_at(begun + patience.timeout, entered.wait()).await {
+                Ok(Wake::TryAgain) => ticket = Some(entered),
+                Ok(Wake::Deadlock(error)) => return Err(*error),
+                Ok(Wake::Cancelled) => return Err(CommandError::Locked { key, lock }),
+                Err(_) => {
+                    if patience.keeps_place {
+                        entered.park();
+                    }
+                    return Err(CommandError::Locked { key, lock });
+                }
             }
             region.check_service().map_err(CommandError::Region)?;
-            ticket = Some((key, entered));
         }
     }
 
     fn execute<C: WriteCommand>(&self, command: &C) -> Result<(MvccTxn, C::Answer), CommandError> {
         let snapshot = self.engine.snapshot();
-        let mut context = CommandContext::new(&snapshot, &self.pessimistic, &self.rows, &self.concurrency);
+        let mut context =
+            CommandContext::new(&snapshot, &self.pessimistic, &self.rows, &self.concurrency, &self.waits);
         context.reader.survey(command.keys())?;
         command.execute(&mut context)
     }
@@ -156,7 +175,7 @@ impl Scheduler {
                 .try_for_each(|region| region.check_service())
                 .map_err(CommandError::Region);
         }
-        let MvccTxn { batch, pessimistic, released, acquired, memory_locks, newest_ts } = txn;
+        let MvccTxn { batch, pessimistic, released, acquired, reshared, memory_locks, newest_ts } = txn;
         let (locks, waits) = (self.pessimistic.clone(), self.waits.clone());
         let region = regions[0].clone();
         let flight = self.rows.begin(&batch);
@@ -178,6 +197,7 @@ impl Scheduler {
                 locks.apply(pessimistic, || region.may_lock());
                 waits.acquired(&acquired);
                 waits.released(&released);
+                waits.reshared(&reshared);
             }
             match outcome {
                 // The next leader may carry it out, at the timestamp that readers here are kept from.

@@ -29,6 +29,7 @@
 //! ```
 
 mod key_values;
+mod lock_hint;
 mod pd;
 mod peer;
 mod store;
@@ -39,6 +40,7 @@ mod packages {
 }
 
 pub use key_values::{KeyValueError, KeyValues, KeyWatch};
+pub use lock_hint::{LockHint, STRICT_PREWRITE_SOURCE};
 pub use packages::{
     coprocessor, deadlock, errorpb, etcdserverpb, keyspacepb, kvrpcpb, meta_storagepb, metapb, pdpb,
     pdpeerpb, raftpb, regionmovepb, regionpb, tikvpb, tipb,

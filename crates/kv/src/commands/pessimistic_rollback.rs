@@ -12,6 +12,7 @@ use crate::{
 pub(crate) struct PessimisticRollback {
     pub keys: Vec<DataKey>,
     pub start_ts: StartTs,
+    /// The maximum also removes shared locks. Any other value keeps them, so that a failed upgrade can be undone.
     pub for_update_ts: TimeStamp,
 }
 
@@ -26,6 +27,9 @@ impl WriteCommand for PessimisticRollback {
     fn execute(&self, context: &mut CommandContext<'_>) -> Result<(MvccTxn, ()), CommandError> {
         let mut txn = MvccTxn::default();
         for key in &self.keys {
+            if self.for_update_ts.is_max() {
+                txn.unlock_shared(key, self.start_ts);
+            }
             if let Some(lock) = context.reader.load_lock(key)?
                 && lock.lock_type == LockType::Pessimistic
                 && lock.start_ts == self.start_ts

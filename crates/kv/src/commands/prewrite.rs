@@ -17,11 +17,12 @@ use tidewater_codec::{
     mvcc::{Lock, LockType, SHORT_VALUE_LEN_MAX, Write, WriteType},
 };
 
-use super::{CommandContext, WriteCommand};
+use super::{CommandContext, WriteCommand, pessimistic_lock::conflict_of};
 use crate::{
     Durability,
     error::{Assertion, CommandError, ConflictReason},
     mvcc::{CommitRecord, DataKey, MvccReader, MvccTxn},
+    shared_locks::{Claim, SharedLocks},
 };
 
 /// So many keys of a one-phase commit share one lock in memory. Every reader looks at each such lock.
@@ -42,6 +43,12 @@ pub(crate) struct Prewrite {
     pub skip_constraint_check: bool,
     pub is_retry: bool,
     pub assertions: AssertionLevel,
+    /// Shared locks that a one-phase commit confirms and releases. Their keys are not latched.
+    pub claims: Vec<Claim>,
+    /// Commits of holders of shared locks that this store cannot rule out count as conflicts.
+    pub is_strict: bool,
+    /// Readers wait for the locks instead of pushing the commit timestamp, which would have to be confirmed again.
+    pub refuses_pushes: bool,
 }
 
 /// How the client wants to commit.
@@ -72,6 +79,8 @@ pub(crate) struct Mutation {
     pub change: Change,
     pub pessimistic: PessimisticAction,
     pub assertion: Assertion,
+    /// The commit in spite of which the client knows the key to be locked; zero if there is none.
+    pub known_conflict_ts: TimeStamp,
 }
 
 impl Mutation {
@@ -129,7 +138,7 @@ impl WriteCommand for Prewrite {
         let mut done_before = DoneBefore::default();
         let primary = DataKey::from_raw(self.primary.as_bytes());
         for mutation in &self.mutations {
-            match self.prewrite_key(&mut context.reader, mutation, mutation.key == primary) {
+            match self.prewrite_key(context, mutation, mutation.key == primary) {
                 Ok(Checked::Lock(new)) => new_locks.push(*new),
                 Ok(Checked::Nothing) => {}
                 Ok(Checked::DoneBefore { min_commit_ts, is_async }) => {
@@ -206,11 +215,12 @@ impl DoneBefore {
 impl Prewrite {
     fn prewrite_key(
         &self,
-        reader: &mut MvccReader<'_>,
+        context: &mut CommandContext<'_>,
         mutation: &Mutation,
         is_primary: bool,
     ) -> Result<Checked, CommandError> {
         let key = &mutation.key;
+        let reader = &mut context.reader;
         let mut held = None;
         match reader.load_lock(key)? {
             Some(lock) if lock.start_ts != self.start_ts => {
@@ -232,6 +242,18 @@ impl Prewrite {
             Some(lock) if lock.lock_type == LockType::Pessimistic => {
                 if self.for_update_ts.is_zero() {
                     return Err(CommandError::LockTypeNotMatch { key: key.raw(), start_ts: self.start_ts });
+                }
+                // A delayed duplicate of the lock request may have restored a lost lock over a newer commit.
+                if conflict_of(&lock).is_some_and(|ts| ts > mutation.known_conflict_ts) {
+                    return match reader.commit_record(key, self.start_ts)? {
+                        CommitRecord::Committed { commit_ts } => Ok(Checked::CommittedBefore { commit_ts }),
+                        CommitRecord::RolledBack | CommitRecord::None { .. } => {
+                            Err(CommandError::PessimisticLockNotFound {
+                                key: key.raw(),
+                                start_ts: self.start_ts,
+                            })
+                        }
+                    };
                 }
                 held = Some(lock);
             }
@@ -257,9 +279,36 @@ impl Prewrite {
         {
             return Ok(Checked::CommittedBefore { commit_ts });
         }
+        if held.is_none() && mutation.change != Change::CheckNotExists {
+            self.check_sharers(context.shared, mutation)?;
+        }
         self.check_assertion(reader, mutation, newest)?;
         let Some(new) = self.new_lock(mutation, held) else { return Ok(Checked::Nothing) };
         Ok(Checked::Lock(Box::new(new)))
+    }
+
+    /// A key that the transaction does not hold must have no shared lock of another, now or since the start.
+    fn check_sharers(&self, shared: &SharedLocks, mutation: &Mutation) -> Result<(), CommandError> {
+        let key = &mutation.key;
+        let other = shared.holders(key).into_iter().find(|holder| holder.start_ts != self.start_ts);
+        let commit = match mutation.pessimistic {
+            PessimisticAction::Skip => None,
+            _ if self.is_strict => shared.possible_commit_after(key, self.start_ts.0),
+            _ => shared.commit_after(key, self.start_ts.0),
+        };
+        match (other, commit) {
+            (None, None) => Ok(()),
+            _ if mutation.pessimistic == PessimisticAction::LockIsHeld => {
+                Err(CommandError::PessimisticLockNotFound { key: key.raw(), start_ts: self.start_ts })
+            }
+            (Some(holder), None) => {
+                Err(CommandError::Locked { key: key.raw(), lock: Box::new(holder.to_lock(key)) })
+            }
+            (_, Some(commit_ts)) => {
+                let unknown = Write::new(WriteType::Lock, StartTs::default(), None);
+                Err(self.conflict(key, &unknown, CommitTs(commit_ts), ConflictReason::Optimistic))
+            }
+        }
     }
 
     fn must_check_newer(&self, mutation: &Mutation, is_primary: bool) -> bool {
@@ -455,7 +504,10 @@ impl Prewrite {
         if let Some(held) = &held {
             // Heartbeats and readers may have pushed these.
             lock.ttl_ms = lock.ttl_ms.max(held.ttl_ms);
-            lock.min_commit_ts = lock.min_commit_ts.max(held.min_commit_ts);
+            // A two-phase commit takes its timestamp after this prewrite, so above every reader that has pushed.
+            if !self.refuses_pushes {
+                lock.min_commit_ts = lock.min_commit_ts.max(held.min_commit_ts);
+            }
             lock.rollback_ts = held.rollback_ts.clone();
         }
         let mut long_value = None;
@@ -533,8 +585,12 @@ impl Prewrite {
             "the transaction of {} would commit at {min_commit_ts}, below what it has read",
             self.start_ts
         );
-        if !self.max_commit_ts.is_zero() && min_commit_ts > self.max_commit_ts {
-            // Too late for the client's schema lease: it has to bring a commit timestamp and check again.
+        let is_late = !self.max_commit_ts.is_zero() && min_commit_ts > self.max_commit_ts;
+        let confirms = || {
+            self.claims.is_empty() || context.shared.confirm_held(&self.claims, self.start_ts, min_commit_ts)
+        };
+        if is_late || !confirms() {
+            // The client has to bring a commit timestamp, and check its schema lease and its shared locks for that.
             for new in &mut new_locks {
                 new.lock.async_commit_secondaries = None;
             }
@@ -545,6 +601,7 @@ impl Prewrite {
         let one_phase_commit_ts = match path {
             Path::OnePhase => {
                 write_versions(txn, new_locks, CommitTs(min_commit_ts));
+                self.claims.iter().for_each(|claim| txn.unlock_shared(&claim.key, self.start_ts));
                 Some(CommitTs(min_commit_ts))
             }
             Path::Async { .. } | Path::TwoPhase => {

@@ -171,6 +171,24 @@ impl<'a> MvccReader<'a> {
         Ok(None)
     }
 
+    /// The newest commit on a key, including one that only locked it, if it is above `ts`.
+    pub(crate) fn commit_after(
+        &mut self,
+        key: &DataKey,
+        ts: TimeStamp,
+    ) -> Result<Option<CommitTs>, CommandError> {
+        let mut at = TimeStamp::MAX;
+        while let Some((commit_ts, write)) = self.seek_write(key, at)?
+            && commit_ts.0 > ts
+        {
+            if write.write_type != WriteType::Rollback {
+                return Ok(Some(commit_ts));
+            }
+            at = commit_ts.0.prev();
+        }
+        Ok(None)
+    }
+
     /// The value a put record stands for.
     pub(crate) fn value_of(&self, key: &DataKey, write: Write) -> Result<Bytes, CommandError> {
         match write.short_value {

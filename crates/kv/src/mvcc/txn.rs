@@ -6,13 +6,14 @@ use tidewater_codec::{
 };
 
 use super::{DataKey, MvccReader};
-use crate::{Cf, WriteBatch, concurrency::MemoryLockGuard, error::CommandError};
+use crate::{Cf, WriteBatch, concurrency::MemoryLockGuard, error::CommandError, shared_locks::Holder};
 
 /// A change of the pessimistic locks in memory, made when the batch is visible.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum PessimisticChange {
     Put(DataKey, Box<Lock>),
     Remove(DataKey),
+    RemoveShared(DataKey, StartTs),
 }
 
 /// Collects what a command wants done.
@@ -24,6 +25,8 @@ pub(crate) struct MvccTxn {
     pub released: Vec<DataKey>,
     /// Keys that get a lock of a transaction: waiters wait for that one now.
     pub acquired: Vec<(DataKey, StartTs)>,
+    /// Keys whose holders of shared locks change.
+    pub reshared: Vec<DataKey>,
     pub memory_locks: Option<MemoryLockGuard>,
     /// The greatest timestamp of its commits and locks, and of what the locks promise.
     pub newest_ts: TimeStamp,
@@ -44,6 +47,16 @@ impl MvccTxn {
         } else {
             self.batch.put(Cf::Lock, key.to_vec(), lock.to_bytes());
         }
+    }
+
+    pub(crate) fn put_shared(&mut self, key: &DataKey, holder: Holder) {
+        self.reshared.push(key.clone());
+        self.pessimistic.push(PessimisticChange::Put(key.clone(), Box::new(holder.to_lock(key))));
+    }
+
+    pub(crate) fn unlock_shared(&mut self, key: &DataKey, start_ts: StartTs) {
+        self.reshared.push(key.clone());
+        self.pessimistic.push(PessimisticChange::RemoveShared(key.clone(), start_ts));
     }
 
     /// Turns a pessimistic lock in memory into whatever the batch writes.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use tidewater_codec::TimeStamp;
-use tidewater_proto::kvrpcpb;
+use tidewater_proto::{LockHint, kvrpcpb};
 
 use crate::{
     api::{self, ApiError, KeyMode},
@@ -14,6 +14,7 @@ use crate::{
     error::{Assertion, CommandError},
     mvcc::{DataKey, IsolationLevel, PassableLocks},
     region::{Region, RegionError},
+    shared_locks::Claim,
 };
 
 /// How a request wants to read.
@@ -79,7 +80,7 @@ pub(super) fn mutation(
     let change = match known("operation", mutation.op)? {
         kvrpcpb::Op::Put => Change::Put(mutation.value.into()),
         kvrpcpb::Op::Del => Change::Delete,
-        // Shared locks are held by one transaction at a time here: that is more than was asked for, never less.
+        // The shared locks of TiKV's protocol are exclusive here: that is more than was asked for, never less.
         kvrpcpb::Op::Lock | kvrpcpb::Op::SharedLock => Change::Lock,
         kvrpcpb::Op::Insert => Change::Insert(mutation.value.into()),
         kvrpcpb::Op::CheckNotExists => Change::CheckNotExists,
@@ -94,7 +95,7 @@ pub(super) fn mutation(
         None if is_pessimistic => PessimisticAction::Skip,
         Some(Action::DoPessimisticCheck) | None => PessimisticAction::CheckConstraint,
     };
-    Ok(Mutation { key, change, pessimistic, assertion })
+    Ok(Mutation { key, change, pessimistic, assertion, known_conflict_ts: TimeStamp::ZERO })
 }
 
 /// One key of a pessimistic lock request.
@@ -105,6 +106,15 @@ pub(super) fn key_to_lock(mutation: &kvrpcpb::Mutation) -> Result<KeyToLock, Com
     }
     let must_not_exist = assertion(mutation)? == Assertion::NotExist;
     Ok(KeyToLock { key: DataKey::from_raw(&mutation.key), must_not_exist })
+}
+
+/// The shared lock that a mutation asks to confirm, if any.
+pub(super) fn claim(mutation: &kvrpcpb::Mutation) -> Option<Claim> {
+    if !matches!(mutation.op(), kvrpcpb::Op::SharedLock | kvrpcpb::Op::PessimisticLock) {
+        return None;
+    }
+    let LockHint::Confirm { locked_ts } = LockHint::decode(&mutation.value)? else { return None };
+    Some(Claim { key: DataKey::from_raw(&mutation.key), locked_ts: TimeStamp::new(locked_ts) })
 }
 
 fn assertion(mutation: &kvrpcpb::Mutation) -> Result<Assertion, CommandError> {

@@ -88,8 +88,7 @@ impl Node {
         }
         let latches = self.scheduler.latches.acquire(keys.iter().map(|key| key.as_bytes())).await;
         // Some may have gone while this waited for who was writing.
-        let locks: Vec<_> =
-            keys.into_iter().filter_map(|key| Some((key.clone(), pessimistic.get(&key)?))).collect();
+        let locks: Vec<_> = keys.iter().flat_map(|key| pessimistic.all_on(key)).collect();
         if !locks.is_empty() {
             let count = locks.len();
             let proposed =

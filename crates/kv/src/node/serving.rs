@@ -150,6 +150,7 @@ impl Node {
 
     /// Has nothing commit below what others have served of a region that this store is about to lead.
     pub(super) fn raise_fence(&self, now: TimeStamp) {
+        self.scheduler.pessimistic.shared.raise_horizon(now);
         if !self.config.flaws.skips_leader_fence {
             self.scheduler.concurrency.note_read(now);
         }

@@ -21,7 +21,6 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tidewater_codec::mvcc::Lock;
 use tidewater_proto::regionmovepb::{Entry, InstallRequest, InstallResponse};
 use tidewater_proto::{
     PdError, StoreRequest, StoreResponse, StoreService, TransportError, kvrpcpb, metapb, pdpb,
@@ -299,9 +298,11 @@ impl Node {
 
     fn pessimistic_locks(&self, region: &Region) -> Vec<Entry> {
         let (lower, upper) = region.data_range();
-        let (lower, upper) = (DataKey::from_engine(&lower), DataKey::from_engine(&upper));
-        let locks = self.scheduler.pessimistic.range(&lower, Some(&upper), usize::MAX, |_| true);
-        locks.into_iter().map(|(key, lock)| entry(Cf::Lock, &key.to_vec(), &lock.to_bytes())).collect()
+        let table = &self.scheduler.pessimistic;
+        let locks = table.keys(&lower, &upper, usize::MAX).into_iter().flat_map(|key| table.all_on(&key));
+        locks
+            .map(|(key, lock)| entry(Cf::Lock, &key.to_vec(), &crate::pessimistic::encode_for_peer(lock)))
+            .collect()
     }
 
     /// Another store.
@@ -413,6 +414,7 @@ impl Node {
     async fn begin_serving(&self, region: Region, max_ts: u64, locks: Vec<PessimisticChange>) {
         // Nothing may commit below what the last owner has read.
         self.scheduler.concurrency.note_read(tidewater_codec::TimeStamp::new(max_ts));
+        self.scheduler.pessimistic.shared.raise_horizon(tidewater_codec::TimeStamp::new(max_ts));
         self.scheduler.pessimistic.apply(locks, || true);
         let bytes = super::open::approximate_bytes(&*self.scheduler.engine, &region);
         region.load.bytes.store(bytes, Ordering::Relaxed);
@@ -540,6 +542,6 @@ fn digest(checksum: &mut crc32fast::Hasher, entries: &[Entry]) {
 }
 
 fn pessimistic_lock(entry: &Entry) -> Result<PessimisticChange, String> {
-    let lock = Lock::decode(&entry.value).map_err(|error| error.to_string())?;
+    let lock = crate::pessimistic::decode_from_peer(&entry.value).map_err(|error| error.to_string())?;
     Ok(PessimisticChange::Put(DataKey::from_engine(&entry.key), Box::new(lock)))
 }

@@ -8,7 +8,7 @@ use std::{
 
 use smallvec::SmallVec;
 use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp};
-use tidewater_proto::kvrpcpb;
+use tidewater_proto::{LockHint, STRICT_PREWRITE_SOURCE, kvrpcpb};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::{Node, convert, try_command, try_region};
@@ -20,6 +20,7 @@ use crate::{
         check_txn_status::{CheckTxnStatus, TxnStatus},
         cleanup::Cleanup,
         commit::Commit,
+        confirm_shared::ConfirmShared,
         pessimistic_lock::{LockedValue, PessimisticLock},
         pessimistic_rollback::PessimisticRollback,
         prewrite::{CommitPath, Prewrite},
@@ -29,9 +30,11 @@ use crate::{
         txn_heart_beat::TxnHeartBeat,
     },
     error::{CommandError, lock_info},
+    lock_wait::LockMode,
     mvcc::DataKey,
     region::Region,
     replication::Waiting,
+    scheduler::LockPatience,
 };
 
 /// Locks resolved under one set of latches.
@@ -48,7 +51,7 @@ impl Node {
         answer
     }
 
-    pub(super) async fn prewrite(&self, request: kvrpcpb::PrewriteRequest) -> kvrpcpb::PrewriteResponse {
+    pub(super) async fn prewrite(&self, mut request: kvrpcpb::PrewriteRequest) -> kvrpcpb::PrewriteResponse {
         let region = try_region!(self.regions.check(request.context.as_ref()));
         if !request.backdated_run.is_empty() {
             return self.backdate_run(region, request).await;
@@ -70,6 +73,10 @@ impl Node {
         if !request.backdated.is_empty() {
             return self.backdate(&region, request).await;
         }
+        // Only a store without replicas can vouch for keys outside the regions that it writes.
+        let may_confirm = request.across_regions && region.lead.is_none();
+        let claims: Vec<_> = request.mutations.iter().rev().map_while(convert::claim).collect();
+        request.mutations.truncate(request.mutations.len() - claims.len());
         let keys = request.mutations.iter().map(|mutation| &mutation.key[..]);
         let others = match request.across_regions && !keys.clone().all(|key| region.contains(key)) {
             true => try_region!(self.regions.enter_unreplicated(keys)),
@@ -79,7 +86,8 @@ impl Node {
             true => [Arc::clone(&region)].into_iter().collect(),
             false => others.iter().map(|region| Arc::clone(region)).collect(),
         };
-        let path = commit_path(&request);
+        let path =
+            if claims.is_empty() || may_confirm { commit_path(&request) } else { CommitPath::TwoPhase };
         let is_pessimistic = request.for_update_ts != 0;
         let mut mutations = Vec::with_capacity(request.mutations.len());
         let assertions = try_command!(convert::assertion_level(request.assertion_level));
@@ -90,7 +98,18 @@ impl Node {
             let action = action.filter(|_| is_pessimistic || request.guarded);
             mutations.push(try_command!(convert::mutation(mutation, action, is_pessimistic)));
         }
+        for constraint in &request.for_update_ts_constraints {
+            if let Some(mutation) = mutations.get_mut(constraint.index as usize) {
+                mutation.known_conflict_ts = TimeStamp::new(constraint.expected_for_update_ts);
+            }
+        }
         let command = Prewrite {
+            claims,
+            is_strict: request
+                .context
+                .as_ref()
+                .is_some_and(|context| context.request_source == STRICT_PREWRITE_SOURCE),
+            refuses_pushes: request.guarded && request.min_commit_ts == 0 && path == CommitPath::TwoPhase,
             mutations,
             primary: Key::new(request.primary_lock.to_vec()),
             start_ts: StartTs::new(request.start_version),
@@ -187,26 +206,35 @@ impl Node {
         }
         let wake_up_mode: kvrpcpb::PessimisticLockWakeUpMode =
             try_command!(convert::known("wake-up mode", request.wake_up_mode));
+        let (mode, fair_weight) =
+            match request.mutations.first().and_then(|first| LockHint::decode(&first.value)) {
+                Some(LockHint::Confirm { .. }) => return self.confirm_shared(&region, &request).await,
+                Some(LockHint::Shared { weight }) => (LockMode::Shared, Some(weight)),
+                Some(LockHint::Exclusive { weight }) => (LockMode::Exclusive, Some(weight)),
+                _ => (LockMode::Exclusive, None),
+            };
         let command = PessimisticLock {
-            keys,
-            primary: Key::new(request.primary_lock.to_vec()),
+            keys: &keys,
+            primary: &Key::new(request.primary_lock.to_vec()),
+            mode,
+            fair_weight,
             start_ts: StartTs::new(request.start_version),
             for_update_ts: TimeStamp::new(request.for_update_ts),
             ttl_ms: request.lock_ttl,
             min_commit_ts: TimeStamp::new(request.min_commit_ts),
             return_values: request.return_values,
-            check_existence: request.check_existence,
+            check_existence: request.check_existence && mode == LockMode::Exclusive,
             lock_only_if_exists: request.lock_only_if_exists,
         };
         let max = self.config.lock_wait_max;
-        let wait = match request.wait_timeout {
-            0 => Some(max),
-            ..0 => None,
-            ms => Some(max.min(Duration::from_millis(ms.unsigned_abs()))),
-        };
+        let wanted = u64::try_from(request.wait_timeout).ok().map(Duration::from_millis);
+        let wait = wanted.map(|wanted| LockPatience {
+            timeout: if wanted.is_zero() { max } else { wanted.min(max) },
+            keeps_place: fair_weight.is_some() && wanted > max,
+        });
         let values = try_command!(self.scheduler.pessimistic_lock(&region, &command, wait).await);
         let mut response = kvrpcpb::PessimisticLockResponse::default();
-        if wake_up_mode == kvrpcpb::PessimisticLockWakeUpMode::WakeUpModeForceLock {
+        if fair_weight.is_some() || wake_up_mode == kvrpcpb::PessimisticLockWakeUpMode::WakeUpModeForceLock {
             response.results = values.into_iter().map(lock_result).collect();
         } else {
             if request.return_values || request.check_existence {
@@ -217,6 +245,24 @@ impl Node {
             }
         }
         response
+    }
+
+    async fn confirm_shared(
+        &self,
+        region: &Arc<Region>,
+        request: &kvrpcpb::PessimisticLockRequest,
+    ) -> kvrpcpb::PessimisticLockResponse {
+        let claims: Option<Vec<_>> = request.mutations.iter().map(convert::claim).collect();
+        let claims =
+            claims.ok_or(CommandError::Invalid { reason: "a request cannot both confirm and take locks" });
+        let command = ConfirmShared {
+            claims: try_command!(claims),
+            start_ts: StartTs::new(request.start_version),
+            commit_ts: TimeStamp::new(request.min_commit_ts),
+        };
+        try_command!(self.scheduler.run(region, &command).await);
+        let results = vec![lock_result(LockedValue::default()); command.claims.len()];
+        kvrpcpb::PessimisticLockResponse { results, ..Default::default() }
     }
 
     pub(super) async fn pessimistic_rollback(
@@ -230,6 +276,7 @@ impl Node {
             start_ts: StartTs::new(request.start_version),
             for_update_ts: TimeStamp::new(request.for_update_ts),
         };
+        self.scheduler.waits.cancel(&command.keys, command.start_ts);
         try_command!(self.run(&region, &command).await);
         kvrpcpb::PessimisticRollbackResponse::default()
     }
@@ -249,6 +296,9 @@ impl Node {
             start_ts: StartTs::new(request.start_version),
             advised_ttl_ms: request.advise_lock_ttl,
         };
+        let (lower, upper) = region.data_range();
+        let (lower, upper) = (DataKey::from_engine(&lower), DataKey::from_engine(&upper));
+        self.scheduler.pessimistic.shared.renew(&lower..&upper, command.start_ts, command.advised_ttl_ms);
         let lock_ttl = try_command!(self.run(&region, &command).await);
         kvrpcpb::TxnHeartBeatResponse { lock_ttl, ..Default::default() }
     }
@@ -397,8 +447,13 @@ fn commit_path(request: &kvrpcpb::PrewriteRequest) -> CommitPath {
 }
 
 fn lock_result(value: LockedValue) -> kvrpcpb::PessimisticLockKeyResult {
+    let kind = match value.conflict_ts {
+        Some(_) => kvrpcpb::PessimisticLockKeyResultType::LockResultLockedWithConflict,
+        None => kvrpcpb::PessimisticLockKeyResultType::LockResultNormal,
+    };
     kvrpcpb::PessimisticLockKeyResult {
-        r#type: kvrpcpb::PessimisticLockKeyResultType::LockResultNormal.into(),
+        r#type: kind.into(),
+        locked_with_conflict_ts: value.conflict_ts.map_or(0, TimeStamp::into_inner),
         existence: value.exists,
         value: value.value.unwrap_or_default(),
         ..Default::default()

@@ -26,7 +26,7 @@ pub(crate) fn encode_locks(of: &metapb::Region, locks: Vec<(DataKey, Lock)>) -> 
     let locks = locks.into_iter().map(|(key, lock)| regionpb::Op {
         cf: Cf::Lock as u32,
         key: key.to_vec().into(),
-        value: Some(lock.to_bytes().into()),
+        value: Some(crate::pessimistic::encode_for_peer(lock).into()),
     });
     // A write of nothing, to a release that knows nothing of this.
     encode(Command::Write(regionpb::Write {

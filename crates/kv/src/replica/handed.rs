@@ -17,6 +17,7 @@ use tidewater_proto::regionpb;
 use crate::{
     Cf,
     mvcc::{DataKey, split_ts},
+    pessimistic::decode_from_peer,
 };
 
 /// The locks that a leader has handed over, and nobody has taken yet.
@@ -25,12 +26,16 @@ pub(crate) struct HandedLocks {
     /// The term of who handed them over.
     term: u64,
     /// As they would be stored, by engine keys.
-    locks: BTreeMap<Bytes, Bytes>,
+    locks: BTreeMap<Bytes, Vec<Bytes>>,
 }
 
 impl HandedLocks {
     pub(super) fn new(term: u64, locks: Vec<regionpb::Op>) -> Self {
-        Self { term, locks: locks.into_iter().filter_map(|lock| Some((lock.key, lock.value?))).collect() }
+        let mut handed = Self { term, locks: BTreeMap::new() };
+        for lock in locks {
+            handed.locks.entry(lock.key).or_default().extend(lock.value);
+        }
+        handed
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -62,9 +67,11 @@ impl HandedLocks {
 
     /// What is left of them. One that cannot be read is lost.
     pub(crate) fn into_locks(self) -> impl Iterator<Item = (DataKey, Lock)> {
-        let read =
-            |(key, lock): (Bytes, Bytes)| Some((DataKey::from_engine(&key), Lock::decode(&lock).ok()?));
-        self.locks.into_iter().filter_map(read)
+        self.locks.into_iter().flat_map(|(key, locks)| {
+            locks
+                .into_iter()
+                .filter_map(move |lock| Some((DataKey::from_engine(&key), decode_from_peer(&lock).ok()?)))
+        })
     }
 }
 
@@ -93,6 +100,15 @@ mod tests {
             .into_locks()
             .map(|(key, _)| String::from_utf8_lossy(key.raw().as_bytes()).into_owned())
             .collect()
+    }
+
+    #[test]
+    fn all_holders_of_a_shared_lock_are_handed_over() {
+        let locks = [7, 8].map(|ts| Lock::new(LockType::Shared, b"a".to_vec(), StartTs::new(ts), 3000));
+        let sent = locks.clone().map(crate::pessimistic::encode_for_peer);
+        assert_eq!(Lock::decode(&sent[0]).unwrap().lock_type, LockType::Pessimistic, "for older releases");
+        let handed = HandedLocks::new(5, sent.map(|lock| op(Cf::Lock, key("a").to_vec(), Some(lock))).into());
+        assert_eq!(handed.into_locks().map(|(_, lock)| lock).collect::<Vec<_>>(), locks);
     }
 
     #[test]

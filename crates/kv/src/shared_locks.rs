@@ -1,0 +1,262 @@
+//! Shared locks, and the commit timestamps of their holders. Both are kept in memory only.
+//!
+//! A shared lock never reaches the engine, so holders commit concurrently and leave no records on a hot key. Two rules
+//! keep this safe when memory is lost:
+//!
+//! ```text
+//! holder:  lock shared ── prewrite ── commit timestamp c ── confirm(key, c) ── commit at c ── release
+//! writer:  read at f ── lock exclusively; if a holder was confirmed with c > f, read again
+//! ```
+//!
+//! 1. A holder *confirms* each lock once its commit timestamp is known. This succeeds if the lock is still held, or if
+//!    no other transaction has locked or written the key since. Later writers commit above `c`.
+//! 2. The store remembers `c` for the key, and treats it like a newer version for writers that read below it. A
+//!    transaction that deletes a parent row therefore sees every child. Timestamps that were evicted, or recorded by
+//!    another leader or before a restart, are bounded by the *horizon*.
+//!
+//! A shared lock has no primary key. Its holder renews it by a heartbeat to each region, and it counts as absent as
+//! soon as the store has seen a timestamp beyond its time to live.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    hash::BuildHasher,
+    ops::Range,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+};
+
+use parking_lot::Mutex;
+use smallvec::SmallVec;
+use tidewater_codec::{
+    StartTs, TimeStamp,
+    mvcc::{Lock, LockType},
+};
+
+use crate::{concurrency::ConcurrencyManager, mvcc::DataKey};
+
+/// Keys in each of the two generations of commit timestamps.
+const GENERATION_KEYS_MAX: usize = 100_000;
+/// Expired locks are purged whenever the table has doubled, from this size on.
+const PURGE_KEYS_MIN: usize = 1_024;
+
+/// The shared locks of one store.
+pub(crate) struct SharedLocks {
+    /// Its `max_ts` is the clock by which locks expire.
+    concurrency: Arc<ConcurrencyManager>,
+    /// This flag and `newest_commit` let workloads without shared locks bypass the mutex.
+    has_locks: AtomicBool,
+    newest_commit: AtomicU64,
+    horizon: AtomicU64,
+    state: Mutex<State>,
+}
+
+/// One transaction's lock on a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Holder {
+    pub start_ts: StartTs,
+    pub ttl_ms: u64,
+    /// The key has not been written after this timestamp.
+    pub locked_ts: TimeStamp,
+}
+
+/// A shared lock that a committing transaction relies on.
+#[derive(Debug, Clone)]
+pub(crate) struct Claim {
+    pub key: DataKey,
+    pub locked_ts: TimeStamp,
+}
+
+#[derive(Default)]
+struct State {
+    holders: BTreeMap<DataKey, SmallVec<[Holder; 1]>>,
+    purge_at: usize,
+    /// Commit timestamps by key hash: the current generation and the previous one.
+    commits: [HashMap<u64, TimeStamp, foldhash::fast::FixedState>; 2],
+}
+
+impl SharedLocks {
+    pub(crate) fn new(concurrency: Arc<ConcurrencyManager>) -> Self {
+        Self {
+            horizon: AtomicU64::new(concurrency.max_ts().into_inner()),
+            concurrency,
+            has_locks: AtomicBool::new(false),
+            newest_commit: AtomicU64::new(0),
+            state: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        !self.has_locks.load(Ordering::SeqCst)
+    }
+
+    /// The live holders of a key.
+    pub(crate) fn holders(&self, key: &DataKey) -> Vec<Holder> {
+        if self.is_empty() {
+            return Vec::new();
+        }
+        let state = self.state.lock();
+        state.holders.get(key).into_iter().flatten().filter(|holder| self.is_live(holder)).copied().collect()
+    }
+
+    /// The keys of a range that have holders, at most `limit`.
+    pub(crate) fn keys(&self, range: Range<&DataKey>, limit: usize) -> Vec<DataKey> {
+        self.state.lock().holders.range::<DataKey, _>(range).take(limit).map(|(key, _)| key.clone()).collect()
+    }
+
+    pub(crate) fn insert(&self, key: DataKey, holder: Holder) {
+        let mut state = self.state.lock();
+        if state.holders.len() >= state.purge_at {
+            state.holders.retain(|_, holders| holders.iter().any(|holder| self.is_live(holder)));
+            state.purge_at = PURGE_KEYS_MIN.max(state.holders.len() * 2);
+        }
+        let holders = state.holders.entry(key).or_default();
+        holders.retain(|other| other.start_ts != holder.start_ts && self.is_live(other));
+        holders.push(holder);
+        self.has_locks.store(true, Ordering::SeqCst);
+    }
+
+    pub(crate) fn remove(&self, key: &DataKey, start_ts: StartTs) {
+        let mut state = self.state.lock();
+        let Some(holders) = state.holders.get_mut(key) else { return };
+        holders.retain(|holder| holder.start_ts != start_ts && self.is_live(holder));
+        if holders.is_empty() {
+            state.holders.remove(key);
+            self.has_locks.store(!state.holders.is_empty(), Ordering::SeqCst);
+        }
+    }
+
+    pub(crate) fn forget(&self, range: Range<&DataKey>) {
+        let keys = self.keys(range, usize::MAX);
+        let mut state = self.state.lock();
+        for key in &keys {
+            state.holders.remove(key);
+        }
+        self.has_locks.store(!state.holders.is_empty(), Ordering::SeqCst);
+    }
+
+    /// Extends a transaction's locks in a range. An expired lock stays expired: its key may have been written since.
+    pub(crate) fn renew(&self, range: Range<&DataKey>, start_ts: StartTs, ttl_ms: u64) {
+        let mut state = self.state.lock();
+        for holder in state.holders.range_mut::<DataKey, _>(range).flat_map(|(_, holders)| holders) {
+            if holder.start_ts == start_ts && self.is_live(holder) {
+                holder.ttl_ms = holder.ttl_ms.max(ttl_ms);
+            }
+        }
+    }
+
+    /// Records a commit if all its locks are still held. This is atomic and needs no latches: a writer that finds no
+    /// holder afterwards finds the timestamp.
+    pub(crate) fn confirm_held(&self, claims: &[Claim], start_ts: StartTs, commit_ts: TimeStamp) -> bool {
+        let mut state = self.state.lock();
+        let are_held = claims.iter().all(|claim| {
+            // A delayed duplicate of the request may have restored a lost lock over a newer version.
+            let covers = |holder: &Holder| holder.start_ts == start_ts && holder.locked_ts <= claim.locked_ts;
+            state
+                .holders
+                .get(&claim.key)
+                .into_iter()
+                .flatten()
+                .any(|holder| covers(holder) && self.is_live(holder))
+        });
+        if are_held {
+            claims.iter().for_each(|claim| self.record(&mut state, &claim.key, commit_ts));
+        }
+        are_held
+    }
+
+    /// Records a commit whose lock was lost. The caller holds the latch and has verified that the key is unchanged.
+    pub(crate) fn confirm_lost(&self, key: &DataKey, commit_ts: TimeStamp) {
+        self.record(&mut self.state.lock(), key, commit_ts);
+    }
+
+    /// The newest recorded commit of a holder of the key, if it is above `ts`.
+    pub(crate) fn commit_after(&self, key: &DataKey, ts: TimeStamp) -> Option<TimeStamp> {
+        if self.newest_commit.load(Ordering::SeqCst) <= ts.into_inner() {
+            return None;
+        }
+        let (hash, state) = (hash(key), self.state.lock());
+        state
+            .commits
+            .iter()
+            .filter_map(|commits| commits.get(&hash).copied())
+            .max()
+            .filter(|commit| *commit > ts)
+    }
+
+    /// As [`Self::commit_after`], but also covers the commits of which this store has no record.
+    pub(crate) fn possible_commit_after(&self, key: &DataKey, ts: TimeStamp) -> Option<TimeStamp> {
+        // In this order, because eviction moves timestamps to the horizon.
+        let recorded = self.commit_after(key, ts);
+        let horizon = TimeStamp::new(self.horizon.load(Ordering::SeqCst));
+        recorded.max((horizon > ts).then_some(horizon))
+    }
+
+    /// Notes that holders may have committed up to `ts` without a record here.
+    pub(crate) fn raise_horizon(&self, ts: TimeStamp) {
+        self.horizon.fetch_max(ts.into_inner(), Ordering::SeqCst);
+    }
+
+    fn record(&self, state: &mut State, key: &DataKey, commit_ts: TimeStamp) {
+        let [current, previous] = &mut state.commits;
+        if current.len() >= GENERATION_KEYS_MAX {
+            self.raise_horizon(previous.drain().map(|(_, ts)| ts).max().unwrap_or_default());
+            std::mem::swap(current, previous);
+        }
+        let newest = current.entry(hash(key)).or_default();
+        *newest = commit_ts.max(*newest);
+        self.newest_commit.fetch_max(commit_ts.into_inner(), Ordering::SeqCst);
+    }
+
+    fn is_live(&self, holder: &Holder) -> bool {
+        holder.start_ts.0.physical_ms().saturating_add(holder.ttl_ms)
+            > self.concurrency.max_ts().physical_ms()
+    }
+}
+
+impl Holder {
+    pub(crate) fn of(lock: &Lock) -> Self {
+        Self { start_ts: lock.start_ts, ttl_ms: lock.ttl_ms, locked_ts: lock.for_update_ts }
+    }
+
+    pub(crate) fn to_lock(self, key: &DataKey) -> Lock {
+        let lock = Lock::new(LockType::Shared, key.raw().into_bytes(), self.start_ts, self.ttl_ms);
+        Lock { for_update_ts: self.locked_ts, ..lock }
+    }
+}
+
+fn hash(key: &DataKey) -> u64 {
+    foldhash::quality::FixedState::default().hash_one(key.as_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_expired_lock_is_neither_renewed_nor_confirmed() {
+        let clock = ConcurrencyManager::new(TimeStamp::ZERO);
+        let (locks, start_ts) = (SharedLocks::new(clock.clone()), StartTs::new(1));
+        let [key, end] = [b"a", b"b"].map(|key| DataKey::from_raw(key));
+        let claims = [Claim { key: key.clone(), locked_ts: start_ts.0 }];
+        locks.insert(key.clone(), Holder { start_ts, ttl_ms: 10, locked_ts: start_ts.0 });
+        for (now_ms, is_held) in [(5, true), (14, true), (24, false)] {
+            let now = TimeStamp::compose(now_ms, 0);
+            clock.note_read(now);
+            locks.renew(&key..&end, start_ts, now_ms + 10);
+            assert_eq!(locks.confirm_held(&claims, start_ts, now), is_held, "at {now_ms} ms");
+        }
+        assert_eq!(locks.commit_after(&key, start_ts.0), Some(TimeStamp::compose(14, 0)));
+    }
+
+    #[test]
+    fn evicted_commits_raise_the_horizon() {
+        let locks = SharedLocks::new(ConcurrencyManager::new(TimeStamp::ZERO));
+        let key = |number: usize| DataKey::from_raw(&number.to_be_bytes());
+        (0..=2 * GENERATION_KEYS_MAX).for_each(|number| locks.confirm_lost(&key(number), TimeStamp::new(7)));
+        assert_eq!(locks.commit_after(&key(0), TimeStamp::new(6)), None);
+        assert_eq!(locks.possible_commit_after(&key(0), TimeStamp::new(6)), Some(TimeStamp::new(7)));
+        assert_eq!(locks.possible_commit_after(&key(0), TimeStamp::new(7)), None);
+    }
+}

@@ -181,7 +181,8 @@ impl Cluster {
 
     async fn status(&self, lock: &LockInfo, met: Met, backoff: &mut Backoff) -> Result<Status, TxnError> {
         let known = self.outcomes.lock().get(start(lock.lock_version));
-        if let Some(outcome) = known {
+        // A shared lock outlives the commit of its transaction until it is released or expires.
+        if let Some(outcome) = known.filter(|_| lock.lock_type != Op::SharedPessimisticLock as i32) {
             return Ok(Status::Ended(outcome));
         }
         match self.ask_primary(lock, met, Ask::First, backoff).await? {
@@ -202,6 +203,14 @@ impl Cluster {
         let now = if lock.lock_ttl == 0 { TimeStamp::MAX } else { self.timestamp().await? };
         let expires = holder.0.physical_ms().saturating_add(lock.lock_ttl);
         let lapsed = now.is_max() || now.physical_ms() >= expires;
+        // Our shared locks have no primary, and name their own key. Once one has expired, the request below shows the
+        // store the current time, and the store drops it.
+        if lock.lock_type == Op::SharedPessimisticLock as i32 && lock.primary_lock == lock.key && !lapsed {
+            return Ok(Status::Live {
+                remaining: Duration::from_millis(expires - now.physical_ms()),
+                ignorable: false,
+            });
+        }
         let request = kvrpcpb::CheckTxnStatusRequest {
             primary_key: lock.primary_lock.clone(),
             lock_ts: lock.lock_version,
@@ -369,7 +378,7 @@ fn refuse(error: Option<kvrpcpb::KeyError>, lock: &LockInfo) -> Result<(), TxnEr
     }
 }
 
-fn is_pessimistic(lock: &LockInfo) -> bool {
+pub(crate) fn is_pessimistic(lock: &LockInfo) -> bool {
     [Op::PessimisticLock as i32, Op::SharedPessimisticLock as i32].contains(&lock.lock_type)
 }
 

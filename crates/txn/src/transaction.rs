@@ -5,10 +5,12 @@ mod commit;
 mod gate;
 mod heart_beat;
 mod lock;
+mod lock_request;
 mod prewrite;
 mod scan;
+mod shared;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -31,7 +33,8 @@ use crate::resolver::Outcome;
 use crate::snapshot::{Isolation, Snapshot};
 use commit::TwoPhase;
 use heart_beat::HeartBeat;
-use lock::Held;
+use lock::{Held, LockPolicy};
+use shared::SharedLocks;
 
 /// How a transaction meets its rivals.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -75,6 +78,12 @@ pub struct Transaction {
     /// The session's own rows, which are in the buffer, too.
     own: Option<Borrowed>,
     held: BTreeMap<Bytes, Held>,
+    shared: SharedLocks,
+    policy: LockPolicy,
+    /// The newest commit in spite of which a key was locked. Until a statement reads above it, locking fails.
+    conflict: Option<(TimeStamp, Bytes)>,
+    /// Keys that were locked exclusively in spite of a commit and have not been asked for again.
+    retained: BTreeSet<Bytes>,
     /// The key whose lock decides about the transaction, once one is locked.
     primary: Option<Bytes>,
     heart_beat: Option<HeartBeat>,
@@ -108,6 +117,10 @@ impl Transaction {
             buffer: WriteBuffer::new(),
             own: None,
             held: BTreeMap::new(),
+            shared: SharedLocks::default(),
+            policy: LockPolicy::default(),
+            conflict: None,
+            retained: BTreeSet::new(),
             primary: None,
             heart_beat: None,
             commit_gate: None,
@@ -180,9 +193,18 @@ impl Transaction {
         self.kind == TxnKind::Pessimistic
     }
 
+    /// Makes an optimistic transaction pessimistic, unless it has noted keys for a check at commit. Keys that were
+    /// written before are checked at commit unless they are locked by then.
+    pub fn try_make_pessimistic(&mut self) -> bool {
+        if self.held.is_empty() && self.shared.is_empty() {
+            self.kind = TxnKind::Pessimistic;
+        }
+        self.is_pessimistic()
+    }
+
     /// Whether nothing was written or locked.
     pub fn is_readonly(&self) -> bool {
-        self.held.is_empty() && self.writes_for_all().next().is_none()
+        self.held.is_empty() && self.shared.is_empty() && self.writes_for_all().next().is_none()
     }
 
     /// Whether the transaction is committed or rolled back.
@@ -346,6 +368,7 @@ impl Transaction {
     /// [`TxnError::Finished`].
     pub fn rollback(&mut self) -> BoxFuture<'_, Result<(), TxnError>> {
         Box::pin(async move {
+            self.shared.release().await;
             match std::mem::replace(&mut self.state, State::Over) {
                 State::Over => Err(TxnError::Finished { start: self.start_ts }),
                 State::Prewriting(two_phase) => {

@@ -24,6 +24,8 @@ mod locking;
 mod raw;
 #[path = "it/reading.rs"]
 mod reading;
+#[path = "it/shared_locks.rs"]
+mod shared_locks;
 #[path = "it/simulation.rs"]
 mod simulation;
 #[path = "it/visibility.rs"]

@@ -29,8 +29,9 @@ use tokio::time::Instant;
 use super::async_commit::Prewritten;
 use super::gate::{CommitAt, CommitGate};
 use super::heart_beat::HeartBeat;
-use super::lock::rollback_locks;
+use super::lock::{Held, LockPolicy, rollback_locks};
 use super::prewrite::Floor;
+use super::shared::Claim;
 use super::{State, Transaction, TxnKind};
 use crate::TxnError;
 use crate::backoff::{Backoff, Pause};
@@ -50,6 +51,8 @@ pub(super) struct Mutation {
     pub(super) key: Bytes,
     pub(super) value: Bytes,
     pub(super) check: PessimisticAction,
+    /// The commit in spite of which the key was locked; zero if there is none.
+    pub(super) conflict_ts: TimeStamp,
 }
 
 impl Keyed for Mutation {
@@ -72,6 +75,8 @@ pub(super) struct TwoPhase {
     pub(super) primary: Bytes,
     pub(super) mutations: Vec<Mutation>,
     pub(super) bytes: usize,
+    pub(super) claims: Vec<Claim>,
+    pub(super) policy: LockPolicy,
     pub(super) gate: Option<Arc<dyn CommitGate>>,
     pub(super) on_full_disk: bool,
     /// When the commit was asked for.
@@ -113,11 +118,19 @@ impl Transaction {
                 }
                 return Ok(CommitTs(self.start_ts.0));
             }
-            if let Err(error) = self.lock_inserts_taken_back().await {
+            let locked = match self.kind {
+                TxnKind::Optimistic if self.shared.is_empty() => Ok(()),
+                TxnKind::Optimistic => on_heap(|| self.lock_deferred()).await,
+                TxnKind::Pessimistic => self.lock_inserts_taken_back().await,
+            };
+            if let Err(error) = locked {
                 if let Err(kept) = self.rollback().await {
                     tracing::warn!(start = %self.start_ts, error = %kept, "locks of a failed commit were not given back");
                 }
                 return Err(error);
+            }
+            if let Some((conflict_ts, _)) = self.conflict {
+                self.advance_for_update_ts(conflict_ts);
             }
             let two_phase = Arc::new(self.two_phase());
             let result = self.run(&two_phase).await;
@@ -143,6 +156,11 @@ impl Transaction {
             if result.is_ok() {
                 self.keep_own_rows();
             }
+            match result {
+                // The stores may be unreachable, so the locks are released in the background.
+                Err(_) => drop(std::mem::take(&mut self.shared)),
+                Ok(_) => self.shared.release().await,
+            }
             result
         })
     }
@@ -151,7 +169,14 @@ impl Transaction {
         self.state = State::Prewriting(two_phase.clone());
         let mut backoff = self.cluster.backoff(self.cluster.config.patience.prewrite);
         backoff.interrupt.clone_from(&self.interrupt);
-        let one_phase = self.cluster.config.one_phase_commit != OnePhaseCommit::Never && !self.two_phases;
+        let one_phase = !self.two_phases
+            && match self.cluster.config.one_phase_commit {
+                OnePhaseCommit::Never => false,
+                OnePhaseCommit::WhenPossible => two_phase.claims.is_empty(),
+                OnePhaseCommit::AcrossRegions => {
+                    two_phase.claims.len() <= self.cluster.config.request_keys_max
+                }
+            };
         let mut batches = match one_phase {
             true => two_phase.fewest_batches(&mut backoff).await?,
             false => two_phase.cluster.batches(two_phase.mutations.clone(), &mut backoff).await?,
@@ -162,7 +187,10 @@ impl Transaction {
             // A lost answer may be a commit: we must not roll back on our own.
             self.state = State::Undecided(two_phase.clone());
             match two_phase.one_phase(batches, &floor, &mut backoff).await {
-                Ok(OnePhase::Committed(commit)) => return Ok(commit),
+                Ok(OnePhase::Committed(commit)) => {
+                    self.shared.forget_claims();
+                    return Ok(commit);
+                }
                 Ok(OnePhase::Locked) => batches = Vec::new(),
                 Ok(OnePhase::TooWide(wider)) => batches = wider,
                 Err(error) => return two_phase.after_failure(error, &backoff).await,
@@ -174,7 +202,11 @@ impl Transaction {
             self.heart_beat =
                 Some(HeartBeat::start(self.cluster.clone(), self.start_ts, primary, self.begun));
         }
-        if !batches.is_empty() && !self.two_phases && two_phase.may_commit_async() {
+        if !batches.is_empty()
+            && !self.two_phases
+            && two_phase.claims.is_empty()
+            && two_phase.may_commit_async()
+        {
             let floor = match floor {
                 Some(floor) => floor,
                 None => two_phase.floor().await?,
@@ -196,7 +228,7 @@ impl Transaction {
             return Ok(CommitTs(self.start_ts.0));
         }
         let mut backoff = self.cluster.backoff(self.cluster.config.patience.commit);
-        let commit = two_phase.next_commit_ts().await?;
+        let commit = two_phase.confirmed_commit_ts().await?;
         self.state = State::Undecided(two_phase.clone());
         match two_phase.commit_primary(commit, &mut backoff).await {
             Ok((commit, committed)) => {
@@ -211,11 +243,12 @@ impl Transaction {
         let mut mutations: Vec<_> =
             self.writes_for_all().map(|(key, write)| self.mutation(key, write)).collect();
         let only_locked = self.held.iter().filter(|(key, held)| held.sure && self.buffer.get(key).is_none());
-        mutations.extend(only_locked.map(|(key, _)| Mutation {
+        mutations.extend(only_locked.map(|(key, held)| Mutation {
             op: Op::Lock,
             key: key.clone(),
             value: Bytes::new(),
             check: self.held_check(),
+            conflict_ts: held.conflict_ts,
         }));
         mutations.sort_unstable_by(|a, b| a.key.cmp(&b.key));
         assert!(mutations.is_sorted_by(|a, b| a.key < b.key), "a key is written once in a commit");
@@ -237,6 +270,8 @@ impl Transaction {
             primary,
             bytes: mutations.iter().map(Keyed::bytes).sum(),
             mutations,
+            claims: self.shared.claims(),
+            policy: self.policy,
             gate: self.commit_gate.clone(),
             on_full_disk: self.on_full_disk,
             called: Instant::now(),
@@ -260,7 +295,7 @@ impl Transaction {
             // Inserted and deleted by us: nothing to write, but the insert was right only if the key did not exist.
             (None, Presumption::NotExists) => Op::CheckNotExists,
         };
-        let held = self.held.get(key).is_some_and(|held| held.sure);
+        let Held { sure: held, conflict_ts, .. } = self.held.get(key).copied().unwrap_or_default();
         let check = match (self.kind, write.locking) {
             (TxnKind::Pessimistic, _) if held => PessimisticAction::DoPessimisticCheck,
             (_, Locking::Guarded) | (TxnKind::Pessimistic, Locking::AtCommit) => {
@@ -271,7 +306,7 @@ impl Transaction {
         };
         // A lock must become something: an insert that was taken back keeps its lock as a lock.
         let op = if held && op == Op::CheckNotExists { Op::Lock } else { op };
-        Mutation { op, key: key.clone(), value: write.value.clone().unwrap_or_default(), check }
+        Mutation { op, key: key.clone(), value: write.value.clone().unwrap_or_default(), check, conflict_ts }
     }
 }
 
@@ -310,12 +345,16 @@ impl TwoPhase {
                 return Ok(OnePhase::TooWide(batches));
             };
             let asked = Instant::now();
-            let command = |max_commit_ts| kvrpcpb::PrewriteRequest {
-                try_one_pc: true,
-                across_regions: self.cluster.config.one_phase_commit == OnePhaseCommit::AcrossRegions,
-                min_commit_ts: floor.at_least.into_inner(),
-                max_commit_ts,
-                ..self.prewrite_command(&batch.items)
+            let command = |max_commit_ts| {
+                let mut command = self.prewrite_command(&batch.items);
+                command.mutations.extend(self.claims.iter().map(|claim| claim.mutation(Op::SharedLock)));
+                kvrpcpb::PrewriteRequest {
+                    try_one_pc: true,
+                    across_regions: self.cluster.config.one_phase_commit == OnePhaseCommit::AcrossRegions,
+                    min_commit_ts: floor.at_least.into_inner(),
+                    max_commit_ts,
+                    ..command
+                }
             };
             let sent = self.send_to_commit(&batch.region, backoff, CommitAt::Above(floor), command).await?;
             let Sent::Answer(response) = sent else {
@@ -387,7 +426,7 @@ impl TwoPhase {
                         0 => backoff.note(Pause::CommitPushed),
                         _ => backoff.pause(Pause::CommitPushed, "readers are ahead of the commit").await?,
                     }
-                    commit = self.next_commit_ts().await?;
+                    commit = self.confirmed_commit_ts().await?;
                 }
                 Some(KeyFailure::LockNotFound | KeyFailure::TxnNotFound) => {
                     backoff.lost_answers = 0;

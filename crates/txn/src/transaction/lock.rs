@@ -5,6 +5,9 @@
 //! limits, if another transaction holds the lock. The first key a transaction ever locks is its primary. It is locked
 //! before any other, or together with others in one request, which locks all or none: else these would point to
 //! nothing. So nothing is the primary before it is locked, and a key that is left out never is.
+//!
+//! With [fair locking](Transaction::use_fair_locking) the store locks a key in spite of a newer commit. The call still
+//! fails with a write conflict, but the locks stay, so the statement's next attempt cannot conflict on them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,25 +15,24 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use tidewater_codec::{Key, StartTs, TimeStamp};
-use tidewater_proto::kvrpcpb::{self, LockInfo, Op};
+use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp};
+use tidewater_proto::{LockHint, kvrpcpb};
 use tidewater_types::on_heap;
 use tokio::time::Instant;
 
 use super::heart_beat::HeartBeat;
+use super::lock_request::{Got, Request, Wanted};
 use super::{Transaction, TxnKind};
-use crate::backoff::{Backoff, Pause};
+use crate::backoff::Backoff;
 use crate::buffer::{Locking, Presumption, Stage, Write};
 use crate::cluster::{Cluster, Sent};
-use crate::error::start;
 use crate::grouping::{Batch, Done};
-use crate::key_error::{KeyFailure, key, of_each_holder};
-use crate::resolver::Met;
-use crate::{Remedy, TxnError};
+use crate::key_error::KeyFailure;
+use crate::{ConflictReason, Remedy, TxnError};
 
-/// A store that took this long to refuse a lock kept us in its waiting room: we go back to it without a pause, for we
-/// lose our turn.
-const STORE_WAITED_MIN: Duration = Duration::from_millis(100);
+/// A call that skips locked keys keeps its locks after a conflict only from this size on. Smaller ones take jobs from a
+/// queue, where a changed row belongs to another worker.
+const SKIPPING_KEYS_KEPT_MIN: usize = 128;
 
 /// How to lock.
 #[derive(Debug, Clone, Default)]
@@ -45,7 +47,7 @@ pub struct LockOptions {
 
 impl LockOptions {
     /// Whether a key stays unlocked of which this is known.
-    fn leaves_out(&self, exists: Option<bool>) -> bool {
+    pub(super) fn leaves_out(&self, exists: Option<bool>) -> bool {
         self.only_if_exists && exists == Some(false)
     }
 }
@@ -74,72 +76,108 @@ pub struct Locked {
 }
 
 /// A lock of ours.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Held {
     /// Whether the key existed when it was locked, if known.
     pub(super) exists: Option<bool>,
     /// `false` while the request is under way, and after it was given up half-way.
     pub(super) sure: bool,
+    /// The commit in spite of which the key was locked; zero if there is none.
+    pub(super) conflict_ts: TimeStamp,
 }
 
-/// A key to lock, and what to check with it.
-#[derive(Debug, Clone)]
-struct Wanted {
-    key: Bytes,
-    must_not_exist: bool,
+/// Settings of a transaction; see the methods that set them.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct LockPolicy {
+    is_fair: bool,
+    pub(super) is_strict: bool,
+    pub(super) yields: bool,
 }
 
-impl crate::grouping::Keyed for Wanted {
-    fn key(&self) -> &[u8] {
-        &self.key
-    }
-
-    fn bytes(&self) -> usize {
-        self.key.len()
-    }
-}
-
-/// A key that was locked, or found not to exist, or skipped.
-enum Got {
-    Locked { key: Bytes, exists: Option<bool>, value: Option<Bytes> },
-    Skipped(Bytes),
-}
-
-impl Got {
-    /// The key, if it is locked.
-    fn locked(&self, options: &LockOptions) -> Option<&Bytes> {
-        match self {
-            Self::Locked { key, exists, .. } if !options.leaves_out(*exists) => Some(key),
-            Self::Locked { .. } | Self::Skipped(_) => None,
-        }
-    }
-}
-
-/// What all lock requests of one call have in common.
-struct Request {
-    cluster: Arc<Cluster>,
-    start: StartTs,
-    for_update_ts: TimeStamp,
-    /// `None` until something is locked.
-    primary: Option<Bytes>,
-    begun: Instant,
-    deadline: Option<Instant>,
-    called: Instant,
-    options: LockOptions,
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Shared,
+    Exclusive,
 }
 
 impl Transaction {
+    /// Takes locks in key order, waits for them in order of arrival, and keeps them after a
+    /// [write conflict](TxnError::WriteConflict). On TiKV only the order between regions is affected.
+    pub fn use_fair_locking(&mut self) {
+        self.policy.is_fair = true;
+    }
+
+    /// Declares that the transaction must have seen all writes of those who held shared locks on its keys, as one that
+    /// deletes a parent row must. Its commit then fails if a store has lost one of its locks, even if the key is
+    /// unchanged. A pessimistic transaction also needs [fair locking](Self::use_fair_locking).
+    pub fn require_unbroken_locks(&mut self) {
+        self.policy.is_strict = true;
+    }
+
+    /// Makes an optimistic commit fail with a write conflict at a pessimistic lock instead of polling for its release.
+    /// This is for callers that then retry pessimistically, and so join the lock's queue.
+    pub fn yield_to_locks(&mut self) {
+        self.policy.yields = true;
+    }
+
     /// Locks keys, in one go. Keys held already are not asked for again.
     ///
     /// In an optimistic transaction nothing is sent: the keys are checked for conflicts at commit.
     ///
-    /// After an error the keys of this call that were not held before are unlocked.
+    /// After an error the keys of this call that were not held before are unlocked, except after a write conflict
+    /// under [fair locking](Self::use_fair_locking).
     pub async fn lock_keys(
         &mut self,
         keys: impl IntoIterator<Item = Key>,
         options: LockOptions,
     ) -> Result<Locked, TxnError> {
+        self.lock(keys, options, Mode::Exclusive).await
+    }
+
+    /// Takes shared locks, which exclude writers and exclusive locks but not each other. [`Self::lock_keys`] upgrades
+    /// them. They are always [fair](Self::use_fair_locking). A store without shared locks grants exclusive ones.
+    ///
+    /// An optimistic transaction takes them at commit, and fails if a key was changed since its start.
+    pub async fn lock_keys_shared(
+        &mut self,
+        keys: impl IntoIterator<Item = Key>,
+        options: LockOptions,
+    ) -> Result<Locked, TxnError> {
+        self.lock(keys, options, Mode::Shared).await
+    }
+
+    /// Whether the transaction holds an exclusive lock on a key.
+    pub fn holds_lock(&self, key: &Key) -> bool {
+        self.holds(key.as_bytes(), Mode::Exclusive)
+    }
+
+    /// Releases the exclusive locks on changed keys that were kept after a write conflict and have not been asked for
+    /// again. The primary stays as long as other locks refer to it.
+    pub async fn release_unused_locks(&mut self) {
+        let mut unused = std::mem::take(&mut self.retained);
+        if unused.is_empty() {
+            return;
+        }
+        if self.held.keys().all(|key| unused.contains(key)) {
+            (self.primary, self.heart_beat) = (None, None);
+        } else if let Some(primary) = &self.primary {
+            unused.remove(primary);
+        }
+        on_heap(|| self.unlock(unused.into_iter().collect(), Mode::Exclusive)).await;
+    }
+
+    fn holds(&self, key: &[u8], mode: Mode) -> bool {
+        self.held.get(key).is_some_and(|held| held.sure) || (mode == Mode::Shared && self.shared.holds(key))
+    }
+
+    async fn lock(
+        &mut self,
+        keys: impl IntoIterator<Item = Key>,
+        options: LockOptions,
+        mode: Mode,
+    ) -> Result<Locked, TxnError> {
         self.check_active()?;
+        self.check_conflict()?;
         let mut keys: Vec<Bytes> = keys.into_iter().map(|key| Bytes::from(key.into_bytes())).collect();
         // Nobody else knows of these.
         keys.retain(|key| !self.is_own(key));
@@ -147,11 +185,13 @@ impl Transaction {
         keys.dedup();
         self.check_held(&keys)?;
         if self.kind == TxnKind::Optimistic {
-            return self.lock_at_commit(keys, &options).await;
+            return self.lock_at_commit(keys, &options, mode).await;
         }
-        let (held, fresh): (Vec<_>, Vec<_>) =
-            keys.into_iter().partition(|key| self.held.get(key).is_some_and(|held| held.sure));
-        let mut locked = self.lock_fresh(fresh, &options).await?;
+        let (held, fresh): (Vec<_>, Vec<_>) = keys.into_iter().partition(|key| self.holds(key, mode));
+        for key in &held {
+            self.retained.remove(key);
+        }
+        let mut locked = self.lock_fresh(fresh, &options, mode).await?;
         if options.return_values && !held.is_empty() {
             // No one can have changed what we hold.
             let found: BTreeMap<_, _> =
@@ -202,9 +242,6 @@ impl Transaction {
     /// Locks what was inserted and deleted again and was never locked: nothing is written there, but the insert was
     /// right only if the key did not exist. Stores take such a check as part of an optimistic commit only.
     pub(super) async fn lock_inserts_taken_back(&mut self) -> Result<(), TxnError> {
-        if self.kind == TxnKind::Optimistic {
-            return Ok(());
-        }
         let is_taken_back = |(key, write): &(&Bytes, &Write)| {
             write.value.is_none()
                 && write.presumption == Presumption::NotExists
@@ -218,14 +255,51 @@ impl Transaction {
         }
     }
 
-    /// How many keys are locked.
+    /// Takes the shared locks that an optimistic transaction has deferred to its commit.
+    pub(super) async fn lock_deferred(&mut self) -> Result<(), TxnError> {
+        let mut keys = self.shared.take_deferred();
+        keys.retain(|key| self.buffer.get(key).is_none() && !self.held.contains_key(key));
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let checked = std::mem::take(&mut self.held);
+        self.for_update_ts = self.start_ts.0;
+        let mut result = self.lock_fresh(keys, &LockOptions::default(), Mode::Shared).await;
+        // An optimistic prewrite cannot take over the exclusive locks of a store that has no shared ones. It checks
+        // and locks those keys itself.
+        let exclusive = std::mem::replace(&mut self.held, checked);
+        (self.primary, self.heart_beat) = (None, None);
+        rollback_locks(&self.cluster, self.start_ts, self.for_update_ts, exclusive.keys().cloned().collect())
+            .await?;
+        self.held.extend(exclusive);
+        if let Err(TxnError::WriteConflict { reason, .. }) = &mut result {
+            *reason = ConflictReason::Optimistic;
+        }
+        result.map(drop)
+    }
+
+    /// Fails if a key is locked over a commit that the current statement does not see.
+    fn check_conflict(&self) -> Result<(), TxnError> {
+        match &self.conflict {
+            Some((commit_ts, key)) if *commit_ts > self.for_update_ts => Err(TxnError::WriteConflict {
+                key: Key::new(&key[..]),
+                start: self.start_ts,
+                conflict_start: StartTs::default(),
+                conflict_commit: CommitTs(*commit_ts),
+                reason: ConflictReason::PessimisticRetry,
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    /// How many keys are locked exclusively.
     pub fn locks_held(&self) -> usize {
         self.held.values().filter(|held| held.sure).count()
     }
 
     fn check_held(&mut self, keys: &[Bytes]) -> Result<(), TxnError> {
         for key in keys {
-            let Some(Held { exists: Some(exists), sure: true }) = self.held.get(key).copied() else {
+            let Some(Held { exists: Some(exists), sure: true, .. }) = self.held.get(key).copied() else {
                 continue;
             };
             if self.buffer.get(key).is_some_and(|write| write.presumption == Presumption::NotExists) {
@@ -238,18 +312,33 @@ impl Transaction {
         Ok(())
     }
 
-    async fn lock_at_commit(&mut self, keys: Vec<Bytes>, options: &LockOptions) -> Result<Locked, TxnError> {
+    async fn lock_at_commit(
+        &mut self,
+        keys: Vec<Bytes>,
+        options: &LockOptions,
+        mode: Mode,
+    ) -> Result<Locked, TxnError> {
         let mut locked = Locked::default();
         if options.return_values {
             let found: BTreeMap<_, _> =
                 self.snapshot.batch_get_bytes(keys.clone()).await?.into_iter().collect();
             locked.values = keys.iter().map(|key| (Key::new(&key[..]), found.get(key).cloned())).collect();
         }
-        self.held.extend(keys.into_iter().map(|key| (key, Held { exists: None, sure: true })));
+        match mode {
+            Mode::Shared => self.shared.defer(keys),
+            Mode::Exclusive => {
+                self.held.extend(keys.into_iter().map(|key| (key, Held { sure: true, ..Held::default() })))
+            }
+        }
         Ok(locked)
     }
 
-    async fn lock_fresh(&mut self, keys: Vec<Bytes>, options: &LockOptions) -> Result<Locked, TxnError> {
+    async fn lock_fresh(
+        &mut self,
+        keys: Vec<Bytes>,
+        options: &LockOptions,
+        mode: Mode,
+    ) -> Result<Locked, TxnError> {
         if keys.is_empty() {
             return Ok(Locked::default());
         }
@@ -257,11 +346,19 @@ impl Transaction {
         if is_first && !self.held.is_empty() {
             // Left over from a call that was given up half-way: these locks name a primary that is none.
             let keys = self.held.keys().cloned().collect();
-            on_heap(|| self.unlock(keys)).await;
+            on_heap(|| self.unlock(keys, Mode::Exclusive)).await;
         }
-        let wanted: Vec<_> = keys.iter().map(|key| self.wanted(key)).collect();
+        let weight = (self.held.len() + self.buffer.len() + usize::from(!self.shared.is_empty())) as u64;
+        let hint = match mode {
+            Mode::Shared => {
+                self.shared.request(&self.cluster, self.start_ts, self.begun, &keys);
+                Some(LockHint::Shared { weight })
+            }
+            Mode::Exclusive => self.policy.is_fair.then_some(LockHint::Exclusive { weight }),
+        };
+        let wanted: Vec<_> = keys.iter().map(|key| self.wanted(key, mode)).collect();
         // Noted before they are sent for: whoever drops this future half-way still gives them back.
-        self.held.extend(keys.iter().map(|key| (key.clone(), Held { exists: None, sure: false })));
+        self.held.extend(keys.iter().map(|key| (key.clone(), Held::default())));
         let called = Instant::now();
         let wait = match options.wait {
             LockWait::Default => Some(self.lock_wait_timeout),
@@ -277,21 +374,29 @@ impl Transaction {
             deadline: wait.map(|wait| called + wait),
             called,
             options: options.clone(),
+            hint,
         };
-        match self.lock_all(request, wanted).await {
-            Ok(got) => Ok(self.take_in(got, options)),
-            Err(error) => {
-                if is_first {
-                    self.primary = None;
-                    self.heart_beat = None;
+        let keeps = options.wait != LockWait::SkipLocked || keys.len() >= SKIPPING_KEYS_KEPT_MIN;
+        let error = match self.lock_all(request, wanted).await {
+            Ok(got) => {
+                let locked = self.take_in(got, options, mode);
+                match self.check_conflict() {
+                    Err(error) if !keeps => error,
+                    checked => return checked.map(|()| locked),
                 }
-                on_heap(|| self.unlock(keys)).await;
-                Err(error)
             }
+            Err(error) => error,
+        };
+        if is_first {
+            self.primary = None;
+            self.heart_beat = None;
         }
+        on_heap(|| self.unlock(keys, mode)).await;
+        Err(error)
     }
 
-    /// Locks one batch after the other until a key is ours, which is the primary, and everything else side by side.
+    /// Locks one batch after the other until a key is ours, which is the primary. The rest is locked concurrently,
+    /// unless the request is fair and may wait: two statements could then deadlock on the same range.
     fn lock_all(
         &mut self,
         mut request: Request,
@@ -303,7 +408,8 @@ impl Transaction {
             let mut rest = self.cluster.batches(wanted, &mut backoff).await?;
             rest.reverse();
             let mut got = Vec::new();
-            while (request.primary.is_none() || rest.len() == 1)
+            let in_order = request.hint.is_some() && request.deadline.is_some();
+            while (request.primary.is_none() || in_order || rest.len() == 1)
                 && let Some(batch) = rest.pop()
             {
                 let (batch, later) =
@@ -311,10 +417,19 @@ impl Transaction {
                 rest.extend(later);
                 match request.try_lock(batch, &mut backoff).await? {
                     Done::Answer(found) => {
-                        if request.primary.is_none() {
-                            request.primary =
-                                found.iter().find_map(|got| got.locked(&request.options)).cloned();
-                            request.primary.iter().for_each(|primary| self.take_primary(primary));
+                        found.iter().for_each(|got| self.note_conflict(got));
+                        if request.primary.is_none()
+                            && let Some(Got::Locked { key, exists, conflict_ts, .. }) =
+                                found.iter().find(|got| got.locked(&request.options).is_some())
+                        {
+                            request.primary = Some(key.clone());
+                            self.take_primary(
+                                key,
+                                Held { exists: *exists, sure: true, conflict_ts: *conflict_ts },
+                            );
+                        }
+                        if let Some(LockHint::Exclusive { weight }) = &mut request.hint {
+                            *weight += found.len() as u64;
                         }
                         got.extend(found);
                     }
@@ -327,69 +442,101 @@ impl Transaction {
             if !rest.is_empty() {
                 let work = |batch, patience| request.lock(batch, patience);
                 let others = on_heap(|| self.cluster.for_each_batch(rest, &mut backoff, work)).await?;
+                others.iter().flatten().for_each(|got| self.note_conflict(got));
                 got.extend(others.into_iter().flatten());
             }
             Ok(got)
         })
     }
 
+    fn note_conflict(&mut self, got: &Got) {
+        if let Got::Locked { key, conflict_ts, .. } = got
+            && *conflict_ts > self.conflict.as_ref().map_or(TimeStamp::ZERO, |(newest, _)| *newest)
+        {
+            self.conflict = Some((*conflict_ts, key.clone()));
+        }
+    }
+
     /// Should the call that has locked it be given up half-way, the transaction has its primary all the same.
-    fn take_primary(&mut self, primary: &Bytes) {
-        self.held.insert(primary.clone(), Held { exists: None, sure: true });
+    fn take_primary(&mut self, primary: &Bytes, held: Held) {
+        self.held.insert(primary.clone(), held);
         self.primary = Some(primary.clone());
         self.heart_beat =
             Some(HeartBeat::start(self.cluster.clone(), self.start_ts, primary.clone(), self.begun));
     }
 
-    fn wanted(&self, key: &Bytes) -> Wanted {
-        let must_not_exist =
-            self.buffer.get(key).is_some_and(|write| write.presumption == Presumption::NotExists);
+    fn wanted(&self, key: &Bytes, mode: Mode) -> Wanted {
+        let must_not_exist = mode == Mode::Exclusive
+            && self.buffer.get(key).is_some_and(|write| write.presumption == Presumption::NotExists);
         Wanted { key: key.clone(), must_not_exist }
     }
 
-    fn take_in(&mut self, got: Vec<Got>, options: &LockOptions) -> Locked {
+    fn take_in(&mut self, got: Vec<Got>, options: &LockOptions, mode: Mode) -> Locked {
         let mut locked = Locked::default();
         for got in got {
-            match got {
-                Got::Locked { key, exists, value } => {
-                    if exists != Some(true) {
+            let (key, shared_ts) = match got {
+                Got::Locked { key, exists, value, is_shared, conflict_ts } => {
+                    if mode == Mode::Exclusive && exists != Some(true) {
                         self.buffer.presumption_checked(&key);
                     }
                     if options.return_values {
                         locked.values.insert(Key::new(&key[..]), value);
                     }
-                    if options.leaves_out(exists) {
-                        self.held.remove(&key);
+                    let is_locked = !options.leaves_out(exists);
+                    if is_locked && !is_shared {
+                        self.held.insert(key.clone(), Held { exists, sure: true, conflict_ts });
+                        if !conflict_ts.is_zero() {
+                            self.retained.insert(key.clone());
+                        }
                     } else {
-                        self.held.insert(key, Held { exists, sure: true });
+                        self.held.remove(&key);
                     }
+                    (key, (is_locked && is_shared).then_some(conflict_ts.max(self.for_update_ts)))
                 }
                 Got::Skipped(key) => {
                     locked.skipped.push(Key::new(&key[..]));
                     self.held.remove(&key);
+                    (key, None)
                 }
+            };
+            if mode == Mode::Shared {
+                self.shared.settle(key, shared_ts);
             }
         }
         locked
     }
 
-    /// Gives back keys that were asked for in vain.
-    async fn unlock(&mut self, keys: Vec<Bytes>) {
-        let rolled_back =
-            rollback_locks(&self.cluster, self.start_ts, self.for_update_ts, keys.clone()).await;
+    /// Gives back keys that were asked for in vain. A failed upgrade keeps its shared lock.
+    async fn unlock(&mut self, keys: Vec<Bytes>, mode: Mode) {
+        // Marked first, because this future may be dropped after the store has released the keys.
+        for key in &keys {
+            self.held.insert(key.clone(), Held::default());
+            self.retained.remove(key);
+        }
+        let up_to = match mode {
+            Mode::Shared => {
+                self.shared.request(&self.cluster, self.start_ts, self.begun, &keys);
+                TimeStamp::MAX
+            }
+            Mode::Exclusive => self.for_update_ts,
+        };
+        let rolled_back = rollback_locks(&self.cluster, self.start_ts, up_to, keys.clone()).await;
         if let Err(error) = rolled_back {
             // They lapse at the latest.
             tracing::warn!(start = %self.start_ts, %error, "locks were not given back");
-            self.held.extend(keys.into_iter().map(|key| (key, Held { exists: None, sure: false })));
             return;
         }
         for key in keys {
             self.held.remove(&key);
+            if mode == Mode::Shared {
+                self.shared.settle(key, None);
+            }
         }
     }
 
     /// Gives all locks back.
     pub(super) async fn release_locks(&mut self) -> Result<(), TxnError> {
+        self.shared.release().await;
         let held = std::mem::take(&mut self.held);
         if held.is_empty() || self.kind == TxnKind::Optimistic {
             return Ok(());
@@ -398,182 +545,7 @@ impl Transaction {
     }
 }
 
-impl Request {
-    async fn lock(
-        &self,
-        batch: Batch<Wanted>,
-        mut backoff: Backoff,
-    ) -> (Result<Done<Vec<Got>, Wanted>, TxnError>, Backoff) {
-        let result = self.try_lock(batch, &mut backoff).await;
-        (result, backoff)
-    }
-
-    /// Where a store tells only afterwards which keys it has locked, the first is asked for alone while there is no
-    /// primary.
-    fn cut_first(&self, batch: Batch<Wanted>) -> (Batch<Wanted>, Option<Batch<Wanted>>) {
-        match batch.items.split_first() {
-            Some((first, others)) if self.options.only_if_exists && !others.is_empty() => {
-                let cut = |items: &[Wanted]| Batch { region: batch.region.clone(), items: items.into() };
-                (cut(std::slice::from_ref(first)), Some(cut(others)))
-            }
-            _ => (batch, None),
-        }
-    }
-
-    async fn try_lock(
-        &self,
-        batch: Batch<Wanted>,
-        backoff: &mut Backoff,
-    ) -> Result<Done<Vec<Got>, Wanted>, TxnError> {
-        let mut waiting = Waiting::new(&self.cluster, self.called, self.deadline, backoff);
-        let mut skipped: Vec<Bytes> = Vec::new();
-        loop {
-            let wanted: Vec<_> = batch.items.iter().filter(|wanted| !skipped.contains(&wanted.key)).collect();
-            if wanted.is_empty() {
-                return Ok(Done::Answer(skipped.into_iter().map(Got::Skipped).collect()));
-            }
-            let asked = Instant::now();
-            let Sent::Answer(response) =
-                self.cluster.send(&batch.region, backoff, || self.command(&wanted)).await?
-            else {
-                return Ok(Done::Again(batch.items));
-            };
-            let mut locks = Vec::new();
-            for error in response.errors {
-                match KeyFailure::new(error, self.start) {
-                    KeyFailure::Locked(lock) => locks.extend(of_each_holder(*lock)),
-                    failure => return Err(failure.into_error(self.start)),
-                }
-            }
-            if locks.is_empty() {
-                let mut got = self.read(&wanted, response.values, response.not_founds)?;
-                got.extend(skipped.into_iter().map(Got::Skipped));
-                return Ok(Done::Answer(got));
-            }
-            let left = self.cluster.resolve_locks(locks, Met::ByWrite, backoff).await?;
-            if let Some((lock, remaining)) = left.wait {
-                match self.options.wait {
-                    LockWait::SkipLocked if wanted.iter().any(|wanted| wanted.key == lock.key) => {
-                        skipped.push(lock.key.clone())
-                    }
-                    _ => waiting.wait(&lock, remaining, asked).await?,
-                }
-            }
-        }
-    }
-
-    /// Stores lock by existence only when they read the value anyway.
-    fn returns_values(&self) -> bool {
-        self.options.return_values || self.options.only_if_exists
-    }
-
-    fn command(&self, wanted: &[&Wanted]) -> kvrpcpb::PessimisticLockRequest {
-        let mutation = |wanted: &&Wanted| kvrpcpb::Mutation {
-            op: Op::PessimisticLock as i32,
-            key: wanted.key.clone(),
-            assertion: if wanted.must_not_exist { kvrpcpb::Assertion::NotExist as i32 } else { 0 },
-            ..Default::default()
-        };
-        let now = Instant::now();
-        kvrpcpb::PessimisticLockRequest {
-            mutations: wanted.iter().map(mutation).collect(),
-            primary_lock: self.primary.as_ref().unwrap_or(&wanted[0].key).clone(),
-            start_version: self.start.into_inner(),
-            lock_ttl: millis(now - self.begun + self.cluster.config.lock_ttl),
-            for_update_ts: self.for_update_ts.into_inner(),
-            is_first_lock: self.primary.is_none(),
-            wait_timeout: match self.deadline {
-                None => -1,
-                // Zero would mean the store's default.
-                Some(deadline) => {
-                    i64::try_from(millis(deadline.saturating_duration_since(now))).unwrap_or(i64::MAX).max(1)
-                }
-            },
-            return_values: self.returns_values(),
-            check_existence: true,
-            lock_only_if_exists: self.options.only_if_exists,
-            min_commit_ts: self.for_update_ts.next().into_inner(),
-            ..Default::default()
-        }
-    }
-
-    fn read(
-        &self,
-        wanted: &[&Wanted],
-        values: Vec<Bytes>,
-        not_founds: Vec<bool>,
-    ) -> Result<Vec<Got>, TxnError> {
-        let misfit = |what: &str, count: usize| TxnError::Protocol {
-            reason: format!("{count} {what} for {} locks", wanted.len()),
-        };
-        if self.returns_values() && values.len() != wanted.len() {
-            return Err(misfit("values", values.len()));
-        }
-        if !not_founds.is_empty() && not_founds.len() != wanted.len() {
-            return Err(misfit("existence flags", not_founds.len()));
-        }
-        let got = wanted.iter().enumerate().map(|(index, wanted)| {
-            let exists = match not_founds.get(index) {
-                Some(&not_found) => Some(!not_found),
-                // A store that does not say: a value shows that the key exists, no value shows nothing.
-                None => values.get(index).filter(|value| !value.is_empty()).map(|_| true),
-            };
-            let value = if exists == Some(false) { None } else { values.get(index).cloned() };
-            Got::Locked { key: wanted.key.clone(), exists, value }
-        });
-        Ok(got.collect())
-    }
-}
-
-/// The patience with locks of others, which has a limit of its own.
-pub(super) struct Waiting {
-    called: Instant,
-    /// `None`: nothing is waited for.
-    deadline: Option<Instant>,
-    backoff: Backoff,
-}
-
-impl Waiting {
-    /// For an operation that was called at this time, and is interrupted as `beside` is.
-    pub(super) fn new(
-        cluster: &Cluster,
-        called: Instant,
-        deadline: Option<Instant>,
-        beside: &Backoff,
-    ) -> Self {
-        let mut backoff = cluster.backoff(Duration::MAX);
-        backoff.interrupt.clone_from(&beside.interrupt);
-        backoff.given_up.clone_from(&beside.given_up);
-        Self { called, deadline, backoff }
-    }
-
-    /// Pauses once, unless the store has kept us waiting since it was asked.
-    pub(super) async fn wait(
-        &mut self,
-        lock: &LockInfo,
-        remaining: Duration,
-        asked: Instant,
-    ) -> Result<(), TxnError> {
-        let (locked, holder) = (key(&lock.key), start(lock.lock_version));
-        let Some(deadline) = self.deadline else {
-            return Err(TxnError::LockNotAvailable { key: locked, holder });
-        };
-        let now = Instant::now();
-        if now >= deadline {
-            return Err(TxnError::LockWaitTimeout { key: locked, holder, waited: now - self.called });
-        }
-        if self.backoff.is_unwanted(Pause::LockOfWrite) {
-            return Err(TxnError::Interrupted);
-        }
-        if now - asked >= STORE_WAITED_MIN {
-            return Ok(());
-        }
-        let longest = remaining.min(deadline - now).max(Duration::from_millis(1));
-        self.backoff.pause_within(Pause::LockOfWrite, longest, "its transaction is alive").await
-    }
-}
-
-/// Removes pessimistic locks of a transaction.
+/// Removes pessimistic locks of a transaction. The maximum `for_update_ts` includes its shared locks.
 pub(super) async fn rollback_locks(
     cluster: &Arc<Cluster>,
     start: StartTs,

@@ -3,19 +3,22 @@
 use std::time::Duration;
 
 use tidewater_codec::{CommitTs, TimeStamp};
+use tidewater_proto::STRICT_PREWRITE_SOURCE;
+use tidewater_proto::kvrpcpb::prewrite_request::ForUpdateTsConstraint;
 use tidewater_proto::kvrpcpb::{self, LockInfo};
 use tokio::time::Instant;
 
 use super::TxnKind;
 use super::commit::{Mutation, TwoPhase, is_lockable};
 use super::gate::{CommitAt, CommitPass};
-use super::lock::{Waiting, millis};
+use super::lock::millis;
+use super::lock_request::Waiting;
 use crate::backoff::Backoff;
 use crate::cluster::Sent;
 use crate::error::start;
 use crate::grouping::{Batch, Done, Keyed};
 use crate::key_error::{KeyFailure, key, of_each_holder};
-use crate::resolver::Met;
+use crate::resolver::{Met, is_pessimistic};
 use crate::{ConflictReason, TxnError};
 
 /// A lock of an optimistic commit lives at least this long, and longer the more there is to write.
@@ -140,7 +143,8 @@ impl TwoPhase {
 
     /// A living transaction that began after us commits above our snapshot, if at all.
     fn is_bound_to_conflict_with(&self, lock: &LockInfo) -> bool {
-        self.kind == TxnKind::Optimistic && lock.lock_version > self.start.into_inner()
+        let yields = self.policy.yields && is_pessimistic(lock);
+        self.kind == TxnKind::Optimistic && (yields || lock.lock_version > self.start.into_inner())
     }
 
     pub(super) fn prewrite_command(&self, mutations: &[Mutation]) -> kvrpcpb::PrewriteRequest {
@@ -158,7 +162,19 @@ impl TwoPhase {
             true => kvrpcpb::DiskFullOpt::AllowedOnAlmostFull,
             false => kvrpcpb::DiskFullOpt::NotAllowedOnFull,
         };
-        let context = kvrpcpb::Context { disk_full_opt: disk_full_opt.into(), ..Default::default() };
+        let constraint = |(mutation, index): (&Mutation, u32)| {
+            let expected_for_update_ts = mutation.conflict_ts.into_inner();
+            (expected_for_update_ts != 0).then_some(ForUpdateTsConstraint { index, expected_for_update_ts })
+        };
+        // Every push by a reader would need another confirmation, during which the next reader pushes. So readers wait
+        // for a small commit with shared locks, as they do for an async commit.
+        let refuses_pushes =
+            !self.claims.is_empty() && self.mutations.len() <= self.cluster.config.async_commit_keys_max;
+        let min_commit_ts =
+            if refuses_pushes { 0 } else { self.start.0.max(self.for_update_ts).next().into_inner() };
+        let request_source = if self.policy.is_strict { STRICT_PREWRITE_SOURCE } else { "" }.to_owned();
+        let context =
+            kvrpcpb::Context { request_source, disk_full_opt: disk_full_opt.into(), ..Default::default() };
         kvrpcpb::PrewriteRequest {
             context: Some(context),
             mutations: mutations.iter().map(wire).collect(),
@@ -170,7 +186,8 @@ impl TwoPhase {
             guarded: true,
             txn_size: self.mutations.len() as u64,
             for_update_ts,
-            min_commit_ts: self.start.0.max(self.for_update_ts).next().into_inner(),
+            min_commit_ts,
+            for_update_ts_constraints: mutations.iter().zip(0..).filter_map(constraint).collect(),
             ..Default::default()
         }
     }

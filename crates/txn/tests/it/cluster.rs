@@ -18,7 +18,7 @@ use crate::fake_store::FakeStore;
 const ADDRESS: &str = "store-1";
 
 /// The calendar follows tokio's clock, which tests pause.
-pub struct TokioClock(Instant);
+pub struct TokioClock(pub Instant);
 
 impl WallClock for TokioClock {
     fn now_micros(&self) -> i64 {

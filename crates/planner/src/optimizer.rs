@@ -459,8 +459,8 @@ impl<'a> Optimizer<'a> {
     ) -> Result<Task, PlanError> {
         let mut task = self.best(child, required)?;
         let cost = task.cost_at_root();
-        // A point read locks on its own, in one round trip.
-        if let (Node::Root(plan), [_]) = (&mut task.node, targets) {
+        // A point read locks on its own, in one round trip. That lock is always exclusive.
+        if let (Node::Root(plan), [_], false) = (&mut task.node, targets, shared) {
             match &mut **plan {
                 PhysicalPlan::PointGet(get) => {
                     get.lock = Some(wait);

@@ -155,7 +155,7 @@ impl Session {
 
     pub(crate) fn planner_vars(&self) -> PlannerVars {
         PlannerVars {
-            ignore_locks: !self.locks_reads(),
+            ignore_locks: !self.locks_reads() && self.stale_read.is_some(),
             share_reads: self.shares_reads(),
             reads_past: self.stale_read.as_ref().is_some_and(StaleRead::is_as_of),
             select_limit: if self.programs.is_running() { u64::MAX } else { self.vars.hot.select_limit },
@@ -164,7 +164,7 @@ impl Session {
         }
     }
 
-    /// Whether FOR UPDATE takes locks: in a transaction of several statements.
+    /// Whether locks outlast the statement: in a transaction of several statements.
     pub(crate) fn locks_reads(&self) -> bool {
         self.explicit || !self.vars.hot.autocommit || self.programs.host().is_some()
     }

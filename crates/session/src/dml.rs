@@ -1,10 +1,12 @@
 //! INSERT, REPLACE, UPDATE and DELETE: stage, write, lock, and run again when another transaction was faster.
 //!
 //! A statement writes into a stage of the transaction's buffer, so that a failure undoes only itself. Pessimistic
-//! transactions lock what was written at the end of the statement; a conflict found there moves the statement's time
-//! forward and runs it again. Statements under autocommit are optimistic transactions that are run again whole.
+//! transactions lock the rows to change in key order once they are read, and other written keys at the end. A conflict
+//! moves the statement's time forward and runs it again, with the locks kept. A statement under autocommit starts as an
+//! optimistic transaction where it can (see `contention`), and is run again pessimistically if that meets another.
 
 mod changes;
+mod contention;
 mod delete;
 mod existing;
 mod finder;
@@ -14,6 +16,7 @@ mod row;
 mod update;
 mod writer;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tidewater_catalog::TableInfo;
@@ -32,16 +35,19 @@ use crate::metadata_locks::plan_and_lock;
 use crate::programs::{Calls, Host};
 use crate::query::Planned;
 use crate::result::OkResult;
+use crate::row_locks::{self, LockKind, PointLocks};
 use crate::session::Session;
 use crate::transaction::OpenTransaction;
+use crate::variables::Isolation;
 
+pub(crate) use contention::Contention;
 pub(crate) use insert::OnDuplicate;
 pub(crate) use row::RowMaker;
 
 /// Times a statement of a pessimistic transaction is run again before its conflict is reported.
 const STATEMENT_TRIES_MAX: u32 = 256;
-/// Optimistic tries of an autocommit statement; later ones lock.
-const OPTIMISTIC_TRIES: u32 = 2;
+/// Lower bound of the times that an autocommit statement is run in a new transaction.
+const TRANSACTION_TRIES_MIN: u32 = 12;
 
 /// What a statement did.
 #[derive(Debug, Clone, Default)]
@@ -168,11 +174,9 @@ impl Session {
         self.refuse_writes_in_stale_read()?;
         let mut tries = 0;
         let mut claims = Vec::new();
+        let mut before: Option<Effects> = None;
         loop {
             let autocommit = !self.locks_reads();
-            if autocommit && tries >= OPTIMISTIC_TRIES {
-                self.next_transaction.pessimistic = Some(true);
-            }
             let locks_version = claims.is_empty().then(|| self.db.table_locks.version());
             self.open_transaction().await?.claims.append(&mut claims);
             let planned = plan_and_lock(self, context, &mut plan).await;
@@ -185,14 +189,16 @@ impl Session {
                     self.rollback_open().await;
                     continue;
                 }
-                // Handlers have to see duplicates at once, and hot rows of triggers are better waited for.
-                Ok(planned) if autocommit && tries < OPTIMISTIC_TRIES && runs_programs(&planned) => {
-                    self.next_transaction = self.chained_settings();
-                    self.rollback_open().await;
-                    tries = OPTIMISTIC_TRIES;
-                    continue;
+                Ok(planned) => {
+                    if autocommit {
+                        self.choose_autocommit_kind(&planned, tries)?;
+                    }
+                    if let Some(before) = &before {
+                        before.restore(self, context);
+                    }
+                    let before = before.get_or_insert_with(|| Effects::save(self, &planned, context));
+                    self.write_in_transaction(&planned, context, before).await
                 }
-                Ok(planned) => self.write_in_transaction(&planned, context).await,
                 Err(error) => Err(error),
             };
             if !autocommit {
@@ -215,8 +221,11 @@ impl Session {
                 Err(error) => error,
             };
             let open = self.txn.take();
-            let again =
-                error.may_retry(true) && tries < self.vars.hot.retry_limit.max(OPTIMISTIC_TRIES + 1) * 4;
+            if matches!(error, DmlError::Txn(TxnError::WriteConflict { .. })) {
+                self.contention.note_conflict();
+            }
+            let again = error.may_retry(true)
+                && tries < self.vars.hot.retry_limit.saturating_mul(4).max(TRANSACTION_TRIES_MIN);
             let reported = (!again).then(|| self.reported(open.as_ref(), error));
             if let Some(mut open) = open
                 && let Err(error) = open.txn.rollback().await
@@ -229,6 +238,23 @@ impl Session {
             }
             self.process.kill_query.check().map_err(from_exec)?;
         }
+    }
+
+    fn choose_autocommit_kind(&mut self, planned: &Planned, tries: u32) -> Result<(), SqlError> {
+        let locks = tries > 0 || self.contention.locks_at_once(planned, self.vars.hot.foreign_key_checks);
+        let open = self.writing()?;
+        if locks || open.isolation == Isolation::Serializable {
+            open.txn.try_make_pessimistic();
+        } else {
+            open.txn.yield_to_locks();
+        }
+        Ok(())
+    }
+
+    /// Makes an optimistic autocommit statement pessimistic, and returns whether it was one.
+    fn start_locking(&mut self) -> bool {
+        !self.locks_reads()
+            && self.txn.as_mut().is_some_and(|open| !open.is_pessimistic() && open.txn.try_make_pessimistic())
     }
 
     /// The error that the client gets. A deadlock ends the transaction; most other failures have undone only the
@@ -266,11 +292,12 @@ impl Session {
         &mut self,
         planned: &Planned,
         context: &Statement,
+        before: &Effects,
     ) -> Result<Counts, DmlError> {
-        self.lock_tables_if_serializable(planned).await?;
         let has_own_time = !self.programs.is_within_writer();
-        // Triggers that count in user variables must not count a try that was undone.
-        let user_vars = (has_own_time && runs_programs(planned)).then(|| self.user_vars.lock().clone());
+        if has_own_time {
+            self.contention.begin_statement();
+        }
         let mut tries = 0;
         loop {
             let open = self.writing()?;
@@ -288,13 +315,14 @@ impl Session {
             };
             if has_own_time
                 && open.is_pessimistic()
-                && (tries > 0 || is_dated || user_vars.is_some() || has_relatives(planned))
+                && (tries > 0 || is_dated || runs_programs(planned) || has_relatives(planned))
             {
                 open.txn.refresh_for_update_ts().await?;
             }
             let stage = open.txn.savepoint();
             let result = self.write_plan(planned, context).await;
             let mut result = self.unless_schema_changed(planned, result);
+            let mut duplicate = None;
             let Some(open) = &mut self.txn else { return result };
             if result.is_ok()
                 && open.is_pessimistic()
@@ -305,20 +333,32 @@ impl Session {
             {
                 // Told in values while the rows are still in the buffer.
                 result = Err(match error {
-                    error @ DmlError::Txn(TxnError::KeyExists { .. }) => {
+                    DmlError::Txn(TxnError::KeyExists { key }) => {
+                        duplicate = Some(key.clone());
+                        let error = DmlError::Txn(TxnError::KeyExists { key });
                         DmlError::Sql(self.reported(self.txn.as_ref(), error))
                     }
                     error => error,
                 });
             }
+            let keeps_locks = has_own_time && self.locks_reads();
             let Some(open) = &mut self.txn else { return result };
             match result {
                 Ok(counts) => {
                     open.txn.release(stage);
+                    if tries > 0 {
+                        release_unused_locks(open).await;
+                    }
                     return Ok(counts);
                 }
                 Err(error) => {
                     open.txn.rollback_to(stage);
+                    if let Some(key) = duplicate.filter(|_| keeps_locks) {
+                        // As in InnoDB, the duplicate stays locked. The statement's error is the same if that fails.
+                        let options =
+                            LockOptions { wait: tidewater_txn::LockWait::NoWait, ..LockOptions::default() };
+                        let _ = self.process.unless_killed(open.txn.lock_keys_shared([key], options)).await;
+                    }
                     let again = open.is_pessimistic()
                         && has_own_time
                         && error.may_retry(false)
@@ -328,20 +368,27 @@ impl Session {
                     }
                 }
             }
-            if let Some(before) = &user_vars {
-                self.user_vars.lock().clone_from(before);
-            }
+            before.restore(self, context);
+            self.contention.note_conflict();
             tries += 1;
             self.process.kill_query.check()?;
         }
     }
 
     async fn write_plan(&mut self, planned: &Planned, context: &Statement) -> Result<Counts, DmlError> {
+        self.lock_tables_if_serializable(planned).await?;
         match &*planned.plan.root {
             PhysicalPlan::Insert(node) => self.insert(node, planned, context).await,
             PhysicalPlan::Update(node) => self.update(node, planned, context).await,
             PhysicalPlan::Delete(node) => self.delete(node, planned, context).await,
             _ => Err(DmlError::Sql(sql_error(ErrorCode::UnknownError, "this plan does not write"))),
+        }
+    }
+
+    async fn lock_tables_if_serializable(&mut self, planned: &Planned) -> Result<(), DmlError> {
+        match self.txn.as_mut().filter(|open| open.isolation == Isolation::Serializable) {
+            Some(open) => Box::pin(row_locks::lock_tables(open, &self.process, planned)).await,
+            None => Ok(()),
         }
     }
 
@@ -366,7 +413,7 @@ impl Session {
         let mut builder = self.builder(&planned.plan, snapshot, &planned.schema, context);
         let changes = matches!(&*planned.plan.root, PhysicalPlan::Update(_) | PhysicalPlan::Delete(_));
         builder.leaves.read.lock_points = changes.then_some(LockWait::Default);
-        let mut locks_at_once = builder.leaves.lock_at_once();
+        let mut locks_at_once = builder.leaves.lock_at_once(PointLocks::of(&planned.plan, open.isolation));
         let mut calls = Calls::of(&mut builder, planned, Host::Writer);
         let operator = builder.build(plan)?;
         let memory = builder.leaves.read.exec.memory.child("rows to write").reservation();
@@ -378,17 +425,17 @@ impl Session {
                 Some(call) = calls.next() => Box::pin(self.serve_call(call, &calls)).await?,
                 // The rows wait for the answer.
                 Some(asked) = locks_at_once.recv() => {
-                    let skipped = self.lock(asked.keys, LockWait::SkipLocked).await?;
+                    let skipped = self.lock(asked.keys, asked.kind).await?;
                     // Nobody hangs up on us.
                     let _ = asked.skipped.send(skipped);
                 }
             }
         };
         let mut noted = builder.leaves.locks.take();
-        // Each locking clause says for itself how long to wait.
-        while let Some(wait) = noted.first().map(|(_, wait)| *wait) {
-            let (own, others): (Vec<_>, Vec<_>) = noted.into_iter().partition(|(_, other)| *other == wait);
-            self.lock(own.into_iter().map(|(key, _)| key).collect(), wait).await?;
+        // Each locking clause has its own mode and wait. Exclusive locks go first, because upgrades may deadlock.
+        while let Some(kind) = noted.iter().map(|(_, kind)| *kind).min_by_key(|kind| kind.shared) {
+            let (own, others): (Vec<_>, Vec<_>) = noted.into_iter().partition(|(_, other)| *other == kind);
+            self.lock(own.into_iter().map(|(key, _)| key).collect(), kind).await?;
             noted = others;
         }
         Ok(rows)
@@ -398,11 +445,15 @@ impl Session {
     async fn lock(
         &mut self,
         keys: Vec<tidewater_codec::Key>,
-        wait: LockWait,
+        kind: LockKind,
     ) -> Result<Vec<tidewater_codec::Key>, DmlError> {
         let Some(open) = &mut self.txn else { return Ok(Vec::new()) };
-        let options = LockOptions { wait: lock_wait(wait), ..LockOptions::default() };
-        Ok(self.process.unless_killed(open.txn.lock_keys(keys, options)).await?.skipped)
+        let options = LockOptions { wait: lock_wait(kind.wait), ..LockOptions::default() };
+        let locked = match kind.shared {
+            true => self.process.unless_killed(open.txn.lock_keys_shared(keys, options)).await?,
+            false => self.process.unless_killed(open.txn.lock_keys(keys, options)).await?,
+        };
+        Ok(locked.skipped)
     }
 
     /// A SELECT .. FOR UPDATE: its rows, all read and locked.
@@ -415,7 +466,7 @@ impl Session {
         self.open_transaction().await?;
         self.enter_tables_of(&planned.plan).await?;
         let has_own_time = !self.programs.is_within_writer();
-
+        let before = Effects::save(self, planned, context);
         let mut tries = 0;
         loop {
             let open = self.open_transaction().await?;
@@ -430,16 +481,22 @@ impl Session {
             let stage = planned.plan.traits.calls_functions.then(|| open.txn.savepoint());
             let result = match self.lock_tables_if_serializable(planned).await {
                 Ok(()) => self.read_rows(plan, planned, context).await,
-                Err(error) => Err(error.into()),
+                Err(error) => Err(error),
             };
             let result = self.unless_schema_changed(planned, result);
             if let Some((open, stage)) = self.txn.as_mut().zip(stage) {
                 if result.is_ok() { open.txn.release(stage) } else { open.txn.rollback_to(stage) }
             }
             match result {
-                Ok(rows) => return Ok(rows),
+                Ok(rows) => {
+                    if let Some(open) = self.txn.as_mut().filter(|_| tries > 0) {
+                        release_unused_locks(open).await;
+                    }
+                    return Ok(rows);
+                }
                 Err(error) if has_own_time && error.may_retry(false) && tries < STATEMENT_TRIES_MAX => {
-                    tries += 1
+                    before.restore(self, context);
+                    tries += 1;
                 }
                 Err(error) => return Err(self.end_in_transaction(error).await),
             }
@@ -530,6 +587,38 @@ impl Session {
     }
 }
 
+/// What an attempt of a statement changes outside its transaction, and a repeated attempt must not count twice.
+struct Effects {
+    warnings: usize,
+    user_vars: Option<BTreeMap<String, (Datum, FieldType)>>,
+}
+
+impl Effects {
+    fn save(session: &Session, planned: &Planned, context: &Statement) -> Self {
+        // Single-row statements without programs do not pay for the copy.
+        let may_count = !session.programs.is_within_writer()
+            && (runs_programs(planned) || matches!(reading(&planned.plan.root), Reading::Rows));
+        Self {
+            warnings: context.eval.warnings.count(),
+            user_vars: may_count.then(|| session.user_vars.lock().clone()),
+        }
+    }
+
+    fn restore(&self, session: &Session, context: &Statement) {
+        context.eval.warnings.rewind(self.warnings);
+        if let Some(user_vars) = &self.user_vars {
+            session.user_vars.lock().clone_from(user_vars);
+        }
+    }
+}
+
+/// READ COMMITTED keeps no lock on a row that no longer matches after a wait.
+async fn release_unused_locks(open: &mut OpenTransaction) {
+    if open.isolation == Isolation::ReadCommitted {
+        open.txn.release_unused_locks().await;
+    }
+}
+
 /// Whether foreign keys may have the statement look at other rows, which it has to see as they are now.
 pub(crate) fn has_relatives(planned: &Planned) -> bool {
     planned.tables().any(|table| writer::has_relatives(&planned.schema, table.id))
@@ -588,7 +677,7 @@ pub(crate) enum Info {
     Update,
 }
 
-fn lock_wait(wait: LockWait) -> tidewater_txn::LockWait {
+pub(crate) fn lock_wait(wait: LockWait) -> tidewater_txn::LockWait {
     match wait {
         LockWait::Default => tidewater_txn::LockWait::Default,
         LockWait::NoWait => tidewater_txn::LockWait::NoWait,

@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use crate::error::unsupported;
 use crate::infoschema::Row;
 use crate::programs::{CallFunction, CallSender};
-use crate::row_locks::{LockAtOnce, LockList, LockRows};
+use crate::row_locks::{LockAtOnce, LockList, LockRows, PointLocks};
 
 /// Builds the operators of a statement.
 pub(crate) type Builder = tidewater_executor::Builder<StatementLeaves>;
@@ -40,8 +40,8 @@ pub(crate) struct StatementLeaves {
 
 impl StatementLeaves {
     /// Gives the receiver of keys that must be locked before the statement goes on.
-    pub(crate) fn lock_at_once(&mut self) -> mpsc::UnboundedReceiver<LockAtOnce> {
-        let (locks, receiver) = LockList::at_once();
+    pub(crate) fn lock_at_once(&mut self, points: PointLocks) -> mpsc::UnboundedReceiver<LockAtOnce> {
+        let (locks, receiver) = LockList::at_once(points);
         self.locks = Arc::new(locks);
         if let Some(locker) = &mut self.read.locker {
             *locker = Arc::clone(&self.locks) as Arc<dyn KeyLocker>;
@@ -72,7 +72,9 @@ impl Leaves for StatementLeaves {
     fn reader(&self, plan: &PhysicalPlan) -> Result<Option<BoxedOperator>, ExecError> {
         match plan {
             PhysicalPlan::VirtualTableScan(node) => Ok(Some(self.virtual_scan(node))),
-            plan => build_reader(&self.read, plan),
+            plan => {
+                build_reader(self.locks.point_context(&self.read, plan).as_ref().unwrap_or(&self.read), plan)
+            }
         }
     }
 

@@ -256,7 +256,7 @@ impl Session {
         Ok(RecordSet::new(Arc::clone(&planned.fields), source, Some(end)))
     }
 
-    /// Under autocommit NOWAIT and SKIP LOCKED have a transaction of their own, in which they meet the locks of others.
+    /// Under autocommit a locking read has a transaction of its own, in which it meets the locks of others.
     async fn run_locking_query(
         &mut self,
         planned: &Planned,
@@ -302,12 +302,8 @@ impl Session {
         read.scan_concurrency = self.vars.hot.scan_concurrency;
         let locks = Arc::new(LockList::default());
         read.dirty = self.own_rows(&plan.traits.stored_tables);
-        // Under autocommit a statement that writes does not lock while it reads, whatever its plan says.
-        let writes = matches!(
-            &*plan.root,
-            PhysicalPlan::Insert(_) | PhysicalPlan::Update(_) | PhysicalPlan::Delete(_)
-        );
-        if self.txn.is_some() && (self.locks_reads() || (plan.traits.takes_locks && !writes)) {
+        // An optimistic autocommit statement does not lock while it reads.
+        if self.txn.as_ref().is_some_and(|open| open.is_pessimistic() || self.locks_reads()) {
             let locker: Arc<LockList> = Arc::clone(&locks);
             read.locker = Some(locker);
         }

@@ -1,5 +1,8 @@
 //! The locks of a locking read: which keys it has seen, and when they are taken.
 
+mod points;
+mod serializable;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -8,51 +11,100 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use tidewater_chunk::Chunk;
 use tidewater_codec::{Key, physical_key};
-use tidewater_distsql::{HandleReader, KeyLocker};
+use tidewater_distsql::{HandleReader, KeyLocker, ReadContext};
 use tidewater_executor::{BoxedOperator, ExecError, Operator};
-use tidewater_planner::{LockTarget, LockWait, SelectLock};
+use tidewater_planner::{LockTarget, LockWait, PhysicalPlan, SelectLock};
 use tidewater_txn::TxnError;
 use tidewater_types::{FieldType, TimeZone};
 use tokio::sync::{mpsc, oneshot};
+
+pub(crate) use points::PointLocks;
+pub(crate) use serializable::lock_tables;
+
+/// How rows are locked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct LockKind {
+    pub(crate) shared: bool,
+    pub(crate) wait: LockWait,
+}
+
+impl LockKind {
+    const SHARED: Self = Self { shared: true, wait: LockWait::Default };
+
+    fn of(node: &SelectLock) -> Self {
+        Self { shared: node.shared, wait: node.wait }
+    }
+}
 
 /// Keys to be locked once the statement's rows are known. Where locked rows are to be left out that is too late: then
 /// the statement waits until they are locked, if its session takes such requests.
 #[derive(Default)]
 pub(crate) struct LockList {
-    noted: Mutex<Vec<(Key, LockWait)>>,
+    noted: Mutex<Vec<(Key, LockKind)>>,
+    points: PointLocks,
     at_once: Option<mpsc::UnboundedSender<LockAtOnce>>,
 }
 
 /// Keys to be locked before the statement goes on.
 pub(crate) struct LockAtOnce {
     pub(crate) keys: Vec<Key>,
+    pub(crate) kind: LockKind,
     /// Wants those that were left out.
     pub(crate) skipped: oneshot::Sender<Vec<Key>>,
 }
 
 impl LockList {
     /// One whose keys that cannot wait go to the receiver.
-    pub(crate) fn at_once() -> (Self, mpsc::UnboundedReceiver<LockAtOnce>) {
+    pub(crate) fn at_once(points: PointLocks) -> (Self, mpsc::UnboundedReceiver<LockAtOnce>) {
         let (sender, receiver) = mpsc::unbounded_channel();
-        (LockList { at_once: Some(sender), ..LockList::default() }, receiver)
+        (LockList { at_once: Some(sender), points, ..LockList::default() }, receiver)
     }
 
-    pub(crate) fn take(&self) -> Vec<(Key, LockWait)> {
+    pub(crate) fn take(&self) -> Vec<(Key, LockKind)> {
         std::mem::take(&mut self.noted.lock())
+    }
+
+    /// The context for a point read that takes other locks than `read` would give it.
+    pub(crate) fn point_context(
+        self: &Arc<Self>,
+        read: &ReadContext,
+        plan: &PhysicalPlan,
+    ) -> Option<ReadContext> {
+        let kind = self.points.get(plan).filter(|_| read.locker.is_some())?;
+        let mut read = read.clone();
+        read.lock_points = Some(kind.wait);
+        if kind.shared {
+            read.locker = Some(Arc::new(SharedLocker(Arc::clone(self))));
+        }
+        Some(read)
+    }
+
+    /// Returns the keys that were skipped.
+    async fn add(&self, keys: Vec<Key>, kind: LockKind) -> Result<Vec<Key>, TxnError> {
+        let Some(at_once) = self.at_once.as_ref().filter(|_| kind.wait == LockWait::SkipLocked) else {
+            self.noted.lock().extend(keys.into_iter().map(|key| (key, kind)));
+            return Ok(Vec::new());
+        };
+        let (skipped, answer) = oneshot::channel();
+        // Who does not answer has ended the statement.
+        at_once.send(LockAtOnce { keys, kind, skipped }).map_err(|_| TxnError::Interrupted)?;
+        answer.await.map_err(|_| TxnError::Interrupted)
     }
 }
 
 #[async_trait]
 impl KeyLocker for LockList {
     async fn lock(&self, keys: Vec<Key>, wait: LockWait) -> Result<Vec<Key>, TxnError> {
-        let Some(at_once) = self.at_once.as_ref().filter(|_| wait == LockWait::SkipLocked) else {
-            self.noted.lock().extend(keys.into_iter().map(|key| (key, wait)));
-            return Ok(Vec::new());
-        };
-        let (skipped, answer) = oneshot::channel();
-        // Who does not answer has ended the statement.
-        at_once.send(LockAtOnce { keys, skipped }).map_err(|_| TxnError::Interrupted)?;
-        answer.await.map_err(|_| TxnError::Interrupted)
+        self.add(keys, LockKind { shared: false, wait }).await
+    }
+}
+
+struct SharedLocker(Arc<LockList>);
+
+#[async_trait]
+impl KeyLocker for SharedLocker {
+    async fn lock(&self, keys: Vec<Key>, wait: LockWait) -> Result<Vec<Key>, TxnError> {
+        self.0.add(keys, LockKind { shared: true, wait }).await
     }
 }
 
@@ -62,7 +114,7 @@ pub(crate) struct LockRows {
     child: BoxedOperator,
     schema: Vec<FieldType>,
     targets: Vec<HandleReader>,
-    wait: LockWait,
+    kind: LockKind,
     locks: Arc<LockList>,
     /// Rows that are wanted still.
     left: u64,
@@ -80,7 +132,7 @@ impl LockRows {
     ) -> Self {
         let reader = |target: &LockTarget| HandleReader::new(&target.table.info, target.handle.clone(), zone);
         let (schema, targets) = (node.base.field_types(), node.targets.iter().map(reader).collect());
-        LockRows { child, schema, targets, wait: node.wait, locks, left: wanted, unseen: None }
+        LockRows { child, schema, targets, kind: LockKind::of(node), locks, left: wanted, unseen: None }
     }
 
     /// The next rows that may be wanted.
@@ -110,7 +162,7 @@ impl LockRows {
             }
         }
         let wanted = keys.iter().map(|(_, key)| key.clone()).collect();
-        let skipped = self.locks.lock(wanted, self.wait).await.map_err(ExecError::leaf)?;
+        let skipped = self.locks.add(wanted, self.kind).await.map_err(ExecError::leaf)?;
         if skipped.is_empty() {
             return Ok(chunk);
         }

@@ -79,6 +79,7 @@ pub struct Session {
     /// BEGIN was said: the transaction lasts until COMMIT or ROLLBACK.
     pub(crate) explicit: bool,
     pub(crate) next_transaction: NextTransaction,
+    pub(crate) contention: crate::dml::Contention,
     /// The time that the statement reads at, if it does not read the present.
     pub(crate) stale_read: Option<StaleRead>,
     /// What `tidb_snapshot` names.
@@ -153,6 +154,7 @@ impl Session {
             metadata: Default::default(),
             explicit: false,
             next_transaction: NextTransaction::default(),
+            contention: Default::default(),
             stale_read: None,
             named_snapshot: None,
             wants_as_of: false,

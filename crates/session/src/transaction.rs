@@ -6,7 +6,7 @@
 //! waited for a lock, or wrote, afterwards sees what it waited for. An optimistic transaction has its view from the
 //! start: it is what its commit checks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -15,7 +15,6 @@ use tidewater_catalog::{InfoSchema, TableInfo};
 use tidewater_codec::{CommitTs, PhysicalTableId, StartTs, TableId, TimeStamp, physical_key};
 use tidewater_ddl::LockSet;
 use tidewater_executor::{ExecError, MemoryReservation, begin_long_computation};
-use tidewater_planner::AccessedTable;
 use tidewater_txn::{
     CommitGate, CommitPass, Isolation as ReadIsolation, Refusal, Snapshot, Stage, Transaction, TxnError,
     TxnKind, TxnOptions,
@@ -431,6 +430,7 @@ impl Session {
             let read_only = settings.read_only.unwrap_or(hot.read_only);
             let (schema, mut txn) = self.begin_by_schema(&options).await?;
             txn.borrow_rows(Arc::clone(&self.temporary.rows));
+            txn.use_fair_locking();
             self.begin_temporary_rows();
             let is_view = match isolation {
                 _ if !multi_statement => true,
@@ -568,23 +568,6 @@ impl Session {
             None => self.next_transaction.isolation.unwrap_or(self.vars.hot.isolation),
         };
         isolation == Isolation::Serializable && self.locks_reads()
-    }
-
-    /// In a SERIALIZABLE transaction: keeps rows from coming and going in the tables that a statement reads or writes.
-    /// The locks of rows keep only those rows as they are that are there. A key for each table stands for all rows that
-    /// there might be; only transactions of this level ask for it, one after the other.
-    pub(crate) async fn lock_tables_if_serializable(&mut self, planned: &Planned) -> Result<(), TxnError> {
-        let Some(open) = self.txn.as_mut().filter(|open| open.isolation == Isolation::Serializable) else {
-            return Ok(());
-        };
-        let named = |access: &AccessedTable| planned.schema.table(&access.database, &access.table);
-        let tables = planned.plan.tables.iter().filter_map(named).filter(|table| !table.is_virtual());
-        // In the same order for all, so that they do not wait for each other.
-        let ids: BTreeSet<TableId> = tables.filter(|table| !table.is_view()).map(|table| table.id).collect();
-        for id in ids {
-            open.txn.get_for_update(&physical_key::table_prefix(id.unpartitioned())).await?;
-        }
-        Ok(())
     }
 
     pub(crate) async fn current_ts(&self) -> Result<TimeStamp, SqlError> {

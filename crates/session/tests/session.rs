@@ -52,6 +52,8 @@ mod pushdown;
 mod random;
 #[path = "session/rebuilds.rs"]
 mod rebuilds;
+#[path = "session/row_locks.rs"]
+mod row_locks;
 #[path = "session/rules.rs"]
 mod rules;
 #[path = "session/schema_changes.rs"]

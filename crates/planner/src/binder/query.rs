@@ -174,8 +174,7 @@ impl Binder<'_> {
         }
     }
 
-    /// FOR UPDATE and FOR SHARE of a block. Locks are exclusive: FOR SHARE keeps out all that it has to, and other
-    /// readers who lock, too.
+    /// FOR UPDATE and FOR SHARE of a block.
     pub(super) fn bind_locks(&mut self, plan: Logical, locks: &[ast::Locking]) -> Result<Logical, PlanError> {
         if locks.is_empty() && self.cx.vars.share_reads && !self.cx.vars.ignore_locks {
             let share = ast::Locking {

@@ -4,14 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tidewater_chunk::Chunk;
-use tidewater_codec::RowPlace;
+use tidewater_codec::{Key, RowPlace};
 use tidewater_distsql::HandleReader;
-use tidewater_planner::{RowPositions, WriteTable};
+use tidewater_planner::{PhysicalPlan, RowPositions, WriteTable};
 use tidewater_table::TableLayout;
+use tidewater_txn::LockOptions;
 use tidewater_types::{Datum, FieldType};
 
 use crate::context::Statement;
-use crate::dml::{DmlError, RowMaker, layout_of};
+use crate::dml::{DmlError, Reading, RowMaker, layout_of, reading};
 use crate::session::Session;
 
 /// One table that a statement changes.
@@ -73,6 +74,41 @@ impl Session {
         })
     }
 
+    /// Locks the rows that `plan` has returned, in one pass in key order and before anything is computed from them.
+    pub(super) async fn lock_targets(
+        &mut self,
+        targets: &mut [Target],
+        plan: &PhysicalPlan,
+        chunks: &[Chunk],
+    ) -> Result<(), DmlError> {
+        let Some(open) = self.txn.as_mut().filter(|open| open.is_pessimistic()) else { return Ok(()) };
+        // Point reads have locked their rows.
+        if matches!(reading(plan), Reading::Points) {
+            return Ok(());
+        }
+        let is_outermost = !self.programs.is_within_writer();
+        let ignores_new = is_outermost && self.contention.ignores_new_rows(plan);
+        let (types, mut keys) = (plan.field_types(), Vec::new());
+        for target in targets {
+            for chunk in chunks {
+                for (_, place) in target.places(chunk, &types)? {
+                    let key = target.layout.key_at(&place);
+                    if ignores_new && !open.txn.holds_lock(&key) {
+                        target.met.insert(place);
+                    } else {
+                        keys.push(key);
+                    }
+                }
+            }
+        }
+        let locked =
+            self.process.unless_killed(open.txn.lock_keys(keys.clone(), LockOptions::default())).await;
+        if locked.is_err() && is_outermost && keys.iter().all(|key| open.txn.holds_lock(key)) {
+            self.contention.note_complete_attempt();
+        }
+        locked.map(drop)
+    }
+
     /// The rows of a chunk that the statement has not met: a row that joins with several others is changed once.
     pub(super) async fn fresh_rows(
         &self,
@@ -113,6 +149,11 @@ impl Session {
 }
 
 impl Target {
+    /// The keys of the rows that the statement has met.
+    pub(super) fn met_keys(&self) -> impl Iterator<Item = Key> {
+        self.met.iter().map(|place| self.layout.key_at(place))
+    }
+
     /// The places of a chunk's rows, without those where an outer join found no row.
     fn places(&self, chunk: &Chunk, types: &[FieldType]) -> Result<Vec<(usize, RowPlace)>, DmlError> {
         let mut places = Vec::with_capacity(chunk.num_rows());

@@ -23,6 +23,7 @@ impl Session {
             .map(|target| self.change_target(&target.table, &target.row, context))
             .collect::<Result<_, _>>()?;
         let RowsRead { chunks, memory: _memory } = self.read_rows(&node.child, planned, context).await?;
+        self.lock_targets(&mut targets, &node.child, &chunks).await?;
         let mut writer = self.row_writer(context);
         writer.meets_own_changes = targets.len() > 1;
         for chunk in chunks {

@@ -19,6 +19,8 @@ pub(super) struct Existing {
     known: BTreeMap<Key, Option<Bytes>>,
     /// Whose KILL ends a wait for locks.
     process: Arc<Process>,
+    /// The statement leaves existing rows as they are, so shared locks on them suffice.
+    pub(super) only_reads: bool,
 }
 
 /// A row that stands in the way of another.
@@ -31,7 +33,7 @@ pub(super) struct Conflict {
 
 impl Existing {
     pub(super) fn new(process: Arc<Process>) -> Self {
-        Self { known: BTreeMap::new(), process }
+        Self { known: BTreeMap::new(), process, only_reads: false }
     }
 
     /// Looks many keys up at once.
@@ -44,6 +46,12 @@ impl Existing {
             return Ok(());
         }
         if open.is_pessimistic() {
+            if self.only_reads {
+                let found = open.writer_snapshot().batch_get(&keys).await?;
+                let shared: Vec<_> = keys.extract_if(.., |key| found.contains_key(key)).collect();
+                self.process.unless_killed(open.txn.lock_keys_shared(shared, LockOptions::default())).await?;
+                self.known.extend(found.into_iter().map(|(key, value)| (key, Some(value))));
+            }
             let options = LockOptions { return_values: true, ..LockOptions::default() };
             let locked = self.process.unless_killed(open.txn.lock_keys(keys, options)).await?;
             self.known.extend(locked.values);

@@ -74,6 +74,34 @@ impl<'a> Finder<'a> {
         Ok(self.has(&old.row, values)?.then_some(old))
     }
 
+    /// The row key or unique index key that exists exactly if a row has these values, if there is such a key.
+    pub(super) fn unique_key(&self, values: &[Datum]) -> Result<Option<Key>, DmlError> {
+        let info = &self.layout.info;
+        if info.partition.is_some() {
+            return Ok(None);
+        }
+        if self.is_int_handle() {
+            return Ok(int_handle(values).map(|handle| physical_key::row_key(info.whole(), &handle)));
+        }
+        let index = info.ordered_indices().find(|index| self.leads(index));
+        let unique = index.filter(|index| index.unique && index.columns.len() == self.columns.len());
+        unique.map(|index| self.prefix(info.whole(), index, values)).transpose()
+    }
+
+    fn is_int_handle(&self) -> bool {
+        self.layout.info.handle_column().is_some_and(|column| self.columns == [column.offset])
+    }
+
+    /// The common prefix of the entries with these values, or of the rows if the index is clustered.
+    fn prefix(&self, table: PhysicalTableId, index: &IndexInfo, values: &[Datum]) -> Result<Key, DmlError> {
+        let bound = self.layout.bound_in(table, index, values)?;
+        if self.layout.has_entries(index) {
+            return Ok(bound);
+        }
+        let (.., encoded) = decode(self.layout, physical_key::decode_index_key(bound.as_bytes()))?;
+        Ok(Key::new([physical_key::row_prefix(table).as_bytes(), encoded].concat()))
+    }
+
     async fn handles(
         &self,
         table: PhysicalTableId,
@@ -81,23 +109,14 @@ impl<'a> Finder<'a> {
         limit: usize,
     ) -> Result<Vec<Handle>, DmlError> {
         let (layout, info) = (self.layout, &self.layout.info);
-        if info.handle_column().is_some_and(|column| self.columns == [column.offset]) {
-            let handle = match values {
-                [Datum::Int(value)] => Handle::Int(*value),
-                [Datum::UInt(value)] => Handle::Int(*value as i64),
-                _ => return Ok(Vec::new()),
-            };
+        if self.is_int_handle() {
+            let Some(handle) = int_handle(values) else { return Ok(Vec::new()) };
             let stored = self.get(&physical_key::row_key(table, &handle)).await?;
             return Ok(stored.map(|_| handle).into_iter().take(limit).collect());
         }
         let index = info.ordered_indices().find(|index| self.leads(index));
         let prefix = match index {
-            Some(index) if layout.has_entries(index) => layout.bound_in(table, index, values)?,
-            Some(clustered) => {
-                let bound = layout.bound_in(table, clustered, values)?;
-                let (.., encoded) = decode(layout, physical_key::decode_index_key(bound.as_bytes()))?;
-                Key::new([physical_key::row_prefix(table).as_bytes(), encoded].concat())
-            }
+            Some(index) => self.prefix(table, index, values)?,
             // The index was dropped without `foreign_key_checks`.
             None => physical_key::row_prefix(table),
         };
@@ -136,5 +155,13 @@ impl<'a> Finder<'a> {
             Some(write) => Ok(write.value.clone()),
             None => Ok(self.snapshot.get(key).await?),
         }
+    }
+}
+
+fn int_handle(values: &[Datum]) -> Option<Handle> {
+    match values {
+        [Datum::Int(value)] => Some(Handle::Int(*value)),
+        [Datum::UInt(value)] => Some(Handle::Int(*value as i64)),
+        _ => None,
     }
 }

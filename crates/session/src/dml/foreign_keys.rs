@@ -3,9 +3,10 @@
 //! As in InnoDB they are enforced row by row: the row's children are changed, depth first, and its parents are looked
 //! for.
 //!
-//! A transaction that gives a row a child locks that row, and its commit leaves a record there. A transaction that
-//! deletes the row meanwhile therefore meets the lock or a newer version, and runs its statement again, in which it
-//! sees the child. In the other order the first one meets the deletion. So no order of commits leaves an orphan.
+//! A transaction that adds a child takes a shared lock on the parent: on its unique index entry if the key refers to
+//! one, and otherwise on its row. A transaction that deletes the parent waits for that lock. The store then reports the
+//! holder's commit as a conflict, so the statement runs again and sees the child. In the other order the first
+//! transaction meets the deletion. If a store loses either lock, at most one of the two commits.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashSet};
@@ -33,6 +34,8 @@ pub(super) struct ForeignKeys {
     /// Values that have a parent, by table and foreign key; forgotten when a parent changes.
     with_parent: HashSet<(TableId, i64, Vec<u8>)>,
     pub(super) parents_to_lock: Vec<Key>,
+    /// The key whose absence or presence caused the last violation.
+    pub(super) cause: Option<Key>,
     /// Whether a cascade has changed a row.
     pub(super) has_cascaded: bool,
 }
@@ -78,6 +81,7 @@ impl ForeignKeys {
             tables: Tables { eval, convert, known: BTreeMap::new() },
             with_parent: HashSet::new(),
             parents_to_lock: Vec::new(),
+            cause: None,
             has_cascaded: false,
         }
     }
@@ -127,8 +131,12 @@ impl ForeignKeys {
         let finder = Finder::new(open, layout, &columns);
         let values = finder.fit(values.into_iter()).ok_or_else(missing)?;
         if self.with_parent.insert((child.id, key.id, finder.encode(&values)?)) {
-            let place = Box::pin(finder.places(&values, 1)).await?.pop().ok_or_else(missing)?;
-            self.parents_to_lock.push(layout.key_at(&place));
+            let unique = finder.unique_key(&values)?;
+            let Some(place) = Box::pin(finder.places(&values, 1)).await?.pop() else {
+                self.cause = unique;
+                return Err(missing());
+            };
+            self.parents_to_lock.push(unique.unwrap_or_else(|| layout.key_at(&place)));
         }
         Ok(())
     }
@@ -147,14 +155,19 @@ impl ForeignKeys {
         };
         self.with_parent.clear();
         open.touch_to_write(child)?;
-        let finder = Finder::new(open, &self.tables.get(child)?.0, &columns);
+        open.txn.require_unbroken_locks();
+        let (layout, _) = self.tables.get(child)?;
+        let finder = Finder::new(open, layout, &columns);
         let Some(values) = finder.fit(values.into_iter()) else { return Ok(Vec::new()) };
         // As in InnoDB, an update that would come back to a table is refused: it might never end.
         let follows = matches!(row.action(key), ForeignKeyInfo::CASCADE | ForeignKeyInfo::SET_NULL)
             && !row.path.contains(&Some(child.id));
         match Box::pin(finder.places(&values, if follows { usize::MAX } else { 1 })).await? {
             places if places.is_empty() => Ok(Vec::new()),
-            _ if !follows => Err(violation(ErrorCode::RowIsReferenced2, reference)),
+            places if !follows => {
+                self.cause = places.first().map(|place| layout.key_at(place));
+                Err(violation(ErrorCode::RowIsReferenced2, reference))
+            }
             _ if row.path.len() >= CASCADE_DEPTH_MAX => {
                 Err(SqlError::with(ErrorCode::FkDepthExceeded, &[&CASCADE_DEPTH_MAX]).into())
             }

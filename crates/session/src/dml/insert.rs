@@ -357,6 +357,7 @@ impl InsertTarget {
             places.push(self.maker.unless_ignored(place)?);
         }
         let mut existing = Existing::new(self.process.clone());
+        existing.only_reads = matches!(self.mode, OnDuplicate::Skip);
         if !matches!(self.mode, OnDuplicate::Fail) {
             let mut keys = Vec::new();
             for (row, place) in rows.iter().zip(&places) {

@@ -12,7 +12,7 @@ use crate::context::Statement;
 use crate::dml::changes::Target;
 use crate::dml::existing::Existing;
 use crate::dml::writer::Change;
-use crate::dml::{Counts, DmlError, RowsRead, same};
+use crate::dml::{Counts, DmlError, Reading, RowsRead, reading, same};
 use crate::query::Planned;
 use crate::session::Session;
 
@@ -33,9 +33,14 @@ impl Session {
             .iter()
             .map(|target| self.change_target(&target.table, &target.row, context))
             .collect::<Result<_, _>>()?;
-        let RowsRead { chunks, memory: _memory } = self.read_rows(&node.child, planned, context).await?;
+        let mut rows = self.read_rows(&node.child, planned, context).await?;
+        // Another transaction may be about to commit the row. The commit of this one would not wait for it.
+        if rows.chunks.is_empty() && matches!(reading(&node.child), Reading::Points) && self.start_locking() {
+            rows = self.read_rows(&node.child, planned, context).await?;
+        }
+        let RowsRead { chunks, memory: _memory } = rows;
+        self.lock_targets(&mut targets, &node.child, &chunks).await?;
         let single = node.targets.len() == 1;
-        let mut unchanged = Vec::new();
         // What UPDATE IGNORE has looked up: rows in the way are kept, with a warning.
         let mut existing = Existing::new(self.process.clone());
         let mut writer = self.row_writer(context);
@@ -82,7 +87,6 @@ impl Session {
                     target.maker.check_updated_nulls(&mut new_row, true)?;
                     if same(&new_row, &old.row) {
                         self.fire(&target.layout.info, "AFTER UPDATE", &old.row, &mut new_row).await?;
-                        unchanged.push(target.layout.key_at(&place));
                         continue;
                     }
                     target.maker.touch(&mut new_row, &assigned);
@@ -122,15 +126,14 @@ impl Session {
                 }
             }
         }
+        // An optimistic commit would not wait for the locks on rows that were found but not changed.
+        let locks_found = counts.changed < counts.found && self.start_locking();
         if let Some(open) = &mut self.txn {
+            if locks_found {
+                let found: Vec<_> = targets.iter().flat_map(Target::met_keys).collect();
+                self.process.unless_killed(open.txn.lock_keys(found, LockOptions::default())).await?;
+            }
             writer.lock_parents(open).await?;
-        }
-        // Rows that were found but not changed are locked all the same.
-        if let Some(open) = &mut self.txn
-            && open.is_pessimistic()
-            && !unchanged.is_empty()
-        {
-            self.process.unless_killed(open.txn.lock_keys(unchanged, LockOptions::default())).await?;
         }
         Ok(counts)
     }

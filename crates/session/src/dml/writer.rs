@@ -183,6 +183,11 @@ impl RowWriter {
             return Ok(true);
         };
         open.txn.rollback_to(stage);
+        if let Some(key) = self.keys.cause.take().filter(|_| open.is_pessimistic()) {
+            // If a transaction is inserting the parent or deleting the child, its commit restarts the statement.
+            let options = LockOptions { only_if_exists: true, ..LockOptions::default() };
+            self.process.unless_killed(open.txn.lock_keys_shared([key], options)).await?;
+        }
         match (error, &self.ignored) {
             (DmlError::Constraint(error), Some(warnings)) => {
                 warnings.push(Warning { level: WarningLevel::Warning, ..error.into() });
@@ -204,8 +209,10 @@ impl RowWriter {
     /// Locks the parents of the rows so far. A statement has to end with this.
     pub(super) async fn lock_parents(&mut self, open: &mut OpenTransaction) -> Result<(), DmlError> {
         if !self.keys.parents_to_lock.is_empty() {
-            let keys = std::mem::take(&mut self.keys.parents_to_lock);
-            self.process.unless_killed(open.txn.lock_keys(keys, LockOptions::default())).await?;
+            let mut keys = std::mem::take(&mut self.keys.parents_to_lock);
+            // Written keys are locked exclusively.
+            keys.retain(|key| open.txn.buffer().get(key.as_bytes()).is_none());
+            self.process.unless_killed(open.txn.lock_keys_shared(keys, LockOptions::default())).await?;
         }
         Ok(())
     }

@@ -82,8 +82,10 @@ async fn serializable_transactions_see_no_phantoms() {
             must(&mut session, "BEGIN").await;
             let found = must(&mut session, "SELECT * FROM bookings").await;
             tokio::time::sleep(Duration::from_millis(50)).await;
-            if found == Answer::Rows(Vec::new()) {
-                must(&mut session, "INSERT INTO bookings VALUES ()").await;
+            if found == Answer::Rows(Vec::new())
+                && let Err(error) = run(&mut session, "INSERT INTO bookings VALUES ()").await
+            {
+                assert_eq!(error.code, 1213, "{error}");
             }
             must(&mut session, "COMMIT").await;
             session.close().await;

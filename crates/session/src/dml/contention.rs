@@ -1,0 +1,69 @@
+//! How a session's writes adapt to conflicts with other transactions.
+
+use tidewater_planner::PhysicalPlan;
+
+use super::{has_relatives, runs_programs};
+use crate::query::Planned;
+
+/// Autocommit writes that take locks at once after a conflict. On a hot row they queue instead of failing first.
+const PESSIMISTIC_WRITES: u32 = 16;
+/// Attempts of an UPDATE or DELETE that lock all matching rows. Without gap locks, a stream of rows that are inserted
+/// and then updated would restart the statement forever, so later attempts ignore rows that have appeared since.
+const COMPLETE_ATTEMPTS_MAX: u32 = 4;
+
+/// The recent conflicts of a session.
+#[derive(Debug, Default)]
+pub(crate) struct Contention {
+    pessimistic_writes_left: u32,
+    /// Attempts of the current statement that met a conflict but kept the locks on all matching rows.
+    complete_attempts: u32,
+}
+
+impl Contention {
+    pub(super) fn note_conflict(&mut self) {
+        self.pessimistic_writes_left = PESSIMISTIC_WRITES;
+    }
+
+    /// Whether an autocommit write takes locks from its first attempt on.
+    pub(super) fn locks_at_once(&mut self, planned: &Planned, checks_foreign_keys: bool) -> bool {
+        let is_contended = self.pessimistic_writes_left > 0;
+        self.pessimistic_writes_left = self.pessimistic_writes_left.saturating_sub(1);
+        let follows_keys = || match &*planned.plan.root {
+            PhysicalPlan::Insert(node) if !node.replace && node.on_duplicate.is_empty() => {
+                !node.table.source.info.foreign_keys.is_empty()
+            }
+            _ => has_relatives(planned),
+        };
+        // Condition handlers of stored programs have to see duplicates before the commit.
+        is_contended
+            || planned.plan.traits.takes_locks
+            || runs_programs(planned)
+            || (checks_foreign_keys && follows_keys())
+    }
+
+    pub(super) fn begin_statement(&mut self) {
+        self.complete_attempts = 0;
+    }
+
+    pub(super) fn note_complete_attempt(&mut self) {
+        self.complete_attempts += 1;
+    }
+
+    /// Whether the statement changes only those of the plan's rows that it has already locked.
+    pub(super) fn ignores_new_rows(&self, rows: &PhysicalPlan) -> bool {
+        self.complete_attempts >= COMPLETE_ATTEMPTS_MAX && is_plain_scan(rows)
+    }
+}
+
+/// Whether each row matches regardless of other rows, which is not so with a limit or a subquery.
+fn is_plain_scan(plan: &PhysicalPlan) -> bool {
+    match plan {
+        PhysicalPlan::TableReader(_) | PhysicalPlan::IndexReader(_) => true,
+        PhysicalPlan::IndexLookUp(node) => node.limit.is_none(),
+        PhysicalPlan::Selection(_)
+        | PhysicalPlan::Projection(_)
+        | PhysicalPlan::Sort(_)
+        | PhysicalPlan::UnionScan(_) => plan.children().into_iter().all(|child| is_plain_scan(child)),
+        _ => false,
+    }
+}

@@ -1,0 +1,90 @@
+//! Waits, deadlocks and results of interleaved clients.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidewater_session::{Database, Session};
+use tokio::time::{sleep, timeout};
+
+use crate::harness::{Answer, Regions, open, root, run};
+
+/// In paused time. Longer than a request stays in the store, so that waiters have to resume their places.
+const WAIT: Duration = Duration::from_millis(2_300);
+
+async fn outcome(session: &mut Session, sql: &str) -> String {
+    match run(session, sql).await {
+        Ok(Answer::Rows(rows)) => rows.concat().join(" "),
+        Ok(_) => "ok".to_owned(),
+        Err(error) => format!("error {}", error.code),
+    }
+}
+
+async fn play(database: &Arc<Database>, case: &'static str) {
+    let (mut idle, mut running) = (BTreeMap::new(), BTreeMap::new());
+    for line in case.lines().filter(|line| !line.starts_with('#')) {
+        let (client, rest) = line.split_once(':').expect("a client");
+        let (sql, expected) = rest.split_once(" -> ").unwrap_or((rest, "ok"));
+        assert_eq!(sql.is_empty(), running.contains_key(client), "{line}");
+        let task = running.entry(client).or_insert_with(|| {
+            let mut session = idle.remove(client).unwrap_or_else(|| root(database));
+            tokio::spawn(async move { (outcome(&mut session, sql).await, session) })
+        });
+        let mut actual = "waits".to_owned();
+        if let Ok(ended) = timeout(WAIT, task).await {
+            let (outcome, session) = ended.expect("no panic");
+            actual = outcome;
+            running.remove(client);
+            idle.insert(client, session);
+        }
+        assert_eq!(actual, expected, "at `{line}` of\n{case}");
+    }
+    for mut session in idle.into_values() {
+        assert_eq!(outcome(&mut session, "ROLLBACK").await, "ok");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn clients_wait_and_deadlock_as_in_mysql() {
+    let (setup, cases) = include_str!("row_locks.txt").split_once("\n\n").expect("a setup");
+    for regions in [Regions::One, Regions::Many, Regions::Alone] {
+        let database = open(regions).await;
+        for case in cases.split("\n\n") {
+            play(&database, setup).await;
+            play(&database, case).await;
+        }
+        database.close().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn read_committed_releases_a_row_that_no_longer_matches() {
+    let database = open(Regions::One).await;
+    let case = "a: CREATE TABLE t (id INT PRIMARY KEY, v INT); INSERT INTO t VALUES (1, 0); BEGIN; UPDATE t SET v = 1\n\
+                b: SET TRANSACTION ISOLATION LEVEL READ COMMITTED; BEGIN; DELETE FROM t WHERE v = 0 -> waits\n\
+                a: COMMIT\n\
+                b: -> ok\n\
+                a: SELECT v FROM t FOR UPDATE NOWAIT -> 1";
+    play(&database, case).await;
+    database.close().await;
+}
+
+/// Whenever the statement reads, there is a new row that another transaction is about to change.
+#[tokio::test(start_paused = true)]
+async fn a_full_table_update_finishes_beside_a_stream_of_new_rows() {
+    let database = open(Regions::One).await;
+    let [mut updater, mut holder, mut next] = [(); 3].map(|()| root(&database));
+    let add = |id| format!("INSERT INTO t VALUES ({id}, 0); BEGIN; UPDATE t SET v = v + 1 WHERE id = {id}");
+    run(&mut holder, &format!("CREATE TABLE t (id INT PRIMARY KEY, v INT); {}", add(0))).await.unwrap();
+    let update = tokio::spawn(async move { outcome(&mut updater, "UPDATE t SET v = v + 10").await });
+    for id in 1..10 {
+        sleep(WAIT).await;
+        run(&mut next, &add(id)).await.unwrap();
+        run(&mut holder, "COMMIT").await.unwrap();
+        std::mem::swap(&mut holder, &mut next);
+    }
+    assert!(update.is_finished());
+    assert_eq!(update.await.unwrap(), "ok");
+    assert_eq!(outcome(&mut next, "SELECT v FROM t WHERE id = 0").await, "11");
+    database.close().await;
+}

@@ -4,6 +4,7 @@ mod index;
 mod lists;
 mod long_fork;
 mod points;
+mod shared_locks;
 mod sql;
 #[cfg(test)]
 mod tests;
@@ -58,6 +59,7 @@ pub(crate) fn check(
     }
     long_fork::check(&txns, truth)?;
     truth::check(&txns, truth)?;
+    shared_locks::check(&txns, truth)?;
     points::check_latest(&txns, &points, truth)
 }
 

@@ -228,10 +228,24 @@ impl Worker {
             reads.extend_from_slice(&plan.updates);
         }
         let seen = self.read(txn, number, reads, plan.scans).await?;
+        // Two thirds of these transactions lock as SQL statements do, and one third also upgrade a lock.
+        let shares =
+            self.workload == Workload::Registers && !number.is_multiple_of(3) && !plan.updates.is_empty();
+        if shares {
+            txn.use_fair_locking();
+            txn.require_unbroken_locks();
+            let keys = [&plan.reads[..], &plan.updates[..number % 3 - 1]].concat();
+            let shared = lock(txn, &keys, LockMode::Shared).await?;
+            self.history.note(number, |record| record.shared = shared);
+        }
         let locked = match plan.kind {
-            TxnKind::Pessimistic if !plan.updates.is_empty() => lock(txn, &plan.updates).await?,
+            TxnKind::Pessimistic if !plan.updates.is_empty() => {
+                lock(txn, &plan.updates, LockMode::Exclusive).await?
+            }
             _ => BTreeMap::new(),
         };
+        self.history
+            .note(number, |record| record.strict_ts = shares.then(|| txn.for_update_ts().into_inner()));
         self.history.note(number, |record| record.locked.clone_from(&locked));
         let old: Vec<(String, Value)> = plan
             .updates
@@ -371,11 +385,26 @@ async fn abandon<T>(rng: &mut SmallRng, work: impl Future<Output = T>) -> Option
     tokio::time::timeout(patience, work).await.ok()
 }
 
-async fn lock(txn: &mut Transaction, keys: &[String]) -> Result<BTreeMap<String, Value>, TxnError> {
+#[derive(Clone, Copy)]
+enum LockMode {
+    Shared,
+    Exclusive,
+}
+
+async fn lock(
+    txn: &mut Transaction,
+    keys: &[String],
+    mode: LockMode,
+) -> Result<BTreeMap<String, Value>, TxnError> {
     let mut tries = 0;
     loop {
         let options = LockOptions { return_values: true, ..LockOptions::default() };
-        match txn.lock_keys(keys.iter().map(|key| wire(key)), options).await {
+        let keys: Vec<Key> = keys.iter().map(|key| wire(key)).collect();
+        let result = match mode {
+            LockMode::Shared => txn.lock_keys_shared(keys, options).await,
+            LockMode::Exclusive => txn.lock_keys(keys, options).await,
+        };
+        match result {
             Ok(locked) => {
                 let values = locked.values.into_iter();
                 return Ok(values

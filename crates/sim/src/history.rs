@@ -34,6 +34,10 @@ pub(crate) struct Txn {
     pub(crate) reads: BTreeMap<String, Value>,
     /// Read under a lock, so that nothing comes between.
     pub(crate) locked: BTreeMap<String, Value>,
+    /// Read under a shared lock.
+    pub(crate) shared: BTreeMap<String, Value>,
+    /// The timestamp at which a writer read, if it relies on seeing the commits of all holders of shared locks.
+    pub(crate) strict_ts: Option<u64>,
     /// Nothing is a deletion.
     pub(crate) writes: BTreeMap<String, Value>,
     pub(crate) outcome: Outcome,
@@ -125,6 +129,8 @@ impl History {
             at_ms: self.now_ms(),
             reads: BTreeMap::new(),
             locked: BTreeMap::new(),
+            shared: BTreeMap::new(),
+            strict_ts: None,
             writes: BTreeMap::new(),
             outcome: Outcome::Aborted,
             said: String::new(),

@@ -62,7 +62,8 @@ pub enum Sabotage {
     LosePartitionCopies,
     /// Writers do not note their changes of a table that is being rebuilt.
     LoseChangeLog,
-    /// A transaction that only locks a row, as a child does its parent, leaves no record there.
+    /// A transaction that only locks a row, as a child does its parent, leaves no record there: its shared locks are
+    /// neither verified nor remembered at its commit.
     DropLockRecords,
 }
 

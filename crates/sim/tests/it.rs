@@ -272,6 +272,17 @@ fn other_faults_of_our_own_are_found() {
 }
 
 #[test]
+fn unconfirmed_shared_locks_are_found() {
+    let options = |seed| Options {
+        sabotage: Some(Sabotage::DropLockRecords),
+        ..Options::new(seed, Workload::Registers)
+    };
+    let failure =
+        (0..SABOTAGE_SEEDS).find_map(|seed| run(&options(seed)).err()).expect("the checker finds the fault");
+    assert!(failure.finding.starts_with("a shared lock"), "{failure}");
+}
+
+#[test]
 fn a_failure_is_made_smaller() {
     let options =
         |seed| Options { sabotage: Some(Sabotage::ApplyTwice), ..Options::new(seed, Workload::Bank) };

@@ -16,6 +16,8 @@ fn txn() -> Txn {
         at_ms: 0,
         reads: BTreeMap::new(),
         locked: BTreeMap::new(),
+        shared: BTreeMap::new(),
+        strict_ts: None,
         writes: BTreeMap::new(),
         outcome: Outcome::Committed(0),
         said: String::new(),

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tidewater_catalog::TableInfo;
 use tidewater_codec::{PhysicalTableId, physical_key};
 use tidewater_kv::Node;
-use tidewater_proto::{StoreRequest, StoreResponse, kvrpcpb};
+use tidewater_proto::{LockHint, StoreRequest, StoreResponse, kvrpcpb};
 
 use super::Sabotage;
 
@@ -49,6 +49,14 @@ impl Meddler {
             }
             (Some(Sabotage::SkipPessimisticCheck), StoreRequest::Prewrite(request)) => {
                 request.pessimistic_actions.iter_mut().for_each(|action| *action = 0);
+            }
+            (Some(Sabotage::DropLockRecords), StoreRequest::PessimisticLock(request)) => {
+                for mutation in &mut request.mutations {
+                    if let Some(LockHint::Confirm { .. }) = LockHint::decode(&mutation.value) {
+                        // The store confirms an unused neighbor instead.
+                        mutation.key = [&mutation.key[..], &[0]].concat().into();
+                    }
+                }
             }
             (Some(Sabotage::LosePartitionCopies), StoreRequest::Prewrite(request)) => {
                 self.lose_writes(request, |table| {

@@ -31,7 +31,7 @@ pub enum ParseError {
     /// A subquery in FROM has no name (MySQL's 1248).
     #[error("Every derived table must have its own alias")]
     DerivedTableWithoutAlias,
-    /// A stored program breaks a rule of its language, such as by a label that it has not declared.
+    /// The text breaks a rule that has its own error in MySQL, such as a stored program with an undeclared label.
     #[error("{message}")]
     Program {
         /// MySQL's number.

@@ -15,12 +15,13 @@
 //! The column of a token's span is the number of its lexeme plus one; that is how errors and select items find the
 //! text.
 
+mod into;
 mod joins;
 mod table_lists;
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Word};
-use tidewater_types::SqlMode;
+use tidewater_types::{ErrorCode, SqlMode};
 
 use crate::ast::{Expr, JsonRows, Locking, SelectInto};
 use crate::cursor::{Cursor, Result};
@@ -33,6 +34,8 @@ use table_lists::Places;
 
 /// A first item that makes `sqlparser` read a list, and means nothing.
 pub(crate) const LIST_MARK: &str = "list";
+
+const QUANTIFIERS: &[&str] = &["ALL", "DISTINCT", "DISTINCTROW"];
 
 /// The tokens of a range of lexemes, and what they cannot say.
 #[derive(Default)]
@@ -93,6 +96,8 @@ impl Cursor<'_> {
         let mut cursor = self.at(self.position);
         let mut braces = 0usize;
         let mut places = Places::new(start);
+        // The closing parentheses of those that are doubled, innermost last.
+        let mut doubled = Vec::new();
         while cursor.position < end {
             let index = cursor.position;
             let lexeme = cursor.peek();
@@ -156,6 +161,10 @@ impl Cursor<'_> {
                 Kind::LeftParen => {
                     let is_query = cursor.at(index + 1).is_one_of(&["SELECT", "WITH", "VALUES", "TABLE"]);
                     places.open(&converted.tokens, is_query);
+                    if cursor.begins_quantified_query() {
+                        converted.push(index, Token::LParen);
+                        doubled.push(cursor.closing(index));
+                    }
                     if cursor.begins_list_with_subquery() {
                         converted.push(index, Token::LParen);
                         converted.push(index, Token::Placeholder(LIST_MARK.to_owned()));
@@ -166,6 +175,9 @@ impl Cursor<'_> {
                 }
                 Kind::RightParen => {
                     places.close();
+                    if doubled.pop_if(|closing| *closing == index).is_some() {
+                        converted.push(index, Token::RParen);
+                    }
                     Token::RParen
                 }
                 Kind::Period => Token::Period,
@@ -201,8 +213,23 @@ impl Cursor<'_> {
             converted.push(index, token);
             cursor.advance();
         }
+        if converted.into.is_some() {
+            self.check_into(end)?;
+        }
         joins::enclose_nested(&mut converted.tokens);
         Ok(converted)
+    }
+
+    /// Whether this is the parenthesis of `ANY ((SELECT ..) UNION ..)` or `ANY (VALUES ..)`. `sqlparser` expects an
+    /// expression there, which the query is in one more pair of parentheses.
+    fn begins_quantified_query(&self) -> bool {
+        self.position > 1
+            && (self.kind_at(1) == Kind::LeftParen || self.is_word_at(1, "VALUES"))
+            && self.at(self.position - 1).is_one_of(&["ANY", "SOME", "ALL"])
+            && matches!(
+                self.lexeme(self.position - 2).kind,
+                Kind::Eq | Kind::Ne | Kind::Lt | Kind::Le | Kind::Gt | Kind::Ge
+            )
     }
 
     /// Whether this is the first parenthesis of `IN ((SELECT ..), ..)`, which `sqlparser` would take for a query.
@@ -270,8 +297,37 @@ impl Cursor<'_> {
                     return self.convert_sequence(function, index, converted);
                 }
             }
+            // `sqlparser` skips one NULL after these operators, looking for `NOT NULL`.
+            4 if self.is_word("NULL") && index > 0 && self.at(index - 1).is_one_of(&["REGEXP", "RLIKE"]) => {
+                for token in [Token::LParen, operator_word("NULL", Keyword::NULL), Token::RParen] {
+                    converted.push(index, token);
+                }
+                self.advance();
+                return Ok(());
+            }
+            4 if self.is_words(&["FROM", "LAST"]) && self.at(index + 2).is_one_of(&["OVER", "RESPECT"]) => {
+                return self.unsupported("FROM LAST");
+            }
+            7 if self.is_word("EXCLUDE")
+                && index > 0
+                && self.at(index - 1).is_one_of(&["PRECEDING", "FOLLOWING", "ROW"])
+                && self.at(index + 1).is_one_of(&["CURRENT", "GROUP", "TIES", "NO"]) =>
+            {
+                return self.unsupported("EXCLUDE");
+            }
+            3 | 8 | 11
+                if converted.tokens.last().is_some_and(is_select_word)
+                    && self.is_one_of(QUANTIFIERS)
+                    && self.at(index + 1).is_one_of(QUANTIFIERS) =>
+            {
+                if self.is_word("ALL") != self.is_word_at(1, "ALL") {
+                    return crate::program_scope::refuse(ErrorCode::WrongUsage, &[&"ALL", &"DISTINCT"]);
+                }
+                self.advance();
+                return Ok(());
+            }
             4 if self.is_word("INTO") => {
-                if converted.into.is_some() {
+                if converted.tokens.last().is_none_or(is_select_word) {
                     return self.fail();
                 }
                 converted.into = Some(self.select_into()?);

@@ -92,6 +92,12 @@ impl Cursor<'_> {
         if self.scope.is_some() {
             return Ok(SelectInto::Targets(self.comma_separated(Self::target)?));
         }
+        if matches!(self.kind(), Kind::Word | Kind::QuotedName) {
+            return crate::program_scope::refuse(
+                tidewater_types::ErrorCode::SpUndeclaredVar,
+                &[&self.ident()?.as_str()],
+            );
+        }
         Ok(SelectInto::Variables(self.comma_separated(Self::user_variable)?))
     }
 

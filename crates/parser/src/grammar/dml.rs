@@ -155,9 +155,9 @@ impl Cursor<'_> {
     /// Behind DELETE.
     pub fn delete(&mut self, with: Option<With>) -> Result<Statement> {
         let hints = self.hints();
-        let low_priority = self.eat_word("LOW_PRIORITY");
-        let quick = self.eat_word("QUICK");
-        let ignore = self.eat_word("IGNORE");
+        let names = ["LOW_PRIORITY", "QUICK", "IGNORE"];
+        let options: Vec<_> = std::iter::from_fn(|| self.eat_one_of(&names)).collect();
+        let [low_priority, quick, ignore] = names.map(|name| options.contains(&name));
         let mut delete = Delete {
             with,
             hints,

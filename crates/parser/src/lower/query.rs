@@ -2,7 +2,7 @@
 
 use sqlparser::ast as upstream;
 
-use tidewater_types::deeper;
+use tidewater_types::{ErrorCode, deeper};
 
 use super::{EXPR_DEPTH_MAX, Lowering, QUERY_DEPTH_MAX, is_row_count};
 use crate::ast::{
@@ -17,6 +17,7 @@ use crate::error::ParseError;
 use crate::hint;
 use crate::lexer::Kind;
 use crate::literal;
+use crate::program_scope::refuse;
 
 /// More tables than this in one chain of joins are refused: a chain is a deep tree.
 const JOINS_MAX: usize = 256;
@@ -132,6 +133,11 @@ impl Lowering<'_, '_> {
     fn row_count(&mut self, expr: upstream::Expr) -> Result<Expr> {
         let span = upstream::Spanned::span(&expr);
         let count = self.expr(expr, 0)?;
+        if let Expr::Column(name) = &count
+            && name.table.is_none()
+        {
+            return refuse(ErrorCode::SpUndeclaredVar, &[&name.name.as_str()]);
+        }
         if is_row_count(&count) { Ok(count) } else { self.fail_at(span) }
     }
 
@@ -174,6 +180,10 @@ impl Lowering<'_, '_> {
         use upstream::SetExpr as U;
         Ok(match body {
             U::Select(select) if self.is_table_query(&select) => {
+                let is_grouped = !matches!(&select.group_by, upstream::GroupByExpr::Expressions(keys, _) if keys.is_empty());
+                if select.from.len() > 1 || is_grouped || select.having.is_some() {
+                    return self.fail_at(select.select_token.0.span);
+                }
                 match select
                     .from
                     .into_iter()
@@ -302,7 +312,18 @@ impl Lowering<'_, '_> {
                     [upstream::GroupByWithModifier::Rollup] => true,
                     _ => return self.cursor.fail(),
                 };
-                (self.exprs(exprs, depth)?, rollup)
+                let mut keys = self.exprs(exprs, depth)?;
+                match &mut keys[..] {
+                    [Expr::Function(call)]
+                        if call.name == "rollup"
+                            && call.schema.is_none()
+                            && !call.args.is_empty()
+                            && !rollup =>
+                    {
+                        (std::mem::take(&mut call.args), true)
+                    }
+                    _ => (keys, rollup),
+                }
             }
             upstream::GroupByExpr::All(_) => return self.cursor.fail(),
         };
@@ -571,10 +592,10 @@ impl Lowering<'_, '_> {
                 index_hints,
             } => {
                 if args.is_some() || !with_hints.is_empty() || with_ordinality || json_path.is_some() {
-                    return self.refuse("table functions");
+                    return self.fail_at(upstream::Spanned::span(&name));
                 }
                 if let Some((document, rows)) = self.json_table_named(&name) {
-                    let Some(alias) = alias else { return Err(ParseError::DerivedTableWithoutAlias) };
+                    let Some(alias) = alias else { return refuse(ErrorCode::TfMustHaveAlias, &[]) };
                     let (alias, columns) = self.alias(alias)?;
                     if !columns.is_empty() || version.is_some() || sample.is_some() || !index_hints.is_empty()
                     {

@@ -44,6 +44,10 @@ pub fn shape(columns: &[RangeColumn], conditions: &[Expr]) -> Shape {
                     shape.exact[position] = is_exact(value, column);
                     shape.bounds += 1;
                 }
+                _ if equal.is_none() && equals_below_cast(condition, column) => {
+                    shape.used[position] = true;
+                    shape.bounds += 2;
+                }
                 _ if equal.is_none() && is_list_or_pattern(condition, column) => {
                     shape.used[position] = true;
                     shape.bounds += 1;
@@ -81,6 +85,14 @@ fn is_list_or_pattern(condition: &Expr, column: &RangeColumn) -> bool {
         && is_column(operand, column)
         && comparable(call, column)
         && values.iter().all(Expr::is_constant)
+}
+
+/// An integer column that equals a value of another type, as in `id = text`. It has a lower and an upper bound.
+fn equals_below_cast(condition: &Expr, column: &RangeColumn) -> bool {
+    let Some([left, right]) = condition.as_call("eq").map(|call| &call.args[..]) else { return false };
+    [(left, right), (right, left)]
+        .into_iter()
+        .any(|(own, value)| !is_column(own, column) && is_operand(own, column) && value.is_constant())
 }
 
 /// `column op value`, from either side.

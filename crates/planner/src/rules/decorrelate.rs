@@ -4,6 +4,8 @@
 //! is taken apart from the top: conditions with outer columns move into the join; a projection moves above it; a scalar
 //! aggregation is grouped by the inner columns that the outer ones are equal to. What is left over stays an apply.
 
+mod first_row;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidewater_expr::{AggregateFunction, ColumnRef, EvalContext, Expr};
@@ -107,6 +109,10 @@ fn decorrelate(mut join: Join, cx: &mut RuleContext<'_>) -> Result<Logical, Plan
                 join.right = *child;
             }
             Logical::MaxOneRow { child } => {
+                if let Some(numbered) = first_row::by_window(&child, &outer_ids, cx) {
+                    join.right = numbered;
+                    continue;
+                }
                 if !finds_by_key(&child, &outer_ids) {
                     join.right = Logical::MaxOneRow { child };
                     break;

@@ -15,6 +15,7 @@ mod common_table;
 mod comparison;
 mod constant_rows;
 mod dml;
+mod errors;
 mod expr;
 mod from;
 mod fulltext;
@@ -24,6 +25,7 @@ mod hints;
 mod insertable_view;
 mod json_table;
 mod literal;
+mod locking;
 mod on_duplicate;
 mod outer_aggregate;
 mod partition;
@@ -33,13 +35,18 @@ mod rollup;
 mod row_query;
 mod scope;
 mod select;
+mod select_list;
 mod sequence;
 mod set_operation;
 mod stored_function;
+mod strict;
 mod subquery;
 mod updatable_view;
 mod variables;
+mod view;
+mod view_check;
 mod window;
+mod written;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -61,6 +68,7 @@ pub(crate) use outer_aggregate::{BlockAggregates, OuterBlock};
 pub(crate) use query::Bound;
 pub(crate) use scope::{Scope, ScopeColumn};
 pub use updatable_view::is_updatable;
+pub(crate) use view_check::BoundViewCheck;
 
 /// Subqueries and views may nest this deep; MySQL allows 63 levels.
 const DEPTH_MAX: usize = 128;
@@ -101,10 +109,18 @@ pub(crate) struct Binder<'a> {
     steps: usize,
     /// The views whose queries are being bound, innermost last.
     views: Vec<tidewater_codec::TableId>,
-    /// The FROM clause is one whose tables may be written: they get all their columns.
+    /// The FROM clause is one whose tables may be written or locked: they get all their columns.
     writing: bool,
     /// Stored tables of such a statement.
-    sources: Vec<dml::SourceNote>,
+    sources: Vec<written::SourceNote>,
+    /// Tables and views of such a clause that need the SELECT privilege unless they turn out to be written.
+    pending_reads: Vec<AccessedTable>,
+    /// The tables that the subqueries of an INSERT, UPDATE or DELETE read without materializing them.
+    subquery_reads: Option<Vec<written::SubqueryRead>>,
+    /// The FROM clause of the query block that was completed last, unless that block is grouped.
+    last_ungrouped_scope: Option<Rc<Scope>>,
+    /// The query that checks a row for WITH CHECK OPTION is being bound.
+    checks_view: bool,
     /// The column of the last call of a stored function; 0 before the first.
     newest_call: u64,
     grouped_calls: Vec<stored_function::GroupedCall>,
@@ -174,6 +190,10 @@ impl<'a> Binder<'a> {
             views: Vec::new(),
             writing: false,
             sources: Vec::new(),
+            pending_reads: Vec::new(),
+            subquery_reads: None,
+            last_ungrouped_scope: None,
+            checks_view: false,
             newest_call: 0,
             grouped_calls: Vec::new(),
             subquery_hint: None,

@@ -77,7 +77,7 @@ pub use context::{PlanContext, PlannerSettings, PlannerVars, SystemVariables, Va
 pub use cost_factors::{COST_FACTORS, CostFactors};
 pub use explain::{ExplainRow, explain};
 pub use generated::{constant, generated_columns, partition_values, write_table};
-pub use plan::{plan, trace};
+pub use plan::{ViewCheck, plan, trace, view_check};
 pub use plan_hints::hints_of;
 pub use point_plan::point_plan;
 pub use rules::RuleSet;
@@ -122,7 +122,7 @@ pub struct AccessedTable {
     pub table: Arc<str>,
     /// How it is touched.
     pub access: TableAccess,
-    /// The innermost view with SQL SECURITY DEFINER through which it is read.
+    /// The innermost view with SQL SECURITY DEFINER through which it is accessed.
     pub through: Option<TableId>,
 }
 

@@ -8,7 +8,7 @@ use tidewater_parser::ast;
 use tidewater_plan::*;
 use tidewater_types::deeper;
 
-use crate::binder::{Binder, Bound, BoundDml, BoundSource, DmlKind, WriteTarget};
+use crate::binder::{Binder, Bound, BoundDml, BoundSource, BoundViewCheck, DmlKind, WriteTarget};
 use crate::budget::Budget;
 use crate::logical::Logical;
 use crate::optimizer::{Optimizer, base, bind_all, handle_positions, internal};
@@ -33,6 +33,26 @@ pub fn trace(statement: &ast::Statement, cx: &PlanContext<'_>) -> Result<Vec<Tra
     };
     let text = crate::explain(&plan.root).into_iter().map(line).collect();
     Ok(binder.trace.into_iter().flatten().chain([TraceStep { name: "search", text }]).collect())
+}
+
+/// The query by which a row is checked against a view WITH CHECK OPTION.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ViewCheck {
+    /// The number of the [`WorkingTable`] that holds the new row of the table.
+    pub row: u64,
+    /// Returns one row if the new row is visible in the view, and none otherwise.
+    pub plan: Plan,
+}
+
+/// Plans the query that one of the [`WriteTable::view_checks`] stands for. Returns `None` for a plain condition.
+pub fn view_check(condition: &Expr, cx: &PlanContext<'_>) -> Result<Option<ViewCheck>, PlanError> {
+    let Expr::Correlated { unique_id, slot, .. } = condition else { return Ok(None) };
+    let binder = &mut Binder::new(cx);
+    let BoundViewCheck { working_table, query } =
+        binder.bind_view_check(tidewater_codec::TableId(unique_id.cast_signed()), *slot)?;
+    let root = plan_query(binder, query, Vec::new())?;
+    Ok(Some(ViewCheck { row: working_table, plan: finish(binder, root, Vec::new()) }))
 }
 
 /// Conditions take the values that variables have now. Where the statement turns out to change variables, it is planned
@@ -94,7 +114,7 @@ fn finish(binder: &mut Binder<'_>, mut root: Arc<PhysicalPlan>, output: Vec<crat
         output,
         cacheable: binder.cacheable,
         whole_parameters: std::mem::take(&mut binder.whole_parameters),
-        tables: std::mem::take(&mut binder.tables),
+        tables: binder.take_tables(),
         columns: std::mem::take(&mut binder.columns).into_iter().collect(),
     }
 }
@@ -199,8 +219,9 @@ fn plan_dml(binder: &mut Binder<'_>, bound: BoundDml) -> Result<Plan, PlanError>
         DmlKind::Update { plan, targets } => {
             let child = plan_written(binder, plan, &targets)?;
             let mut bound = Vec::new();
-            for target in targets {
+            for mut target in targets {
                 let row = row_positions(&target, child.schema())?;
+                place_joined_columns(&mut target, child.schema());
                 let assignments = target
                     .assignments
                     .into_iter()
@@ -225,7 +246,10 @@ fn plan_dml(binder: &mut Binder<'_>, bound: BoundDml) -> Result<Plan, PlanError>
             PhysicalPlan::Delete(Box::new(Delete { base: empty(), child, targets: bound, ignore }))
         }
     };
-    Ok(finish(binder, Arc::new(root), Vec::new()))
+    let mut plan = finish(binder, Arc::new(root), Vec::new());
+    // The check of a view is no part of the tree of an INSERT.
+    plan.traits.calls_functions |= binder.variables.calls_function;
+    Ok(plan)
 }
 
 /// The rows a statement changes, with all columns it needs of them.
@@ -238,6 +262,9 @@ fn plan_written(
     for target in targets {
         required.extend(target.columns.iter().flatten().copied());
         required.extend(target.handle.iter().copied());
+        for (_, condition) in &target.table.view_checks {
+            crate::expr_tools::collect_columns(condition, &mut required);
+        }
         for assignment in &target.assignments {
             if let Some(value) = &assignment.value {
                 crate::expr_tools::collect_columns(value, &mut required);
@@ -245,6 +272,21 @@ fn plan_written(
         }
     }
     search(binder, plan, required, Vec::new())
+}
+
+/// In the checks of views, the columns of other tables are those of the child's row, which follows the table's row.
+fn place_joined_columns(target: &mut WriteTarget, schema: &[ColumnRef]) {
+    let width = target.columns.len();
+    for (_, condition) in &mut target.table.view_checks {
+        condition.rewrite(&mut |expr| {
+            if let Expr::Column(column) = expr
+                && column.index >= width
+                && let Some(position) = schema.iter().position(|own| own.unique_id == column.unique_id)
+            {
+                column.index = width + position;
+            }
+        });
+    }
 }
 
 fn row_positions(target: &WriteTarget, schema: &[ColumnRef]) -> Result<RowPositions, PlanError> {

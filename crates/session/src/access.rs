@@ -1,18 +1,31 @@
 //! Which rights a statement needs on its tables, and what it tells those that lack them.
 
+use tidewater_catalog::InfoSchema;
 use tidewater_codec::TableId;
 use tidewater_parser::ast;
 use tidewater_planner::{AccessedTable, Plan, PlanError, TableAccess};
-use tidewater_types::{SqlError, deeper};
+use tidewater_types::{ErrorDefinition, SqlError, deeper};
 
 use crate::error::from_plan;
-use crate::privileges::{Privileges, Rights};
+use crate::privileges::{AccountName, Privileges, Rights};
+use crate::query::Planned;
 use crate::session::Session;
+
+const VIEW_NOT_EXPLAINABLE: ErrorDefinition = ErrorDefinition::new(
+    1345,
+    b"HY000",
+    "EXPLAIN/SHOW can not be issued; lacking privileges for underlying table",
+);
 
 impl Session {
     /// The error of planning. Whether a table exists is told only to those who may use it.
     pub(crate) fn unless_told_too_much(&self, statement: &ast::Statement, error: &PlanError) -> SqlError {
         let privileges = self.privileges();
+        if let PlanError::NotInsertable { .. } | PlanError::NotUpdatable { .. } = error
+            && named_table(statement, "information_schema").is_some()
+        {
+            return privileges.database_denied("information_schema");
+        }
         let missing = match error {
             PlanError::NoSuchTable { database, table } => Some((database.as_str(), table.as_str())),
             PlanError::UnknownDatabase(database) => {
@@ -36,46 +49,79 @@ impl Session {
         }
     }
 
-    pub(crate) fn privileges_of_view(&self, view: TableId) -> Option<Privileges> {
-        let account = self.definer_account(&self.schema().table_by_id(view)?.view.as_ref()?.definer).ok()?;
+    /// Runs a check with the privileges that count: inside a view with SQL SECURITY DEFINER only those of its definer.
+    /// A failure there does not name the object, which is part of the view's definition.
+    pub(crate) fn check_within(
+        &self,
+        view: Option<TableId>,
+        check: impl FnOnce(&Privileges) -> Result<(), SqlError>,
+    ) -> Result<(), SqlError> {
+        let Some(view) = view else { return check(&self.privileges()) };
+        let account = self.view_definer(view)?;
         let roles = self.db.accounts().default_roles_of(&account);
-        Some(Privileges::new(self.db.accounts(), Some(account), &roles))
+        check(&Privileges::new(self.db.accounts(), Some(account), &roles))
+            .map_err(|_| invalid_view(&self.schema(), view))
+    }
+
+    pub(crate) fn view_definer(&self, id: TableId) -> Result<AccountName, SqlError> {
+        let schema = self.schema();
+        let view = schema.table_by_id(id).and_then(|table| table.view.as_ref());
+        self.definer_account(&view.ok_or_else(|| invalid_view(&schema, id))?.definer)
     }
 
     /// The rights a plan needs.
     pub(crate) fn check_access(&self, plan: &Plan) -> Result<(), SqlError> {
         let privileges = self.privileges();
-        if privileges.is_unlimited() {
+        if !privileges.is_unlimited() {
+            // The first missing privilege is reported, and those for writing come first.
+            let own = plan.tables.iter().filter(|table| table.through.is_none());
+            let (read, written): (Vec<_>, Vec<_>) =
+                own.partition(|table| table.access == TableAccess::Select);
+            for table in written.into_iter().chain(read) {
+                if self.temporary.find(&table.database, &table.table).is_none() {
+                    check_table_access(&privileges, plan, table)?;
+                }
+            }
+        }
+        // The right to lock the rows of a view is a right on the view alone.
+        let mut in_views =
+            plan.tables.iter().filter(|table| table.through.is_some() && table.access != TableAccess::Lock);
+        in_views.try_for_each(|table| {
+            self.check_within(table.through, |definer| check_table_access(definer, plan, table))
+        })
+    }
+}
+
+/// A plan reveals the definitions of its views and the statistics of their tables.
+pub(crate) fn check_explainable(privileges: &Privileges, planned: &Planned) -> Result<(), SqlError> {
+    let is_hidden = |table: &AccessedTable| {
+        let lacks = |right| !privileges.has_table(&table.database, &table.table, right);
+        let is_view = planned.schema.table(&table.database, &table.table).is_some_and(|info| info.is_view());
+        (is_view && lacks(Rights::SHOW_VIEW)) || (table.through.is_some() && lacks(Rights::SELECT))
+    };
+    if planned.plan.tables.iter().any(is_hidden) { Err(VIEW_NOT_EXPLAINABLE.with(&[])) } else { Ok(()) }
+}
+
+fn invalid_view(schema: &InfoSchema, view: TableId) -> SqlError {
+    let names =
+        schema.located_table(view).map(|(database, view)| (database.to_string(), view.name.to_string()));
+    let (database, view) = names.unwrap_or_default();
+    from_plan(&PlanError::InvalidView { database, view })
+}
+
+fn check_table_access(privileges: &Privileges, plan: &Plan, table: &AccessedTable) -> Result<(), SqlError> {
+    let has = |right| privileges.has_table(&table.database, &table.table, right);
+    let (right, verb) = match table.access {
+        TableAccess::Select => (Rights::SELECT, "SELECT"),
+        TableAccess::Insert => (Rights::INSERT, "INSERT"),
+        TableAccess::Update => (Rights::UPDATE, "UPDATE"),
+        TableAccess::Delete => (Rights::DELETE, "DELETE"),
+        TableAccess::Lock if has(Rights::UPDATE) || has(Rights::DELETE) || has(Rights::LOCK_TABLES) => {
             return Ok(());
         }
-        // What a statement does to a table comes before what it reads of it: the first right that is missing is told.
-        let (read, written): (Vec<_>, Vec<_>) =
-            plan.tables.iter().partition(|table| table.access == TableAccess::Select);
-        for table in written.into_iter().chain(read) {
-            let of_definer = table.through.and_then(|view| self.privileges_of_view(view));
-            if self.temporary.find(&table.database, &table.table).is_some()
-                || of_definer
-                    .is_some_and(|definer| check_use(&definer, plan, table, Rights::SELECT, "SELECT").is_ok())
-            {
-                continue;
-            }
-            let (right, verb) = match table.access {
-                TableAccess::Select => (Rights::SELECT, "SELECT"),
-                TableAccess::Insert => (Rights::INSERT, "INSERT"),
-                TableAccess::Update => (Rights::UPDATE, "UPDATE"),
-                TableAccess::Delete => (Rights::DELETE, "DELETE"),
-                TableAccess::Lock => {
-                    let may_lock = |right| privileges.has_table(&table.database, &table.table, right);
-                    if may_lock(Rights::UPDATE) || may_lock(Rights::DELETE) || may_lock(Rights::LOCK_TABLES) {
-                        continue;
-                    }
-                    (Rights::UPDATE, "SELECT with locking clause")
-                }
-            };
-            check_use(&privileges, plan, table, right, verb)?;
-        }
-        Ok(())
-    }
+        TableAccess::Lock => (Rights::UPDATE, "SELECT with locking clause"),
+    };
+    check_use(privileges, plan, table, right, verb)
 }
 
 /// A right on the table, or on each of its columns that the plan uses.
@@ -90,12 +136,15 @@ fn check_use(
     if !on_columns.contains(right) {
         privileges.check_table(&table.database, &table.table, right, verb)?;
     }
-    if on_columns.is_empty() {
+    if on_columns.is_empty()
+        && (right == Rights::SELECT || privileges.has_table(&table.database, &table.table, Rights::SELECT))
+    {
         return Ok(());
     }
-    // All uses, since ON DUPLICATE KEY UPDATE reads columns of a table that is only written.
+    // A table that is written needs SELECT for the columns that the statement reads.
     let is_own = |own: &AccessedTable| {
         (&own.database, &own.table, own.through) == (&table.database, &table.table, table.through)
+            && (own.access == table.access || own.access == TableAccess::Select)
     };
     plan.columns.iter().filter(|(own, _)| is_own(own)).try_for_each(|(own, column)| {
         let right = match own.access {
@@ -125,7 +174,9 @@ fn named_table<'s>(statement: &'s ast::Statement, database: &str) -> Option<&'s 
         ast::Statement::Query(query) => among(&query.as_select()?.from, database),
         ast::Statement::Delete(delete) => among(&delete.from, database),
         ast::Statement::Update(update) => among(&update.tables, database),
-        ast::Statement::Insert(insert) => Some(insert.table.name.as_str()),
+        ast::Statement::Insert(insert) => {
+            insert.table.schema.as_ref()?.eq_ignore_case(database).then(|| insert.table.name.as_str())
+        }
         _ => None,
     }
 }

@@ -140,6 +140,10 @@ async fn make_tables(database: &Arc<Database>) -> Result<(), SqlError> {
     Ok(())
 }
 
+/// Settings that follow MySQL in a new database. An upgraded one keeps the behavior that its applications rely on.
+const OFF_AFTER_UPGRADE: &[(&str, &str)] =
+    &[("tidewater_strict_queries", "ON"), ("tidewater_upper_case_metadata", "ON")];
+
 /// What a new database has beside its system tables.
 async fn begin(database: &Arc<Database>, new: &NewDatabase) -> Result<(), SqlError> {
     let session = database.internal_session()?;
@@ -153,7 +157,7 @@ async fn begin(database: &Arc<Database>, new: &NewDatabase) -> Result<(), SqlErr
     })
     .await?;
     session.close().await;
-    database.set_global_variables(new.variables()).await?;
+    database.set_global_variables(&[new.variables(), OFF_AFTER_UPGRADE].concat()).await?;
     // By the variables, as databases that clients make.
     let mut session = database.internal_session()?;
     session.query("CREATE DATABASE IF NOT EXISTS test").await?;

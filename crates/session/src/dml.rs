@@ -14,6 +14,7 @@ mod foreign_keys;
 mod insert;
 mod row;
 mod update;
+mod view_checks;
 mod writer;
 
 use std::collections::BTreeMap;

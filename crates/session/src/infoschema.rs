@@ -12,6 +12,7 @@ mod metadata_locks;
 pub(crate) mod programs;
 pub(crate) mod server_tables;
 mod spatial;
+mod views;
 
 use std::sync::Arc;
 
@@ -130,6 +131,8 @@ pub(crate) fn rows(source: &Source, table: &TableInfo) -> Vec<Row> {
         "applicable_roles" => source.privileges.applicable_role_rows(),
         "enabled_roles" => source.privileges.enabled_role_rows(),
         "views" => catalog_tables::views(source),
+        "view_table_usage" => views::table_usage(source),
+        "view_routine_usage" => views::routine_usage(source),
         "routines" => programs::routines(source),
         "parameters" => programs::parameters(source),
         "triggers" => programs::triggers(source),

@@ -88,8 +88,11 @@ impl Session {
         if rows.is_err() && self.choose_as_of(statement).await? {
             rows = self.begin_query(statement, sql, &context).await;
         }
-        let rows = rows?;
+        let mut rows = rows?;
         let ast::Statement::Query(query) = statement else { return Ok(StatementResult::Rows(rows)) };
+        if let Some(offset) = query.limit.as_ref().and_then(|limit| limit.offset.as_ref()) {
+            rows.count_skipped(limit_number(offset, &context).unwrap_or(0));
+        }
         match &query.into {
             None => Ok(StatementResult::Rows(rows)),
             Some(SelectInto::Variables(names)) => {
@@ -190,7 +193,10 @@ impl Session {
         self.check_access(&planned.plan)?;
         // The plan of an INSERT holds all its values.
         let shown = Some(&planned.plan.root).filter(|root| !matches!(&***root, PhysicalPlan::Insert(_)));
-        *self.process.last_plan.lock() = shown.cloned();
+        // EXPLAIN FOR CONNECTION must not show what EXPLAIN refuses.
+        let is_hidden = planned.plan.tables.iter().any(|table| table.through.is_some())
+            && crate::access::check_explainable(&self.privileges(), &planned).is_err();
+        *self.process.last_plan.lock() = shown.filter(|_| !is_hidden).cloned();
         Ok(planned)
     }
 

@@ -199,6 +199,13 @@ impl RecordSet {
         self.window = Some(Window { skip, take });
     }
 
+    /// FOUND_ROWS() includes the rows before the offset of a LIMIT.
+    pub(crate) fn count_skipped(&mut self, offset: u64) {
+        if let Some(end) = &mut self.end {
+            end.offset = offset;
+        }
+    }
+
     pub(crate) fn ending(self, end: StatementEnd) -> Self {
         Self { end: Some(end), ..self }
     }

@@ -17,15 +17,20 @@ impl Session {
         name: &str,
         call: SequenceCall,
         arguments: &[Parameter],
+        view: Option<tidewater_codec::TableId>,
     ) -> Result<Datum, SqlError> {
         let schema = self.db.schema();
         let found = schema.table(database, name).and_then(|table| Some((table.id, table.sequence.as_ref()?)));
         let (id, info) = found.ok_or_else(|| no_such_table(database, name))?;
         if matches!(call, SequenceCall::Next | SequenceCall::Set) {
-            self.privileges().check_table(database, name, Rights::INSERT, "INSERT")?;
+            self.check_within(view, |privileges| {
+                privileges.check_table(database, name, Rights::INSERT, "INSERT")
+            })?;
             self.check_writable()?;
         } else {
-            self.privileges().check_table(database, name, Rights::SELECT, "SELECT")?;
+            self.check_within(view, |privileges| {
+                privileges.check_table(database, name, Rights::SELECT, "SELECT")
+            })?;
         }
         let (sequence, failed) = (self.db.sequences.get(id, info), |error| from_txn(&error));
         let argument = |position: usize| arguments.get(position)?.value.as_i64();
@@ -61,7 +66,8 @@ impl Session {
             return maker.assign_default(row, offset);
         };
         let value =
-            Box::pin(self.call_sequence(database.as_str(), name.as_str(), SequenceCall::Next, &[])).await?;
+            Box::pin(self.call_sequence(database.as_str(), name.as_str(), SequenceCall::Next, &[], None))
+                .await?;
         maker.assign(row, offset, &value, &FieldType::int())
     }
 }

@@ -14,6 +14,8 @@ pub(crate) struct StatementEnd {
     process: Arc<Process>,
     warnings: WarningList,
     rows: u64,
+    /// The rows that LIMIT skipped, provided that any row was returned.
+    pub(crate) offset: u64,
     finished: bool,
     /// The statement is one of a stored program, with which the session stays busy.
     pub(crate) is_inner: bool,
@@ -22,7 +24,7 @@ pub(crate) struct StatementEnd {
 
 impl StatementEnd {
     pub(crate) fn new(process: Arc<Process>, warnings: WarningList) -> Self {
-        Self { process, warnings, rows: 0, finished: false, is_inner: false, watch: None }
+        Self { process, warnings, rows: 0, offset: 0, finished: false, is_inner: false, watch: None }
     }
 
     pub(crate) fn count_rows(&mut self, rows: u64) {
@@ -50,13 +52,14 @@ impl StatementEnd {
         if let Some(watch) = self.watch.take() {
             watch.finish(self.rows);
         }
+        let found = if self.rows == 0 { 0 } else { self.rows.saturating_add(self.offset) };
         if self.is_inner {
-            return self.process.found_rows.store(self.rows, Ordering::Relaxed);
+            return self.process.found_rows.store(found, Ordering::Relaxed);
         }
         self.process.set_busy_since(0);
         match error {
             Some(error) => self.warnings.push_error(&error),
-            None => self.process.found_rows.store(self.rows, Ordering::Relaxed),
+            None => self.process.found_rows.store(found, Ordering::Relaxed),
         }
         self.process.update(|info| {
             info.command = "Sleep".into();

@@ -72,6 +72,8 @@ mod table_locks;
 mod tables;
 #[path = "session/tuning.rs"]
 mod tuning;
+#[path = "session/views.rs"]
+mod views;
 #[path = "session/workers.rs"]
 mod workers;
 #[path = "session/written_rows.rs"]

@@ -27,6 +27,9 @@ pub struct WriteTable {
     /// The constraints its rows must keep: their names, and conditions over a row of the table.
     pub checks: Vec<(Arc<str>, Expr)>,
     /// For rows that come by views WITH CHECK OPTION: their full names, and conditions as those of `checks`.
+    /// In an UPDATE, the row of the statement's child follows the table's row. A condition that is a bare
+    /// [`Expr::Correlated`] is the result of a query, which the planner's `view_check` plans: `unique_id` is the id of
+    /// the view, and `slot` the position of the table among those below the view.
     pub view_checks: Vec<(Arc<str>, Expr)>,
     /// While rows are being moved to other partitions: what assigns their copies, over a row of the table.
     pub copy_values: Vec<Expr>,

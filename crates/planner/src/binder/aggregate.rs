@@ -12,12 +12,15 @@ impl Binder<'_> {
     /// An aggregate where its result is used.
     pub(super) fn bind_aggregate_use(
         &mut self,
-        env: &Env<'_>,
+        env: &mut Env<'_>,
         call: &ast::AggregateCall,
     ) -> Result<Expr, PlanError> {
         let found = env.aggregates.and_then(|all| all.iter().find(|bound| bound.ast == *call));
         if let Some(found) = found {
             return Ok(Expr::Column(found.column.clone()));
+        }
+        if let (ast::AggregateFunction::AnyValue, [value]) = (call.function, &call.args[..]) {
+            return self.bind_expr(env, value);
         }
         match self.home_of(call, &env.scope, false) {
             Some(level) => self.bind_outer_aggregate(level, call),
@@ -31,6 +34,7 @@ impl Binder<'_> {
         env: &mut Env<'_>,
         call: &ast::AggregateCall,
     ) -> Result<AggregateCall, PlanError> {
+        self.check_aggregate_syntax(call)?;
         let mut args = Vec::new();
         for arg in &call.args {
             args.push(self.bind_expr(env, arg)?);
@@ -118,4 +122,20 @@ pub(super) fn find_aggregates<'e>(expr: &'e ast::Expr, found: &mut Vec<&'e ast::
     for child in expr.children() {
         deeper(|| find_aggregates(child, found));
     }
+}
+
+/// Whether a call makes a block grouped. ANY_VALUE is an aggregate only in a block that is grouped anyway.
+pub(super) fn forms_group(call: &ast::AggregateCall) -> bool {
+    call.function != ast::AggregateFunction::AnyValue
+}
+
+pub(super) fn has_aggregate(expr: &ast::Expr) -> bool {
+    let mut found = Vec::new();
+    find_aggregates(expr, &mut found);
+    found.into_iter().any(forms_group)
+}
+
+pub(super) fn is_aggregated(select: &ast::Select) -> bool {
+    !select.group_by.is_empty()
+        || super::select_list::listed_exprs(select).chain(&select.having).any(has_aggregate)
 }

@@ -104,9 +104,17 @@ impl CommonTable {
 
 impl Binder<'_> {
     /// Puts the tables of a WITH clause in sight. The caller removes them again, by [`Self::finish_common_tables`].
-    pub(super) fn push_common_tables(&mut self, with: &ast::With, mentions: &Mentions) {
-        let shared = Rc::default();
+    pub(super) fn push_common_tables(
+        &mut self,
+        with: &ast::With,
+        mentions: &Mentions,
+    ) -> Result<(), PlanError> {
+        let (shared, mut names) = (Rc::default(), BTreeSet::new());
         for table in &with.tables {
+            if !names.insert(table.name.lower()) {
+                self.reject(PlanError::NotUniqueTable(table.name.0.clone()))?;
+            }
+            self.check_inner_options(&table.query.body)?;
             // In its own query the name means a stored table, or the rows of a recursion.
             let own = Mentions::in_query(&table.query).count(&table.name);
             self.common_tables.push(CommonTable {
@@ -120,6 +128,7 @@ impl Binder<'_> {
                 working: None,
             });
         }
+        Ok(())
     }
 
     /// How many common tables are in sight.
@@ -166,7 +175,11 @@ impl Binder<'_> {
     fn bind_definition(&mut self, common: &CommonTable) -> Result<Bound, PlanError> {
         let hidden = self.common_tables.split_off(common.visible);
         let inner = self.outer.split_off(common.blocks.min(self.outer.len()));
+        let subquery_reads = self.subquery_reads.take();
         let bound = self.deeper(|binder| {
+            if common.recursive {
+                binder.check_recursive_subqueries(common)?;
+            }
             if common.recursive && mentions_table(&common.definition.query, &common.name) {
                 binder.bind_recursion(common)
             } else {
@@ -174,6 +187,7 @@ impl Binder<'_> {
             }
         });
         self.outer.extend(inner);
+        self.subquery_reads = subquery_reads;
         self.common_tables.truncate(common.visible);
         self.common_tables.extend(hidden);
         bound

@@ -9,17 +9,17 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use tidewater_catalog::{ColumnInfo, DefaultValue, Storage, TableInfo};
-use tidewater_expr::{ColumnRef, Expr, hex_as_number, keep_hidden_digits};
+use tidewater_expr::{Expr, hex_as_number, keep_hidden_digits};
 use tidewater_parser::{ParserOptions, ast, parse_one};
 use tidewater_plan::{Assignment, SortItem, TableSource, WriteTable};
 use tidewater_types::{ConvertContext, Datum, ErrorCode, EvalType, FieldType, TypeCode};
 
 use super::assignments::{Assigned, AssignmentOrder};
 use super::common_table::Mentions;
-use super::from::From;
 use super::insertable_view::Insertable;
 use super::on_duplicate::{DuplicateReads, further_columns, with_items};
-use super::scope::column_text;
+use super::scope::{Origin, column_text};
+use super::written::{SourceNote, assigned_column};
 use super::{Binder, Bound, Env, Scope, ScopeColumn};
 use crate::expr_tools::collect_columns;
 use crate::logical::Logical;
@@ -69,41 +69,13 @@ pub(crate) struct WriteTarget {
     pub(crate) may_be_absent: bool,
 }
 
-/// A stored table of the FROM clause of a statement that writes.
-#[derive(Clone)]
-pub(super) struct SourceNote {
-    pub(super) table: TableSource,
-    pub(super) columns: Vec<Option<u64>>,
-    pub(super) handle: Vec<u64>,
-    /// The view by which the statement names it.
-    pub(super) view: Option<ViewNote>,
-    /// What WITH CHECK OPTION demands of a row of the table.
-    pub(super) view_checks: Vec<(Arc<str>, Expr)>,
-}
-
-#[derive(Clone)]
-pub(super) struct ViewNote {
-    pub(super) database: Arc<str>,
-    pub(super) name: tidewater_catalog::CiName,
-    pub(super) alias: Arc<str>,
-}
-
 impl Binder<'_> {
     /// INSERT and REPLACE.
     pub(crate) fn bind_insert(&mut self, insert: &ast::Insert) -> Result<BoundDml, PlanError> {
-        let Insertable { source, named, columns: view_columns, conditions } =
-            self.insertable(&insert.table, &insert.partitions, false)?;
-        let (database, name) = (Arc::clone(&named.database), Arc::clone(&named.alias));
-        self.note_table(&database, &name, TableAccess::Insert);
-        if insert.replace {
-            self.note_table(&database, &name, TableAccess::Delete);
-        }
-        if !insert.on_duplicate.is_empty() {
-            self.note_table(&database, &name, TableAccess::Update);
-        }
+        let Insertable { source, named, columns: view_columns, note } = self.insertable(insert)?;
         let by_view;
         let insert = match view_columns {
-            Some(columns) if insert.columns.is_none() => {
+            Some(columns) if listed_columns(insert).is_none() && !has_empty_rows(insert) => {
                 by_view = ast::Insert { columns: Some(columns), ..insert.clone() };
                 &by_view
             }
@@ -112,16 +84,19 @@ impl Binder<'_> {
         let info = Arc::clone(&named.info);
         let columns = self.insert_columns(insert, &info)?;
         let (source_rows, mut columns) = match &insert.source {
+            ast::InsertSource::Query(query) if !value_rows(query).is_empty() => {
+                (self.insert_rows(&named, &columns, value_rows(query), insert)?, columns)
+            }
             ast::InsertSource::Values(rows) => (self.insert_rows(&named, &columns, rows, insert)?, columns),
             ast::InsertSource::Query(query) => {
+                let query = super::updatable_view::unparenthesized(query);
                 let further = further_columns(&named, insert, query);
                 let mut bound = match with_items(query, &further) {
                     Some(query) => self.bind_query(&query)?,
                     None => self.bind_query(query)?,
                 };
-                if bound.columns.len() != columns.len() + further.len() {
-                    return Err(PlanError::ValueCount { row: 1 });
-                }
+                self.check_duplicate_names(&named, insert, query)?;
+                self.check_selected_columns(insert, &info, &columns, bound.columns.len() - further.len())?;
                 keep_selected_digits(&mut bound, columns.iter().map(|offset| &info.columns[*offset]));
                 (BoundSource::Query(bound), columns)
             }
@@ -136,9 +111,20 @@ impl Binder<'_> {
         let (on_duplicate, reads) = self.on_duplicate(&named, insert, selected)?;
         let updated = on_duplicate.iter().map(|assignment| (assignment.column, TableAccess::Update));
         for (offset, access) in columns.iter().map(|offset| (*offset, TableAccess::Insert)).chain(updated) {
-            self.note_column(&database, Arc::clone(&name), info.columns[offset].name.as_str().into(), access);
+            match &note {
+                Some(note) => self.note_assigned(note, offset, access),
+                None => self.note_column(
+                    &named.database,
+                    Arc::clone(&named.alias),
+                    info.columns[offset].name.as_str().into(),
+                    access,
+                ),
+            }
         }
-        let table = WriteTable { view_checks: conditions, ..self.write_table(source)? };
+        self.check_target(&source, note.as_ref().map_or(&[], |note| &note.views), "INSERT")?;
+        let view_checks =
+            note.as_ref().map_or(Ok(Vec::new()), |own| self.view_checks(own, note.as_slice()))?;
+        let table = WriteTable { view_checks, ..self.write_table(source)? };
         Ok(BoundDml {
             kind: DmlKind::Insert {
                 table,
@@ -160,9 +146,11 @@ impl Binder<'_> {
             update.tables.iter().for_each(|table| mentions.add_table(table));
             let values = update.assignments.iter().map(|assignment| &assignment.value);
             values.chain(&update.selection).for_each(|expr| mentions.add_expr(expr));
-            self.push_common_tables(with, &mentions);
+            self.push_common_tables(with, &mentions)?;
         }
         let (mut env, notes) = self.bind_written_from(&update.tables, &update.hints)?;
+        self.check_update_clauses(update, &notes)?;
+        let mut assigned: Vec<&SourceNote> = Vec::new();
         if let Some(condition) = &update.selection {
             self.bind_filter(&mut env, condition)?;
         }
@@ -170,26 +158,11 @@ impl Binder<'_> {
         let mut targets: Vec<WriteTarget> = Vec::new();
         let order = AssignmentOrder::new(&env, if notes.len() == 1 { &update.assignments } else { &[] });
         for (position, assignment) in update.assignments.iter().enumerate() {
-            let found = order.scope.resolve(&assignment.column, env.clause)?.cloned().ok_or_else(|| {
-                PlanError::UnknownColumn { column: column_text(&assignment.column), clause: "field list" }
-            })?;
-            let id = found.column.unique_id;
-            let note = notes.iter().find(|note| note.columns.contains(&Some(id))).ok_or_else(|| {
-                PlanError::NotUpdatable {
-                    table: found.table.to_string(),
-                    statement: "UPDATE",
-                    statement_able: "updatable",
-                }
-            })?;
-            let offset = note.columns.iter().position(|column| *column == Some(id)).expect("just found");
+            let (note, offset) = assigned_column(&assignment.column, &order.scope, &notes, "UPDATE")?;
+            let id = note.columns[offset].expect("the offset was found by this id");
             let info = Arc::clone(&note.table.info);
             let column = &info.columns[offset];
-            self.note_column(
-                &note.table.database,
-                info.name.as_str().into(),
-                column.name.as_str().into(),
-                TableAccess::Update,
-            );
+            self.note_assigned(note, offset, TableAccess::Update);
             if column.is_generated() && !is_own_default(&assignment.value, column) {
                 return Err(generated(&info, column));
             }
@@ -202,8 +175,11 @@ impl Binder<'_> {
             let position = match targets.iter().position(|target| target.columns == note.columns) {
                 Some(position) => position,
                 None => {
-                    let note = note.clone();
-                    targets.push(self.write_target(&note, &env.plan)?);
+                    assigned.iter().try_for_each(|other| note.check_assignable_with(other))?;
+                    assigned.push(note);
+                    let mut target = self.write_target(note, &env.plan)?;
+                    target.table.view_checks = self.view_checks(note, &notes)?;
+                    targets.push(target);
                     targets.len() - 1
                 }
             };
@@ -211,9 +187,9 @@ impl Binder<'_> {
         }
         env.scope = order.scope;
         refuse_moves_under_two_names(&targets)?;
-        for target in &targets {
-            let source = target.table.source.clone();
-            self.note_table(&source.database, source.info.name.as_str(), TableAccess::Update);
+        for note in assigned {
+            self.check_target(&note.table, &note.views, "UPDATE")?;
+            self.note_target(note, TableAccess::Update);
         }
         let plan = self.order_and_limit(env, &update.order_by, update.limit.as_ref())?;
         let plan = self.finish_common_tables(in_sight, Ok(Bound { plan, columns: Vec::new() }))?.plan;
@@ -227,46 +203,17 @@ impl Binder<'_> {
             let mut mentions = Mentions::of_with(with);
             delete.from.iter().for_each(|table| mentions.add_table(table));
             delete.selection.iter().for_each(|expr| mentions.add_expr(expr));
-            self.push_common_tables(with, &mentions);
+            self.push_common_tables(with, &mentions)?;
         }
         let (mut env, notes) = self.bind_written_from(&delete.from, &delete.hints)?;
-        let mut wanted: Vec<SourceNote> = Vec::new();
-        if delete.targets.is_empty() {
-            wanted.extend(only_table(notes.iter())?);
-        }
-        for name in &delete.targets {
-            let is_named = |note: &&SourceNote| {
-                let (database, alias) = note
-                    .view
-                    .as_ref()
-                    .map_or((&note.table.database, &note.table.alias), |view| (&view.database, &view.alias));
-                name.schema.as_ref().is_none_or(|schema| schema.eq_ignore_case(database))
-                    && name.name.eq_ignore_case(alias)
-            };
-            let table = name.name.0.clone();
-            wanted.push(match only_table(notes.iter().filter(is_named))? {
-                Some(note) => note,
-                None if env.scope.of_table(name).is_empty() => {
-                    return Err(PlanError::UnknownTableIn { table, place: "MULTI DELETE" });
-                }
-                None => {
-                    return Err(PlanError::NotUpdatable {
-                        table,
-                        statement: "DELETE",
-                        statement_able: "updatable",
-                    });
-                }
-            });
-        }
-        if wanted.is_empty() {
-            let table = env.scope.columns.first().map_or(String::new(), |column| column.table.to_string());
-            return Err(PlanError::NotUpdatable { table, statement: "DELETE", statement_able: "updatable" });
-        }
+        let wanted = self.deleted_tables(delete, &env.scope, &notes)?;
         if let Some(condition) = &delete.selection {
             self.bind_filter(&mut env, condition)?;
         }
         let mut targets = Vec::new();
-        for note in &wanted {
+        for note in wanted {
+            self.check_target(&note.table, &note.views, "DELETE")?;
+            note.check_deletable()?;
             let mut target = self.write_target(note, &env.plan)?;
             // Only the columns of keys are needed to remove a row's entries, and what virtual ones are computed from.
             let info = &note.table.info;
@@ -291,29 +238,12 @@ impl Binder<'_> {
                     *column = None;
                 }
             }
-            self.note_table(&note.table.database, info.name.as_str(), TableAccess::Delete);
+            self.note_target(note, TableAccess::Delete);
             targets.push(target);
         }
         let plan = self.order_and_limit(env, &delete.order_by, delete.limit.as_ref())?;
         let plan = self.finish_common_tables(in_sight, Ok(Bound { plan, columns: Vec::new() }))?.plan;
         Ok(BoundDml { kind: DmlKind::Delete { plan, targets }, ignore: delete.ignore })
-    }
-
-    fn bind_written_from(
-        &mut self,
-        tables: &[ast::TableRef],
-        hints: &[ast::Hint],
-    ) -> Result<(Env<'static>, Vec<SourceNote>), PlanError> {
-        self.writing = true;
-        let before = self.sources.len();
-        let from = self.bind_hinted_from(tables, hints).map(|mut from| {
-            self.follow_join_hints(hints, &from.scope, &mut from.plan);
-            from
-        });
-        self.writing = false;
-        let From { plan, scope } = from?;
-        let notes = self.sources.split_off(before);
-        Ok((Env { scope: Rc::new(scope), plan, ..Env::empty("where clause") }, notes))
     }
 
     fn order_and_limit(
@@ -325,6 +255,9 @@ impl Binder<'_> {
         env.clause = "order clause";
         let mut by = Vec::new();
         for item in order_by {
+            if let Some(position) = super::query::position_of(&item.expr) {
+                self.reject(PlanError::UnknownColumn { column: position.to_string(), clause: env.clause })?;
+            }
             let expr = self.bind_expr(&mut env, &item.expr)?;
             by.push(SortItem { expr, desc: item.descending });
         }
@@ -341,42 +274,14 @@ impl Binder<'_> {
 
     fn write_target(&mut self, note: &SourceNote, plan: &Logical) -> Result<WriteTarget, PlanError> {
         let may_be_absent = is_padded(plan, note.handle.first().copied().unwrap_or_default());
+        self.waive_read(note);
         Ok(WriteTarget {
-            table: WriteTable {
-                view_checks: note.view_checks.clone(),
-                ..self.write_table(note.table.clone())?
-            },
+            table: self.write_table(note.table.clone())?,
             columns: note.columns.clone(),
             handle: note.handle.clone(),
             assignments: Vec::new(),
             may_be_absent,
         })
-    }
-
-    /// The table an INSERT names, or the one below the view that it names.
-    pub(super) fn insertable(
-        &mut self,
-        name: &ast::ObjectName,
-        partitions: &[ast::Ident],
-        is_checked: bool,
-    ) -> Result<Insertable, PlanError> {
-        let database = self.database_of(name)?;
-        let info = self.cx.info_schema.database(&database);
-        let database: Arc<str> =
-            info.ok_or_else(|| PlanError::UnknownDatabase(database.clone()))?.name.as_str().into();
-        let info = self.cx.info_schema.table(&database, &name.name).cloned();
-        let info = info.ok_or_else(|| PlanError::NoSuchTable {
-            database: database.to_string(),
-            table: name.name.0.clone(),
-        })?;
-        if info.is_view() && partitions.is_empty() {
-            return self.insertable_view(&database, &info, is_checked);
-        }
-        if info.is_virtual() || info.sequence.is_some() {
-            return Err(PlanError::NotInsertable { table: info.name.to_string() });
-        }
-        let source = TableSource { database, alias: info.name.as_str().into(), info, partitions: None };
-        Ok(Insertable::table(self.with_partitions(source, partitions)?))
     }
 
     /// The offsets of the columns an INSERT gives values for.
@@ -385,8 +290,9 @@ impl Binder<'_> {
         insert: &ast::Insert,
         info: &TableInfo,
     ) -> Result<Vec<usize>, PlanError> {
-        let Some(names) = &insert.columns else {
-            let has_generated_values = matches!(insert.source, ast::InsertSource::Query(_));
+        let Some(names) = listed_columns(insert) else {
+            let has_generated_values =
+                matches!(&insert.source, ast::InsertSource::Query(query) if value_rows(query).is_empty());
             let all = info.visible_columns();
             return Ok(all
                 .filter(|column| !(has_generated_values && column.is_generated()))
@@ -399,12 +305,33 @@ impl Binder<'_> {
                 column: column_text(name),
                 clause: "field list",
             })?;
+            self.check_inserted_qualifier(insert, name)?;
             if columns.contains(&column.offset) {
                 return Err(PlanError::ColumnTwice(name.name.0.clone()));
             }
             columns.push(column.offset);
         }
         Ok(columns)
+    }
+
+    /// Checks that the query of an INSERT, which has `width` columns, fits the columns at these offsets.
+    fn check_selected_columns(
+        &mut self,
+        insert: &ast::Insert,
+        info: &TableInfo,
+        columns: &[usize],
+        width: usize,
+    ) -> Result<(), PlanError> {
+        let named: Vec<&ColumnInfo> = match listed_columns(insert) {
+            Some(_) => columns.iter().map(|offset| &info.columns[*offset]).collect(),
+            None => info.visible_columns().collect(),
+        };
+        let error = match named.iter().find(|column| column.is_generated()) {
+            _ if named.len() != width => PlanError::ValueCount { row: 1 },
+            Some(column) => generated(info, column),
+            None => return Ok(()),
+        };
+        if width == columns.len() { self.reject(error) } else { Err(error) }
     }
 
     fn insert_rows(
@@ -424,6 +351,9 @@ impl Binder<'_> {
             let all_defaults = row.is_empty() && insert.columns.as_ref().is_none_or(Vec::is_empty);
             if row.len() != columns.len() && !all_defaults {
                 return Err(PlanError::ValueCount { row: number + 1 });
+            }
+            if row.len() != rows[0].len() {
+                self.reject(PlanError::ValueCount { row: number + 1 })?;
             }
             let mut values = Vec::with_capacity(row.len());
             for (value, offset) in row.iter().zip(columns) {
@@ -478,6 +408,7 @@ impl Binder<'_> {
                 let mut column_ref = self.new_column(name, column.field_type.clone());
                 column_ref.index = base + column.offset;
                 ScopeColumn {
+                    origin: Some(Origin { table: info.id, offset: column.offset, id: column_ref.unique_id }),
                     column: column_ref,
                     name: column.name.as_str().into(),
                     table: Arc::clone(&source.alias),
@@ -618,6 +549,27 @@ impl Binder<'_> {
     }
 }
 
+/// An empty list of columns means all of them, as a missing one does.
+fn listed_columns(insert: &ast::Insert) -> Option<&[ast::ColumnName]> {
+    insert.columns.as_deref().filter(|names| !names.is_empty())
+}
+
+fn has_empty_rows(insert: &ast::Insert) -> bool {
+    matches!(&insert.source, ast::InsertSource::Values(rows) if rows.iter().all(Vec::is_empty))
+}
+
+/// The rows of a bare `VALUES ROW(..), ..`, which may hold DEFAULT; none for any other query.
+fn value_rows(query: &ast::Query) -> &[Vec<ast::Expr>] {
+    match query {
+        ast::Query { with: None, body: ast::QueryBody::Values(rows), limit: None, .. }
+            if query.order_by.is_empty() =>
+        {
+            rows
+        }
+        _ => &[],
+    }
+}
+
 /// A binary column takes the bytes of `_cp932 x'..'` as they are: as text, a second code of a character would become
 /// its first.
 pub(super) fn as_sent<'e>(value: &'e ast::Expr, column: &ColumnInfo) -> std::borrow::Cow<'e, ast::Expr> {
@@ -670,16 +622,6 @@ pub(super) fn is_own_default(value: &ast::Expr, column: &ColumnInfo) -> bool {
     matches!(value, ast::Expr::Default(name) if name.as_ref().is_none_or(|name| column.name.matches(&name.name)))
 }
 
-/// The table that a name of DELETE stands for; 1395 for a view of several.
-fn only_table<'n>(mut notes: impl Iterator<Item = &'n SourceNote>) -> Result<Option<SourceNote>, PlanError> {
-    match (notes.next(), notes.next()) {
-        (Some(SourceNote { view: Some(view), .. }), Some(_)) => Err(PlanError::Sql(
-            tidewater_types::SqlError::with(ErrorCode::ViewDeleteMergeView, &[&view.database, &view.name]),
-        )),
-        (only, _) => Ok(only.cloned()),
-    }
-}
-
 /// 1706: a row that moves under one name of its table would not be found under the other.
 fn refuse_moves_under_two_names(targets: &[WriteTarget]) -> Result<(), PlanError> {
     let moves = |target: &WriteTarget| {
@@ -718,29 +660,4 @@ fn is_padded(plan: &Logical, id: u64) -> bool {
         return padded || is_padded(side, id);
     }
     plan.children().first().is_some_and(|child| is_padded(child, id))
-}
-
-/// The column ids of a stored table, by offset.
-pub(super) fn source_note(
-    table: &TableSource,
-    columns: &[(tidewater_plan::ScanColumn, ColumnRef)],
-    computed: &[(usize, u64)],
-) -> SourceNote {
-    use tidewater_plan::ScanColumn;
-    let mut by_offset = vec![None; table.info.columns.len()];
-    for (scan, column) in columns {
-        if let ScanColumn::Column(offset) = scan {
-            by_offset[*offset] = Some(column.unique_id);
-        }
-    }
-    for (offset, id) in computed {
-        by_offset[*offset] = Some(*id);
-    }
-    let handle = crate::logical::place_scan_columns(table)
-        .iter()
-        .filter_map(|wanted| {
-            columns.iter().find(|(scan, _)| scan == wanted).map(|(_, column)| column.unique_id)
-        })
-        .collect();
-    SourceNote { table: table.clone(), view: None, view_checks: Vec::new(), columns: by_offset, handle }
 }

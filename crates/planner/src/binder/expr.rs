@@ -34,7 +34,7 @@ impl Binder<'_> {
             E::Assign { name, value } => self.bind_assignment(env, name, value),
             E::Parameter(index) => self.bind_parameter(*index),
             E::Default(Some(name)) => self.bind_default(env, name),
-            E::Default(None) => Err(PlanError::Unsupported("DEFAULT in an expression".to_owned())),
+            E::Default(None) => Err(super::strict::syntax_error(expr)),
             E::Values(name) => self.bind_values(env, name),
             E::Unary { op, expr } => self.bind_unary(env, *op, expr),
             E::Binary { left, op, right } => self.bind_binary(env, left, *op, right),
@@ -69,6 +69,7 @@ impl Binder<'_> {
                 let inside = if value.len() == 1 && low.len() == 1 && high.len() == 1 {
                     self.compare("between", [value, low, high].concat())?
                 } else {
+                    self.reject(PlanError::OperandColumns(1))?;
                     let above = self.compare_rows(ast::BinaryOp::Ge, value.clone(), low)?;
                     let below = self.compare_rows(ast::BinaryOp::Le, value, high)?;
                     self.call("and", vec![above, below])?
@@ -147,9 +148,7 @@ impl Binder<'_> {
             E::Function(call) => self.bind_function(env, call),
             E::Aggregate(call) => self.bind_aggregate_use(env, call),
             E::Window(call) => super::window::window_result(env, call),
-            E::Interval { .. } | E::Unit(_) => {
-                Err(PlanError::Unsupported("INTERVAL outside of a date function".to_owned()))
-            }
+            E::Interval { .. } | E::Unit(_) => Err(super::strict::syntax_error(expr)),
             E::Row(_) => Err(PlanError::OperandColumns(1)),
             E::Match { .. } => self.bind_rank(env, expr),
         }
@@ -211,9 +210,9 @@ impl Binder<'_> {
     fn bind_default(&mut self, env: &Env<'_>, name: &ast::ColumnName) -> Result<Expr, PlanError> {
         let unknown = || PlanError::UnknownColumn { column: column_text(name), clause: env.clause };
         let found = env.scope.resolve(name, env.clause)?.ok_or_else(unknown)?;
-        let table = self.cx.info_schema.table(&found.db, &found.org_table).ok_or_else(unknown)?;
-        let column = table.public_column(&found.org_name).ok_or_else(unknown)?;
-        self.default_value(column)
+        let origin = found.origin.ok_or_else(|| PlanError::NoDefault(found.name.to_string()))?;
+        let table = self.cx.info_schema.table_by_id(origin.table).ok_or_else(unknown)?;
+        self.default_value(table.columns.get(origin.offset).ok_or_else(unknown)?)
     }
 
     /// VALUES(column): the value that was to be inserted.
@@ -227,7 +226,12 @@ impl Binder<'_> {
                 None => Err(PlanError::UnknownColumn { column: column_text(name), clause: "field list" }),
             },
             // Outside of ON DUPLICATE KEY UPDATE it is NULL, as MySQL documents.
-            None => Ok(Expr::Literal { value: tidewater_types::Datum::Null, field_type: FieldType::null() }),
+            None => {
+                if let Err(error) = self.bind_column(env, name) {
+                    self.reject(error)?;
+                }
+                Ok(Expr::Literal { value: tidewater_types::Datum::Null, field_type: FieldType::null() })
+            }
         }
     }
 
@@ -259,9 +263,8 @@ impl Binder<'_> {
         right: &ast::Expr,
     ) -> Result<Expr, PlanError> {
         if op.is_comparison() && (is_row(left) || is_row(right)) {
-            let left = self.bind_row(env, left)?;
-            let right = self.bind_row(env, right)?;
-            return self.compare_rows(op, left, right);
+            let (left, right) = (self.bind_nested_row(env, left)?, self.bind_nested_row(env, right)?);
+            return self.compare_nested_rows(op, left, right);
         }
         let left = self.bind_expr(env, left)?;
         let right = self.bind_expr(env, right)?;
@@ -285,6 +288,34 @@ impl Binder<'_> {
             ast::Expr::Row(items) => items.iter().map(|item| self.bind_expr(env, item)).collect(),
             ast::Expr::Subquery(query) => self.bind_scalar_subquery(env, query),
             other => Ok(vec![self.bind_expr(env, other)?]),
+        }
+    }
+
+    fn bind_nested_row(&mut self, env: &mut Env<'_>, expr: &ast::Expr) -> Result<NestedRow, PlanError> {
+        let (mut row, mut pending) = (NestedRow::default(), vec![expr]);
+        while let Some(expr) = pending.pop() {
+            if let ast::Expr::Row(items) = expr {
+                row.widths.push(items.len());
+                pending.extend(items.iter().rev());
+                continue;
+            }
+            let values = self.bind_row(env, expr)?;
+            row.widths.extend((values.len() > 1).then_some(values.len()));
+            row.widths.extend(values.iter().map(|_| 1));
+            row.values.extend(values);
+        }
+        Ok(row)
+    }
+
+    fn compare_nested_rows(
+        &mut self,
+        op: ast::BinaryOp,
+        left: NestedRow,
+        right: NestedRow,
+    ) -> Result<Expr, PlanError> {
+        match left.widths.iter().zip(&right.widths).find(|(left, right)| left != right) {
+            Some((expected, _)) => Err(PlanError::OperandColumns(*expected)),
+            None => self.compare_rows(op, left.values, right.values),
         }
     }
 
@@ -353,11 +384,11 @@ impl Binder<'_> {
             let is_in = self.compare(if args.len() == 2 { "eq" } else { "in" }, args)?;
             return self.negate_if(is_in, negated);
         }
-        let row = self.bind_row(env, expr)?;
+        let row = self.bind_nested_row(env, expr)?;
         let mut any = Vec::new();
         for item in list {
-            let item = self.bind_row(env, item)?;
-            any.push(self.compare_rows(ast::BinaryOp::Eq, row.clone(), item)?);
+            let item = self.bind_nested_row(env, item)?;
+            any.push(self.compare_nested_rows(ast::BinaryOp::Eq, row.clone(), item)?);
         }
         let is_in = crate::expr_tools::disjunction(any, self.cx.eval)?;
         self.negate_if(is_in, negated)
@@ -443,6 +474,14 @@ impl Binder<'_> {
         field_type.flags.remove(TypeFlags::NOT_NULL);
         Ok(field_type)
     }
+}
+
+/// A row whose members may be rows, flattened.
+#[derive(Clone, Default)]
+struct NestedRow {
+    values: Vec<Expr>,
+    /// Its shape: the number of members of each row in preorder, with 1 for a value.
+    widths: Vec<usize>,
 }
 
 /// Whether an operand may have several columns.

@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use tidewater_catalog::{PARTITION_ID_NAME, ROW_ID_NAME, SchemaState, TableInfo};
 use tidewater_expr::{ColumnRef, Expr};
-use tidewater_parser::{ParserOptions, ast, parse_one};
+use tidewater_parser::ast;
 use tidewater_plan::{JoinKind, ScanColumn, TableSource};
 use tidewater_types::{Collation, ErrorCode, FieldType, SqlError, deeper};
 
-use super::dml::source_note;
+use super::scope::Origin;
 use super::subquery::refers_to;
+use super::written::SourceNote;
 use super::{Binder, Env, OuterBlock, Scope, ScopeColumn};
 use crate::hints::AccessHints;
 use crate::logical::{ComputedColumn, DataSource, Join, Logical};
@@ -71,6 +72,8 @@ impl Binder<'_> {
         match table {
             ast::TableRef::Table(factor) => self.bind_table_factor(factor),
             ast::TableRef::Derived(derived) => {
+                self.check_inner_options(&derived.query.body)?;
+
                 // A derived table sees outer query blocks, and the tables before it only if it is LATERAL.
                 let levels = if derived.lateral { self.see_tables_beside() } else { self.outer.len() };
                 let bound = self.deeper(|binder| binder.bind_query(&derived.query));
@@ -102,25 +105,12 @@ impl Binder<'_> {
             self.writing = writing;
             return bound;
         }
-        let database = self.database_of(&factor.name)?;
-        let database_info = self
-            .cx
-            .info_schema
-            .database(&database)
-            .ok_or_else(|| PlanError::UnknownDatabase(database.clone()))?;
-        let database: Arc<str> = database_info.name.as_str().into();
-        let Some(info) = self.cx.info_schema.table(&database, &factor.name.name) else {
-            return Err(PlanError::NoSuchTable {
-                database: database.to_string(),
-                table: factor.name.name.0.clone(),
-            });
-        };
+        let (database, info) = self.find_table(&factor.name)?;
         if info.id.is_of_session() && !self.views.is_empty() {
             // Its user could put own rows in the place of a table by which the view filters.
             return Err(PlanError::Sql(SqlError::with(ErrorCode::ViewSelectTmptable, &[&info.name])));
         }
-        let info = Arc::clone(info);
-        self.note_table(&database, info.name.as_str(), TableAccess::Select);
+        self.note_reference(&database, info.name.as_str());
         if let Some(method) = factor.sample {
             check_sample(method, &info)?;
         }
@@ -134,6 +124,8 @@ impl Binder<'_> {
         self.has_search_index |=
             info.indices.iter().any(|index| index.multi_valued || index.spatial || index.condition.is_some());
         let hints = access_hints(&info, &factor.index_hints)?;
+        self.check_index_hints(&factor.index_hints)?;
+        self.note_subquery_read(&info, &alias);
         let source = TableSource { database, alias, info, partitions: None };
         let source = self.with_partitions(source, &factor.partitions)?;
         let mut from = self.data_source(source, hints)?;
@@ -146,6 +138,26 @@ impl Binder<'_> {
             source.is_sample = factor.sample.is_some();
         }
         Ok(from)
+    }
+
+    /// Looks up a table or view, and returns it with the name of its database.
+    pub(super) fn find_table(&self, name: &ast::ObjectName) -> Result<(Arc<str>, Arc<TableInfo>), PlanError> {
+        let database = self.database_of(name)?;
+        let home = self.cx.info_schema.database(&database);
+        if let Some((home, info)) = home.zip(self.cx.info_schema.table(&database, &name.name)) {
+            return Ok((home.name.as_str().into(), Arc::clone(info)));
+        }
+        check_identifier(&name.name, ErrorCode::WrongTableName)?;
+        check_identifier(&database, ErrorCode::WrongDbName)?;
+        Err(match home {
+            None => PlanError::UnknownDatabase(database),
+            Some(home) if home.name.matches("information_schema") => {
+                PlanError::UnknownTableIn { table: name.name.to_uppercase(), place: "information_schema" }
+            }
+            Some(home) => {
+                PlanError::NoSuchTable { database: home.name.to_string(), table: name.name.0.clone() }
+            }
+        })
     }
 
     /// The database a table's name is looked up in.
@@ -188,6 +200,8 @@ impl Binder<'_> {
                 let name: Arc<str> = column.name.as_str().into();
                 let mut shown = scope_column(&table, &org_table, column_ref, name);
                 (shown.ordinal, shown.hidden) = (column.offset, column.invisible);
+                shown.origin =
+                    Some(Origin { table: info.id, offset: column.offset, id: shown.column.unique_id });
                 scope.columns.push(shown);
             }
         }
@@ -207,7 +221,8 @@ impl Binder<'_> {
         if self.writing && !info.is_virtual() {
             let computed: Vec<_> =
                 computed.iter().map(|(column, column_ref)| (column.offset, column_ref.unique_id)).collect();
-            self.sources.push(source_note(&table, &columns, &computed));
+            let reference = self.accessed(Arc::clone(&table.database), org_table, TableAccess::Select);
+            self.sources.push(SourceNote::new(&table, reference, &columns, &computed));
         }
         let (mut schema, mut exprs, mut indexable) = (Vec::new(), Vec::new(), Vec::new());
         if info.columns.iter().any(|column| column.is_virtual_generated()) {
@@ -264,62 +279,6 @@ impl Binder<'_> {
             plan = Logical::Projection { child: Box::new(plan), exprs, schema };
         }
         Ok(From { plan, scope })
-    }
-
-    /// A view is the query it stands for. It is bound without the surroundings of the reference.
-    fn bind_view(
-        &mut self,
-        database: &Arc<str>,
-        info: &Arc<TableInfo>,
-        factor: &ast::TableFactor,
-    ) -> Result<From, PlanError> {
-        let view = info.view.as_ref().expect("the caller checked");
-        let invalid =
-            || PlanError::InvalidView { database: database.to_string(), view: info.name.to_string() };
-        let mut parsed = parse_one(&view.select, &ParserOptions::default()).map_err(|_| invalid())?;
-        let alias = factor.alias.clone().unwrap_or_else(|| info.name.as_str().into());
-        let ast::Statement::Query(query) = &*self.with_view_hints(&alias, &mut parsed.statement) else {
-            return Err(invalid());
-        };
-        let outer = std::mem::take(&mut self.outer);
-        let common_tables = std::mem::take(&mut self.common_tables);
-        if self.views.contains(&info.id) {
-            return Err(PlanError::Sql(SqlError::with(ErrorCode::ViewRecursive, &[database, &info.name])));
-        }
-        self.views.push(info.id);
-        let noted = self.sources.len();
-        let bound = self.deeper(|binder| match binder.writing {
-            true => binder.bind_written_view(database, info, query),
-            false => binder.bind_query(query),
-        });
-        self.views.pop();
-        self.outer = outer;
-        self.common_tables = common_tables;
-        let bound = match bound {
-            Err(
-                PlanError::UnknownColumn { .. }
-                | PlanError::NoSuchTable { .. }
-                | PlanError::UnknownDatabase(_),
-            ) => return Err(invalid()),
-            other => other?,
-        };
-        let names: Vec<ast::Ident> = view.columns.iter().map(|name| name.as_str().into()).collect();
-        if names.len() != bound.columns.len() {
-            return Err(invalid());
-        }
-        let mut from = name_derived(bound.plan, bound.columns, &alias, &names)?;
-        for note in &mut self.sources[noted..] {
-            note.view = Some(super::dml::ViewNote {
-                database: Arc::clone(database),
-                name: info.name.clone(),
-                alias: alias.as_str().into(),
-            });
-        }
-        for column in &mut from.scope.columns {
-            column.db = Arc::clone(database);
-            column.org_table = info.name.as_str().into();
-        }
-        Ok(from)
     }
 
     fn bind_join(&mut self, join: &ast::Join) -> Result<From, PlanError> {
@@ -531,6 +490,7 @@ fn scope_column(table: &TableSource, org_table: &Arc<str>, column: ColumnRef, na
         coalesced: false,
         hidden: false,
         ordinal: 0,
+        origin: None,
     }
 }
 
@@ -600,11 +560,8 @@ fn access_hints(info: &TableInfo, hints: &[ast::IndexHint]) -> Result<AccessHint
     for hint in hints {
         let mut names = Vec::new();
         for name in &hint.indexes {
-            let is_handle = name.eq_ignore_case("primary") && info.pk_is_handle;
-            if !is_handle && !info.public_indices().any(|index| index.name.matches(name)) {
-                return Err(PlanError::NoSuchKey { key: name.0.clone(), table: info.name.to_string() });
-            }
-            names.push(name.lower());
+            let unknown = || PlanError::NoSuchKey { key: name.0.clone(), table: info.name.to_string() };
+            names.push(hinted_index(info, &name.lower()).ok_or_else(unknown)?.to_owned());
         }
         match hint.kind {
             ast::IndexHintKind::Use => access.only.get_or_insert_default().extend(names),
@@ -616,6 +573,14 @@ fn access_hints(info: &TableInfo, hints: &[ast::IndexHint]) -> Result<AccessHint
         }
     }
     Ok(access)
+}
+
+/// A hint may name an index by an unambiguous prefix.
+fn hinted_index<'t>(info: &'t TableInfo, name: &str) -> Option<&'t str> {
+    let all =
+        info.public_indices().map(|index| index.name.lower()).chain(info.pk_is_handle.then_some("primary"));
+    let matching: Vec<_> = all.filter(|own| own.starts_with(name)).collect();
+    matching.iter().copied().find(|own| *own == name || matching.len() == 1)
 }
 
 fn check_sample(method: ast::SampleMethod, table: &TableInfo) -> Result<(), PlanError> {
@@ -630,4 +595,15 @@ fn check_sample(method: ast::SampleMethod, table: &TableInfo) -> Result<(), Plan
 
 fn invalid_sample(reason: &str) -> PlanError {
     PlanError::Sql(SqlError::with(ErrorCode::InvalidTableSample, &[&reason]))
+}
+
+/// Rejects a name that no table or database can have.
+fn check_identifier(name: &str, malformed: ErrorCode) -> Result<(), PlanError> {
+    const NAME_MAX: usize = 64;
+    let code = match name {
+        _ if name.is_empty() || name.ends_with(' ') => malformed,
+        _ if name.chars().count() > NAME_MAX => ErrorCode::TooLongIdent,
+        _ => return Ok(()),
+    };
+    Err(PlanError::Sql(SqlError::with(code, &[&name])))
 }

@@ -64,7 +64,21 @@ impl Binder<'_> {
     }
 
     pub(super) fn bind_rank(&mut self, env: &mut Env<'_>, expr: &ast::Expr) -> Result<Expr, PlanError> {
-        let Resolved { table, id, parser, columns, mut args } = self.resolve_match(env, expr)?;
+        let resolved = self.resolve_match(env, expr)?;
+        // The subqueries are not the user's: they need no privilege on a table that the statement reads through a view.
+        let noted = (
+            self.tables.clone(),
+            self.pending_reads.clone(),
+            self.columns.clone(),
+            self.subquery_reads.take(),
+        );
+        let rank = self.rank(env, resolved);
+        (self.tables, self.pending_reads, self.columns, self.subquery_reads) = noted;
+        rank
+    }
+
+    fn rank(&mut self, env: &mut Env<'_>, resolved: Resolved) -> Result<Expr, PlanError> {
+        let Resolved { table, id, parser, columns, mut args } = resolved;
         let search = Search::of_arguments(&args)?;
         let stats = self.cx.stats.table_stats(id);
         args.push(match !stats.pseudo && stats.row_count > COUNTED_ROWS_MAX {
@@ -102,7 +116,11 @@ impl Binder<'_> {
             .filter(|first| found.iter().all(|other| other.table == first.table))
             .ok_or_else(|| wrong("MATCH"))?;
         let no_index = || PlanError::Sql(SqlError::with(ErrorCode::FtMatchingKeyNotFound, &[]));
-        let table = self.cx.info_schema.table(&first.db, &first.org_table).ok_or_else(no_index)?;
+        let id = first.origin.ok_or_else(no_index)?.table;
+        if !found.iter().all(|column| column.origin.is_some_and(|origin| origin.table == id)) {
+            return Err(wrong("MATCH"));
+        }
+        let (database, table) = self.cx.info_schema.located_table(id).ok_or_else(no_index)?;
         let index = table.public_indices().find(|index| {
             index.fulltext.is_some()
                 && index.columns.len() == found.len()
@@ -123,7 +141,10 @@ impl Binder<'_> {
             .collect();
         Search::of_arguments(&args)?;
         Ok(Resolved {
-            table: ast::ObjectName { schema: Some((*first.db).into()), name: (*first.org_table).into() },
+            table: ast::ObjectName {
+                schema: Some(database.as_str().into()),
+                name: table.name.as_str().into(),
+            },
             id: table.id,
             parser,
             columns: found

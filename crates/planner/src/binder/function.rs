@@ -58,6 +58,17 @@ impl Binder<'_> {
         if def.traits.intersects(changing) {
             self.cacheable = false;
         }
+        if name == "current_user"
+            && args.is_empty()
+            && let Some(view) =
+                self.view_of_definer().and_then(|id| self.cx.info_schema.table_by_id(id)?.view.as_ref())
+        {
+            let account = format!("{}@{}", view.definer.user, view.definer.host);
+            return Ok(Expr::literal(
+                Datum::Bytes(account.into_bytes()),
+                self.call(name, args)?.field_type(),
+            ));
+        }
         // `LAST_INSERT_ID(n)` counts from the next statement on.
         if name == "last_insert_id" && args.is_empty() && env.is_condition() {
             return self.settle(self.call(name, args)?);

@@ -14,7 +14,7 @@ use tidewater_types::{SqlMode, deeper};
 
 use super::Scope;
 use crate::PlanError;
-use crate::expr_tools::{as_call, column_ids, covered_by, same};
+use crate::expr_tools::{as_call, column_ids, correlated_ids, covered_by, same};
 use crate::logical::Logical;
 use crate::rules::rejects_nulls;
 
@@ -49,11 +49,12 @@ impl Grouping {
         if enabled {
             close(&agg.child, &mut determined);
         }
-        let shown = shown
-            .iter()
-            .filter(|(key, _)| matches!(key, Expr::Function(_)) && key.is_deterministic())
-            .cloned()
-            .collect();
+        // With ROLLUP even a constant key is NULL in some rows.
+        let is_rollup = matches!(agg.child, Logical::Expand(_));
+        let is_computed =
+            |key: &Expr| matches!(key, Expr::Function(_)) || (is_rollup && !matches!(key, Expr::Column(_)));
+        let shown =
+            shown.iter().filter(|(key, _)| is_computed(key) && key.is_deterministic()).cloned().collect();
         Grouping { keys, shown, input, determined, enabled }
     }
 
@@ -78,8 +79,8 @@ impl Grouping {
             return Expr::Column(column.clone());
         }
         expr.transform(&mut |expr| match self.shown.iter().find(|(key, _)| same(key, &expr)) {
-            Some((_, column)) => Expr::Column(column.clone()),
-            None => self.show_widened_key(expr),
+            Some((Expr::Function(_), column)) => Expr::Column(column.clone()),
+            _ => self.show_widened_key(expr),
         })
     }
 
@@ -93,6 +94,35 @@ impl Grouping {
             Some((_, column)) => tidewater_expr::build_cast(Expr::Column(column.clone()), expr.field_type()),
             None => expr,
         }
+    }
+
+    /// Checks the columns that are read by the subqueries above the aggregation in `plan`.
+    pub(super) fn check_subqueries(
+        &self,
+        mut plan: &Logical,
+        position: usize,
+        clause: &'static str,
+        scope: &Scope,
+    ) -> Result<(), PlanError> {
+        // A subquery may repeat a key that is an expression or a subquery itself.
+        if !self.enabled
+            || scope.columns.iter().filter(|own| self.has_key(&own.column)).count() < self.keys.len()
+        {
+            return Ok(());
+        }
+        let mut read = BTreeSet::new();
+        while !matches!(plan, Logical::Aggregation(_))
+            && let Some(input) = plan.children().first().copied()
+        {
+            if let Logical::Join(join) = plan {
+                read.extend(plan.exprs().into_iter().flat_map(column_ids));
+                join.right
+                    .for_each(&mut |node| read.extend(node.exprs().into_iter().flat_map(correlated_ids)));
+            }
+            plan = input;
+        }
+        let mut columns = scope.columns.iter().filter(|own| read.contains(&own.column.unique_id));
+        columns.try_for_each(|own| self.check(&Expr::Column(own.column.clone()), position, clause, scope))
     }
 
     /// Refuses an expression that has several values per group.
@@ -199,13 +229,17 @@ fn follow_here(plan: &Logical, determined: &mut BTreeSet<u64>, above: &[&Expr]) 
             follow(&join.right, determined, &above);
             match join.kind {
                 JoinKind::Inner => equate(&join.conditions, determined),
-                // The right side's row (or its absence) follows from the left's columns, one way only.
-                JoinKind::LeftOuter if !join.conditions.is_empty() => {
+                // The inner side's row (or its absence) follows from the outer side's columns, one way only.
+                JoinKind::LeftOuter | JoinKind::RightOuter if !join.conditions.is_empty() => {
+                    let (outer, padded) = if join.kind == JoinKind::LeftOuter {
+                        (&join.left, &join.right)
+                    } else {
+                        (&join.right, &join.left)
+                    };
                     let mut inner = determined.clone();
                     equate(&join.conditions, &mut inner);
-                    close(&join.right, &mut inner);
-                    let left = join.left.column_ids();
-                    determined.extend(inner.difference(&left).copied().collect::<Vec<_>>());
+                    close(padded, &mut inner);
+                    determined.extend(inner.difference(&outer.column_ids()));
                 }
                 JoinKind::LeftOuter if join.apply || matches!(join.right, Logical::MaxOneRow { .. }) => {
                     determined.extend(join.right.column_ids());

@@ -1,18 +1,19 @@
-//! INSERT into a view: into the table below, by the view's names.
+//! INSERT into a view: into one table below, by the view's names.
 //!
-//! A view takes rows if each of its rows is one row of one table and each of its columns a column of that: then what is
-//! inserted can be said in the table's terms. Everything else is refused with 1471.
+//! A view takes rows if it is mergeable and its columns are distinct columns of stored tables.
 
-use std::rc::Rc;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tidewater_catalog::{SchemaState, TableInfo};
-use tidewater_expr::Expr;
-use tidewater_parser::{ParserOptions, ast, parse_one};
+use tidewater_catalog::{DefaultValue, SchemaState, TableInfo};
+use tidewater_parser::ast;
 use tidewater_plan::TableSource;
+use tidewater_types::{ErrorCode, SqlError};
 
-use super::{Binder, Env};
-use crate::PlanError;
+use super::Binder;
+use super::errors::JOIN_VIEW_WITHOUT_COLUMNS;
+use super::written::{SourceNote, assigned_column, not_updatable};
+use crate::{PlanError, TableAccess};
 
 /// What an INSERT names, resolved.
 pub(super) struct Insertable {
@@ -23,119 +24,104 @@ pub(super) struct Insertable {
     pub(super) named: TableSource,
     /// The columns in the view's order; `None` for a table.
     pub(super) columns: Option<Vec<ast::ColumnName>>,
-    /// What rows must fulfil for WITH CHECK OPTION, over a row of the table, and the view's full name.
-    pub(super) conditions: Vec<(Arc<str>, Expr)>,
-}
-
-impl Insertable {
-    pub(super) fn table(source: TableSource) -> Insertable {
-        Insertable { named: source.clone(), source, columns: None, conditions: Vec::new() }
-    }
+    /// The path through the views to the table; `None` for a table.
+    pub(super) note: Option<SourceNote>,
 }
 
 impl Binder<'_> {
-    /// What lies below a view; `is_checked` if a view above it has a CHECK OPTION that cascades.
-    pub(super) fn insertable_view(
-        &mut self,
-        database: &Arc<str>,
-        info: &Arc<TableInfo>,
-        is_checked: bool,
-    ) -> Result<Insertable, PlanError> {
-        self.deeper(|binder| binder.below_view(database, info, is_checked))
+    /// The table an INSERT names, or the one below the view that it names.
+    pub(super) fn insertable(&mut self, insert: &ast::Insert) -> Result<Insertable, PlanError> {
+        let (database, info) = self.find_table(&insert.table)?;
+        self.subquery_reads = Some(Vec::new());
+        if info.is_view() && insert.partitions.is_empty() {
+            return self.insertable_view(insert, database, &info);
+        }
+        if info.is_virtual() || info.sequence.is_some() {
+            return Err(PlanError::NotInsertable { table: info.name.to_string() });
+        }
+        accesses(insert).for_each(|access| self.note_table(&database, info.name.as_str(), access));
+        let source = TableSource { database, alias: info.name.as_str().into(), info, partitions: None };
+        let source = self.with_partitions(source, &insert.partitions)?;
+        Ok(Insertable { named: source.clone(), source, columns: None, note: None })
     }
 
-    fn below_view(
+    fn insertable_view(
         &mut self,
-        database: &Arc<str>,
-        info: &Arc<TableInfo>,
-        is_checked: bool,
+        insert: &ast::Insert,
+        database: Arc<str>,
+        view: &TableInfo,
     ) -> Result<Insertable, PlanError> {
-        let refuse = || PlanError::NotInsertable { table: info.name.to_string() };
-        let view = info.view.as_ref().ok_or_else(refuse)?;
-        let parsed = parse_one(&view.select, &ParserOptions::default()).map_err(|_| {
-            PlanError::InvalidView { database: database.to_string(), view: info.name.to_string() }
-        })?;
-        let ast::Statement::Query(query) = parsed.statement else { return Err(refuse()) };
-        let select = plain_select(&query).ok_or_else(refuse)?;
-        let [ast::TableRef::Table(factor)] = select.from.as_slice() else { return Err(refuse()) };
-        let below = self.insertable(&factor.name, &factor.partitions, is_checked || view.check_cascades())?;
-        let offsets = offsets(select, &below).ok_or_else(refuse)?;
-        if offsets.len() != view.columns.len() {
-            return Err(refuse());
+        let refuse = || not_updatable(view.name.as_str(), "INSERT");
+        let (env, notes) = self.bind_written_table(&insert.table)?;
+        let shown: Vec<_> =
+            env.scope.columns.iter().map(|column| ast::ColumnName::bare(&*column.name)).collect();
+        let listed = insert.columns.as_ref().filter(|names| !names.is_empty());
+        if notes.first().ok_or_else(refuse)?.join_view().is_some() && listed.is_none() {
+            return Err(PlanError::Sql(JOIN_VIEW_WITHOUT_COLUMNS.with(&[&database, &view.name])));
         }
-        let mut conditions = below.conditions;
-        if (is_checked || view.check_kind().is_some())
-            && let Some(selection) = &select.selection
-        {
-            let alias = factor.alias.as_ref().map_or(factor.name.name.as_str(), |alias| alias.as_str());
-            let seen = TableSource { alias: alias.into(), ..below.named.clone() };
-            let scope = Rc::new(self.row_scope(&seen, 0));
-            let mut env = Env { scope, ..Env::empty("where clause") };
-            let condition = self.bind_expr(&mut env, selection)?;
-            conditions.push((format!("{database}.{}", info.name).into(), condition));
+        let listed = listed.unwrap_or(&shown);
+        let resolve = |name| assigned_column(name, &env.scope, &notes, "INSERT");
+        let (note, _) = resolve(listed.first().ok_or_else(refuse)?)?;
+        for name in listed.iter().chain(insert.on_duplicate.iter().map(|assignment| &assignment.column)) {
+            note.check_assignable_with(resolve(name)?.0)?;
         }
-        let mut named = TableInfo::clone(&below.named.info);
-        for column in &mut named.columns {
-            match offsets.iter().position(|offset| *offset == column.offset) {
-                Some(position) => column.name = view.columns[position].clone(),
-                None => {
-                    column.hidden = true;
-                    column.state = SchemaState::WriteOnly;
+        if insert.replace {
+            note.check_deletable()?;
+        }
+        let mut named = TableInfo::clone(&note.table.info);
+        named.name = view.name.clone();
+        let mut visible = BTreeSet::new();
+        for name in &shown {
+            let (owner, offset) = resolve(name).map_err(|_| refuse())?;
+            if owner.handle == note.handle {
+                named.columns[offset].name = tidewater_catalog::CiName::new(name.name.as_str());
+                if !visible.insert(offset) {
+                    return Err(refuse());
                 }
             }
         }
-        let name = |name: &tidewater_catalog::CiName| ast::ColumnName {
-            schema: None,
-            table: None,
-            name: name.as_str().into(),
-        };
+        // A trigger may supply a missing value, and a query may return no rows.
+        let needs_defaults = self.cx.eval.sql_mode.is_strict()
+            && !insert.ignore
+            && named.triggers.is_empty()
+            && matches!(insert.source, ast::InsertSource::Values(_));
+        for column in named.columns.iter_mut().filter(|column| !visible.contains(&column.offset)) {
+            let is_required = matches!(column.default(), DefaultValue::Missing)
+                && column.state.is_public()
+                && !column.is_generated()
+                && column.field_type.code != tidewater_types::TypeCode::Enum
+                && note.table.info.auto_random().is_none();
+            if needs_defaults && is_required {
+                return Err(PlanError::Sql(SqlError::with(
+                    ErrorCode::NoDefaultForViewField,
+                    &[&database, &view.name],
+                )));
+            }
+            // The view may give its name to another column.
+            column.name = tidewater_catalog::CiName::new("");
+            column.hidden = true;
+            column.state = SchemaState::WriteOnly;
+        }
+        accesses(insert).for_each(|access| self.note_target(note, access));
+        self.waive_read(note);
         Ok(Insertable {
-            source: below.source,
+            source: note.table.clone(),
             named: TableSource {
-                database: Arc::clone(database),
-                alias: info.name.as_str().into(),
+                database,
+                alias: view.name.as_str().into(),
                 info: Arc::new(named),
                 partitions: None,
             },
-            columns: Some(view.columns.iter().map(name).collect()),
-            conditions,
+            columns: Some(shown),
+            note: Some(note.clone()),
         })
     }
 }
 
-/// The query if each of its rows is one row of what it reads.
-pub(super) fn plain_select(query: &ast::Query) -> Option<&ast::Select> {
-    let select = query.as_select()?;
-    let is_plain = query.with.is_none()
-        && query.limit.is_none()
-        && !select.distinct
-        && select.group_by.is_empty()
-        && select.having.is_none()
-        && select.windows.is_empty();
-    is_plain.then_some(select)
-}
-
-/// The columns that a select list consists of, by their offsets; `None` if there is anything else in it, or one twice.
-fn offsets(select: &ast::Select, below: &Insertable) -> Option<Vec<usize>> {
-    let table = &below.named.info;
-    let mut offsets = Vec::new();
-    for item in &select.items {
-        match item {
-            ast::SelectItem::Wildcard | ast::SelectItem::QualifiedWildcard(_) => match &below.columns {
-                // A view has an order of its own.
-                Some(names) => {
-                    for name in names {
-                        offsets.push(table.public_column(&name.name)?.offset);
-                    }
-                }
-                None => offsets.extend(table.visible_columns().map(|column| column.offset)),
-            },
-            ast::SelectItem::Expr { expr: ast::Expr::Column(name), .. } => {
-                offsets.push(table.public_column(&name.name)?.offset);
-            }
-            ast::SelectItem::Expr { .. } => return None,
-        }
-    }
-    let is_unique = (1..offsets.len()).all(|position| !offsets[..position].contains(&offsets[position]));
-    is_unique.then_some(offsets)
+fn accesses(insert: &ast::Insert) -> impl Iterator<Item = TableAccess> {
+    let updates = !insert.on_duplicate.is_empty();
+    [TableAccess::Insert]
+        .into_iter()
+        .chain(insert.replace.then_some(TableAccess::Delete))
+        .chain(updates.then_some(TableAccess::Update))
 }

@@ -31,6 +31,56 @@ pub(crate) struct DuplicateReads {
 }
 
 impl Binder<'_> {
+    /// Checks the names in the assignments against the FROM clause of the query that has just been bound. MySQL searches
+    /// that clause and the table together, and does not search a grouped query.
+    pub(super) fn check_duplicate_names(
+        &mut self,
+        source: &TableSource,
+        insert: &ast::Insert,
+        query: &ast::Query,
+    ) -> Result<(), PlanError> {
+        if insert.on_duplicate.is_empty() || insert.row_alias.is_some() {
+            return Ok(());
+        }
+        let from = self
+            .last_ungrouped_scope
+            .take()
+            .filter(|_| query.as_select().is_some() || matches!(query.body, ast::QueryBody::Table(_)))
+            .unwrap_or_default();
+        let (table, clause, mut names) = (self.row_scope(source, 0), "field list", Vec::new());
+        insert.on_duplicate.iter().for_each(|assignment| find_names(&assignment.value, &mut names));
+        for name in names {
+            let column = column_text(name);
+            match (table.resolve(name, clause), from.resolve(name, clause)) {
+                (Ok(None), Ok(None)) => self.reject(PlanError::UnknownColumn { column, clause })?,
+                (Ok(None), _) | (_, Ok(None)) => {}
+                _ if query.as_select().is_none_or(|select| selects(select, name)) => {
+                    return Err(PlanError::AmbiguousColumn { column, clause });
+                }
+                _ => self.reject(PlanError::AmbiguousColumn { column, clause })?,
+            }
+        }
+        Ok(())
+    }
+
+    fn check_row_alias(
+        &mut self,
+        source: &TableSource,
+        alias: &str,
+        names: &[ast::Ident],
+        width: usize,
+    ) -> Result<(), PlanError> {
+        if alias.eq_ignore_ascii_case(&source.alias) {
+            self.reject(PlanError::NotUniqueTable(alias.to_owned()))?;
+        }
+        if !names.is_empty() && names.len() != width {
+            self.reject(PlanError::ColumnNameCount)?;
+        }
+        let mut seen = BTreeSet::new();
+        let repeated = names.iter().find(|name| !seen.insert(name.lower()));
+        repeated.map_or(Ok(()), |name| self.reject(PlanError::DuplicateColumn(name.0.clone())))
+    }
+
     /// The assignments. `selected` are the columns of the query.
     pub(super) fn on_duplicate(
         &mut self,
@@ -44,30 +94,45 @@ impl Binder<'_> {
         let info = Arc::clone(&source.info);
         let width = info.columns.len();
         let mut scope = self.row_scope(source, 0);
-        let mut new = self.row_scope(source, width);
+        let new = self.row_scope(source, width);
         let (alias, names) = match &insert.row_alias {
             Some(alias) => (Some(alias.name.as_str()), alias.columns.as_slice()),
             None => (None, [].as_slice()),
         };
         if let Some(alias) = alias {
             let targets = self.insert_columns(insert, &info)?;
-            for column in &mut new.columns {
-                column.table = alias.into();
-                column.db = Arc::from("");
-                let offset = column.column.index - width;
-                if let Some(name) = targets
-                    .iter()
-                    .position(|target| *target == offset)
-                    .and_then(|position| names.get(position))
-                {
-                    column.name = name.as_str().into();
-                }
+            self.check_row_alias(source, alias, names, targets.len())?;
+            for column in &new.columns {
+                let position = targets.iter().position(|target| *target == column.column.index - width);
+                let name = position.and_then(|position| names.get(position));
+                let name = name.map_or_else(|| Arc::clone(&column.name), |name| name.as_str().into());
+                // A column without a value does not make the name of the table's column ambiguous.
+                let coalesced = position.is_none();
+                scope.columns.push(ScopeColumn {
+                    name,
+                    table: alias.into(),
+                    db: "".into(),
+                    coalesced,
+                    ..column.clone()
+                });
             }
-            scope.columns.extend(new.columns.iter().cloned());
         }
-        // The query's columns that come from tables are in sight, too.
-        for (position, column) in selected.iter().enumerate().filter(|(_, column)| !column.table.is_empty()) {
+        // The query's columns that come from tables are in sight, too. Those added for the assignments come last, and win.
+        let own = scope.columns.len();
+        for (position, column) in
+            selected.iter().enumerate().rev().filter(|(_, column)| !column.table.is_empty())
+        {
+            let is_same = |other: &ScopeColumn| {
+                other.table == column.table && other.name.eq_ignore_ascii_case(&column.name)
+            };
+            // Names that are ambiguous in MySQL have been rejected; the others mean the table's column.
+            if scope.columns[own..].iter().any(is_same)
+                || (scope.columns[..own].iter().any(is_same) && column.db == source.database)
+            {
+                continue;
+            }
             let mut column = column.clone();
+            column.coalesced = info.public_column(&column.name).is_some();
             column.column.unique_id = self.new_column("", column.column.field_type.clone()).unique_id;
             column.column.index = 2 * width + position;
             scope.columns.push(column);
@@ -160,11 +225,7 @@ pub(super) fn further_columns(
     query: &ast::Query,
 ) -> Vec<ast::ColumnName> {
     let Some(select) = query.as_select() else { return Vec::new() };
-    if insert.on_duplicate.is_empty()
-        || select.distinct
-        || !select.group_by.is_empty()
-        || select.having.is_some()
-    {
+    if insert.on_duplicate.is_empty() || select.distinct || super::aggregate::is_aggregated(select) {
         return Vec::new();
     }
     let mut names = Vec::new();

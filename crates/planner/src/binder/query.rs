@@ -1,16 +1,14 @@
 //! Whole queries: WITH, the body, and the clauses behind it.
 
-use std::sync::Arc;
-
 use tidewater_expr::Expr;
 use tidewater_parser::ast;
-use tidewater_plan::{LockWait, SortItem};
-use tidewater_types::{Datum, ErrorCode, SqlError};
+use tidewater_plan::SortItem;
+use tidewater_types::Datum;
 
 use super::common_table::Mentions;
 use super::{Binder, Env, Scope, ScopeColumn};
-use crate::logical::{LockTarget, Logical, place_scan_columns};
-use crate::{PlanError, TableAccess};
+use crate::PlanError;
+use crate::logical::Logical;
 
 /// A bound query.
 pub(crate) struct Bound {
@@ -25,7 +23,9 @@ impl Binder<'_> {
     pub(crate) fn bind_query(&mut self, query: &ast::Query) -> Result<Bound, PlanError> {
         // A derived table, view or common table has one set of rows, whatever it calls.
         let calls_volatile = self.calls_volatile.get();
+        let subquery_reads = self.subquery_reads.take();
         let bound = self.bind_nested_query(query);
+        self.subquery_reads = subquery_reads;
         self.calls_volatile.set(calls_volatile);
         bound
     }
@@ -42,16 +42,23 @@ impl Binder<'_> {
         bound
     }
 
-    fn bind_query_with_tables(&mut self, query: &ast::Query) -> Result<Bound, PlanError> {
+    pub(super) fn bind_query_with_tables(&mut self, query: &ast::Query) -> Result<Bound, PlanError> {
         let Some(with) = &query.with else { return self.bind_query_inside(query) };
         let in_sight = self.common_table_count();
-        self.push_common_tables(with, &Mentions::in_query(query));
+        self.push_common_tables(with, &Mentions::in_query(query))?;
         let bound = self.bind_query_inside(query);
         self.finish_common_tables(in_sight, bound)
     }
 
     fn bind_query_inside(&mut self, query: &ast::Query) -> Result<Bound, PlanError> {
+        if let Some(query) = super::locking::with_locks_on_last_block(query) {
+            return self.bind_query_inside(&query);
+        }
         let mut bound = match without_parentheses(&query.body) {
+            ast::QueryBody::Table(name) => {
+                let bound = self.bind_select(&select_all(name), &query.order_by, &query.locks)?;
+                return self.bind_limit(bound, query.limit.as_ref());
+            }
             ast::QueryBody::Select(select) => {
                 let bound = self.bind_select(select, &query.order_by, &query.locks)?;
                 return self.bind_limit(bound, query.limit.as_ref());
@@ -59,6 +66,7 @@ impl Binder<'_> {
             body => self.bind_body(body)?,
         };
         if !query.order_by.is_empty() {
+            self.check_global_order(query)?;
             bound = self.sort_output(bound, &query.order_by)?;
         }
         self.bind_limit(bound, query.limit.as_ref())
@@ -71,21 +79,20 @@ impl Binder<'_> {
             ast::QueryBody::Query(query) => self.deeper(|binder| binder.bind_nested_query(query)),
             ast::QueryBody::SetOperation(set) => self.bind_set_operation(set),
             ast::QueryBody::Values(rows) => self.bind_values_rows(rows),
-            ast::QueryBody::Table(name) => {
-                let select = ast::Select {
-                    items: vec![ast::SelectItem::Wildcard],
-                    from: vec![ast::TableRef::Table(Box::new(ast::TableFactor::new(name.clone())))],
-                    ..ast::Select::default()
-                };
-                self.bind_select(&select, &[], &[])
-            }
+            ast::QueryBody::Table(name) => self.bind_select(&select_all(name), &[], &[]),
         }
     }
 
     /// VALUES ROW(..), ROW(..): columns are called column_0, column_1, ..
     fn bind_values_rows(&mut self, rows: &[Vec<ast::Expr>]) -> Result<Bound, PlanError> {
+        if rows.iter().any(Vec::is_empty) {
+            return Err(PlanError::Sql(super::errors::EMPTY_VALUES_ROW.with(&[])));
+        }
         if let Some(row) = rows.iter().position(|row| row.len() != rows[0].len()) {
             return Err(PlanError::ValueCount { row: row + 1 });
+        }
+        if rows.iter().flatten().any(|value| matches!(value, ast::Expr::Default(None))) {
+            return Err(PlanError::Sql(super::errors::DEFAULT_IN_VALUES.with(&[])));
         }
         if let Some(bound) = self.constant_rows(rows.iter().map(Vec::as_slice))? {
             return Ok(bound);
@@ -173,83 +180,19 @@ impl Binder<'_> {
             _ => Err(bad()),
         }
     }
-
-    /// FOR UPDATE and FOR SHARE of a block.
-    pub(super) fn bind_locks(&mut self, plan: Logical, locks: &[ast::Locking]) -> Result<Logical, PlanError> {
-        if locks.is_empty() && self.cx.vars.share_reads && !self.cx.vars.ignore_locks {
-            let share = ast::Locking {
-                strength: ast::LockStrength::Share,
-                tables: Vec::new(),
-                wait: ast::LockWait::Wait,
-            };
-            return self.bind_lock(plan, &share);
-        }
-        // Each clause has tables of its own, and its own way to wait for them.
-        locks.iter().try_fold(plan, |plan, lock| self.bind_lock(plan, lock))
-    }
-
-    fn bind_lock(&mut self, plan: Logical, lock: &ast::Locking) -> Result<Logical, PlanError> {
-        let shared = lock.strength == ast::LockStrength::Share;
-        let wait = match lock.wait {
-            ast::LockWait::Wait => LockWait::Default,
-            ast::LockWait::NoWait => LockWait::NoWait,
-            ast::LockWait::SkipLocked => LockWait::SkipLocked,
-            ast::LockWait::Seconds(seconds) => LockWait::Seconds(seconds),
-        };
-        let mut targets = Vec::new();
-        collect_lock_targets(&plan, &lock.tables, &mut targets);
-        for name in &lock.tables {
-            if !targets.iter().any(|target: &LockTarget| name.name.eq_ignore_case(&target.table.alias)) {
-                return Err(PlanError::Sql(SqlError::with(
-                    ErrorCode::UnresolvedTableLock,
-                    &[&name.name.as_str()],
-                )));
-            }
-        }
-        // FOR SHARE asks for no more rights than a plain read.
-        for target in targets.iter().filter(|_| !shared) {
-            let (database, table) = (Arc::clone(&target.table.database), Arc::clone(&target.table.info));
-            self.note_table(&database, table.name.as_str(), TableAccess::Lock);
-        }
-        if targets.is_empty() || (self.cx.vars.ignore_locks && wait == LockWait::Default) {
-            return Ok(plan);
-        }
-        Ok(Logical::Lock { child: Box::new(plan), targets, wait, shared })
-    }
 }
 
-/// The stored tables a block reads itself (not through grouped or derived tables).
-fn collect_lock_targets(plan: &Logical, only: &[ast::ObjectName], targets: &mut Vec<LockTarget>) {
-    match plan {
-        Logical::DataSource(source) if !source.table.info.is_virtual() => {
-            let wanted =
-                only.is_empty() || only.iter().any(|name| name.name.eq_ignore_case(&source.table.alias));
-            let handle = place_scan_columns(&source.table)
-                .iter()
-                .filter_map(|column| source.column(column).cloned())
-                .collect();
-            if wanted {
-                targets.push(LockTarget { table: source.table.clone(), handle });
-            }
-        }
-        Logical::Selection { child, .. }
-        | Logical::Sort { child, .. }
-        | Logical::Limit { child, .. }
-        | Logical::Lock { child, .. } => {
-            collect_lock_targets(child, only, targets);
-        }
-        Logical::Join(join) => {
-            collect_lock_targets(&join.left, only, targets);
-            if !join.kind.is_semi() && !join.apply {
-                collect_lock_targets(&join.right, only, targets);
-            }
-        }
-        _ => {}
+/// What `TABLE name` stands for.
+fn select_all(name: &ast::ObjectName) -> ast::Select {
+    ast::Select {
+        items: vec![ast::SelectItem::Wildcard],
+        from: vec![ast::TableRef::Table(Box::new(ast::TableFactor::new(name.clone())))],
+        ..ast::Select::default()
     }
 }
 
 /// `(SELECT ..) ORDER BY ..` is one block: its order may use all that the SELECT has, not only what it shows.
-fn without_parentheses(mut body: &ast::QueryBody) -> &ast::QueryBody {
+pub(super) fn without_parentheses(mut body: &ast::QueryBody) -> &ast::QueryBody {
     while let ast::QueryBody::Query(query) = body
         && let ast::Query { with: None, body: inner, order_by, limit: None, locks, into: None } = &**query
         && order_by.is_empty()

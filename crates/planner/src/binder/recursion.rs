@@ -10,8 +10,9 @@ use tidewater_expr::ColumnRef;
 use tidewater_parser::ast;
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, TypeFlags, deeper};
 
-use super::aggregate::find_aggregates;
+use super::aggregate::is_aggregated;
 use super::common_table::{CommonTable, Mentions};
+use super::select_list::listed_exprs;
 use super::{Binder, Bound, ScopeColumn};
 use crate::PlanError;
 use crate::estimate::ROUND_ROWS_EXPECTED;
@@ -30,7 +31,7 @@ pub(super) struct WorkingRows {
 impl Binder<'_> {
     /// The query of a table that reads itself.
     pub(super) fn bind_recursion(&mut self, common: &CommonTable) -> Result<Bound, PlanError> {
-        let query = &common.definition.query;
+        let query = super::updatable_view::unparenthesized(&common.definition.query);
         let refused = |code: ErrorCode, reason: &str| {
             let table = &common.name;
             let text = format!("Recursive Common Table Expression '{table}' should {reason}");
@@ -52,23 +53,63 @@ impl Binder<'_> {
             return Err(refused(ErrorCode::CteRecursiveRequiresUnion, "contain a UNION"));
         }
         for step in steps {
-            check_reference(&step.body, &common.name)?;
-            if let ast::QueryBody::Select(select) = &step.body
-                && (is_aggregated(select) || select.items.iter().any(|item| matches!(item, ast::SelectItem::Expr { expr, .. } if super::window::has_window(expr))))
+            let body = super::query::without_parentheses(&step.body);
+            check_reference(body, &common.name)?;
+            let is_restricted = match body {
+                ast::QueryBody::Select(select) => select.distinct,
+                ast::QueryBody::Query(query) => query.limit.is_some() || !query.order_by.is_empty(),
+                _ => false,
+            };
+            if is_restricted {
+                let what =
+                    "ORDER BY / LIMIT / SELECT DISTINCT in recursive query block of Common Table Expression";
+                self.reject(PlanError::Unsupported(what.to_owned()))?;
+            }
+            if let ast::QueryBody::Select(select) = body
+                && (is_aggregated(select) || listed_exprs(select).any(super::window::has_window))
             {
                 let reason = "contain neither aggregation nor window functions in recursive query block";
                 let text = format!("Recursive Common Table Expression '{}' can {reason}", common.name);
                 return Err(PlanError::Sql(SqlError::new(ErrorCode::CteRecursiveForbidsAggregation, text)));
             }
         }
+        if !query.order_by.is_empty() {
+            self.reject(PlanError::Unsupported(
+                "ORDER BY over UNION in recursive Common Table Expression".to_owned(),
+            ))?;
+        }
         let in_sight = self.common_table_count();
         if let Some(with) = &query.with {
-            self.push_common_tables(with, &Mentions::in_query(query));
+            self.push_common_tables(with, &Mentions::in_query(query))?;
         }
         let bound = self.bind_parts(common, set, others, steps);
         let bound = self.finish_common_tables(in_sight, bound)?;
         let bound = if query.order_by.is_empty() { bound } else { self.sort_output(bound, &query.order_by)? };
         self.bind_limit(bound, query.limit.as_ref())
+    }
+
+    /// Rejects a reference to a recursive table in a subquery of its own definition.
+    pub(super) fn check_recursive_subqueries(&mut self, common: &CommonTable) -> Result<(), PlanError> {
+        let (mut bodies, mut exprs) = (vec![&common.definition.query.body], Vec::new());
+        while let Some(body) = bodies.pop() {
+            match body {
+                ast::QueryBody::Select(select) => {
+                    exprs.extend(listed_exprs(select).chain(&select.selection).chain(&select.having))
+                }
+                ast::QueryBody::SetOperation(set) => {
+                    bodies.extend(set.rest.iter().map(|operand| &operand.body).chain([&set.first]))
+                }
+                ast::QueryBody::Query(query) => bodies.push(&query.body),
+                ast::QueryBody::Values(_) | ast::QueryBody::Table(_) => {}
+            }
+        }
+        while let Some(expr) = exprs.pop() {
+            if expr.query().is_some_and(|query| mentions_table(query, &common.name)) {
+                return self.reject_with(ErrorCode::InvalidRequiresSingleReference, &[&common.name]);
+            }
+            exprs.extend(expr.children());
+        }
+        Ok(())
     }
 
     fn bind_parts(
@@ -166,16 +207,6 @@ fn type_of_rounds(field_type: &FieldType) -> FieldType {
         field_type = FieldType { length: -1, ..FieldType::string() }.with_collation(field_type.collation);
     }
     field_type
-}
-
-fn is_aggregated(select: &ast::Select) -> bool {
-    let mut found = Vec::new();
-    for item in &select.items {
-        if let ast::SelectItem::Expr { expr, .. } = item {
-            find_aggregates(expr, &mut found);
-        }
-    }
-    !found.is_empty() || !select.group_by.is_empty()
 }
 
 /// Whether a query's FROM clauses name a table, and not one of its own WITH that has the same name.

@@ -49,8 +49,14 @@ impl Binder<'_> {
         let Some(rollup) = env.rollup.clone() else {
             return Err(PlanError::InvalidGroupFunction);
         };
+        if args.is_empty() {
+            return Err(super::strict::syntax_error(&")"));
+        }
         let mut bits = Expr::int(0);
         for (number, arg) in args.iter().enumerate() {
+            if super::query::position_of(arg).is_some() {
+                return Err(PlanError::WrongArguments("GROUPING function"));
+            }
             let key = self.bind_expr(env, arg)?;
             let is_key = |(own, shown): &(Expr, ColumnRef)| {
                 same(own, &key) || matches!(&key, Expr::Column(column) if column.unique_id == shown.unique_id)

@@ -34,6 +34,17 @@ pub(crate) struct ScopeColumn {
     pub(crate) hidden: bool,
     /// Its place among the columns of its table; USING and NATURAL change the order of a scope.
     pub(crate) ordinal: usize,
+    /// The stored column that it shows, through any views and derived tables.
+    pub(crate) origin: Option<Origin>,
+}
+
+/// A column of a stored table, in one reference to that table.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Origin {
+    pub(crate) table: tidewater_codec::TableId,
+    pub(crate) offset: usize,
+    /// The column's id in the scan of the table.
+    pub(crate) id: u64,
 }
 
 impl ScopeColumn {
@@ -49,6 +60,7 @@ impl ScopeColumn {
             coalesced: false,
             hidden: false,
             ordinal: 0,
+            origin: None,
         }
     }
 

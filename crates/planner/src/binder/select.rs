@@ -9,36 +9,23 @@ use tidewater_parser::ast;
 use tidewater_plan::SortItem;
 use tidewater_types::{ErrorCode, SqlMode, deeper};
 
-use super::aggregate::find_aggregates;
+use super::aggregate::{find_aggregates, forms_group, has_aggregate};
+use super::errors::AGGREGATE_ORDERS_ROWS;
 use super::from::From;
 use super::grouping::Grouping;
-use super::query::{at_position, position_of};
+use super::query::at_position;
 use super::rollup::Rollup;
+use super::select_list::{Item, ItemExpr, aliases_of, names_of, position_meant};
+use super::variables::carries_variables;
 use super::window::{find_windows, has_window, refused};
 use super::{Binder, BlockAggregates, Bound, BoundAggregate, Env, Scope, ScopeColumn};
 use crate::PlanError;
 use crate::expr_tools::same;
 use crate::logical::{Aggregation, Logical};
 
-/// Longest name of a result column in bytes.
-const COLUMN_NAME_BYTES_MAX: usize = 256;
-
-/// A member of the select list, `*` expanded.
-struct Item<'s> {
-    expr: ItemExpr<'s>,
-    name: Arc<str>,
-    has_alias: bool,
-}
-
 /// The aggregates of a block, its keys with the columns that show them, and how many of these a row's level keeps, if
 /// there are levels.
 type Groups = (Vec<BoundAggregate>, Vec<(Expr, ColumnRef)>, Option<ColumnRef>);
-
-enum ItemExpr<'s> {
-    /// From `*`.
-    Column(ScopeColumn),
-    Ast(&'s ast::Expr),
-}
 
 impl Binder<'_> {
     /// A SELECT with the ORDER BY and the locks that stand behind it; LIMIT is the caller's.
@@ -48,17 +35,32 @@ impl Binder<'_> {
         order_by: &[ast::OrderItem],
         locks: &[ast::Locking],
     ) -> Result<Bound, PlanError> {
-        let From { plan, scope } = self.bind_hinted_from(&select.from, &select.hints)?;
-        let mut plan = plan;
+        self.check_block(select)?;
+        let locks = self.effective_locks(locks);
+        let (From { mut plan, scope }, sources) = self.bind_lockable_from(select, locks)?;
         if select.modifiers.straight_join {
             keep_join_order(&mut plan);
         }
         let mut env = Env { scope: Rc::new(scope), plan, ..Env::empty("where clause") };
+        if carries_variables(select) {
+            return self.bind_row_by_row(env, select, order_by, locks, &sources);
+        }
         if let Some(condition) = &select.selection {
             self.bind_filter(&mut env, condition)?;
         }
         self.follow_join_hints(&select.hints, &env.scope, &mut env.plan);
-        env.plan = self.bind_locks(env.plan.take(), locks)?;
+        self.bind_locks(&mut env, locks, &sources)?;
+
+        self.bind_output(env, select, order_by)
+    }
+
+    /// Binds the clauses that follow WHERE.
+    pub(super) fn bind_output(
+        &mut self,
+        mut env: Env<'_>,
+        select: &ast::Select,
+        order_by: &[ast::OrderItem],
+    ) -> Result<Bound, PlanError> {
         if select.rollup {
             // Its levels leave keys out, which makes them NULL.
             let mut scope = Scope::clone(&env.scope);
@@ -72,6 +74,8 @@ impl Binder<'_> {
             }
         }
 
+        self.check_item_names(select, order_by, &items, &env.scope)?;
+
         // Grouping.
         let (mut found, mut windows) = (Vec::new(), Vec::new());
         let (listed, ordered) = (items.iter().filter_map(Item::ast), order_by.iter().map(|item| &item.expr));
@@ -83,7 +87,16 @@ impl Binder<'_> {
             .chain(window_keys)
             .for_each(|expr| find_aggregates(expr, &mut found));
         found.retain(|call| self.home_of(call, &env.scope, true).is_none());
-        let grouped = !found.is_empty() || !select.group_by.is_empty() || self.is_grouped_by_subquery(select);
+        let grouped = found.iter().copied().any(forms_group)
+            || !select.group_by.is_empty()
+            || self.is_grouped_by_subquery(select);
+        if grouped
+            && !super::aggregate::is_aggregated(select)
+            && !self.is_grouped_by_subquery(select)
+            && let Some(position) = order_by.iter().position(|item| has_aggregate(&item.expr))
+        {
+            self.reject(PlanError::Sql(AGGREGATE_ORDERS_ROWS.with(&[&(position + 1)])))?;
+        }
         let mut aggregates: Vec<BoundAggregate> = Vec::new();
         let (mut grouping, mut rollup) = (None, None);
         if grouped {
@@ -196,6 +209,11 @@ impl Binder<'_> {
                     // One group has no order.
                     if !grouping.is_single() {
                         grouping.check(&expr, position + 1, "ORDER BY", &env.scope)?;
+                        if has_subquery(&item.expr) {
+                            grouping
+                                .check_subqueries(&env.plan, position + 1, "ORDER BY", &env.scope)
+                                .or_else(|error| self.reject(error))?;
+                        }
                     }
                     grouping.show_keys(expr)
                 }
@@ -212,66 +230,17 @@ impl Binder<'_> {
         {
             by.push((self.bind_rank(&mut env, search)?, true));
         }
-        let plan = env.plan;
+        let (plan, by) = if carries_variables(select) {
+            (env.plan, by)
+        } else {
+            sorted_first(env.plan, &exprs, by, select.distinct)
+        };
         // A subquery that is repeated in ORDER BY has a result column of its own there.
         let repeats_subquery = order_by.iter().any(|item| has_subquery(&item.expr))
             && items.iter().filter_map(Item::ast).any(has_subquery);
         let checks_order = self.cx.eval.sql_mode.contains(SqlMode::ONLY_FULL_GROUP_BY) && !repeats_subquery;
+        self.last_ungrouped_scope = (!grouped).then_some(input);
         self.project(plan, exprs, columns, by, select.distinct, checks_order)
-    }
-
-    /// Binds those items of the select list that are due and not bound yet.
-    fn bind_items(
-        &mut self,
-        env: &mut Env<'_>,
-        items: &[Item<'_>],
-        list: &mut [Option<(Expr, ScopeColumn)>],
-        grouping: Option<&Grouping>,
-        is_due: impl Fn(&Item<'_>) -> bool,
-    ) -> Result<(), PlanError> {
-        for (position, item) in items.iter().enumerate() {
-            if list[position].is_some() || !is_due(item) {
-                continue;
-            }
-            let (mut expr, column) = match &item.expr {
-                ItemExpr::Column(column) => (Expr::Column(column.column.clone()), column.clone()),
-                ItemExpr::Ast(ast) => {
-                    let expr = self.bind_item(env, ast, || aliases_of(&items[..position], list))?;
-                    let column = self.output_column(&env.scope, ast, &expr);
-                    (expr, column)
-                }
-            };
-            if let Some(grouping) = grouping {
-                grouping.check(&expr, position + 1, "SELECT list", &env.scope)?;
-                expr = grouping.show_keys(expr);
-            }
-            list[position] = Some((expr, ScopeColumn { name: Arc::clone(&item.name), ..column }));
-        }
-        Ok(())
-    }
-
-    /// Subqueries of an item see the aliases before it: `SELECT a + 1 AS b, (SELECT b)`. That takes a projection, which
-    /// is made only for an item that needs it.
-    fn bind_item(
-        &mut self,
-        env: &mut Env<'_>,
-        item: &ast::Expr,
-        earlier: impl Fn() -> Vec<(Arc<str>, Expr)>,
-    ) -> Result<Expr, PlanError> {
-        let common_tables = self.common_tables.len();
-        match self.bind_expr(env, item) {
-            Err(PlanError::UnknownColumn { column, .. })
-                if has_subquery(item)
-                    && earlier().iter().any(|(name, _)| name.eq_ignore_ascii_case(&column)) =>
-            {
-                self.common_tables.truncate(common_tables);
-                env.aliases_of_subqueries = Some(self.alias_scope(&mut env.plan, &earlier()).into());
-                let bound = self.bind_expr(env, item);
-                env.aliases_of_subqueries = None;
-                bound
-            }
-            bound => bound,
-        }
     }
 
     /// The select list as a projection, then DISTINCT, then ORDER BY; order expressions that are not in the list become
@@ -285,7 +254,6 @@ impl Binder<'_> {
         distinct: bool,
         checks_order: bool,
     ) -> Result<Bound, PlanError> {
-        let (plan, order) = sorted_first(plan, &exprs, order, distinct);
         let visible = exprs.len();
         let mut schema: Vec<ColumnRef> = Vec::new();
         let mut shown: BTreeSet<u64> = BTreeSet::new();
@@ -315,7 +283,7 @@ impl Binder<'_> {
                         }
                         Err(column) => column,
                     };
-                    if checks_order {
+                    if checks_order && !ranks_selected_columns(&expr, &exprs[..visible], &schema[..visible]) {
                         return Err(PlanError::OrderNotSelected { position: position + 1, column });
                     }
                     schema.push(self.computed_column(expr.field_type()));
@@ -353,79 +321,6 @@ impl Binder<'_> {
         Ok(Bound { plan, columns })
     }
 
-    /// The aliases as columns, for subqueries. Those that are no columns yet are computed above `plan`.
-    fn alias_scope(&mut self, plan: &mut Logical, aliases: &[(Arc<str>, Expr)]) -> Scope {
-        let mut schema = plan.schema();
-        let mut exprs: Vec<Expr> = schema.iter().cloned().map(Expr::Column).collect();
-        let (width, mut scope) = (schema.len(), Scope::default());
-        for (name, expr) in aliases {
-            let column = match expr {
-                Expr::Column(column) => column.clone(),
-                // Read again it would differ from what is shown.
-                other if !other.is_deterministic() => continue,
-                other => {
-                    let column = self.computed_column(other.field_type());
-                    exprs.push(other.clone());
-                    schema.push(column.clone());
-                    column
-                }
-            };
-            scope.columns.push(ScopeColumn::computed(column, Arc::clone(name)));
-        }
-        if schema.len() > width {
-            plan.replace_with(|child| Logical::Projection { child: Box::new(child), exprs, schema });
-        }
-        scope
-    }
-
-    fn expand_items<'s>(
-        &mut self,
-        select: &'s ast::Select,
-        scope: &Scope,
-    ) -> Result<Vec<Item<'s>>, PlanError> {
-        let mut items = Vec::new();
-        let from_star = |column: &ScopeColumn| Item {
-            expr: ItemExpr::Column(column.clone()),
-            name: Arc::clone(&column.name),
-            has_alias: false,
-        };
-        for item in &select.items {
-            match item {
-                ast::SelectItem::Wildcard => {
-                    if select.from.is_empty() {
-                        return Err(PlanError::NoTablesUsed);
-                    }
-                    items.extend(scope.star().map(from_star));
-                }
-                ast::SelectItem::QualifiedWildcard(name) => {
-                    let columns = scope.of_table(name);
-                    if columns.is_empty() {
-                        return Err(PlanError::UnknownTable(name.name.0.clone()));
-                    }
-                    items.extend(columns.into_iter().map(from_star));
-                }
-                ast::SelectItem::Expr { expr, alias, .. } => items.push(Item {
-                    expr: ItemExpr::Ast(expr),
-                    name: column_name(&item.name().unwrap_or_default()).into(),
-                    has_alias: alias.is_some(),
-                }),
-            }
-        }
-        Ok(items)
-    }
-
-    /// How clients see an expression: a column keeps its origin.
-    fn output_column(&self, scope: &Scope, ast: &ast::Expr, expr: &Expr) -> ScopeColumn {
-        if let (ast::Expr::Column(_), Expr::Column(column)) = (ast, expr)
-            && let Some(found) = scope.columns.iter().find(|other| other.column.unique_id == column.unique_id)
-        {
-            return ScopeColumn { hidden: false, coalesced: false, ..found.clone() };
-        }
-        let placeholder =
-            ColumnRef { unique_id: 0, index: 0, field_type: expr.field_type(), name: Arc::from("") };
-        ScopeColumn::computed(placeholder, "")
-    }
-
     /// Binds GROUP BY and the aggregates, and groups `env.plan`. All columns stay, as first-row aggregates.
     fn bind_grouping(
         &mut self,
@@ -443,7 +338,15 @@ impl Binder<'_> {
             }
         }
         env.clause = "field list";
-        let (uses, calls) = self.bind_aggregates(env, found)?;
+        let aliases = self.aggregated_aliases(env, &found, items)?;
+        let mut rows = Env {
+            scope: Rc::clone(&env.scope),
+            plan: env.plan.take(),
+            aliases: &aliases,
+            ..Env::empty(env.clause)
+        };
+        let (uses, calls) = self.bind_aggregates(&mut rows, found)?;
+        env.plan = rows.plan;
         let mut aggregates: Vec<(AggregateCall, ColumnRef)> =
             calls.into_iter().zip(&uses).map(|(call, bound)| (call, bound.column.clone())).collect();
         let shown: Vec<(Expr, ColumnRef)> = keys
@@ -497,6 +400,11 @@ impl Binder<'_> {
         if let Some(position) = position_meant(key, items, &env.scope) {
             return self.bind_group_item(env, at_position(items, position, "group statement")?);
         }
+        if has_aggregate(key)
+            && let Some(item) = items.iter().find(|item| item.ast() == Some(key))
+        {
+            return self.bind_group_item(env, item);
+        }
         let aliases = self.group_aliases(env, key, items)?;
         let mut inner = Env {
             scope: Rc::clone(&env.scope),
@@ -518,6 +426,26 @@ impl Binder<'_> {
                 other => other,
             }),
         }
+    }
+
+    /// The aliases that the aggregates of HAVING and ORDER BY use. Those of the select list see none.
+    fn aggregated_aliases(
+        &mut self,
+        env: &mut Env<'_>,
+        calls: &[&ast::AggregateCall],
+        items: &[Item<'_>],
+    ) -> Result<Vec<(Arc<str>, Expr)>, PlanError> {
+        let (mut listed, mut aliases) = (Vec::new(), Vec::new());
+        items.iter().filter_map(Item::ast).for_each(|expr| find_aggregates(expr, &mut listed));
+        for call in calls.iter().filter(|call| !listed.contains(call)) {
+            for input in call.args.iter().chain(call.order_by.iter().map(|item| &item.expr)) {
+                aliases.extend(self.group_aliases(env, input, items).map_err(|error| match error {
+                    PlanError::WrongGroupField(_) => PlanError::InvalidGroupFunction,
+                    other => other,
+                })?);
+            }
+        }
+        Ok(aliases)
     }
 
     /// The aliases a group key inside an expression may use.
@@ -542,53 +470,6 @@ impl Binder<'_> {
         }
         Ok(aliases)
     }
-}
-
-impl<'s> Item<'s> {
-    fn ast(&self) -> Option<&'s ast::Expr> {
-        match self.expr {
-            ItemExpr::Ast(expr) => Some(expr),
-            ItemExpr::Column(_) => None,
-        }
-    }
-}
-
-/// The aliases of the items that are bound.
-fn aliases_of(items: &[Item<'_>], list: &[Option<(Expr, ScopeColumn)>]) -> Vec<(Arc<str>, Expr)> {
-    names_of(items, list, |item| item.has_alias).collect()
-}
-
-fn names_of(
-    items: &[Item<'_>],
-    list: &[Option<(Expr, ScopeColumn)>],
-    is_wanted: impl Fn(&Item<'_>) -> bool,
-) -> impl Iterator<Item = (Arc<str>, Expr)> {
-    let named = items.iter().zip(list).filter(move |(item, _)| is_wanted(item));
-    named.filter_map(|(item, bound)| Some((Arc::clone(&item.name), bound.as_ref()?.0.clone())))
-}
-
-/// The position in the select list that a key of ORDER BY or GROUP BY stands for: a number, or the name of an item
-/// that is not that of one column of the tables, as in `SELECT a.id, COUNT(*) FROM a JOIN b .. ORDER BY id` and
-/// ``ORDER BY `COUNT(*)` ``.
-fn position_meant(key: &ast::Expr, items: &[Item<'_>], scope: &Scope) -> Option<i64> {
-    let ast::Expr::Column(name) = key else { return position_of(key) };
-    if name.table.is_some() || matches!(scope.resolve(name, ""), Ok(Some(_))) {
-        return None;
-    }
-    let named = || (1..).zip(items).filter(|(_, item)| name.name.eq_ignore_case(&item.name));
-    let column_of = |item: &Item<'_>| match &item.expr {
-        ItemExpr::Column(own) => Some(own.column.unique_id),
-        ItemExpr::Ast(ast::Expr::Column(own)) => Some(scope.resolve(own, "").ok()??.column.unique_id),
-        ItemExpr::Ast(_) => None,
-    };
-    let (position, first) = named().find(|(_, item)| item.has_alias).or_else(|| named().next())?;
-    (first.has_alias || named().all(|(_, item)| column_of(item) == column_of(first))).then_some(position)
-}
-
-/// A name of a result column, cut as MySQL cuts it: an expression over a value of many megabytes is named by its text.
-fn column_name(name: &str) -> &str {
-    let mut ends = (0..=COLUMN_NAME_BYTES_MAX.min(name.len())).rev();
-    &name[..ends.find(|end| name.is_char_boundary(*end)).unwrap_or(0)]
 }
 
 /// The columns HAVING may name outside of aggregates: those that are selected or have one value per group. Any other
@@ -628,6 +509,19 @@ fn over_output(expr: &Expr, selected: &[Expr], schema: &[ColumnRef]) -> Result<E
         }
     });
     missing.map_or(Ok(expr), Err)
+}
+
+/// Whether an expression needs nothing beyond the select list but the counts by which MATCH ranks rows.
+fn ranks_selected_columns(expr: &Expr, selected: &[Expr], schema: &[ColumnRef]) -> bool {
+    let mut expr = expr.clone();
+    expr.rewrite(&mut |part| {
+        if let Expr::Function(call) = part
+            && call.function.name == "fulltext_rank"
+        {
+            call.args.retain(|arg| arg.field_type_ref().is_string());
+        }
+    });
+    over_output(&expr, selected, schema).is_ok()
 }
 
 /// SELECT STRAIGHT_JOIN.

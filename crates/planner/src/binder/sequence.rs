@@ -74,7 +74,7 @@ impl Binder<'_> {
         self.newest_call = column.unique_id;
         self.calls_volatile.set(true);
         let function = StoredFunction {
-            through: None,
+            through: self.view_of_definer().map(|view| view.0),
             database: database.to_owned(),
             name: info.name.to_string(),
             field_type: FieldType::int(),

@@ -10,6 +10,7 @@ use crate::logical::{Aggregation, Generate, Logical};
 
 impl Binder<'_> {
     pub(super) fn bind_set_operation(&mut self, set: &ast::SetOperation) -> Result<Bound, PlanError> {
+        set.rest.iter().try_for_each(|operand| self.check_inner_options(&operand.body))?;
         let mut left = self.bind_body(&set.first)?;
         let mut rest = set.rest.as_slice();
         while let [operand, others @ ..] = rest {

@@ -260,6 +260,7 @@ impl Binder<'_> {
 
     /// Binds a query that sees the columns of `env`.
     fn bind_inner(&mut self, env: &mut Env<'_>, query: &ast::Query) -> Result<Bound, PlanError> {
+        self.check_inner_options(&query.body)?;
         let levels = self.outer.len();
         self.outer.extend(env.aliases_of_subqueries.clone().map(OuterBlock::plain));
         self.outer.push(OuterBlock::of(env));

@@ -1,94 +1,90 @@
-//! UPDATE and DELETE through a view, each of whose rows is one row of the tables below it.
+//! Mergeable views: each of their rows is one row of each table below, so statements can write and lock through them.
 
-use std::sync::Arc;
-
-use tidewater_catalog::TableInfo;
+use tidewater_catalog::{TableInfo, ViewInfo};
 use tidewater_expr::Expr;
 use tidewater_parser::{ParserOptions, ast, parse_one};
+use tidewater_types::deeper;
 
 use super::aggregate::find_aggregates;
-use super::insertable_view::plain_select;
 use super::window::has_window;
 use super::{Binder, Bound};
 use crate::PlanError;
-use crate::expr_tools::covered_by;
 use crate::logical::Logical;
 
 /// `ALGORITHM = TEMPTABLE`, as the catalog numbers it.
 const TEMPTABLE: u8 = 2;
 
 impl Binder<'_> {
-    /// The view's query. If it is updatable its tables are noted as written, and its plan gives all of their columns.
-    pub(super) fn bind_written_view(
+    /// Binds the query of a mergeable view. Its tables are noted as sources, and its plan returns all of their columns.
+    pub(super) fn bind_merged_view(
         &mut self,
-        database: &str,
-        info: &TableInfo,
+        view: &ViewInfo,
         query: &ast::Query,
     ) -> Result<Bound, PlanError> {
-        let Some((view, select)) = info.view.as_ref().zip(updatable_select(info, query)) else {
-            return self.bind_query(query);
-        };
         let noted = self.sources.len();
-        let mut bound = self.bind_select(select, &query.order_by, &[])?;
-        let list = match &mut bound.plan {
-            Logical::Sort { child, .. } => &mut **child,
-            list => list,
-        };
-        let shown = list.column_ids();
-        let Logical::Projection { child, exprs, schema } = list else {
-            return Err(crate::optimizer::internal("a view without a select list"));
+        let query = self.without_unchecked_filter(view, unparenthesized(query));
+        let mut bound = self.bind_query_with_tables(&query)?;
+        let mut list = &mut bound.plan;
+        let (child, exprs, schema) = loop {
+            list = match list {
+                Logical::Sort { child, .. } => child,
+                Logical::With(with) => &mut with.child,
+                Logical::Projection { child, exprs, schema } => break (child, exprs, schema),
+                _ => return Err(crate::optimizer::internal("a view without a select list")),
+            };
         };
         // A row is written whole, whatever the view shows of it.
+        let shown: std::collections::BTreeSet<_> = schema.iter().map(|column| column.unique_id).collect();
         for column in child.schema().into_iter().filter(|column| !shown.contains(&column.unique_id)) {
             exprs.push(Expr::Column(column.clone()));
             schema.push(column);
         }
         if view.check_kind().is_some() {
-            let name: Arc<str> = format!("{database}.{}", info.name).into();
-            let conditions = conditions_of(child, view.check_cascades());
-            for note in &mut self.sources[noted..] {
-                let own = note.columns.iter().flatten().copied().collect();
-                for condition in &conditions {
-                    if !covered_by(condition, &own) || condition.is_correlated() {
-                        continue;
-                    }
-                    let over_row = (*condition).clone().map_columns(&mut |mut column| {
-                        column.index =
-                            note.columns.iter().position(|id| *id == Some(column.unique_id)).unwrap_or(0);
-                        Expr::Column(column)
-                    });
-                    note.view_checks.push((Arc::clone(&name), over_row));
-                }
-            }
+            self.sources[noted..].iter_mut().for_each(|note| note.check.add_filters(view, child));
         }
         Ok(bound)
     }
 }
 
-/// The filters below a view's select list; those of the views that it reads only if its check cascades.
-fn conditions_of(plan: &Logical, cascades: bool) -> Vec<&Expr> {
-    let (mut found, mut left) = (Vec::new(), vec![plan]);
-    while let Some(node) = left.pop() {
-        match node {
-            Logical::Projection { .. } if !cascades => continue,
-            Logical::Selection { conditions, .. } => found.extend(conditions),
-            _ => {}
-        }
-        left.extend(node.children());
-    }
-    found
-}
-
 /// Whether a view's own query lets statements write through it. The views below it may not.
 pub fn is_updatable(view: &TableInfo) -> bool {
-    let parsed = view.view.as_ref().and_then(|own| parse_one(&own.select, &ParserOptions::default()).ok());
-    let Some(ast::Statement::Query(query)) = parsed.map(|parsed| parsed.statement) else { return false };
-    updatable_select(view, &query).is_some_and(|select| !select.from.is_empty())
+    let Some(view) = &view.view else { return false };
+    let parsed = parse_one(&view.select, &ParserOptions::default()).map(|parsed| parsed.statement);
+    matches!(parsed, Ok(ast::Statement::Query(query)) if is_mergeable(view, &query))
 }
 
-fn updatable_select<'q>(view: &TableInfo, query: &'q ast::Query) -> Option<&'q ast::Select> {
-    view.view.as_ref().filter(|view| view.algorithm != TEMPTABLE)?;
-    plain_select(query).filter(|select| keeps_rows(select))
+pub(super) fn is_mergeable(view: &ViewInfo, query: &ast::Query) -> bool {
+    let query = unparenthesized(query);
+    view.algorithm != TEMPTABLE
+        && query.limit.is_none()
+        && match &query.body {
+            ast::QueryBody::Select(select) => {
+                !select.from.is_empty()
+                    && !select.distinct
+                    && select.group_by.is_empty()
+                    && select.having.is_none()
+                    && select.windows.is_empty()
+                    && keeps_rows(select)
+            }
+            body => matches!(body, ast::QueryBody::Table(_)),
+        }
+}
+
+/// The query inside parentheses that have no clauses of their own.
+pub(super) fn unparenthesized(mut query: &ast::Query) -> &ast::Query {
+    while let ast::Query { with: None, body: ast::QueryBody::Query(inner), limit: None, .. } = query
+        && query.order_by.is_empty()
+        && query.locks.is_empty()
+    {
+        query = inner;
+    }
+    query
+}
+
+pub(super) fn has_outer_join(table: &ast::TableRef) -> bool {
+    let ast::TableRef::Join(join) = table else { return false };
+    matches!(join.kind, ast::JoinKind::Left | ast::JoinKind::Right)
+        || deeper(|| has_outer_join(&join.left) || has_outer_join(&join.right))
 }
 
 /// Whether no value of the select list is made of several rows.

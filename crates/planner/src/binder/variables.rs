@@ -5,9 +5,15 @@ use std::collections::BTreeSet;
 
 use tidewater_expr::{Coercibility, Expr};
 use tidewater_parser::ast;
+use tidewater_plan::JoinKind;
+use tidewater_types::deeper;
 
-use super::{Binder, Env};
+use super::select_list::listed_exprs;
+use super::subquery::split_ast_and;
+use super::{Binder, Bound, Env, Scope};
 use crate::PlanError;
+use crate::hints::SubqueryHint;
+use crate::logical::Logical;
 
 /// What a statement does with user variables, by their lower-case names.
 #[derive(Clone, Default)]
@@ -16,7 +22,7 @@ pub(crate) struct Variables {
     settled: BTreeSet<String>,
     assigned: BTreeSet<String>,
     /// A stored function is called, which may assign any.
-    pub(super) calls_function: bool,
+    pub(crate) calls_function: bool,
 }
 
 impl Variables {
@@ -60,6 +66,42 @@ impl Binder<'_> {
         self.call("setvar", vec![name, value])
     }
 
+    /// Binds a block for which [`carries_variables`] holds. Operators work on batches, so the select list and the
+    /// conditions on variables become the inner side of an apply, which finishes one row before it starts the next.
+    pub(super) fn bind_row_by_row(
+        &mut self,
+        mut env: Env<'_>,
+        select: &ast::Select,
+        order_by: &[ast::OrderItem],
+        locks: &[ast::Locking],
+        sources: &[super::written::SourceNote],
+    ) -> Result<Bound, PlanError> {
+        let (mut scope, mut exprs, mut schema) = (Scope::clone(&env.scope), Vec::new(), Vec::new());
+        for own in &mut scope.columns {
+            exprs.push(self.correlated(&own.column));
+            own.column = self.new_column(own.column.name.clone(), own.column.field_type.clone());
+            schema.push(own.column.clone());
+        }
+        let mut row = Env { scope: scope.into(), ..Env::empty("where clause") };
+        row.plan.replace_with(|child| Logical::Projection { child: Box::new(child), exprs, schema });
+        let mut conditions = Vec::new();
+        select.selection.iter().for_each(|condition| split_ast_and(condition, &mut conditions));
+        for condition in conditions {
+            self.bind_filter(if reads_variable(condition) { &mut row } else { &mut env }, condition)?;
+        }
+        self.bind_locks(&mut env, locks, sources)?;
+        let mut bound = self.bind_output(row, select, order_by)?;
+        // DISTINCT and ORDER BY apply to all rows.
+        let mut list = &mut bound.plan;
+        while matches!(list, Logical::Sort { .. } | Logical::Aggregation(_)) {
+            list = list.children_mut().swap_remove(0);
+        }
+        self.subquery_hint = Some(SubqueryHint::Uncacheable);
+        self.attach(&mut env, list.take(), JoinKind::Inner, Vec::new(), Vec::new());
+        *list = env.plan;
+        Ok(bound)
+    }
+
     /// The value that an expression has now.
     pub(super) fn settle(&self, expr: Expr) -> Result<Expr, PlanError> {
         let value = expr.eval_datum(self.cx.eval)?;
@@ -81,4 +123,20 @@ impl Env<'_> {
     pub(super) fn is_condition(&self) -> bool {
         matches!(self.clause, "where clause" | "on clause")
     }
+}
+
+/// Whether the select list shows a variable that one of its subqueries assigns for the next row, as in
+/// `SELECT @r AS node, (SELECT @r := parent FROM tree WHERE id = node) FROM ..`.
+pub(super) fn carries_variables(select: &ast::Select) -> bool {
+    let assigns =
+        |inner: &ast::Select| listed_exprs(inner).any(|expr| matches!(expr, ast::Expr::Assign { .. }));
+    listed_exprs(select).filter_map(|expr| expr.query()?.as_select()).any(assigns)
+        && listed_exprs(select).any(|expr| matches!(expr, ast::Expr::UserVariable(_)))
+        && !super::aggregate::is_aggregated(select)
+        && !listed_exprs(select).any(super::window::has_window)
+}
+
+fn reads_variable(expr: &ast::Expr) -> bool {
+    matches!(expr, ast::Expr::UserVariable(_))
+        || expr.children().into_iter().any(|child| deeper(|| reads_variable(child)))
 }

@@ -123,17 +123,27 @@ impl Binder<'_> {
         let frame = self.bind_frame(definition, order)?;
         let unsupported = |what: &str| Err(PlanError::Unsupported(what.to_owned()));
         let (name, args) = match function {
-            ast::WindowFunction::Aggregate(call) if call.distinct => {
+            ast::WindowFunction::Aggregate(call)
+                if call.distinct
+                    && !matches!(
+                        call.function,
+                        ast::AggregateFunction::Min | ast::AggregateFunction::Max
+                    ) =>
+            {
                 return unsupported("<window function>(DISTINCT ..)");
             }
             ast::WindowFunction::Aggregate(call) => {
-                return Ok(WindowCall::Aggregate(self.bind_aggregate(env, call)?, frame));
+                let call = ast::AggregateCall { distinct: false, ..call.clone() };
+                return Ok(WindowCall::Aggregate(self.bind_aggregate(env, &call)?, frame));
             }
             ast::WindowFunction::Call { ignore_nulls: true, .. } => return unsupported("IGNORE NULLS"),
             ast::WindowFunction::Call { from_last: true, .. } => return unsupported("FROM LAST"),
             ast::WindowFunction::Call { name, args, .. } => (name.as_str(), args.as_slice()),
         };
         let count = |binder: &mut Self, arg: &ast::Expr, least: u64| {
+            if name != "nth_value" {
+                binder.check_window_count(arg)?;
+            }
             let count = binder.window_count(arg)?.filter(|count| *count >= least);
             count.ok_or_else(|| refused(ErrorCode::WrongArguments, name))
         };
@@ -155,7 +165,7 @@ impl Binder<'_> {
                 let (value, default) = self.bind_with_default(env, value, rest.get(1))?;
                 WindowCall::Shifted { value, offset, default }
             }
-            _ => return Err(tidewater_expr::ExprError::WrongArgumentCount { name: name.to_owned() }.into()),
+            _ => return Err(super::strict::syntax_error(&name)),
         })
     }
 

@@ -13,6 +13,7 @@ use tidewater_types::{Datum, ErrorCode, FieldType, SqlMode, TypeCode};
 
 use crate::context::Statement;
 use crate::dml::existing::{Conflict, Existing};
+use crate::dml::view_checks::ViewChecks;
 use crate::dml::writer::{Change, RowWriter};
 use crate::dml::{Counts, DmlError, RowMaker, RowsRead, layout_of, same};
 use crate::error::{from_table, sql_error};
@@ -31,6 +32,7 @@ pub(crate) struct InsertTarget {
     pub(crate) layout: TableLayout,
     pub(crate) maker: RowMaker,
     writer: RowWriter,
+    view_checks: ViewChecks,
     auto_increment: Option<Arc<AutoId>>,
     row_ids: Option<Arc<AutoId>>,
     increment: u64,
@@ -76,7 +78,22 @@ pub(crate) struct RowReads {
 }
 
 impl RowReads {
-    async fn of(&mut self, session: &mut Session, row: &[Datum]) -> Result<Vec<Datum>, DmlError> {
+    /// `None` outside a transaction.
+    pub(super) fn new(
+        session: &Session,
+        reads: &planner::DuplicateReads,
+        planned: &Planned,
+        context: &Statement,
+        row_types: &[FieldType],
+    ) -> Option<Self> {
+        let snapshot = session.txn.as_ref()?.writer_snapshot();
+        let mut builder = session.builder(&planned.plan, snapshot, &planned.schema, context);
+        let calls = Calls::of(&mut builder, planned, Host::Writer);
+        let (plan, row_types) = (Arc::clone(&reads.plan), row_types.to_vec());
+        Some(RowReads { builder, calls, row: reads.row, row_types, plan })
+    }
+
+    pub(super) async fn of(&mut self, session: &mut Session, row: &[Datum]) -> Result<Vec<Datum>, DmlError> {
         let mut builder = self.builder.clone();
         let mut chunk = ChunkBuilder::new(&self.row_types, 1);
         chunk.push_row(row);
@@ -118,6 +135,7 @@ impl Session {
             layout,
             maker,
             writer: self.row_writer(context),
+            view_checks: ViewChecks::new(self, table, &[], context)?,
             auto_increment,
             row_ids,
             increment: self.vars.hot.auto_increment_increment,
@@ -150,7 +168,11 @@ impl Session {
             if let InsertSource::Query(child) = &node.source {
                 types.extend(child.field_types());
             }
-            let reads = self.row_reads(node, planned, context, &types).map(Box::new);
+            let reads = node
+                .reads
+                .as_ref()
+                .and_then(|reads| RowReads::new(self, reads, planned, context, &types))
+                .map(Box::new);
             types.extend(reads.iter().flat_map(|reads| reads.plan.field_types()));
             OnDuplicate::Update { assignments: node.on_duplicate.clone(), types, reads }
         } else if node.ignore {
@@ -192,20 +214,6 @@ impl Session {
             }
         }
         Ok(target.counts)
-    }
-
-    fn row_reads(
-        &self,
-        node: &planner::Insert,
-        planned: &Planned,
-        context: &Statement,
-        row_types: &[FieldType],
-    ) -> Option<RowReads> {
-        let (reads, open) = (node.reads.as_ref()?, self.txn.as_ref()?);
-        let mut builder = self.builder(&planned.plan, open.writer_snapshot(), &planned.schema, context);
-        let calls = Calls::of(&mut builder, planned, Host::Writer);
-        let (plan, row_types) = (Arc::clone(&reads.plan), row_types.to_vec());
-        Some(RowReads { builder, calls, row: reads.row, row_types, plan })
     }
 
     /// Writes rows that are made but for their AUTO_INCREMENT value and handle.
@@ -369,7 +377,9 @@ impl InsertTarget {
         for (number, (row, place)) in rows.into_iter().zip(places).enumerate() {
             let Some(place) = place else { continue };
             // As in MySQL, rows that IGNORE leaves out for a constraint are not among those it counts.
-            if !self.maker.keeps_checks(&row)? {
+            if !self.maker.keeps_checks(&row)?
+                || !self.view_checks.accept(session, &self.maker, &row, &[]).await?
+            {
                 continue;
             }
             self.counts.found += 1;
@@ -575,7 +585,9 @@ impl InsertTarget {
         }
         self.maker.touch(&mut new_row, &assigned);
         self.maker.generate(&mut new_row)?;
-        if !self.maker.keeps_checks(&new_row)? {
+        if !self.maker.keeps_checks(&new_row)?
+            || !self.view_checks.accept(session, &self.maker, &new_row, &[]).await?
+        {
             return Ok(());
         }
         let new_place = self.layout.new_place(&new_row, &conflict.place);

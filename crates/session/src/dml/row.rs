@@ -26,8 +26,6 @@ pub(crate) struct RowMaker {
     /// By the table's rules, which all who write index entries keep.
     virtual_columns: Option<Arc<GeneratedColumns>>,
     checks: Vec<(Arc<str>, Expr)>,
-    /// Of the views by which rows come.
-    view_checks: Vec<(Arc<str>, Expr)>,
     auto_increment: Option<usize>,
 }
 
@@ -105,7 +103,6 @@ impl RowMaker {
             generated: table.generated.iter().filter(is_written).cloned().collect(),
             virtual_columns: layout.generated().filter(|generated| generated.has_virtual()).cloned(),
             checks: table.checks.clone(),
-            view_checks: table.view_checks.clone(),
             auto_increment,
             table: info,
         }
@@ -246,22 +243,13 @@ impl RowMaker {
         Ok(())
     }
 
-    /// Whether a finished row keeps the table's CHECK constraints, for which a condition that is NULL is kept, and the
-    /// CHECK OPTIONs of views, for which it is not. With IGNORE the row is to be left out, with a warning.
+    /// Whether a finished row keeps the table's CHECK constraints, for which a condition that is NULL is kept.
+    /// With IGNORE the row is to be left out, with a warning.
     pub(crate) fn keeps_checks(&self, row: &[Datum]) -> Result<bool, DmlError> {
         for (name, condition) in &self.checks {
             let value = condition.eval_row(&self.eval, row, &self.types)?;
             if !value.is_null() && !is_true(&value) {
                 return self.violated(SqlError::with(ErrorCode::CheckConstraintViolated, &[name]));
-            }
-        }
-        for (name, condition) in &self.view_checks {
-            let value = condition.eval_row(&self.eval, row, &self.types)?;
-            if value.is_null() || !is_true(&value) {
-                return self.violated(sql_error(
-                    ErrorCode::ViewCheckFailed,
-                    format!("CHECK OPTION failed '{name}'"),
-                ));
             }
         }
         Ok(true)
@@ -281,7 +269,7 @@ impl RowMaker {
         }
     }
 
-    fn violated(&self, error: SqlError) -> Result<bool, DmlError> {
+    pub(super) fn violated(&self, error: SqlError) -> Result<bool, DmlError> {
         if !self.eval.ignore_errors {
             return Err(error.into());
         }

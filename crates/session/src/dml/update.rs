@@ -11,6 +11,7 @@ use tidewater_types::ErrorCode;
 use crate::context::Statement;
 use crate::dml::changes::Target;
 use crate::dml::existing::Existing;
+use crate::dml::view_checks::ViewChecks;
 use crate::dml::writer::Change;
 use crate::dml::{Counts, DmlError, Reading, RowsRead, reading, same};
 use crate::query::Planned;
@@ -40,6 +41,11 @@ impl Session {
         }
         let RowsRead { chunks, memory: _memory } = rows;
         self.lock_targets(&mut targets, &node.child, &chunks).await?;
+        let mut view_checks: Vec<_> = node
+            .targets
+            .iter()
+            .map(|target| ViewChecks::new(self, &target.table, &types, context))
+            .collect::<Result<_, _>>()?;
         let single = node.targets.len() == 1;
         // What UPDATE IGNORE has looked up: rows in the way are kept, with a warning.
         let mut existing = Existing::new(self.process.clone());
@@ -47,7 +53,7 @@ impl Session {
         writer.meets_own_changes = !single;
         for chunk in chunks {
             self.check_writer()?;
-            for (target, plan) in targets.iter_mut().zip(&node.targets) {
+            for ((target, plan), checks) in targets.iter_mut().zip(&node.targets).zip(&mut view_checks) {
                 let fresh = self.fresh_rows(target, &chunk, &types).await?;
                 let computed = match fresh.places.len() {
                     0 | 1 => Vec::new(),
@@ -91,7 +97,9 @@ impl Session {
                     }
                     target.maker.touch(&mut new_row, &assigned);
                     target.maker.generate(&mut new_row)?;
-                    if !target.maker.keeps_checks(&new_row)? {
+                    if !target.maker.keeps_checks(&new_row)?
+                        || !checks.accept(self, &target.maker, &new_row, &child_row).await?
+                    {
                         continue;
                     }
                     let new_place = target.layout.new_place(&new_row, &place);

@@ -172,7 +172,7 @@ pub(super) fn views(source: &Source) -> Vec<Row> {
                 text("def"),
                 text(database.name.as_str()),
                 text(table.name.as_str()),
-                text(view.select.as_str()),
+                text(super::views::visible_definition(source, database, table).unwrap_or_default()),
                 text(view.check_kind().unwrap_or("NONE")),
                 text(if tidewater_planner::is_updatable(table) { "YES" } else { "NO" }),
                 text(format!("{}@{}", view.definer.user, view.definer.host)),

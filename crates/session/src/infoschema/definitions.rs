@@ -604,6 +604,28 @@ pub(super) const INFORMATION_SCHEMA: Tables = &[
             ("COLLATION_CONNECTION", NAME),
         ],
     ),
+    (
+        "VIEW_ROUTINE_USAGE",
+        &[
+            ("TABLE_CATALOG", NAME),
+            ("TABLE_SCHEMA", NAME),
+            ("TABLE_NAME", NAME),
+            ("SPECIFIC_CATALOG", NAME),
+            ("SPECIFIC_SCHEMA", NAME),
+            ("SPECIFIC_NAME", NAME),
+        ],
+    ),
+    (
+        "VIEW_TABLE_USAGE",
+        &[
+            ("VIEW_CATALOG", NAME),
+            ("VIEW_SCHEMA", NAME),
+            ("VIEW_NAME", NAME),
+            ("TABLE_CATALOG", NAME),
+            ("TABLE_SCHEMA", NAME),
+            ("TABLE_NAME", NAME),
+        ],
+    ),
 ];
 
 /// `performance_schema`.

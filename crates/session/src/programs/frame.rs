@@ -35,6 +35,8 @@ struct Surroundings {
 
 /// What a program is begun with.
 pub(super) struct Invocation {
+    /// Who calls it, if that is the definer of a view and not the session's account.
+    pub(super) invoker: Option<AccountName>,
     pub(super) program: Arc<Compiled>,
     pub(super) database: Arc<str>,
     pub(super) variables: Vec<Parameter>,
@@ -59,17 +61,18 @@ impl Session {
         for ((variable, argument), parameter) in variables.iter_mut().zip(arguments).zip(&info.parameters) {
             variable.value = self.converted(argument, &variable.field_type, &parameter.name)?;
         }
-        Ok(Invocation { program, database: database.into(), variables, host })
+        Ok(Invocation { invoker: None, program, database: database.into(), variables, host })
     }
 
     pub(super) fn enter_program(&mut self, invocation: Invocation) -> Result<(), SqlError> {
-        let Invocation { program, database, variables, host } = invocation;
+        let Invocation { invoker, program, database, variables, host } = invocation;
         let info = &program.info;
         self.check_depth(info)?;
-        let (account, roles) = if info.invoker {
+        let (account, roles) = if info.invoker && invoker.is_none() {
             (self.options.account.clone(), self.active_roles.clone())
         } else {
-            let account = self.definer_account(&info.definer)?;
+            let account =
+                invoker.filter(|_| info.invoker).map_or_else(|| self.definer_account(&info.definer), Ok)?;
             let roles = self.db.accounts().default_roles_of(&account);
             (Some(account), roles)
         };

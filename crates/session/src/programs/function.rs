@@ -69,8 +69,10 @@ impl Session {
     pub(crate) async fn serve_call(&mut self, call: Call, calls: &Calls) -> Result<(), DmlError> {
         let (schema, kind) = (self.schema(), ProgramKind::Function);
         let StoredFunction { database, name, field_type, of_sequence, through } = &*call.function;
+        let view = through.map(TableId);
         if let Some(asked) = of_sequence {
-            let _ = call.result.send(self.call_sequence(database, name, *asked, &call.arguments).await?);
+            let _ =
+                call.result.send(self.call_sequence(database, name, *asked, &call.arguments, view).await?);
             return Ok(());
         }
         let info = schema.program(database, kind, name).filter(|info| {
@@ -79,11 +81,9 @@ impl Session {
                 && info.returns.iter().all(|result| result.field_type == *field_type)
         });
         let info = info.ok_or_else(|| no_such_program(kind, database, name))?;
-        let definer = through.and_then(|view| self.privileges_of_view(tidewater_codec::TableId(view)));
-        if definer.is_none_or(|definer| definer.check_routine(database, info, Rights::EXECUTE).is_err()) {
-            self.privileges().check_routine(database, info, Rights::EXECUTE)?;
-        }
-        let invocation = self.invocation(database, info, &call.arguments, Some(calls.host))?;
+        self.check_within(view, |privileges| privileges.check_routine(database, info, Rights::EXECUTE))?;
+        let mut invocation = self.invocation(database, info, &call.arguments, Some(calls.host))?;
+        invocation.invoker = view.map(|view| self.view_definer(view)).transpose()?;
         // An operator that has gone needs no result.
         let _ = call.result.send(self.run_hosted(invocation, &calls.tables).await?.value);
         Ok(())

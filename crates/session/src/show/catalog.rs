@@ -137,10 +137,13 @@ pub(super) fn create_sequence(session: &Session, name: &ObjectName) -> Result<Ta
 }
 
 pub(super) fn create_view(session: &Session, name: &ObjectName) -> Result<Table, SqlError> {
+    let (home, privileges) = (session.database_name(name.schema.as_deref())?, session.privileges());
+    privileges.check_table(&home, &name.name, Rights::SELECT, "SELECT")?;
     let (database, table) = session.known_table(&session.newest_schema(), name)?;
     if !table.is_view() {
         return Err(crate::error::wrong_object(format!("'{database}.{}' is not VIEW", table.name)));
     }
+    privileges.check_table(&home, &name.name, Rights::SHOW_VIEW, "SHOW VIEW")?;
     Ok(Table::of_text(
         &["View", "Create View", "character_set_client", "collation_connection"],
         vec![vec![

@@ -61,6 +61,7 @@ impl Session {
                 self.metadata.early_locks = None;
             }
         }
+        crate::access::check_explainable(&self.privileges(), &planned)?;
         let format = self.explain_format(explain);
         if explain.analyze && !matches!(format, Format::Hint) {
             return self.explain_analyze(statement, planned, &context, format).await;

@@ -91,7 +91,9 @@ impl Session {
         let bound = self.bound_statement(statement);
         let statement = bound.as_ref().unwrap_or(statement);
         let mut context = self.statement(self.arguments.clone());
-        let schema = self.plan_statement(statement, &context)?.schema;
+        let planned = self.plan_statement(statement, &context)?;
+        crate::access::check_explainable(&self.privileges(), &planned)?;
+        let schema = planned.schema;
         context.eval.warnings = Default::default();
         let steps = self.with_plan_context(&schema, &context, false, |cx| planner::trace(statement, cx));
         let steps = steps.map_err(|error| self.plan_error(statement, &error))?;

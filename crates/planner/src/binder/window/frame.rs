@@ -19,6 +19,8 @@ impl Binder<'_> {
         let Some(ast::WindowFrame { unit, start, end }) = window.frame else {
             return Ok(Frame { start: FrameBound::Unbounded, end: FrameBound::Peers });
         };
+        self.check_frame_bound(start)?;
+        self.check_frame_bound(end)?;
         match (start, end) {
             (B::UnboundedFollowing, _) => return Err(window.error(ErrorCode::WindowFrameStartIllegal)),
             (_, B::UnboundedPreceding) => return Err(window.error(ErrorCode::WindowFrameEndIllegal)),

@@ -1,12 +1,12 @@
 //! CREATE VIEW and ALTER VIEW.
 
-use tidewater_catalog::{JobKind, TableInfo, ViewInfo};
+use tidewater_catalog::{InfoSchema, JobKind, TableInfo, ViewInfo};
 use tidewater_codec::TableId;
-use tidewater_parser::ast;
-use tidewater_types::{ErrorCode, SqlError};
+use tidewater_parser::{ParserOptions, ast, parse_one};
+use tidewater_types::{ErrorCode, SqlError, SqlMode};
 
 use super::Plans;
-use super::view_text::{Definition, check_variables, define};
+use super::view_text::{Definition, check_name, check_variables, define};
 use crate::error::{no_such_table, sql_error, wrong_object};
 use crate::privileges::Rights;
 use crate::result::OkResult;
@@ -36,7 +36,7 @@ impl Session {
             self.check_right(&database, &create.name.name, Rights::DROP, "DROP")?;
         }
         let replaces = match old {
-            Some(old) if !old.is_view() => {
+            Some(old) if !old.is_view() && (create.or_replace || create.alter) => {
                 return Err(wrong_object(format!("'{}.{}' is not VIEW", database.name, old.name)));
             }
             Some(old) if create.or_replace || create.alter => Some(old.id),
@@ -49,10 +49,19 @@ impl Session {
             None if create.alter => return Err(no_such_table(database.name.as_str(), &create.name.name)),
             None => None,
         };
+        check_name(&create.name.name, ErrorCode::WrongTableName)?;
+        if create.query.into.is_some() {
+            return Err(SqlError::with(ErrorCode::ViewSelectClause, &[&"INTO"]));
+        }
         check_variables(&create.query)?;
         let statement = ast::Statement::Query(create.query.clone());
-        let context = self.statement(Vec::new());
+        let mut context = self.statement(Vec::new());
+        // Grouping is checked under the SQL mode of the session that reads the view.
+        context.eval.sql_mode.remove(SqlMode::ONLY_FULL_GROUP_BY);
         let planned = self.plan_statement(&statement, &context)?;
+        if let Some(table) = planned.tables().find(|table| table.id.is_of_session()) {
+            return Err(SqlError::with(ErrorCode::ViewSelectTmptable, &[&table.name]));
+        }
         let is_itself = |read: &tidewater_planner::AccessedTable| {
             database.name.matches(&read.database) && create.name.name.eq_ignore_case(&read.table)
         };
@@ -96,8 +105,28 @@ impl Session {
                 .map_or(0, |kind| if kind == "LOCAL" { 2 } else { 1 }),
             columns: view.columns.iter().map(|column| column.name.clone()).collect(),
         });
+        if create.check_option.is_some() && !has_updatable_table(&schema, &view) {
+            return Err(SqlError::with(ErrorCode::ViewNonupdCheck, &[&database.name, &view.name]));
+        }
         let kind = JobKind::CreateView { view: Box::new(view.clone()), replaces };
         self.run_job(kind, &database, Some(&view), sql).await?;
         Ok(self.ok())
     }
+}
+
+/// Whether a stored table is reached through updatable views alone. Planning has shown that they form no cycle.
+fn has_updatable_table(schema: &InfoSchema, table: &TableInfo) -> bool {
+    let Some(view) = &table.view else { return table.is_base_table() };
+    let parsed = parse_one(&view.select, &ParserOptions::default()).map(|parsed| parsed.statement);
+    let mut is_found = false;
+    if let Ok(ast::Statement::Query(query)) = parsed
+        && tidewater_planner::is_updatable(table)
+    {
+        query.visit_tables(&mut |name, _| {
+            let below = name.schema.as_ref().and_then(|database| schema.table(database, &name.name));
+            is_found = is_found
+                || below.is_some_and(|below| tidewater_types::deeper(|| has_updatable_table(schema, below)));
+        });
+    }
+    is_found
 }

@@ -63,14 +63,20 @@ pub(super) fn define(
 fn check_names(columns: &[String]) -> Result<(), SqlError> {
     let mut known = BTreeSet::new();
     for name in columns {
-        if name.chars().count() > NAME_MAX {
-            return Err(sql_error(ErrorCode::TooLongIdent, format!("Identifier name '{name}' is too long")));
-        }
+        check_name(name, ErrorCode::WrongColumnName)?;
         if !known.insert(name.to_lowercase()) {
             return Err(duplicate(name));
         }
     }
     Ok(())
+}
+
+/// Checks the name of a view or of one of its columns.
+pub(super) fn check_name(name: &str, malformed: ErrorCode) -> Result<(), SqlError> {
+    if name.chars().count() > NAME_MAX {
+        return Err(sql_error(ErrorCode::TooLongIdent, format!("Identifier name '{name}' is too long")));
+    }
+    if name.is_empty() || name.ends_with(' ') { Err(SqlError::with(malformed, &[&name])) } else { Ok(()) }
 }
 
 fn duplicate(name: &str) -> SqlError {

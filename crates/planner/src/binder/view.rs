@@ -1,0 +1,99 @@
+//! References to views.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use tidewater_catalog::TableInfo;
+use tidewater_parser::{ParserOptions, ast, parse_one};
+use tidewater_types::{ErrorCode, SqlError};
+
+use super::Binder;
+use super::from::{From, name_derived};
+use super::updatable_view::{has_outer_join, is_mergeable};
+use super::written::ViewNote;
+use crate::{PlanError, TableAccess};
+
+impl Binder<'_> {
+    /// A view is the query it stands for. It is bound without the surroundings of the reference.
+    pub(super) fn bind_view(
+        &mut self,
+        database: &Arc<str>,
+        info: &Arc<TableInfo>,
+        factor: &ast::TableFactor,
+    ) -> Result<From, PlanError> {
+        let view = info.view.as_ref().expect("the caller checked");
+        let invalid =
+            || PlanError::InvalidView { database: database.to_string(), view: info.name.to_string() };
+        let mut parsed = parse_one(&view.select, &ParserOptions::default()).map_err(|_| invalid())?;
+        let alias = factor.alias.clone().unwrap_or_else(|| info.name.as_str().into());
+        let ast::Statement::Query(query) = &*self.with_view_hints(&alias, &mut parsed.statement) else {
+            return Err(invalid());
+        };
+        if self.views.contains(&info.id) {
+            return Err(PlanError::Sql(SqlError::with(ErrorCode::ViewRecursive, &[database, &info.name])));
+        }
+        if let Some(index) = factor.index_hints.iter().find_map(|hint| hint.indexes.first()) {
+            self.reject(PlanError::NoSuchKey { key: index.0.clone(), table: alias.0.clone() })?;
+        }
+        let outer = std::mem::take(&mut self.outer);
+        let common_tables = std::mem::take(&mut self.common_tables);
+        let (noted, reads, calls_volatile) =
+            (self.sources.len(), self.subquery_read_count(), self.calls_volatile.get());
+        self.views.push(info.id);
+        let bound = self.deeper(|binder| match (is_mergeable(view, query), binder.writing) {
+            (true, true) => binder.bind_merged_view(view, query),
+            (true, false) => binder.bind_nested_query(query),
+            (false, _) => binder.bind_query(query),
+        });
+        self.views.pop();
+        self.calls_volatile.set(calls_volatile);
+        self.outer = outer;
+        self.common_tables = common_tables;
+        let bound = match bound {
+            Err(
+                PlanError::UnknownColumn { .. }
+                | PlanError::NoSuchTable { .. }
+                | PlanError::NoSuchFunction(_)
+                | PlanError::UnknownDatabase(_),
+            ) => return Err(invalid()),
+            other => other?,
+        };
+        let names: Vec<ast::Ident> = view.columns.iter().map(|name| name.as_str().into()).collect();
+        if names.len() != bound.columns.len() {
+            return Err(invalid());
+        }
+        let mut from = name_derived(bound.plan, bound.columns, &alias, &names)?;
+        for column in &mut from.scope.columns {
+            column.db = Arc::clone(database);
+            column.org_table = info.name.as_str().into();
+        }
+        if self.sources.len() > noted {
+            let is_merged = |table| self.sources[noted..].iter().any(|note| note.table.info.id == table);
+            let reads_itself =
+                self.subquery_reads.iter().flatten().skip(reads).any(|read| is_merged(read.table));
+            let tables = query.as_select().map_or(&[][..], |select| &select.from);
+            let columns = from
+                .scope
+                .columns
+                .iter()
+                .map(|own| (own.origin.map(|origin| origin.id), Arc::clone(&own.name)));
+            let note = Rc::new(ViewNote {
+                id: info.id,
+                reference: self.accessed(
+                    Arc::clone(database),
+                    info.name.as_str().into(),
+                    TableAccess::Select,
+                ),
+                alias: alias.as_str().into(),
+                columns: columns.collect(),
+                is_join: matches!(tables, [ast::TableRef::Join(_)] | [_, _, ..]),
+                is_read_only: reads_itself || tables.iter().any(has_outer_join),
+            });
+            for (position, source) in self.sources[noted..].iter_mut().enumerate() {
+                source.views.push(Rc::clone(&note));
+                source.position_in_view = position;
+            }
+        }
+        Ok(from)
+    }
+}

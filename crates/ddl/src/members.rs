@@ -161,7 +161,7 @@ pub(crate) struct Members {
 /// be steps ahead; and by the placement driver's, by which they decide that. That one may run ahead all at once, when
 /// its leader changes.
 #[derive(Debug, Clone, Copy)]
-struct Lease {
+pub(crate) struct Lease {
     until: Instant,
     until_ts: u64,
 }
@@ -193,7 +193,7 @@ impl Members {
     }
 
     /// The lease, if it covers a timestamp, and this span from now on.
-    fn covering(&self, window: Duration, ts: TimeStamp) -> Option<Lease> {
+    pub(crate) fn covering(&self, window: Duration, ts: TimeStamp) -> Option<Lease> {
         let lease = *self.lease.borrow();
         if ts.into_inner() > lease.until_ts {
             self.is_late.store(true, Ordering::Relaxed);
@@ -464,6 +464,9 @@ impl Ddl {
         if renewed.counts {
             members.was_absent.store(false, Ordering::Relaxed);
             let until = begun + LEASE - LEASE_MARGIN;
+            if !self.is_in_touch(txn.start_ts()) {
+                self.recover_lease().await?;
+            }
             members.lease.send_replace(Lease { until, until_ts: renewed.expires_ts });
         }
         Ok(renewed.counts)

@@ -12,7 +12,7 @@ use tidewater_txn::Transaction;
 use crate::StatsScope;
 use crate::error::DdlError;
 use crate::members::{NODE_NUMBERS, NodeRecord};
-use crate::named_locks::NamedLock;
+use crate::named_locks::{NamedLock, NamedLockWaits};
 use crate::node_requests::NodeRequest;
 use crate::signals::Topic;
 use crate::table_leases::TableLease;
@@ -40,6 +40,8 @@ const QUESTIONS: &[u8] = b"SqlQuestions";
 const OWNER: &[u8] = b"DDLOwner";
 /// Locks of GET_LOCK(), by name.
 const NAMED_LOCKS: &[u8] = b"SqlNamedLocks";
+/// Under the empty field: the connections that wait for such a lock while holding another.
+const NAMED_LOCK_WAITS: &[u8] = b"SqlNamedLockWaits";
 /// Locks of LOCK TABLES, in the order in which they were asked for.
 const TABLE_LOCKS: &[u8] = b"SqlTableLocks";
 /// Leases of cached tables, by the table's id.
@@ -460,6 +462,26 @@ impl<'t> Meta<'t> {
     /// Which connection has the lock with this name.
     pub(crate) async fn named_lock(&mut self, name: &str) -> Result<Option<NamedLock>, DdlError> {
         self.get_json(&meta_key::hash_key(NAMED_LOCKS, name.as_bytes())).await
+    }
+
+    /// Those of the named locks that are held.
+    pub(crate) async fn named_locks(
+        &mut self,
+        names: Vec<String>,
+    ) -> Result<std::collections::BTreeMap<String, NamedLock>, DdlError> {
+        let keys: Vec<Key> =
+            names.iter().map(|name| meta_key::hash_key(NAMED_LOCKS, name.as_bytes())).collect();
+        let stored = self.txn.batch_get(&keys).await?;
+        let held = names.into_iter().zip(&keys).filter_map(|(name, key)| Some((name, stored.get(key)?)));
+        held.map(|(name, value)| Ok((name, parse(value)?))).collect()
+    }
+
+    pub(crate) async fn named_lock_waits(&mut self) -> Result<NamedLockWaits, DdlError> {
+        Ok(self.get_json(&meta_key::hash_key(NAMED_LOCK_WAITS, b"")).await?.unwrap_or_default())
+    }
+
+    pub(crate) fn put_named_lock_waits(&mut self, waits: &NamedLockWaits) -> Result<(), DdlError> {
+        self.put_json(meta_key::hash_key(NAMED_LOCK_WAITS, b""), waits)
     }
 
     /// Gives a named lock to a connection, or to none.

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::error::DdlError;
-use crate::members::is_gone;
+use crate::lease_recovery::evict_if_gone;
 use crate::worker::Ddl;
 
 /// The locks that one connection has or waits for.
@@ -56,11 +56,12 @@ impl Ddl {
 
     /// All requests with their ids, the oldest first. Those of nodes that are gone are removed.
     pub async fn table_locks(&self) -> Result<Vec<(i64, TableLock)>, DdlError> {
-        self.with_meta(|meta| {
+        let own = self.node();
+        self.with_meta(move |meta| {
             Box::pin(async move {
                 let mut live = Vec::new();
                 for (id, lock) in meta.table_locks().await? {
-                    match is_gone(meta, Some(lock.node)).await? {
+                    match lock.node != own && evict_if_gone(meta, lock.node).await? {
                         true => meta.put_table_lock(id, None)?,
                         false => live.push((id, lock)),
                     }
@@ -89,11 +90,23 @@ impl Ddl {
     /// # Errors
     /// The request is gone, because this node was out of touch.
     pub async fn is_table_lock_held(&self, id: i64) -> Result<bool, DdlError> {
-        let lock =
-            self.with_meta(move |meta| Box::pin(meta.table_lock(id))).await?.ok_or(DdlError::OutOfDate)?;
-        let confirmed = |node: &i64| lock.confirmed_by.contains(node);
-        // A node that comes later finds the request before it lets clients in.
-        Ok(confirmed(&self.node()) && self.live_nodes().await?.iter().all(|(node, _)| confirmed(node)))
+        let own = self.node();
+        self.with_meta(move |meta| {
+            Box::pin(async move {
+                let lock = meta.table_lock(id).await?.ok_or(DdlError::OutOfDate)?;
+                if !lock.confirmed_by.contains(&own) {
+                    return Ok(false);
+                }
+                // A node that comes later finds the request before it lets clients in.
+                for (node, _) in meta.nodes().await? {
+                    if !lock.confirmed_by.contains(&node) && !evict_if_gone(meta, node).await? {
+                        return Ok(false);
+                    }
+                }
+                Ok(true)
+            })
+        })
+        .await
     }
 
     /// Ends a request, held or not.
@@ -109,6 +122,11 @@ impl Ddl {
 }
 
 impl TableLock {
+    /// Whether the lock may have been granted without the confirmation of a node whose lease had expired.
+    pub fn may_have_bypassed(&self, node: i64) -> bool {
+        self.confirmed_by.contains(&self.node) && !self.confirmed_by.contains(&node)
+    }
+
     /// Whether a connection of the node with this id has asked for it.
     pub fn is_of(&self, node: i64) -> bool {
         self.node == node

@@ -39,6 +39,7 @@ pub struct Ddl {
     pub(crate) auto_ids: Arc<AutoIds>,
     /// This node among others; `None` if it is alone.
     pub(crate) members: Option<Members>,
+    pub(crate) lease_recovery: Mutex<Option<std::sync::Weak<dyn crate::LeaseRecovery>>>,
     /// Where this node is, for people.
     pub(crate) info: Mutex<NodeInfo>,
     gate: Arc<RwLock<()>>,
@@ -80,6 +81,7 @@ impl Ddl {
                 schema,
                 auto_ids,
                 members: None,
+                lease_recovery: Mutex::default(),
                 info: Mutex::default(),
                 gate: Arc::default(),
                 signals: Arc::default(),

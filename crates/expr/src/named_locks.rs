@@ -12,6 +12,8 @@ use parking_lot::Mutex;
 #[derive(Default)]
 pub struct NamedLocks {
     held: Mutex<BTreeMap<String, Holder>>,
+    /// The name each waiting connection waits for. Locked before `held`.
+    waits: Mutex<BTreeMap<u64, String>>,
     authority: Option<Arc<dyn LockAuthority>>,
 }
 
@@ -32,6 +34,17 @@ pub trait LockAuthority: Send + Sync {
 
     /// The connection that has a name, on any server.
     fn holder(&self, name: &str) -> Answer<Option<u64>>;
+
+    /// Records that a connection waits for a name. The answer is `false`, and nothing is recorded, if the wait would be
+    /// a deadlock. An authority that does not detect deadlocks returns `None`.
+    fn begin_wait(&self, _name: &str, _connection: u64) -> Option<Answer<bool>> {
+        None
+    }
+
+    /// Removes the record of [`begin_wait`](Self::begin_wait).
+    fn end_wait(&self, _name: &str, _connection: u64) -> Option<Answer<()>> {
+        None
+    }
 }
 
 /// What a [`LockAuthority`] will say; an error is in words.
@@ -90,7 +103,7 @@ impl<T> Answer<T> {
 impl NamedLocks {
     /// Locks that connections of other servers know, too.
     pub fn shared(authority: Arc<dyn LockAuthority>) -> Self {
-        Self { held: Mutex::default(), authority: Some(authority) }
+        Self { authority: Some(authority), ..Self::default() }
     }
 
     /// Who decides beside this server.
@@ -151,6 +164,27 @@ impl NamedLocks {
         (times, authority.map(|authority| authority.release(names, connection)))
     }
 
+    /// Whether a connection holds any lock.
+    pub fn holds_any(&self, connection: u64) -> bool {
+        self.held.lock().values().any(|holder| holder.connection == connection)
+    }
+
+    /// Records that a connection waits for a name. Returns `false` if that would be a deadlock on this server.
+    pub(crate) fn begin_wait(&self, name: &str, connection: u64) -> bool {
+        let mut waits = self.waits.lock();
+        let blockers = std::iter::successors(self.holder(name), |holder| self.holder(waits.get(holder)?));
+        // Bounded, because a connection that was just granted its lock appears to wait for itself.
+        if blockers.take(waits.len() + 1).any(|blocker| blocker == connection) {
+            return false;
+        }
+        waits.insert(connection, name.to_owned());
+        true
+    }
+
+    pub(crate) fn end_wait(&self, connection: u64) {
+        self.waits.lock().remove(&connection);
+    }
+
     /// The connection of this server that has the lock.
     pub fn holder(&self, name: &str) -> Option<u64> {
         self.held.lock().get(name).map(|holder| holder.connection)
@@ -180,6 +214,16 @@ mod tests {
         assert!(locks.try_acquire("a", 2) && locks.try_acquire("b", 2) && locks.try_acquire("b", 2));
         assert_eq!(locks.release_all(2), 3);
         assert_eq!(locks.holder("b"), None);
+    }
+
+    #[test]
+    fn the_wait_that_closes_a_cycle_is_refused() {
+        let locks = NamedLocks::default();
+        assert!(locks.try_acquire("a", 1) && locks.try_acquire("b", 2) && locks.try_acquire("c", 3));
+        assert!(locks.begin_wait("b", 1) && locks.begin_wait("c", 2));
+        assert!(!locks.begin_wait("a", 3));
+        locks.end_wait(2);
+        assert!(locks.begin_wait("a", 3));
     }
 
     #[test]

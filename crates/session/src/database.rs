@@ -79,6 +79,7 @@ pub struct Database {
     pub(crate) cancelled: Cancelled,
     /// The locks of GET_LOCK().
     pub(crate) locks: Arc<NamedLocks>,
+    pub(crate) stored_locks: crate::named_locks::StoredLocks,
     /// Answers of stores that may be given again.
     pub(crate) results: Arc<ResultCache>,
     ddl: Arc<Ddl>,
@@ -123,6 +124,7 @@ impl Database {
             .await
             .map_err(from_ddl)?;
         let table_locks = Arc::default();
+        let stored_locks = crate::named_locks::StoredLocks::new(&ddl);
         let database = Arc::new(Self {
             cluster_locks: crate::table_locks::cluster::Mirror::new(&ddl, &table_locks),
             cached_tables: crate::cached_tables::CachedTables::new(&ddl),
@@ -131,7 +133,8 @@ impl Database {
             memory: MemoryTracker::unlimited("server"),
             disk: MemoryTracker::unlimited("disk"),
             cancelled: Cancelled::default(),
-            locks: crate::named_locks::open(&ddl),
+            locks: stored_locks.lock_table(),
+            stored_locks,
             results: options.result_cache.clone().unwrap_or_default(),
             ddl,
             auto_ids,
@@ -174,6 +177,7 @@ impl Database {
             self.load_global_variables().await?;
             self.reload_bindings().await?;
             self.load_statistics().await?;
+            self.ddl.set_lease_recovery(Arc::<Self>::downgrade(self));
             self.cluster_locks.start().await?;
             crate::cache_reload::spawn(self);
             crate::gc::spawn_claims(self);

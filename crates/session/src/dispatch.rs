@@ -226,6 +226,9 @@ impl Session {
         sql: &Arc<str>,
         arguments: Arguments,
     ) -> Result<StatementResult, SqlError> {
+        if !self.db.ddl().has_lease() {
+            Box::pin(crate::lost_locks::confirm(self)).await?;
+        }
         self.guard(statement).await?;
         if statement.commits_implicitly() {
             on_heap(|| self.commit_open()).await?;

@@ -48,6 +48,7 @@ mod infoschema;
 mod leaves;
 mod load_data;
 mod login;
+mod lost_locks;
 mod metadata_locks;
 mod monitor;
 mod named_locks;

@@ -29,6 +29,10 @@ fn is_all(name: &TableName) -> bool {
     name.0.is_empty()
 }
 
+fn covers(tables: &Tables, name: &TableName) -> bool {
+    tables.contains_key(name) || tables.keys().next().is_some_and(is_all)
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Mode {
     Read,
@@ -49,7 +53,8 @@ pub(crate) struct TableLocks {
 struct State {
     /// In the order of arrival.
     requests: Vec<Request>,
-    claims: BTreeMap<TableName, usize>,
+    /// Counted by connection and table.
+    claims: BTreeMap<(u64, TableName), usize>,
     last_ticket: u64,
 }
 
@@ -81,6 +86,7 @@ impl Locked {
 /// Keeps locks away from tables until it is dropped.
 pub(crate) struct Claim {
     locks: Arc<TableLocks>,
+    connection: u64,
     pub(crate) tables: Vec<TableName>,
 }
 
@@ -141,8 +147,8 @@ impl TableLocks {
         }
         let tables: Vec<_> =
             wanted.iter().filter(|(_, mode)| **mode == Mode::Write).map(|(name, _)| name.clone()).collect();
-        tables.iter().for_each(|name| *state.claims.entry(name.clone()).or_default() += 1);
-        Ok(Claim { locks: Arc::clone(self), tables })
+        tables.iter().for_each(|name| *state.claims.entry((connection, name.clone())).or_default() += 1);
+        Ok(Claim { locks: Arc::clone(self), connection, tables })
     }
 
     /// Tries again after each change.
@@ -158,6 +164,21 @@ impl TableLocks {
 }
 
 impl Held {
+    /// Grants a request that is already held on other nodes. Returns the connections whose writes conflict with it.
+    fn impose(&self) -> Vec<u64> {
+        let State { requests, claims, .. } = &mut *self.locks.state.lock();
+        let Some(own) = requests.iter_mut().find(|request| request.ticket == self.ticket) else {
+            return Vec::new();
+        };
+        own.is_granted = true;
+        self.locks.version.fetch_add(1, Ordering::SeqCst);
+        claims
+            .keys()
+            .filter(|(_, name)| covers(&own.tables, name))
+            .map(|(connection, _)| *connection)
+            .collect()
+    }
+
     /// Waits for earlier requests that conflict, and for the transactions that have written to the tables.
     pub(crate) async fn granted(&self) {
         let try_grant = || {
@@ -165,9 +186,7 @@ impl Held {
             let own = requests.iter().position(|request| request.ticket == self.ticket)?;
             let tables = &requests[own].tables;
             let is_free = requests[..own].iter().all(|earlier| earlier.conflict(tables).is_none())
-                && !tables
-                    .keys()
-                    .any(|name| claims.contains_key(name) || (is_all(name) && !claims.is_empty()));
+                && !claims.keys().any(|(_, name)| covers(tables, name));
             is_free.then(|| requests[own].is_granted = true)
         };
         self.locks.until(try_grant).await;
@@ -190,10 +209,11 @@ impl Drop for Claim {
             return;
         }
         let mut state = self.locks.state.lock();
-        for name in &self.tables {
-            match state.claims.get_mut(name) {
+        for name in self.tables.drain(..) {
+            let claim = (self.connection, name);
+            match state.claims.get_mut(&claim) {
                 Some(count @ 2..) => *count -= 1,
-                _ => _ = state.claims.remove(name),
+                _ => _ = state.claims.remove(&claim),
             }
         }
         if !state.requests.is_empty() {

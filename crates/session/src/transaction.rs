@@ -229,6 +229,10 @@ impl CommitGate for SchemaGate {
         };
         let (guard, latest) = held.map_err(|_| Refusal::Unsure(SCHEMA_OUT_OF_DATE.to_owned()))?;
         let locks = self.locks.upgrade().ok_or(Refusal::Interrupted)?;
+        // The renewal of the lease may have found that the connection has lost a lock.
+        if self.process.is_connection_killed() {
+            return Err(Refusal::Interrupted);
+        }
         if !are_unchanged(&self.touched, &locks.schema(self.db.schema())) {
             return Err(Refusal::Changed(SCHEMA_CHANGED.to_owned()));
         }

@@ -1,10 +1,8 @@
 //! GET_LOCK, RELEASE_LOCK, RELEASE_ALL_LOCKS, IS_FREE_LOCK, IS_USED_LOCK.
-//!
-//! Left out: MySQL finds deadlocks among waiting connections (error 3058); here they wait until their time is over.
 
 use std::time::Duration;
 
-use tidewater_types::{Datum, EvalType, FieldType};
+use tidewater_types::{Datum, ErrorCode, ErrorDefinition, EvalType, FieldType, SqlError};
 
 use crate::error::ExprError;
 use crate::named_locks::Answer;
@@ -30,6 +28,13 @@ const ANSWER_PATIENCE: Duration = Duration::from_secs(10);
 
 /// A negative time to wait means no end: a year.
 const WAIT_MAX: Duration = Duration::from_secs(31_536_000);
+
+const DEADLOCK: ErrorDefinition = ErrorDefinition::new(
+    3058,
+    b"HY000",
+    "Deadlock found when trying to get user-level lock; try rolling back transaction/releasing locks and restarting \
+     lock acquisition.",
+);
 
 pub(crate) const FUNCTIONS: &[FunctionDef] = &[
     FunctionDef::new("get_lock", 2, 2, infer_get_lock, Kernel::Row(get_lock)).with(VOLATILE),
@@ -70,16 +75,44 @@ fn lock_name(name: &Datum) -> Result<String, ExprError> {
 /// 1 when the lock is taken, 0 when the time to wait is over, NULL when other servers cannot be asked.
 fn get_lock(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let name = lock_name(&args[0])?;
-    let mut left = match args[1] {
+    let timeout = match args[1] {
         Datum::Double(seconds) if seconds >= 0.0 => {
             Duration::try_from_secs_f64(seconds).unwrap_or(WAIT_MAX).min(WAIT_MAX)
         }
         Datum::Double(_) => WAIT_MAX,
         _ => return Ok(Datum::Null),
     };
+    let (locks, connection) = (&call.eval.locks, call.eval.session.connection_id);
+    // Nobody waits for a connection without locks, so it cannot be part of a deadlock.
+    if timeout.is_zero() || !locks.holds_any(connection) {
+        return acquire_within(call, &name, timeout);
+    }
+    if try_everywhere(call, &name)? == Some(true) {
+        return Ok(Datum::Int(1));
+    }
+    let acquired = begin_wait(call, &name).and_then(|()| acquire_within(call, &name, timeout));
+    locks.end_wait(connection);
+    if let Some(answer) = locks.authority().and_then(|authority| authority.end_wait(&name, connection)) {
+        // A KILL at this point must not hide that the lock was granted.
+        let _ = wait_for(call, &answer);
+    }
+    acquired
+}
+
+/// Records the wait, or fails if it would be a deadlock.
+fn begin_wait(call: &CallContext<'_>, name: &str) -> Result<(), ExprError> {
+    let (locks, connection) = (&call.eval.locks, call.eval.session.connection_id);
+    let may_wait = match locks.authority().and_then(|authority| authority.begin_wait(name, connection)) {
+        Some(answer) => wait_for(call, &answer)?.unwrap_or(true),
+        None => locks.begin_wait(name, connection),
+    };
+    if may_wait { Ok(()) } else { Err(ExprError::Refused(Box::new(DEADLOCK.with(&[])))) }
+}
+
+fn acquire_within(call: &CallContext<'_>, name: &str, mut left: Duration) -> Result<Datum, ExprError> {
     let mut pause = TRY_EVERY;
     loop {
-        match try_everywhere(call, &name)? {
+        match try_everywhere(call, name)? {
             Some(true) => return Ok(Datum::Int(1)),
             Some(false) => {}
             None => return Ok(Datum::Null),
@@ -110,7 +143,9 @@ fn try_everywhere(call: &CallContext<'_>, name: &str) -> Result<Option<bool>, Ex
     let taken = wait_for(call, &answer);
     if !matches!(taken, Ok(Some(true))) {
         locks.release(name, connection);
-        if let Some(Ok(true)) = answer.give_up() {
+        answer.give_up();
+        // Without a clear refusal, the lock may have been recorded.
+        if !matches!(taken, Ok(Some(false))) {
             drop(authority.release(vec![name.to_owned()], connection));
         }
     }
@@ -173,8 +208,11 @@ fn is_used_lock(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprErr
 /// The connection that has a lock, on any server.
 fn holder(call: &CallContext<'_>, name: &str) -> Result<Option<u64>, ExprError> {
     let locks = &call.eval.locks;
-    match (locks.holder(name), locks.authority()) {
-        (None, Some(authority)) => Ok(wait_for(call, &authority.holder(name))?.flatten()),
-        (holder, _) => Ok(holder),
-    }
+    let Some(authority) = locks.authority() else { return Ok(locks.holder(name)) };
+    // This server's own table also lists connections that are still asking, and those that have just lost the lock.
+    wait_for(call, &authority.holder(name))?.ok_or_else(|| {
+        let message =
+            format!("Cannot read the holder of user-level lock '{name}': the cluster is unavailable");
+        ExprError::Refused(Box::new(SqlError::new(ErrorCode::UnknownError, message)))
+    })
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tidewater_ddl::{Ddl, LockedTable, TableLock};
+use tidewater_ddl::{Ddl, DdlError, LockedTable, TableLock};
 use tidewater_types::SqlError;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
@@ -31,7 +31,7 @@ pub(crate) struct Mirror {
 
 /// A request's place in this node's queue.
 struct Queued {
-    _held: Arc<Held>,
+    held: Arc<Held>,
     /// Ends the task that confirms it.
     _ends: oneshot::Sender<()>,
 }
@@ -94,13 +94,36 @@ impl Mirror {
 
     /// Makes this node's queue what the store says.
     pub(crate) async fn follow(&self) -> Result<(), SqlError> {
+        self.refresh(&mut *self.queued.lock().await).await.map_err(from_ddl)
+    }
+
+    /// Follows the store after this node's lease had expired. Passes to `close` the connections whose locks are gone,
+    /// and those that have written to tables that another node has locked meanwhile.
+    pub(crate) async fn recover(&self, close: impl Fn(Vec<u64>)) -> Result<(), DdlError> {
         let mut queued = self.queued.lock().await;
+        // Copied first: the store's list may predate a request that is made later.
+        let mut lost = self.wanted.lock().clone();
+        self.refresh(&mut queued).await?;
+        lost.retain(|connection, request| {
+            request.is_some_and(|id| !queued.contains_key(&id))
+                && self.wanted.lock().get(connection) == Some(request)
+        });
+        close(lost.into_keys().collect());
+        for (id, lock) in self.ddl.table_locks().await? {
+            if let Some(request) = queued.get(&id).filter(|_| lock.may_have_bypassed(self.ddl.node())) {
+                close(request.held.impose());
+            }
+        }
+        Ok(())
+    }
+
+    async fn refresh(&self, queued: &mut BTreeMap<i64, Queued>) -> Result<(), DdlError> {
         let mut live = BTreeSet::new();
-        for (id, lock) in self.ddl.table_locks().await.map_err(from_ddl)? {
+        for (id, lock) in self.ddl.table_locks().await? {
             let is_wanted =
                 self.wanted.lock().get(&lock.connection).is_some_and(|own| own.is_none_or(|own| own == id));
             if lock.is_of(self.ddl.node()) && !is_wanted {
-                self.ddl.release_table_lock(id).await.map_err(from_ddl)?;
+                self.ddl.release_table_lock(id).await?;
                 continue;
             }
             live.insert(id);
@@ -124,7 +147,7 @@ impl Mirror {
                 () = confirming => {}
             }
         });
-        Queued { _held: held, _ends: ends }
+        Queued { held, _ends: ends }
     }
 }
 

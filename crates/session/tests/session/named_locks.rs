@@ -57,3 +57,39 @@ async fn a_named_lock_holds_on_all_nodes_and_ends_with_its_session() {
     a.database.close().await;
     b.database.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deadlock_across_nodes_has_one_victim() {
+    let mut cluster = Cluster::new(2, calm()).await;
+    cluster.sleeper = Some(Arc::new(Blocking));
+    let (a, b) = (cluster.sql(1).await, cluster.sql(2).await);
+    let (mut on_a, mut on_b) = (a.session(), b.session());
+    assert_eq!(value(&mut on_a, "GET_LOCK('a', 0)").await, "1");
+    assert_eq!(value(&mut on_b, "GET_LOCK('b', 0)").await, "1");
+    let waits = [(on_a, "DO GET_LOCK('b', 60)"), (on_b, "DO GET_LOCK('a', 60)")]
+        .map(|(mut session, sql)| tokio::spawn(async move { run(&mut session, sql).await.err() }));
+    let errors = futures::future::try_join_all(waits).await.unwrap();
+    assert_eq!(errors.into_iter().flatten().map(|error| error.code).collect::<Vec<_>>(), [3058]);
+    a.database.close().await;
+    b.database.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_connection_that_lost_its_lock_is_closed() {
+    let mut cluster = Cluster::new(3, calm()).await;
+    cluster.sleeper = Some(Arc::new(Blocking));
+    let (a, b) = (cluster.sql(1).await, cluster.sql(2).await);
+    let (mut loser, mut keeper, mut other) = (a.session(), a.session(), b.session());
+    assert_eq!(value(&mut loser, "GET_LOCK('lost', 0)").await, "1");
+    assert_eq!(value(&mut keeper, "GET_LOCK('kept', 0)").await, "1");
+    a.plug(false);
+    assert_eq!(value(&mut other, "GET_LOCK('lost', 60)").await, "1");
+    a.plug(true);
+    assert!(run(&mut loser, "SELECT GET_LOCK('lost', 0)").await.is_err());
+    assert!(loser.process().is_connection_killed());
+    loser.close().await;
+    assert_eq!(value(&mut keeper, "IS_USED_LOCK('kept') = CONNECTION_ID()").await, "1");
+    assert_eq!(value(&mut other, "IS_USED_LOCK('lost') = CONNECTION_ID()").await, "1");
+    a.database.close().await;
+    b.database.close().await;
+}

@@ -176,3 +176,24 @@ fn the_read_lock_of_dumps_halts_all_writers_and_outlasts_begin() {
         assert_eq!(code(&mut other, "DELETE FROM t").await, 1205);
     });
 }
+
+#[test]
+fn a_node_that_missed_its_lease_closes_the_connections_that_lost_a_lock() {
+    simulate(8, async {
+        let cluster = Cluster::new(8, calm()).await;
+        let (a, b) = (cluster.sql(1).await, cluster.sql(2).await);
+        let (mut holder, mut writer, mut bystander, mut other) =
+            (a.session(), a.session(), a.session(), b.session());
+        must(&mut holder, "CREATE TABLE t (n INT); CREATE TABLE u (n INT); LOCK TABLES t WRITE").await;
+        must(&mut writer, "BEGIN; INSERT INTO u VALUES (1)").await;
+        a.plug(false);
+        must(&mut other, "LOCK TABLES t WRITE, u WRITE").await;
+        assert_eq!(code(&mut holder, "SELECT 1").await, 8027);
+        a.plug(true);
+        assert_ne!(code(&mut writer, "COMMIT").await, 0);
+        assert_ne!(code(&mut holder, "INSERT INTO t VALUES (1)").await, 0);
+        assert!(holder.process().is_connection_killed() && writer.process().is_connection_killed());
+        assert_eq!(code(&mut bystander, "SET lock_wait_timeout = 1; INSERT INTO u VALUES (2)").await, 1205);
+        assert_eq!(values(&mut other, "SELECT n FROM t UNION ALL SELECT n FROM u").await, "");
+    });
+}

@@ -47,6 +47,10 @@ impl FunctionServices for StatementServices {
         self.start_ts
     }
 
+    fn node_number(&self) -> u16 {
+        self.db.ddl().number()
+    }
+
     fn runs_schema_changes(&self) -> bool {
         self.db.ddl().is_owner()
     }

@@ -19,6 +19,11 @@ pub trait FunctionServices: Send + Sync {
 
     /// Whether this node runs schema changes.
     fn runs_schema_changes(&self) -> bool;
+
+    /// The number of this node in its cluster, below 2048; 0 for a standalone server.
+    fn node_number(&self) -> u16 {
+        0
+    }
 }
 
 impl EvalContext {

@@ -1,5 +1,7 @@
 //! UUIDs: making, reading, and storing them.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use tidewater_types::{Collation, Datum, Decimal, EvalType, FieldType};
 use uuid::Uuid;
 
@@ -69,9 +71,23 @@ fn version_7(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
     Ok(text(marked(millis << 80 | random_bits(call) >> 48, 7)))
 }
 
+/// A counter that starts at the time of its first use, prefixed with the node's number.
 fn short(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
-    let seconds = (call.eval.now_micros.max(0) as u64) / 1_000_000;
-    Ok(Datum::UInt(seconds << 24 | call.eval.random.next_u64() & 0xff_ffff))
+    // One counter serves the whole process, including column defaults evaluated without a session.
+    static COUNT: AtomicU64 = AtomicU64::new(0);
+    static START_MICROS: std::sync::OnceLock<u64> = std::sync::OnceLock::new();
+    let start_micros = *START_MICROS.get_or_init(|| call.eval.clock.now_micros().max(0) as u64);
+    let node = call.eval.services.as_ref().map_or(0, |services| services.node_number());
+    Ok(Datum::UInt(first_short(node, start_micros) + COUNT.fetch_add(1, Ordering::Relaxed)))
+}
+
+/// Microseconds fit in 52 bits. A cluster node gets a new number at each start. A standalone server keeps its number,
+/// so it has 56 bits: as in MySQL, values stay unique across a restart unless it averaged 16 million per second.
+fn first_short(node: u16, start_micros: u64) -> u64 {
+    match node {
+        0 => (1 << 56) + (start_micros << 4),
+        _ => (2 << 56) + (u64::from(node) << 52) + start_micros,
+    }
 }
 
 /// Plain, with hyphens, or with hyphens in braces.

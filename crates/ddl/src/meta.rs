@@ -3,6 +3,7 @@
 mod pending;
 mod policies;
 mod programs;
+mod update_times;
 
 use serde::{Deserialize, Serialize};
 use tidewater_catalog::{CiName, DbInfo, Job, ProgramKind, TableInfo};
@@ -182,6 +183,9 @@ impl<'t> Meta<'t> {
     /// Removes a database and everything below it.
     pub async fn drop_database(&mut self, id: DbId) -> Result<(), DdlError> {
         self.txn.delete(meta_key::database(id))?;
+        for table in self.tables(id).await? {
+            self.txn.delete(update_times::key(table.id))?;
+        }
         for prefix in [meta_key::tables(id), programs::prefix(id)] {
             for (key, _) in self.txn.scan(prefix.clone()..prefix.prefix_next()).collect(usize::MAX).await? {
                 self.txn.delete(key)?;
@@ -211,6 +215,7 @@ impl<'t> Meta<'t> {
         self.txn.delete(meta_key::table(database, id))?;
         self.txn.delete(meta_key::auto_increment(database, id))?;
         self.txn.delete(meta_key::row_id(database, id))?;
+        self.txn.delete(update_times::key(id))?;
         Ok(())
     }
 

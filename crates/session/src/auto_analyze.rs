@@ -43,6 +43,9 @@ pub(crate) fn spawn(database: &Arc<Database>, compute: &tokio::runtime::Handle) 
             {
                 tracing::warn!(%error, "the counts of changed rows were not stored");
             }
+            if let Err(error) = database.update_times.publish(database.ddl()).await {
+                tracing::warn!(%error, "failed to store the update times of tables");
+            }
             if !database.ddl().is_owner() {
                 continue;
             }

@@ -56,6 +56,7 @@ impl NewDatabase {
             ("collation_database", "utf8mb4_0900_ai_ci"),
             ("collation_server", "utf8mb4_0900_ai_ci"),
             ("tidewater_analyze_rows", "ON"),
+            ("tidewater_ordered_auto_increment", "ON"),
         ]
     }
 }

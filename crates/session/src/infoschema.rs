@@ -26,7 +26,7 @@ use crate::processes::ProcessInfo;
 use crate::variables::Values;
 pub(crate) use tidewater_accounts::is_virtual_database;
 
-pub(crate) use catalog_tables::table_time;
+pub(crate) use catalog_tables::{table_rows, table_time};
 pub(crate) use cluster_tables::bound_text;
 pub(crate) use columns as columns_of;
 pub(crate) use keys::key_parts;
@@ -62,8 +62,6 @@ pub(crate) struct Source {
     pub(crate) stats: Arc<dyn tidewater_stats::StatsProvider + Send + Sync>,
     /// Rows of one partition.
     pub(crate) partition_rows: Box<dyn Fn(TableId, PhysicalTableId) -> Option<u64> + Send + Sync>,
-    /// The next AUTO_INCREMENT value of tables, as far as this node knows.
-    pub(crate) next_auto_increment: Box<dyn Fn(TableId) -> Option<u64> + Send + Sync>,
 }
 
 /// Adds the virtual databases to a schema under construction.
@@ -112,6 +110,7 @@ pub(crate) async fn ask_rows(
         }
         None if table.name.matches("metadata_locks") => metadata_locks::locks(source, database).await,
         None if table.name.matches("tidb_mdl_view") => metadata_locks::blockers(source, database).await,
+        None if table.name.matches("tables") => table_rows(source, database, None).await,
         None if table.name.matches("events") => programs::events(source, database).await,
         None => Ok(rows(source, table)),
     }
@@ -121,7 +120,6 @@ pub(crate) async fn ask_rows(
 pub(crate) fn rows(source: &Source, table: &TableInfo) -> Vec<Row> {
     match table.name.lower() {
         "schemata" => catalog_tables::schemata(source),
-        "tables" => catalog_tables::tables(source),
         "placement_policies" => catalog_tables::placement_policies(source),
         "sequences" => catalog_tables::sequences(source),
         "st_geometry_columns" => columns::geometry_columns(source),

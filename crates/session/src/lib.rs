@@ -27,6 +27,7 @@ mod access;
 mod analyze_jobs;
 mod auth;
 mod auto_analyze;
+mod auto_increment;
 mod batch;
 mod bindings;
 mod bootstrap;
@@ -78,6 +79,7 @@ mod table_locks;
 mod temporary;
 mod transaction;
 mod ttl;
+mod update_times;
 mod warnings;
 mod written_rows;
 

@@ -346,7 +346,6 @@ impl Session {
     }
 
     fn virtual_source_for(&self, schema: Arc<InfoSchema>) -> VirtualSource {
-        let db = Arc::clone(&self.db);
         let counts = Arc::clone(&self.db);
         let partition_counts = Arc::clone(&self.db);
         VirtualSource {
@@ -363,7 +362,6 @@ impl Session {
             partition_rows: Box::new(move |table, partition| {
                 partition_counts.stats().partition_rows(table, partition)
             }),
-            next_auto_increment: Box::new(move |table| db.auto_ids().peek(table)),
         }
     }
 

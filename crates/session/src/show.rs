@@ -62,10 +62,10 @@ pub(crate) async fn compute(
         ShowKind::Databases => Ok(catalog::databases(source)),
         ShowKind::Tables { full, schema } => catalog::tables(session, source, schema.as_deref(), *full),
         ShowKind::OpenTables { .. } => Ok(Table::empty(&["Database", "Table", "In_use", "Name_locked"])),
-        ShowKind::TableStatus { schema } => catalog::table_status(session, source, schema.as_deref()),
+        ShowKind::TableStatus { schema } => catalog::table_status(session, source, schema.as_deref()).await,
         ShowKind::Columns { full, table, .. } => columns::columns(session, table, *full),
         ShowKind::Indexes { table, .. } => columns::indexes(session, source, table),
-        ShowKind::CreateTable(name) => catalog::create_table(session, source, name),
+        ShowKind::CreateTable(name) => catalog::create_table(session, name).await,
         ShowKind::CreateView(name) => catalog::create_view(session, name),
         ShowKind::CreateDatabase { if_not_exists, name } => {
             catalog::create_database(source, name, *if_not_exists)

@@ -136,7 +136,11 @@ impl Session {
     pub(crate) fn counter(&self, database: DbId, table: &TableInfo, kind: AutoIdKind) -> Arc<AutoId> {
         let ids = self.db.auto_ids();
         if !table.id.is_temporary() {
-            return ids.counter(database, table.id, kind);
+            let counter = ids.counter(database, table.id, kind);
+            if kind != AutoIdKind::RowId {
+                crate::auto_increment::configure(&self.db, table, &counter);
+            }
+            return counter;
         }
         let first = match kind {
             AutoIdKind::RowId => 1,

@@ -143,6 +143,7 @@ impl OpenTransaction {
         }
         self.txn.commit().await?;
         db.stats().count_modified(&self.modified);
+        db.update_times.record(self.modified.keys().map(|scope| scope.table), db.options.clock.now_micros());
         Ok(())
     }
 

@@ -2,6 +2,8 @@
 
 #[path = "session/accounts.rs"]
 mod accounts;
+#[path = "session/auto_increment.rs"]
+mod auto_increment;
 #[path = "session/cached_tables.rs"]
 mod cached_tables;
 #[path = "session/concurrency.rs"]

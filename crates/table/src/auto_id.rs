@@ -3,16 +3,20 @@
 //! The counter in storage holds the last value of the last range taken. A node that stops loses the rest of its
 //! range: values are unique and grow on each node, but have gaps, as in MySQL after a crash.
 //!
+//! With [`IdCache::Ordered`] a node takes nothing ahead, so values rise across all nodes (`ordered`).
+//!
 //! Counters lie under TiDB's keys: most tables have one for both kinds. Tidewater 0.1 counted AUTO_INCREMENT by a key
 //! of its own in all tables. Where that key is, it counts, too, and is moved along, so that nodes of both versions may
 //! number rows side by side.
+
+mod ordered;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tidewater_catalog::TableInfo;
-use tidewater_codec::{DbId, Key, TableId, meta_key};
+use tidewater_codec::{DbId, Key, StartTs, TableId, meta_key};
 use tidewater_txn::{Remedy, Transaction, TxnClient, TxnError, TxnKind, TxnOptions};
 
 use crate::error::TableError;
@@ -21,6 +25,8 @@ use crate::error::TableError;
 const RANGE_FIRST: u64 = 1_000;
 /// Ranges double up to this.
 const RANGE_MAX: u64 = 256_000;
+/// A range takes at most this fraction of the values the column has left, because its unused part may be lost.
+const RANGE_SHARE_DIVISOR: u64 = 1024;
 /// Tries to move the counter against others who move it too.
 const TRIES_MAX: usize = 64;
 
@@ -45,6 +51,18 @@ impl AutoIdKind {
     }
 }
 
+/// How many values a node reserves ahead of their use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum IdCache {
+    /// Ranges that grow with demand.
+    Adaptive,
+    /// Ranges of at most this many values.
+    Fixed(u64),
+    /// None: every allocation updates the stored counter.
+    Ordered,
+}
+
 /// The counters of all tables, as one node knows them.
 pub struct AutoIds {
     client: Arc<TxnClient>,
@@ -60,6 +78,8 @@ pub struct AutoId {
     range: Mutex<Range>,
     /// Held while a range is fetched, so that it is fetched once.
     refill: tokio::sync::Mutex<()>,
+    /// Requests that wait for the next update of an ordered counter.
+    queue: Mutex<Vec<ordered::Waiter>>,
 }
 
 /// Values `next ..= last` are ours to give.
@@ -70,6 +90,61 @@ struct Range {
     step: u64,
     /// Whether the counter was ever read.
     known: bool,
+    cache: IdCache,
+    /// The largest value of the column.
+    max: u64,
+}
+
+impl Range {
+    const UNKNOWN: Self =
+        Self { next: 1, last: 0, step: RANGE_FIRST, known: false, cache: IdCache::Adaptive, max: u64::MAX };
+
+    /// How many values to reserve after `used`.
+    fn size_after(&self, used: u64) -> u64 {
+        let size = match self.cache {
+            IdCache::Adaptive => self.step,
+            IdCache::Fixed(size) => size,
+            IdCache::Ordered => 0,
+        };
+        size.min(self.max.saturating_sub(used) / RANGE_SHARE_DIVISOR)
+    }
+
+    /// Skips the values up to an explicit one. Returns `false` if the stored counter may be below it.
+    fn skip_to(&mut self, value: u64) -> bool {
+        let is_covered = self.known && value <= self.last;
+        if is_covered {
+            self.next = self.next.max(value.saturating_add(1));
+        }
+        is_covered
+    }
+
+    /// Takes the requested values if the range holds them, and returns the first.
+    fn take(&mut self, request: Request) -> Result<Option<u64>, TableError> {
+        let (first, last) = request.starting_at(self.next).ok_or(TableError::AutoIncrementExhausted)?;
+        Ok((self.known && last <= self.last).then(|| {
+            self.next = last + 1;
+            first
+        }))
+    }
+}
+
+/// A request for `count` values of the sequence `offset + n * increment`, none above `max`.
+#[derive(Debug, Clone, Copy)]
+struct Request {
+    count: u64,
+    increment: u64,
+    offset: u64,
+    max: u64,
+}
+
+impl Request {
+    /// The first and last value if `from` is the smallest unused one; `None` if they do not fit the column.
+    fn starting_at(self, from: u64) -> Option<(u64, u64)> {
+        let first = align(from, self.increment, self.offset);
+        let last = first.checked_add(self.count.saturating_sub(1).checked_mul(self.increment)?)?;
+        // As in MySQL, the largest 64-bit value is never generated.
+        (last <= self.max && last < u64::MAX).then_some((first, last))
+    }
 }
 
 impl AutoIds {
@@ -82,16 +157,13 @@ impl AutoIds {
     pub fn counter(&self, database: DbId, table: TableId, kind: AutoIdKind) -> Arc<AutoId> {
         let mut tables = self.tables.lock();
         let counter = tables.entry((table, kind)).or_insert_with(|| {
-            let key = match kind {
-                AutoIdKind::AutoIncrement => meta_key::auto_increment(database, table),
-                AutoIdKind::AutoIncrementWithRowIds | AutoIdKind::RowId => meta_key::row_id(database, table),
-            };
-            let is_shared = kind == AutoIdKind::AutoIncrementWithRowIds;
+            let (key, older_key) = keys_of(database, table, kind);
             Arc::new(AutoId {
                 client: self.client.clone(),
                 key,
-                older_key: is_shared.then(|| meta_key::auto_increment(database, table)),
-                range: Mutex::new(Range { next: 1, last: 0, step: RANGE_FIRST, known: false }),
+                older_key,
+                range: Mutex::new(Range::UNKNOWN),
+                queue: Mutex::default(),
                 refill: tokio::sync::Mutex::new(()),
             })
         });
@@ -105,7 +177,8 @@ impl AutoIds {
             // All values are its own from the start: none is ever fetched.
             key: Key::new(Vec::new()),
             older_key: None,
-            range: Mutex::new(Range { next: first, last: u64::MAX, step: RANGE_FIRST, known: true }),
+            range: Mutex::new(Range { next: first, last: u64::MAX, known: true, ..Range::UNKNOWN }),
+            queue: Mutex::default(),
             refill: tokio::sync::Mutex::new(()),
         })
     }
@@ -120,13 +193,39 @@ impl AutoIds {
 
     /// The next AUTO_INCREMENT value of a table, as far as this node knows.
     pub fn peek(&self, table: TableId) -> Option<u64> {
-        let counter = {
-            let tables = self.tables.lock();
-            let of = |kind| tables.get(&(table, kind)).cloned();
-            of(AutoIdKind::AutoIncrement).or_else(|| of(AutoIdKind::AutoIncrementWithRowIds))?
+        self.known_range(table).map(|range| range.next)
+    }
+
+    fn known_range(&self, table: TableId) -> Option<Range> {
+        let tables = self.tables.lock();
+        let of = |kind| tables.get(&(table, kind));
+        let range =
+            *of(AutoIdKind::AutoIncrement).or_else(|| of(AutoIdKind::AutoIncrementWithRowIds))?.range.lock();
+        range.known.then_some(range)
+    }
+
+    /// For each table, an AUTO_INCREMENT value above all that any node has generated. It is the exact next value unless
+    /// another node holds the newest range.
+    pub async fn next_values(
+        &self,
+        tables: &[(DbId, Arc<TableInfo>)],
+    ) -> Result<HashMap<TableId, u64>, TableError> {
+        if tables.is_empty() {
+            return Ok(HashMap::new());
+        }
+        let keys = |(database, table): &(DbId, Arc<TableInfo>)| {
+            let (key, older_key) = keys_of(*database, table.id, AutoIdKind::of_column(table));
+            older_key.into_iter().chain([key])
         };
-        let range = counter.range.lock();
-        range.known.then_some(range.next)
+        let all_keys: Vec<Key> = tables.iter().flat_map(keys).collect();
+        let snapshot = self.client.snapshot(StartTs(self.client.current_timestamp().await?));
+        let values = snapshot.batch_get(&all_keys).await?;
+        let next = |table: &(DbId, Arc<TableInfo>)| {
+            let stored = keys(table).filter_map(|key| number(values.get(&key)?)).max().unwrap_or(0);
+            let own = self.known_range(table.1.id).filter(|range| range.last >= stored);
+            (table.1.id, own.map_or(stored.saturating_add(1), |range| range.next))
+        };
+        Ok(tables.iter().map(next).collect())
     }
 
     /// Gives the unused rests of all ranges back, where nobody took a later range: the next start has no gap.
@@ -144,65 +243,57 @@ impl AutoIds {
 }
 
 impl AutoId {
+    /// Sets how values are reserved from now on, and the largest value of the column.
+    pub fn configure(&self, cache: IdCache, max: u64) {
+        let mut range = self.range.lock();
+        (range.cache, range.max) = (cache, max);
+    }
+
     /// The first of `count` values of the sequence `offset + n * increment`; the others follow in steps of
     /// `increment`. `max` is the largest value the column takes.
     pub async fn next(&self, count: u64, increment: u64, offset: u64, max: u64) -> Result<u64, TableError> {
         let increment = increment.max(1);
         // MySQL ignores an offset larger than the increment.
         let offset = if offset > increment { 1 } else { offset.max(1) };
-        loop {
+        let request = Request { count, increment, offset, max };
+        let cache = {
+            let mut range = self.range.lock();
+            if range.cache != IdCache::Ordered
+                && let Some(first) = range.take(request)?
             {
-                let mut range = self.range.lock();
-                let first = align(range.next, increment, offset);
-                let last = first.checked_add((count - 1).saturating_mul(increment));
-                if let (Some(first), Some(last)) = (Some(first), last)
-                    && range.known
-                    && last <= range.last
-                {
-                    if last > max {
-                        return Err(TableError::AutoIncrementExhausted);
-                    }
-                    range.next = last + 1;
-                    return Ok(first);
-                }
-                if range.known && (last.is_none() || range.next > max) {
-                    return Err(TableError::AutoIncrementExhausted);
-                }
+                return Ok(first);
             }
-            self.fetch(count.saturating_mul(increment).saturating_add(increment)).await?;
+            range.cache
+        };
+        match cache {
+            IdCache::Ordered => Box::pin(self.submit(ordered::Change::Take(request))).await,
+            IdCache::Adaptive | IdCache::Fixed(_) => Box::pin(self.fetch(request)).await,
         }
     }
 
     /// A row was written with an explicit value: later values are larger.
     pub async fn rebase(&self, value: u64) -> Result<(), TableError> {
-        {
-            let mut range = self.range.lock();
-            if range.known && value < range.next {
-                return Ok(());
-            }
-            if range.known && value <= range.last {
-                range.next = value.saturating_add(1);
-                return Ok(());
-            }
+        if self.range.lock().skip_to(value) {
+            return Ok(());
+        }
+        if self.range.lock().cache == IdCache::Ordered {
+            return Box::pin(self.submit(ordered::Change::SkipTo(value))).await.map(drop);
         }
         let _guard = self.refill.lock().await;
-        let step = {
-            let range = self.range.lock();
-            if range.known && value < range.next {
-                return Ok(());
-            }
-            range.step
-        };
-        let (last, stored) = self
-            .move_counter(|stored| {
-                if stored > value { stored.saturating_add(step) } else { value.saturating_add(step) }
-            })
-            .await?;
-        let mut range = self.range.lock();
-        range.next = stored.max(value).saturating_add(1);
-        range.last = last;
-        range.known = true;
+        if self.range.lock().skip_to(value) {
+            return Ok(());
+        }
+        let before = *self.range.lock();
+        let (last, stored) =
+            self.move_counter(|stored| stored.max(value) + before.size_after(stored.max(value))).await?;
+        self.replace_range(stored.max(value), last);
         Ok(())
+    }
+
+    /// Makes the values after `used` and up to `last` this node's range.
+    fn replace_range(&self, used: u64, last: u64) {
+        let mut range = self.range.lock();
+        (range.next, range.last, range.known) = (used.saturating_add(1), last, true);
     }
 
     /// The largest value that any node has taken.
@@ -220,46 +311,58 @@ impl AutoId {
         self.move_counter(|_| last).await.map(drop)
     }
 
-    async fn fetch(&self, wanted: u64) -> Result<(), TableError> {
-        let before = self.range.lock().last;
+    /// Reserves a range that holds the requested values, and takes them.
+    async fn fetch(&self, request: Request) -> Result<u64, TableError> {
         let _guard = self.refill.lock().await;
-        let step = {
-            let range = self.range.lock();
-            if range.known && range.last != before {
-                // Somebody fetched while we waited.
-                return Ok(());
+        loop {
+            let before = {
+                let mut range = self.range.lock();
+                if let Some(first) = range.take(request)? {
+                    return Ok(first);
+                }
+                *range
+            };
+            // If another node has taken a range since ours, the rest of ours becomes a gap.
+            let is_adjacent = |stored| before.known && stored == before.last;
+            let extend = |stored: u64| {
+                let from = if is_adjacent(stored) { before.next } else { stored.saturating_add(1) };
+                request
+                    .starting_at(from)
+                    .map_or(stored, |(_, last)| last.max(stored + before.size_after(stored)))
+            };
+            let (last, stored) = self.move_counter(extend).await?;
+            let mut range = self.range.lock();
+            if !is_adjacent(stored) {
+                range.next = range.next.max(stored.saturating_add(1));
             }
-            range.step.max(wanted)
-        };
-        let (last, stored) = self.move_counter(|stored| stored.saturating_add(step)).await?;
-        let mut range = self.range.lock();
-        if !range.known || stored != range.last {
-            // Another node took what lies between: what was left of our range stays a gap.
-            range.next = range.next.max(stored.saturating_add(1));
+            (range.last, range.step, range.known) = (last, (range.step * 2).min(RANGE_MAX), true);
         }
-        range.last = last;
-        range.step = (range.step * 2).min(RANGE_MAX);
-        range.known = true;
-        Ok(())
     }
 
     /// Moves the counter in a transaction of its own; gives the new and the old value.
     async fn move_counter(&self, next: impl Fn(u64) -> u64) -> Result<(u64, u64), TableError> {
         let mut tries = 0;
         loop {
-            match self.try_move(&next).await {
+            // After a conflict, queue for the counter: a node closer to the store would win every race.
+            let kind = if tries == 0 { TxnKind::Optimistic } else { TxnKind::Pessimistic };
+            match Box::pin(self.try_move(kind, &next)).await {
                 Ok(moved) => return Ok(moved),
-                Err(error) if error.remedy() == Remedy::RestartTransaction && tries < TRIES_MAX => tries += 1,
-                Err(error) => return Err(error.into()),
+                Err(error) => match error.remedy() {
+                    Remedy::RestartTransaction | Remedy::RetryStatement if tries < TRIES_MAX => tries += 1,
+                    _ => return Err(error.into()),
+                },
             }
         }
     }
 
-    async fn try_move(&self, next: &impl Fn(u64) -> u64) -> Result<(u64, u64), TxnError> {
-        let mut txn =
-            self.client.begin(TxnOptions { kind: TxnKind::Optimistic, ..TxnOptions::default() }).await?;
+    async fn try_move(&self, kind: TxnKind, next: &impl Fn(u64) -> u64) -> Result<(u64, u64), TxnError> {
+        let mut txn = self.client.begin(TxnOptions { kind, ..TxnOptions::default() }).await?;
         let (stored, keys) = self.stored(&mut txn).await?;
         let moved = next(stored);
+        if moved == stored {
+            txn.rollback().await?;
+            return Ok((moved, stored));
+        }
         for key in keys {
             txn.put(key.clone(), moved.to_string().into_bytes())?;
         }
@@ -269,11 +372,10 @@ impl AutoId {
 
     /// The counter's value, and the keys that have to hold it.
     async fn stored(&self, txn: &mut Transaction) -> Result<(u64, Vec<&Key>), TxnError> {
-        let number = |value: bytes::Bytes| std::str::from_utf8(&value).ok()?.parse::<u64>().ok();
-        let mut stored = txn.get(&self.key).await?.and_then(number).unwrap_or(0);
+        let mut stored = read(txn, &self.key).await?.and_then(number).unwrap_or(0);
         let mut keys = vec![&self.key];
         if let Some(older_key) = &self.older_key
-            && let Some(older) = txn.get(older_key).await?
+            && let Some(older) = read(txn, older_key).await?
         {
             stored = stored.max(number(older).unwrap_or(0));
             keys.push(older_key);
@@ -300,6 +402,24 @@ impl AutoId {
     }
 }
 
+/// The key of a counter, and the key under which an earlier version may have kept the same values.
+fn keys_of(database: DbId, table: TableId, kind: AutoIdKind) -> (Key, Option<Key>) {
+    let (apart, shared) = (meta_key::auto_increment(database, table), meta_key::row_id(database, table));
+    match kind {
+        AutoIdKind::AutoIncrement => (apart, None),
+        AutoIdKind::AutoIncrementWithRowIds => (shared, Some(apart)),
+        AutoIdKind::RowId => (shared, None),
+    }
+}
+
+async fn read(txn: &mut Transaction, key: &Key) -> Result<Option<bytes::Bytes>, TxnError> {
+    if txn.is_pessimistic() { txn.get_for_update(key).await } else { txn.get(key).await }
+}
+
+fn number(value: impl AsRef<[u8]>) -> Option<u64> {
+    std::str::from_utf8(value.as_ref()).ok()?.parse().ok()
+}
+
 /// The first value of `offset + n * increment` at or after `from`.
 fn align(from: u64, increment: u64, offset: u64) -> u64 {
     if from <= offset {
@@ -311,7 +431,17 @@ fn align(from: u64, increment: u64, offset: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::align;
+    use super::*;
+
+    #[test]
+    fn ranges_shrink_with_the_values_a_column_has_left() {
+        let size = |cache, max, used| Range { cache, max, ..Range::UNKNOWN }.size_after(used);
+        assert_eq!(size(IdCache::Adaptive, 255, 0), 0);
+        assert_eq!(size(IdCache::Adaptive, 65_535, 0), 63);
+        assert_eq!(size(IdCache::Adaptive, u64::MAX, 0), RANGE_FIRST);
+        assert_eq!(size(IdCache::Fixed(10), u64::MAX, 0), 10);
+        assert_eq!(size(IdCache::Fixed(10), u64::MAX, u64::MAX - 5), 0);
+    }
 
     #[test]
     fn sequences_step_as_mysqls() {

@@ -50,7 +50,7 @@ mod text;
 #[deprecated(note = "a table may have partitions: use `mutation`")]
 pub mod write;
 
-pub use auto_id::{AutoId, AutoIdKind, AutoIds};
+pub use auto_id::{AutoId, AutoIdKind, AutoIds, IdCache};
 pub use defaults::{implicit_default, literal_default};
 pub use error::TableError;
 pub use generated::GeneratedColumns;

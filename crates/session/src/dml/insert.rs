@@ -11,6 +11,7 @@ use tidewater_planner::{self as planner, InsertSource, PhysicalPlan};
 use tidewater_table::{AutoId, AutoIdKind, NewPlace, TableLayout, mutation};
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlMode, TypeCode};
 
+use crate::auto_increment::largest;
 use crate::context::Statement;
 use crate::dml::existing::{Conflict, Existing};
 use crate::dml::view_checks::ViewChecks;
@@ -421,10 +422,16 @@ impl InsertTarget {
                     )
                     .into());
                 }
-                if let Some(explicit) = self.maker.counted_value(&rows[position]) {
+                // One update of the counter covers all adjacent explicit values.
+                let run = rows[position..].iter().take_while(|row| !wants_value(&row[offset])).count();
+                let explicit = rows[position..position + run]
+                    .iter()
+                    .filter_map(|row| self.maker.counted_value(row))
+                    .max();
+                if let Some(explicit) = explicit {
                     counter.rebase(explicit).await?;
                 }
-                position += 1;
+                position += run;
                 continue;
             }
             // Neighbours are numbered together: their values are consecutive, as MySQL promises.
@@ -620,19 +627,4 @@ impl InsertTarget {
         self.counts.explicit_id = self.maker.auto_value(&new_row).or(self.counts.explicit_id);
         Ok(())
     }
-}
-
-/// The largest value an AUTO_INCREMENT column takes.
-fn largest(field_type: &FieldType) -> u64 {
-    let bits = match field_type.code {
-        TypeCode::Tiny => 8,
-        TypeCode::Short => 16,
-        TypeCode::Int24 => 24,
-        TypeCode::Long => 32,
-        TypeCode::Float => return 1 << 24,
-        TypeCode::Double => return 1 << 53,
-        _ => 64,
-    };
-    let max = u64::MAX >> (64 - bits);
-    if field_type.is_unsigned() { max } else { max >> 1 }
 }

@@ -1,12 +1,16 @@
 //! SCHEMATA, TABLES, VIEWS, PARTITIONS.
 
+use std::sync::Arc;
+
 use tidewater_catalog::{
     CiName, PartitionMethod, PlacementPolicy, TableInfo, partition_description, quote_identifier,
 };
-use tidewater_codec::TimeStamp;
-use tidewater_types::{Datum, TimeZone};
+use tidewater_codec::{DbId, TimeStamp};
+use tidewater_types::{Datum, SqlError, TimeZone};
 
 use super::{Row, Source, optional, text, visible_tables};
+use crate::database::Database;
+use crate::error::{from_ddl, from_table};
 
 pub(super) fn schemata(source: &Source) -> Vec<Row> {
     source
@@ -28,54 +32,62 @@ pub(super) fn schemata(source: &Source) -> Vec<Row> {
         .collect()
 }
 
-pub(super) fn tables(source: &Source) -> Vec<Row> {
-    visible_tables(source)
-        .map(|(database, table)| {
-            let stored = table.is_base_table();
-            let number = |value: u64| if stored { Datum::UInt(value) } else { Datum::Null };
+/// The rows of TABLES, for all databases or `only` one.
+pub(crate) async fn table_rows(
+    source: &Source,
+    db: &Database,
+    only: Option<DbId>,
+) -> Result<Vec<Row>, SqlError> {
+    let tables: Vec<_> =
+        visible_tables(source).filter(|(database, _)| only.is_none_or(|id| id == database.id)).collect();
+    let numbered: Vec<_> = tables
+        .iter()
+        .filter(|(_, table)| table.auto_increment_column().is_some())
+        .map(|(database, table)| (database.id, Arc::clone(table)))
+        .collect();
+    let next_values = db.auto_ids().next_values(&numbered).await.map_err(from_table)?;
+    let update_times = db.update_times.of_all_nodes(db.ddl()).await.map_err(from_ddl)?;
+    let rows = tables.into_iter().map(|(database, table)| {
+        let stored = table.is_base_table();
+        let number = |value: u64| if stored { Datum::UInt(value) } else { Datum::Null };
 
-            let rows = (source.row_counts)(table.id).unwrap_or(0);
-            let (row_bytes, entry_bytes) = sizes(table, &source.stats.table_stats(table.id));
-            let has_auto_increment = table.auto_increment_column().is_some();
-            let auto_increment = if has_auto_increment {
-                Datum::UInt((source.next_auto_increment)(table.id).unwrap_or(table.auto_inc_id.max(1) as u64))
-            } else {
-                Datum::Null
-            };
-            vec![
-                text("def"),
-                text(database.name.as_str()),
-                text(table.name.as_str()),
-                text(table.type_name()),
-                if table.is_view() { Datum::Null } else { text("InnoDB") },
-                number(10),
-                if stored { text("Compact") } else { Datum::Null },
-                number(rows),
-                number(row_bytes),
-                number(rows * row_bytes),
-                number(0),
-                number(rows * entry_bytes),
-                number(0),
-                auto_increment,
-                table_time(table.update_ts, &source.time_zone),
-                Datum::Null,
-                Datum::Null,
-                if table.is_view() { Datum::Null } else { text(table.default_collation().name()) },
-                Datum::Null,
-                match &table.partition {
-                    _ if table.is_view() => Datum::Null,
-                    Some(_) => text("partitioned"),
-                    None if table.caching == tidewater_catalog::Caching::On => text("cached=on"),
-                    None => text(""),
-                },
-                text(if table.is_view() { "VIEW" } else { table.comment.as_str() }),
-                Datum::Int(if table.partition.is_some() { table.id.0 } else { table.whole().0 }),
-                optional(sharding(table)),
-                optional(handle_kind(table)),
-                optional(table.placement_policy.as_ref().map(CiName::as_str)),
-            ]
-        })
-        .collect()
+        let rows = (source.row_counts)(table.id).unwrap_or(0);
+        let (row_bytes, entry_bytes) = sizes(table, &source.stats.table_stats(table.id));
+        let updated = update_times.get(&table.id).map(|secs| source.time_zone.local_time(secs * 1_000_000));
+        vec![
+            text("def"),
+            text(database.name.as_str()),
+            text(table.name.as_str()),
+            text(table.type_name()),
+            if table.is_view() { Datum::Null } else { text("InnoDB") },
+            number(10),
+            if stored { text("Compact") } else { Datum::Null },
+            number(rows),
+            number(row_bytes),
+            number(rows * row_bytes),
+            number(0),
+            number(rows * entry_bytes),
+            number(0),
+            next_values.get(&table.id).copied().map_or(Datum::Null, Datum::UInt),
+            table_time(table.update_ts, &source.time_zone),
+            updated.map_or(Datum::Null, Datum::Time),
+            Datum::Null,
+            if table.is_view() { Datum::Null } else { text(table.default_collation().name()) },
+            Datum::Null,
+            match &table.partition {
+                _ if table.is_view() => Datum::Null,
+                Some(_) => text("partitioned"),
+                None if table.caching == tidewater_catalog::Caching::On => text("cached=on"),
+                None => text(""),
+            },
+            text(if table.is_view() { "VIEW" } else { table.comment.as_str() }),
+            Datum::Int(if table.partition.is_some() { table.id.0 } else { table.whole().0 }),
+            optional(sharding(table)),
+            optional(handle_kind(table)),
+            optional(table.placement_policy.as_ref().map(CiName::as_str)),
+        ]
+    });
+    Ok(rows.collect())
 }
 
 /// The bytes of an average row's values, and of those in its index entries, before compression.

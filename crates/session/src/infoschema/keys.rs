@@ -1,6 +1,8 @@
 //! STATISTICS, KEY_COLUMN_USAGE, TABLE_CONSTRAINTS, REFERENTIAL_CONSTRAINTS.
 
 use tidewater_catalog::{ForeignKeyInfo, TableInfo};
+use tidewater_codec::IndexId;
+use tidewater_stats::TableStats;
 use tidewater_types::Datum;
 
 use super::{Row, Source, optional, text, visible_tables};
@@ -28,8 +30,21 @@ pub(crate) struct KeyPart {
 }
 
 impl KeyPart {
+    /// The number of distinct values of the key up to this column, NULL counting as one; 0 without statistics.
+    fn cardinality(&self, stats: &TableStats) -> i64 {
+        if stats.pseudo {
+            return 0;
+        }
+        let Some(index) = stats.indices.get(&IndexId(self.id)) else {
+            return if self.unique { stats.row_count as i64 } else { 0 };
+        };
+        let distinct = index.prefix_ndv.get(self.position as usize - 1).copied().unwrap_or(index.ndv);
+        distinct.max(1.0).min(stats.row_count).round() as i64
+    }
+
     /// From the key's name to its expression, as STATISTICS and SHOW INDEX list it.
-    pub(crate) fn values(self, cardinality: i64) -> [Datum; 13] {
+    pub(crate) fn values(self, stats: &TableStats) -> [Datum; 13] {
+        let cardinality = self.cardinality(stats);
         [
             text(self.key),
             Datum::Int(self.position),
@@ -106,7 +121,7 @@ pub(crate) fn key_parts(table: &TableInfo) -> Vec<KeyPart> {
 pub(super) fn statistics(source: &Source) -> Vec<Row> {
     let mut rows = Vec::new();
     for (database, table) in visible_tables(source) {
-        let cardinality = (source.row_counts)(table.id).unwrap_or(0) as i64;
+        let stats = source.stats.table_stats(table.id);
         for part in key_parts(table) {
             let mut row = vec![
                 text("def"),
@@ -115,7 +130,7 @@ pub(super) fn statistics(source: &Source) -> Vec<Row> {
                 Datum::Int(i64::from(!part.unique)),
                 text(database.name.as_str()),
             ];
-            row.extend(part.values(cardinality));
+            row.extend(part.values(&stats));
             rows.push(row);
         }
     }

@@ -2,7 +2,7 @@
 
 use tidewater_catalog::{ShowCreateOptions, show_create_database, show_create_table_of, show_create_view};
 use tidewater_parser::ast::ObjectName;
-use tidewater_types::{Datum, FieldType, SqlError};
+use tidewater_types::{FieldType, SqlError};
 
 use crate::infoschema::{Source, text};
 use crate::privileges::Rights;
@@ -45,21 +45,15 @@ pub(super) fn tables(
     Ok(Table::of_text(columns, rows))
 }
 
-pub(super) fn table_status(
+pub(super) async fn table_status(
     session: &Session,
     source: &Source,
     schema: Option<&str>,
 ) -> Result<Table, SqlError> {
     let database = session.known_database(&source.schema, schema)?;
-    let wanted = database.name.lower().to_owned();
-    let tables = source
-        .schema
-        .database("information_schema")
-        .and_then(|_| source.schema.table("information_schema", "tables"));
-    let all = tables.map(|table| crate::infoschema::rows(source, table)).unwrap_or_default();
-    let rows = all
+    let rows = crate::infoschema::table_rows(source, &session.db, Some(database.id))
+        .await?
         .into_iter()
-        .filter(|row| matches!(&row[1], Datum::Bytes(name) if String::from_utf8_lossy(name).eq_ignore_ascii_case(&wanted)))
         .map(|row| {
             // Name, Engine, Version .. Checksum, Create_options, Comment: the columns of TABLES from the fifth on.
             let mut out = Vec::with_capacity(18);
@@ -96,7 +90,7 @@ pub(super) fn table_status(
     ))
 }
 
-pub(super) fn create_table(session: &Session, source: &Source, name: &ObjectName) -> Result<Table, SqlError> {
+pub(super) async fn create_table(session: &Session, name: &ObjectName) -> Result<Table, SqlError> {
     let schema = session.newest_schema();
     let home = session.database_name(name.schema.as_deref())?;
     let privileges = session.privileges();
@@ -112,7 +106,11 @@ pub(super) fn create_table(session: &Session, source: &Source, name: &ObjectName
     if table.sequence.is_some() {
         return create_sequence(session, name);
     }
-    let next = (source.next_auto_increment)(table.id).unwrap_or(0);
+    let is_numbered = table.auto_increment_column().is_some() && !table.id.is_temporary();
+    let numbered = schema.database(&database).filter(|_| is_numbered).map(|home| (home.id, table.clone()));
+    let next =
+        session.db.auto_ids().next_values(numbered.as_slice()).await.map_err(crate::error::from_table)?;
+    let next = next.get(&table.id).copied().unwrap_or(0);
     let options = ShowCreateOptions { next_auto_increment: next, ..options_of(session) };
     let context = session.convert_context(&session.eval_context());
     Ok(Table::of_text(

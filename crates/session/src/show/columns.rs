@@ -45,14 +45,14 @@ pub(super) fn columns(session: &Session, name: &ObjectName, full: bool) -> Resul
 
 pub(super) fn indexes(session: &Session, source: &Source, name: &ObjectName) -> Result<Table, SqlError> {
     let (_, table) = session.known_table(&session.newest_schema(), name)?;
-    let cardinality = (source.row_counts)(table.id).unwrap_or(0) as i64;
+    let stats = source.stats.table_stats(table.id);
     let rows = key_parts(&table)
         .into_iter()
         .map(|part| {
             let mut row = vec![text(table.name.as_str()), Datum::Int(i64::from(!part.unique))];
             let is_handle = part.primary && (table.pk_is_handle || table.is_common_handle);
             let words = [is_handle, part.global].map(|is| text(if is { "YES" } else { "NO" }));
-            row.extend(part.values(cardinality).into_iter().chain(words));
+            row.extend(part.values(&stats).into_iter().chain(words));
             row
         })
         .collect();

@@ -163,3 +163,22 @@ async fn statements_within_statements_fit_the_stack() {
     .await
     .expect("an account's life");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopping_server_lets_an_open_transaction_commit() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let mut server = ServerProcess::start(folder.path());
+    let (mut writer, mut idle) = (server.connect().await, server.connect().await);
+    writer
+        .query_drop("CREATE TABLE test.t (a INT); BEGIN; INSERT INTO test.t VALUES (1)")
+        .await
+        .expect("a write");
+    let stopped = tokio::task::spawn_blocking(move || server.stop());
+    while idle.ping().await.is_ok() {}
+    writer.query_drop("INSERT INTO test.t VALUES (2)").await.expect("the transaction continues");
+    writer.query_drop("COMMIT").await.expect("the transaction commits");
+    assert!(stopped.await.expect("the server stops"));
+    let server = ServerProcess::start(folder.path());
+    let count = server.connect().await.query_first("SELECT COUNT(*) FROM test.t").await.expect("a count");
+    assert_eq!(count, Some(2));
+}

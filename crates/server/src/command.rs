@@ -18,6 +18,8 @@ pub enum Command<'a> {
         /// LIKE pattern, or empty.
         pattern: &'a [u8],
     },
+    /// `COM_REFRESH`: FLUSH, with a flag for each target.
+    Refresh(u8),
     /// `COM_STATISTICS`: a line on the server's state.
     Statistics,
     /// `COM_PROCESS_INFO`: the process list.
@@ -83,6 +85,7 @@ impl<'a> Command<'a> {
                     pattern: pattern.strip_suffix(&[0]).unwrap_or(pattern),
                 }
             }
+            0x07 => Self::Refresh(*body.first().ok_or_else(malformed)?),
             0x09 => Self::Statistics,
             0x0a => Self::ProcessInfo,
             0x0c => Self::ProcessKill(u32::from_le_bytes(array(body, 0)?)),
@@ -123,6 +126,7 @@ impl<'a> Command<'a> {
             Self::InitDb(_) => "init_db",
             Self::Query(_) => "query",
             Self::FieldList { .. } => "field_list",
+            Self::Refresh(_) => "refresh",
             Self::Statistics => "statistics",
             Self::ProcessInfo => "process_info",
             Self::ProcessKill(_) => "process_kill",
@@ -139,6 +143,17 @@ impl<'a> Command<'a> {
             Self::SetOption(_) => "set_option",
         }
     }
+}
+
+/// The statement equivalent to `COM_REFRESH`. The remaining flags reset a thread cache and replication state, which do
+/// not exist here; like MySQL without them, the server then reports success.
+pub fn flush_statement(flags: u8) -> String {
+    // TABLES must be last, because table names may follow it.
+    const TARGETS: [(u8, &str); 5] =
+        [(1, "PRIVILEGES"), (2, "LOGS"), (8, "HOSTS"), (16, "STATUS"), (4, "TABLES")];
+    let targets: Vec<&str> =
+        TARGETS.iter().filter(|(flag, _)| flags & flag != 0).map(|(_, name)| *name).collect();
+    if targets.is_empty() { "DO 0".to_owned() } else { format!("FLUSH {}", targets.join(", ")) }
 }
 
 fn array<const N: usize>(body: &[u8], at: usize) -> Result<[u8; N], SqlError> {
@@ -167,6 +182,13 @@ mod tests {
         );
         assert!(Command::parse(b"\x17\x01").is_err());
         assert_eq!(Command::parse(b"\x7f").expect_err("no such command").code, 1047);
+    }
+
+    #[test]
+    fn refresh_flags_become_flush_targets() {
+        assert_eq!(Command::parse(b"\x07\x15").expect("a refresh"), Command::Refresh(0x15));
+        assert_eq!(flush_statement(0x15), "FLUSH PRIVILEGES, STATUS, TABLES");
+        assert!(Command::parse(b"\x07").is_err());
     }
 
     proptest! {

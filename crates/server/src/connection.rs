@@ -14,11 +14,11 @@ use futures::FutureExt;
 use mysql_common::constants::CapabilityFlags;
 use tidewater_executor::TimeSliced;
 use tidewater_session::password::NONCE_LEN;
-use tidewater_session::{Batch, OkResult, Process, Session, SessionOptions, StatementResult};
+use tidewater_session::{Batch, OkResult, Process, Session, SessionOptions, StatementResult, StatusFlags};
 use tidewater_types::{Charset, ErrorCode, SqlError};
 
 use crate::auth::{self, AuthError, Claim};
-use crate::command::Command;
+use crate::command::{Command, flush_statement};
 use crate::error::ConnectionError;
 use crate::handshake;
 use crate::packet::{PacketError, PacketStream, Transport};
@@ -193,6 +193,8 @@ impl Connection {
         self.stream.set_limit(limit);
         let idle = Duration::from_secs(self.session.wait_timeout_secs());
         let process = self.session.process().clone();
+        // A stopping server lets open transactions finish; it kills those that take too long.
+        let in_transaction = self.session.status_flags().contains(StatusFlags::IN_TRANS);
         let stream = &mut self.stream;
         tokio::select! {
             biased;
@@ -203,7 +205,7 @@ impl Connection {
                 Err(error) => Err(error.into()),
             },
             () = process.connection_killed() => Ok(Wake::Killed),
-            () = self.shared.stopping.cancelled() => Ok(Wake::Stopping),
+            () = self.shared.stopping.cancelled(), if !in_transaction => Ok(Wake::Stopping),
             () = tokio::time::sleep(idle) => Ok(Wake::Idle),
         }
     }
@@ -252,6 +254,7 @@ impl Connection {
             Command::Ping | Command::Debug => {
                 self.send_ok(&OkResult { status: self.session.status_flags(), ..OkResult::default() })?;
             }
+            Command::Refresh(flags) => self.query(flush_statement(flags).as_bytes()).await?,
             Command::Statistics => self.statistics()?,
             Command::ProcessInfo => self.query(b"SHOW PROCESSLIST").await?,
             Command::ProcessKill(id) => self.query(format!("KILL {id}").as_bytes()).await?,

@@ -24,7 +24,7 @@ use crate::presence::Presence;
 use crate::tls::{self, TlsError, TlsSettings};
 use crate::{handshake, packets};
 
-/// Connections that are open when the server stops have this long to finish their statement.
+/// Connections that are open when the server stops have this long to finish their statement and transaction.
 const DRAIN_TIME: Duration = Duration::from_secs(5);
 
 /// How a server is set up.
@@ -162,8 +162,8 @@ impl Server {
         self.listener.local_addr()
     }
 
-    /// Serves until `stop` is cancelled. Then idle connections close at once; busy ones finish their statement or are
-    /// killed after a few seconds.
+    /// Serves until `stop` is cancelled. Then idle connections close at once; the others finish their statement and
+    /// transaction, or are killed after a few seconds.
     pub async fn run(self, stop: CancellationToken) {
         let monitor = tokio::spawn(self.shared.db.clone().monitor_statements());
         loop {

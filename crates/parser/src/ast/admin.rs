@@ -342,7 +342,7 @@ pub enum FlushTarget {
     Tables {
         /// Which; empty means all.
         tables: Vec<ObjectName>,
-        /// WITH READ LOCK.
+        /// WITH READ LOCK or FOR EXPORT.
         read_lock: bool,
     },
     /// PRIVILEGES, STATUS, HOSTS, LOGS, BINARY LOGS .., in upper case.

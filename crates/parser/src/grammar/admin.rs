@@ -75,10 +75,9 @@ impl Cursor<'_> {
                 if cursor.is_ident() && !cursor.is_word("EXPORT") {
                     tables = cursor.comma_separated(Self::object_name)?;
                 }
-                let read_lock = cursor.eat_words(&["WITH", "READ", "LOCK"]);
-                if !read_lock {
-                    cursor.eat_words(&["FOR", "EXPORT"]);
-                }
+                // FOR EXPORT takes the same locks, but only on named tables.
+                let read_lock = cursor.eat_words(&["WITH", "READ", "LOCK"])
+                    || (!tables.is_empty() && cursor.eat_words(&["FOR", "EXPORT"]));
                 return Ok(FlushTarget::Tables { tables, read_lock });
             }
             const TWO_WORDS: &[&str] = &[

@@ -73,7 +73,11 @@ impl Session {
                 text(status),
             ]);
         }
-        if self.db.global_variable("tidewater_analyze_rows").as_deref() != Some("ON") {
+        // The result rows are all that mysqlcheck prints, so it gets them whatever the setting.
+        let is_check_tool = self.options.attributes.iter().any(|(name, value)| {
+            name == "program_name" && matches!(value.as_str(), "mysqlcheck" | "mariadb-check")
+        });
+        if !is_check_tool && self.db.global_variable("tidewater_analyze_rows").as_deref() != Some("ON") {
             return Ok(StatementResult::Ok(self.ok()));
         }
         Ok(StatementResult::Rows(rows_of(

@@ -171,7 +171,9 @@ fn the_read_lock_of_dumps_halts_all_writers_and_outlasts_begin() {
         must(&mut dump, "UNLOCK TABLES").await;
         must(&mut other, "UPDATE t SET n = 2").await;
         assert_eq!(values(&mut dump, "SELECT n FROM t").await, "1");
-        must(&mut dump, "FLUSH TABLES t WITH READ LOCK").await;
+        must(&mut dump, "FLUSH TABLES u FOR EXPORT").await;
+        assert_eq!(code(&mut other, "DELETE FROM u").await, 1205);
+        must(&mut dump, "UNLOCK TABLES; FLUSH TABLES t WITH READ LOCK").await;
         assert_eq!(code(&mut other, "INSERT INTO u VALUES (1)").await, 0);
         assert_eq!(code(&mut other, "DELETE FROM t").await, 1205);
     });

@@ -9,11 +9,12 @@ use futures::future::{BoxFuture, FutureExt};
 use tidewater_pd_server::Settings as PdSettings;
 use tidewater_rpc::Security;
 use tidewater_sql_server::{Settings as SqlSettings, parse_server_version};
-use tidewater_store_server::{Settings as StoreSettings, parse_label};
+use tidewater_store_server::parse_label;
 use tokio::net::UdpSocket;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
+use crate::caches::CacheOptions;
 use crate::tls::{ClusterTls, SqlTls};
 
 /// Where the parts of the first process of a cluster listen for others.
@@ -64,6 +65,8 @@ pub struct Join {
     /// Disk space to keep free; see `tidewater serve --help`.
     #[arg(long, value_name = "SIZE", default_value = "1GiB")]
     reserve_space: tidewater_daemon::Size,
+    #[command(flatten)]
+    caches: CacheOptions,
     /// Serve MySQL clients, too, on this port of the same address; 0 takes a free one.
     #[arg(long)]
     sql_port: Option<u16>,
@@ -115,7 +118,7 @@ pub fn run_join(options: Join) -> anyhow::Result<()> {
         };
         let (host, _) = address.rsplit_once(':').with_context(|| format!("{address} has no port"))?;
         let security = Security::from(options.tls);
-        let mut store = StoreSettings::default();
+        let mut store = options.caches.store_settings();
         store.server.status_addr = options.status_addr.unwrap_or_else(|| format!("{host}:0"));
         store.server.addr.clone_from(&address);
         store.server.advertise_addr = options.advertise_addr.unwrap_or_default();
@@ -172,6 +175,7 @@ pub async fn serve(
     options: ClusterOptions,
     data: &Path,
     reserve_space: tidewater_daemon::Size,
+    caches: CacheOptions,
     sql: SqlPlace,
     compute: Handle,
     stop: CancellationToken,
@@ -197,7 +201,7 @@ pub async fn serve(
         ..PdSettings::default()
     };
     pd.replication.max_replicas = options.replicas;
-    let mut store = StoreSettings::default();
+    let mut store = caches.store_settings();
     store.server.addr = format!("{host}:{}", options.store_port);
     store.server.status_addr = format!("{host}:0");
     store.server.labels.extend(options.labels);

@@ -2,6 +2,7 @@
 
 mod allocator;
 mod backup;
+mod caches;
 mod cluster;
 mod control;
 mod ctl;

@@ -168,6 +168,14 @@ fn tell(options: &Options, members: &[Member]) {
         eprintln!("  {:<8} {}", member.name, member.ready);
     }
     eprintln!("  data:    {}", options.dir.display());
+    let replicas = options.replicas.min(options.stores);
+    if let Some(pd) = members.first().filter(|_| replicas > 1) {
+        eprintln!(
+            "  note:    A new cluster starts with one replica of each region and adds the others in the background."
+        );
+        eprintln!("           Before you stop a store, check that every region has {replicas}:");
+        eprintln!("           tidewater ctl --pd {} regions", pd.ready);
+    }
     eprintln!("  stop:    Ctrl-C\n");
 }
 

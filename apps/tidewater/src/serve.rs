@@ -10,10 +10,10 @@ use tidewater_kv::{DiskWatch, FolderDisk, NodeConfig, NodeError};
 use tidewater_rpc::{Security, install_metrics};
 use tidewater_server::{Server, ServerOptions, TlsSettings};
 use tidewater_sql_server::{FirstStart, parse_server_version};
-use tidewater_types::machine;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
+use crate::caches::CacheOptions;
 use crate::cluster::{self, ClusterOptions, SqlPlace};
 use crate::control::ControlSocket;
 
@@ -24,7 +24,7 @@ pub struct Options {
     #[arg(long, default_value = "./tidewater-data")]
     data: PathBuf,
     /// Keep the data in memory; it is gone when the server stops.
-    #[arg(long, conflicts_with = "data")]
+    #[arg(long, conflicts_with_all = ["data", "cache_size"])]
     in_memory: bool,
     /// Address to listen on.
     #[arg(long, default_value = "127.0.0.1")]
@@ -44,13 +44,8 @@ pub struct Options {
     /// Most clients at the same time.
     #[arg(long, default_value_t = 4096)]
     max_connections: usize,
-    /// Memory for blocks of the data files, such as `4GiB`; a quarter of the machine's if it is not given.
-    #[arg(long, value_name = "SIZE", conflicts_with_all = ["in_memory", "cluster"])]
-    cache_size: Option<tidewater_daemon::Size>,
-    /// Memory for decoded columns of tables that are read much and not written; half of the cache's size if it is not
-    /// given, 0 for none.
-    #[arg(long, value_name = "SIZE", conflicts_with = "cluster")]
-    column_cache_size: Option<tidewater_daemon::Size>,
+    #[command(flatten)]
+    caches: CacheOptions,
     #[command(flatten)]
     tls: crate::tls::SqlTls,
     /// Make a new server as MySQL would: text is compared by utf8mb4_0900_ai_ci, passwords are kept for
@@ -79,6 +74,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
 
 async fn serve(options: Options, compute: Handle, stop: CancellationToken) -> anyhow::Result<()> {
     let tls = options.tls;
+    let caches = options.caches.sized_for_machine();
     if options.cluster.cluster {
         let sql = SqlPlace {
             host: options.host,
@@ -91,8 +87,16 @@ async fn serve(options: Options, compute: Handle, stop: CancellationToken) -> an
             secure_file_priv: options.secure_file_priv,
             server_version: options.server_version,
         };
-        return cluster::serve(options.cluster, &options.data, options.reserve_space, sql, compute, stop)
-            .await;
+        return cluster::serve(
+            options.cluster,
+            &options.data,
+            options.reserve_space,
+            caches,
+            sql,
+            compute,
+            stop,
+        )
+        .await;
     }
     ensure!(
         !Security::from(options.cluster.tls).is_enabled(),
@@ -109,15 +113,11 @@ async fn serve(options: Options, compute: Handle, stop: CancellationToken) -> an
     }
     install_metrics();
     let path = (!options.in_memory).then(|| options.data.clone());
-    let cache_bytes =
-        options.cache_size.map(|size| size.as_u64()).or(machine::memory_bytes().map(|all| all / 4));
     let reserve_bytes = options.reserve_space.as_u64();
     let disk = path.clone().map(|path| DiskWatch { disk: Arc::new(FolderDisk(path)), reserve_bytes });
     let mut store = NodeConfig { disk, ..NodeConfig::default() };
-    let column_bytes =
-        options.column_cache_size.map(|size| size.as_u64()).or(cache_bytes.map(|bytes| bytes / 2));
-    store.column_cache_bytes = column_bytes.unwrap_or(store.column_cache_bytes);
-    let cache_bytes = cache_bytes.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
+    store.column_cache_bytes = caches.column_bytes().unwrap_or(store.column_cache_bytes);
+    let cache_bytes = caches.block_bytes().map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
     let server_version = options.server_version;
     let open = OpenOptions {
         path,

@@ -7,7 +7,7 @@
 //! * **Two runtimes**: work that takes long must never keep a packet waiting.
 //! * Ctrl-C and SIGTERM stop in order; nothing else ends a process on purpose.
 
-use std::io::Read;
+use std::io::{IsTerminal, Read};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -155,7 +155,13 @@ where
     // It warns of every message to a member that is away, many times a second; what comes of it is logged by its users.
     let filter = EnvFilter::try_new(format!("openraft=error,{log_level}"))
         .with_context(|| format!("the log level {log_level:?}"))?;
-    tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
+    let uses_color =
+        std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+    tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_ansi(uses_color)
+        .with_writer(std::io::stderr)
+        .init();
     allow_all_files();
     let compute = runtime("compute", false)?;
     let network = runtime("network", true)?;

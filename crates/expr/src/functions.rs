@@ -51,11 +51,12 @@ mod xpath;
 
 use crate::registry::FunctionDef;
 
+pub use aes::is_encryption_mode;
 pub use column_value::{build_column_value, to_column_value};
 pub(crate) use logic::is_harmless;
 pub(crate) use random::SeededRandom;
 pub(crate) use rewrite::rewrite;
-pub use services::FunctionServices;
+pub use services::{FunctionServices, is_locale};
 pub use time_literal::{date_literal, time_literal, timestamp_literal};
 
 /// The tables of all families.

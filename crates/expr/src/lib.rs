@@ -65,7 +65,7 @@ pub use display::{bit_bytes, datum_text, enum_name, sql_text, write_datum};
 pub use error::{COLUMN_BYTES_MAX, ExprError};
 pub use expr::{ColumnRef, Expr, FunctionCall, filter_mask};
 pub use functions::{FunctionServices, date_literal, time_literal, timestamp_literal};
-pub use functions::{build_column_value, to_column_value};
+pub use functions::{build_column_value, is_encryption_mode, is_locale, to_column_value};
 pub use hex::hex_as_number;
 pub use hidden_digits::{as_condition, keep_hidden_digits};
 pub use infer::{

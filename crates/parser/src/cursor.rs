@@ -24,6 +24,8 @@ pub(crate) struct Cursor<'a> {
     pub depth: usize,
     /// Within a stored program.
     pub scope: Option<&'a RefCell<ProgramScope>>,
+    /// See [`StatementIter::lenient`](crate::StatementIter::lenient).
+    pub is_lenient: bool,
 }
 
 impl<'a> Cursor<'a> {
@@ -83,6 +85,11 @@ impl<'a> Cursor<'a> {
 
     pub fn fail<T>(&self) -> Result<T> {
         Err(self.error())
+    }
+
+    /// A syntax error unless the rule holds or parsing is lenient.
+    pub fn require(&self, rule_holds: bool) -> Result<()> {
+        if rule_holds || self.is_lenient { Ok(()) } else { self.fail() }
     }
 
     pub fn unsupported<T>(&self, what: impl Into<String>) -> Result<T> {

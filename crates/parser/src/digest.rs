@@ -48,7 +48,8 @@ fn normalize_names(sql: &str, sql_mode: SqlMode, names: Names) -> Normalized {
         let end = text.len() as u32;
         lexemes.push(Lexeme { kind: Kind::End, start: end, end, ordinal: 0 });
     }
-    let cursor = Cursor { text, lexemes: &lexemes, position: 0, sql_mode, depth: 0, scope: None };
+    let cursor =
+        Cursor { text, lexemes: &lexemes, position: 0, sql_mode, depth: 0, scope: None, is_lenient: false };
     let text = collapse(words_of(&cursor, names)).join_words(names);
     let digest = hex::encode(Sha256::digest(text.as_bytes()));
     Normalized { text, digest }

@@ -17,6 +17,7 @@ mod handler;
 mod json_table;
 mod placement;
 mod program;
+mod program_rules;
 mod schema;
 mod sequence;
 mod set;
@@ -80,7 +81,7 @@ impl Cursor<'_> {
             "LOAD" if self.eat_word("STATS") => Ok(Statement::LoadStats(self.string()?)),
             "LOAD" => self.load_data(),
             "CALL" => {
-                let name = self.object_name()?;
+                let name = self.program_name()?;
                 let args =
                     if self.is(Kind::LeftParen) { self.parenthesised0(Self::expr)? } else { Vec::new() };
                 Ok(Statement::Call(Call { name, args }))

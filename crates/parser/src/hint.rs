@@ -21,8 +21,15 @@ pub(crate) fn parse(comment: &[u8]) -> Vec<Hint> {
     if Lexer::new(text, 0, SqlMode::empty()).statement(&mut lexemes).is_err() {
         return Vec::new();
     }
-    let mut cursor =
-        Cursor { text, lexemes: &lexemes, position: 0, sql_mode: SqlMode::empty(), depth: 0, scope: None };
+    let mut cursor = Cursor {
+        text,
+        lexemes: &lexemes,
+        position: 0,
+        sql_mode: SqlMode::empty(),
+        depth: 0,
+        scope: None,
+        is_lenient: false,
+    };
     let mut hints = Vec::new();
     while !cursor.at_end() {
         let start = cursor.position;

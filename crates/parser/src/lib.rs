@@ -54,6 +54,6 @@ mod words;
 pub use digest::{Normalized, normalize, normalize_for_binding};
 pub use error::ParseError;
 pub use restore::{compact, is_introduced, quoted_length};
-pub use statement::{ParsedStatement, ParserOptions, StatementIter, parse, parse_one};
+pub use statement::{ParsedStatement, ParserOptions, StatementIter, parse, parse_one, parse_stored_program};
 pub use transcode::{sent_position, transcode};
 pub use words::reserved_words;

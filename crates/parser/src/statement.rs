@@ -40,14 +40,22 @@ pub fn parse(sql: &str, options: &ParserOptions) -> Result<Vec<ParsedStatement>>
 
 /// Parses a text of exactly one statement; a semicolon may follow it.
 pub fn parse_one(sql: &str, options: &ParserOptions) -> Result<ParsedStatement> {
-    let mut statements = StatementIter::new(sql);
+    only_statement(StatementIter::new(sql), options)
+}
+
+fn only_statement(mut statements: StatementIter<'_>, options: &ParserOptions) -> Result<ParsedStatement> {
     let Some(first) = statements.next_statement(options) else { return Err(ParseError::Empty) };
     let first = first?;
     match statements.next_statement(options) {
         None => Ok(first),
         Some(Err(error)) => Err(error),
-        Some(Ok(second)) => Err(ParseError::at(sql.as_bytes(), second.text.start)),
+        Some(Ok(second)) => Err(ParseError::at(statements.text, second.text.start)),
     }
+}
+
+/// Parses the CREATE statement of an existing stored program, [leniently](StatementIter::lenient).
+pub fn parse_stored_program(sql: &str, options: &ParserOptions) -> Result<ParsedStatement> {
+    only_statement(StatementIter::new(sql).lenient(), options)
 }
 
 /// The statements of a text, one after the other, so that each can be parsed under the `sql_mode` its predecessors
@@ -68,6 +76,7 @@ pub struct StatementIter<'a> {
     position: usize,
     lexemes: Vec<Lexeme>,
     failed: bool,
+    is_lenient: bool,
 }
 
 impl<'a> StatementIter<'a> {
@@ -78,7 +87,13 @@ impl<'a> StatementIter<'a> {
 
     /// The statements of a text that may hold anything between its quotes.
     pub fn from_bytes(sql: &'a [u8]) -> Self {
-        Self { text: sql, position: 0, lexemes: Vec::new(), failed: false }
+        Self { text: sql, position: 0, lexemes: Vec::new(), failed: false, is_lenient: false }
+    }
+
+    /// Also accepts the forms of stored programs, SIGNAL, SET and HANDLER that MySQL rejects but earlier releases ran.
+    #[must_use]
+    pub fn lenient(self) -> Self {
+        Self { is_lenient: true, ..self }
     }
 
     /// The byte behind what was parsed so far.
@@ -164,6 +179,7 @@ impl<'a> StatementIter<'a> {
             sql_mode: options.sql_mode,
             depth: 0,
             scope: None,
+            is_lenient: self.is_lenient,
         }
     }
 }

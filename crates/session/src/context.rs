@@ -169,7 +169,7 @@ impl Session {
         self.explicit || !self.vars.hot.autocommit || self.programs.host().is_some()
     }
 
-    /// The value of `@@scope.name` for expressions.
+    /// The value of `@@scope.name` for expressions; `None` if the variable does not exist in that scope.
     pub(crate) fn system_variable(
         &self,
         scope: Option<VariableScope>,
@@ -177,8 +177,13 @@ impl Session {
     ) -> Option<(Datum, FieldType)> {
         let id = variables::find(name)?;
         let definition = id.definition();
-        let text = match scope {
-            Some(VariableScope::Global) if definition.scope != Scope::Session => {
+        let text = match (scope, definition.scope) {
+            (Some(VariableScope::Global), Scope::Session) | (Some(VariableScope::Session), Scope::Global)
+                if crate::restrictions::apply(self) =>
+            {
+                return None;
+            }
+            (Some(VariableScope::Global), own) if own != Scope::Session => {
                 self.db.variables.get(id).to_string()
             }
             _ => self.variable_text(id),

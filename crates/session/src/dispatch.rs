@@ -24,8 +24,7 @@ const LONG_TEXT_BYTES: usize = 32 * 1024;
 
 /// 1064 and its kin.
 pub(crate) fn from_parse(error: &ParseError) -> SqlError {
-    let code = ErrorCode::from_number(error.mysql_code()).unwrap_or(ErrorCode::ParseError);
-    sql_error(code, error.to_string())
+    error.to_sql_error()
 }
 
 /// 1064 at a place that the parser itself would let pass.
@@ -77,7 +76,12 @@ impl Session {
             begin_long_computation();
         }
         let mut statements = StatementIter::from_bytes(rest);
-        let parsed = match statements.next_statement(&options) {
+        let mut next = statements.next_statement(&options);
+        if matches!(next, Some(Err(_))) && !crate::restrictions::apply(self) {
+            statements = StatementIter::from_bytes(rest).lenient();
+            next = statements.next_statement(&options);
+        }
+        let parsed = match next {
             None => {
                 batch.end();
                 return None;
@@ -230,6 +234,7 @@ impl Session {
             Box::pin(crate::lost_locks::confirm(self)).await?;
         }
         self.guard(statement).await?;
+        crate::restrictions::check(self, statement)?;
         if statement.commits_implicitly() {
             on_heap(|| self.commit_open()).await?;
         }

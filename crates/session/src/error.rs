@@ -52,6 +52,14 @@ pub(crate) fn from_expr(error: &ExprError) -> SqlError {
 }
 
 pub(crate) fn from_plan(error: &PlanError) -> SqlError {
+    // A variable that exists was asked for in the wrong scope.
+    if let PlanError::UnknownVariable(name) = error
+        && let Some(id) = crate::variables::find(name)
+    {
+        let scope =
+            if id.definition().scope == crate::variables::Scope::Session { "SESSION" } else { "GLOBAL" };
+        return SqlError::with(ErrorCode::IncorrectGlobalLocalVar, &[name, &scope]);
+    }
     error.to_sql_error()
 }
 

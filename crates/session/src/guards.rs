@@ -90,7 +90,7 @@ impl Session {
 }
 
 /// Whether a statement changes tables, their rows or accounts.
-fn writes(statement: &Statement) -> bool {
+pub(crate) fn writes(statement: &Statement) -> bool {
     match statement {
         Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) | Statement::LoadData(_) => true,
         Statement::Begin(_)

@@ -63,6 +63,7 @@ mod programs;
 mod query;
 mod regressions;
 mod remote_sessions;
+mod restrictions;
 mod result;
 mod row_locks;
 mod sequences;

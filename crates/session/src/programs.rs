@@ -31,7 +31,7 @@ use tidewater_catalog::{ProgramInfo, ProgramKind, TableInfo};
 use tidewater_codec::TableId;
 use tidewater_ddl::define::build_field_type;
 use tidewater_parser::ast::{ProgramBody, ProgramVariable, Statement};
-use tidewater_parser::{ParserOptions, parse_one};
+use tidewater_parser::{ParserOptions, parse_stored_program};
 use tidewater_types::{Collation, ErrorCode, FieldType, SqlError};
 
 use crate::dispatch::from_parse;
@@ -41,6 +41,7 @@ use crate::result::RecordSet;
 
 pub(crate) use event::spawn_scheduler;
 pub(crate) use function::{CallFunction, CallSender, Calls};
+pub(crate) use procedure::called_procedure;
 pub(crate) use trigger::{has_trigger, row_column};
 
 /// A session that has compiled more programs forgets them.
@@ -105,8 +106,8 @@ impl Programs {
             return Ok(Arc::clone(known));
         }
         let options = ParserOptions { sql_mode: info.sql_mode.parse().unwrap_or_default() };
-        let parsed =
-            parse_one(&info.create_statement("table"), &options).map_err(|error| from_parse(&error))?;
+        let parsed = parse_stored_program(&info.create_statement("table"), &options)
+            .map_err(|error| from_parse(&error))?;
         let body = if let Statement::CreateProgram(create) = parsed.statement { create.body } else { None };
         let body = body.ok_or_else(|| unsupported("a stored program without a body"))?;
         let collation = Collation::from_name(&info.database_collation).unwrap_or(Collation::Utf8mb4Bin);

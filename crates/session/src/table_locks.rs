@@ -74,12 +74,14 @@ pub(crate) struct Held {
 /// What a session has locked, until it is dropped.
 pub(crate) struct Locked {
     pub(crate) tables: Tables,
+    /// What statements may use; empty if they are not restricted.
+    pub(crate) names: Vec<crate::restrictions::locked_tables::LockedName>,
     _held: Box<dyn Send + Sync>,
 }
 
 impl Locked {
     pub(crate) fn new(tables: Tables, held: impl Send + Sync + 'static) -> Self {
-        Self { tables, _held: Box::new(held) }
+        Self { tables, names: Vec::new(), _held: Box::new(held) }
     }
 }
 

@@ -52,6 +52,11 @@ fn infer_aes(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     Ok(i.text(if (0..1 << 24).contains(&length) { length * 4 + BLOCK as i32 } else { -1 }))
 }
 
+/// Whether a name is a valid value of `block_encryption_mode`.
+pub fn is_encryption_mode(name: &str) -> bool {
+    Mode::parse(name).is_some()
+}
+
 /// How blocks depend on each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Chaining {

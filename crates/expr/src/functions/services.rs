@@ -32,3 +32,8 @@ impl EvalContext {
         self.services.as_ref()?.variable(name)
     }
 }
+
+/// Whether a name is a valid value of `lc_time_names`.
+pub fn is_locale(name: &str) -> bool {
+    super::locale::find(name).is_some()
+}

@@ -16,6 +16,31 @@ use crate::program_scope::{Meaning, ProgramScope, refuse};
 /// How deep blocks, branches and loops may stand in each other.
 const NESTING_MAX: usize = 1_000;
 
+/// Keywords that are not reserved but cannot be labels, because they begin a statement or a routine characteristic.
+const NOT_LABELS: &[&str] = &[
+    "BEGIN",
+    "CHECKSUM",
+    "COMMENT",
+    "COMMIT",
+    "CONTAINS",
+    "DEALLOCATE",
+    "DO",
+    "EXECUTE",
+    "FLUSH",
+    "HANDLER",
+    "HELP",
+    "LANGUAGE",
+    "NO",
+    "PREPARE",
+    "REPAIR",
+    "RESET",
+    "ROLLBACK",
+    "SAVEPOINT",
+    "START",
+    "STOP",
+    "TRUNCATE",
+];
+
 struct Compiler<'a> {
     cursor: Cursor<'a>,
     scope: &'a RefCell<ProgramScope>,
@@ -77,8 +102,14 @@ impl Compiler<'_> {
         Ok(())
     }
 
-    /// Statements up to the word that ends their list.
+    /// One or more statements, up to the word that ends their list.
     fn statements(&mut self) -> Result<()> {
+        let start = self.cursor.position;
+        self.optional_statements()?;
+        self.cursor.require(self.cursor.position > start)
+    }
+
+    fn optional_statements(&mut self) -> Result<()> {
         while !self.cursor.is_one_of(&["END", "ELSE", "ELSEIF", "WHEN", "UNTIL"]) {
             self.statement()?;
             self.cursor.expect(Kind::Semicolon)?;
@@ -87,6 +118,7 @@ impl Compiler<'_> {
     }
 
     fn labeled(&mut self) -> Result<()> {
+        self.cursor.require(!self.cursor.is_one_of(NOT_LABELS))?;
         let name = self.cursor.ident()?;
         self.cursor.advance();
         if self.labels.iter().any(|label| label.name.eq_ignore_case(&name)) {
@@ -137,6 +169,7 @@ impl Compiler<'_> {
             None if self.is_assignment()? => return self.assignments(),
             None => {
                 let start = self.cursor.position;
+                self.cursor.check_limit_variables()?;
                 let statement = self.cursor.statement()?;
                 self.check(&statement)?;
                 Instruction::Run(statement, self.cursor.text_between(start, self.cursor.position - 1))
@@ -147,14 +180,10 @@ impl Compiler<'_> {
     }
 
     fn check(&self, statement: &Statement) -> Result<()> {
-        match statement {
-            Statement::Use(_) => refuse(ErrorCode::SpBadstatement, &[&"USE"]),
-            Statement::LoadData(_) => refuse(ErrorCode::SpBadstatement, &[&"LOAD DATA"]),
-            Statement::LockTables(_) | Statement::UnlockTables => {
-                refuse(ErrorCode::SpBadstatement, &[&"LOCK"])
-            }
-            _ if matches!(self.kind, ProgramKind::Procedure | ProgramKind::Event) => Ok(()),
-            _ => statement.check_within_statement(self.kind),
+        self.cursor.check_body_statement(statement)?;
+        match self.kind {
+            ProgramKind::Procedure | ProgramKind::Event => Ok(()),
+            ProgramKind::Function | ProgramKind::Trigger => statement.check_within_statement(self.kind),
         }
     }
 
@@ -174,6 +203,7 @@ impl Compiler<'_> {
             } else if self.cursor.is_word_at(1, "CONDITION") {
                 let name = self.cursor.ident()?;
                 self.cursor.expect_words(&["CONDITION", "FOR"])?;
+                self.cursor.require(self.cursor.is(Kind::Integer) || self.cursor.is_word("SQLSTATE"))?;
                 let meaning = Meaning::Condition(self.cursor.condition()?);
                 self.scope.borrow_mut().declare(&name, meaning, ErrorCode::SpDupCond)?;
             } else {
@@ -182,7 +212,7 @@ impl Compiler<'_> {
             self.cursor.expect(Kind::Semicolon)?;
         }
         let start = self.here();
-        self.statements()?;
+        self.optional_statements()?;
         let end = self.here();
         self.body
             .handlers
@@ -209,6 +239,10 @@ impl Compiler<'_> {
     fn cursor_declaration(&mut self) -> Result<()> {
         let (name, number) = (self.cursor.ident()?, self.body.cursors.len());
         self.cursor.expect_words(&["CURSOR", "FOR"])?;
+        self.cursor.require(
+            self.cursor.is(Kind::LeftParen) || self.cursor.is_one_of(&["SELECT", "WITH", "TABLE", "VALUES"]),
+        )?;
+        self.cursor.check_limit_variables()?;
         let query = self.cursor.query()?;
         if query.into.is_some() {
             return refuse(ErrorCode::SpBadCursorSelect, &[]);
@@ -230,7 +264,11 @@ impl Compiler<'_> {
         let exits = self.cursor.expect_one_of(&["CONTINUE", "EXIT"])? == "EXIT";
         self.cursor.expect_words(&["HANDLER", "FOR"])?;
         let conditions = self.cursor.comma_separated(Cursor::condition)?;
-        if siblings.iter().flat_map(|other| &other.conditions).any(|known| conditions.contains(known)) {
+        let has_repeats =
+            conditions.iter().collect::<std::collections::BTreeSet<_>>().len() < conditions.len();
+        if (has_repeats && !self.cursor.is_lenient)
+            || siblings.iter().flat_map(|other| &other.conditions).any(|known| conditions.contains(known))
+        {
             return refuse(ErrorCode::SpDupHandler, &[]);
         }
         let around = self.emit(Instruction::Jump(0));
@@ -329,6 +367,7 @@ impl Compiler<'_> {
         let assignments = self.cursor.comma_separated(|cursor| {
             if let Some(variable) = assigned_variable(cursor)? {
                 scope.borrow().check_assignable(variable)?;
+                cursor.reject_bare_default()?;
                 return Ok(Instruction::Assign(vec![variable], Statement::select(cursor.expr()?)));
             }
             Ok(Instruction::Run(Statement::Set(vec![cursor.set_item(&mut sticky)?]), "SET".to_owned()))
@@ -372,6 +411,10 @@ fn assigned_variable(cursor: &mut Cursor<'_>) -> Result<Option<usize>> {
         return Ok(None);
     }
     let name = ahead.column_name()?;
+    let is_trigger = ahead.scope.is_some_and(|scope| scope.borrow().firing.is_some());
+    if is_trigger && name.table.as_ref().is_some_and(|row| row.lower() == "old") {
+        return refuse(ErrorCode::TrgCantChangeRow, &[&"OLD", &""]);
+    }
     match ahead.named_value(name)? {
         Expr::Parameter(variable) if ahead.eat(Kind::Eq) || ahead.eat(Kind::Assign) => {
             cursor.position = ahead.position;
@@ -387,12 +430,17 @@ impl Statement {
     pub fn check_within_statement(&self, kind: ProgramKind) -> std::result::Result<(), ParseError> {
         match self {
             Self::Query(query) if query.into.is_some() => Ok(()),
-            Self::Query(_) | Self::Show(_) | Self::Explain(_) | Self::DescribeTable(_) => {
-                refuse(ErrorCode::SpNoRetset, &[&kind.word().to_lowercase()])
-            }
+            Self::Query(_)
+            | Self::Show(_)
+            | Self::Explain(_)
+            | Self::DescribeTable(_)
+            | Self::Analyze(_)
+            | Self::MaintainTable(_) => refuse(ErrorCode::SpNoRetset, &[&kind.word().to_lowercase()]),
             Self::Prepare(_) | Self::Execute(_) | Self::Deallocate(_) => {
                 refuse(ErrorCode::StmtNotAllowedInSfOrTrg, &[&"Dynamic SQL"])
             }
+            Self::Flush(_) => refuse(ErrorCode::StmtNotAllowedInSfOrTrg, &[&"FLUSH"]),
+            Self::SetPassword(_) => refuse(ErrorCode::SpCantSetAutocommit, &[]),
             Self::Savepoint(_) | Self::RollbackToSavepoint(_) | Self::ReleaseSavepoint(_) => {
                 refuse(ErrorCode::StmtNotAllowedInSfOrTrg, &[&"SAVEPOINT"])
             }

@@ -2,7 +2,7 @@
 
 use tidewater_types::ErrorCode;
 
-use crate::ast::{Condition, Expr, GetDiagnostics, Literal, Signal, Statement, Target};
+use crate::ast::{Condition, Expr, GetDiagnostics, Literal, Signal, Statement, StringLiteral, Target};
 use crate::cursor::{Cursor, Result};
 use crate::lexer::Kind;
 use crate::program_scope::{Meaning, refuse};
@@ -60,6 +60,7 @@ impl Cursor<'_> {
     pub(super) fn signal(&mut self, verb: &str) -> Result<Statement> {
         let mut signal = Signal { again: verb == "RESIGNAL", state: None, items: Vec::new() };
         if !(signal.again && (self.at_end() || self.is_word("SET"))) {
+            self.require(self.is_word("SQLSTATE") || self.is_ident())?;
             let Condition::State(state) = self.condition()? else {
                 return refuse(ErrorCode::SignalBadConditionType, &[]);
             };
@@ -72,11 +73,22 @@ impl Cursor<'_> {
                     return refuse(ErrorCode::DupSignalSet, &[&name]);
                 }
                 cursor.expect(Kind::Eq)?;
-                signal.items.push((name, cursor.expr()?));
+                signal.items.push((name, cursor.simple_value()?));
                 Ok(())
             })?;
         }
         Ok(Statement::Signal(signal))
+    }
+
+    /// A literal or a variable.
+    fn simple_value(&mut self) -> Result<Expr> {
+        let start = self.at(self.position);
+        let value = self.expr()?;
+        let is_simple = value.children().is_empty()
+            && value.query().is_none()
+            && !matches!(value, Expr::Function(_) | Expr::Aggregate(_));
+        start.require(is_simple && !matches!(start.word_of(start.peek()), "(" | "-" | "+"))?;
+        Ok(value)
     }
 
     pub(super) fn get_diagnostics(&mut self) -> Result<Statement> {
@@ -85,6 +97,10 @@ impl Cursor<'_> {
         let condition = match self.eat_word("CONDITION") {
             false => None,
             true if self.is(Kind::Integer) => Some(Expr::Literal(Literal::Int(self.unsigned32()?.into()))),
+            true if self.eat_word("NULL") => Some(Expr::Literal(Literal::Null)),
+            true if self.is(Kind::String) => {
+                Some(Expr::Literal(Literal::String(StringLiteral::new(self.string()?.as_str()))))
+            }
             true => Some(match self.target()? {
                 Target::User(name) => Expr::UserVariable(name),
                 Target::Variable(number) => Expr::Parameter(number),

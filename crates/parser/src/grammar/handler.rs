@@ -8,6 +8,7 @@ impl Cursor<'_> {
     /// Behind HANDLER.
     pub fn handler(&mut self) -> Result<Statement> {
         let table = self.object_name()?;
+        self.require(table.schema.is_none() || self.is_word("OPEN"))?;
         Ok(Statement::Handler(if self.eat_word("OPEN") {
             let has_alias = self.eat_word("AS") || !self.at_end();
             HandlerStatement::Open(table, if has_alias { Some(self.ident()?) } else { None })
@@ -15,6 +16,14 @@ impl Cursor<'_> {
             HandlerStatement::Close(table.name)
         } else {
             self.expect_word("READ")?;
+            if let Some(subquery) = (self.position..)
+                .map(|at| self.at(at))
+                .take_while(|ahead| !ahead.at_end())
+                .find(|ahead| ahead.is_word("SELECT"))
+            {
+                // After a period the word is a column name.
+                subquery.require(self.lexeme(subquery.position - 1).kind == Kind::Period)?;
+            }
             let ends = self.kind_at(1) == Kind::End || self.kind_at(1) == Kind::Semicolon;
             let is_scan = self.is_one_of(&["FIRST", "NEXT"])
                 && (ends || self.is_word_at(1, "WHERE") || self.is_word_at(1, "LIMIT"));

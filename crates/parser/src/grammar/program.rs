@@ -4,14 +4,14 @@ use std::cell::RefCell;
 
 use tidewater_types::ErrorCode;
 
-use super::{compound, time_unit};
+use super::{compound, program_rules, time_unit};
 use crate::ast::{
     DropProgram, Firing, ParameterMode, ProgramDefinition, ProgramKind, ProgramOption, ProgramVariable,
     Statement, UserName, UserRef,
 };
 use crate::cursor::{Cursor, Result};
 use crate::lexer::Kind;
-use crate::program_scope::{Meaning, ProgramScope, refuse};
+use crate::program_scope::{Meaning, ProgramScope};
 
 const DATA_ACCESS: [&[&str]; 4] =
     [&["CONTAINS", "SQL"], &["NO", "SQL"], &["READS", "SQL", "DATA"], &["MODIFIES", "SQL", "DATA"]];
@@ -45,7 +45,7 @@ impl Cursor<'_> {
 
     pub(super) fn drop_program(&mut self, kind: ProgramKind) -> Result<Statement> {
         let if_exists = self.eat_words(&["IF", "EXISTS"]);
-        Ok(Statement::DropProgram(DropProgram { kind, if_exists, name: self.object_name()? }))
+        Ok(Statement::DropProgram(DropProgram { kind, if_exists, name: self.program_name()? }))
     }
 
     pub(super) fn program_definition(&mut self) -> Result<Statement> {
@@ -59,7 +59,7 @@ impl Cursor<'_> {
         let if_not_exists = creates && self.eat_words(&["IF", "NOT", "EXISTS"]);
         let mut program = ProgramDefinition {
             kind,
-            name: self.object_name()?,
+            name: self.program_name()?,
             or_replace,
             if_not_exists,
             definer,
@@ -90,9 +90,14 @@ impl Cursor<'_> {
                 }
             }
         }
+        if creates {
+            self.check_create_clauses(&program)?;
+        } else {
+            self.check_alter_clauses(&program)?;
+        }
         if has_body {
             if self.scope.is_some() {
-                return refuse(ErrorCode::SpNoRecursiveCreate, &[&kind.word()]);
+                return program_rules::nested_body(kind);
             }
             let scope = RefCell::new(ProgramScope { firing: program.firing.clone(), ..scope });
             program.body = Some(compound::compile(self, &scope, &program)?);
@@ -116,6 +121,7 @@ impl Cursor<'_> {
                 _ => ParameterMode::In,
             };
             let name = cursor.ident()?;
+            cursor.check_new_name(&name)?;
             let variable =
                 scope.add_variable(ProgramVariable::Declared(name.clone(), cursor.data_type()?))?;
             scope.declare(&name, Meaning::Variable(variable), ErrorCode::SpDupParam).map(|()| mode)
@@ -185,11 +191,12 @@ impl Cursor<'_> {
             self.expect_word("PRESERVE")?;
         }
         if self.eat_words(&["RENAME", "TO"]) {
-            options.push(ProgramOption::RenameTo(self.object_name()?));
+            options.push(ProgramOption::RenameTo(self.program_name()?));
         }
         if let Some(word) = self.eat_one_of(&["ENABLE", "DISABLE"]) {
             options.push(ProgramOption::Enabled(word == "ENABLE"));
             if self.eat_word("ON") {
+                self.require(word == "DISABLE")?;
                 self.expect_one_of(&["SLAVE", "REPLICA"])?;
             }
         }

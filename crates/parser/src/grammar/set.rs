@@ -66,6 +66,7 @@ impl Cursor<'_> {
             };
             return Ok(SetItem::Names { charset, collation });
         }
+        self.require(!self.is_word("NAMES"))?;
         let charset = self.is_words(&["CHARACTER", "SET"])
             || self.is_words(&["CHAR", "SET"])
             || (self.is_word("CHARSET") && !matches!(self.kind_at(1), Kind::Eq | Kind::Assign));
@@ -80,6 +81,7 @@ impl Cursor<'_> {
             Kind::UserVariable => {
                 let name = self.user_variable()?;
                 self.assign_sign()?;
+                self.reject_bare_default()?;
                 Ok(SetItem::User { name, value: self.expr()? })
             }
             Kind::SystemVariable => {
@@ -118,6 +120,11 @@ impl Cursor<'_> {
         }
     }
 
+    /// Only system variables can be set to DEFAULT.
+    pub(super) fn reject_bare_default(&self) -> Result<()> {
+        self.require(!self.is_word("DEFAULT") || self.kind_at(1) == Kind::LeftParen)
+    }
+
     fn assign_sign(&mut self) -> Result<()> {
         if self.eat(Kind::Eq) || self.eat(Kind::Assign) { Ok(()) } else { self.fail() }
     }
@@ -143,6 +150,12 @@ impl Cursor<'_> {
     fn set_transaction(&mut self, scope: Option<VariableScope>) -> Result<Statement> {
         let mut transaction = SetTransaction { scope, isolation: None, read_only: None };
         loop {
+            let is_repeated = if self.is_word("READ") {
+                transaction.read_only.is_some()
+            } else {
+                transaction.isolation.is_some()
+            };
+            self.require(!is_repeated)?;
             if self.eat_words(&["ISOLATION", "LEVEL"]) {
                 transaction.isolation = Some(if self.eat_words(&["READ", "UNCOMMITTED"]) {
                     IsolationLevel::ReadUncommitted

@@ -213,10 +213,10 @@ impl Cursor<'_> {
                 ShowKind::CreateDatabase { if_not_exists, name: self.ident()? }
             }
             "USER" => ShowKind::CreateUser(self.user_ref()?),
-            "PROCEDURE" => ShowKind::CreateProcedure(self.object_name()?),
-            "FUNCTION" => ShowKind::CreateFunction(self.object_name()?),
-            "TRIGGER" => ShowKind::CreateTrigger(self.object_name()?),
-            "EVENT" => ShowKind::CreateEvent(self.object_name()?),
+            "PROCEDURE" => ShowKind::CreateProcedure(self.program_name()?),
+            "FUNCTION" => ShowKind::CreateFunction(self.program_name()?),
+            "TRIGGER" => ShowKind::CreateTrigger(self.program_name()?),
+            "EVENT" => ShowKind::CreateEvent(self.program_name()?),
             "SEQUENCE" => ShowKind::CreateSequence(self.object_name()?),
             "PLACEMENT" => {
                 self.expect_word("POLICY")?;

@@ -4,13 +4,18 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use tidewater_parser::ast::{Condition, GetDiagnostics, Signal};
-use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, Warning, WarningLevel};
+use tidewater_types::{Datum, ErrorCode, ErrorDefinition, FieldType, SqlError, Warning, WarningLevel};
 
 use crate::error::tidb_error;
 use crate::infoschema::text;
 use crate::prepared::Parameter;
 use crate::result::OkResult;
 use crate::session::Session;
+
+const ITEM_TRUNCATED: ErrorDefinition =
+    ErrorDefinition::new(1647, b"HY000", "Data truncated for condition item '%s'");
+const ITEM_TOO_LONG: ErrorDefinition =
+    ErrorDefinition::new(1648, b"HY000", "Data too long for condition item '%s'");
 
 /// An error or a warning.
 #[derive(Clone)]
@@ -147,8 +152,21 @@ impl Session {
         }
         for (name, value) in &signal.items {
             let (value, field_type) = self.evaluate(value).await?;
-            let text = tidewater_table::datum_text(&value, &field_type);
-            match (*name, text.parse()) {
+            let mut text = tidewater_table::datum_text(&value, &field_type);
+            let chars_max = if *name == "MESSAGE_TEXT" { 128 } else { 64 };
+            if let Some((end, _)) = text
+                .char_indices()
+                .nth(chars_max)
+                .filter(|_| *name != "MYSQL_ERRNO" && crate::restrictions::apply(self))
+            {
+                if self.vars.hot.sql_mode.is_strict() {
+                    return Err(ITEM_TOO_LONG.with(&[name]));
+                }
+                text.truncate(end);
+                self.warnings
+                    .push(Warning { level: WarningLevel::Warning, ..ITEM_TRUNCATED.with(&[name]).into() });
+            }
+            match (*name, text.parse::<f64>().map(|number| number.round() as u16)) {
                 ("MYSQL_ERRNO", Ok(code @ 1..=65_534)) => raised.error.code = code,
                 _ if value.is_null() || *name == "MYSQL_ERRNO" => {
                     return Err(SqlError::with(ErrorCode::WrongValueForVar, &[name, &text]));

@@ -1,6 +1,8 @@
 //! CALL: arguments in; OUT parameters and result sets out.
 
-use tidewater_catalog::ProgramKind;
+use std::sync::Arc;
+
+use tidewater_catalog::{ProgramInfo, ProgramKind};
 use tidewater_parser::ast::{Call, Expr, ProgramVariable, Target};
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError};
 
@@ -35,19 +37,8 @@ impl Session {
     }
 
     async fn call_procedure(&mut self, call: &Call, arguments: &Arguments) -> Result<(), SqlError> {
-        let (schema, kind) = (self.db.schema(), ProgramKind::Procedure);
-        let database = self.database_name(call.name.schema.as_deref())?;
-        let info = schema
-            .program(&database, kind, &call.name.name)
-            .ok_or_else(|| no_such_program(kind, &database, &call.name.name))?;
-        self.privileges().check_routine(&database, info, Rights::EXECUTE)?;
+        let (database, info) = called_procedure(self, call)?;
         let name = format!("{database}.{}", info.name);
-        if call.args.len() != info.parameters.len() {
-            return Err(SqlError::with(
-                ErrorCode::SpWrongNoOfArgs,
-                &[&kind, &name, &info.parameters.len(), &call.args.len()],
-            ));
-        }
         // Otherwise a parameter is a `?` of a prepared statement, and its value goes to the client.
         let is_in_body = matches!(arguments.key, Some(StatementKey::Program(..)));
         let (mut values, mut outputs) = (Vec::new(), Vec::new());
@@ -68,7 +59,7 @@ impl Session {
             };
             values.push(Parameter { value, field_type });
         }
-        let invocation = self.invocation(&database, info, &values, None)?;
+        let invocation = self.invocation(&database, &info, &values, None)?;
         let variables = self.run_program(invocation).await?.variables;
         let (mut columns, mut row) = (Vec::new(), Vec::new());
         for (position, target) in outputs {
@@ -95,4 +86,25 @@ impl Session {
             ProgramVariable::Old(_) | ProgramVariable::Operand => false,
         })
     }
+}
+
+/// Finds the procedure of a CALL and its database, and checks the privilege and the arguments.
+pub(crate) fn called_procedure(
+    session: &Session,
+    call: &Call,
+) -> Result<(String, Arc<ProgramInfo>), SqlError> {
+    let (schema, kind) = (session.db.schema(), ProgramKind::Procedure);
+    let database = session.database_name(call.name.schema.as_deref())?;
+    let info = schema
+        .program(&database, kind, &call.name.name)
+        .ok_or_else(|| no_such_program(kind, &database, &call.name.name))?;
+    session.privileges().check_routine(&database, info, Rights::EXECUTE)?;
+    if call.args.len() != info.parameters.len() {
+        return Err(SqlError::with(
+            ErrorCode::SpWrongNoOfArgs,
+            &[&kind, &format_args!("{database}.{}", info.name), &info.parameters.len(), &call.args.len()],
+        ));
+    }
+    call.args.iter().try_for_each(crate::restrictions::expressions::check_scalar)?;
+    Ok((database, Arc::clone(info)))
 }

@@ -2,20 +2,24 @@
 //! rows' own keys. So it sees what its transaction sees, and holds nothing between two statements.
 
 use tidewater_catalog::{TableInfo, quote_identifier};
-use tidewater_parser::ast::{BinaryOp, HandlerPosition, HandlerRead, HandlerStatement, ObjectName};
+use tidewater_codec::TableId;
+use tidewater_parser::ast::{BinaryOp, Expr, HandlerPosition, HandlerRead, HandlerStatement, ObjectName};
 use tidewater_parser::parse_one;
 use tidewater_types::{ErrorCode, SqlError};
 
 use crate::dispatch::from_parse;
-use crate::error::{from_exec, wrong_object};
+use crate::error::{from_exec, unsupported, wrong_object};
 use crate::prepared::Parameter;
 use crate::privileges::Rights;
+use crate::restrictions::expressions::{calls_stored_function, check_scalar};
 use crate::result::{RecordSet, Source, StatementResult};
 use crate::session::Session;
 
 /// A table that is open, and where reading stands.
 pub(crate) struct OpenHandler {
     table: ObjectName,
+    /// The table's id and the time of its last schema change. A later change closes the handler.
+    version: (TableId, u64),
     /// The columns of the order that was read last.
     order: Vec<String>,
     place: Place,
@@ -36,10 +40,19 @@ impl Session {
         &mut self,
         handler: &HandlerStatement,
     ) -> Result<StatementResult, SqlError> {
+        let schema = self.newest_schema();
+        self.handlers.retain(|_, open| {
+            let table =
+                open.table.schema.as_ref().and_then(|database| schema.table(database, &open.table.name));
+            table.is_some_and(|table| (table.id, table.update_ts) == open.version)
+        });
         match handler {
             HandlerStatement::Open(name, alias) => {
-                let (database, table) = self.known_table(&self.newest_schema(), name)?;
+                let (database, table) = self.known_table(&schema, name)?;
                 self.privileges().check_table(&database, table.name.lower(), Rights::SELECT, "SELECT")?;
+                if table.is_virtual() {
+                    return Err(SqlError::with(ErrorCode::WrongUsage, &[&"HANDLER OPEN", &database]));
+                }
                 if !table.is_base_table() {
                     return Err(wrong_object(format!("'{database}.{}' is not BASE TABLE", table.name)));
                 }
@@ -47,9 +60,12 @@ impl Session {
                 if self.handlers.contains_key(&alias.lower()) {
                     return Err(SqlError::with(ErrorCode::NonuniqTable, &[&alias.as_str()]));
                 }
+                let version = (table.id, table.update_ts);
                 let table = ObjectName { schema: Some(database.as_str().into()), name: name.name.clone() };
-                self.handlers
-                    .insert(alias.lower(), OpenHandler { table, order: Vec::new(), place: Place::Nowhere });
+                self.handlers.insert(
+                    alias.lower(),
+                    OpenHandler { table, version, order: Vec::new(), place: Place::Nowhere },
+                );
             }
             HandlerStatement::Close(name) => {
                 drop(self.handlers.remove(&name.lower()).ok_or_else(|| not_open(name))?)
@@ -63,6 +79,7 @@ impl Session {
         let open = self.handlers.get(&read.name.lower()).ok_or_else(|| not_open(&read.name))?;
         let (_, table) = self.known_table(&self.schema(), &open.table)?;
         let (order, key_parts) = order_of(&table, read)?;
+        check_expressions(self, &table, read)?;
         let place = if order == open.order { open.place.clone() } else { Place::Nowhere };
         let is_backward = matches!(
             read.from,
@@ -139,6 +156,21 @@ impl Session {
         let source = Source::Held { chunks: chunks.into(), _memory: memory };
         Ok((RecordSet::new(fields[..shown.len()].into(), source, Some(self.statement_end())), last))
     }
+}
+
+fn check_expressions(session: &Session, table: &TableInfo, read: &HandlerRead) -> Result<(), SqlError> {
+    let key = if let HandlerPosition::Key(_, key) = &read.from { &key[..] } else { &[] };
+    if crate::restrictions::apply(session)
+        && key.iter().chain(&read.selection).any(|expr| calls_stored_function(session, expr))
+    {
+        return Err(unsupported("stored functions in HANDLER ... READ"));
+    }
+    key.iter().try_for_each(|value| match value {
+        Expr::Column(column) if table.public_column(&column.name).is_some() => {
+            Err(SqlError::with(ErrorCode::WrongArguments, &[&"HANDLER ... READ"]))
+        }
+        _ => check_scalar(value),
+    })
 }
 
 /// The quoted columns that put all rows in order, and how many of them are the index's.

@@ -11,26 +11,41 @@ use tidewater_types::{ErrorCode, SqlError, Warning};
 use crate::error::from_exec;
 use crate::metadata_locks::waits::{lock_wait_timeout, unless_deadlocked};
 use crate::privileges::Rights;
+use crate::restrictions::locked_tables::{self, LockedName};
 use crate::result::OkResult;
 use crate::session::Session;
 use crate::table_locks::{Claim, GivesWay, Locked, Mode, TableName, Tables, all_tables};
 
 impl Session {
     pub(crate) async fn run_lock_tables(&mut self, lock: &LockTables) -> Result<OkResult, SqlError> {
+        locked_tables::check_list(self, lock)?;
         self.locked_tables = None;
-        let mut wanted = Vec::new();
+        let (mut names, mut locks_all) = (Vec::new(), true);
         for named in &lock.tables {
             let mode = if matches!(named.kind, TableLockKind::Read | TableLockKind::ReadLocal) {
                 Mode::Read
             } else {
                 Mode::Write
             };
-            wanted.extend(self.tables_to_lock(&named.table)?.into_iter().map(|name| (name, mode)));
+            let (tables, mut alias) = (self.tables_to_lock(&named.table)?, named.alias.clone());
+            locks_all &= !tables.is_empty();
+            for table in tables {
+                names.push(LockedName {
+                    alias: alias.take().unwrap_or_else(|| (&*table.1).into()),
+                    table,
+                    mode,
+                });
+            }
         }
-        let wanted = self.strongest(wanted);
+        let wanted = self.strongest(names.iter().map(|name| (name.table.clone(), name.mode)));
         self.refuse_writes_under_read_lock(&wanted)?;
         if self.read_lock.is_none() {
-            self.locked_tables = Some(self.wait_for_locks(wanted).await?);
+            let mut locked = self.wait_for_locks(wanted).await?;
+            // A table that was named but not locked must stay usable.
+            if locks_all {
+                locked.names = names;
+            }
+            self.locked_tables = Some(locked);
         }
         Ok(self.ok())
     }
@@ -47,19 +62,21 @@ impl Session {
             return Err(SqlError::with(ErrorCode::LockOrActiveTransaction, &[]));
         }
         self.commit_open().await?;
-        let mut wanted = Tables::new();
-        for name in names {
-            wanted.extend(self.tables_to_lock(name)?.into_iter().map(|name| (name, Mode::Read)));
-        }
-        if self.read_lock.is_some() {
+        if names.is_empty() {
+            if self.read_lock.is_none() {
+                self.read_lock = Some(self.wait_for_locks(Tables::from([(all_tables(), Mode::Read)])).await?);
+            }
             return Ok(());
         }
-        if names.is_empty() {
-            self.read_lock = Some(self.wait_for_locks(Tables::from([(all_tables(), Mode::Read)])).await?);
-        } else {
-            self.locked_tables = Some(self.wait_for_locks(wanted).await?);
+        let mut tables = Vec::new();
+        for name in names {
+            let (database, table) = self.known_table(&self.newest_schema(), name)?;
+            if table.is_view() && crate::restrictions::apply(self) {
+                return Err(SqlError::with(ErrorCode::WrongObject, &[&database, &table.name, &"BASE TABLE"]));
+            }
+            tables.push(ast::TableLock { table: name.clone(), alias: None, kind: TableLockKind::Read });
         }
-        Ok(())
+        self.run_lock_tables(&LockTables { tables }).await.map(drop)
     }
 
     fn refuse_writes_under_read_lock(&self, wanted: &Tables) -> Result<(), SqlError> {

@@ -13,6 +13,7 @@ use crate::error::{from_plan, sql_error};
 use crate::plan_cache::StatementKey;
 use crate::prepared::{Parameter, Prepared, PreparedInfo};
 use crate::query::result_fields;
+use crate::restrictions::expressions::planned_parts;
 use crate::result::{OkResult, ResultField, StatementResult};
 use crate::session::Session;
 use crate::warnings::WarningList;
@@ -140,8 +141,22 @@ impl Session {
             self.close_prepared(earlier);
         }
         let info = self.prepare_text(&text)?;
+        self.check_named(info.id).inspect_err(|_| self.close_prepared(info.id))?;
         self.prepared.name(&prepare.name, info.id);
         Ok(self.ok())
+    }
+
+    /// Applies the rules of PREPARE, and resolves the queries inside statements such as SET and CREATE VIEW.
+    fn check_named(&mut self, id: u32) -> Result<(), SqlError> {
+        let Some(prepared) = self.prepared.by_id(id).filter(|_| crate::restrictions::apply(self)) else {
+            return Ok(());
+        };
+        crate::restrictions::prepare::check(self, &prepared.statement)?;
+        if prepared.statement.is_plannable() {
+            return Ok(());
+        }
+        let (parts, parameters) = (planned_parts(&prepared.statement), prepared.parameters);
+        parts.iter().try_for_each(|part| self.columns_of(part, parameters).map(drop))
     }
 
     /// The statement that an EXECUTE names, and its arguments.

@@ -6,6 +6,7 @@ use tidewater_parser::ast::{
 use tidewater_types::{Charset, Collation, Datum, ErrorCode, FieldType, SqlError, Warning, WarningLevel};
 
 use crate::error::sql_error;
+use crate::restrictions::assignments;
 use crate::result::OkResult;
 use crate::session::Session;
 use crate::variables::{self, Definition, Effect, Scope, VariableId};
@@ -76,6 +77,7 @@ impl Session {
     }
 
     async fn checked(&mut self, item: &SetItem) -> Result<Change, SqlError> {
+        assignments::check_item(self, item)?;
         match item {
             SetItem::System { scope, name, value } => self.checked_system(*scope, name, value).await,
             SetItem::User { name, value } => {
@@ -115,6 +117,7 @@ impl Session {
             SetValue::Expr(expr) => {
                 let datum = self.variable_value(expr).await?;
                 let text = self.datum_text(&datum);
+                assignments::check_value(self, definition, &datum, &text)?;
                 let checked = variables::check(definition, &datum, &text)?;
                 self.note_replaced_collations(definition.name.contains("collation").then_some(&*text));
                 if let Some(message) = checked.truncated {

@@ -7,7 +7,7 @@ use tidewater_catalog::{
 };
 use tidewater_ddl::define::build_field_type;
 use tidewater_parser::ast::{self, ProgramDefinition, ProgramOption, ProgramVariable, Statement};
-use tidewater_types::{ErrorCode, SqlError};
+use tidewater_types::{ErrorCode, ErrorDefinition, SqlError};
 
 use super::{Plans, SYSTEM_DATABASE};
 use crate::error::{from_ddl, unsupported};
@@ -16,8 +16,18 @@ use crate::programs::{no_such_program, row_column};
 use crate::result::OkResult;
 use crate::session::Session;
 
-/// Longest name, in characters.
-const NAME_MAX: usize = 64;
+const ALTERED_INTO_THE_PAST: ErrorDefinition = ErrorDefinition::new(
+    1589,
+    b"HY000",
+    "Event execution time is in the past and ON COMPLETION NOT PRESERVE is set. The event was not changed. Specify a \
+     time in the future.",
+);
+const TRIGGER_ON_OTHER_TABLE: ErrorDefinition = ErrorDefinition::new(
+    4100,
+    b"HY000",
+    "Trigger '%s'.'%s' already exists on a different table. The 'IF NOT EXISTS' clause is only supported for triggers \
+     associated with the same table.",
+);
 
 fn kind_of(kind: ast::ProgramKind) -> ProgramKind {
     match kind {
@@ -56,6 +66,9 @@ impl Session {
         statement: &Statement,
         sql: &str,
     ) -> Result<OkResult, SqlError> {
+        if let Statement::CreateProgram(program) | Statement::AlterProgram(program) = statement {
+            crate::restrictions::programs::check(self, program)?;
+        }
         let mut plans = Plans::default();
         loop {
             let result = match statement {
@@ -86,6 +99,12 @@ impl Session {
         }
         let (old_table, old) = find(&schema, database.name.lower(), kind, &create.name.name);
         match old {
+            Some(old)
+                if create.if_not_exists
+                    && old_table.map(|table| table.id) != table.as_ref().map(|table| table.id) =>
+            {
+                return Err(TRIGGER_ON_OTHER_TABLE.with(&[&database.name, &old.name]));
+            }
             Some(old) if create.if_not_exists => return self.note(exists(old)),
             Some(old) if create.or_replace && old_table == table.as_ref() => {
                 self.check_program_right(&database, old_table, old)?
@@ -109,11 +128,11 @@ impl Session {
 
     async fn alter_program(&mut self, alter: &ProgramDefinition, sql: &str) -> Result<(), SqlError> {
         let (schema, kind) = (self.db.schema(), kind_of(alter.kind));
-        let database = self.writable_database(&schema, alter.name.schema.as_deref())?;
-        let home = database.name.as_str();
+        let home = &self.database_name(alter.name.schema.as_deref())?;
         let old = schema
             .program(home, kind, &alter.name.name)
             .ok_or_else(|| no_such_program(kind, home, &alter.name.name))?;
+        let database = self.writable_database(&schema, alter.name.schema.as_deref())?;
         self.check_program_right(&database, None, old)?;
         let mut new = ProgramInfo::clone(old);
         // An account must not have its own statements run with the privileges of the last definer.
@@ -121,6 +140,13 @@ impl Session {
             new.definer = self.chosen_definer(alter.definer.as_ref())?;
         }
         self.apply_definition(&mut new, alter).await?;
+        let reschedules = alter
+            .options
+            .iter()
+            .any(|option| matches!(option, ProgramOption::At(_) | ProgramOption::Every(..)));
+        if reschedules && !self.keeps_past_event(&mut new) {
+            return Err(ALTERED_INTO_THE_PAST.with(&[]));
+        }
         if old.invoker && !new.invoker && !self.privileges().has_defined(&new) {
             self.require_admin("SUPER or SET_USER_ID or SET_ANY_DEFINER")?;
         }
@@ -143,7 +169,10 @@ impl Session {
         let (Some(database), (table, Some(old))) =
             (schema.database(&home), find(&schema, &home, kind, &drop.name.name))
         else {
-            let error = no_such_program(kind, &home, &drop.name.name);
+            let error = match schema.database(&home) {
+                None if kind == ProgramKind::Trigger => crate::error::unknown_database(&home),
+                _ => no_such_program(kind, &home, &drop.name.name),
+            };
             return if drop.if_exists { self.note(error) } else { Err(error) };
         };
         self.check_program_right(database, table, old)?;
@@ -161,9 +190,6 @@ impl Session {
     ) -> Result<(), SqlError> {
         let (table, position) = place.unzip();
         if let Some(new) = &mut new {
-            if new.name.as_str().chars().count() > NAME_MAX {
-                return Err(SqlError::with(ErrorCode::TooLongIdent, &[&new.name]));
-            }
             new.id = self.new_id().await?;
             // What is stored has to compile.
             let compiled = self.programs.compile(&Arc::new(new.clone()))?;
@@ -210,9 +236,6 @@ impl Session {
         database: &DbInfo,
         name: &ast::ObjectName,
     ) -> Result<Arc<TableInfo>, SqlError> {
-        if name.schema.as_ref().is_some_and(|named| !database.name.matches(named)) {
-            return Err(SqlError::with(ErrorCode::TrgInWrongSchema, &[]));
-        }
         self.check_right(database, &name.name, Rights::TRIGGER, "TRIGGER")?;
         if database.name.matches(SYSTEM_DATABASE) {
             return Err(SqlError::with(ErrorCode::NoTriggersOnSystemSchema, &[]));

@@ -32,7 +32,11 @@ impl Session {
             ProgramOption::Every(value, unit) => {
                 let starts = self.db.options.clock.now_micros() / SECOND * SECOND;
                 let (value, _) = self.evaluate(value).await?;
-                let every = period(self.datum_text(&value), *unit)
+                let text = self.datum_text(&value);
+                if value.is_null() || Interval::parse(&text, *unit).is_none() {
+                    return Err(SqlError::with(ErrorCode::WrongPartitionValue, &[&"INTERVAL", &text]));
+                }
+                let every = period(text, *unit)
                     .ok_or_else(|| SqlError::with(ErrorCode::EventIntervalNotPositiveOrTooBig, &[]))?;
                 *schedule = Schedule { time_zone, starts, ends: None, every: Some(every), ..*schedule };
             }
@@ -72,7 +76,10 @@ impl Session {
         } else {
             None
         };
-        micros.ok_or_else(|| SqlError::with(ErrorCode::WrongPartitionValue, &[&clause, time]))
+        micros.filter(|micros| *micros > 0).ok_or_else(|| match clause {
+            "ENDS" => SqlError::with(ErrorCode::EventEndsBeforeStarts, &[]),
+            _ => SqlError::with(ErrorCode::WrongPartitionValue, &[&clause, time]),
+        })
     }
 }
 

@@ -542,6 +542,10 @@ impl<'a> Planner<'a> {
                 TableOption::AutoRandomBase(next) if self.table.auto_random().is_some() => {
                     self.job(JobKind::RebaseAutoIncrement { next: *next })
                 }
+                TableOption::AutoIdCache(1) if self.table.auto_id_cache != 1 => {
+                    let message = "Can't Alter AUTO_ID_CACHE between 1 and non-1, the underlying implementation is different";
+                    return Err(reject(ErrorCode::UnknownError, message.to_owned()));
+                }
                 TableOption::AutoIncrement(next) => self.job(JobKind::RebaseAutoIncrement { next: *next }),
                 TableOption::PlacementPolicy(name) => self.set(TableSetting::Placement(named_policy(name))),
                 TableOption::Charset(_)

@@ -15,6 +15,9 @@ impl Session {
                 TableOption::AutoRandomBase(_) if table.auto_random().is_none() => {
                     self.warn_without_effect("AUTO_RANDOM_BASE")
                 }
+                TableOption::AutoIdCache(size) if *size != table.auto_id_cache.unsigned_abs() => {
+                    self.warn_without_effect(&format!("AUTO_ID_CACHE other than {}", table.auto_id_cache))
+                }
                 TableOption::ShardRowIdBits(1..) if table.row_id_sharding().is_none() => {
                     self.warn_without_effect("SHARD_ROW_ID_BITS")
                 }

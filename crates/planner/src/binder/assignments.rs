@@ -56,7 +56,7 @@ impl AssignmentOrder {
             // The writer converts the original value itself, since it must report truncation.
             value = value.map(|value| Expr::Column(binder.compute_once(&mut env.plan, value)));
             let visible =
-                value.clone().or_else(|| binder.default_value(table, column).ok().filter(Expr::is_constant));
+                value.clone().or_else(|| binder.default_value(column).ok().filter(Expr::is_constant));
             computed = visible.map(|visible| binder.compute_as_column(&mut env.plan, visible, column));
         }
         for (current, original) in Rc::make_mut(&mut env.scope).columns.iter_mut().zip(&self.scope.columns) {

@@ -9,7 +9,6 @@ use tidewater_codec::{Key, meta_key};
 use crate::error::DdlError;
 use crate::meta::Notices;
 use crate::signals::Topic;
-use crate::signals::Topic;
 use crate::worker::Ddl;
 
 #[derive(Serialize, Deserialize)]

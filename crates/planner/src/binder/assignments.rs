@@ -6,7 +6,7 @@
 
 use std::rc::Rc;
 
-use tidewater_catalog::{ColumnInfo, TableInfo};
+use tidewater_catalog::ColumnInfo;
 use tidewater_expr::{Expr, function};
 use tidewater_parser::ast;
 use tidewater_types::deeper;
@@ -25,7 +25,6 @@ pub(super) struct AssignmentOrder {
 /// An assignment that has just been bound.
 pub(super) struct Assigned<'a> {
     pub(super) position: usize,
-    pub(super) table: &'a TableInfo,
     pub(super) column: &'a ColumnInfo,
     /// The id of the column in [`AssignmentOrder::scope`].
     pub(super) id: u64,
@@ -47,7 +46,7 @@ impl AssignmentOrder {
         env: &mut Env<'_>,
         assigned: Assigned<'_>,
     ) -> Option<Expr> {
-        let Assigned { position, table, column, id, mut value } = assigned;
+        let Assigned { position, column, id, mut value } = assigned;
         if self.last_operator == 0 {
             return value;
         }

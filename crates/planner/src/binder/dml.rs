@@ -171,7 +171,7 @@ impl Binder<'_> {
                 ast::Expr::Default(None) => None,
                 value => Some(stored(self.bind_expr(&mut env, &as_sent(value, column))?, column)),
             };
-            let value = order.publish(self, &mut env, Assigned { position, table: &info, column, id, value });
+            let value = order.publish(self, &mut env, Assigned { position, column, id, value });
             let position = match targets.iter().position(|target| target.columns == note.columns) {
                 Some(position) => position,
                 None => {

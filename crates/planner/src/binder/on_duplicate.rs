@@ -182,7 +182,7 @@ impl Binder<'_> {
                 ),
             };
             let id = row[column.offset].unique_id;
-            let value = order.publish(self, &mut env, Assigned { position, table: &info, column, id, value });
+            let value = order.publish(self, &mut env, Assigned { position, column, id, value });
             assignments.push(Assignment { column: column.offset, value });
         }
         if matches!(env.plan, Logical::WorkingTable { .. }) {

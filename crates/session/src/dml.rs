@@ -27,7 +27,7 @@ use tidewater_executor::{BoxedOperator, ExecError, MemoryReservation};
 use tidewater_parser::ast;
 use tidewater_planner::{Assignment, InsertSource, LockWait, PhysicalPlan, TableSource, WriteTable};
 use tidewater_table::{AutoIdKind, GeneratedColumns, Partitioner, TableError, TableLayout};
-use tidewater_txn::{LockOptions, Remedy, TxnError};
+use tidewater_txn::{ConflictReason, LockOptions, Remedy, TxnError};
 use tidewater_types::{Datum, ErrorCode, Failure, FieldType, SqlError, TimeZone};
 
 use crate::context::{Arguments, Statement};
@@ -178,6 +178,9 @@ impl Session {
         let mut before: Option<Effects> = None;
         loop {
             let autocommit = !self.locks_reads();
+            if autocommit && tries > 0 {
+                self.next_transaction.pessimistic = Some(true);
+            }
             let locks_version = claims.is_empty().then(|| self.db.table_locks.version());
             self.open_transaction().await?.claims.append(&mut claims);
             let planned = plan_and_lock(self, context, &mut plan).await;
@@ -192,7 +195,7 @@ impl Session {
                 }
                 Ok(planned) => {
                     if autocommit {
-                        self.choose_autocommit_kind(&planned, tries)?;
+                        self.choose_autocommit_kind(&planned)?;
                     }
                     if let Some(before) = &before {
                         before.restore(self, context);
@@ -241,8 +244,8 @@ impl Session {
         }
     }
 
-    fn choose_autocommit_kind(&mut self, planned: &Planned, tries: u32) -> Result<(), SqlError> {
-        let locks = tries > 0 || self.contention.locks_at_once(planned, self.vars.hot.foreign_key_checks);
+    fn choose_autocommit_kind(&mut self, planned: &Planned) -> Result<(), SqlError> {
+        let locks = self.contention.locks_at_once(planned, self.vars.hot.foreign_key_checks);
         let open = self.writing()?;
         if locks || open.isolation == Isolation::Serializable {
             open.txn.try_make_pessimistic();
@@ -284,6 +287,10 @@ impl Session {
         match (error, open) {
             (DmlError::Sql(error) | DmlError::Constraint(error), _) => error,
             (DmlError::Leaf(error), _) => error.to_sql_error(),
+            // The statement has used up its attempts. As after a timeout, its transaction goes on.
+            (DmlError::Txn(TxnError::WriteConflict { reason: ConflictReason::PessimisticRetry, .. }), _) => {
+                SqlError::with(ErrorCode::LockWaitTimeout, &[])
+            }
             (DmlError::Txn(error), Some(open)) => self.commit_error(open, error),
             (DmlError::Txn(error), None) => from_txn(&error),
         }

@@ -13,6 +13,7 @@ mod finder;
 mod foreign_keys;
 mod insert;
 mod row;
+mod source;
 mod update;
 mod view_checks;
 mod writer;
@@ -21,9 +22,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tidewater_catalog::TableInfo;
-use tidewater_chunk::Chunk;
 use tidewater_codec::{Handle, RowPlace};
-use tidewater_executor::{BoxedOperator, ExecError, MemoryReservation};
+use tidewater_executor::ExecError;
 use tidewater_parser::ast;
 use tidewater_planner::{Assignment, InsertSource, LockWait, PhysicalPlan, TableSource, WriteTable};
 use tidewater_table::{AutoIdKind, GeneratedColumns, Partitioner, TableError, TableLayout};
@@ -33,10 +33,9 @@ use tidewater_types::{Datum, ErrorCode, Failure, FieldType, SqlError, TimeZone};
 use crate::context::{Arguments, Statement};
 use crate::error::{from_exec, from_table, from_txn, sql_error};
 use crate::metadata_locks::plan_and_lock;
-use crate::programs::{Calls, Host};
 use crate::query::Planned;
 use crate::result::OkResult;
-use crate::row_locks::{self, LockKind, PointLocks};
+use crate::row_locks::{self, LockKind};
 use crate::session::Session;
 use crate::transaction::OpenTransaction;
 use crate::variables::Isolation;
@@ -44,6 +43,8 @@ use crate::variables::Isolation;
 pub(crate) use contention::Contention;
 pub(crate) use insert::OnDuplicate;
 pub(crate) use row::RowMaker;
+use source::RowSource;
+pub(crate) use source::RowsRead;
 
 /// Times a statement of a pessimistic transaction is run again before its conflict is reported.
 const STATEMENT_TRIES_MAX: u32 = 256;
@@ -413,40 +414,7 @@ impl Session {
         planned: &Planned,
         context: &Statement,
     ) -> Result<RowsRead, DmlError> {
-        let Some(open) = &self.txn else {
-            let memory = self.process.statement_memory.reservation();
-            return Ok(RowsRead { chunks: Vec::new(), memory });
-        };
-        let snapshot = open.writer_snapshot();
-        let mut builder = self.builder(&planned.plan, snapshot, &planned.schema, context);
-        let changes = matches!(&*planned.plan.root, PhysicalPlan::Update(_) | PhysicalPlan::Delete(_));
-        builder.leaves.read.lock_points = changes.then_some(LockWait::Default);
-        let mut locks_at_once = builder.leaves.lock_at_once(PointLocks::of(&planned.plan, open.isolation));
-        let mut calls = Calls::of(&mut builder, planned, Host::Writer);
-        let operator = builder.build(plan)?;
-        let memory = builder.leaves.read.exec.memory.child("rows to write").reservation();
-        let mut reading = std::pin::pin!(all_rows(operator, memory));
-        let rows = loop {
-            tokio::select! {
-                biased;
-                rows = &mut reading => break rows?,
-                Some(call) = calls.next() => Box::pin(self.serve_call(call, &calls)).await?,
-                // The rows wait for the answer.
-                Some(asked) = locks_at_once.recv() => {
-                    let skipped = self.lock(asked.keys, asked.kind).await?;
-                    // Nobody hangs up on us.
-                    let _ = asked.skipped.send(skipped);
-                }
-            }
-        };
-        let mut noted = builder.leaves.locks.take();
-        // Each locking clause has its own mode and wait. Exclusive locks go first, because upgrades may deadlock.
-        while let Some(kind) = noted.iter().map(|(_, kind)| *kind).min_by_key(|kind| kind.shared) {
-            let (own, others): (Vec<_>, Vec<_>) = noted.into_iter().partition(|(_, other)| *other == kind);
-            self.lock(own.into_iter().map(|(key, _)| key).collect(), kind).await?;
-            noted = others;
-        }
-        Ok(rows)
+        RowSource::open(self, plan, planned, context).await?.read_all(self).await
     }
 
     /// Locks keys that locking reads have met. Gives those that were left out.
@@ -658,24 +626,6 @@ fn reading(plan: &PhysicalPlan) -> Reading {
         PhysicalPlan::Projection(node) => reading(&node.child),
         _ => Reading::Rows,
     }
-}
-
-/// Rows that a statement has read before it does something with them, and the charge for them.
-pub(crate) struct RowsRead {
-    pub(crate) chunks: Vec<Chunk>,
-    pub(crate) memory: MemoryReservation,
-}
-
-/// Runs operators to their end.
-async fn all_rows(mut operator: BoxedOperator, mut memory: MemoryReservation) -> Result<RowsRead, ExecError> {
-    operator.open().await?;
-    let mut chunks = Vec::new();
-    while let Some(chunk) = operator.next().await? {
-        memory.grow(chunk.memory_size())?;
-        chunks.push(chunk);
-    }
-    operator.close().await;
-    Ok(RowsRead { chunks, memory })
 }
 
 /// What the info text of the OK packet tells.

@@ -39,6 +39,7 @@ use crate::dml::DmlError;
 use crate::error::{from_ddl, unsupported};
 use crate::result::RecordSet;
 
+pub(crate) use call_order::writes_between_calls;
 pub(crate) use event::spawn_scheduler;
 pub(crate) use function::{CallFunction, CallSender, Calls};
 pub(crate) use procedure::called_procedure;

@@ -14,9 +14,10 @@ use tidewater_types::{Datum, ErrorCode, FieldType, SqlMode, TypeCode};
 use crate::auto_increment::largest;
 use crate::context::Statement;
 use crate::dml::existing::{Conflict, Existing};
+use crate::dml::source::WriterInput;
 use crate::dml::view_checks::ViewChecks;
 use crate::dml::writer::{Change, RowWriter};
-use crate::dml::{Counts, DmlError, RowMaker, RowsRead, layout_of, same};
+use crate::dml::{Counts, DmlError, RowMaker, layout_of, same};
 use crate::error::{from_table, sql_error};
 use crate::leaves::Builder;
 use crate::processes::Process;
@@ -195,9 +196,9 @@ impl Session {
                 }
             }
             InsertSource::Query(child) => {
-                let RowsRead { chunks, memory: _memory } = self.read_rows(child, planned, context).await?;
+                let mut rows = WriterInput::open(self, child, planned, context).await?;
                 let types = child.field_types();
-                for chunk in chunks {
+                while let Some(chunk) = rows.next(self).await? {
                     self.check_writer()?;
                     let mut made = Vec::with_capacity(chunk.num_rows());
                     for row in 0..chunk.num_rows() {

@@ -11,9 +11,10 @@ use tidewater_types::ErrorCode;
 use crate::context::Statement;
 use crate::dml::changes::Target;
 use crate::dml::existing::Existing;
+use crate::dml::source::WriterInput;
 use crate::dml::view_checks::ViewChecks;
 use crate::dml::writer::Change;
-use crate::dml::{Counts, DmlError, Reading, RowsRead, reading, same};
+use crate::dml::{Counts, DmlError, Reading, reading, same};
 use crate::query::Planned;
 use crate::session::Session;
 
@@ -34,13 +35,17 @@ impl Session {
             .iter()
             .map(|target| self.change_target(&target.table, &target.row, context))
             .collect::<Result<_, _>>()?;
-        let mut rows = self.read_rows(&node.child, planned, context).await?;
+        let mut rows = WriterInput::open(self, &node.child, planned, context).await?;
         // Another transaction may be about to commit the row. The commit of this one would not wait for it.
-        if rows.chunks.is_empty() && matches!(reading(&node.child), Reading::Points) && self.start_locking() {
-            rows = self.read_rows(&node.child, planned, context).await?;
+        if rows.buffered().is_some_and(<[Chunk]>::is_empty)
+            && matches!(reading(&node.child), Reading::Points)
+            && self.start_locking()
+        {
+            rows = WriterInput::open(self, &node.child, planned, context).await?;
         }
-        let RowsRead { chunks, memory: _memory } = rows;
-        self.lock_targets(&mut targets, &node.child, &chunks).await?;
+        if let Some(chunks) = rows.buffered() {
+            self.lock_targets(&mut targets, &node.child, chunks).await?;
+        }
         let mut view_checks: Vec<_> = node
             .targets
             .iter()
@@ -51,7 +56,7 @@ impl Session {
         let mut existing = Existing::new(self.process.clone());
         let mut writer = self.row_writer(context);
         writer.meets_own_changes = !single;
-        for chunk in chunks {
+        while let Some(chunk) = rows.next(self).await? {
             self.check_writer()?;
             for ((target, plan), checks) in targets.iter_mut().zip(&node.targets).zip(&mut view_checks) {
                 let fresh = self.fresh_rows(target, &chunk, &types).await?;
@@ -135,7 +140,9 @@ impl Session {
             }
         }
         // An optimistic commit would not wait for the locks on rows that were found but not changed.
-        let locks_found = counts.changed < counts.found && self.start_locking();
+        // Streamed rows could not be locked in advance.
+        let locks_found =
+            (counts.changed < counts.found && self.start_locking()) || rows.buffered().is_none();
         if let Some(open) = &mut self.txn {
             if locks_found {
                 let found: Vec<_> = targets.iter().flat_map(Target::met_keys).collect();

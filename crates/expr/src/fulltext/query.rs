@@ -1,5 +1,7 @@
 //! The text behind AGAINST.
 
+use std::collections::BTreeMap;
+
 use tidewater_types::{Collation, Datum, ErrorCode};
 
 use super::{WordParser, is_in_word};
@@ -99,6 +101,20 @@ impl Search {
         let weigh =
             |term: usize| (document.positions[term].len() as f64 * weights.get(term).unwrap_or(&0.0)) as f32;
         Some(counted.into_iter().map(weigh).fold(bonus.clamp(-1.0, 1.0), |sum, part| sum + part))
+    }
+
+    /// The number of occurrences of each indexed word in these texts, by its sort key.
+    pub(crate) fn word_counts(&self, texts: &[Datum]) -> BTreeMap<Vec<u8>, usize> {
+        let mut counts = BTreeMap::new();
+        for text in texts {
+            let Datum::Bytes(text) = text else { continue };
+            let text = String::from_utf8_lossy(text);
+            for word in self.tokenizer.words(&text).into_iter().filter(|word| self.tokenizer.is_indexed(word))
+            {
+                *counts.entry(self.key(word)).or_default() += 1;
+            }
+        }
+        counts
     }
 
     fn read(&self, texts: &[Datum]) -> Document {

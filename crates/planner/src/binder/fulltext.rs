@@ -5,6 +5,8 @@ use tidewater_codec::TableId;
 use tidewater_expr::Expr;
 use tidewater_expr::fulltext::Search;
 use tidewater_parser::ast::{self, MatchModifier};
+use tidewater_parser::{ParserOptions, parse_one};
+use tidewater_plan::JoinKind;
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError};
 
 use super::scope::column_text;
@@ -34,6 +36,16 @@ fn text(value: &str) -> ast::Expr {
     ast::Expr::Literal(ast::Literal::String(ast::StringLiteral::new(value)))
 }
 
+fn is_expanded(expr: &ast::Expr) -> bool {
+    matches!(
+        expr,
+        ast::Expr::Match {
+            modifier: MatchModifier::QueryExpansion | MatchModifier::NaturalLanguageWithQueryExpansion,
+            ..
+        }
+    )
+}
+
 /// The MATCH that a row must fulfil if a condition holds: the condition itself, or that of `MATCH .. > 0`.
 pub(super) fn required_match(condition: &ast::Expr) -> Option<&ast::Expr> {
     let found = match condition {
@@ -59,6 +71,10 @@ pub(super) fn implicit_order(select: &ast::Select) -> Option<&ast::Expr> {
 
 impl Binder<'_> {
     pub(super) fn bind_match(&mut self, env: &mut Env<'_>, expr: &ast::Expr) -> Result<Expr, PlanError> {
+        if is_expanded(expr) {
+            let rank = self.bind_rank(env, expr)?;
+            return self.call("gt", vec![rank, Expr::int(0)]);
+        }
         let resolved = self.resolve_match(env, expr)?;
         self.call("fulltext_match", resolved.args)
     }
@@ -72,7 +88,8 @@ impl Binder<'_> {
             self.columns.clone(),
             self.subquery_reads.take(),
         );
-        let rank = self.rank(env, resolved);
+        let rank =
+            if is_expanded(expr) { self.expanded_rank(env, resolved) } else { self.rank(env, resolved) };
         (self.tables, self.pending_reads, self.columns, self.subquery_reads) = noted;
         rank
     }
@@ -97,12 +114,50 @@ impl Binder<'_> {
         self.call("fulltext_rank", args)
     }
 
+    /// WITH QUERY EXPANSION searches for all words of the rows that match. These are unknown until the statement runs, so
+    /// a derived table scans the table and ranks each distinct document, and rows are joined to it by their words.
+    fn expanded_rank(&mut self, env: &mut Env<'_>, resolved: Resolved) -> Result<Expr, PlanError> {
+        let Resolved { table, parser, columns, args, .. } = resolved;
+        let Expr::Literal { value: Datum::Bytes(search), .. } = &args[0] else {
+            return Err(wrong("AGAINST"));
+        };
+        let constants = [text(&String::from_utf8_lossy(search)), text("natural"), text(&parser)];
+        // Syntax trees print themselves with their names and strings quoted.
+        let arguments =
+            constants.iter().chain(&columns).map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let ranks = format!(
+            "WITH documents AS (
+                SELECT fulltext_words({arguments}) words, fulltext_match({arguments}) hit, COUNT(*) OVER () total,
+                    ROW_NUMBER() OVER () number
+                FROM {table}
+            ), terms AS (
+                SELECT digest, number, occurrences * MAX(hit) OVER w
+                    * POW(LOG10(GREATEST(1e0 * total / COUNT(*) OVER w, 1.0001)), 2) weight
+                FROM (SELECT *, SHA2(words, 256) digest FROM documents) d,
+                    JSON_TABLE(words, '$[*]' COLUMNS (word TEXT PATH '$[0]', occurrences INT PATH '$[1]')) j
+                WINDOW w AS (PARTITION BY word)
+            )
+            SELECT digest, SUM(weight) / COUNT(DISTINCT number) FROM terms WHERE weight > 0 GROUP BY digest"
+);
+        let Ok(ast::Statement::Query(ranks)) =
+            parse_one(&ranks, &ParserOptions::default()).map(|parsed| parsed.statement)
+        else {
+            return Err(wrong("AGAINST"));
+        };
+        let ranks = self.deeper(|binder| binder.bind_query(&ranks))?;
+        let [digest, rank] =
+            [0, 1].map(|position: usize| Expr::Column(ranks.columns[position].column.clone()));
+        let own = self.call("sha2", vec![self.call("fulltext_words", args)?, Expr::int(256)])?;
+        let is_own = self.call("eq", vec![own, digest])?;
+        self.attach(env, ranks.plan, JoinKind::LeftOuter, vec![is_own], Vec::new());
+        self.call("ifnull", vec![rank, Expr::int(0)])
+    }
+
     fn resolve_match(&mut self, env: &mut Env<'_>, expr: &ast::Expr) -> Result<Resolved, PlanError> {
         let ast::Expr::Match { columns, against, modifier } = expr else { return Err(wrong("MATCH")) };
         let mode = match modifier {
-            MatchModifier::NaturalLanguage => "natural",
             MatchModifier::Boolean => "boolean",
-            _ => return Err(PlanError::Unsupported("WITH QUERY EXPANSION".to_owned())),
+            _ => "natural",
         };
         let search = self.search_text(env, against)?;
         let unknown = |name| PlanError::UnknownColumn { column: column_text(name), clause: env.clause };

@@ -30,6 +30,7 @@ const INTERNAL: &[&str] = &[
     "bitxor",
     "fulltext_match",
     "fulltext_rank",
+    "fulltext_words",
     "case",
     "case_value",
     "cast",

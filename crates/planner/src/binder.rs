@@ -11,6 +11,7 @@
 mod access;
 mod aggregate;
 mod assignments;
+mod branch;
 mod common_table;
 mod comparison;
 mod constant_rows;

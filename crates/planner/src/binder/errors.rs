@@ -21,6 +21,12 @@ pub(super) const AGGREGATE_ORDERS_ROWS: ErrorDefinition = ErrorDefinition::new(
     b"HY000",
     "Expression #%d of ORDER BY contains aggregate function and applies to the result of a non-aggregated query",
 );
+pub(super) const AGGREGATE_NOT_SELECTED: ErrorDefinition = ErrorDefinition::new(
+    3066,
+    b"HY000",
+    "Expression #%d of ORDER BY clause is not in SELECT list, contains aggregate function; \
+     this is incompatible with DISTINCT",
+);
 pub(super) const EMPTY_VALUES_ROW: ErrorDefinition = ErrorDefinition::new(
     3942,
     b"HY000",

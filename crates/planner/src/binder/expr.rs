@@ -18,6 +18,9 @@ impl Binder<'_> {
         self.step()?;
         let first_column = self.next_column_id();
         let bound = deeper(|| self.bind_expr_here(env, expr))?;
+        if self.next_column_id() > first_column && env.rollup.is_none() {
+            self.guard_subqueries(&mut env.plan, &bound, first_column)?;
+        }
         if self.newest_call >= first_column {
             self.guard_calls(&mut env.plan, &bound, first_column)?;
         }

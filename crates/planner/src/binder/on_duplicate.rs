@@ -39,7 +39,12 @@ impl Binder<'_> {
         insert: &ast::Insert,
         query: &ast::Query,
     ) -> Result<(), PlanError> {
-        if insert.on_duplicate.is_empty() || insert.row_alias.is_some() {
+        // An unknown target is reported first, when the assignments are bound.
+        let is_unknown = |own: &ast::Assignment| source.info.public_column(&own.column.name).is_none();
+        if insert.on_duplicate.is_empty()
+            || insert.row_alias.is_some()
+            || insert.on_duplicate.iter().any(is_unknown)
+        {
             return Ok(());
         }
         let from = self

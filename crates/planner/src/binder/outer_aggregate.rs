@@ -101,7 +101,8 @@ impl Binder<'_> {
         }
         let mut names = Vec::new();
         for input in call.args.iter().chain(call.order_by.iter().map(|item| &item.expr)) {
-            if has_subquery(input) {
+            // In `SUM(COUNT(outer.a))` the inner call belongs to the outer block, and this one stays here.
+            if has_subquery(input) || super::aggregate::has_aggregate(input) {
                 return None;
             }
             find_names(input, &mut names);

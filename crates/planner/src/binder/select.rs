@@ -10,7 +10,7 @@ use tidewater_plan::SortItem;
 use tidewater_types::{ErrorCode, SqlMode, deeper};
 
 use super::aggregate::{find_aggregates, forms_group, has_aggregate};
-use super::errors::AGGREGATE_ORDERS_ROWS;
+use super::errors::{AGGREGATE_NOT_SELECTED, AGGREGATE_ORDERS_ROWS};
 use super::from::From;
 use super::grouping::Grouping;
 use super::query::at_position;
@@ -240,7 +240,14 @@ impl Binder<'_> {
             && items.iter().filter_map(Item::ast).any(has_subquery);
         let checks_order = self.cx.eval.sql_mode.contains(SqlMode::ONLY_FULL_GROUP_BY) && !repeats_subquery;
         self.last_ungrouped_scope = (!grouped).then_some(input);
-        self.project(plan, exprs, columns, by, select.distinct, checks_order)
+        self.project(plan, exprs, columns, by, select.distinct, checks_order).map_err(|error| match error {
+            PlanError::OrderNotSelected { position, .. }
+                if order_by.get(position - 1).is_some_and(|item| has_aggregate(&item.expr)) =>
+            {
+                PlanError::Sql(AGGREGATE_NOT_SELECTED.with(&[&position]))
+            }
+            other => other,
+        })
     }
 
     /// The select list as a projection, then DISTINCT, then ORDER BY; order expressions that are not in the list become

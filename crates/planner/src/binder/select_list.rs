@@ -208,6 +208,24 @@ impl Binder<'_> {
         Arc::clone(if is_declared { &column.name } else { &item.name })
     }
 
+    /// HAVING does not see a column that is neither grouped by nor selected, even if the keys determine it.
+    fn check_selected(
+        &mut self,
+        name: &ast::ColumnName,
+        items: &[Item<'_>],
+        scope: &Scope,
+    ) -> Result<(), PlanError> {
+        let clause = "having clause";
+        let Ok(Some(found)) = scope.resolve(name, clause) else { return Ok(()) };
+        let shows = |item: &Item<'_>| {
+            name.name.eq_ignore_case(&item.name) || item.column_id(scope) == Some(found.column.unique_id)
+        };
+        if !self.outer.is_empty() || items.iter().any(shows) {
+            return Ok(());
+        }
+        self.reject(PlanError::UnknownColumn { column: super::scope::column_text(name), clause })
+    }
+
     /// Rejects a name in GROUP BY, HAVING or ORDER BY that the select list gives to two different columns.
     pub(super) fn check_item_names(
         &mut self,
@@ -226,7 +244,10 @@ impl Binder<'_> {
                     .any(|key| matches!(key, ast::Expr::Column(key) if key.name.eq_ignore_case(&name.name)))
             };
             match expr {
-                ast::Expr::Column(name) if !is_key(name) => having.push((expr, "having clause")),
+                ast::Expr::Column(name) if !is_key(name) => {
+                    self.check_selected(name, items, scope)?;
+                    having.push((expr, "having clause"));
+                }
                 ast::Expr::Aggregate(_) => {}
                 other => pending.extend(other.children()),
             }

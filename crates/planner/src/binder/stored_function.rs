@@ -152,6 +152,11 @@ impl Binder<'_> {
                     &mut call.child
                 }
                 Logical::Join(subquery) => &mut subquery.left,
+                Logical::Projection { child, schema, .. }
+                    if schema.last().is_some_and(|guard| guard.unique_id >= columns.start) =>
+                {
+                    child
+                }
                 _ => return Ok(()),
             };
         }

@@ -88,6 +88,13 @@ impl Binder<'_> {
                 return Err(definition.error(ErrorCode::WindowNestedWindowFuncUseInWindowSpec));
             }
             env.clause = clause;
+            if let ast::Expr::Column(name) = key
+                && name.table.is_none()
+                && env.scope.resolve(name, clause)?.is_none()
+                && env.aliases.iter().any(|(alias, _)| name.name.eq_ignore_case(alias))
+            {
+                self.reject(PlanError::UnknownColumn { column: name.name.0.clone(), clause })?;
+            }
             let key = self.bind_expr(env, key)?;
             let key = over_groups(key, grouping, "PARTITION BY or ORDER BY clause of window", env)?;
             if matches!(key, Expr::Column(_)) {

@@ -170,7 +170,19 @@ impl Binder<'_> {
                 Some(note) if wanted.iter().any(|other| other.handle == note.handle) => {
                     self.reject(PlanError::NotUniqueTable(name.name.0.clone()))?
                 }
-                Some(note) => wanted.push(note),
+                Some(note) => {
+                    // An alias belongs to no database.
+                    if name.schema.is_some()
+                        && note.views.is_empty()
+                        && !note.table.info.name.matches(&name.name)
+                    {
+                        self.reject(PlanError::UnknownTableIn {
+                            table: name.name.0.clone(),
+                            place: "MULTI DELETE",
+                        })?;
+                    }
+                    wanted.push(note);
+                }
                 None if scope.of_table(name).is_empty() => {
                     return Err(PlanError::UnknownTableIn {
                         table: name.name.0.clone(),

@@ -1,4 +1,4 @@
-//! Locks and privileges through views.
+//! Locks, privileges and column names of views.
 
 use crate::harness::{Regions, account, code, open, root};
 use crate::nodes::{must, values};
@@ -73,6 +73,7 @@ async fn each_use_of_a_view_needs_its_own_privilege() {
     let mut admin = root(&database);
     must(&mut admin, TABLE).await;
     must(&mut admin, "CREATE USER ann; CREATE VIEW v AS SELECT id, n amount FROM t WHERE n <> 4711").await;
+    must(&mut admin, "GRANT CREATE ON test.* TO ann").await;
     for (sql, error, privilege) in [
         ("INSERT INTO v VALUES (3, 3)", 1142, "INSERT ON v"),
         ("UPDATE v SET amount = 1", 1142, "UPDATE (amount) ON v"),
@@ -97,4 +98,16 @@ async fn each_use_of_a_view_needs_its_own_privilege() {
     must(&mut admin, "REVOKE SHOW VIEW ON v FROM ann").await;
     assert_eq!(values(&mut account(&database, "ann"), definition).await, "0");
     assert_eq!(code(&mut account(&database, "ann"), "TRACE PLAN SELECT * FROM v").await, 1345);
+}
+
+#[tokio::test]
+async fn dictionary_views_name_their_own_columns() {
+    let database = open(Regions::One).await;
+    let mut session = root(&database);
+    let sql = "SELECT table_name, column_name AS column_name FROM information_schema.key_column_usage";
+    for expected in [["TABLE_NAME", "column_name"], ["table_name", "column_name"]] {
+        let (fields, _) = session.query(sql).await.expect("the query runs");
+        assert_eq!(fields.iter().map(|field| field.name.as_str()).collect::<Vec<_>>(), expected);
+        must(&mut session, "SET tidewater_upper_case_metadata = OFF").await;
+    }
 }

@@ -174,6 +174,7 @@ fn name_columns(items: &mut [SelectItem]) -> Result<Vec<String>, SqlError> {
         let mut name = item.name().unwrap_or_default();
         if name.is_empty() || name.ends_with(' ') || name.chars().count() > NAME_MAX {
             name = format!("name_exp_{}", at + 1);
+            taken.insert(name.clone());
         } else if !is_given(item) && !taken.insert(name.to_lowercase()) {
             let others = (1..).map(|number| format!("Name_exp_{number}_{name}"));
             let mut free = std::iter::once(format!("Name_exp_{name}")).chain(others);

@@ -14,6 +14,7 @@ mod kill;
 mod labels;
 mod login;
 mod pd_kill;
+mod reference;
 mod refusals;
 mod released;
 mod rolling;

@@ -76,6 +76,7 @@ const JOINING: &[&str] = &[
 ];
 /// Operations that go by the collation of their first argument, whatever the others say.
 const FIRST_DECIDES: &[&str] = &[
+    "field",
     "insert",
     "instr",
     "lpad",
@@ -311,9 +312,9 @@ mod tests {
         );
         check("eq", &[general.clone(), column("utf8mb4_bin")], "utf8mb4_bin,IMPLICIT");
         check(
-            "field",
+            "in",
             &[general.clone(), unicode.clone(), general.clone(), unicode],
-            "1271 Illegal mix of collations for operation 'field'",
+            "1271 Illegal mix of collations for operation 'in'",
         );
     }
 

@@ -32,10 +32,12 @@ pub(crate) fn rounds(to: &FieldType) -> bool {
     is_fixed(&to.decimals) && to.length > to.decimals
 }
 
-/// The magnitude below which a sum of this type is only the error of binary fractions.
-pub(crate) fn noise(sum: &FieldType) -> f64 {
-    const GUARD_DIGITS: i32 = 9;
-    digits(sum).map_or(0.0, |digits| 10_f64.powi(-digits - GUARD_DIGITS))
+/// The value that MySQL stores in a DOUBLE(M,D), where `unit` is 10^D. It rounds the fraction separately, so the last
+/// bit may differ from ours, and that bit decides whether a sum is displayed as 0.00 or -0.00.
+pub(crate) fn as_stored_by_mysql(value: f64, unit: f64) -> f64 {
+    let stored = value.floor() + ((value - value.floor()) * unit).round_ties_even() / unit;
+    // A column of a derived table may have more digits than its type displays.
+    if (stored - value).abs() <= f64::EPSILON * value.abs().max(1.0) { stored } else { value }
 }
 
 /// The DOUBLE that is computed from values of these types, with `more` digits than the one that has most.

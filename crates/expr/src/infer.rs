@@ -61,7 +61,9 @@ pub fn build_cast(expr: Expr, to: FieldType) -> Expr {
         return expr;
     }
     let mut expr = expr;
-    if matches!(to.eval_type(), EvalType::Int | EvalType::Decimal | EvalType::Real) {
+    if matches!(to.eval_type(), EvalType::Int | EvalType::Decimal | EvalType::Real)
+        || expr.field_type_ref().code == TypeCode::Float
+    {
         keep_hidden_digits(&mut expr);
     }
     conversion("cast", expr, to)
@@ -164,9 +166,9 @@ pub fn fraction_digits(expr: &Expr) -> u8 {
         (Expr::Literal { value: Datum::Bytes(text), .. }, _) => {
             let fraction = text.iter().rposition(|b| *b == b'.').map_or(&[][..], |dot| &text[dot + 1..]);
             let digits = fraction.iter().take_while(|b| b.is_ascii_digit()).count();
-            // '1.1.2020' has no fraction: a fraction comes after a colon or a long row of digits.
+            // '1.1.2020' has no fraction: a fraction comes after a colon, a long row of digits, or MMSS alone.
             let timed = text.contains(&b':')
-                || text.iter().filter(|b| b.is_ascii_punctuation()).count() == 1
+                || (text.len() - fraction.len() <= 5 && text.iter().filter(|b| **b == b'.').count() == 1)
                 || text.iter().filter(|b| b.is_ascii_digit()).count() > 8 + digits;
             if timed { digits.min(6) as u8 } else { 0 }
         }
@@ -280,12 +282,16 @@ pub fn common_type(types: &[&FieldType]) -> FieldType {
             .iter()
             .all(|ft| is_int_like(ft) || matches!(ft.eval_type(), EvalType::Decimal | EvalType::Real)) =>
         {
-            // MySQL widens a FLOAT beside INT, but not beside the other integer types.
+            // MySQL widens a FLOAT beside INT and after BIGINT, but not beside the other integer types.
             let keeps_float = |ft: &&FieldType| {
                 ft.code == TypeCode::Float
                     || (is_int_like(ft) && !matches!(ft.code, TypeCode::Long | TypeCode::Bit))
             };
-            let code = if known.iter().all(keeps_float) { TypeCode::Float } else { TypeCode::Double };
+            let code = if first.code != TypeCode::LongLong && known.iter().all(keeps_float) {
+                TypeCode::Float
+            } else {
+                TypeCode::Double
+            };
             FieldType { code, ..fixed_real::computed_from(known.iter().copied(), 0) }
         }
         () if known.iter().all(|ft| ft.is_time() || ft.code == TypeCode::Duration) => {

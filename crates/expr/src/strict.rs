@@ -36,6 +36,11 @@ pub fn check_call(name: &str, args: &[Expr], ctx: &EvalContext) -> Result<(), Ex
         ("eq" | "ne" | "lt" | "le" | "gt" | "ge" | "nulleq" | "nullif", [left, right]) => {
             check_date(left, right, ctx).and_then(|()| check_date(right, left, ctx))
         }
+        ("now" | "curtime" | "sysdate" | "utc_time" | "utc_timestamp", [digits])
+            if !matches!(digits, Expr::Literal { value: Datum::Int(0..=0x7fff_ffff), .. }) =>
+        {
+            Err(syntax_error(name))
+        }
         ("like", [_, _, escape]) => check_escape(escape),
         ("json_quote" | "json_unquote" | "json_objectagg", [text, ..])
             if text.field_type_ref().is_binary_string() =>
@@ -49,12 +54,15 @@ pub fn check_call(name: &str, args: &[Expr], ctx: &EvalContext) -> Result<(), Ex
         _ if function(name).is_some_and(|def| !(def.min_args..=def.max_args).contains(&args.len()))
             && is_among(IN_GRAMMAR) =>
         {
-            let message =
-                format!("You have an error in your SQL syntax; wrong number of arguments to '{name}'");
-            Err(ExprError::Refused(Box::new(SqlError::new(ErrorCode::ParseError, message))))
+            Err(syntax_error(name))
         }
         _ => Ok(()),
     }
+}
+
+fn syntax_error(function: &str) -> ExprError {
+    let message = format!("You have an error in your SQL syntax; check the arguments of '{function}'");
+    ExprError::Refused(Box::new(SqlError::new(ErrorCode::ParseError, message)))
 }
 
 /// A statement that writes reports an invalid date when it converts it, as the SQL mode decides.

@@ -134,6 +134,13 @@ impl Duration {
                 fraction_digits: parsed.fraction_digits,
             });
         }
+        // The year of an invalid DATETIME is not a time.
+        if text
+            .split_once(' ')
+            .is_some_and(|(date, time)| date.matches('-').count() == 2 && time.contains(':'))
+        {
+            return Err(DurationError::Invalid);
+        }
         let (negative, rest) = match text.as_bytes() {
             [b'-', rest @ ..] => (true, rest),
             [b'+', rest @ ..] => (false, rest),

@@ -12,7 +12,8 @@ use tidewater_types::{Decimal, EvalType, FieldType, MAX_PRECISION};
 use super::{AggregateCall, AggregateFunction, AggregateMode, Aggregator};
 use crate::context::EvalContext;
 use crate::error::ExprError;
-use crate::fixed_real::computed_from;
+use crate::expr::Expr;
+use crate::fixed_real::{as_stored_by_mysql, computed_from, rounds};
 
 /// SUM's type: integers and decimals give DECIMAL with 22 more digits, everything else DOUBLE.
 pub(super) fn sum_type(arg: &FieldType) -> FieldType {
@@ -62,8 +63,9 @@ pub(super) fn aggregator(call: &AggregateCall, _ctx: &EvalContext) -> Box<dyn Ag
             wide: HashMap::new(),
         })
     } else {
-        let noise = crate::fixed_real::noise(&call.field_type);
-        Box::new(DoubleSum { noise, average, merges, sums: Vec::new(), counts: Vec::new() })
+        let column = call.args.last().filter(|arg| matches!(arg, Expr::Column(_))).map(Expr::field_type_ref);
+        let unit = column.filter(|own| rounds(own)).map(|own| 10_f64.powi(own.decimals));
+        Box::new(DoubleSum { unit, average, merges, sums: Vec::new(), counts: Vec::new() })
     }
 }
 
@@ -303,8 +305,8 @@ fn add_counts(counts: &mut [i64], partial: &ArrayRef, group_ids: &[u32]) {
 
 /// Sums of doubles.
 struct DoubleSum {
-    /// A smaller sum is zero, and must not be displayed as -0.00.
-    noise: f64,
+    /// 10^D if the argument is a DOUBLE(M,D) column.
+    unit: Option<f64>,
     average: bool,
     merges: bool,
     sums: Vec<f64>,
@@ -318,7 +320,8 @@ impl Aggregator for DoubleSum {
         let array = if merging { &args[1] } else { &args[0] };
         let Some(values) = array.as_primitive_opt::<Float64Type>() else { return Ok(()) };
         for (row, group) in group_ids.iter().enumerate().filter(|(row, _)| values.is_valid(*row)) {
-            self.sums[*group as usize] += values.value(row);
+            let value = values.value(row);
+            self.sums[*group as usize] += self.unit.map_or(value, |unit| as_stored_by_mysql(value, unit));
             self.counts[*group as usize] += i64::from(!merging);
         }
         if merging {
@@ -341,7 +344,6 @@ impl Aggregator for DoubleSum {
         let average = self.average;
         let values: Vec<f64> = sums
             .into_iter()
-            .map(|sum| if sum.abs() < self.noise { 0.0 } else { sum })
             .zip(counts)
             .map(|(sum, count)| if average { sum / count.max(1) as f64 } else { sum })
             .collect();

@@ -1,6 +1,6 @@
 //! What a session tells of itself, and what is known of an expression.
 
-use tidewater_types::{Datum, EvalType, FieldType, TypeCode};
+use tidewater_types::{Collation, Datum, EvalType, FieldType, TypeCode};
 
 use crate::collate::{self, Coercibility};
 use crate::error::ExprError;
@@ -153,17 +153,25 @@ fn text_collation(arg: &Expr) -> tidewater_types::Collation {
 
 fn infer_charset(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     let collation = text_collation(&i.args[0]);
-    Ok(known(i, collation.charset().name()))
+    Ok(charset_or_collation(i, collation.charset().name()))
 }
 
 fn infer_collation(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     let collation = text_collation(&i.args[0]);
-    Ok(known(i, collation.name()))
+    Ok(charset_or_collation(i, collation.name()))
+}
+
+/// With MySQL's default collations, `utf8` also has the name that MySQL 8 reports. TiDB's defaults keep the old one.
+fn charset_or_collation(i: &mut Inference<'_>, name: &str) -> FieldType {
+    match name.strip_prefix("utf8").filter(|rest| !rest.starts_with("mb")) {
+        Some(rest) if i.ctx.utf8mb4_collation != Collation::Utf8mb4Bin => known(i, &format!("utf8mb3{rest}")),
+        _ => known(i, name),
+    }
 }
 
 fn infer_coercibility(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     let is_variable = i.args[0].as_call("getvar").is_some();
-    let coercibility = if is_variable { crate::Coercibility::Implicit } else { collate::of(&i.args[0]).1 };
+    let coercibility = if is_variable { Coercibility::Implicit } else { collate::of(&i.args[0]).1 };
     i.args[0] = Expr::int(coercibility as i64);
     Ok(FieldType::int().not_null())
 }

@@ -87,6 +87,8 @@ fn infer_getvar(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
         field_type = FieldType::string().with_collation(field_type.collation);
     } else if field_type.eval_type() == EvalType::Real {
         field_type = FieldType::double();
+    } else if field_type.code == TypeCode::Bit {
+        field_type = FieldType::uint();
     } else if field_type.code == TypeCode::NewDecimal {
         field_type.length = i32::from(MAX_PRECISION);
     }

@@ -1,7 +1,7 @@
 //! Constants that are compared with a number take its type where that changes no result. The comparison then needs no
 //! cast of the other side, and an index can serve it. Drivers send numbers as text (PDO) or as doubles (JavaScript).
 
-use tidewater_types::{Datum, Decimal, EvalType, FieldType};
+use tidewater_types::{Datum, Decimal, Duration, EvalType, FieldType, TypeCode};
 
 use super::compare::Op;
 use crate::expr::Expr;
@@ -13,9 +13,23 @@ const DOUBLE_DIGITS: i32 = 15;
 pub(super) fn refined(other: &Expr, op: Op, constant: &Expr) -> Option<Expr> {
     let Expr::Literal { value, field_type } = constant else { return None };
     let to = other.field_type_ref();
+    let is_column = |code| to.code == code && matches!(other, Expr::Column(_));
     match field_type.eval_type() {
         // A hexadecimal literal: its bytes are a number, not its digits.
-        EvalType::String if field_type.is_unsigned() => None,
+        EvalType::String if field_type.is_unsigned() => {
+            (to.is_integer() && field_type.is_string() && matches!(value, Datum::Bytes(_)))
+                .then(|| crate::hex_as_number(constant.clone()))
+        }
+        // MySQL converts the constant as if it were stored in the column, which may round it.
+        EvalType::Decimal | EvalType::Real | EvalType::String if is_column(TypeCode::Year) => {
+            exact(value)?.to_i64().filter(|year| *year > 0).map(Expr::int)
+        }
+        EvalType::Decimal | EvalType::String | EvalType::DateTime if is_column(TypeCode::Duration) => {
+            let parsed = Duration::parse(&value.to_string(), to.fsp())
+                .ok()
+                .filter(|own| !own.truncated && !own.clamped)?;
+            Some(Expr::literal(Datum::Duration(parsed.duration), FieldType::duration(to.fsp()).not_null()))
+        }
         EvalType::Decimal | EvalType::Real | EvalType::String if to.is_integer() && !other.is_constant() => {
             let exact = exact(value)?;
             // As a double, a number just outside the range of BIGINT would equal the values at the end of the range.

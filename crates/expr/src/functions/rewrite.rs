@@ -23,8 +23,10 @@ pub(crate) fn rewrite(name: &str, args: &[Expr], ctx: &EvalContext) -> Result<Op
             let [value, low, high] = args else {
                 return Err(ExprError::WrongArgumentCount { name: name.to_owned() });
             };
-            if !value.is_deterministic() && !rows {
-                // Its own kernel evaluates the operand once.
+            let names_collation =
+                |bound: &Expr| bound.as_call("collate").is_some() && value.field_type_ref().is_string();
+            if (!value.is_deterministic() || names_collation(low) != names_collation(high)) && !rows {
+                // Its own kernel evaluates the operand once, and uses one collation for both bounds.
                 return match name {
                     "between" => Ok(None),
                     _ => {

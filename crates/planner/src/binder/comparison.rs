@@ -38,6 +38,13 @@ impl Binder<'_> {
     /// Makes a literal of a constant, so that the comparison can refine it, and an integer of a parameter that is one.
     fn adapt(&mut self, value: &mut Expr, other: &Expr) {
         let (from, to) = (value.field_type_ref().eval_type(), other.field_type_ref());
+        // Like a literal, a parameter takes the type of a TIME column.
+        if to.code == TypeCode::Duration
+            && matches!((&*value, other), (Expr::Parameter { .. }, Expr::Column(_)))
+            && matches!(from, EvalType::Decimal | EvalType::String | EvalType::DateTime)
+        {
+            *value = build_cast(std::mem::replace(value, Expr::null()), FieldType::duration(to.fsp()));
+        }
         let differs = match from {
             EvalType::String | EvalType::Real => to.is_integer() || to.eval_type() == EvalType::Decimal,
             EvalType::Decimal => to.is_integer(),

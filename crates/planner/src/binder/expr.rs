@@ -468,7 +468,9 @@ impl Binder<'_> {
                     (None, None) if to.binary => self.cx.eval.collation.charset().bin_collation(),
                     (None, None) => self.cx.eval.collation,
                 };
-                FieldType { length, ..FieldType::string() }.with_collation(collation)
+                let is_padded = collation == Collation::Binary && to.length.is_some();
+                let code = if is_padded { TypeCode::String } else { FieldType::string().code };
+                FieldType { code, length, ..FieldType::string() }.with_collation(collation)
             }
             T::Bit | T::Enum | T::Set | T::Geometry(_) => {
                 return Err(PlanError::Unsupported("CAST to this type".to_owned()));
@@ -510,7 +512,7 @@ fn cast_error(from: &FieldType, to: &ast::CastType) -> Option<ExprError> {
         (T::Decimal, Some(precision @ 66..), _) => too_big(ErrorCode::TooBigPrecision, precision, 65),
         (T::Decimal, _, Some(scale @ 31..)) => too_big(ErrorCode::TooBigScale, scale, 30),
         (T::Float, Some(precision @ 54..), _) => too_big(ErrorCode::TooBigPrecision, precision, 53),
-        (T::Int | T::BigInt | T::Decimal | T::Float | T::Double, ..) if from.code == TypeCode::Geometry => {
+        (T::Int | T::BigInt, ..) if from.code == TypeCode::Geometry => {
             Some(ExprError::WrongArguments { function: "cast".to_owned() })
         }
         _ => None,

@@ -83,9 +83,9 @@ impl Binder<'_> {
     /// Rejects a call as MySQL does, unless it is part of a view or `tidewater_strict_queries` is off.
     pub(super) fn reject_call(&self, error: Option<ExprError>) -> Result<(), PlanError> {
         let is_strict = || {
-            !matches!(
+            matches!(
                 (self.cx.system_variable)(None, "tidewater_strict_queries"),
-                Some((Datum::Int(0) | Datum::UInt(0), _))
+                Some((Datum::Int(1) | Datum::UInt(1), _))
             )
         };
         match error {

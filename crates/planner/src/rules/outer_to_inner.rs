@@ -67,6 +67,8 @@ fn is_strict(name: &str) -> bool {
             | "like"
             | "regexp"
             | "cast"
+            | "cast_compared"
+            | "cast_displayed"
             | "year"
             | "month"
             | "day"

@@ -170,6 +170,15 @@ pub(super) fn to_duration(source: &Source<'_>, to: &FieldType) -> Stored {
             }
             _ => from_text(json.as_ref().unquote().as_bytes()),
         },
+        Datum::UInt(_) | Datum::Decimal(_) | Datum::Double(_) if source.member_name().is_none() => {
+            let text = source.text();
+            match number::parse_f64(&text).value as i64 {
+                whole if Duration::from_number(whole) == Err(DurationError::OutOfRange) => {
+                    to_duration(&Source { value: &Datum::Int(whole), field_type: None }, to)
+                }
+                _ => from_text(&text),
+            }
+        }
         _ => from_text(&source.text()),
     }
 }

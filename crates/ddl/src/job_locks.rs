@@ -71,6 +71,9 @@ impl Requirement {
         if matches!(job.kind, JobKind::DropDatabase) && !changes.diff.databases.is_empty() {
             tables.extend(schema.tables(&job.schema_name).map(|table| table.id));
         }
+        if !tables.is_empty() {
+            tables.extend(meta.plan(job.id).await?.later_tables);
+        }
         if leaves_closed {
             tables.extend(changed_while_closed(schema, job));
         }

@@ -30,6 +30,8 @@ pub struct JobOptions<'a> {
     pub lock_wait_timeout: Option<Duration>,
     /// The job undoes part of a failed statement. It is never cancelled; it goes on in the background instead.
     pub is_undo: bool,
+    /// Tables that later jobs of the statement change. This job waits for their locks, too, before its first step.
+    pub later_tables: &'a [TableId],
     /// The job publishes a [`StagedTable`](crate::StagedTable).
     pub is_staged: bool,
     /// Called periodically with the tables whose locks the job waits for, or with none.

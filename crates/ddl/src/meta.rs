@@ -109,10 +109,14 @@ struct Queued<'j> {
 }
 
 /// What a job that was not begun tells beside itself.
-#[derive(Serialize, Deserialize)]
-struct Plan {
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Plan {
+    /// The `update_ts` that its table had when the job was planned by looking at it.
     #[serde(default)]
-    planned_ts: Option<u64>,
+    pub(crate) planned_ts: Option<u64>,
+    /// See [`JobOptions::later_tables`](crate::JobOptions::later_tables).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) later_tables: Vec<TableId>,
 }
 
 /// The stored schema through a transaction.
@@ -282,17 +286,15 @@ impl<'t> Meta<'t> {
         self.put_json(job_key(QUEUE, job.id), job)
     }
 
-    /// Writes a new job, with the `update_ts` of its table when it was planned.
-    pub(crate) fn queue_job(&mut self, job: &Job, planned_ts: Option<u64>) -> Result<(), DdlError> {
+    /// Writes a new job.
+    pub(crate) fn queue_job(&mut self, job: &Job, plan: Plan) -> Result<(), DdlError> {
         self.signal(Topic::Jobs);
-        self.put_json(job_key(QUEUE, job.id), &Queued { job, plan: Plan { planned_ts } })
+        self.put_json(job_key(QUEUE, job.id), &Queued { job, plan })
     }
 
-    /// The `update_ts` that a job's table had when the job was planned by looking at it. To be asked before the job's
-    /// first step.
-    pub(crate) async fn planned_ts(&mut self, job: i64) -> Result<Option<u64>, DdlError> {
-        let plan: Option<Plan> = self.get_json(&job_key(QUEUE, job)).await?;
-        Ok(plan.and_then(|plan| plan.planned_ts))
+    /// What was queued with a job; empty after its first step.
+    pub(crate) async fn plan(&mut self, job: i64) -> Result<Plan, DdlError> {
+        Ok(self.get_json(&job_key(QUEUE, job)).await?.unwrap_or_default())
     }
 
     /// Moves a job to the history.

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 
 use crate::error::{DdlError, job_failure, reject};
 use crate::job_wait::{JobOptions, JobWait};
-use crate::meta::Meta;
+use crate::meta::{Meta, Plan};
 use crate::signals::Topic;
 use crate::worker::{Ddl, begin, may_retry};
 
@@ -166,21 +166,22 @@ impl Ddl {
         (Listening { ddl: self, id }, receiver)
     }
 
-    fn enqueue<'a>(&'a self, job: &'a Job, options: &JobOptions<'_>) -> BoxFuture<'a, Result<(), DdlError>> {
-        let JobOptions { planned, is_staged, .. } = *options;
+    fn enqueue<'a>(&'a self, job: &'a Job, options: &JobOptions<'a>) -> BoxFuture<'a, Result<(), DdlError>> {
+        let JobOptions { planned, is_staged, later_tables, .. } = *options;
         Box::pin(async move {
             let id = job.id;
             if self.members.is_none() {
                 self.unfinished.lock().ids.insert(id);
             }
             let queued = self.with_meta(|meta| {
-                let mut job = job.clone();
+                let (mut job, plan) =
+                    (job.clone(), Plan { planned_ts: planned, later_tables: later_tables.to_vec() });
                 Box::pin(async move {
                     job.start_ts = meta.now();
                     if is_staged {
                         meta.confirm_staged_table(job.table_id).await?;
                     }
-                    meta.queue_job(&job, planned)
+                    meta.queue_job(&job, plan)
                 })
             });
             match queued.await {

@@ -144,7 +144,7 @@ pub(crate) async fn apply(
 
 /// Refuses a job that was planned by looking at a table which is not like that any more.
 pub(crate) async fn check_planned(meta: &mut Meta<'_>, job: &Job) -> Result<(), DdlError> {
-    let Some(planned) = meta.planned_ts(job.id).await? else { return Ok(()) };
+    let Some(planned) = meta.plan(job.id).await?.planned_ts else { return Ok(()) };
     match meta.table(job.schema_id, job.table_id).await? {
         Some(table) if table.update_ts == planned => Ok(()),
         _ => Err(outdated()),

@@ -109,6 +109,12 @@ impl Ddl {
         self.schema.get()
     }
 
+    /// Loads any schema changes that this node has not seen yet, and returns the result.
+    pub async fn load_latest(&self) -> Result<Arc<InfoSchema>, DdlError> {
+        self.catch_up().await?;
+        Ok(self.schema())
+    }
+
     /// The metadata locks of this node.
     pub fn metadata_locks(&self) -> &Arc<MetadataLocks> {
         &self.locks

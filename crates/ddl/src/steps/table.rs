@@ -132,6 +132,12 @@ pub(super) async fn rename(
         let Some(mut table) = meta.table(rename.old_schema_id, rename.table_id).await? else {
             return Err(outdated());
         };
+        // An earlier job may have renamed it while this one was queued.
+        if schema.table_by_id(table.id).is_some_and(|known| known.update_ts == table.update_ts)
+            && table.name != rename.old_name
+        {
+            return Err(outdated());
+        }
         // Constraints that were named after the table still are.
         for check in &mut table.checks {
             if let Some(number) = check.generated_number(rename.old_name.as_str()) {

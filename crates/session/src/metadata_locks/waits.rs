@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tidewater_catalog::Job;
+use tidewater_catalog::{Job, TableInfo};
 use tidewater_codec::TableId;
 use tidewater_ddl::{HeldLock, JobOptions, LockMode};
 use tidewater_types::{ErrorCode, SqlError};
@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::tables::TableUse;
 use crate::database::Database;
-use crate::error::{from_ddl, from_exec};
+use crate::error::{SCHEMA_CHANGED, from_ddl, from_exec};
 use crate::processes::Process;
 use crate::session::Session;
 use crate::table_locks::{GivesWay, Mode, Tables};
@@ -91,6 +91,31 @@ pub(crate) async fn run_job(session: &Session, job: Job, options: JobOptions<'_>
     options.on_lock_wait = Some(&show);
     options.lock_wait_timeout = Some(lock_wait_timeout(session));
     session.db.ddl().run_with(job, options, session.process.query_killed()).await.map_err(from_ddl)
+}
+
+/// A column or index that is half added or half dropped would mislead the planning of an ALTER TABLE. Waits for its job,
+/// and then returns the error that has the statement planned again.
+pub(crate) async fn for_background_job(session: &Session, table: &TableInfo) -> Result<(), SqlError> {
+    let is_changing = |table: &TableInfo| {
+        table.columns.iter().any(|column| !column.state.is_public())
+            || table.indices.iter().any(|index| !index.state.is_public())
+    };
+    if !is_changing(table) {
+        return Ok(());
+    }
+    let mut wait = StatementWait::new(session, table.id, &[]);
+    while session.db.schema().table_by_id(table.id).is_some_and(|current| is_changing(current)) {
+        if !session.db.ddl().jobs(0).await.map_err(from_ddl)?.iter().any(|job| job.table_id == table.id) {
+            // Either the job has just ended, or its rollback failed and left the object behind for good.
+            let stored = session.db.ddl().load_latest().await.map_err(from_ddl)?;
+            if stored.table_by_id(table.id).is_some_and(|current| current.update_ts == table.update_ts) {
+                return Ok(());
+            }
+            break;
+        }
+        wait.until_changed().await?;
+    }
+    Err(SqlError::new(ErrorCode::InfoSchemaChanged, SCHEMA_CHANGED))
 }
 
 /// Runs a wait for another session's LOCK TABLES. Fails with error 1213 if that session runs DDL that waits for us.

@@ -28,6 +28,7 @@ use tidewater_types::{ErrorCode, Failure, Remedy, SqlError, Warning, WarningLeve
 
 use crate::error::{from_ddl, no_such_table, unknown_database, wrong_object};
 use crate::infoschema::is_virtual_database;
+use crate::metadata_locks::waits;
 use crate::privileges::Rights;
 use crate::result::OkResult;
 use crate::session::Session;
@@ -162,7 +163,7 @@ impl Session {
             .await?;
         let job = Job::new(kind, database, table, sql);
         // On the heap: it would be a part of the future of every kind of schema statement.
-        let ended = Box::pin(crate::metadata_locks::waits::run_job(self, job, options));
+        let ended = Box::pin(waits::run_job(self, job, options));
         for warning in ended.await?.warnings {
             let JobError { code, message } = warning;
             self.warnings.push(Warning { level: WarningLevel::Warning, code, message });
@@ -241,6 +242,7 @@ impl Session {
         let database = self.writable_database(&schema, alter.table.schema.as_deref())?;
         let table = self.base_table(&schema, &database, &alter.table)?;
         self.check_right(&database, table.name.lower(), Rights::ALTER, "ALTER")?;
+        Box::pin(waits::for_background_job(self, &table)).await?;
         if alter.actions.iter().any(removes_rows) {
             self.check_right(&database, table.name.lower(), Rights::DROP, "DROP")?;
         }
@@ -428,7 +430,14 @@ impl Session {
         }
         let kind = if table.id.is_temporary() { Temporary::Global } else { Temporary::No };
         let new_id = self.new_table_id(kind).await?;
-        self.run_job(JobKind::TruncateTable { new_id }, &database, Some(&table), sql).await?;
+        self.run_planned_job(
+            JobKind::TruncateTable { new_id },
+            &database,
+            Some(&table),
+            Some(table.update_ts),
+            sql,
+        )
+        .await?;
         self.split_new_table(new_id).await?;
         Ok(self.ok())
     }
@@ -546,6 +555,7 @@ impl Session {
         let database = self.writable_database(&schema, table.schema.as_deref())?;
         let table = self.base_table(&schema, &database, table)?;
         self.check_right(&database, table.name.lower(), Rights::INDEX, "INDEX")?;
+        Box::pin(waits::for_background_job(self, &table)).await?;
         let steps = {
             let context = AlterContext {
                 define: self.define_context(&database),

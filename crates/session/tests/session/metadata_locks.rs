@@ -87,7 +87,8 @@ fn timeout_and_kill_leave_the_table_unchanged() {
         let (mut holder, mut admin) = (root(b), root(a));
         let before = values(&mut admin, "SET lock_wait_timeout = 1; SHOW CREATE TABLE t").await;
         ok(&mut holder, "BEGIN; SELECT * FROM t LIMIT 0").await;
-        for change in CHANGES[..6].iter().chain(&["DROP TABLE t", "TRUNCATE t", "DROP DATABASE test"]) {
+        for change in CHANGES[..6].iter().chain(&["DROP TABLE other, t", "TRUNCATE t", "DROP DATABASE test"])
+        {
             assert_eq!(code(&mut admin, change).await, 1205, "{change}");
         }
         let (id, ddl) = blocked(a, "ALTER TABLE t DROP COLUMN v").await;
@@ -104,7 +105,7 @@ fn timeout_and_kill_leave_the_table_unchanged() {
         ok(&mut holder, &format!("KILL QUERY {id}")).await;
         assert_eq!(ddl.await.unwrap(), 1317);
         assert_eq!(values(&mut holder, "COMMIT; ADMIN SHOW DDL JOBS 0").await, "");
-        assert_eq!(values(&mut admin, "SHOW CREATE TABLE t").await, before);
+        assert_eq!(values(&mut admin, "TABLE other; SHOW CREATE TABLE t").await, before);
     });
 }
 
@@ -252,6 +253,22 @@ fn a_deadlock_with_ddl_under_lock_tables_rolls_the_transaction_back() {
         let (_, ddl) = blocked(a, "LOCK TABLES t WRITE; TRUNCATE t; UNLOCK TABLES").await;
         assert_eq!(code(&mut holder, "DELETE FROM t").await, 1213);
         assert_eq!(ddl.await.unwrap(), 0);
+    });
+}
+
+#[test]
+fn ddl_queued_behind_a_rename_does_not_follow_the_table() {
+    simulate(1, async {
+        let database = open(Regions::One).await;
+        let mut holder = root(&database);
+        ok(&mut holder, &format!("{SETUP}; BEGIN; SELECT * FROM t")).await;
+        let mut queued = Vec::new();
+        for sql in ["RENAME TABLE t TO kept", "DROP TABLE t", "TRUNCATE t", "RENAME TABLE t TO lost"] {
+            queued.push(blocked(&database, sql).await.1);
+        }
+        ok(&mut holder, "COMMIT").await;
+        assert_eq!(futures::future::try_join_all(queued).await.unwrap(), [0, 1051, 1146, 1146]);
+        assert_eq!(values(&mut holder, "SELECT COUNT(*) FROM kept").await, "2");
     });
 }
 

@@ -138,6 +138,12 @@ impl Session {
         }
         self.report_missing(&missing, if_exists)?;
         let mut plans = Plans::default();
+        // The first job waits for all tables, so that a timeout behind an open transaction drops none.
+        let is_stored = |(database, table): &Located| {
+            views || self.temporary.find(database.name.lower(), table.name.lower()).is_none()
+        };
+        let found = names.iter().filter_map(|name| self.object_to_drop(name, views).ok().flatten());
+        let mut later_tables: Vec<_> = found.filter(is_stored).map(|(_, table)| table.id).collect();
         for name in names {
             if !views && self.drop_temporary_table(name)? {
                 continue;
@@ -152,7 +158,16 @@ impl Session {
                     break;
                 };
                 let kind = if views { JobKind::DropView } else { JobKind::DropTable };
-                match self.run_job(kind, &database, Some(&table), sql).await {
+                let mut options = tidewater_ddl::JobOptions::default();
+                (options.planned, options.later_tables) = (Some(table.update_ts), &later_tables[..]);
+                let dropped = self.run_job_with(kind, &database, Some(&table), options, sql).await;
+                if dropped.is_ok() {
+                    later_tables.clear();
+                } else if self.vars.hot.foreign_key_checks && !views {
+                    // A foreign key may have been added while the job waited.
+                    self.check_references(names)?;
+                }
+                match dropped {
                     Err(error) if plans.again(&error) => {}
                     dropped => break dropped?,
                 }

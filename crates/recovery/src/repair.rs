@@ -29,8 +29,9 @@ pub(crate) async fn metadata(
         store.client.begin(TxnOptions { kind: TxnKind::Optimistic, ..TxnOptions::default() }).await?;
     restore_definitions(&mut txn, schema, report)?;
     raise_counters(&mut txn, schema).await?;
-    let has_accounts = match schema.tables.values().find(|table| schema.name_of(table) == "mysql.user") {
-        Some(table) => last_key(&mut txn, physical_key::row_range(table.info.whole())).await?.is_some(),
+    report_undefined_tables(&mut txn, schema, report).await?;
+    let has_accounts = match schema.accounts() {
+        Some(rows) => last_key(&mut txn, rows).await?.is_some(),
         None => false,
     };
     if !has_accounts {
@@ -38,7 +39,8 @@ pub(crate) async fn metadata(
         report
             .repairs
             .push("all accounts were lost: created root WITHOUT A PASSWORD; set one now".to_owned());
-    } else if txn.get(&meta_key::bootstrap()).await?.is_none() {
+    } else if number(&mut txn, &meta_key::bootstrap()).await?.is_none_or(|version| version > 0) {
+        // A negative version marks an unfinished restore, and stays.
         txn.put(meta_key::bootstrap(), SYSTEM_TABLES_BASE_VERSION.as_bytes().to_vec())?;
     }
     txn.commit().await?;
@@ -103,6 +105,29 @@ fn restore_definitions(
     Ok(())
 }
 
+async fn report_undefined_tables(
+    txn: &mut Transaction,
+    schema: &Schema,
+    report: &mut Report,
+) -> Result<(), TxnError> {
+    let defined: BTreeSet<_> =
+        schema.tables.values().flat_map(|table| table.info.all_physical_tables()).collect();
+    let (mut keys, mut undefined) = (with_prefix(&[physical_key::TABLE_PREFIX]), Vec::new());
+    while let Some(key) = last_key(txn, keys.clone()).await?
+        && let Some(id) = physical_key::table_of(key.as_bytes())
+    {
+        undefined.extend((!defined.contains(&id)).then(|| format!("the table with id {id}")));
+        keys.end = physical_key::table_prefix(id);
+    }
+    if !undefined.is_empty() {
+        report.add(
+            "some rows have no table definition: it is lost, or the table was dropped recently",
+            undefined,
+        );
+    }
+    Ok(())
+}
+
 /// A counter that has fallen back would give new tables and rows the keys of existing ones.
 async fn raise_counters(txn: &mut Transaction, schema: &Schema) -> Result<(), TxnError> {
     let last = last_key(txn, with_prefix(&[physical_key::TABLE_PREFIX])).await?;
@@ -127,11 +152,14 @@ async fn raise_counters(txn: &mut Transaction, schema: &Schema) -> Result<(), Tx
 }
 
 async fn raise(txn: &mut Transaction, counter: Key, minimum: i64) -> Result<(), TxnError> {
-    let stored = txn.get(&counter).await?.and_then(|value| str::from_utf8(&value).ok()?.parse::<i128>().ok());
-    if stored.is_none_or(|stored| stored < i128::from(minimum)) {
+    if number(txn, &counter).await?.is_none_or(|stored| stored < i128::from(minimum)) {
         txn.put(counter, minimum.to_string().into_bytes())?;
     }
     Ok(())
+}
+
+async fn number(txn: &mut Transaction, key: &Key) -> Result<Option<i128>, TxnError> {
+    Ok(txn.get(key).await?.and_then(|value| str::from_utf8(&value).ok()?.parse().ok()))
 }
 
 async fn last_key(txn: &mut Transaction, range: Range<Key>) -> Result<Option<Key>, TxnError> {

@@ -60,10 +60,13 @@ pub fn salvage(source: &Path, target: &Path) -> Result<Report, RecoveryError> {
     FileStorage::open(target.join("pd"))?.write(pd_records)?;
 
     let is_lost = |range: &_| is_partial || may_be_lost(&survey, range);
-    if !schema.tables.is_empty() && is_lost(&Default::default()) {
-        run(repair::metadata(target, &mut schema, &mut report))?;
-        // A lost definition can leave any table with an outdated list of indexes.
+    let has_sql_data = !schema.tables.is_empty() || !schema.databases.is_empty();
+    if has_sql_data && is_lost(&Default::default()) {
         let is_schema_lost = is_lost(&metadata_range());
+        if is_schema_lost || schema.accounts().is_none_or(|rows| is_lost(&rows)) {
+            run(repair::metadata(target, &mut schema, &mut report))?;
+        }
+        // A lost definition can leave any table with an outdated list of indexes.
         run(repair::tables(target, &schema, |range| is_schema_lost || is_lost(range), &mut report))?;
     }
     Ok(report)

@@ -69,6 +69,12 @@ impl Schema {
         format!("{}.{}", self.database_name(table.database), table.info.name)
     }
 
+    /// The keys of the rows of `mysql.user`.
+    pub(crate) fn accounts(&self) -> Option<Range<Key>> {
+        let table = self.tables.values().find(|table| self.name_of(table) == "mysql.user")?;
+        Some(physical_key::row_range(table.info.whole()))
+    }
+
     pub(crate) fn describe_loss(&self, loss: &Loss) -> Vec<String> {
         match loss {
             Loss::Nothing => Vec::new(),

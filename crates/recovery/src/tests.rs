@@ -102,3 +102,14 @@ fn a_lost_placement_driver_costs_no_rows() {
         901
     );
 }
+
+#[test]
+fn rows_without_a_definition_are_listed_and_the_copy_starts() {
+    let (source, target) = directories();
+    // The first file that is flushed holds the long values, which include all table definitions.
+    let files = tidewater_disk::files_with_extension(&source.path().join("kv"), "sst").unwrap();
+    fs::remove_file(&files[0]).unwrap();
+    let report = salvage(source.path(), target.path()).unwrap().to_string();
+    assert!(report.contains("the table with id") && report.contains("WITHOUT A PASSWORD"), "{report}");
+    assert_eq!(run(target.path(), &["CREATE TABLE test.big (n INT)", "SELECT COUNT(*) FROM test.big"]), 0);
+}

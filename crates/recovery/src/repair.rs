@@ -190,14 +190,15 @@ async fn repair_table(
     let Some(column) = info.auto_increment_column().filter(|column| column.auto_random.is_none()) else {
         return Ok(());
     };
-    let count_ahead = format!(
-        "SELECT COUNT(*) FROM {name} WHERE {} >= (SELECT IFNULL(MAX(auto_increment), 1) \
-         FROM information_schema.tables WHERE table_schema = ? AND table_name = ?)",
-        quote(&column.name)
-    );
-    if connection.query_one::<i64>(&count_ahead, (database, info.name.to_string())).await? > 0 {
-        // A value that is too low continues after the largest one in the table.
-        connection.execute(&format!("ALTER TABLE {name} AUTO_INCREMENT = 1"), ()).await?;
+    let largest = format!("SELECT CAST(MAX({0}) AS UNSIGNED) FROM {name} WHERE {0} > 0", quote(&column.name));
+    let largest: Option<u64> = connection.query_one(&largest, ()).await?;
+    let next =
+        "SELECT auto_increment FROM information_schema.tables WHERE table_schema = ? AND table_name = ?";
+    let next: Option<u64> = connection.query_one(next, (database, info.name.to_string())).await?;
+    if let Some(largest) = largest.filter(|largest| Some(*largest) >= next) {
+        connection
+            .execute(&format!("ALTER TABLE {name} AUTO_INCREMENT = {}", largest.saturating_add(1)), ())
+            .await?;
         report.repairs.push(format!("raised AUTO_INCREMENT of {}", schema.name_of(table)));
     }
     Ok(())

@@ -4,15 +4,17 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use tidewater_catalog::TableInfo;
-use tidewater_parser::ast::AlterAction;
+use tidewater_catalog::{CiName, IndexInfo, TableInfo};
+use tidewater_parser::ast::{
+    AlterAction, IndexDef, IndexKind, IndexOptions, IndexPart, IndexPartKey, TableConstraint,
+};
 
 use super::{no_such_key, unknown_column};
 use crate::error::{DdlError, cant_drop};
 
 /// Moves the DROP clauses to the front, each object before those that it depends on.
 pub(super) fn drops_first(table: &TableInfo, actions: &[AlterAction]) -> Vec<AlterAction> {
-    let mut actions = actions.to_vec();
+    let mut actions = [actions, &recreated_indexes(table, actions)].concat();
     actions.sort_by_key(|action| match action {
         AlterAction::DropForeignKey { .. }
         | AlterAction::DropCheck(_)
@@ -28,6 +30,85 @@ pub(super) fn drops_first(table: &TableInfo, actions: &[AlterAction]) -> Vec<Alt
         _ => (2, Reverse(None)),
     });
     actions
+}
+
+/// A column that is dropped and added again stays in its indexes. Returns the clauses that recreate them.
+fn recreated_indexes(table: &TableInfo, actions: &[AlterAction]) -> Vec<AlterAction> {
+    let is_dropped = |column: &CiName| {
+        actions
+            .iter()
+            .any(|action| matches!(action, AlterAction::DropColumn { name, .. } if column.matches(name)))
+    };
+    let is_added = |name: &CiName| {
+        actions.iter().any(
+            |action| matches!(action, AlterAction::AddColumn { column, .. } if name.matches(&column.name)),
+        )
+    };
+    let is_changed = |index: &IndexInfo| {
+        actions.iter().any(|action| match action {
+            AlterAction::DropPrimaryKey => index.primary,
+            AlterAction::DropIndex { name, .. }
+            | AlterAction::DropConstraint(name)
+            | AlterAction::AlterIndex { name, .. }
+            | AlterAction::RenameIndex { from: name, .. } => index.name.matches(name),
+            AlterAction::ChangeColumn { old_name: name, .. }
+            | AlterAction::RenameColumn { from: name, .. } => {
+                index.columns.iter().any(|part| part.name.matches(name))
+            }
+            _ => false,
+        })
+    };
+    let handle = table.handle_column().map(|column| {
+        IndexInfo::new(tidewater_codec::IndexId(0), "PRIMARY", [(column.name.as_str(), column.offset)])
+            .primary()
+    });
+    let mut clauses = Vec::new();
+    for index in handle.iter().chain(&table.indices) {
+        let is_affected = index.columns.iter().any(|part| is_dropped(&part.name) && is_added(&part.name));
+        if !is_affected
+            || is_changed(index)
+            || index.columns.iter().any(|part| table.columns[part.offset].hidden)
+        {
+            continue;
+        }
+        let definition = definition_of(table, index, |name| !is_dropped(name) || is_added(name));
+        clauses.push(AlterAction::DropIndex { if_exists: false, name: index.name.as_str().into() });
+        clauses.push(AlterAction::AddConstraint(TableConstraint::Index(definition)));
+    }
+    clauses
+}
+
+fn definition_of(table: &TableInfo, index: &IndexInfo, remains: impl Fn(&CiName) -> bool) -> IndexDef {
+    let parts = index.columns.iter().enumerate().filter(|(_, part)| remains(&part.name)).map(|(at, part)| {
+        IndexPart {
+            key: IndexPartKey::Column {
+                name: part.name.as_str().into(),
+                length: u32::try_from(part.length).ok(),
+            },
+            descending: index.descending.contains(&at),
+        }
+    });
+    let kind = match index {
+        IndexInfo { primary: true, .. } => IndexKind::Primary,
+        IndexInfo { unique: true, .. } => IndexKind::Unique,
+        IndexInfo { fulltext: Some(_), .. } => IndexKind::FullText,
+        _ => IndexKind::Plain,
+    };
+    let options = IndexOptions {
+        comment: Some(index.comment.clone()),
+        parser: index.fulltext.as_deref().map(Into::into),
+        visible: Some(!index.invisible),
+        clustered: index.primary.then(|| table.is_clustered()),
+        global: Some(index.global),
+        ..IndexOptions::default()
+    };
+    IndexDef {
+        kind,
+        name: Some(index.name.as_str().into()),
+        if_not_exists: false,
+        parts: parts.collect(),
+        options,
+    }
 }
 
 /// Rejects a clause whose column or index is not in the old table, or has been claimed by an earlier clause.

@@ -55,6 +55,13 @@ impl Planner<'_> {
 
     pub(super) fn update_indexes(&mut self, indexes: &[(Ident, bool)]) -> Result<(), DdlError> {
         for (name, global) in indexes {
+            // An integer handle has no index entries, so it is always local.
+            if self.table.pk_is_handle && name.eq_ignore_case("primary") {
+                if *global {
+                    return Err(refuse(ErrorCode::UniqueKeyNeedAllFieldsInPf, &[&"CLUSTERED INDEX"]));
+                }
+                continue;
+            }
             let index = self.table.indices.iter_mut().find(|index| index.name.matches(name));
             let index = index.ok_or_else(|| refuse(ErrorCode::WrongNameForIndex, &[&name.as_str()]))?;
             self.rebuilds |= std::mem::replace(&mut index.global, *global) != *global;

@@ -57,6 +57,8 @@ impl Numbering {
                 _ if value.is_null() => None,
                 Ok(Datum::Int(number @ 0..)) => Some(number.unsigned_abs()),
                 Ok(Datum::UInt(number)) => Some(number),
+                Ok(Datum::Float(number)) if number >= 0.0 => Some(number.ceil() as u64),
+                Ok(Datum::Double(number)) if number >= 0.0 => Some(number.ceil() as u64),
                 // Negative numbers stay, and the copy reports invalid values.
                 _ => continue,
             };

@@ -100,3 +100,25 @@ fn row_bytes(column: &ColumnInfo) -> usize {
         _ => value(),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tidewater_codec::TableId;
+
+    use super::*;
+
+    #[test]
+    fn a_table_that_already_violates_a_rule_can_be_altered() {
+        let with_column = |table: &TableInfo, name: &str| {
+            let mut table = table.clone();
+            table.add_column(name, FieldType { code: TypeCode::VarChar, ..FieldType::varchar(10_000) });
+            table
+        };
+        let valid = with_column(&TableInfo::new(TableId(1), "t"), "a");
+        let too_wide = with_column(&valid, "b");
+        assert!(
+            matches!(check_changed_table(&valid, &too_wide), Err(DdlError::Rejected(error)) if error.code == 1118)
+        );
+        assert!(check_changed_table(&too_wide, &with_column(&too_wide, "c")).is_ok());
+    }
+}

@@ -84,3 +84,19 @@ fn a_duplicate_that_is_removed_meanwhile_leaves_the_other_row_its_entry() {
         with_writes_half_way(before, "CREATE UNIQUE INDEX u ON t (u)", writes).0.unwrap();
     }
 }
+
+#[test]
+fn numbering_continues_across_batches_and_concurrent_inserts() {
+    simulate(1, async {
+        let node = Cluster::new(1, calm()).await.sql(1).await;
+        let mut client = node.session();
+        let rows = vec!["(0)"; ROWS as usize].join(",");
+        must(&mut client, &format!("CREATE TABLE t (id INT); INSERT INTO t VALUES {rows}")).await;
+        let altered = node.spawn("ALTER TABLE t MODIFY id INT AUTO_INCREMENT PRIMARY KEY");
+        let job = pause_after_first_rows(&mut client).await;
+        must(&mut client, &format!("INSERT INTO t VALUES (NULL); ADMIN RESUME DDL JOBS {job}")).await;
+        altered.await.unwrap().unwrap();
+        must(&mut client, "INSERT INTO t VALUES (); ADMIN CHECK TABLE t").await;
+        assert_eq!(values(&mut client, "SELECT MIN(id), COUNT(*) FROM t").await, format!("1 {}", ROWS + 2));
+    });
+}

@@ -72,7 +72,9 @@ impl Session {
         if !if_exists {
             return Err(sql_error(ErrorCode::BadTableError, message));
         }
-        self.warnings.push_note(ErrorCode::BadTableError.number(), message);
+        for name in missing {
+            self.warnings.push_note(ErrorCode::BadTableError.number(), format!("Unknown table '{name}'"));
+        }
         Ok(())
     }
 

@@ -76,7 +76,11 @@ pub(crate) async fn run(database: &Arc<Database>, new: &NewDatabase) -> Result<b
         // A new database is made by the owner of schema changes. One of an older version gets what it lacks from the
         // first node that misses it: the owner may be of that older version itself.
         if database.ddl().is_owner() || version > 0 {
-            match make_tables(database).await {
+            let made = match make_tables(database).await {
+                Ok(()) if version == 0 => begin(database, new).await,
+                made => made,
+            };
+            match made {
                 Ok(()) => break version,
                 // Another node does the same, or the lease ran out on an overloaded cluster.
                 Err(error)
@@ -93,9 +97,7 @@ pub(crate) async fn run(database: &Arc<Database>, new: &NewDatabase) -> Result<b
     };
     // A database of an older version has its accounts and variables.
     let is_new = version == 0;
-    if is_new {
-        begin(database, new).await?;
-    } else if version < 3 {
+    if !is_new && version < 3 {
         // Its clients know ANALYZE TABLE with rows.
         database.set_global_variables(&[("tidewater_analyze_rows", "ON")]).await?;
     }

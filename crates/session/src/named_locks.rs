@@ -65,6 +65,9 @@ impl StoredLocks {
         }
         let mut granted = self.0.wanted.lock().clone();
         granted.retain(|_, progress| *progress == Progress::Granted);
+        if granted.is_empty() {
+            return Ok(Vec::new());
+        }
         let mut lost = self.0.ddl.lost_named_locks(granted.into_keys().collect()).await?;
         lost.retain(|lock| self.0.wanted.lock().remove(lock).is_some());
         Ok(lost.into_iter().map(|(_, connection)| connection).collect())

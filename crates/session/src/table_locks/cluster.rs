@@ -109,6 +109,9 @@ impl Mirror {
                 && self.wanted.lock().get(connection) == Some(request)
         });
         close(lost.into_keys().collect());
+        if queued.is_empty() {
+            return Ok(());
+        }
         for (id, lock) in self.ddl.table_locks().await? {
             if let Some(request) = queued.get(&id).filter(|_| lock.may_have_bypassed(self.ddl.node())) {
                 close(request.held.impose());

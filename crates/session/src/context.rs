@@ -178,6 +178,8 @@ impl Session {
         let id = variables::find(name)?;
         let definition = id.definition();
         let text = match (scope, definition.scope) {
+            // MySQL has a read-only session value of this one.
+            _ if definition.name == "max_user_connections" => self.variable_text(id),
             (Some(VariableScope::Global), Scope::Session) | (Some(VariableScope::Session), Scope::Global)
                 if crate::restrictions::apply(self) =>
             {

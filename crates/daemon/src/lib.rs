@@ -153,7 +153,9 @@ where
     F: Future<Output = anyhow::Result<()>>,
 {
     // It warns of every message to a member that is away, many times a second; what comes of it is logged by its users.
-    let filter = EnvFilter::try_new(format!("openraft=error,{log_level}"))
+    // Its API layer logs at ERROR what it also returns, such as a membership change that met a leader transfer and is
+    // retried. Fatal errors are logged by its core.
+    let filter = EnvFilter::try_new(format!("openraft=error,openraft::raft::=off,{log_level}"))
         .with_context(|| format!("the log level {log_level:?}"))?;
     let uses_color =
         std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());

@@ -572,7 +572,12 @@ impl<'t> Meta<'t> {
     /// What a node looks at all the time: the version of the schema and the notices.
     pub(crate) async fn news(&mut self) -> Result<(i64, Notices), DdlError> {
         let version = self.schema_version().await?;
-        Ok((version, self.get_json(&meta_key::hash_key(NOTICES, b"")).await?.unwrap_or_default()))
+        Ok((version, self.notices().await?))
+    }
+
+    /// Returns the notices as of the start of the transaction.
+    pub async fn notices(&mut self) -> Result<Notices, DdlError> {
+        Ok(self.get_json(&meta_key::hash_key(NOTICES, b"")).await?.unwrap_or_default())
     }
 
     /// Counts a notice up.
@@ -582,7 +587,7 @@ impl<'t> Meta<'t> {
             let latest = self.txn.get_for_update(&meta_key::hash_key(NOTICES, b"")).await?;
             latest.map(|value| parse(&value)).transpose()?.unwrap_or_default()
         } else {
-            self.news().await?.1
+            self.notices().await?
         };
         bump(&mut notices);
         self.signal(Topic::News);

@@ -93,7 +93,7 @@ async fn load(
                 database.load_global_variables().await?;
             }
             if accounts {
-                crate::privileges::reload(database).await?;
+                crate::privileges::catch_up(database, told.accounts).await?;
                 database.reload_bindings().await?;
             }
             if variables || accounts {

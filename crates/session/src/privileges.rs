@@ -25,8 +25,8 @@ const ATTEMPTS_MAX: u32 = 10;
 #[derive(Default)]
 pub(crate) struct AccountCache {
     current: ArcSwap<Accounts>,
-    /// Held during a reload, so that an older snapshot never replaces a newer one.
-    reloading: tokio::sync::Mutex<()>,
+    /// The notice that `current` includes. Held during a reload, so that an older snapshot never replaces a newer one.
+    loaded: tokio::sync::Mutex<u64>,
     pub(crate) failed_logins: FailedLogins,
     pub(crate) usage: ResourceUsage,
 }
@@ -37,13 +37,21 @@ impl AccountCache {
     }
 }
 
+/// Reloads the accounts unless this node has loaded the change with this notice, such as one of its own.
+pub(crate) async fn catch_up(database: &Arc<Database>, notice: u64) -> Result<(), SqlError> {
+    let loaded = *database.account_cache.loaded.lock().await;
+    if loaded < notice { reload(database).await } else { Ok(()) }
+}
+
 /// Reads all grant tables from one snapshot.
 pub(crate) async fn reload(database: &Arc<Database>) -> Result<(), SqlError> {
     let cache = &database.account_cache;
-    let _reloading = cache.reloading.lock().await;
+    let mut loaded = cache.loaded.lock().await;
     let mut txn = SystemTransaction::begin(database).await?;
+    let notices = txn.meta().await?.notices().await.map_err(from_ddl)?;
     let new = Arc::new(Accounts::load(&mut txn).await?);
     let old = cache.current.swap(Arc::clone(&new));
+    *loaded = notices.accounts;
     cache.failed_logins.update(&old, &new);
     cache.usage.update(&new);
     txn.commit().await

@@ -39,6 +39,9 @@ impl SystemTransaction {
     }
 
     pub(crate) async fn commit(mut self) -> Result<(), SqlError> {
+        // Lease renewal reads the notices, and this commit may wait for a renewal while it has them locked. Readers
+        // pass the locks of a two-phase commit, but wait for those of an async commit.
+        self.0.open_transaction().await?.txn.commit_in_two_phases();
         self.0.commit_open().await
     }
 }

@@ -125,7 +125,7 @@ pub(super) fn drop(edit: &mut Edit<'_>, drop: &ast::DropUser) -> Result<(), SqlE
 }
 
 pub(super) fn rename(edit: &mut Edit<'_>, rename: &ast::RenameUser) -> Result<(), SqlError> {
-    edit.check_user_admin("CREATE USER")?;
+    edit.actor.check_global(Rights::CREATE_USER, "CREATE USER")?;
     for (from, to) in &rename.renames {
         let (from, to) = (edit.name(from)?, edit.name(to)?);
         edit.check_system_user(&from)?;

@@ -4,6 +4,7 @@ use tidewater_parser::ast::ObjectName;
 use tidewater_types::{Datum, FieldType, SqlError, TypeCode};
 
 use crate::infoschema::{Source, columns_of, key_parts, optional, text};
+use crate::privileges::Rights;
 use crate::session::Session;
 
 use super::{Table, text_type};
@@ -11,7 +12,7 @@ use super::{Table, text_type};
 pub(super) fn columns(session: &Session, name: &ObjectName, full: bool) -> Result<Table, SqlError> {
     let (database, table) = session.known_table(&session.newest_schema(), name)?;
     let privileges = session.privileges();
-    let rows = table
+    let rows: Vec<_> = table
         .public_columns()
         .map(|column| (column, privileges.on_column_of(&database, &table, column)))
         .filter(|(_, rights)| !rights.is_empty())
@@ -35,6 +36,9 @@ pub(super) fn columns(session: &Session, name: &ObjectName, full: bool) -> Resul
             row
         })
         .collect();
+    if rows.is_empty() {
+        privileges.check_table(&database, table.name.lower(), Rights::SELECT, "SELECT")?;
+    }
     let names: &[&str] = if full {
         &["Field", "Type", "Collation", "Null", "Key", "Default", "Extra", "Privileges", "Comment"]
     } else {

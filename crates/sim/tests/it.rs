@@ -221,7 +221,7 @@ fn beginning(sabotage: Sabotage) -> (Workload, u64) {
         Sabotage::SkipLeaderFence => (Workload::Readers, 0),
         Sabotage::LosePartitionCopies => (Workload::Sql(SqlTable::Moves), 5),
         Sabotage::LoseChangeLog => (Workload::Sql(SqlTable::Moves), 7),
-        Sabotage::DropLockRecords => (Workload::Sql(SqlTable::Families), 2),
+        Sabotage::DropLockRecords => (Workload::Registers, 0),
         _ => (Workload::Bank, 0),
     }
 }

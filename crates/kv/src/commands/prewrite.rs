@@ -292,7 +292,8 @@ impl Prewrite {
         let key = &mutation.key;
         let other = shared.holders(key).into_iter().find(|holder| holder.start_ts != self.start_ts);
         let commit = match mutation.pessimistic {
-            PessimisticAction::Skip => None,
+            // The key that guards it has been checked.
+            PessimisticAction::Skip => return Ok(()),
             _ if self.is_strict => shared.possible_commit_after(key, self.start_ts.0),
             _ => shared.commit_after(key, self.start_ts.0),
         };

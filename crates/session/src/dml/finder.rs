@@ -88,6 +88,15 @@ impl<'a> Finder<'a> {
         unique.map(|index| self.prefix(info.whole(), index, values)).transpose()
     }
 
+    /// The key by which a search finds this row: its index entry, or else its row key.
+    pub(super) fn key_of(&self, row: &[Datum], place: &RowPlace) -> Result<Key, DmlError> {
+        let index = self.layout.info.ordered_indices().find(|index| self.leads(index));
+        Ok(match index.filter(|index| self.layout.has_entries(index)) {
+            Some(index) => self.layout.entry_at(index, row, place)?.key,
+            None => self.layout.key_at(place),
+        })
+    }
+
     fn is_int_handle(&self) -> bool {
         self.layout.info.handle_column().is_some_and(|column| self.columns == [column.offset])
     }

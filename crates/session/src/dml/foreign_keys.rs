@@ -164,8 +164,10 @@ impl ForeignKeys {
             && !row.path.contains(&Some(child.id));
         match Box::pin(finder.places(&values, if follows { usize::MAX } else { 1 })).await? {
             places if places.is_empty() => Ok(Vec::new()),
-            places if !follows => {
-                self.cause = places.first().map(|place| layout.key_at(place));
+            mut places if !follows => {
+                if let Some(found) = Box::pin(finder.row(places.swap_remove(0), &values)).await? {
+                    self.cause = Some(finder.key_of(&found.row, &found.place)?);
+                }
                 Err(violation(ErrorCode::RowIsReferenced2, reference))
             }
             _ if row.path.len() >= CASCADE_DEPTH_MAX => {
@@ -216,6 +218,26 @@ impl ForeignKeys {
         open.charge_writes()?;
         Ok(steps_after(schema, child.id, change, &parent.path))
     }
+}
+
+/// Makes the statement lock the index entries that a changed child has removed. A RESTRICT check waits for such a lock
+/// instead of the row's, so that, as in InnoDB, other changes of the child do not delay it.
+pub(super) fn lock_removed_references(
+    open: &mut OpenTransaction,
+    layout: &TableLayout,
+    change: Change<'_>,
+) -> Result<(), DmlError> {
+    let (Change::Update((row, place), _) | Change::Delete((row, place))) = change else { return Ok(()) };
+    for columns in layout.info.foreign_keys.iter().filter_map(|key| offsets(&layout.info, &key.columns)) {
+        if matches!(change, Change::Update(_, (new, _)) if columns.iter().all(|at| row[*at] == new[*at])) {
+            continue;
+        }
+        let key = Finder::new(open, layout, &columns).key_of(row, place)?;
+        if open.txn.buffer().get(key.as_bytes()).is_some_and(|write| write.value.is_none()) {
+            open.txn.delete(key)?;
+        }
+    }
+    Ok(())
 }
 
 fn steps_after<'s>(

@@ -11,7 +11,7 @@ use tidewater_types::{Datum, Warning, WarningLevel, Warnings};
 
 use super::DmlError;
 use super::changes::OldRow;
-use super::foreign_keys::ForeignKeys;
+use super::foreign_keys::{ForeignKeys, lock_removed_references};
 use crate::context::Statement;
 use crate::processes::Process;
 use crate::session::Session;
@@ -178,6 +178,9 @@ impl RowWriter {
         let stage = open.txn.savepoint();
         // Duplicates of the row itself are the statement's to deal with.
         change.write(open, layout).await?;
+        if open.is_pessimistic() {
+            lock_removed_references(open, layout, change)?;
+        }
         let Err(error) = Box::pin(self.keys.enforce(schema, open, layout.info.id, change)).await else {
             open.txn.release(stage);
             return Ok(true);

@@ -29,6 +29,7 @@ use crate::dialect::INTERNAL;
 use crate::lexer::Kind;
 use crate::literal;
 use crate::words;
+pub(crate) use into::INTO_ERRORS;
 pub(crate) use table_lists::Place;
 use table_lists::Places;
 

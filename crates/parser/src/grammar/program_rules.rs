@@ -168,7 +168,7 @@ impl ParseError {
     pub fn to_sql_error(&self) -> tidewater_types::SqlError {
         let (code, message) = (self.mysql_code(), self.to_string());
         let defined = [NO_DROP, WRONG_NAME, STRING_TOO_LONG, EVENT_RECURSION, COMMENT_TOO_LONG];
-        match defined.into_iter().find(|error| error.number() == code) {
+        match defined.into_iter().chain(crate::tokens::INTO_ERRORS).find(|error| error.number() == code) {
             Some(error) => tidewater_types::SqlError { message, ..error.with(&[]) },
             None => tidewater_types::SqlError::new(
                 ErrorCode::from_number(code).unwrap_or(ErrorCode::ParseError),

@@ -180,7 +180,8 @@ impl Lowering<'_, '_> {
         use upstream::SetExpr as U;
         Ok(match body {
             U::Select(select) if self.is_table_query(&select) => {
-                let is_grouped = !matches!(&select.group_by, upstream::GroupByExpr::Expressions(keys, _) if keys.is_empty());
+                let is_grouped =
+                    select.group_by != upstream::GroupByExpr::Expressions(Vec::new(), Vec::new());
                 if select.from.len() > 1 || is_grouped || select.having.is_some() {
                     return self.fail_at(select.select_token.0.span);
                 }

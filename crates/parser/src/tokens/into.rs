@@ -14,6 +14,8 @@ const MISPLACED_INTO: ErrorDefinition = ErrorDefinition::new(
     "Misplaced INTO clause, INTO is not allowed inside subqueries, and must be placed at end of UNION clauses.",
 );
 
+pub(crate) const INTO_ERRORS: [ErrorDefinition; 2] = [MULTIPLE_INTO, MISPLACED_INTO];
+
 const SET_OPERATORS: &[&str] = &["UNION", "EXCEPT", "INTERSECT"];
 
 impl Cursor<'_> {

@@ -19,10 +19,13 @@ impl Binder<'_> {
         if let Some(found) = found {
             return Ok(Expr::Column(found.column.clone()));
         }
-        if let (ast::AggregateFunction::AnyValue, [value]) = (call.function, &call.args[..]) {
+        let home = self.home_of(call, &env.scope, false);
+        if let (ast::AggregateFunction::AnyValue, [value]) = (call.function, &call.args[..])
+            && home.is_none_or(|level| !self.outer[level].is_grouped())
+        {
             return self.bind_expr(env, value);
         }
-        match self.home_of(call, &env.scope, false) {
+        match home {
             Some(level) => self.bind_outer_aggregate(level, call),
             None => Err(PlanError::InvalidGroupFunction),
         }

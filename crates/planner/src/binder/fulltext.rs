@@ -114,7 +114,7 @@ impl Binder<'_> {
         self.call("fulltext_rank", args)
     }
 
-    /// WITH QUERY EXPANSION searches for all words of the rows that match. These are unknown until the statement runs, so
+    /// WITH QUERY EXPANSION searches for all words of the rows that match. These are known only at run time, so
     /// a derived table scans the table and ranks each distinct document, and rows are joined to it by their words.
     fn expanded_rank(&mut self, env: &mut Env<'_>, resolved: Resolved) -> Result<Expr, PlanError> {
         let Resolved { table, parser, columns, args, .. } = resolved;

@@ -1,6 +1,6 @@
 //! FOR UPDATE and FOR SHARE.
 //!
-//! As in MySQL, a clause locks the rows of the tables that its block names, directly or through mergeable views. Derived
+//! As in MySQL, a clause locks rows of the tables that its block names, directly or through mergeable views. Derived
 //! tables, common table expressions, other views and subqueries need clauses of their own.
 
 use tidewater_parser::ast;

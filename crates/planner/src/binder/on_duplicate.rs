@@ -31,7 +31,7 @@ pub(crate) struct DuplicateReads {
 }
 
 impl Binder<'_> {
-    /// Checks the names in the assignments against the FROM clause of the query that has just been bound. MySQL searches
+    /// Checks the names in the assignments against the FROM clause of the query just bound. MySQL searches
     /// that clause and the table together, and does not search a grouped query.
     pub(super) fn check_duplicate_names(
         &mut self,
@@ -122,7 +122,7 @@ impl Binder<'_> {
                 });
             }
         }
-        // The query's columns that come from tables are in sight, too. Those added for the assignments come last, and win.
+        // The query's columns that come from tables are in sight, too. Those added for the assignments win.
         let own = scope.columns.len();
         for (position, column) in
             selected.iter().enumerate().rev().filter(|(_, column)| !column.table.is_empty())

@@ -59,6 +59,10 @@ impl OuterBlock {
         OuterBlock { scope, aggregates: None }
     }
 
+    pub(super) fn is_grouped(&self) -> bool {
+        self.aggregates.as_ref().is_some_and(|block| block.is_grouped)
+    }
+
     /// The block of this environment, as its subqueries see it.
     pub(super) fn of(env: &Env<'_>) -> Self {
         let scope = env.scope_of_subqueries.as_ref().unwrap_or(&env.scope);

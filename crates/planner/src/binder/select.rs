@@ -404,13 +404,20 @@ impl Binder<'_> {
         key: &ast::Expr,
         items: &[Item<'_>],
     ) -> Result<Expr, PlanError> {
-        if let Some(position) = position_meant(key, items, &env.scope) {
-            return self.bind_group_item(env, at_position(items, position, "group statement")?);
-        }
-        if has_aggregate(key)
-            && let Some(item) = items.iter().find(|item| item.ast() == Some(key))
-        {
-            return self.bind_group_item(env, item);
+        let item = match position_meant(key, items, &env.scope) {
+            Some(position) => Some(at_position(items, position, "group statement")?),
+            None if has_aggregate(key) || has_subquery(key) => {
+                items.iter().find(|item| item.ast() == Some(key))
+            }
+            None => None,
+        };
+        if let Some(item) = item {
+            let key = self.bind_group_item(env, item)?;
+            return Ok(if item.ast().is_some_and(has_subquery) {
+                item.key.get_or_init(|| key).clone()
+            } else {
+                key
+            });
         }
         let aliases = self.group_aliases(env, key, items)?;
         let mut inner = Env {

@@ -1,5 +1,6 @@
 //! The select list: its items, and the names by which other clauses and subqueries refer to them.
 
+use std::cell::OnceCell;
 use std::sync::Arc;
 
 use tidewater_expr::{ColumnRef, Expr};
@@ -30,6 +31,8 @@ pub(super) struct Item<'s> {
     pub(super) expr: ItemExpr<'s>,
     pub(super) name: Arc<str>,
     pub(super) has_alias: bool,
+    /// Its value as a key of GROUP BY, if it has a subquery: bound again, it would not be recognized as that key.
+    pub(super) key: OnceCell<Expr>,
 }
 
 pub(super) enum ItemExpr<'s> {
@@ -73,7 +76,10 @@ impl Binder<'_> {
             let (mut expr, column) = match &item.expr {
                 ItemExpr::Column(column) => (Expr::Column(column.column.clone()), column.clone()),
                 ItemExpr::Ast(ast) => {
-                    let expr = self.bind_item(env, ast, items, &mut list[..position])?;
+                    let expr = match item.key.get() {
+                        Some(key) => key.clone(),
+                        None => self.bind_item(env, ast, items, &mut list[..position])?,
+                    };
                     let column = self.output_column(&env.scope, ast, &expr);
                     (expr, column)
                 }
@@ -127,6 +133,7 @@ impl Binder<'_> {
             expr: ItemExpr::Column(column.clone()),
             name: Arc::clone(&column.name),
             has_alias: false,
+            key: OnceCell::new(),
         };
         for item in &select.items {
             match item {
@@ -147,6 +154,7 @@ impl Binder<'_> {
                     expr: ItemExpr::Ast(expr),
                     name: column_name(&item.name().unwrap_or_default()).into(),
                     has_alias: alias.is_some(),
+                    key: OnceCell::new(),
                 }),
             }
         }

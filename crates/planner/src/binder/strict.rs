@@ -1,6 +1,6 @@
 //! Rules by which MySQL rejects statements that could be run.
 //!
-//! They apply while `tidewater_strict_queries` is on. The query of a view is checked when the view is created and not when
+//! They apply while `tidewater_strict_queries` is on. The query of a view is checked when it is created and not when
 //! it is read, so a view that exists stays usable.
 
 use std::fmt::Display;

@@ -63,7 +63,7 @@ impl CheckOption {
 }
 
 impl Binder<'_> {
-    /// Returns the [`view_checks`](tidewater_plan::WriteTable::view_checks) of a table. `sources` are the tables of which the
+    /// Returns the [`tidewater_plan::WriteTable::view_checks`] of a table. `sources` are the tables of which the
     /// statement has a row; their columns get positions once the plan is known.
     pub(super) fn view_checks(
         &self,

@@ -59,7 +59,7 @@ fn offset_of(source: &DataSource, expr: &Expr) -> Option<usize> {
     })
 }
 
-/// Whether an index has the column after others, so that one entry may answer the subquery. Entries end with the handle.
+/// Whether an index has the column after others, so that one entry may be enough. Entries end with the handle.
 fn may_be_read_in_order(source: &DataSource, offset: usize) -> bool {
     let info = &source.table.info;
     source.handle_columns().iter().any(|(column, _)| *column == ScanColumn::Column(offset))

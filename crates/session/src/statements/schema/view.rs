@@ -56,9 +56,12 @@ impl Session {
         check_variables(&create.query)?;
         let statement = ast::Statement::Query(create.query.clone());
         let mut context = self.statement(Vec::new());
-        // Grouping is checked under the SQL mode of the session that reads the view.
-        context.eval.sql_mode.remove(SqlMode::ONLY_FULL_GROUP_BY);
-        let planned = self.plan_statement(&statement, &context)?;
+        let planned = self.plan_statement(&statement, &context).or_else(|_| {
+            // Grouping is checked under the SQL mode of the session that reads the view. The mode is tried first, since
+            // only with it does HAVING see the columns that the keys determine.
+            context.eval.sql_mode.remove(SqlMode::ONLY_FULL_GROUP_BY);
+            self.plan_statement(&statement, &context)
+        })?;
         if let Some(table) = planned.tables().find(|table| table.id.is_of_session()) {
             return Err(SqlError::with(ErrorCode::ViewSelectTmptable, &[&table.name]));
         }

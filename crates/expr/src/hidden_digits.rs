@@ -5,12 +5,12 @@
 //! Arithmetic rounds to its own type, which is simply widened. A function that returns one of its arguments is built
 //! with all digits, inside a call of [`DISPLAYED`] that the consumer removes.
 
-use tidewater_types::{EvalType, MAX_PRECISION, MAX_SCALE, TypeCode};
+use tidewater_types::{MAX_PRECISION, MAX_SCALE, TypeCode};
 
 use crate::context::EvalContext;
 use crate::error::ExprError;
 use crate::expr::{Expr, FunctionCall};
-use crate::infer::{build_call, cast_to, conversion};
+use crate::infer::{build_call, build_cast, conversion};
 use crate::registry::FunctionDef;
 
 /// The function that rounds a value to its display type.
@@ -83,7 +83,8 @@ pub(crate) fn build(
         // An integer beside a FLOAT is displayed as a FLOAT, but loses no digits.
         TypeCode::Float if def.name != "nullif" && !args.iter().all(is_float) => {
             for arg in args.iter_mut().filter(|arg| is_float(arg)) {
-                *arg = cast_to(std::mem::replace(arg, Expr::null()), EvalType::Real, ctx);
+                let double = crate::fixed_real::computed_from([arg.field_type_ref()], 0);
+                *arg = build_cast(std::mem::replace(arg, Expr::null()), double);
             }
         }
         _ => return Ok(displayed),

@@ -1,7 +1,7 @@
 //! The aggregate ST_Collect.
 //!
-//! [`AggregateFunction`] is exhaustive and cannot gain a variant. The tree therefore holds the call as a scalar function
-//! of another aggregate: `st_collect(JSON_ARRAYAGG(HEX(geometry)), distinct)`. It is printed as it was written.
+//! [`AggregateFunction`] is exhaustive and cannot gain a variant. The tree therefore holds the call as a scalar
+//! function of an aggregate: `st_collect(JSON_ARRAYAGG(HEX(geometry)), distinct)`. It is printed as it was written.
 
 use std::fmt;
 

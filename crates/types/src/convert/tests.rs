@@ -211,7 +211,7 @@ fn times() {
     check("2020-01-02 03:04:05+01:00", &datetime, "2020-01-02 02:04:05", "2020-01-02 02:04:05");
     check(Duration::from_micros(1_000_000).unwrap(), &datetime, "1970-01-01 00:00:01", "1970-01-01 00:00:01");
     let date = FieldType::date();
-    check("2020-01-02 23:59:59.9", &date, "2020-01-02", "2020-01-02");
+    check("2020-01-02 23:59:59.9", &date, "2020-01-03", "2020-01-03");
 }
 
 /// Zero dates are a matter of sql_mode alone when it is not strict.

@@ -56,7 +56,7 @@ pub use error::{DdlError, is_outdated};
 pub use job_wait::JobOptions;
 pub use lease_recovery::LeaseRecovery;
 pub use members::{Membership, NODE_NUMBERS, NodeInfo};
-pub use meta::{DeleteRange, Meta, Notices, SchemaDiff};
+pub use meta::{CounterOwner, DeleteRange, Meta, Notices, SchemaDiff};
 pub use metadata_locks::{HeldLock, LockConflict, LockMode, LockScope, LockSet, MetadataLocks};
 pub use modified_rows::StatsScope;
 pub use schema::SchemaCache;

@@ -1,8 +1,11 @@
 //! The schema in storage: TiDB's meta keys, seen through a transaction.
 
+mod counter_owner;
 mod pending;
 mod policies;
 mod programs;
+
+pub use counter_owner::CounterOwner;
 mod update_times;
 
 use serde::{Deserialize, Serialize};
@@ -251,15 +254,19 @@ impl<'t> Meta<'t> {
         Ok(())
     }
 
-    /// Lets AUTO_INCREMENT go on behind `last`.
+    /// Makes AUTO_INCREMENT continue after `last`. The table is a [`TableId`] or a reference to a [`TableInfo`].
     pub async fn raise_auto_increment(
         &mut self,
         database: DbId,
-        table: &TableInfo,
+        table: impl Into<CounterOwner>,
         last: u64,
     ) -> Result<(), DdlError> {
-        let counter = if table.counts_apart() { meta_key::auto_increment } else { meta_key::row_id };
-        self.raise(counter(database, table.id), last).await
+        let CounterOwner { id, counts_apart } = table.into();
+        match counts_apart {
+            Some(true) => self.raise(meta_key::auto_increment(database, id), last).await,
+            Some(false) => self.raise(meta_key::row_id(database, id), last).await,
+            None => self.raise_counters(database, id, last).await,
+        }
     }
 
     /// The same for both counters of a table.

@@ -64,6 +64,7 @@ const GO_ON: &[(&str, &str)] = &[
     // The system tables that came later are there.
     ("CREATE TABLE parts (id INT) PARTITION BY HASH (id) PARTITIONS 2", ""),
     ("SET GLOBAL tidewater_analyze_rows = OFF", ""),
+    ("DELETE FROM mysql.partition_stats", ""),
     ("ANALYZE TABLE parts, named", ""),
     ("SELECT COUNT(*) FROM mysql.partition_stats", "COUNT(*)\n2\n"),
     ("DELETE FROM kinds WHERE id > 4", ""),

@@ -109,6 +109,19 @@ async fn released_backups_restore() {
     }
 }
 
+/// The release rounded the first row of `expressions.sql` to the next day, and indexed it there.
+#[tokio::test]
+async fn expression_indexes_follow_corrected_results() {
+    let folder = unpacked(&SECOND, "expressions");
+    run_in(&folder, &["restore", "--data", "new", "--from", "backup"]);
+    let server = ServerProcess::start(&folder.path().join("new"));
+    let mut conn = server.connect().await;
+    let query =
+        "SELECT id FROM test.visits FORCE INDEX (`by day`) WHERE CAST(at AS DATE) = '2024-12-31' ORDER BY id";
+    assert_eq!(answer(&mut conn, query).await, "id\n1\n2\n");
+    assert_eq!(answer(&mut conn, "ADMIN CHECK TABLE test.visits").await, "");
+}
+
 #[tokio::test]
 async fn released_clusters_open() {
     for release in [FIRST, SECOND] {

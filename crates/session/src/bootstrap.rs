@@ -1,5 +1,7 @@
 //! The system schema, made at the first start.
 
+mod computed_indexes;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -78,6 +80,9 @@ pub(crate) async fn run(database: &Arc<Database>, new: &NewDatabase) -> Result<b
         if database.ddl().is_owner() || version > 0 {
             let made = match make_tables(database).await {
                 Ok(()) if version == 0 => begin(database, new).await,
+                Ok(()) if version < computed_indexes::CURRENT_SINCE => {
+                    computed_indexes::recompute(database).await
+                }
                 made => made,
             };
             match made {

@@ -1,0 +1,2 @@
+CREATE TABLE test.visits (id INT PRIMARY KEY, at VARCHAR(30), KEY `by day` ((CAST(at AS DATE))));
+INSERT INTO test.visits VALUES (1, '2024-12-31 23:59:59.999'), (2, '2024-12-31 08:00:00'), (3, '2025-01-01 08:00:00');

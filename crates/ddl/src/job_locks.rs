@@ -39,6 +39,9 @@ const BARRIERS_MAX: usize = 3;
 const CLOSED_TIME_MIN: Duration = Duration::from_millis(250);
 const CLOSED_TIME_MAX: Duration = Duration::from_secs(32);
 
+/// Both limits are extended by the time an unopposed grant may take, as a multiple of the time to publish a request.
+const GRANT_LATENCY_FACTOR: u32 = 4;
+
 /// The locks that a step requires.
 #[derive(Default)]
 pub(crate) struct Requirement {
@@ -122,15 +125,18 @@ impl<'d> JobLocks<'d> {
 
     /// Waits until [`satisfy`](Self::satisfy) holds.
     pub(crate) async fn acquire(&mut self, job: &Job, required: &Requirement) -> Result<(), DdlError> {
+        let mut latency = Duration::ZERO;
         for _ in 0..BARRIERS_MAX {
-            self.publish(job, RequestKind::Barrier, required).await?;
             let started = Instant::now();
+            self.publish(job, RequestKind::Barrier, required).await?;
+            latency = started.elapsed() * GRANT_LATENCY_FACTOR;
             self.wait(job).await?;
-            if started.elapsed() < SLOW_BARRIER {
+            if started.elapsed() < SLOW_BARRIER + latency {
                 break;
             }
         }
-        let (mut kind, mut limit) = (RequestKind::Exclusive, CLOSED_TIME_MIN);
+        let (mut kind, mut limit) =
+            (RequestKind::Exclusive, (CLOSED_TIME_MIN + latency).min(CLOSED_TIME_MAX));
         while !self.satisfy(required) {
             self.publish(job, kind, required).await?;
             if let Ok(result) = timeout(limit, self.wait(job)).await {

@@ -46,7 +46,7 @@
 //! node out of touch may answer it by an old one. All other reads wait for the lease ([`Ddl::await_schema`]).
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -150,6 +150,8 @@ pub(crate) struct Members {
     recorded: Mutex<Option<Acknowledged>>,
     /// Our record was found missing, and no renewal has counted since.
     was_absent: AtomicBool,
+    /// Every other node is known to have loaded this schema version; a node that joins loads the newest.
+    settled: AtomicI64,
     signals: Arc<Signals>,
     is_owner: AtomicBool,
     notices: watch::Sender<Notices>,
@@ -185,6 +187,7 @@ impl Members {
             is_late: AtomicBool::new(false),
             recorded: Mutex::default(),
             was_absent: AtomicBool::new(false),
+            settled: AtomicI64::new(-1),
             signals,
             is_owner: AtomicBool::new(false),
             notices: watch::Sender::default(),
@@ -422,10 +425,13 @@ impl Ddl {
             let load_news = async {
                 let mut txn = begin(&self.client).await?;
                 self.load(&mut txn).await?;
-                Meta::new(&mut txn).news().await
+                // Otherwise the owner is waiting for the renewal, which reads the notices, too.
+                if self.is_recorded(members) {
+                    members.tell(Meta::new(&mut txn).news().await?.1);
+                }
+                Ok::<(), DdlError>(())
             };
-            let (_, notices) = timeout_at(deadline, load_news).await.map_err(late)??;
-            members.tell(notices);
+            timeout_at(deadline, load_news).await.map_err(late)??;
             if self.is_recorded(members) {
                 return Ok(false);
             }
@@ -538,7 +544,7 @@ impl Ddl {
 
     /// Waits until a job of ours has ended, whoever carries it out, and gives it.
     pub(crate) async fn wait_for_end(&self, id: i64) -> Job {
-        let mut progress = self.signals.listen(Topic::Progress);
+        let mut finished = self.signals.listen(Topic::Finished);
         loop {
             let ended = self.with_meta(move |meta| Box::pin(meta.finished_job(id))).await;
             match ended {
@@ -546,7 +552,7 @@ impl Ddl {
                 Ok(None) => {}
                 Err(error) => tracing::warn!(%error, job = id, "the end of a schema change cannot be read"),
             }
-            progress.next().await;
+            finished.next().await;
         }
     }
 
@@ -620,6 +626,10 @@ impl Ddl {
             if !still() {
                 return Err(DdlError::NotOwner);
             }
+            if self.members.as_ref().is_some_and(|members| members.settled.load(Ordering::Relaxed) >= version)
+            {
+                return Ok(());
+            }
             match self.count_behind(move |record| record.loaded_version() >= version).await {
                 Ok(0) => return Ok(()),
                 Ok(_) => {}
@@ -644,25 +654,34 @@ impl Ddl {
         has_acknowledged: impl Fn(&NodeRecord) -> bool + Copy + Send + Sync + 'static,
     ) -> Result<usize, DdlError> {
         let own = self.members.as_ref().map(|members| members.node);
-        self.with_meta(move |meta| {
-            Box::pin(async move {
-                let now = meta.now();
-                let mut behind = 0;
-                for (node, record) in meta.nodes().await? {
-                    // Our own schema was waited for before.
-                    if has_acknowledged(&record) || Some(node) == own {
-                        continue;
+        let known = self.schema.get().version();
+        let (behind, loaded) = self
+            .with_meta(move |meta| {
+                Box::pin(async move {
+                    let now = meta.now();
+                    let (mut behind, mut loaded) = (0, known);
+                    for (node, record) in meta.nodes().await? {
+                        if Some(node) != own {
+                            loaded = loaded.min(record.loaded_version());
+                        }
+                        // Our own schema was waited for before.
+                        if has_acknowledged(&record) || Some(node) == own {
+                            continue;
+                        }
+                        if record.is_expired(now) {
+                            meta.remove_node(node)?;
+                        } else {
+                            behind += 1;
+                        }
                     }
-                    if record.is_expired(now) {
-                        meta.remove_node(node)?;
-                    } else {
-                        behind += 1;
-                    }
-                }
-                Ok(behind)
+                    Ok((behind, loaded))
+                })
             })
-        })
-        .await
+            .await?;
+        if let Some(members) = &self.members {
+            members.settled.fetch_max(loaded, Ordering::Relaxed);
+        }
+        Ok(behind)
     }
 }
 

@@ -310,7 +310,7 @@ impl<'t> Meta<'t> {
         self.txn.delete(job_key(CANCELLATIONS, job.id))?;
         self.txn.delete(job_key(PAUSES, job.id))?;
         self.signal(Topic::News);
-        self.signal(Topic::Progress);
+        self.signal(Topic::Finished);
         self.put_json(job_key(HISTORY, job.id), job)
     }
 

@@ -26,12 +26,14 @@ pub(crate) enum Topic {
     News,
     /// The job queue, which the owner reads.
     Jobs,
-    /// Something that a node may be waiting for: an acknowledgement, a response, the end of a job.
+    /// Something that a node may be waiting for: an acknowledgement or a response.
     Progress,
+    /// A job has ended.
+    Finished,
 }
 
 impl Topic {
-    pub(crate) const ALL: [Self; 3] = [Self::News, Self::Jobs, Self::Progress];
+    pub(crate) const ALL: [Self; 4] = [Self::News, Self::Jobs, Self::Progress, Self::Finished];
 
     pub(crate) fn bit(self) -> u8 {
         1 << self as u8
@@ -41,7 +43,7 @@ impl Topic {
     fn poll_interval(self) -> Duration {
         Duration::from_millis(match self {
             Self::News => 200,
-            Self::Jobs => 100,
+            Self::Jobs | Self::Finished => 100,
             Self::Progress => 50,
         })
     }

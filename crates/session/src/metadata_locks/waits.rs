@@ -93,8 +93,8 @@ pub(crate) async fn run_job(session: &Session, job: Job, options: JobOptions<'_>
     session.db.ddl().run_with(job, options, session.process.query_killed()).await.map_err(from_ddl)
 }
 
-/// A column or index that is half added or half dropped would mislead the planning of an ALTER TABLE. Waits for its job,
-/// and then returns the error that has the statement planned again.
+/// A column or index that is half added or half dropped would mislead the planning of an ALTER TABLE. Waits for its
+/// job, and then returns the error that has the statement planned again.
 pub(crate) async fn for_background_job(session: &Session, table: &TableInfo) -> Result<(), SqlError> {
     let is_changing = |table: &TableInfo| {
         table.columns.iter().any(|column| !column.state.is_public())

@@ -33,7 +33,11 @@ fn play(kind: &str, runs: impl Iterator<Item = Options>) {
     let (mut name, mut schema_changes) = ("", 0);
     // `cargo xtask ci --full` sets this variable.
     let stride = if std::env::var_os("TIDEWATER_FULL_TESTS").is_some() { 1 } else { 4 };
-    for options in runs.step_by(stride) {
+    for (index, options) in runs.enumerate() {
+        // Few seeds may complete no schema change, so none is skipped until one has.
+        if index % stride != 0 && (schema_changes > 0 || !options.workload.is_sql()) {
+            continue;
+        }
         let report = run(&options).unwrap_or_else(|failure| panic!("{failure}"));
         let Report { acknowledged: done, unknown: dark, simulated: took, .. } = report.clone();
         name = options.workload.name();

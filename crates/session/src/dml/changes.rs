@@ -87,24 +87,23 @@ impl Session {
             return Ok(());
         }
         let is_outermost = !self.programs.is_within_writer();
-        let ignores_new = is_outermost && self.contention.ignores_new_rows(plan);
-        let (types, mut keys) = (plan.field_types(), Vec::new());
-        for target in targets {
+        let (types, mut rows) = (plan.field_types(), Vec::new());
+        for (index, target) in targets.iter().enumerate() {
             for chunk in chunks {
-                for (_, place) in target.places(chunk, &types)? {
-                    let key = target.layout.key_at(&place);
-                    if ignores_new && !open.txn.holds_lock(&key) {
-                        target.met.insert(place);
-                    } else {
-                        keys.push(key);
-                    }
-                }
+                let places = target.places(chunk, &types)?.into_iter();
+                rows.extend(places.map(|(_, place)| (target.layout.key_at(&place), index, place)));
             }
         }
-        let locked =
-            self.process.unless_killed(open.txn.lock_keys(keys.clone(), LockOptions::default())).await;
-        if locked.is_err() && is_outermost && keys.iter().all(|key| open.txn.holds_lock(key)) {
-            self.contention.note_complete_attempt();
+        let count_locked = || rows.iter().filter(|(key, ..)| open.txn.holds_lock(key)).count();
+        if is_outermost && self.contention.ignores_new_rows(plan, count_locked) {
+            for (_, index, place) in rows.extract_if(.., |(key, ..)| !open.txn.holds_lock(key)) {
+                targets[index].met.insert(place);
+            }
+        }
+        let keys: Vec<_> = rows.iter().map(|(key, ..)| key.clone()).collect();
+        let locked = self.process.unless_killed(open.txn.lock_keys(keys, LockOptions::default())).await;
+        if is_outermost && (locked.is_ok() || rows.iter().all(|(key, ..)| open.txn.holds_lock(key))) {
+            self.contention.note_complete_attempt(rows.len());
         }
         locked.map(drop)
     }

@@ -15,8 +15,10 @@ const COMPLETE_ATTEMPTS_MAX: u32 = 4;
 #[derive(Debug, Default)]
 pub(crate) struct Contention {
     pessimistic_writes_left: u32,
-    /// Attempts of the current statement that met a conflict but kept the locks on all matching rows.
+    /// Attempts of the current statement that got and kept the locks on all matching rows.
     complete_attempts: u32,
+    /// The number of rows that the last of them locked.
+    locked_rows: usize,
 }
 
 impl Contention {
@@ -45,13 +47,17 @@ impl Contention {
         self.complete_attempts = 0;
     }
 
-    pub(super) fn note_complete_attempt(&mut self) {
+    pub(super) fn note_complete_attempt(&mut self, locked_rows: usize) {
+        self.locked_rows = locked_rows;
         self.complete_attempts += 1;
     }
 
-    /// Whether the statement changes only those of the plan's rows that it has already locked.
-    pub(super) fn ignores_new_rows(&self, rows: &PhysicalPlan) -> bool {
-        self.complete_attempts >= COMPLETE_ATTEMPTS_MAX && is_plain_scan(rows)
+    /// Whether the statement changes only those of the plan's rows that it has already locked. If a locked row is
+    /// missing, it may have moved to another key, and must not be mistaken for a new one.
+    pub(super) fn ignores_new_rows(&self, rows: &PhysicalPlan, count_locked: impl FnOnce() -> usize) -> bool {
+        self.complete_attempts >= COMPLETE_ATTEMPTS_MAX
+            && is_plain_scan(rows)
+            && count_locked() == self.locked_rows
     }
 }
 

@@ -88,3 +88,27 @@ async fn a_full_table_update_finishes_beside_a_stream_of_new_rows() {
     assert_eq!(outcome(&mut next, "SELECT v FROM t WHERE id = 0").await, "11");
     database.close().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_full_table_update_follows_a_row_that_keeps_moving() {
+    let database = open(Regions::One).await;
+    let [mut updater, mut mover, mut holder, mut next] = [(); 4].map(|()| root(&database));
+    // Each attempt waits at a new first row, while the last row moves before the attempt can lock it.
+    let add = |id| format!("INSERT INTO t VALUES ({id}, 0); BEGIN; UPDATE t SET v = v + 1 WHERE id = {id}");
+    run(&mut mover, "CREATE TABLE t (id INT PRIMARY KEY, v INT); INSERT INTO t VALUES (101, 0)")
+        .await
+        .unwrap();
+    run(&mut holder, &add(0)).await.unwrap();
+    let update = tokio::spawn(async move { outcome(&mut updater, "UPDATE t SET v = v + 10").await });
+    for id in 1..7 {
+        sleep(WAIT).await;
+        run(&mut mover, "UPDATE t SET id = id + 1 WHERE id > 100").await.unwrap();
+        run(&mut next, &add(id)).await.unwrap();
+        run(&mut holder, "COMMIT").await.unwrap();
+        std::mem::swap(&mut holder, &mut next);
+    }
+    run(&mut holder, "COMMIT").await.unwrap();
+    assert_eq!(update.await.unwrap(), "ok");
+    assert_eq!(outcome(&mut next, "SELECT id, v FROM t WHERE id > 100").await, "107 10");
+    database.close().await;
+}

@@ -54,11 +54,10 @@ impl RocksDevice {
         restrict_directory(path);
         let db =
             DB::open_cf_descriptors(&database_options(state), path, [family()]).map_err(failed("open"))?;
-        if !check_format(&db)? {
-            let mut options = WriteOptions::default();
-            options.set_sync(true);
-            db.put_opt(FORMAT_KEY, FORMAT.to_be_bytes(), &options).map_err(failed("write its format"))?;
-        }
+        // Written at every start, so that the watermark begins at the sequence number of a stored record.
+        let mut options = WriteOptions::default();
+        options.set_sync(true);
+        db.put_opt(FORMAT_KEY, FORMAT.to_be_bytes(), &options).map_err(failed("write its format"))?;
         let watermark = RocksWatermark::start(path, [db.latest_sequence_number(), 0, 0]);
         let watermark = Arc::new(watermark.map_err(DeviceError::from_io("write its watermark"))?);
         let db = Arc::new(db);
@@ -144,14 +143,13 @@ fn failed(operation: &'static str) -> impl Fn(rocksdb::Error) -> DeviceError {
     }
 }
 
-/// Refuses an unknown format. Returns whether the log has a format record.
-fn check_format(db: &DB) -> Result<bool, DeviceError> {
-    let Some(stored) = db.get(FORMAT_KEY).map_err(failed("read its format"))? else { return Ok(false) };
+fn check_format(db: &DB) -> Result<(), DeviceError> {
+    let Some(stored) = db.get(FORMAT_KEY).map_err(failed("read its format"))? else { return Ok(()) };
     let found = stored.try_into().map(u32::from_be_bytes).map_err(|stored: Vec<u8>| {
         DeviceError::Corrupt { what: "format version", reason: format!("{} bytes", stored.len()) }
     })?;
     match found <= FORMAT {
-        true => Ok(true),
+        true => Ok(()),
         false => Err(DeviceError::NewerFormat { found, supported: FORMAT }),
     }
 }
@@ -193,6 +191,9 @@ fn write_jobs(db: &DB, watermark: &RocksWatermark, jobs: &Receiver<Job>) {
 fn add(db: &DB, batch: &mut WriteBatch, op: &LogOp) {
     match op {
         LogOp::Put(key, value) => batch.put(key, value),
+        // RocksDB gives an empty range a sequence number when writing but not when recovering, which would look like
+        // a lost write.
+        LogOp::DeleteRange(start, end) if start == end => {}
         LogOp::DeleteRange(start, end) => match db.cf_handle(FAMILY) {
             Some(family) => batch.delete_range_cf(family, start, end),
             // It was opened with the database.

@@ -100,6 +100,17 @@ async fn lost_synced_writes_are_refused_and_an_unsynced_tail_is_ignored() {
     }
 }
 
+#[tokio::test]
+async fn a_last_write_that_changes_nothing_is_not_taken_for_a_lost_one() {
+    let folder = tempfile::tempdir().unwrap();
+    let delete = |start: &str, end: &str| LogOp::DeleteRange(start.into(), end.into());
+    for ops in [vec![], vec![delete("a", "a")], vec![put("a", "1"), delete("a", "b")]] {
+        write(&RocksDevice::open(folder.path()).unwrap(), ops).await;
+        drop(RocksDevice::open(folder.path()).unwrap());
+        RocksDevice::verify(folder.path()).unwrap();
+    }
+}
+
 /// A store goes on without the group whose log is damaged, which it cannot do without its device.
 #[tokio::test]
 async fn damaged_data_is_told_from_a_device_that_fails() {

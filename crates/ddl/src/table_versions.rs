@@ -49,7 +49,7 @@ pub fn for_older_snapshot(old: &TableInfo, new: &Arc<TableInfo>) -> Option<Arc<T
         let has_default = column.origin_default.is_some() || column.origin_default_bytes.is_some();
         let may_have_values =
             lost_column || column.field_type.is_not_null() || column.default_value.is_some();
-        !has(old, column) && !has_default && may_have_values
+        !has(old, column) && (column.generated_stored || (!has_default && may_have_values))
     };
     let places: BTreeSet<_> = new.physical_tables().collect();
     if new.visible_columns().any(lacks_values) || !old.physical_tables().all(|place| places.contains(&place))

@@ -105,7 +105,7 @@ pub(crate) fn transaction_locks(session: &mut Session) -> Arc<LockSet> {
 }
 
 fn new_locks(session: &Session, scope: LockScope) -> LockSet {
-    let is_enabled = session.db.variables.is_on("tidb_enable_metadata_lock");
+    let is_enabled = session.db.variables.metadata_locks();
     let scope = if is_enabled { scope } else { LockScope::Unprotected };
     session.db.ddl().metadata_locks().lock_set(session.id(), session.process.busy_since().unwrap_or(0), scope)
 }

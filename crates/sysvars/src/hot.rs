@@ -128,6 +128,8 @@ pub struct Hot {
     pub scatter_new: ScatterNew,
     /// Whose writes the server takes, if it does not take all; of use in the global variables only.
     pub writes: Option<Writes>,
+    /// `tidb_enable_metadata_lock`; of use in the global variables only.
+    pub metadata_locks: bool,
     /// UPDATE and DELETE need a key in their WHERE, or a LIMIT.
     pub safe_updates: bool,
     /// CREATE TABLE and ALTER TABLE need a primary key.
@@ -186,6 +188,7 @@ impl Hot {
             split_patience: None,
             scatter_new: ScatterNew::No,
             writes: None,
+            metadata_locks: true,
             safe_updates: false,
             require_primary_key: false,
             notes: true,
@@ -209,6 +212,7 @@ impl Hot {
         let number = || text.parse::<u64>().unwrap_or(0);
         match name {
             "autocommit" => self.autocommit = on,
+            "tidb_enable_metadata_lock" => self.metadata_locks = on,
             "sql_mode" => self.sql_mode = text.parse().unwrap_or(SqlMode::DEFAULT),
             "time_zone" => self.time_zone = TimeZone::parse(text).unwrap_or_else(|_| TimeZone::utc()),
             "collation_connection" | "character_set_connection" => {

@@ -279,6 +279,11 @@ impl GlobalVariables {
         self.0.load().hot.writes
     }
 
+    /// Whether DDL waits for transactions.
+    pub fn metadata_locks(&self) -> bool {
+        self.0.load().hot.metadata_locks
+    }
+
     /// The folder for spilled rows and their quota in bytes; `None` if statements may not spill.
     pub fn spilling(&self) -> Option<(Arc<std::path::Path>, u64)> {
         self.0.load().hot.spilling.clone()

@@ -98,7 +98,11 @@ pub fn serve(
             several_nodes: true,
             sleeper: Some(Arc::new(tidewater_server::ThreadSleeper)),
         };
-        let database = Database::open_or_make(database_options, first_start.database()).await?;
+        let database = tokio::select! {
+         opened = Database::open_or_make(database_options, first_start.database()) => opened?,
+         // A store of the same process may have refused to start, and its reason is shown when all parts have ended.
+         () = stop.cancelled() => return Ok(()),
+        };
         database.set_variable_default("secure_file_priv", &settings.secure_file_priv);
         let tls = match settings.security.ssl_cert.as_os_str().is_empty() {
             true => TlsSettings::SelfSigned,

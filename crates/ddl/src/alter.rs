@@ -543,7 +543,8 @@ impl<'a> Planner<'a> {
                     self.job(JobKind::RebaseAutoIncrement { next: *next })
                 }
                 TableOption::AutoIdCache(1) if self.table.auto_id_cache != 1 => {
-                    let message = "Can't Alter AUTO_ID_CACHE between 1 and non-1, the underlying implementation is different";
+                    let message = "Can't Alter AUTO_ID_CACHE between 1 and non-1, \
+                                   the underlying implementation is different";
                     return Err(reject(ErrorCode::UnknownError, message.to_owned()));
                 }
                 TableOption::AutoIncrement(next) => self.job(JobKind::RebaseAutoIncrement { next: *next }),

@@ -59,12 +59,15 @@ impl StoredLocks {
 
     /// Returns the connections that have lost a lock to another node.
     pub(crate) async fn revoke_lost(&self) -> Result<Vec<u64>, DdlError> {
+        // Other latches may be held by releases that still back off from an outage, which must not delay the lease.
+        let needed: BTreeSet<usize> = self.0.wanted.lock().keys().map(|lock| latch_index(lock.1)).collect();
         let mut latched = Vec::new();
-        for latch in &self.0.latches {
-            latched.push(latch.lock().await);
+        for index in &needed {
+            latched.push(self.0.latches[*index].lock().await);
         }
         let mut granted = self.0.wanted.lock().clone();
-        granted.retain(|_, progress| *progress == Progress::Granted);
+        granted
+            .retain(|lock, progress| *progress == Progress::Granted && needed.contains(&latch_index(lock.1)));
         if granted.is_empty() {
             return Ok(Vec::new());
         }
@@ -169,6 +172,10 @@ impl State {
     }
 
     async fn latch(&self, connection: u64) -> tokio::sync::MutexGuard<'_, ()> {
-        self.latches[connection as usize % LATCH_COUNT].lock().await
+        self.latches[latch_index(connection)].lock().await
     }
+}
+
+fn latch_index(connection: u64) -> usize {
+    connection as usize % LATCH_COUNT
 }

@@ -114,8 +114,8 @@ impl Cursor<'_> {
                     let variable = ahead.at(ahead.position).declared_variable()?;
                     ahead.require(matches!(
                         &scope.borrow().variables[variable],
-                        ProgramVariable::Declared(_, data_type)
-                            if matches!(data_type.name, Bit | Bool | TinyInt | SmallInt | MediumInt | Int | BigInt | Year)
+                        ProgramVariable::Declared(_, of)
+                            if matches!(of.name, Bit | Bool | TinyInt | SmallInt | MediumInt | Int | BigInt | Year)
                     ))?;
                 }
                 ahead.advance();

@@ -626,7 +626,7 @@ error_codes! {
     TidbTxnRetryable = 8022, "HY000", "Error: KV error safe to retry %s";
     EntryTooLarge = 8025, "HY000", "entry too large, the max entry size is %d, the size of data is %d";
     InfoSchemaExpired = 8027, "HY000", "Information schema is out of date: schema failed to update in 1 lease, please make sure TiDB can connect to TiKV";
-    InfoSchemaChanged = 8028, "HY000", "Information schema is changed during the execution of the statement(for example, table definition may be updated by other DDL ran in parallel). If you see this error often, try increasing `tidb_max_delta_schema_count`. [try again later]";
+    InfoSchemaChanged = 8028, "HY000", "Information schema is changed during the execution of the statement(for example, table definition may be updated by other DDL ran in parallel). [try again later]";
     SnapshotTooOld = 8055, "HY000", "snapshot is older than GC safe point %s";
     UnsupportedType = 8104, "HY000", "Unsupported type %s";
     AnalyzeMissIndex = 8106, "HY000", "Index '%s' in field list does not exist in table '%s'";

@@ -124,7 +124,10 @@ fn play_sql(table: SqlTable) {
     };
     play("replicated", (0..seeds).map(|seed| replicated(seed, workload)));
     let single = |seed| Options { steps: SINGLE_SQL_STEPS, ..Options::new(seed, workload) };
-    play("single", (0..SINGLE_SQL_SEEDS).map(single));
+    // A job waits for the lease of each crashed SQL node, and its client's node rarely survives that long. In this run
+    // SQL nodes do not crash, so every DDL statement has to return despite the other incidents.
+    let stable_nodes = Options { spared: vec![Incident::ClientCrash], ..single(0) };
+    play("single", std::iter::once(stable_nodes).chain((0..SINGLE_SQL_SEEDS).map(single)));
 }
 
 #[test]

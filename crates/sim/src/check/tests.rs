@@ -234,3 +234,23 @@ fn a_long_fork_is_found_in_two_ledgers() {
     let history = [txn(), txn(), txn().saw_in_ledger(&[0]), txn().saw_in_ledger(&[1])];
     assert_found(sql(&history), "long fork:");
 }
+
+/// Holds a shared lock on `parent` and commits at 20.
+fn sharer() -> Txn {
+    Txn { shared: [("parent".to_owned(), value("a"))].into(), ..txn().at(10, 20).wrote("child", "c") }
+}
+
+#[test]
+fn a_write_under_a_shared_lock_is_found() {
+    let deleted_at = |ts| truth(&[("parent", &[(1, 2, "a"), (11, ts, "")]), ("child", &[(10, 20, "c")])]);
+    assert_found(shared_locks::check(&[sharer()], &deleted_at(19)), "did not keep out");
+    shared_locks::check(&[sharer()], &deleted_at(21)).expect("the holder committed first");
+}
+
+#[test]
+fn a_writer_that_misses_the_holder_of_a_shared_lock_is_found() {
+    let stored = truth(&[("parent", &[(1, 2, "a"), (11, 30, "")]), ("child", &[(10, 20, "c")])]);
+    let read_at = |ts| [sharer(), Txn { strict_ts: Some(ts), ..txn().at(11, 30).wrote("parent", "") }];
+    assert_found(shared_locks::check(&read_at(19), &stored), "missed by a later writer");
+    shared_locks::check(&read_at(21), &stored).expect("the writer saw the child");
+}

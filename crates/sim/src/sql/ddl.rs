@@ -51,7 +51,7 @@ impl SchemaChanger {
             tokio::select! {
                 biased;
                 // The job goes on at whatever node owns the jobs next.
-                () = life.ended() => {}
+                () = life.ended() => host.note(format_args!("{}: {sql}: connection lost", host.place)),
                 () = self.change(&host, &mut session, sql) => {}
             }
         }

@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
-use tidewater_session::Database;
+use tidewater_session::{Database, Session};
 use tidewater_txn::TxnKind;
 use tokio::task::JoinHandle;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::{START_LOOK, WORKERS_PER_CLIENT, World};
 use crate::Options;
@@ -23,6 +24,10 @@ use crate::workload::{SqlTable, Workload, row};
 /// in particular.
 const GC_SETTINGS: [&str; 2] =
     ["SET GLOBAL tidb_gc_life_time = '1s'", "SET GLOBAL tidb_gc_run_interval = '10s'"];
+
+/// How long the queued DDL jobs may take in total after the clients and the incidents have stopped.
+const JOBS_TIMEOUT: Duration = Duration::from_secs(180);
+const JOBS_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The machines of the SQL nodes, switched on.
 pub(super) fn nodes(stores: &Arc<Stores>, options: &Options) -> Vec<Arc<SqlHost>> {
@@ -80,20 +85,33 @@ impl World {
     }
 
     /// Reads table and ledger in the end, as one more transaction of the history, at a node that came late; and has it
-    /// compare indexes and table.
+    /// compare indexes and table. DDL jobs that outlived their clients must finish, and their result is checked, too.
     pub(crate) async fn last_read(&self, table: SqlTable) -> Result<(), Finding> {
         let database = self.late_node().await?;
         let mut session = connect(&database).map_err(wrong)?;
+        let has_jobs = !unfinished_jobs(&mut session).await?.is_empty();
+        self.read_tables(&mut session, table).await?;
+        if has_jobs {
+            wait_for_jobs(&mut session).await?;
+            self.network.journal.note("all DDL jobs have finished");
+            self.read_tables(&mut session, table).await?;
+        }
+        session.close().await;
+        database.close().await;
+        Ok(())
+    }
+
+    async fn read_tables(&self, session: &mut Session, table: SqlTable) -> Result<(), Finding> {
         let began = self.history.tick();
-        insist(&mut session, table.admin_check()).await.map_err(wrong)?;
+        insist(session, table.admin_check()).await.map_err(wrong)?;
         for sql in table.contradictions() {
-            let rows = insist(&mut session, sql).await.map_err(wrong)?.rows;
+            let rows = insist(session, sql).await.map_err(wrong)?.rows;
             if !rows.is_empty() {
                 return Err(Finding { text: format!("in the end: {sql}: {rows:?}"), keys: Vec::new() });
             }
         }
-        let found = insist(&mut session, table.read()).await.map_err(wrong)?.rows;
-        let ledger = insist(&mut session, "SELECT number FROM done").await.map_err(wrong)?.rows;
+        let found = insist(session, table.read()).await.map_err(wrong)?.rows;
+        let ledger = insist(session, "SELECT number FROM done").await.map_err(wrong)?.rows;
         let mut reads: BTreeMap<String, Value> =
             Workload::Sql(table).keys().into_iter().map(|key| (key, None)).collect();
         reads.extend(found.iter().filter_map(|columns| {
@@ -104,13 +122,29 @@ impl World {
             ledger.iter().flatten().filter_map(|number| number.parse().ok()).collect();
         let number = self.history.begin(TxnKind::Optimistic, began, 0);
         self.history.note(number, |txn| (txn.reads, txn.ledger) = (reads, Some(ledger)));
-        session.close().await;
-        database.close().await;
         Ok(())
     }
 
     async fn late_node(&self) -> Result<Arc<Database>, Finding> {
         calm_database(self.calm_client()).await.map_err(wrong)
+    }
+}
+
+async fn unfinished_jobs(session: &mut Session) -> Result<Vec<Vec<String>>, Finding> {
+    Ok(insist(session, "ADMIN SHOW DDL JOBS 0").await.map_err(wrong)?.rows)
+}
+
+async fn wait_for_jobs(session: &mut Session) -> Result<(), Finding> {
+    let deadline = Instant::now() + JOBS_TIMEOUT;
+    loop {
+        let jobs = unfinished_jobs(session).await?;
+        if jobs.is_empty() {
+            return Ok(());
+        }
+        if Instant::now() > deadline {
+            return Err(Finding { text: format!("DDL jobs do not finish: {jobs:?}"), keys: Vec::new() });
+        }
+        sleep(JOBS_POLL_INTERVAL).await;
     }
 }
 

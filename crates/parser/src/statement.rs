@@ -53,7 +53,7 @@ fn only_statement(mut statements: StatementIter<'_>, options: &ParserOptions) ->
     }
 }
 
-/// Parses the CREATE statement of an existing stored program, [leniently](StatementIter::lenient).
+/// Parses one statement [leniently](StatementIter::lenient), as the definition of an existing program requires.
 pub fn parse_stored_program(sql: &str, options: &ParserOptions) -> Result<ParsedStatement> {
     only_statement(StatementIter::new(sql).lenient(), options)
 }
@@ -90,7 +90,7 @@ impl<'a> StatementIter<'a> {
         Self { text: sql, position: 0, lexemes: Vec::new(), failed: false, is_lenient: false }
     }
 
-    /// Also accepts the forms of stored programs, SIGNAL, SET and HANDLER that MySQL rejects but earlier releases ran.
+    /// Also accepts the syntax that MySQL rejects but earlier releases ran.
     #[must_use]
     pub fn lenient(self) -> Self {
         Self { is_lenient: true, ..self }

@@ -214,7 +214,7 @@ impl Cursor<'_> {
             converted.push(index, token);
             cursor.advance();
         }
-        if converted.into.is_some() {
+        if converted.into.is_some() && !self.is_lenient {
             self.check_into(end)?;
         }
         joins::enclose_nested(&mut converted.tokens);
@@ -328,7 +328,13 @@ impl Cursor<'_> {
                 return Ok(());
             }
             4 if self.is_word("INTO") => {
-                if converted.tokens.last().is_none_or(is_select_word) {
+                // Strict parsing reports a second clause in `check_into`.
+                let is_misplaced = if self.is_lenient {
+                    converted.into.is_some()
+                } else {
+                    converted.tokens.last().is_none_or(is_select_word)
+                };
+                if is_misplaced {
                     return self.fail();
                 }
                 converted.into = Some(self.select_into()?);

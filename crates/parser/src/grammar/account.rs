@@ -119,7 +119,9 @@ impl Cursor<'_> {
         } else {
             return self.fail();
         };
-        Ok(AuthOption { plugin, credential, replace: None, retain_current: false })
+        let replace = if self.is_lenient && self.eat_word("REPLACE") { Some(self.string()?) } else { None };
+        let retain_current = self.is_lenient && self.eat_words(&["RETAIN", "CURRENT", "PASSWORD"]);
+        Ok(AuthOption { plugin, credential, replace, retain_current })
     }
 
     /// An account in ALTER USER, which can also refer to its existing passwords.
@@ -131,7 +133,7 @@ impl Cursor<'_> {
             {
                 auth.replace = Some(self.string()?);
             }
-            auth.retain_current =
+            auth.retain_current |=
                 auth.credential != Credential::None && self.eat_words(&["RETAIN", "CURRENT", "PASSWORD"]);
         } else if self.eat_words(&["DISCARD", "OLD", "PASSWORD"]) {
             spec.auth = Some(AuthOption {
@@ -163,7 +165,7 @@ impl Cursor<'_> {
                 let value = if matches!(kind, "NONE" | "SSL" | "X509") { None } else { Some(self.string()?) };
                 let stands_alone = value.is_none();
                 options.require.push((kind.to_owned(), value));
-                if stands_alone {
+                if stands_alone && !self.is_lenient {
                     break;
                 }
                 self.eat_word("AND");
@@ -207,7 +209,8 @@ impl Cursor<'_> {
                 let value = self.eat_one_of(&["DEFAULT", "OPTIONAL"]).unwrap_or("").to_owned();
                 options.password_rules.push(("PASSWORD REQUIRE CURRENT".to_owned(), value));
             } else if let Some(rule) = self.eat_one_of(&["FAILED_LOGIN_ATTEMPTS", "PASSWORD_LOCK_TIME"]) {
-                let value = if rule == "PASSWORD_LOCK_TIME" && self.eat_word("UNBOUNDED") {
+                let value = if (rule == "PASSWORD_LOCK_TIME" || self.is_lenient) && self.eat_word("UNBOUNDED")
+                {
                     "UNBOUNDED".to_owned()
                 } else {
                     self.unsigned()?.to_string()
@@ -356,9 +359,7 @@ impl Cursor<'_> {
             return self.unsupported("GRANT PROXY");
         }
         let privileges = self.comma_separated(Self::privilege)?;
-        if privileges.len() > 1 && privileges.iter().any(|privilege| privilege.name == "ALL") {
-            return self.fail();
-        }
+        self.require(privileges.len() == 1 || privileges.iter().all(|privilege| privilege.name != "ALL"))?;
         self.expect_word("ON")?;
         let (object_kind, level) = self.privilege_level()?;
         self.expect_word("TO")?;

@@ -78,6 +78,9 @@ impl Cursor<'_> {
                 // FOR EXPORT takes the same locks, but only on named tables.
                 let read_lock = cursor.eat_words(&["WITH", "READ", "LOCK"])
                     || (!tables.is_empty() && cursor.eat_words(&["FOR", "EXPORT"]));
+                if cursor.is_lenient {
+                    cursor.eat_words(&["FOR", "EXPORT"]);
+                }
                 return Ok(FlushTarget::Tables { tables, read_lock });
             }
             const TWO_WORDS: &[&str] = &[

@@ -108,11 +108,8 @@ impl Cursor<'_> {
                 let items = self.order_by()?;
                 let is_column =
                     |item: &crate::ast::OrderItem| matches!(item.expr, crate::ast::Expr::Column(_));
-                if items.is_empty() || !items.iter().all(is_column) {
-                    self.fail()
-                } else {
-                    Ok(AlterAction::OrderBy(items))
-                }
+                self.require(items.iter().all(is_column))?;
+                if items.is_empty() { self.fail() } else { Ok(AlterAction::OrderBy(items)) }
             }
             "CONVERT" => {
                 self.advance();

@@ -116,21 +116,20 @@ impl Cursor<'_> {
                     data_type.length = Some(self.unsigned32()?);
                     if self.eat(Kind::Comma) {
                         data_type.scale = Some(self.unsigned32()?);
-                    } else if data_type.name == TypeName::Double {
-                        return self.fail();
+                    } else {
+                        self.require(data_type.name != TypeName::Double)?;
                     }
                     self.expect(Kind::RightParen)?;
                 }
             }
-            TypeName::Bool
-            | TypeName::Date
-            | TypeName::Json
-            | TypeName::TinyText
+            TypeName::Bool | TypeName::Date | TypeName::Json => {}
+            TypeName::TinyText
             | TypeName::MediumText
             | TypeName::LongText
             | TypeName::TinyBlob
             | TypeName::MediumBlob
-            | TypeName::LongBlob => {}
+            | TypeName::LongBlob
+                if !self.is_lenient => {}
             _ => {
                 if self.eat(Kind::LeftParen) {
                     data_type.length = Some(self.unsigned32()?);
@@ -184,7 +183,7 @@ impl Cursor<'_> {
                 data_type.charset = Some("binary".to_owned());
             } else if self.eat_word("BINARY") {
                 data_type.binary = true;
-            } else if data_type.collation.is_none() && self.eat_word("COLLATE") {
+            } else if (data_type.collation.is_none() || self.is_lenient) && self.eat_word("COLLATE") {
                 self.eat(Kind::Eq);
                 data_type.collation = Some(self.ident_or_text()?.to_lowercase());
             } else {
@@ -305,7 +304,7 @@ impl Cursor<'_> {
                 ColumnOption::Srid(self.unsigned32()?)
             } else if self.eat_word("COMMENT") {
                 ColumnOption::Comment(self.string()?)
-            } else if column.data_type.collation.is_none() && self.eat_word("COLLATE") {
+            } else if (column.data_type.collation.is_none() || self.is_lenient) && self.eat_word("COLLATE") {
                 column.data_type.collation = Some(self.ident_or_text()?.to_lowercase());
                 continue;
             } else if self.is_words(&["GENERATED", "ALWAYS", "AS"]) || self.is_word("AS") {
@@ -333,9 +332,11 @@ impl Cursor<'_> {
             } else if self.is_word("REFERENCES") {
                 ColumnOption::References(self.references()?)
             } else if self.eat_word("COLUMN_FORMAT") {
-                ColumnOption::ColumnFormat(self.expect_one_of(&["FIXED", "DYNAMIC", "DEFAULT"])?.to_owned())
+                self.require(self.is_one_of(&["FIXED", "DYNAMIC", "DEFAULT"]))?;
+                ColumnOption::ColumnFormat(self.ident_or_text()?.to_uppercase())
             } else if self.eat_word("STORAGE") {
-                ColumnOption::Storage(self.expect_one_of(&["DISK", "MEMORY", "DEFAULT"])?.to_owned())
+                self.require(self.is_one_of(&["DISK", "MEMORY", "DEFAULT"]))?;
+                ColumnOption::Storage(self.ident_or_text()?.to_uppercase())
             } else if self.eat_words(&["NOT", "SECONDARY"]) {
                 // There is no secondary engine from which to exclude the column.
                 continue;
@@ -468,9 +469,9 @@ impl Cursor<'_> {
             }
         }
         loop {
-            if reference.on_delete.is_none() && self.eat_words(&["ON", "DELETE"]) {
+            if (reference.on_delete.is_none() || self.is_lenient) && self.eat_words(&["ON", "DELETE"]) {
                 reference.on_delete = Some(self.reference_action()?);
-            } else if reference.on_update.is_none()
+            } else if (reference.on_update.is_none() || self.is_lenient)
                 && self.is_words(&["ON", "UPDATE"])
                 && !self.is_word_at(2, "CURRENT_TIMESTAMP")
             {

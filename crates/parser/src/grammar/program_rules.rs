@@ -54,7 +54,7 @@ impl Cursor<'_> {
     }
 
     fn check_name_length(&self, name: &Ident) -> Result<()> {
-        if name.chars().count() > NAME_CHARS_MAX {
+        if name.chars().count() > NAME_CHARS_MAX && !self.is_lenient {
             return refuse(ErrorCode::TooLongIdent, &[&name.0]);
         }
         Ok(())
@@ -192,6 +192,11 @@ mod tests {
             ("DECLARE EXIT HANDLER FOR 1062, 1062 DO 1", 1413),
             ("DROP FUNCTION f", 1357),
             ("HANDLER t OPEN", 1314),
+            ("DECLARE n DOUBLE(10)", 1064),
+            ("DECLARE s LONGTEXT(10)", 1064),
+            ("CREATE TABLE t (a TEXT, FULLTEXT (a) USING BTREE) PACK_KEYS = 2", 1064),
+            ("DROP TABLE IF EXISTS `t `", 1103),
+            ("SELECT 1 INTO @a UNION SELECT 1", 3954),
         ] {
             let (sql, options) =
                 (format!("CREATE PROCEDURE p() BEGIN {body}; END"), ParserOptions::default());

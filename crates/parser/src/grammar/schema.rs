@@ -58,9 +58,7 @@ impl Cursor<'_> {
                     Kind::Integer => self.unsigned()?.to_string(),
                     _ => self.ident_or_text()?.to_uppercase(),
                 };
-                if !["0", "1", "DEFAULT"].contains(&value.as_str()) {
-                    return Err(self.error_at(self.position - 1));
-                }
+                self.at(self.position - 1).require(["0", "1", "DEFAULT"].contains(&value.as_str()))?;
                 options.push(DatabaseOption::ReadOnly(value));
             } else if default {
                 return self.fail();

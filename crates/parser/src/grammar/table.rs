@@ -215,7 +215,7 @@ impl Cursor<'_> {
     }
 
     fn index_type(&mut self, kind: IndexKind, options: &mut IndexOptions) -> Result<bool> {
-        if matches!(kind, IndexKind::FullText | IndexKind::Spatial)
+        if (matches!(kind, IndexKind::FullText | IndexKind::Spatial) && !self.is_lenient)
             || self.eat_one_of(&["USING", "TYPE"]).is_none()
         {
             return Ok(false);
@@ -229,7 +229,8 @@ impl Cursor<'_> {
 
     /// A part of a foreign key, which cannot be an expression.
     pub fn column_key_part(&mut self) -> Result<IndexPart> {
-        if self.is(Kind::LeftParen) { self.fail() } else { self.index_part() }
+        self.require(!self.is(Kind::LeftParen))?;
+        self.index_part()
     }
 
     /// `column [(length)] [ASC | DESC]` or `(expr) [ASC | DESC]`.
@@ -263,7 +264,8 @@ impl Cursor<'_> {
             } else if self.eat_word("KEY_BLOCK_SIZE") {
                 self.eat(Kind::Eq);
                 options.key_block_size = Some(self.unsigned()?);
-            } else if kind == IndexKind::FullText && self.eat_words(&["WITH", "PARSER"]) {
+            } else if (kind == IndexKind::FullText || self.is_lenient) && self.eat_words(&["WITH", "PARSER"])
+            {
                 options.parser = Some(self.ident()?);
             } else if let Some(word) = self.eat_one_of(&["VISIBLE", "INVISIBLE"]) {
                 options.visible = Some(word == "VISIBLE");
@@ -351,9 +353,9 @@ impl Cursor<'_> {
                 TableOption::Comment(self.string()?)
             } else if self.eat_word("ROW_FORMAT") {
                 self.eat(Kind::Eq);
-                if !self.is_one_of(ROW_FORMATS) && !self.word().to_ascii_uppercase().starts_with("TOKUDB_") {
-                    return self.fail();
-                }
+                self.require(
+                    self.is_one_of(ROW_FORMATS) || self.word().to_ascii_uppercase().starts_with("TOKUDB_"),
+                )?;
                 TableOption::RowFormat(self.ident_or_text()?.to_uppercase())
             } else if self.is_words(&["DATA", "DIRECTORY"]) || self.is_words(&["INDEX", "DIRECTORY"]) {
                 let name = format!("{} directory", self.word().to_lowercase());
@@ -387,9 +389,7 @@ impl Cursor<'_> {
                     }
                     _ => self.ident_or_text()?,
                 };
-                if !is_valid_option(&name, &value) {
-                    return Err(self.error_at(self.position - 1));
-                }
+                self.at(self.position - 1).require(is_valid_option(&name, &value))?;
                 TableOption::Other { name, value }
             } else {
                 return Ok(None);
@@ -409,11 +409,11 @@ impl Cursor<'_> {
         let count = if self.eat_word("PARTITIONS") { Some(self.unsigned()?) } else { None };
         let mut subpartition = None;
         if self.eat_words(&["SUBPARTITION", "BY"]) {
-            if self.is_one_of(&["RANGE", "LIST"]) {
-                return self.fail();
-            }
+            self.require(!self.is_one_of(&["RANGE", "LIST"]))?;
             let method = self.partition_method()?;
-            if matches!(&method, PartitionMethod::Key { columns, .. } if columns.is_empty()) {
+            if matches!(&method, PartitionMethod::Key { columns, .. } if columns.is_empty())
+                && !self.is_lenient
+            {
                 return Err(self.error_at(self.position - 1));
             }
             let count = if self.eat_word("SUBPARTITIONS") { Some(self.unsigned()?) } else { None };
@@ -464,9 +464,7 @@ impl Cursor<'_> {
             if self.eat_word("ALGORITHM") {
                 self.eat(Kind::Eq);
                 algorithm = Some(self.unsigned()?);
-                if !matches!(algorithm, Some(1 | 2)) {
-                    return Err(self.error_at(self.position - 1));
-                }
+                self.at(self.position - 1).require(matches!(algorithm, Some(1 | 2)))?;
             }
             let columns = self.parenthesised0(Self::ident)?;
             return Ok(PartitionMethod::Key { linear, algorithm, columns });

@@ -13,6 +13,9 @@ impl Cursor<'_> {
     pub fn valid_table_name(&mut self) -> Result<ObjectName> {
         self.reject_empty_name(ErrorCode::WrongTableName)?;
         let name = self.object_name()?;
+        if self.is_lenient {
+            return Ok(name);
+        }
         check(&name.name, ErrorCode::WrongTableName)?;
         name.schema.iter().try_for_each(|schema| check(schema, ErrorCode::WrongDbName))?;
         Ok(name)
@@ -27,7 +30,9 @@ impl Cursor<'_> {
     pub fn valid_database_name(&mut self) -> Result<Ident> {
         self.reject_empty_name(ErrorCode::WrongDbName)?;
         let name = self.ident()?;
-        check(&name, ErrorCode::WrongDbName)?;
+        if !self.is_lenient {
+            check(&name, ErrorCode::WrongDbName)?;
+        }
         Ok(name)
     }
 }

@@ -182,7 +182,8 @@ impl Lowering<'_, '_> {
             U::Select(select) if self.is_table_query(&select) => {
                 let is_grouped =
                     select.group_by != upstream::GroupByExpr::Expressions(Vec::new(), Vec::new());
-                if select.from.len() > 1 || is_grouped || select.having.is_some() {
+                if (select.from.len() > 1 || is_grouped || select.having.is_some()) && !self.cursor.is_lenient
+                {
                     return self.fail_at(select.select_token.0.span);
                 }
                 match select

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tidewater_parser::ast::{self, PrepareSource, Statement};
-use tidewater_parser::parse_one;
+use tidewater_parser::{parse_one, parse_stored_program};
 use tidewater_planner as planner;
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, TypeFlags};
 
@@ -30,7 +30,12 @@ impl Session {
     }
 
     fn prepare_text(&mut self, sql: &str) -> Result<PreparedInfo, SqlError> {
-        let parsed = parse_one(sql, &self.parser_options()).map_err(|error| from_parse(&error))?;
+        let options = self.parser_options();
+        let parsed = match parse_one(sql, &options) {
+            Err(_) if !crate::restrictions::apply(self) => parse_stored_program(sql, &options),
+            parsed => parsed,
+        };
+        let parsed = parsed.map_err(|error| from_parse(&error))?;
         if parsed.parameters > PARAMETERS_MAX {
             return Err(sql_error(
                 ErrorCode::PsManyParam,

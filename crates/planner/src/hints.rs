@@ -1,5 +1,6 @@
 //! What hints leave in a logical plan. Most stay at its tables, which outlive all rewriting.
 
+use tidewater_parser::ast::Hint;
 use tidewater_types::deeper;
 
 use crate::logical::Logical;
@@ -23,6 +24,8 @@ pub(crate) struct AccessHints {
     /// Whether a wanted order has to come from the path, or must not.
     pub ordered: Option<bool>,
     pub joins: Vec<JoinHint>,
+    /// The hint that asks for an index join, for the warning if there can be none.
+    pub index_join: Option<Box<Hint>>,
     /// How the views or derived tables of several tables that it is part of are to be joined.
     pub view_joins: Vec<ViewJoin>,
     /// Its place in LEADING, by the depth of the block that says so.

@@ -56,6 +56,7 @@ mod estimate;
 mod explain;
 mod expr_tools;
 mod generated;
+mod hint_warnings;
 mod hints;
 mod logical;
 mod optimizer;

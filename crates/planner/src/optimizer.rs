@@ -60,7 +60,7 @@ pub(crate) struct Optimizer<'a> {
     /// Only plans with operators that ask twice need it.
     memo: Option<Memo>,
     /// What was said of hints: a node may be searched several times.
-    warned: BTreeSet<&'static str>,
+    warned: BTreeSet<String>,
     /// A table could be read by a better path if the values of parameters were known.
     pub(crate) wants_values: Cell<bool>,
     /// While the inner side of an index join is searched.
@@ -127,8 +127,8 @@ impl<'a> Optimizer<'a> {
         self.vars.cost_factors.of(operator)
     }
 
-    fn warn(&mut self, message: &'static str) {
-        if self.warned.insert(message) {
+    fn warn(&mut self, message: &str) {
+        if self.warned.insert(message.to_owned()) {
             self.eval.warn(crate::hints::OPTIMIZER_WARNING, message.to_owned());
         }
     }

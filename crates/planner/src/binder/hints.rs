@@ -9,6 +9,7 @@ use tidewater_types::deeper;
 use super::Binder;
 use super::from::From;
 use crate::PlanError;
+use crate::hint_warnings::{self, table_name, unmatched_tables};
 use crate::hints::{JoinHint, JoinMethod, OPTIMIZER_WARNING, SubqueryHint, ViewJoin};
 use crate::logical::{DataSource, Logical};
 use crate::query_blocks::{ViewPath, add_hints, first_hints, own_hints, place_hints};
@@ -29,11 +30,41 @@ impl Binder<'_> {
             self.warn_unless(Err(reason), "qb_name");
         }
         let mut from = from?;
-        for hint in own_hints(hints).filter(|hint| !is_for_joins(hint)) {
+        let follows_leading = self.check_leading(hints, &from.scope);
+        for hint in
+            own_hints(hints).filter(|hint| !is_for_joins(hint) && (follows_leading || hint.name != "leading"))
+        {
             let outcome = self.try_hint(hint, &mut from);
             self.warn_unless(outcome, &hint.name);
         }
         Ok(from)
+    }
+
+    /// Warns and returns false if the LEADING hints of a block are invalid.
+    fn check_leading(&self, hints: &[Hint], scope: &super::Scope) -> bool {
+        let mut leading =
+            own_hints(hints).filter(|hint| hint.name == "leading" && hint.query_block.is_none());
+        let Some(hint) = leading.next() else { return true };
+        let exists = |name: &str| first_column(scope, name).is_some();
+        if leading.next().is_some() {
+            self.warn_of_hint(hint_warnings::SEVERAL_LEADING);
+        } else if own_hints(hints).any(|hint| hint.name == "straight_join") {
+            self.warn_of_hint(hint_warnings::LEADING_AND_STRAIGHT);
+        } else if let Some(warning) = unmatched_tables(hint, exists) {
+            self.warn_of_hint(&warning);
+            let is_local =
+                hint.args.iter().all(|arg| matches!(arg, HintArg::Table { query_block: None, .. }));
+            if is_local && hint.args.iter().filter_map(table_name).any(|name| exists(&name)) {
+                self.warn_of_hint(hint_warnings::PARTIAL_LEADING);
+            }
+        } else {
+            return true;
+        }
+        false
+    }
+
+    fn warn_of_hint(&self, message: &str) {
+        self.cx.eval.warn(OPTIMIZER_WARNING, message.to_owned());
     }
 
     /// The query of a view with its own hints, and those of its reader, in their blocks.
@@ -53,7 +84,11 @@ impl Binder<'_> {
         for hint in own_hints(hints).filter(|hint| is_for_joins(hint)) {
             let outcome = names(hint).and_then(|names| match (join_hint(hint), &names[..]) {
                 (Some(how), [_, ..]) => {
-                    names.iter().try_for_each(|name| self.note_join(scope, plan, name, how))
+                    let note = |name: &str| self.note_join(scope, plan, name, how, hint).is_ok();
+                    if let Some(warning) = unmatched_tables(hint, note) {
+                        self.warn_of_hint(&warning);
+                    }
+                    Ok(())
                 }
                 (None, [word]) => {
                     rewrite_subqueries(
@@ -74,9 +109,14 @@ impl Binder<'_> {
         plan: &mut Logical,
         name: &str,
         hint: JoinHint,
+        written: &Hint,
     ) -> Result<(), String> {
         let view = (self.depth, first_column(scope, name));
-        match &mut tables(scope, plan, name)?[..] {
+        let mut found = tables(scope, plan, name)?;
+        if hint == JoinHint::By(JoinMethod::Index) {
+            found.iter_mut().for_each(|source| source.hints.index_join = Some(Box::new(written.clone())));
+        }
+        match &mut found[..] {
             [source] => source.hints.joins.push(hint),
             sources => {
                 sources.iter_mut().for_each(|source| source.hints.view_joins.push(ViewJoin { view, hint }))
@@ -108,6 +148,7 @@ impl Binder<'_> {
             ("read_from_storage", names) if !names.iter().any(|name| name == "tiflash") => {}
             // The block around follows these.
             ("no_decorrelate" | "semi_join_rewrite" | "merge", []) if self.depth > 0 => {}
+            ("no_decorrelate", []) => self.warn_of_hint(hint_warnings::NO_SUBQUERY),
             ("ignore_plan_cache", _) => self.cacheable = false,
             ("straight_join" | "join_fixed_order", _) => super::select::keep_join_order(plan),
             ("leading" | "join_prefix" | "join_order", names @ [_, ..]) => self.lead(from, names)?,
@@ -197,8 +238,7 @@ fn names(hint: &Hint) -> Result<Vec<String>, String> {
     if matches!(&hint.args[..], [HintArg::Text(text)] if text.is_empty()) {
         return Err("its arguments cannot be read".to_owned());
     }
-    let name = |arg: &HintArg| if let HintArg::Table { name, .. } = arg { Some(name.lower()) } else { None };
-    Ok(hint.args.iter().filter_map(name).collect())
+    Ok(hint.args.iter().filter_map(table_name).collect())
 }
 
 fn check_indexes(DataSource { table, .. }: &DataSource, indexes: &[String]) -> Result<(), String> {

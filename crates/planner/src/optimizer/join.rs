@@ -13,16 +13,44 @@ use super::{Optimizer, Required, base, bind, bind_all, cost};
 use crate::PlanError;
 use crate::cost_factors::Priced;
 use crate::expr_tools::call;
+use crate::hint_warnings::{CONFLICT, CONFLICT_OF_SIDES, no_index_join};
 use crate::hints::{JoinHint, JoinMethod, SubqueryHint};
 use crate::logical::{Join, Logical, make_nullable};
 
-/// In TiDB's words, which its clients know.
-const CONFLICT: &str = "Join hints are conflict, you can only specify one type of join";
+const METHODS: [JoinMethod; 3] = [JoinMethod::Hash, JoinMethod::Merge, JoinMethod::Index];
 
 /// What a join's conditions come to: keys over each side, and the rest.
 pub(crate) struct JoinConditions {
     pub(crate) keys: Vec<JoinKey>,
     pub(crate) others: Vec<Expr>,
+}
+
+fn conflict_warning(join: &Join) -> &'static str {
+    let conflict = |hints: Vec<JoinHint>| {
+        (hints.contains(&JoinHint::Build) && hints.contains(&JoinHint::Probe))
+            || !METHODS.iter().any(|method| hints.iter().all(|hint| hint.allows(*method)))
+    };
+    if conflict(join.left.join_hints(&join.right)) || conflict(join.right.join_hints(&join.left)) {
+        CONFLICT
+    } else {
+        CONFLICT_OF_SIDES
+    }
+}
+
+fn inapplicable_warning(join: &Join) -> String {
+    let mut warning = "A join hint is ignored: the join has no keys or no index for that method".to_owned();
+    for (side, other) in [(&join.left, &join.right), (&join.right, &join.left)] {
+        if side.join_hints(other).contains(&JoinHint::By(JoinMethod::Index)) {
+            side.for_each(&mut |node| {
+                if let Logical::DataSource(source) = node
+                    && let Some(hint) = &source.hints.index_join
+                {
+                    warning = no_index_join(hint, !split_conditions(join).keys.is_empty());
+                }
+            });
+        }
+    }
+    warning
 }
 
 impl Optimizer<'_> {
@@ -33,15 +61,14 @@ impl Optimizer<'_> {
         required: &Required,
     ) -> Result<Task, PlanError> {
         let hints = [join.left.join_hints(&join.right), join.right.join_hints(&join.left)].concat();
-        let methods = [JoinMethod::Hash, JoinMethod::Merge, JoinMethod::Index];
-        let mut allowed = methods.to_vec();
+        let mut allowed = METHODS.to_vec();
         allowed.retain(|method| hints.iter().all(|hint| hint.allows(*method)));
         if allowed.is_empty() {
-            self.warn(CONFLICT);
-            allowed = methods.to_vec();
+            self.warn(conflict_warning(join));
+            allowed = METHODS.to_vec();
         }
         self.force_choice(&mut allowed);
-        let [by_hash, by_merge, by_index] = methods.map(|method| allowed.contains(&method));
+        let [by_hash, by_merge, by_index] = METHODS.map(|method| allowed.contains(&method));
         if !required.takes_any_order() {
             let unordered = self.best(plan, &Required::none())?;
             let sorted = self.enforce(unordered, required)?;
@@ -69,7 +96,7 @@ impl Optimizer<'_> {
         found.into_iter().min_by(|one, other| one.cost.total_cmp(&other.cost)).map_or_else(
             || {
                 if !hints.is_empty() {
-                    self.warn("A join hint is ignored: the join has no keys or no index for that method");
+                    self.warn(&inapplicable_warning(join));
                 }
                 self.hash_join(plan, join)
             },
@@ -84,7 +111,7 @@ impl Optimizer<'_> {
                 || other.join_hints(own).contains(&JoinHint::Probe)
         };
         match (builds(&join.left, &join.right), builds(&join.right, &join.left)) {
-            (true, true) => self.warn(CONFLICT),
+            (true, true) => self.warn(conflict_warning(join)),
             (true, false) if join.kind.is_semi() => {
                 self.warn("A join hint is ignored: a semi join builds from its subquery")
             }

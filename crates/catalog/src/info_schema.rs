@@ -24,6 +24,8 @@ pub struct InfoSchema {
     policies: Arc<BTreeMap<CiName, PlacementPolicy>>,
     /// See [`InfoSchemaBuilder::put_unlisted_table`].
     unlisted: SharedSet<TableId>,
+    /// For a session's temporary table, the stored table of the same name.
+    shadowed: SharedMap<TableId, TableId>,
 }
 
 /// One database of a snapshot: its description and its tables by name.
@@ -61,6 +63,11 @@ impl InfoSchema {
             let mut unlisted = self.unlisted.iter().filter_map(|id| self.located_table(*id));
             Some(unlisted.find(|(home, info)| home.matches(database) && info.name.matches(table))?.1)
         })
+    }
+
+    /// The stored table that a session's temporary table hides. Views continue to read it.
+    pub fn shadowed_by(&self, temporary: TableId) -> Option<&Arc<TableInfo>> {
+        self.table_by_id(*self.shadowed.get(&temporary)?)
     }
 
     /// The table with this id.
@@ -191,8 +198,12 @@ impl InfoSchemaBuilder {
         let name = entry.info.name.clone();
         let replaced = entry.tables.get(&table.name).map(|replaced| replaced.id);
         entry.tables.insert_mut(table.name.clone(), Arc::clone(&table));
-        if let Some(replaced) = replaced {
-            self.remove_id(replaced);
+        match replaced {
+            Some(stored) if table.id.is_of_session() && !stored.is_of_session() => {
+                self.schema.shadowed.insert_mut(table.id, stored)
+            }
+            Some(replaced) => _ = self.remove_id(replaced),
+            None => {}
         }
         for key in &table.foreign_keys {
             let children = self.schema.children.get(&key.ref_table).cloned().unwrap_or_default();

@@ -76,11 +76,13 @@ impl Planner<'_> {
         match action {
             AlterAction::AddPartitions(added) => self.add_partitions(info, added, added.len() as u64),
             AlterAction::FirstPartition(bound) => {
-                let names = Bounds::new(&self.ctx.define, &self.table, &info)?.before(bound)?;
+                let names =
+                    Bounds::of_existing(&self.ctx.define, &self.table, &info, "FIRST")?.before(bound)?;
                 self.drop_partitions(&info, &names, false)
             }
             AlterAction::LastPartition(bound) => {
-                let added = Bounds::new(&self.ctx.define, &self.table, &info)?.up_to(bound)?;
+                let added =
+                    Bounds::of_existing(&self.ctx.define, &self.table, &info, "LAST")?.up_to(bound)?;
                 self.add_partitions(info, &added, added.len() as u64)
             }
             AlterAction::AddPartitionCount(count) => self.add_partitions(info, &[], *count),

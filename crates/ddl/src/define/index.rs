@@ -292,7 +292,10 @@ pub fn check_index_columns(table: &TableInfo, parts: &[IndexPart]) -> Result<Vec
             ));
         };
         if columns.iter().any(|other| other.name == column.name) {
-            return Err(reject(ErrorCode::DupFieldname, format!("Duplicate column name '{}'", column.name)));
+            return Err(reject(
+                ErrorCode::DupFieldname,
+                format!("Duplicate column name '{}'", name.as_str()),
+            ));
         }
         let field_type = &column.field_type;
         if field_type.code == TypeCode::Json {

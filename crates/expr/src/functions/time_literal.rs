@@ -22,6 +22,9 @@ static TIMESTAMP: LazyLock<Regex> = LazyLock::new(|| {
 static TIME: LazyLock<Regex> =
     LazyLock::new(|| pattern(r"^\s*-?((\d{1,2}\s+)?0*\d{0,3}(:0*\d{1,2}){0,2}|\d{1,7})?(\.\d*)?\s*$"));
 
+/// Zeros that make a field longer than its usual width.
+static PADDING: LazyLock<Regex> = LazyLock::new(|| pattern(r"^\s*0*(\d{4})|([-: ])0+(\d{2})"));
+
 fn pattern(pattern: &str) -> Regex {
     Regex::new(pattern).expect("the pattern is well-formed")
 }
@@ -54,7 +57,8 @@ pub fn timestamp_literal(text: &str, ctx: &EvalContext) -> Result<(Datum, FieldT
         return Err(ExprError::refused(ErrorCode::WrongPartitionValue, &[&"datetime", &text]));
     }
     let digits = fraction_digits(text);
-    let parsed = Time::parse(text, digits, ctx.sql_mode).ok().filter(|parsed| !parsed.truncated);
+    let trimmed = PADDING.replace_all(text.trim().trim_end_matches('.'), "${1}${2}${3}");
+    let parsed = Time::parse(&trimmed, digits, ctx.sql_mode).ok().filter(|parsed| !parsed.truncated);
     let parsed = parsed.ok_or_else(|| incorrect("datetime", text))?;
     let time = match parsed.offset_seconds {
         Some(offset) => shift_offset(parsed.time, offset, ctx).ok_or_else(|| incorrect("datetime", text))?,

@@ -65,6 +65,7 @@ impl Cursor<'_> {
     pub fn user_name(&mut self) -> Result<UserName> {
         let user = match self.kind() {
             Kind::String => self.string()?,
+            Kind::QuotedName => self.ident_or_text()?,
             _ => self.ident()?.0,
         };
         let host = match self.kind() {

@@ -1,10 +1,17 @@
 //! ALTER TABLE.
 
-use tidewater_types::ErrorCode;
+use tidewater_types::{ErrorCode, ErrorDefinition};
 
 use crate::ast::{AlterAction, AlterTable, ColumnPosition, Ident, OnlineOptions, Statement};
 use crate::cursor::{Cursor, Result};
 use crate::lexer::Kind;
+
+pub(super) const UNSUPPORTED_CHANGE: ErrorDefinition = ErrorDefinition::new(8200, b"HY000", "Unsupported %s");
+
+fn unsupported_change(what: &str) -> crate::ParseError {
+    let error = UNSUPPORTED_CHANGE.with(&[&what]);
+    crate::ParseError::Program { code: error.code, message: error.message }
+}
 
 impl Cursor<'_> {
     /// Behind ALTER TABLE.
@@ -181,6 +188,8 @@ impl Cursor<'_> {
                 self.expect_word("PARTITIONING")?;
                 Ok(AlterAction::RemovePartitioning)
             }
+            "MERGE" if self.is_word_at(1, "FIRST") => Err(unsupported_change("MERGE FIRST PARTITION")),
+            "SPLIT" if self.is_word_at(1, "MAXVALUE") => Err(unsupported_change("SPLIT LAST PARTITION")),
             "FIRST" => self.end_partition("FIRST").map(AlterAction::FirstPartition),
             "LAST" => self.end_partition("LAST").map(AlterAction::LastPartition),
             "TRUNCATE" => {

@@ -6,7 +6,7 @@ use tidewater_types::{ErrorCode, ErrorDefinition};
 
 use crate::ast::{
     Ident, MaintainVerb, ObjectName, ProgramDefinition, ProgramKind, ProgramOption, ProgramVariable,
-    Statement, TypeName,
+    Statement, TypeName, UserName,
 };
 use crate::cursor::{Cursor, Result};
 use crate::error::ParseError;
@@ -78,19 +78,24 @@ impl Cursor<'_> {
         self.check_clause_lengths(program)
     }
 
-    fn check_clause_lengths(&self, program: &ProgramDefinition) -> Result<()> {
-        if self.is_lenient {
-            return Ok(());
-        }
-        let parts = program
-            .definer
-            .iter()
+    pub(super) fn check_definer(&self, definer: Option<&UserName>) -> Result<()> {
+        let parts = definer
+            .filter(|_| !self.is_lenient)
+            .into_iter()
             .flat_map(|name| [(&name.user, "user name", 32), (&name.host, "host name", 255)]);
         for (text, what, max) in parts {
             if text.chars().count() > max {
                 return reject(STRING_TOO_LONG, &[text, &what, &max]);
             }
         }
+        Ok(())
+    }
+
+    fn check_clause_lengths(&self, program: &ProgramDefinition) -> Result<()> {
+        if self.is_lenient {
+            return Ok(());
+        }
+        self.check_definer(program.definer.as_ref())?;
         program.options.iter().try_for_each(|option| match option {
             ProgramOption::RenameTo(to) => self.check_new_name(&to.name),
             ProgramOption::Comment(text) if text.chars().count() > ROUTINE_COMMENT_CHARS_MAX => {
@@ -167,7 +172,14 @@ impl ParseError {
     /// The error as it is sent to a client.
     pub fn to_sql_error(&self) -> tidewater_types::SqlError {
         let (code, message) = (self.mysql_code(), self.to_string());
-        let defined = [NO_DROP, WRONG_NAME, STRING_TOO_LONG, EVENT_RECURSION, COMMENT_TOO_LONG];
+        let defined = [
+            NO_DROP,
+            WRONG_NAME,
+            STRING_TOO_LONG,
+            EVENT_RECURSION,
+            COMMENT_TOO_LONG,
+            super::alter::UNSUPPORTED_CHANGE,
+        ];
         match defined.into_iter().chain(crate::tokens::INTO_ERRORS).find(|error| error.number() == code) {
             Some(error) => tidewater_types::SqlError { message, ..error.with(&[]) },
             None => tidewater_types::SqlError::new(

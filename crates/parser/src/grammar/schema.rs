@@ -79,6 +79,7 @@ impl Cursor<'_> {
             };
         }
         let definer = self.definer()?;
+        self.check_definer(definer.as_ref())?;
         let mut invoker = false;
         if self.eat_words(&["SQL", "SECURITY"]) {
             match self.eat_one_of(&["DEFINER", "INVOKER"]) {

@@ -500,6 +500,7 @@ impl Cursor<'_> {
     /// `PARTITION name [VALUES ..] options [(subpartitions)]`.
     pub fn partition_def(&mut self) -> Result<PartitionDef> {
         self.expect_word("PARTITION")?;
+        self.reject_empty_name(ErrorCode::WrongPartitionName)?;
         let name = self.ident()?;
         let values = if self.eat_words(&["VALUES", "LESS", "THAN"]) {
             if self.eat_word("MAXVALUE") {

@@ -187,7 +187,30 @@ impl Binder<'_> {
                 return Ok(self.correlated(&column.column));
             }
         }
+        if name.name.eq_ignore_case("_rowid") {
+            let mut keys = super::Scope::clone(&env.scope);
+            keys.columns.retain(|column| self.is_integer_key(column));
+            keys.columns.iter_mut().for_each(|column| column.name = "_rowid".into());
+            if let Some(column) = keys.resolve(name, env.clause)? {
+                self.note_read(column);
+                return Ok(Expr::Column(column.column.clone()));
+            }
+        }
         Err(PlanError::UnknownColumn { column: column_text(name), clause: env.clause })
+    }
+
+    /// Whether this is the only column of a stored table's primary key, and an integer.
+    fn is_integer_key(&self, column: &super::ScopeColumn) -> bool {
+        let table = self.cx.info_schema.table(&column.db, &column.org_table);
+        table.zip(column.origin).is_some_and(|(table, origin)| {
+            let key = table
+                .columns
+                .iter()
+                .filter(|own| own.field_type.flags.contains(tidewater_types::TypeFlags::PRI_KEY));
+            table.id == origin.table
+                && column.column.field_type.is_integer()
+                && key.map(|own| own.offset).eq([origin.offset])
+        })
     }
 
     /// A column of an outer block, as inner plans see it.

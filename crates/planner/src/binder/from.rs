@@ -105,10 +105,17 @@ impl Binder<'_> {
             self.writing = writing;
             return bound;
         }
-        let (database, info) = self.find_table(&factor.name)?;
+        let (database, mut info) = self.find_table(&factor.name)?;
         if info.id.is_of_session() && !self.views.is_empty() {
-            // Its user could put own rows in the place of a table by which the view filters.
-            return Err(PlanError::Sql(SqlError::with(ErrorCode::ViewSelectTmptable, &[&info.name])));
+            // A view means the stored table. The user's own privileges and writes are checked by name, where the
+            // temporary table would exempt them, so only a definer reads it.
+            let is_readable = !self.writing && self.view_of_definer().is_some();
+            match self.cx.info_schema.shadowed_by(info.id) {
+                Some(stored) if is_readable && !stored.is_view() => info = Arc::clone(stored),
+                _ => {
+                    return Err(PlanError::Sql(SqlError::with(ErrorCode::ViewSelectTmptable, &[&info.name])));
+                }
+            }
         }
         self.note_reference(&database, info.name.as_str());
         if let Some(method) = factor.sample {

@@ -212,6 +212,8 @@ impl Binder<'_> {
         let is_declared = !item.has_alias
             && column.db.eq_ignore_ascii_case("information_schema")
             && DICTIONARY_VIEWS.split(' ').any(|view| view.eq_ignore_ascii_case(&column.org_table))
+            // MySQL does not have these columns, and TiDB's clients expect them as typed.
+            && !column.name.starts_with("TIDB_")
             && self.is_enabled("tidewater_upper_case_metadata");
         Arc::clone(if is_declared { &column.name } else { &item.name })
     }

@@ -130,11 +130,11 @@ impl Session {
 
     pub(crate) fn definer_account(&self, Definer { user, host }: &Definer) -> Result<AccountName, SqlError> {
         let accounts = self.db.accounts();
-        // Dumps of MySQL name its first account, which has another host here.
-        let first = || accounts.find("root", "%").filter(|_| user == "root" && host == "localhost");
+        // As in MySQL, the definer's host is matched like a client's.
+        let by_pattern = || accounts.matching(user, host).filter(|account| account.user == *user);
         let account = accounts
             .find(user, host)
-            .or_else(first)
+            .or_else(by_pattern)
             .ok_or_else(|| SqlError::with(ErrorCode::NoSuchUser, &[user, host]))?;
         Ok((account.user.clone(), account.host.clone()))
     }

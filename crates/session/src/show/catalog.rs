@@ -128,7 +128,7 @@ fn options_of(session: &Session) -> ShowCreateOptions {
 }
 
 pub(super) fn create_sequence(session: &Session, name: &ObjectName) -> Result<Table, SqlError> {
-    let (database, table) = session.known_table(&session.newest_schema(), name)?;
+    let (database, table) = session.known_table(&session.temporary.below(session.newest_schema()), name)?;
     let sql = tidewater_catalog::show_create_sequence(&table)
         .ok_or_else(|| crate::error::wrong_object(format!("'{database}.{}' is not SEQUENCE", table.name)))?;
     Ok(Table::of_text(&["Sequence", "Create Sequence"], vec![vec![text(table.name.as_str()), text(sql)]]))
@@ -137,7 +137,7 @@ pub(super) fn create_sequence(session: &Session, name: &ObjectName) -> Result<Ta
 pub(super) fn create_view(session: &Session, name: &ObjectName) -> Result<Table, SqlError> {
     let (home, privileges) = (session.database_name(name.schema.as_deref())?, session.privileges());
     privileges.check_table(&home, &name.name, Rights::SELECT, "SELECT")?;
-    let (database, table) = session.known_table(&session.newest_schema(), name)?;
+    let (database, table) = session.known_table(&session.temporary.below(session.newest_schema()), name)?;
     if !table.is_view() {
         return Err(crate::error::wrong_object(format!("'{database}.{}' is not VIEW", table.name)));
     }

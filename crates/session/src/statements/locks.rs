@@ -161,6 +161,10 @@ impl Session {
         let inserted =
             inserted.map(|table| ((Arc::clone(&table.database), Arc::clone(&table.alias)), Mode::Write));
         let mut wanted = self.strongest(named.chain(inserted));
+        // A view reads the stored table even if a temporary one has its name.
+        for table in plan.tables.iter().filter(|table| table.through.is_some()) {
+            wanted.entry((Arc::clone(&table.database), Arc::clone(&table.table))).or_insert(Mode::Read);
+        }
         wanted.retain(|name, _| {
             self.txn.iter().flat_map(|open| &open.claims).all(|claim| !claim.tables.contains(name))
         });

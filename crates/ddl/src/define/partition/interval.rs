@@ -21,6 +21,10 @@ pub(crate) struct Bounds<'a> {
 #[derive(Clone, Copy)]
 struct Step(i64, Option<IntervalUnit>);
 
+fn irregular(end: &str) -> DdlError {
+    unsupported(&format!("{end} PARTITION, does not seem like an INTERVAL partitioned table"))
+}
+
 impl<'a> Bounds<'a> {
     pub(crate) fn new(
         ctx: &'a DefineContext<'a>,
@@ -36,6 +40,16 @@ impl<'a> Bounds<'a> {
             }
             _ => Err(unsupported("INTERVAL partitioning, only supports Date, Datetime and INT types")),
         }
+    }
+
+    /// For ALTER TABLE .. FIRST PARTITION or LAST PARTITION, which `end` names.
+    pub(crate) fn of_existing(
+        ctx: &'a DefineContext<'a>,
+        table: &TableInfo,
+        info: &'a PartitionInfo,
+        end: &str,
+    ) -> Result<Self, DdlError> {
+        if info.method == PartitionMethod::Range { Self::new(ctx, table, info) } else { Err(irregular(end)) }
     }
 
     /// The partitions that the clause stands for.
@@ -83,8 +97,6 @@ impl<'a> Bounds<'a> {
 
     /// The names and bounds of the table's ranges, and their common width.
     fn ranges(&self, which: &str) -> Result<(Vec<(Ident, String)>, Step), DdlError> {
-        let irregular =
-            || unsupported(&format!("{which} PARTITION, does not seem like an INTERVAL partitioned table"));
         let bounded = self
             .info
             .definitions
@@ -93,7 +105,7 @@ impl<'a> Bounds<'a> {
         let ranges = bounded
             .map(|one| Ok((one.name.as_str().into(), self.text(&one.less_than[0])?)))
             .collect::<Result<Vec<_>, DdlError>>()?;
-        let [(_, first), (_, second), ..] = &ranges[..] else { return Err(irregular()) };
+        let [(_, first), (_, second), ..] = &ranges[..] else { return Err(irregular(which)) };
         let widths = match self.field_type.is_time() {
             false => vec![(format!("CAST({second} - {first} AS SIGNED)"), None)],
             true => vec![
@@ -115,7 +127,7 @@ impl<'a> Bounds<'a> {
                 return Ok((ranges, step));
             }
         }
-        Err(irregular())
+        Err(irregular(which))
     }
 
     fn series(&self, first: &str, step: Step, last: &str) -> Result<Vec<PartitionDef>, DdlError> {

@@ -372,7 +372,10 @@ impl Session {
                         && has_own_time
                         && error.may_retry(false)
                         && tries < STATEMENT_TRIES_MAX;
-                    if !again {
+                    // The values that an optimistic UPDATE rejects may be about to change: it has to wait for them.
+                    let may_be_stale =
+                        matches!((&error, &*planned.plan.root), (DmlError::Sql(_), PhysicalPlan::Update(_)));
+                    if !(again || (may_be_stale && self.start_locking())) {
                         return Err(error);
                     }
                 }

@@ -6,8 +6,8 @@
 //! self-contained, so it can be stored and replayed where MySQL is not installed.
 //!
 //! The comparison ends early at an intended difference: a wait for a gap lock, error 1412 for a table that was rebuilt
-//! after the snapshot, or another choice of deadlock victim. While DDL waits, only commits are sent, since MySQL
-//! queues new statements behind it.
+//! after the snapshot, another choice of deadlock victim, or a queue that InnoDB serves by weight instead of by
+//! arrival. While DDL waits, only commits are sent, since MySQL queues new statements behind it.
 
 mod clients;
 mod recording;

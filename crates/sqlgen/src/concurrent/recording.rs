@@ -11,6 +11,7 @@ use super::clients::Clients;
 use super::schedule::{self, Step};
 use crate::{Connection, Outcome};
 
+const LOCK_WAIT_TIMEOUT: u16 = 1205;
 const DEADLOCK: u16 = 1213;
 const TABLE_DEFINITION_CHANGED: u16 = 1412;
 /// Long enough for InnoDB's background thread to detect a deadlock.
@@ -25,6 +26,12 @@ const WAITS: &str = "\
     JOIN performance_schema.threads USING (thread_id) WHERE lock_status = 'WAITING' \
     UNION ALL SELECT processlist_id, 'METADATA' FROM performance_schema.metadata_locks \
     JOIN performance_schema.threads ON thread_id = owner_thread_id WHERE lock_status = 'PENDING'";
+/// Returns a row if a waiting transaction holds a lock that another one waits for. InnoDB serves it first.
+const WEIGHTED_WAITS: &str = "\
+    SELECT 1 FROM performance_schema.data_locks held \
+    JOIN performance_schema.data_lock_waits blocked ON blocked.blocking_engine_lock_id = held.engine_lock_id \
+    JOIN performance_schema.data_lock_waits own ON own.requesting_engine_transaction_id = held.engine_transaction_id \
+    WHERE held.lock_status = 'GRANTED'";
 
 /// The results and waits of one schedule on MySQL. As text, it has one JSON object per statement and line.
 #[derive(Debug, Default, PartialEq)]
@@ -204,7 +211,11 @@ impl<C: Connection> Recorder<'_, C> {
             previous = modes;
         };
         let is_gap = |mode: &String| mode.contains("INSERT_INTENTION");
-        if modes.iter().any(is_gap) || event.has_error(TABLE_DEFINITION_CHANGED) {
+        let may_overtake = modes.len() > 2
+            && !self.monitor.run(WEIGHTED_WAITS).await.map_err(Stop::MonitorFailed)?.is_empty();
+        // A timeout means that `performance_schema` did not attribute a wait to its client.
+        let has_failed = event.has_error(TABLE_DEFINITION_CHANGED) || event.has_error(LOCK_WAIT_TIMEOUT);
+        if modes.iter().any(is_gap) || may_overtake || has_failed {
             return Err(Stop::IntendedDifference);
         }
         self.events.push(event);

@@ -93,7 +93,12 @@ impl Server {
         };
         command::output(mysqld().arg("--initialize-insecure"))?;
         let mut start = mysqld();
-        start.args(["--bind-address=127.0.0.1", "--mysqlx=OFF", &format!("--port={port}")]);
+        start.args([
+            "--bind-address=127.0.0.1",
+            "--mysqlx=OFF",
+            "--innodb-lock-wait-timeout=5",
+            &format!("--port={port}"),
+        ]);
         start.arg(format!("--socket={}", folder.join("socket").display()));
         Self::start("mysql", port, folder, start)
     }

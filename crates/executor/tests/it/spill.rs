@@ -94,7 +94,7 @@ fn group_concat_holds_little_more_than_its_result() {
     concat.order_by.push(SortItem { expr: int(0), descending: true });
     let rows =
         run(Box::new(HashAggregate::new(&ctx, input(&ctx, 20_000, 500), Vec::new(), vec![concat]).unwrap()));
-    let mut numbers: Vec<i64> = (0..20_000).collect();
+    let mut numbers: Vec<i64> = (0..20_000).rev().collect();
     numbers.sort_by_key(|number| -((number * 7919 + 1) % 500));
     let whole = numbers.iter().map(i64::to_string).collect::<Vec<_>>().join(",");
     assert_eq!(rows, [[Datum::Bytes(whole[..1024].into())]]);

@@ -11,14 +11,9 @@ use crate::context::EvalContext;
 use crate::error::ExprError;
 
 pub(super) fn aggregator(call: &AggregateCall, ctx: &EvalContext) -> Box<dyn Aggregator> {
-    let mut order: Vec<_> =
-        call.order_by.iter().map(|item| (item.expr.field_type(), item.descending)).collect();
-    // Among rows with equal keys, MySQL lists the later one first.
-    order.push((FieldType::uint(), true));
     Box::new(Concat {
-        arrivals: 0,
         texts: call.args.len(),
-        order,
+        order: call.order_by.iter().map(|item| (item.expr.field_type(), item.descending)).collect(),
         separator: call.separator.clone().into_bytes(),
         limit: ctx.group_concat_max_len,
         merges: call.mode == AggregateMode::Final,
@@ -43,8 +38,6 @@ struct Concat {
     ctx: EvalContext,
     field_type: FieldType,
     groups: Vec<Vec<Row>>,
-    /// Rows received so far, which is the last sort key of an ordered row.
-    arrivals: u64,
     bytes: usize,
     /// Rows in the texts so far, for the warning.
     rows: u64,
@@ -62,13 +55,25 @@ impl Concat {
             })
         };
         if rows.len() == rows.capacity() && cut(rows).is_some() {
-            rows.sort_by(|(a, _), (b, _)| compare_keys(a, b, &self.order));
+            sort(rows, &self.order);
             let kept = cut(rows).map_or(rows.len(), |last| last + 1);
             self.bytes -= rows.drain(kept..).map(|row| row_bytes(&row)).sum::<usize>();
+            if !self.order.is_empty() {
+                // The next sort expects ties in order of arrival.
+                rows.reverse();
+            }
             rows.reserve(kept);
         }
         self.bytes += row_bytes(&row);
         rows.push(row);
+    }
+}
+
+/// Among rows with equal keys, MySQL lists the later one first.
+fn sort(rows: &mut [Row], order: &[(FieldType, bool)]) {
+    if !order.is_empty() {
+        rows.reverse();
+        rows.sort_by(|(a, _), (b, _)| compare_keys(a, b, order));
     }
 }
 
@@ -92,14 +97,8 @@ impl Aggregator for Concat {
                     text.extend_from_slice(strings.value(row));
                 }
             }
-            self.arrivals += 1;
-            let arrival = (!keys.is_empty()).then_some(Datum::UInt(self.arrivals));
-            let key = keys
-                .iter()
-                .zip(&self.order)
-                .map(|(a, (ft, _))| datum_at(a.as_ref(), row, ft))
-                .chain(arrival)
-                .collect();
+            let key =
+                keys.iter().zip(&self.order).map(|(a, (ft, _))| datum_at(a.as_ref(), row, ft)).collect();
             self.push(*group as usize, (key, text));
         }
         Ok(())
@@ -118,7 +117,7 @@ impl Aggregator for Concat {
                 builder.append_null();
                 continue;
             }
-            rows.sort_by(|(a, _), (b, _)| compare_keys(a, b, &self.order));
+            sort(&mut rows, &self.order);
             let mut text = Vec::new();
             for (i, (_, part)) in rows.iter().enumerate() {
                 if i > 0 {

@@ -18,7 +18,7 @@ use clap::Args;
 use rustix::process::{Pid, Signal, kill_process};
 
 /// How long a process may take to say that it is ready, and to stop.
-const START_PATIENCE: Duration = Duration::from_secs(60);
+const START_PATIENCE: Duration = Duration::from_secs(180);
 const STOP_PATIENCE: Duration = Duration::from_secs(15);
 /// How often the processes are looked after.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);

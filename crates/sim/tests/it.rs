@@ -212,6 +212,7 @@ fn equal_seeds_give_equal_histories_of_sql_nodes() {
 /// which saves time.
 fn beginning(sabotage: Sabotage) -> (Workload, u64) {
     match sabotage {
+        Sabotage::ForgetSync => (Workload::Bank, 4),
         Sabotage::ForgetReads => (Workload::Readers, 4),
         Sabotage::SkipMemoryLocks => (Workload::Lists, 0),
         Sabotage::DropRollbacks => (Workload::Index, 3),
@@ -241,7 +242,9 @@ fn found(sabotage: Sabotage) -> Option<(u64, String)> {
         // A leader has to be asked after it was deposed, and before all have noticed: writers must not be done by then.
         let steps = if workload == Workload::Readers { READERS_STEPS } else { usual.steps };
         let replicated = sabotage.habitat() == Habitat::Replicated;
-        let options = Options { steps, replicated, ..usual };
+        // Faults of schema changes need writes during the copy. Incidents delay jobs until the writers have finished.
+        let spared = if workload.is_sql() { Incident::ALL.to_vec() } else { Vec::new() };
+        let options = Options { steps, replicated, spared, ..usual };
         let failure = run(&Options { sabotage: Some(sabotage), ..options.clone() }).err()?;
         // It must be the fault that shows, and nothing else.
         if let Err(other) = run(&options) {

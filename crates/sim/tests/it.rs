@@ -213,6 +213,7 @@ fn equal_seeds_give_equal_histories_of_sql_nodes() {
 fn beginning(sabotage: Sabotage) -> (Workload, u64) {
     match sabotage {
         Sabotage::ForgetSync => (Workload::Bank, 4),
+        Sabotage::LosePrewrites => (Workload::Bank, 1),
         Sabotage::ForgetReads => (Workload::Readers, 4),
         Sabotage::SkipMemoryLocks => (Workload::Lists, 0),
         Sabotage::DropRollbacks => (Workload::Index, 3),

@@ -100,7 +100,12 @@ impl SimEngine {
                 !Write::decode(value).is_ok_and(|record| record.write_type == WriteType::Lock)
             }
             (Some(Sabotage::LoseCommits), WriteOp::Put { cf: Cf::Write, .. }) => !number.is_multiple_of(40),
-            (Some(Sabotage::ForgetApplied), WriteOp::Put { key, .. }) => !key.starts_with(APPLIED_PREFIX),
+            // The first record of a region is kept, because without it the cluster would never start.
+            (Some(Sabotage::ForgetApplied), WriteOp::Put { cf, key, .. })
+                if key.starts_with(APPLIED_PREFIX) =>
+            {
+                matches!(self.inner.get(*cf, key), Ok(None))
+            }
             _ => true,
         }
     }

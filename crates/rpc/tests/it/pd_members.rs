@@ -144,8 +144,10 @@ async fn clients_do_not_notice_that_the_leader_dies() {
         let mut slowest = slowest.lock();
         *slowest = (*slowest).max(asked.elapsed());
     };
-    let mut clients = Vec::new();
+    let (mut clients, mut progress) = (Vec::new(), Vec::new());
     for number in 0..3u64 {
+        let (completed, receiver) = tokio::sync::watch::channel(0);
+        progress.push(receiver);
         let (pd, stop, slowest) = (pd.clone(), stop.clone(), slowest.clone());
         clients.push(tokio::spawn(async move {
             let (mut last, mut last_id, mut calls) = ((0, 0), 0, 0u64);
@@ -167,15 +169,18 @@ async fn clients_do_not_notice_that_the_leader_dies() {
                     pd.region_heartbeat(region_report(calls)).await.expect("a heart beat");
                 }
                 note(&slowest, asked);
+                completed.send_replace(calls);
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
             calls
         }));
     }
     for _ in 0..ROUNDS {
+        for client in &mut progress {
+            let before = *client.borrow();
+            client.wait_for(|calls| *calls > before + 2).await.expect("the client is running");
+        }
         let leader = hosts.leader().await;
-        // Not a wait for anything: the clients run this long.
-        tokio::time::sleep(Duration::from_millis(300)).await;
         hosts.0[leader].kill();
         let killed = Instant::now();
         let successor = hosts.leader().await;

@@ -167,8 +167,10 @@ fn a_compaction_that_finds_damage_stops_writes_only_until_the_next_start() {
         commit(&engine, rows);
         engine.flush().unwrap();
     }
-    let (name, mut bytes) =
-        files(directory.path()).into_iter().find(|(name, _)| name.ends_with(".sst")).unwrap();
+    let (name, mut bytes) = files(directory.path())
+        .into_iter()
+        .find(|(name, bytes)| name.ends_with(".sst") && bytes.len() > 100_000)
+        .unwrap();
     bytes[80_000] ^= 1;
     fs::write(directory.path().join(name), bytes).unwrap();
     engine.compact();

@@ -190,7 +190,8 @@ pub(crate) fn simulate<T>(seed: u64, work: impl Future<Output = T>) -> T {
         .block_on(work)
 }
 
-fn seeds(usual: u64) -> u64 {
+fn seeds(full: u64) -> u64 {
+    let usual = if std::env::var_os("TIDEWATER_FULL_TESTS").is_some() { full } else { 1 };
     std::env::var("TIDEWATER_SIM_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(usual)
 }
 

@@ -54,6 +54,7 @@ mod metadata_locks;
 mod monitor;
 mod named_locks;
 mod outfile;
+pub mod password;
 mod placement;
 mod plan_cache;
 mod prepared;
@@ -97,6 +98,5 @@ pub use result::{OkResult, RecordSet, ResultField, StatementResult, StatusFlags}
 pub use session::{Session, SessionOptions};
 pub use sleep::ThreadSleeper;
 pub use stack::on_growing_stack;
-pub use tidewater_accounts::password;
 pub use tidewater_distsql::{AnswerEncoding, ResultCache, StoreProtocol};
 pub use tidewater_planner::PushdownTarget;

@@ -62,8 +62,12 @@ async fn more_data_is_no_regression() {
 async fn indexes_are_intersected_where_each_leaves_many_rows() {
     let mut session = root(&open(Regions::One).await);
     let rows: Vec<_> = (0..40_000).map(|n| format!("({}, {}, {n})", n % 40, n % 41)).collect();
-    let table = "CREATE TABLE t (a INT, b INT, c INT, KEY (a), KEY (b))";
-    must(&mut session, &format!("{table}; INSERT INTO t VALUES {}; ANALYZE TABLE t", rows.join(", "))).await;
+    must(&mut session, "CREATE TABLE t (a INT, b INT, c INT, KEY (a), KEY (b))").await;
+    // Small commits take one phase. The deleted locks of a large one would slow every scan of the memory engine.
+    for batch in rows.chunks(50) {
+        must(&mut session, &format!("INSERT INTO t VALUES {}", batch.join(", "))).await;
+    }
+    must(&mut session, "ANALYZE TABLE t").await;
     let query = "SELECT COUNT(c), MIN(c) FROM t WHERE a = 1 AND b = 2";
     let plan = format!("{:?}", crate::harness::run(&mut session, &format!("EXPLAIN {query}")).await);
     assert!(plan.contains("index:a(a)") && plan.contains("index:b(b)"), "{plan}");

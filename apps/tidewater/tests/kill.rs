@@ -33,12 +33,17 @@ async fn acknowledged_transactions_survive_sigkill_whole() {
     let next = Arc::new(AtomicU64::new(1));
     let mut acknowledged = BTreeSet::new();
     for round in 0..rounds() {
+        let first = next.load(Ordering::Relaxed);
         let clients: Vec<_> = (0..CLIENTS)
             .map(|_| {
                 let (options, next) = (server.options(), next.clone());
                 tokio::spawn(async move { insert_until_cut_off(options, &next).await })
             })
             .collect();
+        // A client takes its second number after its first commit.
+        while next.load(Ordering::Relaxed) <= first + CLIENTS as u64 && !clients[0].is_finished() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
         // Not a wait for anything: the load runs this long, a bit longer each round.
         tokio::time::sleep(Duration::from_millis(300 + 70 * (round as u64 % 7))).await;
         server.kill();

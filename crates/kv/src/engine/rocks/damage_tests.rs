@@ -45,10 +45,23 @@ fn files(directory: &Path) -> Files {
         .collect()
 }
 
+/// A background compaction would replace table files while a test copies or damages them.
+fn without_compaction(directory: &Path) -> RocksEngine {
+    let engine = RocksEngine::open(directory).unwrap();
+    set_option(&engine, "disable_auto_compactions", "true");
+    engine
+}
+
+fn set_option(engine: &RocksEngine, name: &str, value: &str) {
+    for family in engine.db.families.iter() {
+        engine.db.db.set_options_cf(family, &[(name, value)]).unwrap();
+    }
+}
+
 /// What a killed process leaves: 200 rows in table files, 100 in the write-ahead log and 10 in the journal.
 fn killed() -> Files {
     let directory = TempDir::new().unwrap();
-    let engine = RocksEngine::open(directory.path()).unwrap();
+    let engine = without_compaction(directory.path());
     commit(&engine, 0..200);
     engine.flush().unwrap();
     commit(&engine, 200..300);
@@ -162,8 +175,8 @@ fn a_damaged_block_costs_only_its_keys_and_does_not_stop_writes() {
 #[test]
 fn a_compaction_that_finds_damage_stops_writes_only_until_the_next_start() {
     let directory = TempDir::new().unwrap();
-    let engine = RocksEngine::open(directory.path()).unwrap();
-    for rows in [0..200, 0..1] {
+    let engine = without_compaction(directory.path());
+    for rows in [0..200, 10..20, 10..20, 10..20] {
         commit(&engine, rows);
         engine.flush().unwrap();
     }
@@ -173,8 +186,12 @@ fn a_compaction_that_finds_damage_stops_writes_only_until_the_next_start() {
         .unwrap();
     bytes[80_000] ^= 1;
     fs::write(directory.path().join(name), bytes).unwrap();
-    engine.compact();
-    assert!(matches!(engine.write_error(), Some(EngineError::Corrupt { .. })));
+    set_option(&engine, "disable_auto_compactions", "false");
+    let error = (0..3000).find_map(|_| {
+        std::thread::park_timeout(Duration::from_millis(10));
+        engine.write_error()
+    });
+    assert!(matches!(error, Some(EngineError::Corrupt { .. })), "{error:?}");
     drop(engine);
     let engine = RocksEngine::open(directory.path()).unwrap();
     assert_eq!(engine.damaged_files().len(), 1);
@@ -184,7 +201,7 @@ fn a_compaction_that_finds_damage_stops_writes_only_until_the_next_start() {
 #[test]
 fn offline_reading_agrees_with_rocksdb_with_and_without_a_manifest() {
     let directory = TempDir::new().unwrap();
-    let engine = RocksEngine::open(directory.path()).unwrap();
+    let engine = without_compaction(directory.path());
     for round in 0..3 {
         engine.flush().unwrap();
         commit(&engine, round * 50..round * 50 + 100);
@@ -234,7 +251,7 @@ fn a_second_engine_is_refused_even_without_the_lock_file() {
 #[test]
 fn a_deleted_range_returns_its_space_without_further_writes() {
     let directory = TempDir::new().unwrap();
-    let engine = RocksEngine::open(directory.path()).unwrap();
+    let engine = without_compaction(directory.path());
     commit(&engine, 0..2000);
     engine.flush().unwrap();
     commit(&engine, 2000..4000);

@@ -122,12 +122,13 @@ fn play_sql(table: SqlTable) {
     } else {
         REPLICATED_SQL_SEEDS
     };
-    play("replicated", (0..seeds).map(|seed| replicated(seed, workload)));
     let single = |seed| Options { steps: SINGLE_SQL_STEPS, ..Options::new(seed, workload) };
     // A job waits for the lease of each crashed SQL node, and its client's node rarely survives that long. In this run
     // SQL nodes do not crash, so every DDL statement has to return despite the other incidents.
-    let stable_nodes = Options { spared: vec![Incident::ClientCrash], ..single(0) };
-    play("single", std::iter::once(stable_nodes).chain((0..SINGLE_SQL_SEEDS).map(single)));
+    let stable_nodes = |options| std::iter::once(Options { spared: vec![Incident::ClientCrash], ..options });
+    let crashing_nodes = (0..seeds).map(|seed| replicated(seed, workload));
+    play("replicated", stable_nodes(replicated(0, workload)).chain(crashing_nodes));
+    play("single", stable_nodes(single(0)).chain((0..SINGLE_SQL_SEEDS).map(single)));
 }
 
 #[test]

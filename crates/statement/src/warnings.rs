@@ -1,0 +1,61 @@
+//! The warnings of the last statement, as `SHOW WARNINGS` lists them.
+
+use tidewater_types::{SqlError, Warning, WarningLevel, Warnings};
+
+/// The list of one statement; shared with all that work for it.
+#[derive(Clone, Default)]
+pub struct WarningList {
+    warnings: Warnings,
+    /// `sql_notes` is off.
+    without_notes: bool,
+}
+
+impl WarningList {
+    /// An empty list, in which notes are left out unless `sql_notes` is on.
+    pub fn new(sql_notes: bool) -> Self {
+        Self { warnings: Warnings::default(), without_notes: !sql_notes }
+    }
+
+    /// The form expressions push to.
+    pub fn shared(&self) -> Warnings {
+        self.warnings.clone()
+    }
+
+    /// Adds a warning.
+    pub fn push(&self, warning: Warning) {
+        self.warnings.push(warning);
+    }
+
+    /// Adds the error that ended the statement.
+    pub fn push_error(&self, error: &SqlError) {
+        self.push(Warning { level: WarningLevel::Error, code: error.code, message: error.message.clone() });
+    }
+
+    /// Adds a note.
+    pub fn push_note(&self, code: u16, message: String) {
+        self.push(Warning { level: WarningLevel::Note, code, message });
+    }
+
+    /// Returns `@@warning_count`.
+    pub fn count(&self) -> u16 {
+        let count = if self.without_notes { self.list().len() } else { self.warnings.count() };
+        u16::try_from(count).unwrap_or(u16::MAX)
+    }
+
+    /// Returns `@@error_count`.
+    pub fn error_count(&self) -> usize {
+        self.list().iter().filter(|warning| warning.level == WarningLevel::Error).count()
+    }
+
+    /// Returns the rows of `SHOW WARNINGS`.
+    pub fn list(&self) -> Vec<Warning> {
+        let mut list = self.warnings.take();
+        if self.without_notes {
+            list.retain(|warning| warning.level != WarningLevel::Note);
+        }
+        for warning in &list {
+            self.warnings.push(warning.clone());
+        }
+        list
+    }
+}

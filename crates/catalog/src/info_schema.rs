@@ -24,6 +24,8 @@ pub struct InfoSchema {
     policies: Arc<BTreeMap<CiName, PlacementPolicy>>,
     /// See [`InfoSchemaBuilder::put_unlisted_table`].
     unlisted: SharedSet<TableId>,
+    /// Virtual databases whose name a stored database has taken.
+    replaced: SharedMap<CiName, Arc<Database>>,
     /// For a session's temporary table, the stored table of the same name.
     shadowed: SharedMap<TableId, TableId>,
 }
@@ -59,7 +61,9 @@ impl InfoSchema {
 
     /// The table or view of this name.
     pub fn table(&self, database: &str, table: &str) -> Option<&Arc<TableInfo>> {
-        self.entry(database)?.tables.get(&*lower(table)).or_else(|| {
+        let name = lower(table);
+        let built_in = || self.replaced.get(&*lower(database))?.tables.get(&*name);
+        self.entry(database)?.tables.get(&*name).or_else(built_in).or_else(|| {
             let mut unlisted = self.unlisted.iter().filter_map(|id| self.located_table(*id));
             Some(unlisted.find(|(home, info)| home.matches(database) && info.name.matches(table))?.1)
         })
@@ -159,6 +163,9 @@ impl InfoSchemaBuilder {
     }
 
     /// Adds a database or replaces its description; its tables stay. A database that changed its name moves.
+    ///
+    /// A stored database replaces a virtual one of the same name until it is dropped. The virtual tables are then
+    /// unlisted: [`InfoSchema::table`] finds those whose name no stored table has.
     pub fn put_database(&mut self, info: DbInfo) -> &mut Self {
         let databases = Arc::make_mut(&mut self.schema.databases);
         let old_name = databases.values().find(|old| old.info.id == info.id).map(|old| old.info.name.clone());
@@ -166,7 +173,12 @@ impl InfoSchemaBuilder {
             .and_then(|name| databases.remove(&name))
             .map(|old| (old.tables.clone(), Arc::clone(&old.programs)))
             .unwrap_or_default();
-        databases.insert(info.name.clone(), Arc::new(Database { info: Arc::new(info), tables, programs }));
+        let database = Arc::new(Database { info: Arc::new(info), tables, programs });
+        if let Some(replaced) = databases.insert(database.info.name.clone(), database)
+            && replaced.info.is_virtual
+        {
+            self.schema.replaced.insert_mut(replaced.info.name.clone(), replaced);
+        }
         self
     }
 
@@ -178,6 +190,11 @@ impl InfoSchemaBuilder {
             .find(|database| database.info.id == id)
             .map(|database| database.info.name.clone());
         if let Some(database) = name.and_then(|name| databases.remove(&name)) {
+            let name = &database.info.name;
+            if let Some(built_in) = self.schema.replaced.get(name).cloned() {
+                databases.insert(built_in.info.name.clone(), built_in);
+                self.schema.replaced.remove_mut(name);
+            }
             for table in database.tables.values() {
                 self.remove_id(table.id);
             }
@@ -326,6 +343,25 @@ mod tests {
         let schema = builder.build(9);
         assert!(schema.table_by_id(TableId(10)).is_none());
         assert!(schema.database("shop").is_none());
+    }
+
+    #[test]
+    fn a_stored_database_replaces_a_virtual_one_until_it_is_dropped() {
+        let mut builder = InfoSchemaBuilder::new();
+        builder.put_database(DbInfo { is_virtual: true, ..DbInfo::new(DbId(1), "sys") });
+        builder.put_table(DbId(1), TableInfo::new(TableId(10), "version"));
+        builder.put_table(DbId(1), TableInfo::new(TableId(11), "session"));
+        builder.put_database(DbInfo::new(DbId(2), "SYS"));
+        builder.put_table(DbId(2), TableInfo::new(TableId(20), "version"));
+        let schema = builder.clone().build(1);
+        assert_eq!(schema.table("sys", "version").unwrap().id, TableId(20));
+        assert_eq!(schema.table("sys", "session").unwrap().id, TableId(11));
+        assert_eq!(schema.tables("sys").count(), 1);
+
+        builder.drop_database(DbId(2));
+        let schema = builder.build(2);
+        assert_eq!(schema.table("sys", "version").unwrap().id, TableId(10));
+        assert_eq!(schema.tables("sys").count(), 2);
     }
 
     #[test]

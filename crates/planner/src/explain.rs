@@ -2,9 +2,9 @@
 
 use std::fmt::Write;
 
-use tidewater_expr::{AggregateCall, AggregateMode, Expr, datum_text};
+use tidewater_expr::{AggregateCall, AggregateMode, ColumnRef, Expr, WindowCall, datum_text};
 use tidewater_plan::*;
-use tidewater_stats::KeyRange;
+use tidewater_stats::{KeyRange, StatsProvider};
 use tidewater_types::{Datum, deeper};
 
 use crate::ranges::Ranges;
@@ -30,10 +30,55 @@ pub struct ExplainRow {
     pub distribution: String,
 }
 
+/// What [`explain_with`] adds to the rows and hides in them.
+#[derive(Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct ExplainOptions<'a> {
+    /// If given, scans of tables without statistics are marked `stats:pseudo`.
+    pub stats: Option<&'a dyn StatsProvider>,
+    /// Prints `?` for literals.
+    pub redact: bool,
+}
+
+impl<'a> ExplainOptions<'a> {
+    /// Returns options that mark the scans of tables without statistics.
+    pub fn with_stats(stats: &'a dyn StatsProvider) -> Self {
+        Self { stats: Some(stats), redact: false }
+    }
+
+    fn literal(&self, value: impl ToString) -> String {
+        if self.redact { "?".to_owned() } else { value.to_string() }
+    }
+
+    fn limit(&self, offset: u64, count: u64) -> String {
+        format!("offset:{}, count:{}", self.literal(offset), self.literal(count))
+    }
+
+    fn mark_pseudo(&self, info: &mut String, table: &TableSource) {
+        if self.stats.is_some_and(|stats| stats.table_stats(table.info.id).pseudo) {
+            info.push_str(", stats:pseudo");
+        }
+    }
+
+    /// The frame, the offsets and the separator of a window function are literals too.
+    fn window_call(&self, call: &WindowCall) -> String {
+        let text = call.to_string();
+        match text.split_once('(') {
+            Some((name, args)) if self.redact && args != ")" => format!("{name}(?)"),
+            _ => text,
+        }
+    }
+}
+
 /// A plan as EXPLAIN shows it.
 pub fn explain(plan: &PhysicalPlan) -> Vec<ExplainRow> {
+    explain_with(plan, &ExplainOptions::default())
+}
+
+/// Like [`explain`], with options.
+pub fn explain_with(plan: &PhysicalPlan, options: &ExplainOptions<'_>) -> Vec<ExplainRow> {
     let mut rows = Vec::new();
-    draw(&node(plan, ""), String::new(), Place::Root, &mut rows);
+    draw(&node(options, plan, ""), String::new(), Place::Root, &mut rows);
     rows
 }
 
@@ -86,7 +131,7 @@ fn draw_here(node: &Drawn, indent: String, place: Place, rows: &mut Vec<ExplainR
 const ROOT: &str = "root";
 const STORE: &str = "cop[tikv]";
 
-fn drawn(name: &str, base: &PlanBase, role: &str) -> Drawn {
+fn drawn(options: &ExplainOptions<'_>, name: &str, base: &PlanBase, role: &str) -> Drawn {
     Drawn {
         name: format!("{name}_{}{role}", base.id),
         plan_id: base.id,
@@ -98,7 +143,7 @@ fn drawn(name: &str, base: &PlanBase, role: &str) -> Drawn {
         distribution: match &base.distribution {
             Distribution::Single => String::new(),
             Distribution::InTurn => "in turn".to_owned(),
-            Distribution::ByKeys(keys) => format!("hash({})", list(keys)),
+            Distribution::ByKeys(keys) => format!("hash({})", list(options, keys)),
             Distribution::ByJoinKeys => "hash".to_owned(),
             Distribution::Broadcast => "broadcast or hash".to_owned(),
             Distribution::AsInput { has_whole_groups: true } => "as input, whole groups".to_owned(),
@@ -108,24 +153,24 @@ fn drawn(name: &str, base: &PlanBase, role: &str) -> Drawn {
     }
 }
 
-fn node(plan: &PhysicalPlan, role: &str) -> Drawn {
-    deeper(|| node_here(plan, role))
+fn node(options: &ExplainOptions<'_>, plan: &PhysicalPlan, role: &str) -> Drawn {
+    deeper(|| node_here(options, plan, role))
 }
 
-fn node_here(plan: &PhysicalPlan, role: &str) -> Drawn {
-    let mut out = drawn(plan.name(), plan.base(), role);
+fn node_here(options: &ExplainOptions<'_>, plan: &PhysicalPlan, role: &str) -> Drawn {
+    let mut out = drawn(options, plan.name(), plan.base(), role);
     match plan {
         PhysicalPlan::PointGet(get) => {
             out.object = point_object(&get.table, &get.access);
             out.info = match (&get.access, get.key.as_slice()) {
-                (PointAccess::Handle, [key]) => format!("handle:{}", text(key)),
+                (PointAccess::Handle, [key]) => format!("handle:{}", text(options, key)),
                 _ => String::new(),
             };
             add_lock(&mut out.info, get.lock);
         }
         PhysicalPlan::BatchPointGet(get) => {
             out.object = point_object(&get.table, &get.access);
-            let keys: Vec<String> = get.keys.iter().map(|key| list(key)).collect();
+            let keys: Vec<String> = get.keys.iter().map(|key| list(options, key)).collect();
             if matches!(get.access, PointAccess::Handle) {
                 out.info = format!("handle:[{}], ", keys.join(" "));
             }
@@ -133,72 +178,75 @@ fn node_here(plan: &PhysicalPlan, role: &str) -> Drawn {
             add_lock(&mut out.info, get.lock);
         }
         PhysicalPlan::TableReader(reader) => {
-            let inner = table_pipeline(&reader.table, &reader.scan, &reader.cop, "");
+            let inner = table_pipeline(options, &reader.table, &reader.scan, &reader.cop, "");
             out.info = format!("data:{}", inner.name);
-            out.object = partitions(&reader.table);
+            out.object = partitions(options, &reader.table);
             out.children.push(inner);
         }
         PhysicalPlan::IndexReader(reader) => {
-            let inner = index_pipeline(&reader.table, &reader.scan, &reader.cop, "");
+            let inner = index_pipeline(options, &reader.table, &reader.scan, &reader.cop, "");
             out.info = format!("index:{}", inner.name);
-            out.object = partitions(&reader.table);
+            out.object = partitions(options, &reader.table);
             out.children.push(inner);
         }
         PhysicalPlan::IndexLookUp(reader) => {
-            out.object = partitions(&reader.table);
+            out.object = partitions(options, &reader.table);
             if let Some((offset, count)) = reader.limit {
-                out.info = format!("limit embedded(offset:{offset}, count:{count})");
+                out.info = format!("limit embedded({})", options.limit(offset, count));
             }
             out.children.push(index_pipeline(
+                options,
                 &reader.table,
                 &reader.index_scan,
                 &reader.index_cop,
                 "(Build)",
             ));
-            let mut rows = pipeline(row_id_scan(&reader.table, &reader.table_scan), &reader.table_cop);
+            let mut rows =
+                pipeline(options, row_id_scan(options, &reader.table, &reader.table_scan), &reader.table_cop);
             rows.name.push_str("(Probe)");
             out.children.push(rows);
         }
         PhysicalPlan::UnionScan(scan) => {
-            out.info = list(&scan.conditions);
-            out.children.push(node(&scan.child, ""));
+            out.info = list(options, &scan.conditions);
+            out.children.push(node(options, &scan.child, ""));
         }
         PhysicalPlan::VirtualTableScan(scan) => out.object = table_object(&scan.table),
         PhysicalPlan::Selection(selection) => {
-            out.info = list(&selection.conditions);
-            out.children.push(node(&selection.child, ""));
+            out.info = list(options, &selection.conditions);
+            out.children.push(node(options, &selection.child, ""));
         }
         PhysicalPlan::Projection(projection) => {
-            out.info = list_as(&projection.exprs, &projection.base.schema);
-            out.children.push(node(&projection.child, ""));
+            out.info = list_as(options, &projection.exprs, &projection.base.schema);
+            out.children.push(node(options, &projection.child, ""));
         }
         PhysicalPlan::HashAgg(agg) | PhysicalPlan::StreamAgg(agg) => {
-            out.info = aggregation(&agg.aggregates, &agg.group_by, &agg.base.schema);
-            out.children.push(node(&agg.child, ""));
+            out.info = aggregation(options, &agg.aggregates, &agg.group_by, &agg.base.schema);
+            out.children.push(node(options, &agg.child, ""));
         }
         PhysicalPlan::Sort(sort) => {
-            out.info = order(&sort.by);
-            out.children.push(node(&sort.child, ""));
+            out.info = order(options, &sort.by);
+            out.children.push(node(options, &sort.child, ""));
         }
         PhysicalPlan::TopN(top) => {
-            out.info = format!("{}, offset:{}, count:{}", order(&top.by), top.offset, top.count);
+            out.info = format!("{}, {}", order(options, &top.by), options.limit(top.offset, top.count));
             if top.presorted > 0 {
-                let _ = write!(out.info, ", presorted:{}", order(&top.by[..top.presorted]));
+                let _ = write!(out.info, ", presorted:{}", order(options, &top.by[..top.presorted]));
             }
-            out.children.push(node(&top.child, ""));
+            out.children.push(node(options, &top.child, ""));
         }
         PhysicalPlan::Limit(limit) => {
-            out.info = format!("offset:{}, count:{}", limit.offset, limit.count);
-            out.children.push(node(&limit.child, ""));
+            out.info = options.limit(limit.offset, limit.count);
+            out.children.push(node(options, &limit.child, ""));
         }
         PhysicalPlan::HashJoin(join) | PhysicalPlan::MergeJoin(join) => {
-            out.info = join_info(join.kind, &join.keys, &join.null_aware_keys, &join.other_conditions);
+            out.info =
+                join_info(options, join.kind, &join.keys, &join.null_aware_keys, &join.other_conditions);
             let (left, right) = match join.build {
                 BuildSide::Left => ("(Build)", "(Probe)"),
                 BuildSide::Right => ("(Probe)", "(Build)"),
             };
-            out.children.push(node(&join.left, left));
-            out.children.push(node(&join.right, right));
+            out.children.push(node(options, &join.left, left));
+            out.children.push(node(options, &join.right, right));
             // The build side is drawn first, as it runs first.
             if join.build == BuildSide::Right {
                 out.children.reverse();
@@ -207,15 +255,15 @@ fn node_here(plan: &PhysicalPlan, role: &str) -> Drawn {
         PhysicalPlan::IndexJoin(join) => {
             let mut info = join.kind.name().to_owned();
             let _ = write!(info, ", inner:{}_{}", join.inner.name(), join.inner.base().id);
-            let _ = write!(info, ", outer key:{}", list(&join.lookup_keys));
+            let _ = write!(info, ", outer key:{}", list(options, &join.lookup_keys));
             if !join.order.is_empty() {
                 info.push_str(", keep order:true");
             }
-            keys(&mut info, &join.keys, "equal cond");
-            conditions(&mut info, &join.other_conditions);
+            keys(options, &mut info, &join.keys, "equal cond");
+            conditions(options, &mut info, &join.other_conditions);
             out.info = info;
-            out.children.push(node(&join.outer, "(Build)"));
-            out.children.push(node(&join.inner, "(Probe)"));
+            out.children.push(node(options, &join.outer, "(Build)"));
+            out.children.push(node(options, &join.inner, "(Probe)"));
         }
         PhysicalPlan::Apply(apply) => {
             let mut info = if apply.conditions.is_empty() && apply.null_aware_keys.is_empty() {
@@ -223,28 +271,29 @@ fn node_here(plan: &PhysicalPlan, role: &str) -> Drawn {
             } else {
                 apply.kind.name().to_owned()
             };
-            keys(&mut info, &apply.null_aware_keys, "equal");
-            conditions(&mut info, &apply.conditions);
+            keys(options, &mut info, &apply.null_aware_keys, "equal");
+            conditions(options, &mut info, &apply.conditions);
             out.info = info;
-            out.children.push(node(&apply.outer, "(Build)"));
-            out.children.push(node(&apply.inner, "(Probe)"));
+            out.children.push(node(options, &apply.outer, "(Build)"));
+            out.children.push(node(options, &apply.inner, "(Probe)"));
         }
         PhysicalPlan::UnionAll(union) => {
-            out.children.extend(union.children.iter().map(|child| node(child, "")));
+            out.children.extend(union.children.iter().map(|child| node(options, child, "")));
         }
         PhysicalPlan::Expand(expand) => {
             out.info = format!("level-projection:{}", expand.levels.len());
-            out.children.push(node(&expand.child, ""));
+            out.children.push(node(options, &expand.child, ""));
         }
         PhysicalPlan::RecursiveUnion(recursion) => {
             out.info = format!("recursive CTE_{}", recursion.table);
-            out.children.push(node(&recursion.first, "(Seed Part)"));
-            out.children.push(node(&recursion.step, "(Recursive Part)"));
+            out.children.push(node(options, &recursion.first, "(Seed Part)"));
+            out.children.push(node(options, &recursion.step, "(Recursive Part)"));
         }
         PhysicalPlan::With(with) => {
-            let tables = with.tables.iter().map(|(number, table)| node(table, &format!("(CTE_{number})")));
+            let tables =
+                with.tables.iter().map(|(number, table)| node(options, table, &format!("(CTE_{number})")));
             out.children.extend(tables);
-            out.children.push(node(&with.child, "(Main Query)"));
+            out.children.push(node(options, &with.child, "(Main Query)"));
         }
         PhysicalPlan::Window(window) => {
             let columns = &window.base.schema[window.child.schema().len()..];
@@ -252,29 +301,29 @@ fn node_here(plan: &PhysicalPlan, role: &str) -> Drawn {
                 .calls
                 .iter()
                 .zip(columns)
-                .map(|(call, column)| format!("{call}->{}", column.name))
+                .map(|(call, column)| format!("{}->{}", options.window_call(call), column.name))
                 .collect();
             let partition = (!window.partition_by.is_empty())
-                .then(|| format!("partition by {}", list(&window.partition_by)));
-            let sorted =
-                (!window.order_by.is_empty()).then(|| format!("order by {}", order(&window.order_by)));
+                .then(|| format!("partition by {}", list(options, &window.partition_by)));
+            let sorted = (!window.order_by.is_empty())
+                .then(|| format!("order by {}", order(options, &window.order_by)));
             let over: Vec<String> = partition.into_iter().chain(sorted).collect();
             out.info = format!("{} over({})", calls.join(", "), over.join(" "));
             if window.keep_order && !out.distribution.is_empty() {
                 out.distribution.push_str(", merged");
             }
-            out.children.push(node(&window.child, ""));
+            out.children.push(node(options, &window.child, ""));
         }
         PhysicalPlan::Generate(generate) => {
-            out.info = format!("{}({})", generate.function, list(&generate.args));
+            out.info = format!("{}({})", generate.function, list(options, &generate.args));
             if generate.outer {
                 out.info.push_str(", outer");
             }
-            out.children.push(node(&generate.child, ""));
+            out.children.push(node(options, &generate.child, ""));
         }
         PhysicalPlan::WorkingTable(scan) => out.info = format!("scan on CTE_{}", scan.table),
         PhysicalPlan::TableDual(dual) => out.info = format!("rows:{}", dual.count),
-        PhysicalPlan::MaxOneRow(one) => out.children.push(node(&one.child, "")),
+        PhysicalPlan::MaxOneRow(one) => out.children.push(node(options, &one.child, "")),
         PhysicalPlan::SelectLock(lock) => {
             out.info = if lock.shared { "for share" } else { "for update" }.to_owned();
             match lock.wait {
@@ -285,24 +334,24 @@ fn node_here(plan: &PhysicalPlan, role: &str) -> Drawn {
                     let _ = write!(out.info, " wait {seconds}");
                 }
             }
-            out.children.push(node(&lock.child, ""));
+            out.children.push(node(options, &lock.child, ""));
         }
         PhysicalPlan::Insert(insert) => {
             out.info = "N/A".to_owned();
             if let InsertSource::Query(child) = &insert.source {
-                out.children.push(node(child, ""));
+                out.children.push(node(options, child, ""));
             }
             if let Some(reads) = &insert.reads {
-                out.children.push(node(&reads.plan, "(On Duplicate)"));
+                out.children.push(node(options, &reads.plan, "(On Duplicate)"));
             }
         }
         PhysicalPlan::Update(update) => {
             out.info = "N/A".to_owned();
-            out.children.push(node(&update.child, ""));
+            out.children.push(node(options, &update.child, ""));
         }
         PhysicalPlan::Delete(delete) => {
             out.info = "N/A".to_owned();
-            out.children.push(node(&delete.child, ""));
+            out.children.push(node(options, &delete.child, ""));
         }
     }
     out
@@ -317,38 +366,53 @@ fn add_lock(info: &mut String, lock: Option<LockWait>) {
     }
 }
 
-fn table_pipeline(table: &TableSource, scan: &TableScan, cop: &[CopNode], role: &str) -> Drawn {
+fn table_pipeline(
+    options: &ExplainOptions<'_>,
+    table: &TableSource,
+    scan: &TableScan,
+    cop: &[CopNode],
+    role: &str,
+) -> Drawn {
     let name = if scan.is_full { "TableFullScan" } else { "TableRangeScan" };
-    let mut out = drawn(name, &scan.base, "");
+    let mut out = drawn(options, name, &scan.base, "");
     out.task = STORE;
     out.object = table_object(table);
     if !scan.is_full {
-        out.info = format!("range:{}, ", ranges(&scan.ranges));
+        out.info = format!("range:{}, ", ranges(options, &scan.ranges));
     }
     keep_order(&mut out.info, scan.keep_order, scan.desc);
-    let mut out = pipeline(out, cop);
+    options.mark_pseudo(&mut out.info, table);
+    let mut out = pipeline(options, out, cop);
     out.name.push_str(role);
     out
 }
 
-fn row_id_scan(table: &TableSource, scan: &TableScan) -> Drawn {
-    let mut out = drawn("TableRowIDScan", &scan.base, "");
+fn row_id_scan(options: &ExplainOptions<'_>, table: &TableSource, scan: &TableScan) -> Drawn {
+    let mut out = drawn(options, "TableRowIDScan", &scan.base, "");
     out.task = STORE;
     out.object = table_object(table);
     keep_order(&mut out.info, false, false);
+    options.mark_pseudo(&mut out.info, table);
     out
 }
 
-fn index_pipeline(table: &TableSource, scan: &IndexScan, cop: &[CopNode], role: &str) -> Drawn {
+fn index_pipeline(
+    options: &ExplainOptions<'_>,
+    table: &TableSource,
+    scan: &IndexScan,
+    cop: &[CopNode],
+    role: &str,
+) -> Drawn {
     let name = if scan.is_full { "IndexFullScan" } else { "IndexRangeScan" };
-    let mut out = drawn(name, &scan.base, "");
+    let mut out = drawn(options, name, &scan.base, "");
     out.task = STORE;
     out.object = format!("{}, index:{}", table_object(table), index_text(table, &scan.index));
     if !scan.is_full {
-        out.info = format!("range:{}, ", ranges(&scan.ranges));
+        out.info = format!("range:{}, ", ranges(options, &scan.ranges));
     }
     keep_order(&mut out.info, scan.keep_order, scan.desc);
-    let mut out = pipeline(out, cop);
+    options.mark_pseudo(&mut out.info, table);
+    let mut out = pipeline(options, out, cop);
     out.name.push_str(role);
     out
 }
@@ -361,21 +425,23 @@ fn keep_order(info: &mut String, keep: bool, desc: bool) {
 }
 
 /// The steps of a pipeline, the last one on top.
-fn pipeline(scan: Drawn, cop: &[CopNode]) -> Drawn {
+fn pipeline(options: &ExplainOptions<'_>, scan: Drawn, cop: &[CopNode]) -> Drawn {
     let mut top = scan;
     for step in cop {
         let (name, info) = match &step.op {
-            CopOp::Selection(conditions) => ("Selection", list(conditions)),
-            CopOp::Projection(exprs) => ("Projection", list_as(exprs, &step.base.schema)),
+            CopOp::Selection(conditions) => ("Selection", list(options, conditions)),
+            CopOp::Projection(exprs) => ("Projection", list_as(options, exprs, &step.base.schema)),
             CopOp::Aggregation { aggregates, group_by, streamed } => (
                 if *streamed { "StreamAgg" } else { "HashAgg" },
-                aggregation(aggregates, group_by, &step.base.schema),
+                aggregation(options, aggregates, group_by, &step.base.schema),
             ),
-            CopOp::TopN { by, limit } => ("TopN", format!("{}, offset:0, count:{limit}", order(by))),
+            CopOp::TopN { by, limit } => {
+                ("TopN", format!("{}, {}", order(options, by), options.limit(0, *limit)))
+            }
             CopOp::Sample { spec, .. } => ("Sample", format!("rows:{}", spec.rows_max)),
-            CopOp::Limit(limit) => ("Limit", format!("offset:0, count:{limit}")),
+            CopOp::Limit(limit) => ("Limit", options.limit(0, *limit)),
         };
-        let mut next = drawn(name, &step.base, "");
+        let mut next = drawn(options, name, &step.base, "");
         next.task = STORE;
         next.info = info;
         next.children.push(top);
@@ -384,7 +450,12 @@ fn pipeline(scan: Drawn, cop: &[CopNode]) -> Drawn {
     top
 }
 
-fn partitions(table: &TableSource) -> String {
+fn partitions(options: &ExplainOptions<'_>, table: &TableSource) -> String {
+    if options.redact
+        && table.partitions.as_ref().is_some_and(|own| matches!(own.left, PartitionsLeft::Deferred(_)))
+    {
+        return "partition:decided by [?]".to_owned();
+    }
     table.partition_names().map_or_else(String::new, |names| format!("partition:{names}"))
 }
 
@@ -407,23 +478,23 @@ fn index_text(_table: &TableSource, index: &tidewater_catalog::IndexInfo) -> Str
     format!("{}({})", index.name, columns.join(", "))
 }
 
-fn ranges(ranges: &Ranges) -> String {
+fn ranges(options: &ExplainOptions<'_>, ranges: &Ranges) -> String {
     match ranges {
         Ranges::Static(ranges) => {
-            let all: Vec<String> = ranges.iter().take(64).map(range).collect();
+            let all: Vec<String> = ranges.iter().take(64).map(|one| range(options, one)).collect();
             all.join(", ")
         }
-        Ranges::Dynamic(dynamic) => format!("decided by [{}]", list(&dynamic.conditions)),
+        Ranges::Dynamic(dynamic) => format!("decided by [{}]", list(options, &dynamic.conditions)),
         Ranges::Lookup { .. } => "decided by the outer rows".to_owned(),
     }
 }
 
-fn range(range: &KeyRange) -> String {
+fn range(options: &ExplainOptions<'_>, range: &KeyRange) -> String {
     let side = |values: &[Datum], unbounded: &str| -> String {
         if values.is_empty() {
             return unbounded.to_owned();
         }
-        values.iter().map(value).collect::<Vec<_>>().join(" ")
+        values.iter().map(|one| options.literal(value(one))).collect::<Vec<_>>().join(" ")
     };
     let low = if range.low_inclusive && !range.low.is_empty() { '[' } else { '(' };
     let high = if range.high_inclusive && !range.high.is_empty() { ']' } else { ')' };
@@ -438,50 +509,60 @@ fn value(value: &Datum) -> String {
     }
 }
 
-fn text(expr: &Expr) -> String {
-    expr.to_string()
+fn text(options: &ExplainOptions<'_>, expr: &Expr) -> String {
+    if !options.redact {
+        return expr.to_string();
+    }
+    let mut redacted = expr.clone();
+    redacted.rewrite(&mut |part| {
+        if matches!(part, Expr::Literal { .. }) {
+            *part = Expr::column(0, part.field_type(), "?");
+        }
+    });
+    redacted.to_string()
 }
 
-pub(crate) fn list(exprs: &[Expr]) -> String {
-    exprs.iter().map(text).collect::<Vec<_>>().join(", ")
+pub(crate) fn list(options: &ExplainOptions<'_>, exprs: &[Expr]) -> String {
+    exprs.iter().map(|expr| text(options, expr)).collect::<Vec<_>>().join(", ")
 }
 
 /// Expressions with the columns they become.
-fn list_as(exprs: &[Expr], schema: &[tidewater_expr::ColumnRef]) -> String {
+fn list_as(options: &ExplainOptions<'_>, exprs: &[Expr], schema: &[ColumnRef]) -> String {
     let all: Vec<String> = exprs
         .iter()
         .zip(schema)
         .map(|(expr, column)| match expr {
-            Expr::Column(source) if source.name == column.name => text(expr),
-            other => format!("{}->{}", text(other), column.name),
+            Expr::Column(source) if source.name == column.name => text(options, expr),
+            other => format!("{}->{}", text(options, other), column.name),
         })
         .collect();
     all.join(", ")
 }
 
-pub(crate) fn order(by: &[SortItem]) -> String {
+pub(crate) fn order(options: &ExplainOptions<'_>, by: &[SortItem]) -> String {
     let all: Vec<String> = by
         .iter()
-        .map(|item| format!("{}{}", text(&item.expr), if item.desc { ":desc" } else { "" }))
+        .map(|item| format!("{}{}", text(options, &item.expr), if item.desc { ":desc" } else { "" }))
         .collect();
     all.join(", ")
 }
 
 fn aggregation(
+    options: &ExplainOptions<'_>,
     aggregates: &[AggregateCall],
     group_by: &[Expr],
-    schema: &[tidewater_expr::ColumnRef],
+    schema: &[ColumnRef],
 ) -> String {
     let mut parts = Vec::new();
     if !group_by.is_empty() {
-        parts.push(format!("group by:{}", list(group_by)));
+        parts.push(format!("group by:{}", list(options, group_by)));
     }
     let mut position = 0;
     let mut functions = Vec::new();
     for call in aggregates {
         let distinct = if call.distinct { "distinct " } else { "" };
         let shown = schema.get(position).map_or("", |column| &column.name);
-        functions.push(format!("{}({distinct}{})->{shown}", call.function.name(), list(&call.args)));
+        functions.push(format!("{}({distinct}{})->{shown}", call.function.name(), list(options, &call.args)));
         position += if call.mode == AggregateMode::Partial { call.partial_types().len() } else { 1 };
     }
     if !functions.is_empty() {
@@ -490,7 +571,13 @@ fn aggregation(
     parts.join(", ")
 }
 
-fn join_info(kind: JoinKind, equal: &[JoinKey], null_aware: &[JoinKey], others: &[Expr]) -> String {
+fn join_info(
+    options: &ExplainOptions<'_>,
+    kind: JoinKind,
+    equal: &[JoinKey],
+    null_aware: &[JoinKey],
+    others: &[Expr],
+) -> String {
     let mut info = String::new();
     if equal.is_empty() && null_aware.is_empty() {
         info.push_str("CARTESIAN ");
@@ -498,13 +585,13 @@ fn join_info(kind: JoinKind, equal: &[JoinKey], null_aware: &[JoinKey], others: 
         info.push_str("Null-aware ");
     }
     info.push_str(kind.name());
-    keys(&mut info, equal, "equal");
-    keys(&mut info, null_aware, "equal");
-    conditions(&mut info, others);
+    keys(options, &mut info, equal, "equal");
+    keys(options, &mut info, null_aware, "equal");
+    conditions(options, &mut info, others);
     info
 }
 
-fn keys(info: &mut String, keys: &[JoinKey], word: &str) {
+fn keys(options: &ExplainOptions<'_>, info: &mut String, keys: &[JoinKey], word: &str) {
     if keys.is_empty() {
         return;
     }
@@ -512,14 +599,14 @@ fn keys(info: &mut String, keys: &[JoinKey], word: &str) {
         .iter()
         .map(|key| {
             let name = if key.null_safe { "nulleq" } else { "eq" };
-            format!("{name}({}, {})", text(&key.left), text(&key.right))
+            format!("{name}({}, {})", text(options, &key.left), text(options, &key.right))
         })
         .collect();
     let _ = write!(info, ", {word}:[{}]", all.join(" "));
 }
 
-fn conditions(info: &mut String, others: &[Expr]) {
+fn conditions(options: &ExplainOptions<'_>, info: &mut String, others: &[Expr]) {
     if !others.is_empty() {
-        let _ = write!(info, ", other cond:{}", list(others));
+        let _ = write!(info, ", other cond:{}", list(options, others));
     }
 }

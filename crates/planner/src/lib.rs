@@ -20,6 +20,7 @@
 //! columns their positions. [`ranges`] turns conditions into key ranges, at planning or (for parameters) at run time.
 //! `rules::reorder_joins` searches the orders of joins at the optimizer's prices, by the rows that `estimate` expects.
 //! [`trace()`] shows the plan after each rule, and [`hints_of`] gives the hints that ask for a plan again.
+//! [`fingerprint()`], [`PlanFacts`] and [`plan_text()`] describe a plan for logs and statement statistics.
 //!
 //! # Example
 //! ```
@@ -55,6 +56,8 @@ mod cost_factors;
 mod estimate;
 mod explain;
 mod expr_tools;
+mod facts;
+mod fingerprint;
 mod generated;
 mod hint_warnings;
 mod hints;
@@ -62,8 +65,10 @@ mod logical;
 mod optimizer;
 mod plan;
 mod plan_hints;
+mod plan_text;
 mod point_plan;
 mod query_blocks;
+mod reader;
 mod rules;
 mod trace;
 mod traits;
@@ -76,11 +81,15 @@ use tidewater_types::FieldType;
 pub use binder::is_updatable;
 pub use context::{PlanContext, PlannerSettings, PlannerVars, SystemVariables, VariableScope};
 pub use cost_factors::{COST_FACTORS, CostFactors};
-pub use explain::{ExplainRow, explain};
+pub use explain::{ExplainOptions, ExplainRow, explain, explain_with};
+pub use facts::{PlanFacts, TableRead};
+pub use fingerprint::{fingerprint, plan_digest};
 pub use generated::{constant, generated_columns, partition_values, write_table};
 pub use plan::{ViewCheck, plan, trace, view_check};
 pub use plan_hints::hints_of;
+pub use plan_text::plan_text;
 pub use point_plan::point_plan;
+pub use reader::{ReadKeys, Reader};
 pub use rules::RuleSet;
 pub use tidewater_plan::*;
 pub use trace::TraceStep;

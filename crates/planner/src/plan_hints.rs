@@ -1,8 +1,10 @@
 //! The hints that ask for a plan again.
 
 use tidewater_catalog::quote_identifier;
-use tidewater_plan::{BuildSide, PhysicalPlan, PointAccess, TableSource};
+use tidewater_plan::{BuildSide, PhysicalPlan};
 use tidewater_types::deeper;
+
+use crate::Reader;
 
 /// Hints for the outermost block, with commas between them: an index for each table, the order of the tables, and how
 /// each is joined. Hints cannot say everything, so planning with them may still give another plan.
@@ -19,9 +21,9 @@ pub fn hints_of(plan: &PhysicalPlan) -> String {
 fn collect(plan: &PhysicalPlan, hints: &mut Vec<String>) -> Vec<String> {
     let mut below: Vec<Vec<String>> =
         plan.children().into_iter().map(|child| deeper(|| collect(child, hints))).collect();
-    if let Some((table, index)) = access(plan) {
+    if let Some(Reader { table, index, .. }) = Reader::of(plan) {
         let name = quote_identifier(&table.alias, '`');
-        let index = index.map(|index| format!(", {}", quote_identifier(index, '`')));
+        let index = index.map(|index| format!(", {}", quote_identifier(index.name.as_str(), '`')));
         hints.push(format!("use_index({name}{})", index.unwrap_or_default()));
         return vec![name];
     }
@@ -45,19 +47,4 @@ fn collect(plan: &PhysicalPlan, hints: &mut Vec<String>) -> Vec<String> {
     }
     below.sort_by_key(|tables| std::cmp::Reverse(tables.len()));
     below.concat()
-}
-
-/// The table that a node reads, and the index if it is not read by its own key.
-fn access(plan: &PhysicalPlan) -> Option<(&TableSource, Option<&str>)> {
-    fn of_point(access: &PointAccess) -> Option<&str> {
-        if let PointAccess::Index(index) = access { Some(index.name.as_str()) } else { None }
-    }
-    Some(match plan {
-        PhysicalPlan::TableReader(node) => (&node.table, None),
-        PhysicalPlan::IndexReader(node) => (&node.table, Some(node.scan.index.name.as_str())),
-        PhysicalPlan::IndexLookUp(node) => (&node.table, Some(node.index_scan.index.name.as_str())),
-        PhysicalPlan::PointGet(node) => (&node.table, of_point(&node.access)),
-        PhysicalPlan::BatchPointGet(node) => (&node.table, of_point(&node.access)),
-        _ => return None,
-    })
 }

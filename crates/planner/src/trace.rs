@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use tidewater_types::deeper;
 
-use crate::explain::{list, order};
+use crate::explain::{ExplainOptions, list, order};
 use crate::logical::Logical;
 
 /// One thing that planning has done.
@@ -30,7 +30,8 @@ fn print_at(plan: &Logical, depth: usize, out: &mut String) {
 }
 
 fn line(plan: &Logical) -> String {
-    let exprs = || list(&plan.exprs().into_iter().cloned().collect::<Vec<_>>());
+    let options = &ExplainOptions::default();
+    let exprs = || list(options, &plan.exprs().into_iter().cloned().collect::<Vec<_>>());
     match plan {
         Logical::DataSource(source) => {
             let read = source
@@ -45,15 +46,15 @@ fn line(plan: &Logical) -> String {
         Logical::Aggregation(agg) => {
             let keys: Vec<_> = agg.group_by.iter().map(|(key, _)| key.clone()).collect();
             let calls: Vec<_> = agg.aggregates.iter().map(|(call, _)| call.to_string()).collect();
-            format!("Aggregation  [{}] by [{}]", calls.join(", "), list(&keys))
+            format!("Aggregation  [{}] by [{}]", calls.join(", "), list(options, &keys))
         }
         Logical::Join(join) => {
             format!("{}  {}  {}", if join.apply { "Apply" } else { "Join" }, join.kind.name(), exprs())
         }
         Logical::Union { .. } => "Union".to_owned(),
-        Logical::Sort { by, .. } => format!("Sort  {}", order(by)),
+        Logical::Sort { by, .. } => format!("Sort  {}", order(options, by)),
         Logical::TopN { by, offset, count, .. } => {
-            format!("TopN  {}, offset:{offset}, count:{count}", order(by))
+            format!("TopN  {}, offset:{offset}, count:{count}", order(options, by))
         }
         Logical::Limit { offset, count, .. } => format!("Limit  offset:{offset}, count:{count}"),
         Logical::Expand(_) => format!("Expand  {}", exprs()),

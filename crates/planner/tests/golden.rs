@@ -16,6 +16,7 @@
 
 mod fixture;
 mod growth;
+mod recording;
 mod statements;
 
 use std::fmt::Write;

@@ -1,0 +1,42 @@
+//! What the checks may read of a session.
+
+use std::sync::Arc;
+
+use tidewater_accounts::{Accounts, Privileges};
+use tidewater_catalog::InfoSchema;
+use tidewater_statement::Names;
+use tidewater_sysvars::{GlobalVariables, SessionVariables};
+
+use crate::LockedName;
+
+/// Read-only access to a session. A trait rather than a snapshot, because most statements need almost none of it.
+pub trait SessionView {
+    /// The session's variables.
+    fn vars(&self) -> &SessionVariables;
+    /// The global variables.
+    fn globals(&self) -> &GlobalVariables;
+    /// Whether the server itself runs the statement.
+    fn is_internal(&self) -> bool;
+    /// The account and the default database.
+    fn names(&self) -> Names;
+    /// What the account may do.
+    fn privileges(&self) -> Privileges {
+        self.names().privileges
+    }
+    /// All accounts, for the definers of views.
+    fn accounts(&self) -> Arc<Accounts>;
+    /// The schema of the statement, with the session's temporary tables.
+    fn schema(&self) -> Arc<InfoSchema>;
+    /// The newest schema, without them.
+    fn stored_schema(&self) -> Arc<InfoSchema>;
+    /// Whether the session has a temporary table of this name.
+    fn has_temporary_table(&self, database: &str, table: &str) -> bool;
+    /// Whether a transaction of several statements is open.
+    fn in_transaction(&self) -> bool;
+    /// Whether that transaction is read-only.
+    fn in_read_only_transaction(&self) -> bool;
+    /// Whether the statement runs inside another statement.
+    fn in_function_or_trigger(&self) -> bool;
+    /// The tables of LOCK TABLES, while it is in effect.
+    fn locked_names(&self) -> Option<&[LockedName]>;
+}

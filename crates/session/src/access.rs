@@ -20,7 +20,7 @@ const VIEW_NOT_EXPLAINABLE: ErrorDefinition = ErrorDefinition::new(
 impl Session {
     /// The error of planning. Whether a table exists is told only to those who may use it.
     pub(crate) fn unless_told_too_much(&self, statement: &ast::Statement, error: &PlanError) -> SqlError {
-        let privileges = self.privileges();
+        let privileges = self.env.privileges();
         if let PlanError::NotInsertable { .. } | PlanError::NotUpdatable { .. } = error
             && named_table(statement, "information_schema").is_some()
         {
@@ -56,29 +56,29 @@ impl Session {
         view: Option<TableId>,
         check: impl FnOnce(&Privileges) -> Result<(), SqlError>,
     ) -> Result<(), SqlError> {
-        let Some(view) = view else { return check(&self.privileges()) };
+        let Some(view) = view else { return check(&self.env.privileges()) };
         let account = self.view_definer(view)?;
-        let roles = self.db.accounts().default_roles_of(&account);
-        check(&Privileges::new(self.db.accounts(), Some(account), &roles))
-            .map_err(|_| invalid_view(&self.schema(), view))
+        let roles = self.env.db.accounts().default_roles_of(&account);
+        check(&Privileges::new(self.env.db.accounts(), Some(account), &roles))
+            .map_err(|_| invalid_view(&self.transaction.schema(&self.env), view))
     }
 
     pub(crate) fn view_definer(&self, id: TableId) -> Result<AccountName, SqlError> {
-        let schema = self.schema();
+        let schema = self.transaction.schema(&self.env);
         let view = schema.table_by_id(id).and_then(|table| table.view.as_ref());
-        self.definer_account(&view.ok_or_else(|| invalid_view(&schema, id))?.definer)
+        self.env.definer_account(&view.ok_or_else(|| invalid_view(&schema, id))?.definer)
     }
 
     /// The rights a plan needs.
     pub(crate) fn check_access(&self, plan: &Plan) -> Result<(), SqlError> {
-        let privileges = self.privileges();
+        let privileges = self.env.privileges();
         if !privileges.is_unlimited() {
             // The first missing privilege is reported, and those for writing come first.
             let own = plan.tables.iter().filter(|table| table.through.is_none());
             let (read, written): (Vec<_>, Vec<_>) =
                 own.partition(|table| table.access == TableAccess::Select);
             for table in written.into_iter().chain(read) {
-                if self.temporary.find(&table.database, &table.table).is_none() {
+                if self.transaction.temporary.find(&table.database, &table.table).is_none() {
                     check_table_access(&privileges, plan, table)?;
                 }
             }

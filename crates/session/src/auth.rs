@@ -63,6 +63,6 @@ impl Database {
     pub(crate) fn is_password_expired(&self, account: Option<&AccountName>) -> bool {
         let (accounts, now) = (self.accounts(), self.options.clock.now_micros());
         let account = account.and_then(|(user, host)| accounts.find(user, host));
-        account.is_some_and(|account| account.is_password_expired(&self.variables.values(), now))
+        account.is_some_and(|account| account.is_password_expired(&self.services.variables.values(), now))
     }
 }

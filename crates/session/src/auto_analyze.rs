@@ -186,14 +186,14 @@ async fn analyze(database: &Arc<Database>, table: TableId) -> Result<(), SqlErro
     let Some((home, table)) = schema.located_table(table) else { return Ok(()) };
     // A client may have analyzed it while it waited for its turn.
     let scopes: Vec<_> = outdated(database).into_keys().filter(|scope| scope.table == table.id).collect();
-    let is_wanted = database.variables.is_on("tidb_enable_auto_analyze")
+    let is_wanted = database.services.variables.is_on("tidb_enable_auto_analyze")
         && !database.has_locked_stats(table.id.into())
         && (!scopes.is_empty() || is_altered(database, table));
     if !is_wanted || database.ddl().is_stopped() {
         return Ok(());
     }
     let mut session = database.listed_internal_session()?;
-    session.vars.set_known("tidb_distsql_scan_concurrency", "1");
+    session.env.vars.set_known("tidb_distsql_scan_concurrency", "1");
     session.begin_statement(
         "Query",
         Some(&format!("ANALYZE TABLE {home}.{} /* automatic */", table.name).into()),

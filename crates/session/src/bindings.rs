@@ -72,17 +72,17 @@ struct Identity {
 impl Session {
     fn identify(&self, statement: &Statement) -> Identity {
         let mut statement = statement.clone();
-        let home = self.current_db.as_deref().unwrap_or_default();
+        let home = self.env.current_db.as_deref().unwrap_or_default();
         qualify(&mut statement, home);
         let mut bare = statement.clone();
         hints::take_hints(&mut bare);
-        let normalized = normalize_for_binding(&bare.to_string(), self.vars.hot.sql_mode);
+        let normalized = normalize_for_binding(&bare.to_string(), self.env.vars.hot.sql_mode);
         Identity { statement, text: normalized.text, digest: normalized.digest }
     }
 
     /// The statement with the hints of its binding, if there is one.
     pub(crate) fn bound_statement(&mut self, statement: &Statement) -> Option<Statement> {
-        let global = self.db.bindings();
+        let global = self.env.db.bindings();
         if self.bindings.is_empty() && global.is_empty() {
             return None;
         }
@@ -96,7 +96,7 @@ impl Session {
             statement if statement.is_plannable() => statement,
             _ => return None,
         };
-        if self.vars.by_name("tidb_use_plan_baselines") != "ON" {
+        if self.env.vars.by_name("tidb_use_plan_baselines") != "ON" {
             return None;
         }
         let of = |statement: &Statement| {
@@ -104,7 +104,7 @@ impl Session {
             self.bindings.get(&digest).or_else(|| global.get(&digest))
         };
         let of_any_database = || {
-            let is_on = self.vars.by_name("tidb_opt_enable_fuzzy_binding") == "ON";
+            let is_on = self.env.vars.by_name("tidb_opt_enable_fuzzy_binding") == "ON";
             of(&hints::in_database(is_on.then_some(inner)?, ANY_DATABASE))
         };
         let binding = of(inner).or_else(of_any_database)?;
@@ -124,13 +124,13 @@ impl Session {
     }
 
     pub(crate) async fn create_binding(&mut self, create: &CreateBinding) -> Result<OkResult, SqlError> {
-        self.privileges().check_global(Rights::SUPER, "SUPER")?;
+        self.env.privileges().check_global(Rights::SUPER, "SUPER")?;
         let bound = self.identify(&create.bound);
         let original = match &create.original {
             Some(original) => self.identify(original),
             None => self.identify(&create.bound),
         };
-        let schema = self.newest_schema();
+        let schema = self.transaction.newest_schema(&self.env);
         for statement in [&original.statement, &bound.statement] {
             let is_temporary = |database: &str, table: &str| {
                 schema.table(database, table).is_some_and(|table| table.id.is_temporary())
@@ -154,13 +154,13 @@ impl Session {
         };
         if !names(true) {
             // Tables and indexes have to be there.
-            let context = self.statement(Vec::new());
+            let context = self.env.statement(&self.transaction, Vec::new());
             self.plan_statement(&bound.statement, &context)?;
         } else if names(false) {
             return Err(unsupported("a binding with tables of any database beside those of one"));
         }
         self.store_binding(create.scope, bound, None).await?;
-        Ok(self.ok())
+        Ok(self.env.ok())
     }
 
     /// `plan_digest` is that of the plan that it was made from.
@@ -170,17 +170,17 @@ impl Session {
         bound: Identity,
         plan_digest: Option<&str>,
     ) -> Result<(), SqlError> {
-        let micros = self.db.options.clock.now_micros();
-        let now = self.vars.hot.time_zone.local_time(micros).format(3);
+        let micros = self.env.db.options.clock.now_micros();
+        let now = self.env.vars.hot.time_zone.local_time(micros).format(3);
         let row = [
             bound.text,
             compact(&bound.statement.to_string(), false),
-            self.current_db.as_deref().unwrap_or_default().to_owned(),
+            self.env.current_db.as_deref().unwrap_or_default().to_owned(),
             "enabled".to_owned(),
             now.clone(),
             now,
-            self.vars.hot.client_charset.name().to_owned(),
-            self.vars.by_name("collation_connection").to_owned(),
+            self.env.vars.hot.client_charset.name().to_owned(),
+            self.env.vars.by_name("collation_connection").to_owned(),
             if plan_digest.is_some() { "history" } else { "manual" }.to_owned(),
             bound.digest.clone(),
             plan_digest.unwrap_or_default().to_owned(),
@@ -200,7 +200,7 @@ impl Session {
     }
 
     pub(crate) async fn drop_binding(&mut self, drop: &DropBinding) -> Result<OkResult, SqlError> {
-        self.privileges().check_global(Rights::SUPER, "SUPER")?;
+        self.env.privileges().check_global(Rights::SUPER, "SUPER")?;
         let digests = self.digests_of(&drop.target);
         match drop.scope {
             BindingScope::Session => self.bindings.retain(|digest, _| !digests.contains(digest)),
@@ -211,22 +211,22 @@ impl Session {
                 self.change_bindings(&statement).await?;
             }
         }
-        Ok(self.ok())
+        Ok(self.env.ok())
     }
 
     /// SET BINDING, which is about global ones.
     pub(crate) async fn set_binding(&mut self, set: &SetBinding) -> Result<OkResult, SqlError> {
-        self.privileges().check_global(Rights::SUPER, "SUPER")?;
+        self.env.privileges().check_global(Rights::SUPER, "SUPER")?;
         let digests = self.digests_of(&set.target);
-        let known = self.db.bindings();
+        let known = self.env.db.bindings();
         if !digests.iter().any(|digest| known.contains_key(digest)) {
             let message = "There are no bindings can be set the status. Please check the SQL text";
-            self.warnings.push(tidewater_types::Warning {
+            self.env.statement.warnings.push(tidewater_types::Warning {
                 level: tidewater_types::WarningLevel::Warning,
                 code: 1105,
                 message: message.to_owned(),
             });
-            return Ok(self.ok());
+            return Ok(self.env.ok());
         }
         let named: Vec<String> = digests.iter().map(|digest| quoted(digest)).collect();
         let status = if set.enabled { "enabled" } else { "disabled" };
@@ -235,7 +235,7 @@ impl Session {
             named.join(", ")
         );
         self.change_bindings(&statement).await?;
-        Ok(self.ok())
+        Ok(self.env.ok())
     }
 
     fn digests_of(&self, target: &BindingTarget) -> Vec<String> {
@@ -246,10 +246,10 @@ impl Session {
     }
 
     async fn change_bindings(&mut self, statement: &str) -> Result<(), SqlError> {
-        let mut session = self.db.internal_session()?;
+        let mut session = self.env.db.internal_session()?;
         session.query(statement).await?;
         session.close().await;
-        let db = Arc::clone(&self.db);
+        let db = Arc::clone(&self.env.db);
         // They are loaded with the accounts.
         db.notify(|notices| notices.accounts += 1).await?;
         db.reload_bindings().await
@@ -257,9 +257,9 @@ impl Session {
 
     /// SHOW \[GLOBAL | SESSION] BINDINGS.
     pub(crate) fn show_bindings(&self, scope: Option<VariableScope>) -> Table {
-        let global = self.db.bindings();
+        let global = self.env.db.bindings();
         let bindings = if scope == Some(VariableScope::Global) { &*global } else { &self.bindings };
-        let privileges = self.privileges();
+        let privileges = self.env.privileges();
         // Global bindings contain the statements of other users, with their literal values.
         let is_visible = scope != Some(VariableScope::Global)
             || privileges.has_global(Rights::SUPER)

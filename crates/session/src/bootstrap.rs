@@ -157,10 +157,10 @@ async fn begin(database: &Arc<Database>, new: &NewDatabase) -> Result<(), SqlErr
     let session = database.internal_session()?;
     let plugin = if new.mysql_defaults { "caching_sha2_password" } else { "mysql_native_password" };
     let clear = new.root_password.as_deref().unwrap_or_default();
-    let hash = password::hash(plugin, clear.as_bytes(), || session.random.next_u64());
+    let hash = password::hash(plugin, clear.as_bytes(), || session.env.random.next_u64());
     let now = database.options.clock.now_micros();
     // An interrupted start may have created root with a password that was never printed.
-    privileges::change(database, &session.process, |stored| {
+    privileges::change(database, &session.env.process, |stored| {
         Ok((stored.with_root(plugin, hash.clone(), now), ()))
     })
     .await?;

@@ -31,17 +31,17 @@ enum Group {
 /// even if the wait is killed or times out, so that is a warning.
 pub(crate) async fn wait_for_other_nodes(session: &Session) {
     let wait = async {
-        while let Err(error) = session.db.ddl().wait_for_acknowledgements().await {
+        while let Err(error) = session.env.db.ddl().wait_for_acknowledgements().await {
             tracing::warn!(%error, "failed to read the acknowledgements of other SQL nodes");
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     };
     let wait = Box::pin(async { tokio::time::timeout(ACKNOWLEDGEMENT_TIMEOUT, wait).await });
-    if session.db.ddl().is_one_of_several()
-        && !matches!(session.process.interruptible(wait).await, Ok(Ok(())))
+    if session.env.db.ddl().is_one_of_several()
+        && !matches!(session.env.process.interrupt.interruptible(wait).await, Ok(Ok(())))
     {
         let message = "The change is committed, but not every SQL node has confirmed that it is in force";
-        session.warnings.push(Warning::new(ErrorCode::UnknownError, message));
+        session.env.statement.warnings.push(Warning::new(ErrorCode::UnknownError, message));
     }
 }
 

@@ -95,8 +95,8 @@ impl Planned {
 impl Session {
     /// Which tables of a query may be read from the cache at this time.
     pub(crate) fn cached_reads(&self, planned: &Planned, read: StartTs) -> Option<Arc<CachedReads>> {
-        let tables = &self.db.cached_tables;
-        let span = Duration::from_secs(self.db.global_variable("tidb_table_cache_lease")?.parse().ok()?);
+        let tables = &self.env.db.cached_tables;
+        let span = Duration::from_secs(self.env.db.global_variable("tidb_table_cache_lease")?.parse().ok()?);
         let mut states = BTreeMap::new();
         for table in planned.cached_tables() {
             let Some(lease) = tables.lease_at(table, read, span) else { continue };

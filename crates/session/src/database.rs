@@ -1,8 +1,8 @@
 //! What all sessions of one SQL node share.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
@@ -12,6 +12,7 @@ use tidewater_ddl::{Ddl, Membership};
 use tidewater_distsql::{ResultCache, StoreProtocol};
 use tidewater_executor::{MemoryTracker, SpillStore};
 use tidewater_expr::{NamedLocks, Sleeper};
+use tidewater_statement::Services;
 use tidewater_table::AutoIds;
 use tidewater_txn::TxnClient;
 use tidewater_types::SqlError;
@@ -71,7 +72,7 @@ pub struct DatabaseOptions {
 pub struct Database {
     pub(crate) options: DatabaseOptions,
     pub(crate) processes: ProcessList,
-    pub(crate) variables: GlobalVariables,
+    pub(crate) services: Arc<Services>,
     /// What all sessions hold.
     pub(crate) memory: MemoryTracker,
     /// The files of spilled rows.
@@ -82,9 +83,6 @@ pub struct Database {
     pub(crate) stored_locks: crate::named_locks::StoredLocks,
     /// Answers of stores that may be given again.
     pub(crate) results: Arc<ResultCache>,
-    ddl: Arc<Ddl>,
-    auto_ids: Arc<AutoIds>,
-    pub(crate) sequences: tidewater_table::Sequences,
     pub(crate) table_locks: Arc<crate::table_locks::TableLocks>,
     pub(crate) cluster_locks: Arc<crate::table_locks::cluster::Mirror>,
     pub(crate) cached_tables: crate::cached_tables::CachedTables,
@@ -119,27 +117,23 @@ impl Database {
         let client = options.txn.clone();
         crate::bootstrap::refuse_half_restored(&client).await?;
         let auto_ids = Arc::new(AutoIds::new(Arc::clone(&client)));
-        let sequences = tidewater_table::Sequences::new(Arc::clone(&client));
         let membership = if options.several_nodes { Membership::OneOfSeveral } else { Membership::Alone };
         let ddl = Ddl::open(client, Arc::clone(&auto_ids), membership, crate::infoschema::add_to)
             .await
             .map_err(from_ddl)?;
         let table_locks = Arc::default();
         let stored_locks = crate::named_locks::StoredLocks::new(&ddl);
-        let database = Arc::new(Self {
+        let database = Arc::new_cyclic(|database| Self {
             cluster_locks: crate::table_locks::cluster::Mirror::new(&ddl, &table_locks),
             cached_tables: crate::cached_tables::CachedTables::new(&ddl),
             processes: ProcessList::new(ddl.number()),
-            variables: GlobalVariables::new(&options.server_version),
             memory: MemoryTracker::unlimited("server"),
             disk: MemoryTracker::unlimited("disk"),
             cancelled: Cancelled::default(),
             locks: stored_locks.lock_table(),
             stored_locks,
             results: options.result_cache.clone().unwrap_or_default(),
-            ddl,
-            auto_ids,
-            sequences,
+            services: services(&options, ddl, auto_ids, database),
             table_locks,
             shared_plans: Default::default(),
             update_times: Default::default(),
@@ -169,17 +163,17 @@ impl Database {
 
     fn start<'a>(self: &'a Arc<Self>, new: &'a NewDatabase) -> BoxFuture<'a, Result<(), SqlError>> {
         Box::pin(async move {
-            drop(self.ddl.spawn());
+            drop(self.services.ddl.spawn());
             let made = crate::bootstrap::run(self, new).await?;
             self.was_made.store(made, Ordering::Relaxed);
             // Other nodes wait for this one once it has an acknowledgement and a lease. Reading the accounts waits
             // for the lease, so it comes before the variables.
-            self.ddl.acknowledge(Default::default()).await.map_err(from_ddl)?;
+            self.services.ddl.acknowledge(Default::default()).await.map_err(from_ddl)?;
             crate::privileges::reload(self).await?;
             self.load_global_variables().await?;
             self.reload_bindings().await?;
             self.load_statistics().await?;
-            self.ddl.set_lease_recovery(Arc::<Self>::downgrade(self));
+            self.services.ddl.set_lease_recovery(Arc::<Self>::downgrade(self));
             self.cluster_locks.start().await?;
             crate::cache_reload::spawn(self);
             crate::gc::spawn_claims(self);
@@ -212,15 +206,15 @@ impl Database {
     pub(crate) fn listed_internal_session(self: &Arc<Self>) -> Result<Session, SqlError> {
         let mut session =
             self.session(SessionOptions { user: "system".to_owned(), ..SessionOptions::default() })?;
-        session.internal = true;
+        session.env.internal = true;
         // Its statements are written for these, whatever new sessions of clients begin with.
         for (name, value) in [("autocommit", "ON"), ("sql_select_limit", "18446744073709551615")] {
-            session.vars.set_known(name, value);
+            session.env.vars.set_known(name, value);
         }
         // `quoted` escapes backslashes.
         let mode = self.global_variable("sql_mode").unwrap_or_default();
         let mode: Vec<_> = mode.split(',').filter(|part| *part != "NO_BACKSLASH_ESCAPES").collect();
-        session.vars.set_known("sql_mode", &mode.join(","));
+        session.env.vars.set_known("sql_mode", &mode.join(","));
         Ok(session)
     }
 
@@ -236,7 +230,7 @@ impl Database {
 
     /// Where statements put rows that their quota has no room for.
     pub(crate) fn spill_store(&self) -> Option<SpillStore> {
-        let (folder, quota) = self.variables.spilling()?;
+        let (folder, quota) = self.services.variables.spilling()?;
         self.disk.set_quota(quota);
         Some(SpillStore { folder, disk: self.disk.clone() })
     }
@@ -249,21 +243,21 @@ impl Database {
     /// A global system variable's value.
     pub fn global_variable(&self, name: &str) -> Option<String> {
         let id = crate::variables::find(name)?;
-        Some(self.variables.get(id).to_string())
+        Some(self.services.variables.get(id).to_string())
     }
 
     /// Tells what a global variable is on this server unless it is set, such as its port. A name that is not known does
     /// nothing.
     pub fn set_variable_default(&self, name: &str, value: &str) {
         if let Some(id) = crate::variables::find(name) {
-            self.variables.set_default(id, value);
+            self.services.variables.set_default(id, value);
         }
     }
 
     /// Stores validated values of global variables, and the notice to other nodes, in one transaction.
     pub(crate) async fn set_global_variables(&self, values: &[(&str, &str)]) -> Result<(), SqlError> {
         let (mut changes, mut pending) =
-            (Vec::new(), crate::variables::SessionVariables::new(&self.variables));
+            (Vec::new(), crate::variables::SessionVariables::new(&self.services.variables));
         for (id, value) in
             values.iter().filter_map(|(name, value)| Some((crate::variables::find(name)?, *value)))
         {
@@ -272,7 +266,8 @@ impl Database {
             }
             pending.set(id, value);
         }
-        self.ddl
+        self.services
+            .ddl
             .with_meta(move |meta| {
                 let changes = changes.clone();
                 Box::pin(async move {
@@ -319,10 +314,10 @@ impl Database {
             for process in self.processes.list() {
                 process.kill_connection();
             }
-            self.ddl.stop();
-            self.auto_ids.give_back().await;
+            self.services.ddl.stop();
+            self.services.auto_ids.give_back().await;
             self.disclaim_versions().await;
-            self.ddl.leave().await;
+            self.services.ddl.leave().await;
         })
     }
 
@@ -331,15 +326,15 @@ impl Database {
     }
 
     pub(crate) fn ddl(&self) -> &Arc<Ddl> {
-        &self.ddl
+        &self.services.ddl
     }
 
     pub(crate) fn auto_ids(&self) -> &Arc<AutoIds> {
-        &self.auto_ids
+        &self.services.auto_ids
     }
 
     pub(crate) fn schema(&self) -> Arc<InfoSchema> {
-        self.ddl.schema()
+        self.services.ddl.schema()
     }
 
     pub(crate) fn stats(&self) -> Arc<StatsCache> {
@@ -376,13 +371,16 @@ impl Database {
     pub(crate) async fn load_global_variables(&self) -> Result<(), SqlError> {
         let _loading = self.loading_variables.lock().await;
         let stored = self
+            .services
             .ddl
             .with_meta(|meta| Box::pin(async move { meta.global_variables().await }))
             .await
             .map_err(from_ddl)?;
         for (name, value) in stored {
-            if let Some(id) = crate::variables::find(&name).filter(|id| *self.variables.get(*id) != *value) {
-                self.variables.set(id, &value);
+            if let Some(id) =
+                crate::variables::find(&name).filter(|id| *self.services.variables.get(*id) != *value)
+            {
+                self.services.variables.set(id, &value);
             }
         }
         Ok(())
@@ -424,6 +422,27 @@ impl Database {
     }
 }
 
+fn services(
+    options: &DatabaseOptions,
+    ddl: Arc<Ddl>,
+    auto_ids: Arc<AutoIds>,
+    database: &Weak<Database>,
+) -> Arc<Services> {
+    let variables = Arc::new(GlobalVariables::new(&options.server_version));
+    let sessions = Box::new(crate::system_sql::InternalSessions(Weak::clone(database)));
+    let mut services = Services::new(
+        Arc::clone(&options.txn),
+        ddl,
+        auto_ids,
+        variables,
+        Arc::clone(&options.clock),
+        sessions,
+    );
+    services.compute = options.compute.clone();
+    services.protocol = options.protocol;
+    Arc::new(services)
+}
+
 impl std::fmt::Debug for Database {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Database")
@@ -436,6 +455,6 @@ impl std::fmt::Debug for Database {
 impl Drop for Database {
     /// The workers hold the store open, not the database: without a word they would never end.
     fn drop(&mut self) {
-        self.ddl.stop();
+        self.services.ddl.stop();
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tidewater_executor::begin_long_computation;
 use tidewater_parser::ast::{Statement, VariableScope};
-use tidewater_parser::{ParseError, ParsedStatement, ParserOptions, StatementIter};
+use tidewater_parser::{ParseError, ParsedStatement, StatementIter};
 use tidewater_types::{ErrorCode, SqlError, on_heap};
 use tokio::time::Instant;
 
@@ -17,7 +17,7 @@ use crate::plan_cache::parametrize;
 use crate::result::{OkResult, StatementResult};
 use crate::session::Session;
 use crate::statements::{accounts, run_show};
-use crate::warnings::WarningList;
+use tidewater_statement::WarningList;
 
 /// Parsing a longer text takes longer than a connection may keep a thread.
 const LONG_TEXT_BYTES: usize = 32 * 1024;
@@ -39,10 +39,6 @@ fn wrong_near(near: &str) -> SqlError {
 }
 
 impl Session {
-    pub(crate) fn parser_options(&self) -> ParserOptions {
-        ParserOptions { sql_mode: self.vars.hot.sql_mode }
-    }
-
     /// Runs the next statement of a batch; `None` when the batch is at its end. An error ends the batch.
     pub async fn next_result(&mut self, batch: &mut Batch) -> Option<Result<StatementResult, SqlError>> {
         // A KILL counts from here on: parsing a long text is a part of the statement.
@@ -68,7 +64,7 @@ impl Session {
         if batch.position >= batch.text.len() {
             return None;
         }
-        let options = self.parser_options();
+        let options = self.env.parser_options();
         batch.transcode(options.sql_mode);
         let text = Arc::clone(&batch.text);
         let rest = &text[batch.position..];
@@ -114,13 +110,13 @@ impl Session {
                     Ok((prepared, arguments)) => self.run_prepared(&prepared, arguments).await,
                     Err(error) => {
                         self.begin_statement("Query", Some(sql));
-                        self.row_count = -1;
+                        self.env.statement.row_count = -1;
                         self.after_statement(Some(&error));
                         Err(error)
                     }
                 };
             }
-            if self.process.is_connection_killed() {
+            if self.env.process.is_connection_killed() {
                 // A server has closed the socket by now; a program still holds its session.
                 return Err(sql_error(ErrorCode::ServerShutdown, "The session was ended"));
             }
@@ -129,7 +125,7 @@ impl Session {
             }
             let mut arguments = arguments;
             let mut rewritten = self.bound_statement(statement);
-            let hot = &self.vars.hot;
+            let hot = &self.env.vars.hot;
             if rewritten.is_some() || (arguments.key.is_some() && !hot.caches_prepared_plans) {
                 // A cached plan is that without the hints of a binding.
                 self.plan_cache.miss =
@@ -143,30 +139,30 @@ impl Session {
             }
             let statement = rewritten.as_ref().unwrap_or(statement);
             let deadline = self.deadline(statement);
-            let limit = deadline.map(|deadline| self.process.time_limit(deadline));
+            let limit = deadline.map(|deadline| self.env.process.time_limit(deadline));
             // The future of a whole statement is large: it lives on the heap, once.
             let result = Box::pin(self.dispatch(statement, sql, arguments)).await;
             drop(limit);
             self.count_rows(&result);
             match result {
                 Ok(StatementResult::Rows(mut rows)) => {
-                    self.refresh_status();
+                    self.transaction.refresh_status(&self.env);
                     if let Some(deadline) = deadline {
                         rows.set_deadline(deadline);
                     }
                     Ok(StatementResult::Rows(rows))
                 }
                 Ok(StatementResult::LocalInfile(infile)) => {
-                    self.refresh_status();
+                    self.transaction.refresh_status(&self.env);
                     Ok(StatementResult::LocalInfile(infile))
                 }
                 Ok(StatementResult::Ok(ok)) => {
                     self.after_statement(None);
-                    let (status, warnings) = (self.status_flags(), self.warnings.count());
+                    let (status, warnings) = (self.status_flags(), self.env.statement.warnings.count());
                     Ok(StatementResult::Ok(OkResult { status, warnings, ..ok }))
                 }
                 Err(error) => {
-                    let error = self.process.why_interrupted(error);
+                    let error = self.env.process.why_interrupted(error);
                     self.after_statement(Some(&error));
                     Err(error)
                 }
@@ -176,7 +172,7 @@ impl Session {
 
     /// Notes what `ROW_COUNT()` tells of a statement.
     pub(crate) fn count_rows(&mut self, result: &Result<StatementResult, SqlError>) {
-        self.row_count = match result {
+        self.env.statement.row_count = match result {
             Ok(StatementResult::Ok(ok)) => i64::try_from(ok.affected_rows).unwrap_or(i64::MAX),
             _ => -1,
         };
@@ -184,22 +180,22 @@ impl Session {
 
     /// Where `max_execution_time` ends. It is one for queries, as in MySQL: what writes is not given up half-way.
     fn deadline(&self, statement: &Statement) -> Option<Instant> {
-        let limit = self.vars.hot.max_execution_time_ms;
+        let limit = self.env.vars.hot.max_execution_time_ms;
         let is_limited = limit > 0 && matches!(statement, Statement::Query(_));
         is_limited.then(|| Instant::now() + Duration::from_millis(limit))
     }
 
     pub(crate) fn begin_statement(&mut self, command: &'static str, sql: Option<&Arc<str>>) {
-        self.warnings = WarningList::new(self.vars.hot.notes);
-        self.stale_read = None;
-        self.metadata.staged = None;
+        self.env.statement.warnings = WarningList::new(self.env.vars.hot.notes);
+        self.env.statement.stale_read = None;
+        self.transaction.metadata.staged = None;
         self.last_plan_from_binding = std::mem::take(&mut self.plan_from_binding);
         self.plan_cache.begin_statement();
-        self.db.count_question();
-        let now = self.db.options.clock.now_micros();
-        self.process.set_busy_since(now);
+        self.env.db.count_question();
+        let now = self.env.db.options.clock.now_micros();
+        self.env.process.set_busy_since(now);
         let sql = sql.cloned();
-        self.process.update(|info| {
+        self.env.process.update(|info| {
             info.command = command.into();
             info.since_micros = now;
             info.statement = sql;
@@ -208,20 +204,20 @@ impl Session {
 
     pub(crate) fn after_statement(&mut self, error: Option<&SqlError>) {
         if let Some(error) = error {
-            self.warnings.push_error(error);
+            self.env.statement.warnings.push_error(error);
         }
-        let now = self.db.options.clock.now_micros();
-        self.process.release_query_locks();
-        if !self.locks_reads() {
-            self.metadata.early_locks = None;
+        let now = self.env.db.options.clock.now_micros();
+        self.env.process.release_query_locks();
+        if !self.transaction.locks_reads(&self.env) {
+            self.transaction.metadata.early_locks = None;
         }
-        self.process.set_busy_since(0);
-        self.process.update(|info| {
+        self.env.process.set_busy_since(0);
+        self.env.process.update(|info| {
             info.command = "Sleep".into();
             info.since_micros = now;
             info.statement = None;
         });
-        self.refresh_status();
+        self.transaction.refresh_status(&self.env);
     }
 
     pub(crate) async fn dispatch(
@@ -230,15 +226,16 @@ impl Session {
         sql: &Arc<str>,
         arguments: Arguments,
     ) -> Result<StatementResult, SqlError> {
-        if !self.db.ddl().has_lease() {
+        if !self.env.db.ddl().has_lease() {
             Box::pin(crate::lost_locks::confirm(self)).await?;
         }
         self.guard(statement).await?;
         crate::restrictions::check(self, statement)?;
         if statement.commits_implicitly() {
-            on_heap(|| self.commit_open()).await?;
+            on_heap(|| self.transaction.commit(&self.env)).await?;
         }
-        self.arguments = if statement.is_plannable() { Vec::new() } else { arguments.values.clone() };
+        self.env.statement.arguments =
+            if statement.is_plannable() { Vec::new() } else { arguments.values.clone() };
         let ok = match statement {
             Statement::Query(_) => return on_heap(|| self.run_query(statement, Some(sql), arguments)).await,
             Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
@@ -255,7 +252,7 @@ impl Session {
                 for expr in exprs {
                     on_heap(|| self.evaluate(expr)).await?;
                 }
-                self.ok()
+                self.env.ok()
             }
             Statement::CreateDatabase(create) => on_heap(|| self.create_database(create, sql)).await?,
             Statement::AlterDatabase(alter) => on_heap(|| self.alter_database(alter, sql)).await?,
@@ -292,7 +289,7 @@ impl Session {
             Statement::Set(items) => on_heap(|| self.run_set(items)).await?,
             Statement::SetTransaction(set) => on_heap(|| self.run_set_transaction(set)).await?,
             Statement::Show(show) => return on_heap(|| run_show(self, show)).await,
-            Statement::Use(name) => self.run_use(name)?,
+            Statement::Use(name) => self.env.run_use(name)?,
             Statement::Explain(explain) => return on_heap(|| self.run_explain(explain, arguments)).await,
             Statement::DescribeTable(describe) => return on_heap(|| self.run_describe(describe)).await,
             Statement::Help(_) => {
@@ -325,11 +322,11 @@ impl Session {
             Statement::Handler(handler) => return on_heap(|| self.run_handler(handler)).await,
             Statement::ChangePolicy(change) => on_heap(|| self.change_policy(change, sql)).await?,
             Statement::Shutdown => {
-                self.privileges().check_global(crate::privileges::Rights::SHUTDOWN, "SHUTDOWN")?;
+                self.env.privileges().check_global(crate::privileges::Rights::SHUTDOWN, "SHUTDOWN")?;
                 return Err(unsupported("SHUTDOWN"));
             }
             // MySQL: a comment is a statement that does nothing.
-            Statement::Empty if sql.contains(['/', '#', '-']) => self.ok(),
+            Statement::Empty if sql.contains(['/', '#', '-']) => self.env.ok(),
             Statement::Empty => return Err(sql_error(ErrorCode::EmptyQuery, "Query was empty")),
         };
         Ok(StatementResult::Ok(ok))

@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tidewater_catalog::TableInfo;
-use tidewater_codec::{Handle, RowPlace};
+use tidewater_codec::Handle;
 use tidewater_executor::ExecError;
 use tidewater_parser::ast;
 use tidewater_planner::{Assignment, InsertSource, LockWait, PhysicalPlan, TableSource, WriteTable};
@@ -146,7 +146,7 @@ impl Session {
         statement: &ast::Statement,
         arguments: Arguments,
     ) -> Result<OkResult, SqlError> {
-        let mut context = self.statement_with(arguments);
+        let mut context = self.env.statement_with(&self.transaction, arguments);
         context.eval.in_dml = true;
         context.eval.ignore_errors = match statement {
             ast::Statement::Insert(insert) => insert.ignore,
@@ -173,25 +173,25 @@ impl Session {
         context: &Statement,
         mut plan: impl FnMut(&mut Session, &Statement) -> Result<Planned, SqlError>,
     ) -> Result<Counts, SqlError> {
-        self.refuse_writes_in_stale_read()?;
+        self.transaction.refuse_writes_in_stale_read()?;
         let mut tries = 0;
         let mut claims = Vec::new();
         let mut before: Option<Effects> = None;
         loop {
-            let autocommit = !self.locks_reads();
+            let autocommit = !self.transaction.locks_reads(&self.env);
             if autocommit && tries > 0 {
-                self.next_transaction.pessimistic = Some(true);
+                self.transaction.next.pessimistic = Some(true);
             }
-            let locks_version = claims.is_empty().then(|| self.db.table_locks.version());
-            self.open_transaction().await?.claims.append(&mut claims);
+            let locks_version = claims.is_empty().then(|| self.env.db.table_locks.version());
+            self.transaction.open(&self.env).await?.claims.append(&mut claims);
             let planned = plan_and_lock(self, context, &mut plan).await;
-            let met_locks = locks_version.is_some_and(|version| version != self.db.table_locks.version());
+            let met_locks = locks_version.is_some_and(|version| version != self.env.db.table_locks.version());
             let result = match planned {
                 // The snapshot may be from the middle of another session's work under LOCK TABLES.
                 Ok(_) if met_locks && autocommit => {
-                    claims.append(&mut self.writing()?.claims);
-                    self.next_transaction = self.chained_settings();
-                    self.rollback_open().await;
+                    claims.append(&mut self.transaction.writing()?.claims);
+                    self.transaction.next = self.transaction.chained_settings();
+                    self.transaction.rollback(&self.env).await;
                     continue;
                 }
                 Ok(planned) => {
@@ -214,23 +214,23 @@ impl Session {
             }
             let error = match result {
                 Ok(counts) => {
-                    let Some(mut open) = self.txn.take() else { return Ok(counts) };
-                    match self.commit(&mut open).await {
+                    let Some(mut open) = self.transaction.current.take() else { return Ok(counts) };
+                    match open.commit(&self.env.db, &self.env.process).await {
                         Ok(()) => return Ok(counts),
                         Err(error @ TxnError::KeyExists { .. }) => {
-                            return Err(self.commit_error(&open, error));
+                            return Err(self.transaction.commit_error(&self.env, &open, error));
                         }
                         Err(error) => DmlError::Txn(error),
                     }
                 }
                 Err(error) => error,
             };
-            let open = self.txn.take();
+            let open = self.transaction.current.take();
             if matches!(error, DmlError::Txn(TxnError::WriteConflict { .. })) {
                 self.contention.note_conflict();
             }
             let again = error.may_retry(true)
-                && tries < self.vars.hot.retry_limit.saturating_mul(4).max(TRANSACTION_TRIES_MIN);
+                && tries < self.env.vars.hot.retry_limit.saturating_mul(4).max(TRANSACTION_TRIES_MIN);
             let reported = (!again).then(|| self.reported(open.as_ref(), error));
             if let Some(mut open) = open
                 && let Err(error) = open.txn.rollback().await
@@ -241,13 +241,13 @@ impl Session {
                 Some(error) => return Err(error),
                 None => tries += 1,
             }
-            self.process.kill_query.check().map_err(from_exec)?;
+            self.env.process.interrupt.check().map_err(from_exec)?;
         }
     }
 
     fn choose_autocommit_kind(&mut self, planned: &Planned) -> Result<(), SqlError> {
-        let locks = self.contention.locks_at_once(planned, self.vars.hot.foreign_key_checks);
-        let open = self.writing()?;
+        let locks = self.contention.locks_at_once(planned, self.env.vars.hot.foreign_key_checks);
+        let open = self.transaction.writing()?;
         if locks || open.isolation == Isolation::Serializable {
             open.txn.try_make_pessimistic();
         } else {
@@ -258,14 +258,18 @@ impl Session {
 
     /// Makes an optimistic autocommit statement pessimistic, and returns whether it was one.
     fn start_locking(&mut self) -> bool {
-        !self.locks_reads()
-            && self.txn.as_mut().is_some_and(|open| !open.is_pessimistic() && open.txn.try_make_pessimistic())
+        !self.transaction.locks_reads(&self.env)
+            && self
+                .transaction
+                .current
+                .as_mut()
+                .is_some_and(|open| !open.is_pessimistic() && open.txn.try_make_pessimistic())
     }
 
     /// The error that the client gets. A deadlock ends the transaction; most other failures have undone only the
     /// statement.
     pub(crate) async fn end_in_transaction(&mut self, error: DmlError) -> SqlError {
-        if self.programs.is_within_writer() && error.remedy() != Remedy::ReportStatement {
+        if self.env.statement.is_within_writer() && error.remedy() != Remedy::ReportStatement {
             self.programs.for_host = Some(error);
             return sql_error(ErrorCode::UnknownError, "the transaction of the calling statement has failed");
         }
@@ -276,9 +280,9 @@ impl Session {
             Remedy::RestartTransaction | Remedy::ReportTransaction | Remedy::ReportUnknownOutcome => true,
             Remedy::RetryStatement | Remedy::ReportStatement | Remedy::RetryLater => false,
         };
-        let reported = self.reported(self.txn.as_ref(), error);
+        let reported = self.reported(self.transaction.current.as_ref(), error);
         if ends_transaction {
-            self.rollback_open().await;
+            self.transaction.rollback(&self.env).await;
         }
         reported
     }
@@ -292,7 +296,7 @@ impl Session {
             (DmlError::Txn(TxnError::WriteConflict { reason: ConflictReason::PessimisticRetry, .. }), _) => {
                 SqlError::with(ErrorCode::LockWaitTimeout, &[])
             }
-            (DmlError::Txn(error), Some(open)) => self.commit_error(open, error),
+            (DmlError::Txn(error), Some(open)) => self.transaction.commit_error(&self.env, open, error),
             (DmlError::Txn(error), None) => from_txn(&error),
         }
     }
@@ -303,13 +307,13 @@ impl Session {
         context: &Statement,
         before: &Effects,
     ) -> Result<Counts, DmlError> {
-        let has_own_time = !self.programs.is_within_writer();
+        let has_own_time = !self.env.statement.is_within_writer();
         if has_own_time {
             self.contention.begin_statement();
         }
         let mut tries = 0;
         loop {
-            let open = self.writing()?;
+            let open = self.transaction.writing()?;
             if open.read_only {
                 return Err(DmlError::Sql(sql_error(
                     ErrorCode::CantExecuteInReadOnlyTransaction,
@@ -330,12 +334,13 @@ impl Session {
             }
             let stage = open.txn.savepoint();
             let result = self.write_plan(planned, context).await;
-            let mut result = self.unless_schema_changed(planned, result);
+            let mut result = self.transaction.unless_schema_changed(&self.env, planned, result);
             let mut duplicate = None;
-            let Some(open) = &mut self.txn else { return result };
+            let Some(open) = &mut self.transaction.current else { return result };
             if result.is_ok()
                 && open.is_pessimistic()
                 && let Err(error) = self
+                    .env
                     .process
                     .unless_killed(open.txn.lock_written_since(stage, LockOptions::default()))
                     .await
@@ -345,13 +350,13 @@ impl Session {
                     DmlError::Txn(TxnError::KeyExists { key }) => {
                         duplicate = Some(key.clone());
                         let error = DmlError::Txn(TxnError::KeyExists { key });
-                        DmlError::Sql(self.reported(self.txn.as_ref(), error))
+                        DmlError::Sql(self.reported(self.transaction.current.as_ref(), error))
                     }
                     error => error,
                 });
             }
-            let keeps_locks = has_own_time && self.locks_reads();
-            let Some(open) = &mut self.txn else { return result };
+            let keeps_locks = has_own_time && self.transaction.locks_reads(&self.env);
+            let Some(open) = &mut self.transaction.current else { return result };
             match result {
                 Ok(counts) => {
                     open.txn.release(stage);
@@ -366,7 +371,8 @@ impl Session {
                         // As in InnoDB, the duplicate stays locked. The statement's error is the same if that fails.
                         let options =
                             LockOptions { wait: tidewater_txn::LockWait::NoWait, ..LockOptions::default() };
-                        let _ = self.process.unless_killed(open.txn.lock_keys_shared([key], options)).await;
+                        let _ =
+                            self.env.process.unless_killed(open.txn.lock_keys_shared([key], options)).await;
                     }
                     let again = open.is_pessimistic()
                         && has_own_time
@@ -383,7 +389,7 @@ impl Session {
             before.restore(self, context);
             self.contention.note_conflict();
             tries += 1;
-            self.process.kill_query.check()?;
+            self.env.process.interrupt.check()?;
         }
     }
 
@@ -398,16 +404,16 @@ impl Session {
     }
 
     async fn lock_tables_if_serializable(&mut self, planned: &Planned) -> Result<(), DmlError> {
-        match self.txn.as_mut().filter(|open| open.isolation == Isolation::Serializable) {
-            Some(open) => Box::pin(row_locks::lock_tables(open, &self.process, planned)).await,
+        match self.transaction.current.as_mut().filter(|open| open.isolation == Isolation::Serializable) {
+            Some(open) => Box::pin(row_locks::lock_tables(open, &self.env.process, planned)).await,
             None => Ok(()),
         }
     }
 
     /// Between two batches of rows: whether the statement may go on, and what its transaction holds by now.
     pub(crate) fn check_writer(&mut self) -> Result<(), ExecError> {
-        self.process.kill_query.check()?;
-        self.txn.as_mut().map_or(Ok(()), OpenTransaction::charge_writes)
+        self.env.process.interrupt.check()?;
+        self.transaction.current.as_mut().map_or(Ok(()), OpenTransaction::charge_writes)
     }
 
     /// Reads all rows of a plan below a writer, as the statement sees them.
@@ -426,11 +432,11 @@ impl Session {
         keys: Vec<tidewater_codec::Key>,
         kind: LockKind,
     ) -> Result<Vec<tidewater_codec::Key>, DmlError> {
-        let Some(open) = &mut self.txn else { return Ok(Vec::new()) };
+        let Some(open) = &mut self.transaction.current else { return Ok(Vec::new()) };
         let options = LockOptions { wait: lock_wait(kind.wait), ..LockOptions::default() };
         let locked = match kind.shared {
-            true => self.process.unless_killed(open.txn.lock_keys_shared(keys, options)).await?,
-            false => self.process.unless_killed(open.txn.lock_keys(keys, options)).await?,
+            true => self.env.process.unless_killed(open.txn.lock_keys_shared(keys, options)).await?,
+            false => self.env.process.unless_killed(open.txn.lock_keys(keys, options)).await?,
         };
         Ok(locked.skipped)
     }
@@ -442,13 +448,13 @@ impl Session {
         context: &Statement,
     ) -> Result<RowsRead, SqlError> {
         let (plan, schema) = (&planned.plan.root, &planned.schema);
-        self.open_transaction().await?;
+        self.transaction.open(&self.env).await?;
         self.enter_tables_of(&planned.plan).await?;
-        let has_own_time = !self.programs.is_within_writer();
+        let has_own_time = !self.env.statement.is_within_writer();
         let before = Effects::save(self, planned, context);
         let mut tries = 0;
         loop {
-            let open = self.open_transaction().await?;
+            let open = self.transaction.open(&self.env).await?;
             for table in &planned.plan.traits.stored_tables {
                 if let Some(info) = schema.table_by_id(*table) {
                     open.touch(info);
@@ -462,13 +468,13 @@ impl Session {
                 Ok(()) => self.read_rows(plan, planned, context).await,
                 Err(error) => Err(error),
             };
-            let result = self.unless_schema_changed(planned, result);
-            if let Some((open, stage)) = self.txn.as_mut().zip(stage) {
+            let result = self.transaction.unless_schema_changed(&self.env, planned, result);
+            if let Some((open, stage)) = self.transaction.current.as_mut().zip(stage) {
                 if result.is_ok() { open.txn.release(stage) } else { open.txn.rollback_to(stage) }
             }
             match result {
                 Ok(rows) => {
-                    if let Some(open) = self.txn.as_mut().filter(|_| tries > 0) {
+                    if let Some(open) = self.transaction.current.as_mut().filter(|_| tries > 0) {
                         release_unused_locks(open).await;
                     }
                     return Ok(rows);
@@ -479,21 +485,22 @@ impl Session {
                 }
                 Err(error) => return Err(self.end_in_transaction(error).await),
             }
-            self.process.kill_query.check().map_err(from_exec)?;
+            self.env.process.interrupt.check().map_err(from_exec)?;
         }
     }
 
     pub(crate) fn finish_dml(&mut self, counts: Counts, info: &Info) -> OkResult {
-        let warnings = self.warnings.count();
-        let mut ok = self.ok();
+        let warnings = self.env.statement.warnings.count();
+        let mut ok = self.env.ok();
         ok.affected_rows = counts.affected;
         // What LAST_INSERT_ID(n) told counts if the statement has not generated a value itself.
-        let told = self.session_info.as_ref().and_then(|info| info.next_last_insert_id.lock().take());
+        let told =
+            self.env.statement.session_info.as_ref().and_then(|info| info.next_last_insert_id.lock().take());
         if let Some(id) = counts.generated_id.or(told) {
-            self.last_insert_id = id;
+            self.env.statement.last_insert_id = id;
         }
         ok.last_insert_id = counts.generated_id.or(told).or(counts.explicit_id).unwrap_or(0);
-        if self.options.found_rows {
+        if self.env.options.found_rows {
             ok.affected_rows += counts.untouched;
         }
         ok.info = match info {
@@ -501,7 +508,7 @@ impl Session {
                 format!("Records: {}  Duplicates: {}  Warnings: {warnings}", counts.found, counts.duplicates)
             }
             Info::Update => {
-                if self.options.found_rows {
+                if self.env.options.found_rows {
                     ok.affected_rows = counts.found;
                 }
                 format!("Rows matched: {}  Changed: {}  Warnings: {warnings}", counts.found, counts.changed)
@@ -523,46 +530,14 @@ impl Session {
         table: &TableSource,
         kind: AutoIdKind,
     ) -> Result<Arc<tidewater_table::AutoId>, SqlError> {
-        let database = self.schema().database(&table.database).map(|database| database.id);
-        Ok(self.counter(
+        let database =
+            self.transaction.schema(&self.env).database(&table.database).map(|database| database.id);
+        Ok(self.transaction.counter(
+            &self.env,
             database.ok_or_else(|| crate::error::unknown_database(&table.database))?,
             &table.info,
             kind,
         ))
-    }
-
-    /// The error for a key that exists, with the values of the row that wanted it.
-    pub(crate) fn duplicate_error(
-        &self,
-        open: &OpenTransaction,
-        key: &tidewater_codec::Key,
-    ) -> Option<SqlError> {
-        use tidewater_codec::physical_key::{self, TableKeyKind};
-        let schema = self.schema();
-        let (table, kind) = physical_key::decode_table_key(key.as_bytes()).ok()?;
-        let info = schema.table_by_id(open.written_table(table)?)?;
-        let layout = table_layout(info, &self.vars.hot.time_zone);
-        let written = |key: &[u8]| open.txn.buffer().get(key).and_then(|write| write.value.clone());
-        let (table, handle, index) = match kind {
-            TableKeyKind::Row { handle } => {
-                (table, physical_key::decode_handle(handle).ok()?, info.primary_index())
-            }
-            TableKeyKind::Index { index, .. } => {
-                let value = written(key.as_bytes())?;
-                let value = tidewater_codec::index_value::decode(&value).ok()?;
-                (value.row_table(table), value.handle?, info.index_by_id(index))
-            }
-        };
-        let place = RowPlace { table, handle };
-        let Some(row) = written(layout.key_at(&place).as_bytes()) else {
-            // The row has moved on since; its handle is its key.
-            let Handle::Int(handle) = place.handle else { return None };
-            let message = format!("Duplicate entry '{handle}' for key '{}.PRIMARY'", info.name);
-            return index.is_none().then(|| sql_error(ErrorCode::DupEntry, message));
-        };
-        let row = layout.decode_row(&place.handle, &row).ok()?;
-        let (row, _) = layout.complete_stored(&row);
-        Some(from_table(layout.duplicate(index, &row)))
     }
 }
 
@@ -575,18 +550,18 @@ struct Effects {
 impl Effects {
     fn save(session: &Session, planned: &Planned, context: &Statement) -> Self {
         // Single-row statements without programs do not pay for the copy.
-        let may_count = !session.programs.is_within_writer()
+        let may_count = !session.env.statement.is_within_writer()
             && (runs_programs(planned) || matches!(reading(&planned.plan.root), Reading::Rows));
         Self {
             warnings: context.eval.warnings.count(),
-            user_vars: may_count.then(|| session.user_vars.lock().clone()),
+            user_vars: may_count.then(|| session.env.user_vars.lock().clone()),
         }
     }
 
     fn restore(&self, session: &Session, context: &Statement) {
         context.eval.warnings.rewind(self.warnings);
         if let Some(user_vars) = &self.user_vars {
-            session.user_vars.lock().clone_from(user_vars);
+            session.env.user_vars.lock().clone_from(user_vars);
         }
     }
 }

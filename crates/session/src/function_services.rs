@@ -6,7 +6,8 @@ use tidewater_expr::FunctionServices;
 use tidewater_types::SqlMode;
 
 use crate::database::Database;
-use crate::session::Session;
+use crate::environment::Environment;
+use crate::transaction::TransactionState;
 use crate::variables::{self, Scope, Values};
 
 /// The session as it was when the statement began.
@@ -17,14 +18,14 @@ struct StatementServices {
     start_ts: u64,
 }
 
-impl Session {
+impl Environment {
     /// For the functions of a statement.
-    pub(crate) fn function_services(&self) -> Arc<dyn FunctionServices> {
+    pub(crate) fn function_services(&self, transaction: &TransactionState) -> Arc<dyn FunctionServices> {
         Arc::new(StatementServices {
             db: Arc::clone(&self.db),
             values: self.vars.values().clone(),
             sql_mode: self.vars.hot.sql_mode,
-            start_ts: self.txn.as_ref().map_or(0, |open| open.txn.start_ts().into_inner()),
+            start_ts: transaction.current.as_ref().map_or(0, |open| open.txn.start_ts().into_inner()),
         })
     }
 }
@@ -33,7 +34,7 @@ impl FunctionServices for StatementServices {
     fn variable(&self, name: &str) -> Option<Arc<str>> {
         let id = variables::find(name)?;
         Some(match id.definition().scope {
-            Scope::Global => Arc::clone(self.db.variables.values().get(id)),
+            Scope::Global => Arc::clone(self.db.services.variables.values().get(id)),
             _ => Arc::clone(self.values.get(id)),
         })
     }

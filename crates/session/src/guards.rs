@@ -20,7 +20,7 @@ impl Session {
     /// Refuses a statement that a setting forbids, be it one that the statement's own hints make.
     pub(crate) async fn guard(&mut self, statement: &Statement) -> Result<(), SqlError> {
         self.follow_hints(statement);
-        if self.internal {
+        if self.env.internal {
             return Ok(());
         }
         // As in MySQL, a call of a stored program counts as one statement.
@@ -29,9 +29,11 @@ impl Session {
             && !self.programs.is_running()
         {
             let kind = if writes(statement) { StatementKind::Write } else { StatementKind::Read };
-            permit.count_statement(kind, self.db.options.clock.now_micros())?;
+            permit.count_statement(kind, self.env.db.options.clock.now_micros())?;
         }
-        if self.is_password_expired && !security::is_allowed_when_expired(&self.privileges(), statement) {
+        if self.env.is_password_expired
+            && !security::is_allowed_when_expired(&self.env.privileges(), statement)
+        {
             return Err(SqlError::with(ErrorCode::MustChangePassword, &[]));
         }
         if writes(statement) {
@@ -40,23 +42,27 @@ impl Session {
         security::check_definition(self, statement)?;
         match statement {
             // A transaction that wrote before the server became read-only does not become durable after it.
-            Statement::Commit(_) if self.txn.as_ref().is_some_and(|open| !open.txn.is_readonly()) => {
+            Statement::Commit(_)
+                if self.transaction.current.as_ref().is_some_and(|open| !open.txn.is_readonly()) =>
+            {
                 if let Err(error) = self.check_writable() {
-                    self.rollback_open().await;
+                    self.transaction.rollback(&self.env).await;
                     return Err(error);
                 }
                 Ok(())
             }
-            Statement::Update(update) if self.vars.hot.safe_updates && update.limit.is_none() => {
+            Statement::Update(update) if self.env.vars.hot.safe_updates && update.limit.is_none() => {
                 self.check_uses_key(&update.tables, update.selection.as_ref())
             }
-            Statement::Delete(delete) if self.vars.hot.safe_updates && delete.limit.is_none() => {
+            Statement::Delete(delete) if self.env.vars.hot.safe_updates && delete.limit.is_none() => {
                 self.check_uses_key(&delete.from, delete.selection.as_ref())
             }
-            Statement::CreateTable(create) if self.vars.hot.require_primary_key => {
+            Statement::CreateTable(create) if self.env.vars.hot.require_primary_key => {
                 if self.makes_primary_key(create) { Ok(()) } else { Err(without_primary_key()) }
             }
-            Statement::AlterTable(alter) if self.vars.hot.require_primary_key && loses_primary_key(alter) => {
+            Statement::AlterTable(alter)
+                if self.env.vars.hot.require_primary_key && loses_primary_key(alter) =>
+            {
                 Err(without_primary_key())
             }
             _ => Ok(()),
@@ -64,7 +70,7 @@ impl Session {
     }
 
     pub(crate) fn check_writable(&self) -> Result<(), SqlError> {
-        let option = match self.db.variables.writes() {
+        let option = match self.env.db.services.variables.writes() {
             None => return Ok(()),
             Some(Writes::OfAdministrators) if self.is_connection_administrator() => return Ok(()),
             Some(Writes::OfAdministrators) => "--read-only",
@@ -77,9 +83,11 @@ impl Session {
     fn makes_primary_key(&self, create: &CreateTable) -> bool {
         match &create.like {
             Some(source) => {
-                let schema = self.schema();
+                let schema = self.transaction.schema(&self.env);
                 // A table that is not there is refused later, for that reason.
-                self.known_table(&schema, source)
+                self.env
+                    .names()
+                    .known_table(&schema, source)
                     .map_or(true, |(_, table)| key_parts(&table).iter().any(|part| part.primary))
             }
             None => {

@@ -61,14 +61,14 @@ const HINTABLE: &[&str] = &[
 impl Session {
     /// Takes back what hints of the last statement set, and sets what those of this one say.
     pub(crate) fn follow_hints(&mut self, statement: &Statement) {
-        for (id, value) in std::mem::take(&mut self.hinted).into_iter().rev() {
-            self.vars.set(id, &value);
+        for (id, value) in std::mem::take(&mut self.env.statement.hinted).into_iter().rev() {
+            self.env.vars.set(id, &value);
         }
         for hint in hints(statement) {
             for (name, value) in settings(hint) {
                 if let Err(error) = self.set_by_hint(&name, &value) {
                     let (level, code, message) = (WarningLevel::Warning, error.code, error.message);
-                    self.warnings.push(Warning { level, code, message });
+                    self.env.statement.warnings.push(Warning { level, code, message });
                 }
             }
         }
@@ -93,10 +93,10 @@ impl Session {
         };
         let checked = variables::check(definition, &value, text)?;
         if let Some(message) = checked.truncated {
-            self.warnings.push(Warning::new(ErrorCode::TruncatedWrongValue, message));
+            self.env.statement.warnings.push(Warning::new(ErrorCode::TruncatedWrongValue, message));
         }
-        self.hinted.push((id, self.vars.get(id).clone()));
-        self.vars.set(id, &checked.value);
+        self.env.statement.hinted.push((id, self.env.vars.get(id).clone()));
+        self.env.vars.set(id, &checked.value);
         Ok(())
     }
 }

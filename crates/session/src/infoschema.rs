@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use tidewater_catalog::{DbInfo, InfoSchema, InfoSchemaBuilder, TableInfo, VirtualKind};
 use tidewater_codec::{DbId, PhysicalTableId, TableId};
-use tidewater_types::{Datum, SqlError, TimeZone};
+use tidewater_types::{SqlError, TimeZone};
 
 use crate::database::Database;
 use crate::privileges::{Privileges, Rights};
@@ -32,8 +32,7 @@ pub(crate) use columns as columns_of;
 pub(crate) use keys::key_parts;
 pub(crate) use server_tables as server_rows;
 
-/// A row of a virtual table.
-pub(crate) type Row = Vec<Datum>;
+pub(crate) use tidewater_statement::{Row, optional, text};
 
 /// Ids of virtual databases and tables lie where no stored object's id comes.
 const VIRTUAL_ID_BASE: i64 = 1 << 60;
@@ -161,16 +160,6 @@ pub(crate) fn rows(source: &Source, table: &TableInfo) -> Vec<Row> {
         // Known to clients, never filled here.
         _ => Vec::new(),
     }
-}
-
-/// Text.
-pub(crate) fn text(value: impl Into<String>) -> Datum {
-    Datum::Bytes(value.into().into_bytes())
-}
-
-/// Text or NULL.
-pub(crate) fn optional(value: Option<impl Into<String>>) -> Datum {
-    value.map_or(Datum::Null, text)
 }
 
 /// The stored databases and tables the user may see, views included.

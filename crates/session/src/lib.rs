@@ -38,7 +38,7 @@ mod context;
 mod database;
 mod dispatch;
 mod dml;
-mod error;
+mod environment;
 mod files;
 mod function_services;
 mod gc;
@@ -73,6 +73,7 @@ mod show;
 mod sleep;
 mod stack;
 mod stale_read;
+mod statement;
 mod statement_end;
 mod statements;
 mod statistics;
@@ -82,9 +83,9 @@ mod temporary;
 mod transaction;
 mod ttl;
 mod update_times;
-mod warnings;
 mod written_rows;
 
+use tidewater_statement::error;
 use tidewater_sysvars as variables;
 
 pub use auth::AuthInfo;

@@ -11,7 +11,6 @@ mod format;
 mod statement;
 
 use std::io::Read;
-use std::sync::Arc;
 
 use tidewater_parser::ast::{self, LoadConflict, LoadData, LoadTarget};
 use tidewater_planner as planner;
@@ -82,7 +81,7 @@ pub(crate) struct Loader {
 
 impl Session {
     pub(crate) async fn run_load_data(&mut self, load: &LoadData) -> Result<StatementResult, SqlError> {
-        self.refuse_writes_in_stale_read()?;
+        self.transaction.refuse_writes_in_stale_read()?;
         let mut loader = self.loader(load)?;
         if load.local {
             self.check_local_files()?;
@@ -92,11 +91,11 @@ impl Session {
                 destination,
             }));
         }
-        self.privileges().check_global(Rights::FILE, "FILE")?;
+        self.env.privileges().check_global(Rights::FILE, "FILE")?;
         let unreadable = |error: std::io::Error| {
             sql_error(ErrorCode::FileNotFound, format!("Can't find file '{}' ({error})", load.path))
         };
-        let place = self.db.statement_file(&load.path)?;
+        let place = self.env.db.statement_file(&load.path)?;
         let mut file = std::fs::File::open(place).map_err(unreadable)?;
         let mut piece = vec![0; READ_BYTES];
         loop {
@@ -111,7 +110,9 @@ impl Session {
 
     /// Refuses to ask the client for a file, unless both sides allow it.
     pub(crate) fn check_local_files(&self) -> Result<(), SqlError> {
-        if self.db.global_variable("local_infile").as_deref() == Some("ON") && self.options.local_files {
+        if self.env.db.global_variable("local_infile").as_deref() == Some("ON")
+            && self.env.options.local_files
+        {
             return Ok(());
         }
         Err(sql_error(
@@ -123,13 +124,14 @@ impl Session {
     fn loader(&mut self, load: &LoadData) -> Result<Loader, SqlError> {
         let format =
             LineFormat::new(&load.fields, &load.lines).ok_or_else(|| unsupported("fixed-size LOAD DATA"))?;
-        let schema = self.schema();
-        let (_, table) = self.known_table(&schema, &load.table)?;
+        let schema = self.transaction.schema(&self.env);
+        let (_, table) = self.env.names().known_table(&schema, &load.table)?;
         let (targets, generated) = statement::targets(load, &table);
         let plain = load.assignments.is_empty()
             && targets.iter().all(|target| matches!(target, LoadTarget::Column(_)));
-        let collation = Collation::from_name(self.vars.by_name("collation_database")).unwrap_or_default();
-        let charset = load.charset.as_deref().unwrap_or_else(|| self.vars.by_name("character_set_database"));
+        let collation = Collation::from_name(self.env.vars.by_name("collation_database")).unwrap_or_default();
+        let charset =
+            load.charset.as_deref().unwrap_or_else(|| self.env.vars.by_name("character_set_database"));
         let charset = charset_of_file(charset)?;
         let is_binary = |target: &LoadTarget| match target {
             LoadTarget::Column(column) => table
@@ -183,7 +185,7 @@ impl Session {
         let params: Vec<Parameter> = (0..loader.fields)
             .map(|_| Parameter { value: Datum::Null, field_type: FieldType::string() })
             .collect();
-        let mut context = self.statement(params);
+        let mut context = self.env.statement(&self.transaction, params);
         context.eval.in_dml = true;
         context.eval.ignore_errors = loader.forgiving;
         context
@@ -191,12 +193,12 @@ impl Session {
 
     /// The plan of the statement's INSERT; parameters stay parameters.
     fn plan_insert(&mut self, statement: &ast::Statement, context: &Statement) -> Result<Planned, SqlError> {
-        let schema = self.schema();
+        let schema = self.transaction.schema(&self.env);
         let plan = self
             .with_plan_context(&schema, context, true, |cx| planner::plan(statement, cx))
             .map_err(|error| crate::error::from_plan(&error))?;
         self.check_access(&plan)?;
-        Ok(Planned { watch: None, plan: Arc::new(plan), fields: Arc::from([]), schema })
+        Ok(Planned::new(plan, schema))
     }
 
     /// Takes a piece of the file.
@@ -221,7 +223,7 @@ impl Session {
         let (mut position, width) = (0, loader.fields + loader.generated.count());
         if !loader.has_begun {
             loader.has_begun = true;
-            let warnings = self.warnings.shared();
+            let warnings = self.env.statement.warnings.shared();
             let head = &bytes[..bytes.len().min(first_look::LOOK_BYTES)];
             let tell = |warning| warnings.push(warning);
             position = first_look::look(&mut loader.format, head, loader.skip_lines, width, tell)?;
@@ -257,14 +259,14 @@ impl Session {
         self.feed(&mut loader, &[], true).await?;
         self.flush(&mut loader).await?;
         self.finish_batches(&mut loader).await?;
-        let mut ok = self.ok();
+        let mut ok = self.env.ok();
         ok.affected_rows = loader.affected;
         ok.info = format!(
             "Records: {}  Deleted: {}  Skipped: {}  Warnings: {}",
             loader.records,
             loader.deleted,
             loader.duplicates,
-            self.warnings.count()
+            self.env.statement.warnings.count()
         );
         Ok(ok)
     }

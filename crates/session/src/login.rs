@@ -9,12 +9,12 @@ use crate::session::Session;
 impl Session {
     /// Whether the account has SUPER.
     pub fn is_administrator(&self) -> bool {
-        self.require_admin("SUPER").is_ok()
+        self.env.names().require_admin("SUPER").is_ok()
     }
 
     /// Whether the account has SUPER or CONNECTION_ADMIN: such a client gets in when all connections are taken.
     pub fn is_connection_administrator(&self) -> bool {
-        self.require_admin("SUPER or CONNECTION_ADMIN").is_ok()
+        self.env.names().require_admin("SUPER or CONNECTION_ADMIN").is_ok()
     }
 
     /// Counts the session towards the resource limits of its account. A server calls this after each authentication.
@@ -23,12 +23,13 @@ impl Session {
     /// 1226 or 1203 if the account has too many connections.
     pub fn enforce_account_limits(&mut self) -> Result<(), SqlError> {
         self.permit = None;
-        let (db, accounts) = (&self.db, self.db.accounts());
+        let (db, accounts) = (&self.env.db, self.env.db.accounts());
         if let Some(account) =
-            self.options.account.as_ref().and_then(|(user, host)| accounts.find(user, host))
+            self.env.options.account.as_ref().and_then(|(user, host)| accounts.find(user, host))
         {
             let now = db.options.clock.now_micros();
-            self.permit = Some(db.account_cache.usage.connect(account, &db.variables.values(), now)?);
+            self.permit =
+                Some(db.account_cache.usage.connect(account, &db.services.variables.values(), now)?);
         }
         Ok(())
     }
@@ -36,7 +37,7 @@ impl Session {
     /// Whether the account may do nothing but change its password. A client that does not know of that is better
     /// refused.
     pub fn is_password_expired(&self) -> bool {
-        self.is_password_expired
+        self.env.is_password_expired
     }
 
     /// Runs the statements of `init_connect`. Administrators are spared, so that they can mend it.
@@ -44,8 +45,8 @@ impl Session {
     /// # Errors
     /// 1184 if one fails: MySQL closes the connection.
     pub async fn run_init_connect(&mut self) -> Result<(), SqlError> {
-        let statements = self.db.global_variable("init_connect").unwrap_or_default();
-        if statements.is_empty() || self.is_connection_administrator() || self.is_password_expired {
+        let statements = self.env.db.global_variable("init_connect").unwrap_or_default();
+        if statements.is_empty() || self.is_connection_administrator() || self.env.is_password_expired {
             return Ok(());
         }
         let mut batch = Batch::new(&statements);
@@ -62,7 +63,7 @@ impl Session {
                 Err(error) => Err(error),
             };
             if let Err(error) = done {
-                tracing::warn!(%error, user = self.options.user, "init_connect failed");
+                tracing::warn!(%error, user = self.env.options.user, "init_connect failed");
                 return Err(self.aborted());
             }
         }
@@ -70,10 +71,11 @@ impl Session {
     }
 
     fn aborted(&self) -> SqlError {
-        let (database, user) = (self.current_db.as_deref().unwrap_or("unconnected"), &self.options.user);
+        let (database, user) =
+            (self.env.current_db.as_deref().unwrap_or("unconnected"), &self.env.options.user);
         SqlError::with(
             ErrorCode::NewAbortingConnection,
-            &[&self.id(), &database, user, &self.options.client_host, &"init_connect command failed"],
+            &[&self.id(), &database, user, &self.env.options.client_host, &"init_connect command failed"],
         )
     }
 }

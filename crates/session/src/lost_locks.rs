@@ -31,10 +31,10 @@ impl LeaseRecovery for Database {
 
 /// If the session holds locks, waits until the node has a lease and so knows whether they are still held.
 pub(crate) async fn confirm(session: &Session) -> Result<(), SqlError> {
-    let Session { db, process, .. } = session;
+    let (db, process) = (&session.env.db, &session.env.process);
     if session.locked_tables.is_none() && session.read_lock.is_none() && !db.locks.holds_any(process.id) {
         return Ok(());
     }
-    process.interruptible(db.ddl().await_lease()).await.map_err(from_exec)?.map_err(from_ddl)?;
-    process.kill_query.check().map_err(from_exec)
+    process.interrupt.interruptible(db.ddl().await_lease()).await.map_err(from_exec)?.map_err(from_ddl)?;
+    process.interrupt.check().map_err(from_exec)
 }

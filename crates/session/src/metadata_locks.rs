@@ -41,8 +41,8 @@ pub(crate) async fn plan_and_lock(
     context: &Statement,
     mut plan: impl FnMut(&mut Session, &Statement) -> Result<Planned, SqlError>,
 ) -> Result<Planned, DmlError> {
-    if let Some((database, table)) = session.metadata.staged.clone() {
-        transaction_locks(session).show_staged(database, &table);
+    if let Some((database, table)) = session.transaction.metadata.staged.clone() {
+        session.transaction.lock_set(&session.env).show_staged(database, &table);
     }
     let mut wait: Option<StatementWait> = None;
     let warnings = context.eval.warnings.count();
@@ -55,29 +55,31 @@ pub(crate) async fn plan_and_lock(
                 PhysicalPlan::Insert(_) | PhysicalPlan::Update(_) | PhysicalPlan::Delete(_)
             );
         // This comes first, because the holder of LOCK TABLES may run DDL on its tables.
-        if writes || !session.db.table_locks.is_idle() {
+        if writes || !session.env.db.table_locks.is_idle() {
             session.enter_tables_of(&planned.plan).await?;
         }
-        let has_transaction = writes || traits.calls_functions || session.locks_reads();
-        let is_exempt = !has_transaction && (session.internal || (traits.reads_one_key && !traits.may_wait));
-        if is_exempt || session.past_schema().is_some() {
+        let has_transaction =
+            writes || traits.calls_functions || session.transaction.locks_reads(&session.env);
+        let is_exempt =
+            !has_transaction && (session.env.internal || (traits.reads_one_key && !traits.may_wait));
+        if is_exempt || session.transaction.past_schema(&session.env).is_some() {
             return Ok(planned);
         }
-        let stored = session.temporary.below(Arc::clone(&planned.schema));
-        let tables = tables_of(&planned, session.vars.hot.foreign_key_checks.then_some(&*stored));
+        let stored = session.transaction.temporary.below(Arc::clone(&planned.schema));
+        let tables = tables_of(&planned, session.env.vars.hot.foreign_key_checks.then_some(&*stored));
         if tables.is_empty() {
             return Ok(planned);
         }
         let acquired = if has_transaction {
-            transaction_locks(session).acquire(&tables, || session.db.schema())
+            session.transaction.lock_set(&session.env).acquire(&tables, || session.env.db.schema())
         } else {
-            let locks = new_locks(session, LockScope::Query);
-            let acquired = locks.acquire(&tables, || session.db.schema());
-            *session.process.query_locks.lock() = Some(locks);
+            let locks = new_locks(&session.env, LockScope::Query);
+            let acquired = locks.acquire(&tables, || session.env.db.schema());
+            *session.env.process.query_locks.lock() = Some(locks);
             acquired
         };
         match (acquired, &mut wait) {
-            (Ok(()), _) if writes || session.programs.is_within_writer() => {
+            (Ok(()), _) if writes || session.env.statement.is_within_writer() => {
                 if snapshot::precedes(session, &stored, &tables) {
                     on_heap(|| snapshot::advance(session, &tables)).await?;
                 }
@@ -89,23 +91,14 @@ pub(crate) async fn plan_and_lock(
             (Err(LockConflict::Closed(table)), None) => {
                 wait = Some(StatementWait::new(session, table, &tables))
             }
-            (Err(_), _) => session.process.kill_query.check()?,
+            (Err(_), _) => session.env.process.interrupt.check()?,
         }
         context.eval.warnings.rewind(warnings);
     }
 }
 
-/// The locks of the session's transaction, which need not be open yet.
-pub(crate) fn transaction_locks(session: &mut Session) -> Arc<LockSet> {
-    if let Some(locks) = session.metadata_locks() {
-        return Arc::clone(locks);
-    }
-    let locks = Arc::new(new_locks(session, LockScope::Transaction));
-    Arc::clone(session.metadata.early_locks.insert(locks))
-}
-
-fn new_locks(session: &Session, scope: LockScope) -> LockSet {
-    let is_enabled = session.db.variables.metadata_locks();
+pub(crate) fn new_locks(env: &crate::environment::Environment, scope: LockScope) -> LockSet {
+    let is_enabled = env.db.services.variables.metadata_locks();
     let scope = if is_enabled { scope } else { LockScope::Unprotected };
-    session.db.ddl().metadata_locks().lock_set(session.id(), session.process.busy_since().unwrap_or(0), scope)
+    env.db.ddl().metadata_locks().lock_set(env.process.id, env.process.busy_since().unwrap_or(0), scope)
 }

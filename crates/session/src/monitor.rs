@@ -85,7 +85,7 @@ impl Database {
     }
 
     fn measure_memory(&self, untracked: &mut Untracked) {
-        let values = self.variables.values();
+        let values = self.services.variables.values();
         let logs = values.by_name("tidb_mem_oom_action") == "LOG";
         self.processes.quota_only_logs.store(logs, Ordering::Relaxed);
         if let Some(victim) = &mut *self.cancelled.0.lock() {
@@ -128,8 +128,13 @@ impl Database {
             return;
         }
         *cancelled = None;
-        let min_size: u64 =
-            self.variables.values().by_name("tidb_server_memory_limit_sess_min_size").parse().unwrap_or(0);
+        let min_size: u64 = self
+            .services
+            .variables
+            .values()
+            .by_name("tidb_server_memory_limit_sess_min_size")
+            .parse()
+            .unwrap_or(0);
         let mut largest: Option<(u64, Arc<Process>)> = None;
         self.processes.for_each(|process| {
             let bytes = process.memory.consumed();

@@ -21,7 +21,7 @@ impl Session {
         mut rows: RecordSet,
         into: &SelectInto,
     ) -> Result<StatementResult, SqlError> {
-        self.privileges().check_global(Rights::FILE, "FILE")?;
+        self.env.privileges().check_global(Rights::FILE, "FILE")?;
         let (path, form) = match into {
             SelectInto::Outfile { path, charset, fields, lines } => {
                 (path, Form::Lines(LineForm::new(fields, lines, charset.as_deref())?))
@@ -31,7 +31,7 @@ impl Session {
                 return Err(unsupported("a file of variables"));
             }
         };
-        let mut file = NewFile::create(&self.db.statement_file(path)?)?;
+        let mut file = NewFile::create(&self.env.db.statement_file(path)?)?;
         let types: Vec<FieldType> = rows.fields().iter().map(|field| field.field_type.clone()).collect();
         let (mut written, mut line) = (0u64, Vec::new());
         while let Some(chunk) = rows.next().await? {
@@ -57,7 +57,7 @@ impl Session {
             }
         }
         file.finish()?;
-        let mut ok = self.ok();
+        let mut ok = self.env.ok();
         ok.affected_rows = written;
         Ok(StatementResult::Ok(ok))
     }

@@ -120,7 +120,7 @@ impl Session {
         statement: &ast::Statement,
         context: &Statement,
     ) -> Result<Option<Planned>, SqlError> {
-        let schema = self.schema();
+        let schema = self.transaction.schema(&self.env);
         // The length of a text decides nothing.
         let kind = |own: &FieldType| FieldType {
             length: if own.is_string() { 0 } else { own.length },
@@ -129,22 +129,22 @@ impl Session {
         let key = Key {
             statement: id.clone(),
             parameter_types: context.param_types.iter().map(kind).collect(),
-            database: self.current_db.clone(),
+            database: self.env.current_db.clone(),
             settings: PlannerSettings::new(
                 PlannerVars { keep_parameters: true, ..self.planner_vars() },
                 &context.eval,
             ),
         };
-        let versions = (schema.version(), self.db.stats().version());
+        let versions = (schema.version(), self.env.db.stats().version());
         let own = self.plan_cache.entries.as_ref().and_then(|(_, entries)| entries.get(&key));
         let miss = match self.reuse(own, versions, &schema, context) {
             Ok(found) => return Ok(self.count(found)),
             Err(miss) => miss,
         };
         let shared_key = self.shared_key(&key, statement, &schema);
-        let shared = shared_key.as_ref().and_then(|key| self.db.shared_plans.entries.get(key));
+        let shared = shared_key.as_ref().and_then(|key| self.env.db.shared_plans.entries.get(key));
         if let (Ok(found), Some(entry)) = (self.reuse(shared.as_ref(), versions, &schema, context), shared) {
-            self.plan_cache.insert(self.vars.hot.plan_cache_size, key, entry);
+            self.plan_cache.insert(self.env.vars.hot.plan_cache_size, key, entry);
             return Ok(self.count(found));
         }
         self.count(None);
@@ -156,19 +156,21 @@ impl Session {
             .map_err(|error| self.plan_error(statement, &error))?;
         let planned =
             (plan.cacheable && quiet.eval.warnings.count() == 0).then(|| Planned::new(plan, schema));
-        let plan = planned.as_ref().map(|Planned { plan, fields, .. }| CachedPlan {
-            plan: Arc::clone(plan),
-            fields: Arc::clone(fields),
-            written: self.written(plan),
-        });
+        let plan = planned.as_ref().map(
+            |Planned { base: tidewater_statement::Planned { plan, .. }, fields, .. }| CachedPlan {
+                plan: Arc::clone(plan),
+                fields: Arc::clone(fields),
+                written: self.written(plan),
+            },
+        );
         if plan.is_some() {
             self.plan_cache.miss = miss;
         }
         let entry = Entry { versions, plan };
         if let Some(key) = shared_key {
-            self.db.shared_plans.entries.insert(key, entry.clone());
+            self.env.db.shared_plans.entries.insert(key, entry.clone());
         }
-        self.plan_cache.insert(self.vars.hot.plan_cache_size, key, entry);
+        self.plan_cache.insert(self.env.vars.hot.plan_cache_size, key, entry);
         Ok(planned)
     }
 
@@ -190,16 +192,15 @@ impl Session {
                 Err("the transaction has written to other tables")
             }
             Some(CachedPlan { plan, fields, .. }) => Ok(Some(Planned {
-                plan: Arc::clone(plan),
+                base: tidewater_statement::Planned::new(Arc::clone(plan), Arc::clone(schema)),
                 fields: Arc::clone(fields),
-                schema: Arc::clone(schema),
                 watch: None,
             })),
         }
     }
 
     fn count(&mut self, found: Option<Planned>) -> Option<Planned> {
-        let shared = &self.db.shared_plans;
+        let shared = &self.env.db.shared_plans;
         if found.is_some() {
             self.plan_cache.is_hit = true;
             shared.hits.fetch_add(1, Ordering::Relaxed);
@@ -213,8 +214,8 @@ impl Session {
     /// The key under which other sessions know a statement, if they may.
     fn shared_key(&self, key: &Key, statement: &ast::Statement, schema: &Arc<InfoSchema>) -> Option<Key> {
         // Temporary tables make a schema of the session's own.
-        if !self.db.variables.is_on("tidb_enable_instance_plan_cache")
-            || !Arc::ptr_eq(schema, &self.db.schema())
+        if !self.env.db.services.variables.is_on("tidb_enable_instance_plan_cache")
+            || !Arc::ptr_eq(schema, &self.env.db.schema())
         {
             return None;
         }
@@ -229,6 +230,6 @@ impl Session {
     }
 
     fn written(&self, plan: &Plan) -> Vec<bool> {
-        plan.traits.scanned_tables.iter().map(|table| self.has_own_rows(*table)).collect()
+        plan.traits.scanned_tables.iter().map(|table| self.transaction.has_own_rows(*table)).collect()
     }
 }

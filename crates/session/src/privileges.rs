@@ -14,7 +14,7 @@ pub(crate) use tidewater_accounts::{AccountName, Accounts, PRIVILEGE_HELP, Privi
 use crate::database::Database;
 use crate::error::{from_ddl, from_exec};
 use crate::processes::Process;
-use crate::system_sql::SystemTransaction;
+use crate::system_sql::SystemSession;
 pub(crate) use crate::system_sql::read_rows;
 
 /// Errors after which nothing was committed: deadlock, lost locks, schema change and write conflict.
@@ -47,7 +47,7 @@ pub(crate) async fn catch_up(database: &Arc<Database>, notice: u64) -> Result<()
 pub(crate) async fn reload(database: &Arc<Database>) -> Result<(), SqlError> {
     let cache = &database.account_cache;
     let mut loaded = cache.loaded.lock().await;
-    let mut txn = SystemTransaction::begin(database).await?;
+    let mut txn = SystemSession::begin(database).await?;
     let notices = txn.meta().await?.notices().await.map_err(from_ddl)?;
     let new = Arc::new(Accounts::load(&mut txn).await?);
     let old = cache.current.swap(Arc::clone(&new));
@@ -65,7 +65,12 @@ pub(crate) async fn change<T>(
 ) -> Result<T, SqlError> {
     let mut attempts = 1;
     loop {
-        let result = match process.interruptible(Box::pin(write(database, &edit))).await.map_err(from_exec)? {
+        let result = match process
+            .interrupt
+            .interruptible(Box::pin(write(database, &edit)))
+            .await
+            .map_err(from_exec)?
+        {
             Ok((txn, output)) => {
                 let committed = txn.commit().await;
                 // A commit whose response was lost may have succeeded.
@@ -84,8 +89,8 @@ pub(crate) async fn change<T>(
 async fn write<T>(
     database: &Arc<Database>,
     edit: &impl Fn(&Arc<Accounts>) -> Result<(Accounts, T), SqlError>,
-) -> Result<(SystemTransaction, T), SqlError> {
-    let mut txn = SystemTransaction::begin(database).await?;
+) -> Result<(SystemSession, T), SqlError> {
+    let mut txn = SystemSession::begin(database).await?;
     txn.meta().await?.lock_accounts().await.map_err(from_ddl)?;
     let stored = Arc::new(Accounts::load(&mut txn).await?);
     let (next, output) = edit(&stored)?;

@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tidewater_ddl::{LockSet, NODE_NUMBERS};
-use tidewater_executor::{ExecError, KillFlag, MemoryTracker};
+use tidewater_executor::{KillFlag, MemoryTracker};
 use tidewater_txn::TxnError;
 use tidewater_types::{ErrorCode, SqlError};
 use tokio::sync::Notify;
@@ -22,6 +22,7 @@ use crate::dml::DmlError;
 use crate::error::from_exec;
 use crate::metadata_locks::waits::{PendingLock, WAITING_STATE};
 use crate::result::StatusFlags;
+use tidewater_statement::Interrupt;
 
 /// Connections are numbered in so many bits, beside those for the node.
 const LOCAL_BITS: u32 = 32 - NODE_NUMBERS.trailing_zeros();
@@ -30,8 +31,7 @@ const LOCAL_BITS: u32 = 32 - NODE_NUMBERS.trailing_zeros();
 pub struct Process {
     /// The connection id, as in `CONNECTION_ID()`.
     pub id: u64,
-    /// Checked by every loop over chunks of the running statement.
-    pub(crate) kill_query: KillFlag,
+    pub(crate) interrupt: Interrupt,
     kill_connection: AtomicBool,
     /// Whether the account had SYSTEM_USER at login or at its last SET ROLE.
     is_system_user: AtomicBool,
@@ -76,27 +76,25 @@ pub struct ProcessInfo {
 impl Process {
     /// Ends the running statement with error 1317.
     pub fn kill_query(&self) {
-        self.kill_query.kill_query();
-        self.killed.notify_waiters();
+        self.interrupt.raise(KillFlag::kill_query);
     }
 
     /// Ends the running statement and the connection.
     pub fn kill_connection(&self) {
         self.kill_connection.store(true, Ordering::SeqCst);
         self.kill_query();
+        self.killed.notify_waiters();
         self.killed.notify_one();
     }
 
     /// Ends the running statement with error 3024.
     fn time_out(&self) {
-        self.kill_query.time_out();
-        self.killed.notify_waiters();
+        self.interrupt.raise(KillFlag::time_out);
     }
 
     /// Ends the running statement with error 8175: it holds the most when the server has no memory left.
     pub(crate) fn cancel_for_memory(&self) {
-        self.kill_query.cancel_for_memory();
-        self.killed.notify_waiters();
+        self.interrupt.raise(KillFlag::cancel_for_memory);
     }
 
     /// Ends the running statement when `until` has come, unless the guard is dropped before.
@@ -135,24 +133,10 @@ impl Process {
 
     /// Functions and the planner only know that they were interrupted: gives the reason.
     pub(crate) fn why_interrupted(&self, error: SqlError) -> SqlError {
-        match self.kill_query.check() {
+        match self.interrupt.check() {
             Err(reason) if error.code == ErrorCode::QueryInterrupted.number() => from_exec(reason),
             _ => error,
         }
-    }
-
-    /// Does work that may be dropped at any point, but not beyond a KILL.
-    pub(crate) async fn interruptible<T>(&self, work: impl Future<Output = T>) -> Result<T, ExecError> {
-        tokio::select! {
-            biased;
-            done = work => Ok(done),
-            () = self.query_killed() => Err(self.interruption()),
-        }
-    }
-
-    /// Why the running statement has to stop.
-    fn interruption(&self) -> ExecError {
-        self.kill_query.check().err().unwrap_or(ExecError::Killed)
     }
 
     /// Waits for locks, but not beyond a KILL. Work that is dropped half-way has to leave nothing behind.
@@ -160,24 +144,7 @@ impl Process {
         &self,
         work: impl Future<Output = Result<T, TxnError>>,
     ) -> Result<T, DmlError> {
-        tokio::select! {
-            biased;
-            done = Box::pin(work) => Ok(done?),
-            () = self.query_killed() => Err(self.interruption().into()),
-        }
-    }
-
-    /// Ready when the running statement was killed.
-    pub(crate) async fn query_killed(&self) {
-        loop {
-            let mut notified = std::pin::pin!(self.killed.notified());
-            // Listen first, then look: a KILL in between is not missed.
-            notified.as_mut().enable();
-            if self.kill_query.check().is_err() {
-                return;
-            }
-            notified.await;
-        }
+        Ok(self.interrupt.interruptible(Box::pin(work)).await??)
     }
 
     /// Whether the connection was killed; the server closes it then.
@@ -313,7 +280,7 @@ impl ProcessList {
         });
         let process = Arc::new(Process {
             id,
-            kill_query: KillFlag::of_connection(id),
+            interrupt: Interrupt::new(id),
             kill_connection: AtomicBool::new(false),
             is_system_user: AtomicBool::new(false),
             killed: Notify::new(),

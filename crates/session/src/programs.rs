@@ -85,14 +85,6 @@ impl Programs {
         !self.stack.is_empty()
     }
 
-    pub(crate) fn host(&self) -> Option<Host> {
-        self.stack.last()?.host
-    }
-
-    pub(crate) fn is_within_writer(&self) -> bool {
-        self.host() == Some(Host::Writer)
-    }
-
     /// 1442 for a table that a host uses.
     pub(crate) fn check_unused(&self, table: &TableInfo) -> Result<(), SqlError> {
         if self.used.contains(&table.id) {

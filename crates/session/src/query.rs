@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::ready;
-use tidewater_catalog::{InfoSchema, TableInfo};
+use tidewater_catalog::InfoSchema;
 use tidewater_chunk::Chunk;
-use tidewater_codec::TableId;
 use tidewater_distsql::ReadContext;
 use tidewater_executor::{BoxedOperator, ExecError, TimeSliced, Workers};
 
@@ -26,7 +25,7 @@ use crate::prepared::Parameter;
 use crate::result::{RecordSet, ResultField, Source, StatementResult};
 use crate::row_locks::LockList;
 use crate::session::Session;
-use crate::transaction::{NextTransaction, Reads};
+use crate::transaction::Reads;
 
 /// Plans that are expected to touch more rows than this run on the compute runtime.
 const INLINE_ROWS_MAX: f64 = 1_000.0;
@@ -37,29 +36,26 @@ const CHUNKS_AHEAD: usize = 4;
 
 /// A planned query and what it needs to run.
 pub(crate) struct Planned {
-    pub(crate) plan: Arc<Plan>,
+    pub(crate) base: tidewater_statement::Planned,
     pub(crate) fields: Arc<[ResultField]>,
-    pub(crate) schema: Arc<InfoSchema>,
     pub(crate) watch: Option<Arc<crate::regressions::Watch>>,
 }
 
 impl Planned {
     pub(crate) fn new(plan: Plan, schema: Arc<InfoSchema>) -> Self {
-        Self { fields: result_fields(&plan), plan: Arc::new(plan), schema, watch: None }
+        Self {
+            fields: result_fields(&plan),
+            base: tidewater_statement::Planned::new(plan, schema),
+            watch: None,
+        }
     }
+}
 
-    /// The tables and views that it reads or writes.
-    pub(crate) fn tables(&self) -> impl Iterator<Item = &Arc<TableInfo>> {
-        self.plan.tables.iter().filter_map(|named| self.schema.table(&named.database, &named.table))
-    }
+impl std::ops::Deref for Planned {
+    type Target = tidewater_statement::Planned;
 
-    /// Whether the tables that the plan reads are in another schema what they are in its own.
-    pub(crate) fn fits(&self, other: &Arc<InfoSchema>) -> bool {
-        let is_unchanged = |id: &TableId| {
-            let update_ts = |schema: &InfoSchema| schema.table_by_id(*id).map(|table| table.update_ts);
-            id.is_of_session() || update_ts(&self.schema) == update_ts(other)
-        };
-        Arc::ptr_eq(&self.schema, other) || self.plan.traits.stored_tables.iter().all(is_unchanged)
+    fn deref(&self) -> &Self::Target {
+        &self.base
     }
 }
 
@@ -71,14 +67,14 @@ impl Session {
         sql: Option<&str>,
         arguments: Arguments,
     ) -> Result<StatementResult, SqlError> {
-        if self.explicit && self.txn.is_none() && asks_for_start(statement) {
-            self.open_transaction().await?;
+        if self.transaction.explicit && self.transaction.current.is_none() && asks_for_start(statement) {
+            self.transaction.open(&self.env).await?;
         }
-        let mut context = self.statement_with(arguments);
+        let mut context = self.env.statement_with(&self.transaction, arguments);
         if let ast::Statement::Query(query) = statement {
             context.uses_result_cache = query.as_select().is_none_or(|select| !select.modifiers.sql_no_cache);
         }
-        self.choose_stale_read().await?;
+        self.transaction.choose_stale_read(&mut self.env).await?;
         if let ast::Statement::Query(query) = statement
             && counts_found_rows(query)
         {
@@ -132,14 +128,14 @@ impl Session {
                 Ok(planned) => planned,
                 Err(error) => return Err(on_heap(|| self.end_in_transaction(error)).await),
             };
-            let was_open = self.txn.is_some();
-            let process = Arc::clone(&self.process);
+            let was_open = self.transaction.current.is_some();
+            let process = Arc::clone(&self.env.process);
             let running = on_heap(|| self.run_planned(&planned, context));
             // Stored functions are not dropped half-way: they notice a KILL themselves, and are undone.
             let rows = if planned.plan.traits.calls_functions {
                 running.await
             } else {
-                process.interruptible(running).await.map_err(from_exec)?
+                process.interrupt.interruptible(running).await.map_err(from_exec)?
             };
             match rows {
                 // Not if it has ended a transaction of several statements.
@@ -147,7 +143,7 @@ impl Session {
                     if error.remedy() == Remedy::RetryStatement
                         && left > 0
                         && self.programs.for_host.is_none()
-                        && (!was_open || self.txn.is_some()) =>
+                        && (!was_open || self.transaction.current.is_some()) =>
                 {
                     left -= 1;
                 }
@@ -184,7 +180,7 @@ impl Session {
         let planned = match cached {
             Some(planned) => planned,
             None => {
-                let schema = self.schema();
+                let schema = self.transaction.schema(&self.env);
                 let plan = self.with_plan_context(&schema, context, false, |cx| planner::plan(statement, cx));
                 Planned::new(plan.map_err(|error| self.plan_error(statement, &error))?, schema)
             }
@@ -195,8 +191,8 @@ impl Session {
         let shown = Some(&planned.plan.root).filter(|root| !matches!(&***root, PhysicalPlan::Insert(_)));
         // EXPLAIN FOR CONNECTION must not show what EXPLAIN refuses.
         let is_hidden = planned.plan.tables.iter().any(|table| table.through.is_some())
-            && crate::access::check_explainable(&self.privileges(), &planned).is_err();
-        *self.process.last_plan.lock() = shown.filter(|_| !is_hidden).cloned();
+            && crate::access::check_explainable(&self.env.privileges(), &planned).is_err();
+        *self.env.process.last_plan.lock() = shown.filter(|_| !is_hidden).cloned();
         Ok(planned)
     }
 
@@ -208,32 +204,38 @@ impl Session {
     ) -> Result<RecordSet, SqlError> {
         let plan = Arc::clone(&planned.plan);
         if plan.traits.takes_locks {
-            self.refuse_writes_in_stale_read()?;
+            self.transaction.refuse_writes_in_stale_read()?;
             let rows = on_heap(|| self.run_locking_query(planned, context)).await?;
             let source = Source::Held { chunks: rows.chunks.into(), _memory: rows.memory };
             return Ok(RecordSet::new(Arc::clone(&planned.fields), source, Some(self.statement_end())));
         }
-        if !self.db.table_locks.is_idle() {
+        if !self.env.db.table_locks.is_idle() {
             on_heap(|| self.enter_tables_of(&plan)).await?;
         }
         if plan.traits.calls_functions {
             return on_heap(|| self.run_calling(planned, context)).await;
         }
         let single_key = plan.traits.reads_one_key;
-        self.use_up_settings(&plan);
+        self.transaction.use_up_settings(&self.env, &plan);
         // A lease covers timestamps, so even a read of one key takes one.
         let is_cached = context.uses_result_cache && planned.cached_tables().next().is_some();
-        let snapshot = self.read_snapshot(if is_cached { Reads::Rows } else { reads(&plan) }).await?;
-        self.check_schema(planned, snapshot.ts()).await?;
+        let snapshot = self
+            .transaction
+            .read_snapshot(&self.env, if is_cached { Reads::Rows } else { reads(&plan) })
+            .await?;
+        self.transaction.check_schema(&self.env, planned, snapshot.ts()).await?;
         let cached = if is_cached { self.cached_reads(planned, snapshot.ts()) } else { None };
         let mut builder = self.builder(&plan, snapshot, &planned.schema, context);
         builder.leaves.read.cached = cached;
         builder.leaves.read.work = planned.watch.as_ref().map(|watch| Arc::clone(&watch.work));
         let mut operator = builder.build(&plan.root).map_err(from_exec)?;
-        if single_key && self.db.ddl().is_one_of_several() {
+        if single_key && self.env.db.ddl().is_one_of_several() {
             // It may have waited for a leader while others changed the table, and reads what is newest.
             let chunks = tidewater_executor::collect(&mut *operator).await.map_err(from_exec)?;
-            if self.stale_read.is_none() && !self.in_transaction() && !planned.fits(&self.db.schema()) {
+            if self.env.statement.stale_read.is_none()
+                && !self.transaction.is_active(&self.env)
+                && !planned.fits(&self.env.db.schema())
+            {
                 return Err(tidb_error(8028, SCHEMA_CHANGED));
             }
             let source = Source::Chunks(chunks.into());
@@ -241,7 +243,7 @@ impl Session {
         }
         // One row that waits may take for ever, and the connection's task has to see whether its client is there.
         let heavy = !single_key && (plan.traits.rows_max > INLINE_ROWS_MAX || plan.traits.may_wait);
-        let source = match (&self.db.options.compute, heavy) {
+        let source = match (&self.env.db.options.compute, heavy) {
             (Some(compute), true) => {
                 let (sender, receiver) = mpsc::channel(CHUNKS_AHEAD);
                 let mut rows = Box::pin(drive(operator, sender));
@@ -268,29 +270,18 @@ impl Session {
         planned: &Planned,
         context: &Statement,
     ) -> Result<RowsRead, SqlError> {
-        if self.locks_reads() {
+        if self.transaction.locks_reads(&self.env) {
             return self.run_locking(planned, context).await;
         }
-        self.next_transaction.pessimistic = Some(true);
+        self.transaction.next.pessimistic = Some(true);
         let rows = self.run_locking(planned, context).await;
         // Only a stored function can have written.
         if rows.is_ok() && planned.plan.traits.calls_functions {
-            self.commit_open().await?;
+            self.transaction.commit(&self.env).await?;
         } else {
-            self.rollback_open().await;
+            self.transaction.rollback(&self.env).await;
         }
         rows
-    }
-
-    /// A read under autocommit is a transaction of its own: what SET TRANSACTION said was said of it, also where that
-    /// changes nothing for a read. Queries without tables open no transaction and leave it to the next statement.
-    pub(crate) fn use_up_settings(&mut self, plan: &Plan) {
-        if self.locks_reads() || !self.next_transaction.is_set() {
-            return;
-        }
-        if reads(plan) != Reads::Nothing {
-            self.next_transaction = NextTransaction::default();
-        }
     }
 
     /// The builder of a statement's operators.
@@ -301,21 +292,27 @@ impl Session {
         schema: &Arc<InfoSchema>,
         context: &Statement,
     ) -> Builder {
-        let exec = self.exec_context(context.eval.clone());
-        let mut read = ReadContext::new(exec, self.db.client().clone(), snapshot);
-        read.protocol = self.db.options.protocol;
-        read.result_cache = context.uses_result_cache.then(|| Arc::clone(&self.db.results));
-        read.scan_concurrency = self.vars.hot.scan_concurrency;
+        let exec = self.env.exec_context(context.eval.clone());
+        let mut read = ReadContext::new(exec, self.env.db.client().clone(), snapshot);
+        read.protocol = self.env.db.options.protocol;
+        read.result_cache = context.uses_result_cache.then(|| Arc::clone(&self.env.db.results));
+        read.scan_concurrency = self.env.vars.hot.scan_concurrency;
         let locks = Arc::new(LockList::default());
-        read.dirty = self.own_rows(&plan.traits.stored_tables);
+        read.dirty = self.transaction.own_rows(&plan.traits.stored_tables);
         // An optimistic autocommit statement does not lock while it reads.
-        if self.txn.as_ref().is_some_and(|open| open.is_pessimistic() || self.locks_reads()) {
+        if self
+            .transaction
+            .current
+            .as_ref()
+            .is_some_and(|open| open.is_pessimistic() || self.transaction.locks_reads(&self.env))
+        {
             let locker: Arc<LockList> = Arc::clone(&locks);
             read.locker = Some(locker);
         }
         let virtual_rows = plan.traits.reads_virtual_tables.then(|| {
-            let source = Arc::new(self.virtual_source_for(self.temporary.below(Arc::clone(schema))));
-            let db = Arc::clone(&self.db);
+            let source =
+                Arc::new(self.virtual_source_for(self.transaction.temporary.below(Arc::clone(schema))));
+            let db = Arc::clone(&self.env.db);
             let provider: VirtualRows = Arc::new(move |table| {
                 let (source, db, table) = (Arc::clone(&source), Arc::clone(&db), Arc::clone(table));
                 async move { infoschema::ask_rows(&source, &db, &table).await }.boxed()
@@ -323,41 +320,30 @@ impl Session {
             provider
         });
         // Workers read ahead, which would reorder the calls.
-        let workers = if plan.traits.calls_functions { Workers::ONE } else { self.workers() };
+        let workers = if plan.traits.calls_functions { Workers::ONE } else { self.env.workers() };
         let mut builder = Builder::new(StatementLeaves { read, virtual_rows, locks, calls: None }, workers);
-        builder.apply_cache_bytes = self.vars.hot.apply_cache_bytes;
+        builder.apply_cache_bytes = self.env.vars.hot.apply_cache_bytes;
         builder
-    }
-
-    /// No more than there are threads to compute on: with one, tasks would only take turns.
-    fn workers(&self) -> Workers {
-        let threads = self.db.options.compute.as_ref().map_or(1, |compute| compute.metrics().num_workers());
-        let hot = &self.vars.hot;
-        Workers {
-            joins: hot.join_concurrency.min(threads),
-            aggregates: hot.aggregate_concurrency.min(threads),
-            sorts: hot.executor_concurrency.min(threads),
-        }
     }
 
     /// What virtual tables are computed from.
     pub(crate) fn virtual_source(&self) -> VirtualSource {
-        self.virtual_source_for(self.db.schema())
+        self.virtual_source_for(self.env.db.schema())
     }
 
     fn virtual_source_for(&self, schema: Arc<InfoSchema>) -> VirtualSource {
-        let counts = Arc::clone(&self.db);
-        let partition_counts = Arc::clone(&self.db);
+        let counts = Arc::clone(&self.env.db);
+        let partition_counts = Arc::clone(&self.env.db);
         VirtualSource {
             schema,
-            privileges: self.privileges(),
-            processes: self.db.processes.infos(),
-            session: self.vars.values().clone(),
-            global: self.db.variables.values(),
+            privileges: self.env.privileges(),
+            processes: self.env.db.processes.infos(),
+            session: self.env.vars.values().clone(),
+            global: self.env.db.services.variables.values(),
             status: self.status_lines(),
-            now_micros: self.db.options.clock.now_micros(),
-            time_zone: self.vars.hot.time_zone.clone(),
-            stats: self.db.stats(),
+            now_micros: self.env.db.options.clock.now_micros(),
+            time_zone: self.env.vars.hot.time_zone.clone(),
+            stats: self.env.db.stats(),
             row_counts: Box::new(move |table| counts.stats().row_count(table)),
             partition_rows: Box::new(move |table, partition| {
                 partition_counts.stats().partition_rows(table, partition)
@@ -367,8 +353,8 @@ impl Session {
 
     /// The lines of SHOW STATUS, in order.
     fn status_lines(&self) -> Vec<(String, String)> {
-        let (version, cipher) = self.options.tls.clone().unwrap_or_default();
-        let mut lines = self.db.status_lines();
+        let (version, cipher) = self.env.options.tls.clone().unwrap_or_default();
+        let mut lines = self.env.db.status_lines();
         lines.extend([("Ssl_cipher".to_owned(), cipher), ("Ssl_version".to_owned(), version)]);
         lines.sort();
         lines
@@ -381,12 +367,12 @@ impl Session {
         query: ast::Query,
         rows: Vec<Row>,
     ) -> Result<Vec<Row>, SqlError> {
-        let context = self.statement(self.arguments.clone());
+        let context = self.env.statement(&self.transaction, self.env.statement.arguments.clone());
         let statement = ast::Statement::Query(Box::new(query));
         let plan = self
             .with_plan_context(&schema, &context, false, |cx| planner::plan(&statement, cx))
             .map_err(|error| from_plan(&error))?;
-        let snapshot = self.db.client().snapshot(Snapshot::LATEST);
+        let snapshot = self.env.db.client().snapshot(Snapshot::LATEST);
         let mut builder = self.builder(&plan, snapshot, &schema, &context);
         let rows = Arc::new(rows);
         builder.leaves.virtual_rows = Some(Arc::new(move |_| ready(Ok(rows.as_ref().clone())).boxed()));
@@ -400,9 +386,9 @@ impl Session {
     pub(crate) async fn evaluate(&mut self, expr: &ast::Expr) -> Result<(Datum, FieldType), SqlError> {
         // A constant is what it is, also where the time that was asked for is gone.
         if !matches!(expr, ast::Expr::Literal(_)) {
-            self.choose_stale_read().await?;
+            self.transaction.choose_stale_read(&mut self.env).await?;
         }
-        let arguments = Arguments { values: self.arguments.clone(), key: None };
+        let arguments = Arguments { values: self.env.statement.arguments.clone(), key: None };
         let Parameter { value, field_type } =
             self.value_of(&ast::Statement::select(expr.clone()), arguments).await?;
         Ok((value, field_type))
@@ -414,7 +400,7 @@ impl Session {
         statement: &ast::Statement,
         arguments: Arguments,
     ) -> Result<Parameter, SqlError> {
-        let context = self.statement_with(arguments);
+        let context = self.env.statement_with(&self.transaction, arguments);
         let planned = self.plan_statement(statement, &context)?;
         let field_type =
             planned.fields.first().map_or_else(FieldType::null, |field| field.field_type.clone());
@@ -479,10 +465,10 @@ impl Session {
             }
             self.assign_row(targets.iter().cloned(), &chunk, &fields)?;
         }
-        let mut ok = self.ok();
+        let mut ok = self.env.ok();
         ok.affected_rows = found as u64;
         if found == 0 {
-            self.warnings.push(tidewater_types::Warning {
+            self.env.statement.warnings.push(tidewater_types::Warning {
                 level: tidewater_types::WarningLevel::Warning,
                 code: ErrorCode::SpFetchNoData.number(),
                 message: "No data - zero rows fetched, selected, or processed".to_owned(),

@@ -132,19 +132,19 @@ impl Session {
         sql: &str,
         context: &Statement,
     ) -> Planned {
-        let (traits, stats) = (&planned.plan.traits, self.db.stats());
+        let (traits, stats) = (&planned.plan.traits, self.env.db.stats());
         let streams = !traits.takes_locks && !traits.calls_functions;
         if traits.scanned_tables.is_empty()
             || !streams
             || sql.len() > TEXT_BYTES_MAX
-            || self.vars.by_name("tidewater_undo_plan_regressions") != "ON"
+            || self.env.vars.by_name("tidewater_undo_plan_regressions") != "ON"
         {
             return planned;
         }
         let form = normalize(sql, context.eval.sql_mode);
         let versions: Versions =
             traits.stored_tables.iter().map(|table| (*table, stats.table_stats(*table).version)).collect();
-        let history = self.db.regressions.history(&form.digest, &traits.stored_tables);
+        let history = self.env.db.regressions.history(&form.digest, &traits.stored_tables);
         let former = history.lock().begin(&versions, |table, version| stats.of_version(table, version));
         let fallback = former.and_then(|(kept, bad_cost)| {
             let mut quiet = context.clone();
@@ -158,7 +158,7 @@ impl Session {
             Some(fallback)
         });
         self.note_plan(&mut history.lock().plans, &planned.plan, &form, sql, context);
-        let regressions = Arc::clone(&self.db.regressions);
+        let regressions = Arc::clone(&self.env.db.regressions);
         planned.watch =
             Some(Arc::new(Watch { regressions, history, versions, form, fallback, work: Arc::default() }));
         planned

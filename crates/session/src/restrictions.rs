@@ -14,7 +14,7 @@ use crate::session::Session;
 
 /// Whether the restrictions apply. Earlier releases ran these statements, so an upgraded database starts without them.
 pub(crate) fn apply(session: &Session) -> bool {
-    !session.internal && session.vars.by_name("tidewater_strict_queries") == "ON"
+    !session.env.internal && session.env.vars.by_name("tidewater_strict_queries") == "ON"
 }
 
 /// Rejects a statement that the session's state forbids. Runs before the statement's implicit commit.
@@ -31,8 +31,14 @@ pub(crate) fn check(session: &Session, statement: &Statement) -> Result<(), SqlE
 
 /// Row changes are not decided here, but when they run in their transaction.
 fn violates_read_only(session: &Session, statement: &Statement) -> bool {
-    let by_default = session.vars.hot.read_only;
-    let currently = || if session.in_transaction() { session.in_read_only_transaction() } else { by_default };
+    let by_default = session.env.vars.hot.read_only;
+    let currently = || {
+        if session.transaction.is_active(&session.env) {
+            session.transaction.in_read_only_transaction(&session.env)
+        } else {
+            by_default
+        }
+    };
     match statement {
         Statement::Query(query)
             if query.locks.iter().any(|lock| lock.strength == LockStrength::Update) && currently() =>
@@ -56,8 +62,10 @@ fn violates_read_only(session: &Session, statement: &Statement) -> bool {
 
 fn is_temporary(session: &Session, name: &ObjectName) -> bool {
     session
+        .env
+        .names()
         .database_name(name.schema.as_deref())
-        .is_ok_and(|database| session.temporary.find(&database, &name.name).is_some())
+        .is_ok_and(|database| session.transaction.temporary.find(&database, &name.name).is_some())
 }
 
 /// The tables that a statement creates, alters, renames, empties or drops.

@@ -270,8 +270,11 @@ impl RecordSet {
             Some(process) => {
                 // Between two chunks of a cursor other statements run: the limit is not one for them.
                 let _limit = self.deadline.map(|deadline| process.time_limit(deadline));
-                let pulled =
-                    process.interruptible(self.pull()).await.unwrap_or_else(|error| Err(from_exec(error)));
+                let pulled = process
+                    .interrupt
+                    .interruptible(self.pull())
+                    .await
+                    .unwrap_or_else(|error| Err(from_exec(error)));
                 pulled.map_err(|error| process.why_interrupted(error))
             }
         };

@@ -19,7 +19,7 @@ impl Session {
         arguments: &[Parameter],
         view: Option<tidewater_codec::TableId>,
     ) -> Result<Datum, SqlError> {
-        let schema = self.db.schema();
+        let schema = self.env.db.schema();
         let found = schema.table(database, name).and_then(|table| Some((table.id, table.sequence.as_ref()?)));
         let (id, info) = found.ok_or_else(|| no_such_table(database, name))?;
         if matches!(call, SequenceCall::Next | SequenceCall::Set) {
@@ -32,7 +32,7 @@ impl Session {
                 privileges.check_table(database, name, Rights::SELECT, "SELECT")
             })?;
         }
-        let (sequence, failed) = (self.db.sequences.get(id, info), |error| from_txn(&error));
+        let (sequence, failed) = (self.env.db.services.sequences.get(id, info), |error| from_txn(&error));
         let argument = |position: usize| arguments.get(position)?.value.as_i64();
         let value = match (call, argument(0)) {
             (SequenceCall::Next, _) => {

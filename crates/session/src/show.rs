@@ -10,47 +10,13 @@ mod stats;
 use tidewater_catalog::ProgramKind;
 use tidewater_expr::EvalContext;
 use tidewater_parser::ast::{ShowFilter, ShowKind};
-use tidewater_types::{Collation, Datum, FieldType, SqlError};
+use tidewater_types::{Datum, SqlError};
 
-use crate::infoschema::{Row, Source};
+use crate::infoschema::Source;
 use crate::session::Session;
 
 pub(crate) use tidewater_accounts::like;
-
-/// The answer of a SHOW before it is filtered.
-pub(crate) struct Table {
-    pub(crate) columns: Vec<(String, FieldType)>,
-    pub(crate) rows: Vec<Row>,
-    /// The column LIKE looks at.
-    pub(crate) like_column: usize,
-}
-
-impl Table {
-    pub(crate) fn new(columns: &[(&str, FieldType)], rows: Vec<Row>) -> Self {
-        let columns =
-            columns.iter().map(|(name, field_type)| ((*name).to_owned(), field_type.clone())).collect();
-        Self { columns, rows, like_column: 0 }
-    }
-
-    /// A table of text columns.
-    pub(crate) fn of_text(columns: &[&str], rows: Vec<Row>) -> Self {
-        Self {
-            columns: columns.iter().map(|name| ((*name).to_owned(), text_type())).collect(),
-            rows,
-            like_column: 0,
-        }
-    }
-
-    /// A table of this shape without rows.
-    pub(crate) fn empty(columns: &[&str]) -> Self {
-        Self::of_text(columns, Vec::new())
-    }
-}
-
-/// The type of most columns.
-pub(crate) fn text_type() -> FieldType {
-    FieldType::varchar(256).with_collation(Collation::Utf8mb4GeneralCi)
-}
+pub(crate) use tidewater_statement::{ResultTable as Table, text_type};
 
 /// Computes the unfiltered answer.
 pub(crate) async fn compute(
@@ -92,8 +58,8 @@ pub(crate) async fn compute(
                 crate::infoschema::text(format!("no {what} here")),
             ]],
         )),
-        ShowKind::Charset => Ok(server::charsets(&session.vars)),
-        ShowKind::Collation => Ok(server::collations(&session.vars)),
+        ShowKind::Charset => Ok(server::charsets(&session.env.vars)),
+        ShowKind::Collation => Ok(server::collations(&session.env.vars)),
         ShowKind::ProcessList { full } => Ok(server::processlist(source, *full)),
         ShowKind::Grants { user, using } => {
             crate::statements::accounts::show_grants(session, user.as_ref(), using)

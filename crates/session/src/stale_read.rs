@@ -14,8 +14,9 @@ use tidewater_txn::{ReplicaRead, Snapshot};
 use tidewater_types::{ErrorCode, SqlError, Time};
 
 use crate::database::Database;
+use crate::environment::Environment;
 use crate::error::{from_ddl, from_txn, sql_error};
-use crate::session::Session;
+use crate::transaction::TransactionState;
 
 /// The time in the past that a statement reads at.
 pub(crate) struct StaleRead {
@@ -39,40 +40,104 @@ impl StaleRead {
     }
 }
 
-impl Session {
+impl TransactionState {
     /// Decides at the start of a query whether it reads the past.
-    pub(crate) async fn choose_stale_read(&mut self) -> Result<(), SqlError> {
-        self.stale_read = None;
-        let staleness = self.vars.hot.read_staleness_secs;
+    pub(crate) async fn choose_stale_read(&mut self, env: &mut Environment) -> Result<(), SqlError> {
+        env.statement.stale_read = None;
+        let staleness = env.vars.hot.read_staleness_secs;
         let snapshot = match &self.named_snapshot {
             Some(named) => named.clone(),
-            None if staleness > 0 && !self.explicit && self.vars.hot.autocommit => {
-                let snapshot = self.db.past_snapshot(self.ago(staleness).await?).await?;
+            None if staleness > 0 && !self.explicit && env.vars.hot.autocommit => {
+                let snapshot = env.db.past_snapshot(self.ago(env, staleness).await?).await?;
                 // Any replica may answer that knows what was then.
                 snapshot.with_replica_read(ReplicaRead::Mixed).with_stale_read()
             }
             None => return Ok(()),
         };
-        let schema = self.db.ddl().schema_at(snapshot.ts()).await.map_err(from_ddl)?;
-        self.stale_read = Some(StaleRead { snapshot, schema, is_as_of: false });
+        let schema = env.db.ddl().schema_at(snapshot.ts()).await.map_err(from_ddl)?;
+        env.statement.stale_read = Some(StaleRead { snapshot, schema, is_as_of: false });
         Ok(())
     }
 
+    /// Error 1105 while `tidb_snapshot` is set: the past cannot be written to.
+    pub(crate) fn refuse_writes_in_stale_read(&self) -> Result<(), SqlError> {
+        if self.named_snapshot.is_none() {
+            return Ok(());
+        }
+        let message = "can not execute write statement when 'tidb_snapshot' is set";
+        Err(sql_error(ErrorCode::UnknownError, message))
+    }
+
+    async fn ago(&self, env: &Environment, seconds: u64) -> Result<StartTs, SqlError> {
+        let now = env.db.client().low_resolution_timestamp().await.map_err(|error| from_txn(&error))?.0;
+        let then = now.physical_ms().saturating_sub(seconds.saturating_mul(1000));
+        Ok(StartTs(TimeStamp::compose(then, 0)))
+    }
+
+    /// `SET tidb_snapshot`: a timestamp or a time; nothing, or zero, is the present.
+    pub(crate) async fn name_snapshot(&mut self, env: &Environment, text: &str) -> Result<(), SqlError> {
+        let ts = self.past_named(env, text)?;
+        self.named_snapshot = if ts.0.is_zero() { None } else { Some(self.stale_snapshot(env, ts).await?) };
+        Ok(())
+    }
+
+    /// `START TRANSACTION READ ONLY AS OF TIMESTAMP`.
+    pub(crate) async fn begin_stale_transaction(
+        &mut self,
+        env: &Environment,
+        text: &str,
+    ) -> Result<(), SqlError> {
+        let ts = self.past_named(env, text)?;
+        let snapshot = self.stale_snapshot(env, ts).await?;
+        let schema = env.db.ddl().schema_at(ts).await.map_err(from_ddl)?;
+        self.open_view(env, snapshot, schema).await
+    }
+
+    pub(crate) async fn stale_snapshot(&self, env: &Environment, ts: StartTs) -> Result<Snapshot, SqlError> {
+        // What was read stays as it was: stores commit above it, and the future would last until its time has come.
+        if ts.0 > env.db.services.current_ts().await? {
+            let message = "cannot set read timestamp to a future time";
+            return Err(sql_error(ErrorCode::UnknownError, message));
+        }
+        env.db.past_snapshot(ts).await
+    }
+
+    fn past_named(&self, env: &Environment, text: &str) -> Result<StartTs, SqlError> {
+        if text.is_empty() {
+            return Ok(StartTs::default());
+        }
+        let bits = match text.parse::<u64>() {
+            Ok(bits) => Some(bits),
+            Err(_) => Time::parse(text, 3, env.vars.hot.sql_mode)
+                .ok()
+                .and_then(|parsed| env.vars.hot.time_zone.utc_micros(parsed.time).ok())
+                .map(|micros| TimeStamp::compose(micros as u64 / 1000, 0).into_inner()),
+        };
+        bits.map(StartTs::new).ok_or_else(|| {
+            sql_error(
+                ErrorCode::WrongValueForVar,
+                format!("Variable 'tidb_snapshot' can't be set to the value of '{text}'"),
+            )
+        })
+    }
+}
+
+impl crate::session::Session {
     /// Notes that a statement cannot be planned before the time of its AS OF TIMESTAMP is chosen. So others need not be
     /// looked through for one.
     pub(crate) fn plan_error(&mut self, statement: &ast::Statement, error: &PlanError) -> SqlError {
-        self.wants_as_of = matches!(error, PlanError::ReadsPast);
+        self.env.statement.wants_as_of = matches!(error, PlanError::ReadsPast);
         self.unless_told_too_much(statement, error)
     }
 
     /// Chooses the time of AS OF TIMESTAMP, if planning has met one: then the query is to be planned again.
     pub(crate) async fn choose_as_of(&mut self, statement: &ast::Statement) -> Result<bool, SqlError> {
         let ast::Statement::Query(query) = statement else { return Ok(false) };
-        if !std::mem::take(&mut self.wants_as_of) {
+        if !std::mem::take(&mut self.env.statement.wants_as_of) {
             return Ok(false);
         }
         let refused = |reason: &str| SqlError::with(ErrorCode::AsOf, &[&reason]);
-        if self.explicit || self.named_snapshot.is_some() {
+        if self.transaction.explicit || self.transaction.named_snapshot.is_some() {
             return Err(refused("as of timestamp can't be set in transaction."));
         }
         let (mut times, mut is_everywhere) = (Vec::new(), true);
@@ -88,75 +153,17 @@ impl Session {
             if value.is_null() {
                 return Err(refused("as of timestamp cannot be NULL"));
             }
-            let ts = self.past_named(&self.datum_text(&value))?;
+            let ts = self.transaction.past_named(&self.env, &tidewater_statement::datum_text(&value))?;
             if !is_everywhere || chosen.is_some_and(|other| other != ts) {
                 return Err(refused("can not set different time in the as of"));
             }
             chosen = Some(ts);
         }
         let Some(ts) = chosen else { return Ok(false) };
-        let snapshot = self.stale_snapshot(ts).await?;
-        let schema = self.db.ddl().schema_at(ts).await.map_err(from_ddl)?;
-        self.stale_read = Some(StaleRead { snapshot, schema, is_as_of: true });
+        let snapshot = self.transaction.stale_snapshot(&self.env, ts).await?;
+        let schema = self.env.db.ddl().schema_at(ts).await.map_err(from_ddl)?;
+        self.env.statement.stale_read = Some(StaleRead { snapshot, schema, is_as_of: true });
         Ok(true)
-    }
-
-    /// Error 1105 while `tidb_snapshot` is set: the past cannot be written to.
-    pub(crate) fn refuse_writes_in_stale_read(&self) -> Result<(), SqlError> {
-        if self.named_snapshot.is_none() {
-            return Ok(());
-        }
-        let message = "can not execute write statement when 'tidb_snapshot' is set";
-        Err(sql_error(ErrorCode::UnknownError, message))
-    }
-
-    async fn ago(&self, seconds: u64) -> Result<StartTs, SqlError> {
-        let now = self.db.client().low_resolution_timestamp().await.map_err(|error| from_txn(&error))?.0;
-        let then = now.physical_ms().saturating_sub(seconds.saturating_mul(1000));
-        Ok(StartTs(TimeStamp::compose(then, 0)))
-    }
-
-    /// `SET tidb_snapshot`: a timestamp or a time; nothing, or zero, is the present.
-    pub(crate) async fn name_snapshot(&mut self, text: &str) -> Result<(), SqlError> {
-        let ts = self.past_named(text)?;
-        self.named_snapshot = if ts.0.is_zero() { None } else { Some(self.stale_snapshot(ts).await?) };
-        Ok(())
-    }
-
-    /// `START TRANSACTION READ ONLY AS OF TIMESTAMP`.
-    pub(crate) async fn begin_stale_transaction(&mut self, text: &str) -> Result<(), SqlError> {
-        let ts = self.past_named(text)?;
-        let snapshot = self.stale_snapshot(ts).await?;
-        let schema = self.db.ddl().schema_at(ts).await.map_err(from_ddl)?;
-        self.open_view(snapshot, schema).await
-    }
-
-    async fn stale_snapshot(&self, ts: StartTs) -> Result<Snapshot, SqlError> {
-        // What was read stays as it was: stores commit above it, and the future would last until its time has come.
-        if ts.0 > self.current_ts().await? {
-            let message = "cannot set read timestamp to a future time";
-            return Err(sql_error(ErrorCode::UnknownError, message));
-        }
-        self.db.past_snapshot(ts).await
-    }
-
-    fn past_named(&self, text: &str) -> Result<StartTs, SqlError> {
-        if text.is_empty() {
-            return Ok(StartTs::default());
-        }
-        let bits = match text.parse::<u64>() {
-            Ok(bits) => Some(bits),
-            Err(_) => Time::parse(text, 3, self.vars.hot.sql_mode)
-                .ok()
-                .and_then(|parsed| self.vars.hot.time_zone.utc_micros(parsed.time).ok())
-                .map(|micros| TimeStamp::compose(micros as u64 / 1000, 0).into_inner()),
-        };
-        bits.map(StartTs::new).ok_or_else(|| {
-            sql_error(
-                ErrorCode::WrongValueForVar,
-                format!("Variable 'tidb_snapshot' can't be set to the value of '{text}'"),
-            )
-        })
     }
 }
 

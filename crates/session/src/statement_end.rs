@@ -7,7 +7,7 @@ use tidewater_types::SqlError;
 
 use crate::processes::Process;
 use crate::result::StatusFlags;
-use crate::warnings::WarningList;
+use tidewater_statement::WarningList;
 
 /// Travels with a [`RecordSet`](crate::RecordSet) and closes the statement's books once, also when it is dropped.
 pub(crate) struct StatementEnd {

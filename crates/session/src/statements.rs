@@ -21,7 +21,6 @@ mod show;
 mod stats_locks;
 mod transactions;
 mod tuning;
-mod use_database;
 
 pub(crate) use crate::system_sql::{hex_literal, quoted};
 pub(crate) use admin::maintenance_of;

@@ -231,16 +231,16 @@ impl Session {
         table: TableId,
         mut stats: TableStats,
     ) -> Result<(), SqlError> {
-        stats.version = self.current_ts().await?.into_inner();
+        stats.version = self.env.db.services.current_ts().await?.into_inner();
         let values = format!("{table}, {}, {}", stats.version, quoted(&stats.to_json()));
-        let mut session = self.db.internal_session()?;
+        let mut session = self.env.db.internal_session()?;
         session.query(&format!("REPLACE INTO mysql.table_stats VALUES ({values})")).await?;
         session.close().await;
-        if !self.db.stats().table_stats(table).partition_rows.is_empty() {
-            PartitionRecords::of(&self.db, table)?.keep_only(stats.partition_rows.keys()).await?;
+        if !self.env.db.stats().table_stats(table).partition_rows.is_empty() {
+            PartitionRecords::of(&self.env.db, table)?.keep_only(stats.partition_rows.keys()).await?;
         }
-        self.db.take_stats(table, stats).await?;
-        self.db.fit_statistics();
-        self.db.notify(|notices| notices.statistics += 1).await
+        self.env.db.take_stats(table, stats).await?;
+        self.env.db.fit_statistics();
+        self.env.db.notify(|notices| notices.statistics += 1).await
     }
 }

@@ -1,20 +1,32 @@
 //! SQL that the server runs on its own system tables.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use async_trait::async_trait;
 use tidewater_accounts::SystemSql;
 use tidewater_ddl::Meta;
-use tidewater_types::{Datum, FieldType, SqlError};
+use tidewater_statement::SystemSessions;
+use tidewater_types::{Datum, ErrorCode, FieldType, SqlError};
 
 use crate::database::Database;
 use crate::infoschema::optional;
 use crate::session::Session;
 
-/// A pessimistic transaction of an internal session. Its first query takes the snapshot; dropping it rolls it back.
-pub(crate) struct SystemTransaction(Box<Session>);
+/// Opens the internal sessions of a database, which owns this value.
+pub(crate) struct InternalSessions(pub(crate) Weak<Database>);
 
-impl SystemTransaction {
+impl SystemSessions for InternalSessions {
+    fn open(&self) -> Result<Box<dyn SystemSql>, SqlError> {
+        let database = self.0.upgrade().ok_or_else(|| SqlError::with(ErrorCode::ServerShutdown, &[]))?;
+        Ok(Box::new(SystemSession(Box::new(database.internal_session()?))))
+    }
+}
+
+/// An internal session. Dropping it rolls back its transaction.
+pub(crate) struct SystemSession(Box<Session>);
+
+impl SystemSession {
+    /// Begins a pessimistic transaction, whose first query takes the snapshot.
     pub(crate) async fn begin(database: &Arc<Database>) -> Result<Self, SqlError> {
         let mut session = Box::new(database.internal_session()?);
         // The defaults for client sessions must not change the meaning of these statements.
@@ -28,26 +40,26 @@ impl SystemTransaction {
             ("tidb_mem_quota_query", "0"),
             ("innodb_lock_wait_timeout", "50"),
         ] {
-            session.vars.set_known(name, value);
+            session.env.vars.set_known(name, value);
         }
         session.query("BEGIN PESSIMISTIC").await?;
         Ok(Self(session))
     }
 
     pub(crate) async fn meta(&mut self) -> Result<Meta<'_>, SqlError> {
-        Ok(Meta::new(&mut self.0.open_transaction().await?.txn))
+        Ok(Meta::new(&mut self.0.transaction.open(&self.0.env).await?.txn))
     }
 
     pub(crate) async fn commit(mut self) -> Result<(), SqlError> {
         // Lease renewal reads the notices, and this commit may wait for a renewal while it has them locked. Readers
         // pass the locks of a two-phase commit, but wait for those of an async commit.
-        self.0.open_transaction().await?.txn.commit_in_two_phases();
-        self.0.commit_open().await
+        self.0.transaction.open(&self.0.env).await?.txn.commit_in_two_phases();
+        self.0.transaction.commit(&self.0.env).await
     }
 }
 
 #[async_trait]
-impl SystemSql for SystemTransaction {
+impl SystemSql for SystemSession {
     async fn query(&mut self, sql: &str) -> Result<Vec<Vec<String>>, SqlError> {
         read_rows(&mut self.0, sql).await
     }

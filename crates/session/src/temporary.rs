@@ -20,8 +20,9 @@ use tidewater_table::{AutoId, AutoIdKind};
 use tidewater_txn::OwnRows;
 use tidewater_types::{ErrorCode, SqlError};
 
+use crate::environment::Environment;
 use crate::error::{sql_error, tidb_error};
-use crate::session::Session;
+use crate::transaction::TransactionState;
 use crate::written_rows::WrittenRows;
 
 /// The temporary tables of a session.
@@ -45,8 +46,8 @@ struct LocalTable {
 /// Versions of the schema of all sessions stay below this; those with tables of the session are above.
 const OWN_VERSIONS: i64 = 1 << 40;
 
-impl TemporaryTables {
-    pub(crate) fn new() -> Self {
+impl Default for TemporaryTables {
+    fn default() -> Self {
         let keys = |ids: Range<TableId>| {
             physical_key::table_prefix(ids.start.unpartitioned())
                 ..physical_key::table_prefix(ids.end.unpartitioned())
@@ -59,7 +60,9 @@ impl TemporaryTables {
             schema: Mutex::default(),
         }
     }
+}
 
+impl TemporaryTables {
     /// A schema with the session's own tables in it.
     pub(crate) fn over(&self, base: Arc<InfoSchema>) -> Arc<InfoSchema> {
         if self.tables.is_empty() {
@@ -126,19 +129,25 @@ impl TemporaryTables {
     }
 }
 
-impl Session {
+impl TransactionState {
     /// The newest schema, with the session's own tables.
-    pub(crate) fn newest_schema(&self) -> Arc<InfoSchema> {
-        self.temporary.over(self.db.schema())
+    pub(crate) fn newest_schema(&self, env: &Environment) -> Arc<InfoSchema> {
+        self.temporary.over(env.db.schema())
     }
 
     /// The counter of a table. Those of temporary tables count for one session.
-    pub(crate) fn counter(&self, database: DbId, table: &TableInfo, kind: AutoIdKind) -> Arc<AutoId> {
-        let ids = self.db.auto_ids();
+    pub(crate) fn counter(
+        &self,
+        env: &Environment,
+        database: DbId,
+        table: &TableInfo,
+        kind: AutoIdKind,
+    ) -> Arc<AutoId> {
+        let ids = env.db.auto_ids();
         if !table.id.is_temporary() {
             let counter = ids.counter(database, table.id, kind);
             if kind != AutoIdKind::RowId {
-                crate::auto_increment::configure(&self.db, table, &counter);
+                crate::auto_increment::configure(&env.db, table, &counter);
             }
             return counter;
         }
@@ -157,7 +166,7 @@ impl Session {
 
     /// Whether there are rows of a table that only this session sees.
     pub(crate) fn has_own_rows(&self, table: TableId) -> bool {
-        match &self.txn {
+        match &self.current {
             Some(open) => open.is_dirty(table),
             None => {
                 table.is_of_session()
@@ -172,21 +181,21 @@ impl Session {
             return None;
         }
         let view =
-            self.txn.as_ref().map_or_else(|| self.temporary.rows.view(), |open| open.txn.buffer().view());
+            self.current.as_ref().map_or_else(|| self.temporary.rows.view(), |open| open.txn.buffer().view());
         Some(Arc::new(WrittenRows::new(view)))
     }
 
     fn forget_own_rows(&mut self, range: &Range<Key>) {
-        match &mut self.txn {
+        match &mut self.current {
             Some(open) => open.txn.forget_own_rows(range),
             None => self.temporary.rows.forget(range),
         }
     }
 
     /// Error 1114 if a temporary table has outgrown `tidb_tmp_table_max_size`.
-    pub(crate) fn check_temporary_size(&self, table: &TableInfo) -> Result<(), SqlError> {
-        let Some(open) = self.txn.as_ref().filter(|_| table.id.is_temporary()) else { return Ok(()) };
-        let limit = self.vars.by_name("tidb_tmp_table_max_size").parse().unwrap_or(usize::MAX);
+    pub(crate) fn check_temporary_size(&self, env: &Environment, table: &TableInfo) -> Result<(), SqlError> {
+        let Some(open) = self.current.as_ref().filter(|_| table.id.is_temporary()) else { return Ok(()) };
+        let limit = env.vars.by_name("tidb_tmp_table_max_size").parse().unwrap_or(usize::MAX);
         let buffer = open.txn.buffer();
         if buffer.bytes() < limit {
             return Ok(());
@@ -214,8 +223,12 @@ impl Session {
     }
 
     /// Drops a table of the session itself. Gives whether there was one.
-    pub(crate) fn drop_temporary_table(&mut self, name: &ObjectName) -> Result<bool, SqlError> {
-        let database = self.database_name(name.schema.as_deref())?;
+    pub(crate) fn drop_temporary_table(
+        &mut self,
+        env: &Environment,
+        name: &ObjectName,
+    ) -> Result<bool, SqlError> {
+        let database = env.names().database_name(name.schema.as_deref())?;
         let Some(id) = self.temporary.find(&database, &name.name).map(|table| table.id) else {
             return Ok(false);
         };
@@ -225,8 +238,12 @@ impl Session {
     }
 
     /// Empties a table of the session itself. Gives whether there is one.
-    pub(crate) fn truncate_temporary_table(&mut self, name: &ObjectName) -> Result<bool, SqlError> {
-        let database = self.database_name(name.schema.as_deref())?;
+    pub(crate) fn truncate_temporary_table(
+        &mut self,
+        env: &Environment,
+        name: &ObjectName,
+    ) -> Result<bool, SqlError> {
+        let database = env.names().database_name(name.schema.as_deref())?;
         let Some(id) = self.temporary.find(&database, &name.name).map(|table| table.id) else {
             return Ok(false);
         };
@@ -236,8 +253,12 @@ impl Session {
     }
 
     /// Error 8200 for RENAME TABLE of a table of the session itself.
-    pub(crate) fn refuse_temporary_rename(&self, name: &ObjectName) -> Result<(), SqlError> {
-        let Ok(database) = self.database_name(name.schema.as_deref()) else { return Ok(()) };
+    pub(crate) fn refuse_temporary_rename(
+        &self,
+        env: &Environment,
+        name: &ObjectName,
+    ) -> Result<(), SqlError> {
+        let Ok(database) = env.names().database_name(name.schema.as_deref()) else { return Ok(()) };
         match self.temporary.find(&database, &name.name) {
             None => Ok(()),
             Some(_) => Err(tidb_error(8200, "TiDB doesn't support RENAME TABLE for local temporary table")),

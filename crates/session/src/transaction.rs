@@ -7,27 +7,33 @@
 //! start: it is what its commit checks.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use tidewater_catalog::{InfoSchema, TableInfo};
-use tidewater_codec::{CommitTs, PhysicalTableId, StartTs, TableId, TimeStamp, physical_key};
-use tidewater_ddl::LockSet;
+use tidewater_codec::{
+    CommitTs, Handle, PhysicalTableId, RowPlace, StartTs, TableId, TimeStamp, physical_key,
+};
+use tidewater_ddl::{LockScope, LockSet};
 use tidewater_executor::{ExecError, MemoryReservation, begin_long_computation};
+use tidewater_planner::Plan;
 use tidewater_txn::{
     CommitGate, CommitPass, Isolation as ReadIsolation, Refusal, Snapshot, Stage, Transaction, TxnError,
     TxnKind, TxnOptions,
 };
-use tidewater_types::{SqlError, Warning, WarningLevel};
+use tidewater_types::{ErrorCode, SqlError, SqlMode, Warning, WarningLevel};
 
 use crate::database::Database;
 use crate::dml::DmlError;
-use crate::error::{SCHEMA_CHANGED, SCHEMA_OUT_OF_DATE, from_ddl, from_exec, from_txn, tidb_error};
-use crate::metadata_locks::transaction_locks;
+use crate::environment::Environment;
+use crate::error::{
+    SCHEMA_CHANGED, SCHEMA_OUT_OF_DATE, from_ddl, from_exec, from_table, from_txn, sql_error, tidb_error,
+};
 use crate::processes::Process;
-use crate::query::Planned;
-use crate::session::Session;
+use crate::query::{Planned, reads};
+use crate::result::StatusFlags;
 use crate::variables::{Hot, Isolation};
 
 /// MySQL's number of the warning about an ignored snapshot: one of its storage engines' own.
@@ -112,7 +118,7 @@ const WRITE_BYTES: usize = 256;
 const LONG_COMMIT_KEYS: usize = 4096;
 
 impl OpenTransaction {
-    /// [`Session::commit`] for a task that has no session.
+    /// Commits, unless the schema has changed under the transaction.
     pub(crate) async fn commit(
         &mut self,
         db: &Arc<Database>,
@@ -130,7 +136,7 @@ impl OpenTransaction {
             self.txn.commit_in_two_phases();
             latest = tokio::select! {
                 biased;
-                () = process.query_killed() => return Err(TxnError::Interrupted),
+                () = process.interrupt.query_killed() => return Err(TxnError::Interrupted),
                 latest = Box::pin(db.cached_tables.outlast_readers(db.client(), &cached)) => latest?,
             };
         }
@@ -226,7 +232,7 @@ impl CommitGate for SchemaGate {
         let held = tokio::select! {
             biased;
             held = self.db.ddl().hold_schema(commit) => held,
-            () = self.process.query_killed() => return Err(Refusal::Interrupted),
+            () = self.process.interrupt.query_killed() => return Err(Refusal::Interrupted),
         };
         let (guard, latest) = held.map_err(|_| Refusal::Unsure(SCHEMA_OUT_OF_DATE.to_owned()))?;
         let locks = self.locks.upgrade().ok_or(Refusal::Interrupted)?;
@@ -256,66 +262,159 @@ fn are_unchanged(touched: &BTreeMap<TableId, Arc<TableInfo>>, schema: &InfoSchem
     })
 }
 
-impl Session {
-    pub(crate) fn in_transaction(&self) -> bool {
-        self.explicit || (self.txn.is_some() && !self.vars.hot.autocommit)
+/// The data that only one session sees: its transaction, the snapshot that it has named, and its temporary tables.
+#[derive(Default)]
+pub(crate) struct TransactionState {
+    pub(crate) current: Option<OpenTransaction>,
+    /// BEGIN was said: the transaction lasts until COMMIT or ROLLBACK.
+    pub(crate) explicit: bool,
+    pub(crate) next: NextTransaction,
+    pub(crate) metadata: crate::metadata_locks::SessionMetadata,
+    pub(crate) temporary: crate::temporary::TemporaryTables,
+    /// What `tidb_snapshot` names.
+    pub(crate) named_snapshot: Option<Snapshot>,
+}
+
+impl TransactionState {
+    /// Recomputes the status flags.
+    pub(crate) fn refresh_status(&mut self, env: &Environment) {
+        let mut status = StatusFlags::empty();
+        status.set(StatusFlags::AUTOCOMMIT, env.vars.hot.autocommit);
+        status.set(StatusFlags::IN_TRANS, self.is_active(env));
+        status.set(
+            StatusFlags::NO_BACKSLASH_ESCAPES,
+            env.vars.hot.sql_mode.contains(SqlMode::NO_BACKSLASH_ESCAPES),
+        );
+        status.set(StatusFlags::IN_TRANS_READONLY, self.in_read_only_transaction(env));
+        env.process.status.store(status.bits(), Ordering::Relaxed);
+    }
+
+    /// Whether locks outlast the statement: in a transaction of several statements.
+    pub(crate) fn locks_reads(&self, env: &Environment) -> bool {
+        self.explicit || !env.vars.hot.autocommit || env.statement.host.is_some()
+    }
+
+    /// A read under autocommit is a transaction of its own: what SET TRANSACTION said was said of it, also where that
+    /// changes nothing for a read. Queries without tables open no transaction and leave it to the next statement.
+    pub(crate) fn use_up_settings(&mut self, env: &Environment, plan: &Plan) {
+        if self.locks_reads(env) || !self.next.is_set() {
+            return;
+        }
+        if reads(plan) != Reads::Nothing {
+            self.next = NextTransaction::default();
+        }
+    }
+
+    /// The error for a key that exists, with the values of the row that wanted it.
+    pub(crate) fn duplicate_error(
+        &self,
+        env: &Environment,
+        open: &OpenTransaction,
+        key: &tidewater_codec::Key,
+    ) -> Option<SqlError> {
+        use tidewater_codec::physical_key::{self, TableKeyKind};
+        let schema = self.schema(env);
+        let (table, kind) = physical_key::decode_table_key(key.as_bytes()).ok()?;
+        let info = schema.table_by_id(open.written_table(table)?)?;
+        let layout = crate::dml::table_layout(info, &env.vars.hot.time_zone);
+        let written = |key: &[u8]| open.txn.buffer().get(key).and_then(|write| write.value.clone());
+        let (table, handle, index) = match kind {
+            TableKeyKind::Row { handle } => {
+                (table, physical_key::decode_handle(handle).ok()?, info.primary_index())
+            }
+            TableKeyKind::Index { index, .. } => {
+                let value = written(key.as_bytes())?;
+                let value = tidewater_codec::index_value::decode(&value).ok()?;
+                (value.row_table(table), value.handle?, info.index_by_id(index))
+            }
+        };
+        let place = RowPlace { table, handle };
+        let Some(row) = written(layout.key_at(&place).as_bytes()) else {
+            // The row has moved on since; its handle is its key.
+            let Handle::Int(handle) = place.handle else { return None };
+            let message = format!("Duplicate entry '{handle}' for key '{}.PRIMARY'", info.name);
+            return index.is_none().then(|| sql_error(ErrorCode::DupEntry, message));
+        };
+        let row = layout.decode_row(&place.handle, &row).ok()?;
+        let (row, _) = layout.complete_stored(&row);
+        Some(from_table(layout.duplicate(index, &row)))
+    }
+
+    /// Rolls back the open transaction without waiting: its locks are released in the background.
+    pub(crate) fn abandon(&mut self, env: &Environment) {
+        self.end_explicit();
+        self.current = None;
+        self.refresh_status(env);
+    }
+
+    /// The locks of the session's transaction, which need not be open yet.
+    pub(crate) fn lock_set(&mut self, env: &Environment) -> Arc<LockSet> {
+        if let Some(locks) = self.metadata_locks() {
+            return Arc::clone(locks);
+        }
+        let locks = Arc::new(crate::metadata_locks::new_locks(env, LockScope::Transaction));
+        Arc::clone(self.metadata.early_locks.insert(locks))
+    }
+
+    pub(crate) fn is_active(&self, env: &Environment) -> bool {
+        self.explicit || (self.current.is_some() && !env.vars.hot.autocommit)
     }
 
     /// Whether the session is in a transaction that only reads.
-    pub(crate) fn in_read_only_transaction(&self) -> bool {
-        self.in_transaction()
-            && match &self.txn {
+    pub(crate) fn in_read_only_transaction(&self, env: &Environment) -> bool {
+        self.is_active(env)
+            && match &self.current {
                 Some(open) => open.read_only,
-                None => self.next_transaction.read_only.unwrap_or(self.vars.hot.read_only),
+                None => self.next.read_only.unwrap_or(env.vars.hot.read_only),
             }
     }
 
     /// Fixes the settings of a transaction that begins with its next statement.
-    pub(crate) fn fix_transaction_settings(&mut self) {
-        self.next_transaction.fix(&self.vars.hot);
+    pub(crate) fn fix_transaction_settings(&mut self, env: &Environment) {
+        self.next.fix(&env.vars.hot);
     }
 
     /// The settings of the transaction under way, for one that follows it in a chain.
     pub(crate) fn chained_settings(&self) -> NextTransaction {
-        match &self.txn {
+        match &self.current {
             Some(open) => NextTransaction {
                 isolation: Some(open.isolation),
                 read_only: Some(open.read_only),
                 pessimistic: Some(open.is_pessimistic()),
             },
-            None if self.explicit => self.next_transaction.clone(),
+            None if self.explicit => self.next.clone(),
             None => NextTransaction::default(),
         }
     }
 
     /// The schema that a statement uses: the newest, with the table versions that its transaction has locked.
-    pub(crate) fn schema(&self) -> Arc<InfoSchema> {
-        if let Some(past) = &self.stale_read {
+    pub(crate) fn schema(&self, env: &Environment) -> Arc<InfoSchema> {
+        if let Some(past) = &env.statement.stale_read {
             return Arc::clone(past.schema());
         }
-        let fixed = self.past_schema().or(self.metadata.snapshot_schema.as_ref());
+        let fixed = self.past_schema(env).or(self.metadata.snapshot_schema.as_ref());
         self.temporary.over(match (fixed, self.metadata_locks()) {
             (Some(schema), _) => Arc::clone(schema),
-            (None, Some(locks)) => locks.schema(self.db.schema()),
-            (None, None) => self.db.schema(),
+            (None, Some(locks)) => locks.schema(env.db.schema()),
+            (None, None) => env.db.schema(),
         })
     }
 
     /// The schema of a statement or transaction that reads as of a past time.
-    pub(crate) fn past_schema(&self) -> Option<&Arc<InfoSchema>> {
-        match &self.stale_read {
+    pub(crate) fn past_schema<'a>(&'a self, env: &'a Environment) -> Option<&'a Arc<InfoSchema>> {
+        match &env.statement.stale_read {
             Some(past) => Some(past.schema()),
-            None => self.txn.as_ref().filter(|open| open.is_stale)?.view_schema(),
+            None => self.current.as_ref().filter(|open| open.is_stale)?.view_schema(),
         }
     }
 
     pub(crate) fn metadata_locks(&self) -> Option<&Arc<LockSet>> {
-        self.txn.as_ref().map(|open| &open.locks).or(self.metadata.early_locks.as_ref())
+        self.current.as_ref().map(|open| &open.locks).or(self.metadata.early_locks.as_ref())
     }
 
     /// The locks for a transaction that is being opened.
-    fn take_early_locks(&mut self) -> Arc<LockSet> {
-        let locks = transaction_locks(self);
+    fn take_early_locks(&mut self, env: &Environment) -> Arc<LockSet> {
+        let locks = self.lock_set(env);
         self.metadata.early_locks = None;
         locks
     }
@@ -325,12 +424,13 @@ impl Session {
     /// written to, so that its commit will be refused.
     pub(crate) fn unless_schema_changed<T>(
         &self,
+        env: &Environment,
         planned: &Planned,
         result: Result<T, DmlError>,
     ) -> Result<T, DmlError> {
         // Others read their snapshot, by the schema of that.
-        let Some(open) = self.txn.as_ref().filter(|open| open.is_pessimistic()) else { return result };
-        let current = open.locks.schema(self.db.schema());
+        let Some(open) = self.current.as_ref().filter(|open| open.is_pessimistic()) else { return result };
+        let current = open.locks.schema(env.db.schema());
         if are_unchanged(&open.touched, &current) && planned.fits(&current) {
             return result;
         }
@@ -341,39 +441,45 @@ impl Session {
     /// the timestamp sees no less; and others must not be several steps ahead at that time.
     async fn begin_by_schema(
         &self,
+        env: &Environment,
         options: &TxnOptions,
     ) -> Result<(Arc<InfoSchema>, Transaction), SqlError> {
         loop {
-            let schema = self.db.schema();
-            let mut txn = self.db.client().begin(options.clone()).await.map_err(|error| from_txn(&error))?;
-            self.await_schema(txn.start_ts()).await?;
-            if Arc::ptr_eq(&schema, &self.db.schema()) {
+            let schema = env.db.schema();
+            let mut txn = env.db.client().begin(options.clone()).await.map_err(|error| from_txn(&error))?;
+            self.await_schema(env, txn.start_ts()).await?;
+            if Arc::ptr_eq(&schema, &env.db.schema()) {
                 return Ok((schema, txn));
             }
             txn.rollback().await.map_err(|error| from_txn(&error))?;
-            self.process.kill_query.check().map_err(from_exec)?;
+            env.process.interrupt.check().map_err(from_exec)?;
         }
     }
 
     /// Waits until rows as of this time may be read by the schema, but not beyond a KILL.
-    async fn await_schema(&self, read: StartTs) -> Result<(), SqlError> {
+    async fn await_schema(&self, env: &Environment, read: StartTs) -> Result<(), SqlError> {
         tokio::select! {
             biased;
-            done = self.db.ddl().await_schema(read) => done.map_err(from_ddl),
-            () = self.process.query_killed() => Err(from_exec(ExecError::Killed)),
+            done = env.db.ddl().await_schema(read) => done.map_err(from_ddl),
+            () = env.process.interrupt.query_killed() => Err(from_exec(ExecError::Killed)),
         }
     }
 
     /// Error 8028 if a query cannot be answered as of a time because a table has changed since it was planned.
-    pub(crate) async fn check_schema(&self, planned: &Planned, read: StartTs) -> Result<(), SqlError> {
-        if self.stale_read.is_some() || read == Snapshot::LATEST {
+    pub(crate) async fn check_schema(
+        &self,
+        env: &Environment,
+        planned: &Planned,
+        read: StartTs,
+    ) -> Result<(), SqlError> {
+        if env.statement.stale_read.is_some() || read == Snapshot::LATEST {
             return Ok(());
         }
-        if self.txn.as_ref().is_none_or(|open| open.view.is_none()) {
-            self.await_schema(read).await?;
+        if self.current.as_ref().is_none_or(|open| open.view.is_none()) {
+            self.await_schema(env, read).await?;
         }
-        let current = self.schema();
-        let open = self.txn.as_ref();
+        let current = self.schema(env);
+        let open = self.current.as_ref();
         if Arc::ptr_eq(&planned.schema, &current) && open.is_none_or(|open| open.touched.is_empty()) {
             return Ok(());
         }
@@ -405,35 +511,39 @@ impl Session {
 
     /// The transaction of a statement that writes.
     pub(crate) fn writing(&mut self) -> Result<&mut OpenTransaction, SqlError> {
-        self.txn.as_mut().ok_or_else(|| tidb_error(1105, "no transaction is open"))
+        self.current.as_mut().ok_or_else(|| tidb_error(1105, "no transaction is open"))
     }
 
     /// Opens a transaction unless one is open.
-    pub(crate) async fn open_transaction(&mut self) -> Result<&mut OpenTransaction, SqlError> {
-        self.open(false).await
+    pub(crate) async fn open(&mut self, env: &Environment) -> Result<&mut OpenTransaction, SqlError> {
+        self.begin_unless_open(env, false).await
     }
 
     /// The same for a statement that only reads: where it is the first, the transaction's start will do for its view.
-    async fn open_to_read(&mut self) -> Result<&mut OpenTransaction, SqlError> {
-        self.open(true).await
+    async fn open_to_read(&mut self, env: &Environment) -> Result<&mut OpenTransaction, SqlError> {
+        self.begin_unless_open(env, true).await
     }
 
-    async fn open(&mut self, reads: bool) -> Result<&mut OpenTransaction, SqlError> {
-        if self.txn.is_none() {
-            let multi_statement = self.explicit || !self.vars.hot.autocommit;
-            let settings = std::mem::take(&mut self.next_transaction);
-            let hot = &self.vars.hot;
+    async fn begin_unless_open(
+        &mut self,
+        env: &Environment,
+        reads: bool,
+    ) -> Result<&mut OpenTransaction, SqlError> {
+        if self.current.is_none() {
+            let multi_statement = self.explicit || !env.vars.hot.autocommit;
+            let settings = std::mem::take(&mut self.next);
+            let hot = &env.vars.hot;
             let pessimistic = settings.pessimistic.unwrap_or(multi_statement && hot.pessimistic);
             let options = TxnOptions {
                 kind: if pessimistic { TxnKind::Pessimistic } else { TxnKind::Optimistic },
                 start_ts: None,
                 isolation: ReadIsolation::Snapshot,
                 lock_wait_timeout: Some(Duration::from_millis(hot.lock_wait_timeout_ms)),
-                interrupt: Some(self.process.kill_query.expression_flag()),
+                interrupt: Some(env.process.interrupt.flag().expression_flag()),
             };
             let isolation = settings.isolation.unwrap_or(hot.isolation);
             let read_only = settings.read_only.unwrap_or(hot.read_only);
-            let (schema, mut txn) = self.begin_by_schema(&options).await?;
+            let (schema, mut txn) = self.begin_by_schema(env, &options).await?;
             txn.borrow_rows(Arc::clone(&self.temporary.rows));
             txn.use_fair_locking();
             self.begin_temporary_rows();
@@ -445,10 +555,10 @@ impl Session {
             };
             let view =
                 is_view.then(|| View { snapshot: txn.snapshot().clone(), schema: Arc::clone(&schema) });
-            self.txn = Some(OpenTransaction {
+            self.current = Some(OpenTransaction {
                 txn,
                 view,
-                locks: self.take_early_locks(),
+                locks: self.take_early_locks(env),
                 writer_schema: schema,
                 is_stale: false,
                 isolation,
@@ -457,55 +567,59 @@ impl Session {
                 savepoints: Vec::new(),
                 claims: Vec::new(),
                 modified: BTreeMap::new(),
-                memory: self.process.memory.reservation(),
+                memory: env.process.memory.reservation(),
             });
         }
-        let open = self.txn.as_mut().expect("opened above");
+        let open = self.current.as_mut().expect("opened above");
         // SET innodb_lock_wait_timeout counts for a transaction that is open already.
-        open.txn.set_lock_wait_timeout(Duration::from_millis(self.vars.hot.lock_wait_timeout_ms));
+        open.txn.set_lock_wait_timeout(Duration::from_millis(env.vars.hot.lock_wait_timeout_ms));
         Ok(open)
     }
 
     /// Where a statement that only reads sees the database.
-    pub(crate) async fn read_snapshot(&mut self, reads: Reads) -> Result<Snapshot, SqlError> {
-        if let Some(past) = &self.stale_read {
+    pub(crate) async fn read_snapshot(
+        &mut self,
+        env: &Environment,
+        reads: Reads,
+    ) -> Result<Snapshot, SqlError> {
+        if let Some(past) = &env.statement.stale_read {
             return Ok(past.snapshot().clone());
         }
-        let replica = self.vars.hot.replica_read;
-        Ok(self.read_present(reads).await?.with_replica_read(replica))
+        let replica = env.vars.hot.replica_read;
+        Ok(self.read_present(env, reads).await?.with_replica_read(replica))
     }
 
-    async fn read_present(&mut self, reads: Reads) -> Result<Snapshot, SqlError> {
+    async fn read_present(&mut self, env: &Environment, reads: Reads) -> Result<Snapshot, SqlError> {
         if reads == Reads::Nothing {
             // This opens no transaction: drivers ask for variables before the transaction's own statements.
-            return Ok(self.db.client().snapshot(Snapshot::LATEST));
+            return Ok(env.db.client().snapshot(Snapshot::LATEST));
         }
-        if self.programs.is_within_writer() {
+        if env.statement.is_within_writer() {
             return Ok(self.writing()?.writer_snapshot());
         }
-        if self.locks_reads() {
-            let open = self.open_to_read().await?;
+        if self.locks_reads(env) {
+            let open = self.open_to_read(env).await?;
             if open.view.is_some() || open.isolation == Isolation::RepeatableRead {
-                return self.take_view().await;
+                return self.take_view(env).await;
             }
-            let ts = self.current_ts().await?;
-            return Ok(self.open_transaction().await?.txn.snapshot_at(StartTs(ts), ReadIsolation::Snapshot));
+            let ts = env.db.services.current_ts().await?;
+            return Ok(self.open(env).await?.txn.snapshot_at(StartTs(ts), ReadIsolation::Snapshot));
         }
         if reads == Reads::OneKey {
-            return Ok(self.db.client().snapshot(Snapshot::LATEST));
+            return Ok(env.db.client().snapshot(Snapshot::LATEST));
         }
-        let ts = self.current_ts().await?;
-        Ok(self.db.client().snapshot(StartTs(ts)))
+        let ts = env.db.services.current_ts().await?;
+        Ok(env.db.client().snapshot(StartTs(ts)))
     }
 
     /// `WITH CONSISTENT SNAPSHOT`: the view is taken before anything is read. Other levels than REPEATABLE READ have
     /// none.
-    pub(crate) async fn take_first_view(&mut self) -> Result<(), SqlError> {
-        if self.open_to_read().await?.isolation == Isolation::RepeatableRead {
-            self.take_view().await?;
+    pub(crate) async fn take_first_view(&mut self, env: &Environment) -> Result<(), SqlError> {
+        if self.open_to_read(env).await?.isolation == Isolation::RepeatableRead {
+            self.take_view(env).await?;
             return Ok(());
         }
-        self.warnings.push(Warning {
+        env.statement.warnings.push(Warning {
             level: WarningLevel::Warning,
             code: SNAPSHOT_IGNORED,
             message: "WITH CONSISTENT SNAPSHOT was ignored because this phrase can only be used with REPEATABLE READ \
@@ -518,123 +632,113 @@ impl Session {
     /// Begins a transaction that only reads, and sees this.
     pub(crate) async fn open_view(
         &mut self,
+        env: &Environment,
         snapshot: Snapshot,
         schema: Arc<InfoSchema>,
     ) -> Result<(), SqlError> {
         let options =
             TxnOptions { kind: TxnKind::Optimistic, start_ts: Some(snapshot.ts()), ..TxnOptions::default() };
-        let mut txn = self.db.client().begin(options).await.map_err(|error| from_txn(&error))?;
+        let mut txn = env.db.client().begin(options).await.map_err(|error| from_txn(&error))?;
         txn.borrow_rows(Arc::clone(&self.temporary.rows));
-        self.next_transaction = NextTransaction::default();
+        self.next = NextTransaction::default();
         self.explicit = true;
-        self.txn = Some(OpenTransaction {
+        self.current = Some(OpenTransaction {
             txn,
-            locks: self.take_early_locks(),
+            locks: self.take_early_locks(env),
             writer_schema: Arc::clone(&schema),
             is_stale: true,
             view: Some(View { snapshot, schema }),
             isolation: Isolation::RepeatableRead,
             read_only: true,
             touched: BTreeMap::new(),
-            memory: self.process.memory.reservation(),
+            memory: env.process.memory.reservation(),
             savepoints: Vec::new(),
             claims: Vec::new(),
             modified: BTreeMap::new(),
         });
-        self.refresh_status();
+        self.refresh_status(env);
         Ok(())
     }
 
     /// The view of the open transaction, taken if it has none.
-    pub(crate) async fn take_view(&mut self) -> Result<Snapshot, SqlError> {
+    pub(crate) async fn take_view(&mut self, env: &Environment) -> Result<Snapshot, SqlError> {
         loop {
-            let Some(open) = &self.txn else { return Ok(self.db.client().snapshot(Snapshot::LATEST)) };
+            let Some(open) = &self.current else { return Ok(env.db.client().snapshot(Snapshot::LATEST)) };
             if let Some(view) = &open.view {
                 return Ok(view.snapshot.clone());
             }
             // As in `begin_by_schema`: the schema is not older than what is read, and not several versions newer.
-            let schema = self.db.schema();
-            let ts = StartTs(self.current_ts().await?);
-            self.await_schema(ts).await?;
-            if let Some(open) = &mut self.txn
-                && Arc::ptr_eq(&schema, &self.db.schema())
+            let schema = env.db.schema();
+            let ts = StartTs(env.db.services.current_ts().await?);
+            self.await_schema(env, ts).await?;
+            if let Some(open) = &mut self.current
+                && Arc::ptr_eq(&schema, &env.db.schema())
             {
                 let snapshot = open.txn.snapshot_at(ts, ReadIsolation::Snapshot);
                 open.view = Some(View { snapshot, schema });
             }
-            self.process.kill_query.check().map_err(from_exec)?;
+            env.process.interrupt.check().map_err(from_exec)?;
         }
     }
 
     /// Whether reads lock what they read.
-    pub(crate) fn shares_reads(&self) -> bool {
-        let isolation = match &self.txn {
+    pub(crate) fn shares_reads(&self, env: &Environment) -> bool {
+        let isolation = match &self.current {
             Some(open) => open.isolation,
-            None => self.next_transaction.isolation.unwrap_or(self.vars.hot.isolation),
+            None => self.next.isolation.unwrap_or(env.vars.hot.isolation),
         };
-        isolation == Isolation::Serializable && self.locks_reads()
-    }
-
-    pub(crate) async fn current_ts(&self) -> Result<TimeStamp, SqlError> {
-        self.db.client().current_timestamp().await.map_err(|error| from_txn(&error))
+        isolation == Isolation::Serializable && self.locks_reads(env)
     }
 
     /// Commits what is open; the session is then outside of any transaction.
-    pub(crate) async fn commit_open(&mut self) -> Result<(), SqlError> {
+    pub(crate) async fn commit(&mut self, env: &Environment) -> Result<(), SqlError> {
         self.end_explicit();
-        let Some(mut open) = self.txn.take() else {
-            self.refresh_status();
+        let Some(mut open) = self.current.take() else {
+            self.refresh_status(env);
             return Ok(());
         };
-        let result = self.commit(&mut open).await;
-        self.refresh_status();
-        result.map_err(|error| self.commit_error(&open, error))
+        let result = open.commit(&env.db, &env.process).await;
+        self.refresh_status(env);
+        result.map_err(|error| self.commit_error(env, &open, error))
     }
 
     /// The transaction that BEGIN announced is over, also if no statement has opened it: its settings are not the next
     /// one's.
     fn end_explicit(&mut self) {
         self.metadata.early_locks = None;
-        if std::mem::take(&mut self.explicit) && self.txn.is_none() {
-            self.next_transaction = NextTransaction::default();
+        if std::mem::take(&mut self.explicit) && self.current.is_none() {
+            self.next = NextTransaction::default();
         }
     }
 
-    /// Commits a transaction, unless the schema has changed under it.
-    pub(crate) async fn commit(&self, open: &mut OpenTransaction) -> Result<(), TxnError> {
-        open.commit(&self.db, &self.process).await
-    }
-
     /// The error of a commit, with duplicates told in values.
-    pub(crate) fn commit_error(&self, open: &OpenTransaction, error: TxnError) -> SqlError {
+    pub(crate) fn commit_error(
+        &self,
+        env: &Environment,
+        open: &OpenTransaction,
+        error: TxnError,
+    ) -> SqlError {
         match &error {
             TxnError::KeyExists { key } => {
-                self.duplicate_error(open, key).unwrap_or_else(|| from_txn(&error))
+                self.duplicate_error(env, open, key).unwrap_or_else(|| from_txn(&error))
             }
             _ => from_txn(&error),
         }
     }
 
-    /// Rolls back the open transaction without waiting: its locks are released in the background.
-    pub fn abandon_transaction(&mut self) {
+    pub(crate) async fn rollback(&mut self, env: &Environment) {
         self.end_explicit();
-        self.txn = None;
-        self.refresh_status();
-    }
-
-    pub(crate) async fn rollback_open(&mut self) {
-        self.end_explicit();
-        if let Some(mut open) = self.txn.take()
+        if let Some(mut open) = self.current.take()
             && let Err(error) = open.txn.rollback().await
         {
             // Locks that cannot be given back lapse.
             tracing::debug!(%error, "rollback");
         }
-        self.refresh_status();
+        self.refresh_status(env);
     }
 
     pub(crate) fn set_savepoint(&mut self, name: &str) {
-        let Some(open) = &mut self.txn else { return };
+        let Some(open) = &mut self.current else { return };
         // MySQL: a savepoint of the same name is replaced. Its stage stays open below, which does no harm.
         open.savepoints.retain(|(known, ..)| !known.eq_ignore_ascii_case(name));
         let stage = open.txn.savepoint();
@@ -642,7 +746,7 @@ impl Session {
     }
 
     pub(crate) fn rollback_to_savepoint(&mut self, name: &str) -> bool {
-        let Some(open) = &mut self.txn else { return false };
+        let Some(open) = &mut self.current else { return false };
         let Some(position) = open.savepoints.iter().position(|(known, ..)| known.eq_ignore_ascii_case(name))
         else {
             return false;
@@ -659,7 +763,7 @@ impl Session {
     }
 
     pub(crate) fn release_savepoint(&mut self, name: &str) -> bool {
-        let Some(open) = &mut self.txn else { return false };
+        let Some(open) = &mut self.current else { return false };
         let Some(position) = open.savepoints.iter().position(|(known, ..)| known.eq_ignore_ascii_case(name))
         else {
             return false;

@@ -59,7 +59,7 @@ pub(crate) fn spawn(database: &Arc<Database>) {
 fn is_wanted(database: &Database, table: &TableInfo) -> bool {
     table.ttl.as_ref().is_some_and(|ttl| ttl.enabled)
         && database.ddl().is_owner()
-        && database.variables.is_on("tidb_ttl_job_enable")
+        && database.services.variables.is_on("tidb_ttl_job_enable")
         && database.schema().table_by_id(table.id).is_some_and(|now| now.update_ts == table.update_ts)
 }
 
@@ -86,8 +86,8 @@ async fn expire(
 
     let (mut reader, mut writer) =
         (database.listed_internal_session()?, database.session(SessionOptions::default())?);
-    reader.vars.set_known("tidb_distsql_scan_concurrency", "1");
-    writer.vars.set_known("autocommit", "ON");
+    reader.env.vars.set_known("tidb_distsql_scan_concurrency", "1");
+    writer.env.vars.set_known("autocommit", "ON");
     let StatementResult::Rows(mut rows) =
         reader.execute(&format!("SELECT SQL_NO_CACHE {key} {expired}")).await?
     else {

@@ -19,8 +19,8 @@ impl Session {
         scope: BindingScope,
         digests: &[String],
     ) -> Result<(), SqlError> {
-        self.privileges().check_global(Rights::SUPER, "SUPER")?;
-        let (plans, mut bound) = (self.db.regressions.seen_plans(), Vec::new());
+        self.env.privileges().check_global(Rights::SUPER, "SUPER")?;
+        let (plans, mut bound) = (self.env.db.regressions.seen_plans(), Vec::new());
         for digest in digests {
             let seen = plans.iter().find(|seen| seen.digest == *digest);
             let seen =
@@ -35,7 +35,8 @@ impl Session {
 
     /// The query with those hints of the plan that its outermost block can follow.
     fn with_hints_of(&mut self, seen: &SeenPlan) -> Result<Statement, SqlError> {
-        let parse = |sql: &str| parse_one(sql, &self.parser_options()).map_err(|error| from_parse(&error));
+        let parse =
+            |sql: &str| parse_one(sql, &self.env.parser_options()).map_err(|error| from_parse(&error));
         let (mut statement, mut carrier) =
             (parse(&seen.sql)?.statement, parse(&format!("SELECT /*+ {} */ 1", seen.hints))?.statement);
         qualify(&mut statement, seen.database.as_deref().unwrap_or_default());
@@ -51,7 +52,7 @@ impl Session {
         if found.as_ref() != Some(&seen.hints) {
             let message =
                 format!("hints cannot say all of the plan '{}': the binding gives another one", seen.digest);
-            self.warnings.push(Warning::new(ErrorCode::UnknownError, message));
+            self.env.statement.warnings.push(Warning::new(ErrorCode::UnknownError, message));
         }
         Ok(statement)
     }
@@ -62,7 +63,7 @@ impl Session {
         statement: &Statement,
         seen: &SeenPlan,
     ) -> Result<Option<String>, SqlError> {
-        let mut context = self.statement(seen.values.clone());
+        let mut context = self.env.statement(&self.transaction, seen.values.clone());
         context.eval.warnings = Default::default();
         let planned = self.plan_statement(statement, &context)?;
         Ok((context.eval.warnings.count() == 0).then(|| planner::hints_of(&planned.plan.root)))

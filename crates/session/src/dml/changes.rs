@@ -57,9 +57,14 @@ impl Session {
     ) -> Result<Target, DmlError> {
         let info = Arc::clone(&table.source.info);
         self.programs.check_unused(&info)?;
-        let layout = layout_of(table, &self.vars.hot.time_zone);
-        let maker = RowMaker::new(table, &layout, &context.eval, &self.convert_context(&context.eval));
-        if let Some(open) = &mut self.txn {
+        let layout = layout_of(table, &self.env.vars.hot.time_zone);
+        let maker = RowMaker::new(
+            table,
+            &layout,
+            &context.eval,
+            &tidewater_statement::convert_context(&context.eval),
+        );
+        if let Some(open) = &mut self.transaction.current {
             open.touch_to_write(&info)?;
         }
         let incomplete = info.columns.iter().any(|column| !column.state.is_public())
@@ -81,12 +86,14 @@ impl Session {
         plan: &PhysicalPlan,
         chunks: &[Chunk],
     ) -> Result<(), DmlError> {
-        let Some(open) = self.txn.as_mut().filter(|open| open.is_pessimistic()) else { return Ok(()) };
+        let Some(open) = self.transaction.current.as_mut().filter(|open| open.is_pessimistic()) else {
+            return Ok(());
+        };
         // Point reads have locked their rows.
         if matches!(reading(plan), Reading::Points) {
             return Ok(());
         }
-        let is_outermost = !self.programs.is_within_writer();
+        let is_outermost = !self.env.statement.is_within_writer();
         let (types, mut rows) = (plan.field_types(), Vec::new());
         for (index, target) in targets.iter().enumerate() {
             for chunk in chunks {
@@ -101,7 +108,7 @@ impl Session {
             }
         }
         let keys: Vec<_> = rows.iter().map(|(key, ..)| key.clone()).collect();
-        let locked = self.process.unless_killed(open.txn.lock_keys(keys, LockOptions::default())).await;
+        let locked = self.env.process.unless_killed(open.txn.lock_keys(keys, LockOptions::default())).await;
         if is_outermost && (locked.is_ok() || rows.iter().all(|(key, ..)| open.txn.holds_lock(key))) {
             self.contention.note_complete_attempt(rows.len());
         }
@@ -126,7 +133,7 @@ impl Session {
         target: &Target,
         places: &[(usize, RowPlace)],
     ) -> Result<Option<BTreeMap<RowPlace, Vec<Datum>>>, DmlError> {
-        let Some(open) = &self.txn else { return Ok(None) };
+        let Some(open) = &self.transaction.current else { return Ok(None) };
         if !target.incomplete {
             return Ok(None);
         }

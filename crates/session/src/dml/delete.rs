@@ -32,7 +32,7 @@ impl Session {
                 let fresh = self.fresh_rows(target, &chunk, &types).await?;
                 for (index, place) in fresh.places {
                     let old = target.old_row(&place, &chunk.row(index, &types), fresh.full.as_ref())?;
-                    let Some(open) = &mut self.txn else { continue };
+                    let Some(open) = &mut self.transaction.current else { continue };
                     let Some(old) = writer.current(open, &target.layout, old)? else { continue };
                     if writer.apply(self, &mut target.layout, Change::Delete((&old.row, &old.place))).await? {
                         counts.found += 1;
@@ -41,7 +41,7 @@ impl Session {
                 }
             }
         }
-        if let Some(open) = &mut self.txn {
+        if let Some(open) = &mut self.transaction.current {
             writer.lock_parents(open).await?;
         }
         Ok(counts)

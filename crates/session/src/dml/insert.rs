@@ -88,7 +88,7 @@ impl RowReads {
         context: &Statement,
         row_types: &[FieldType],
     ) -> Option<Self> {
-        let snapshot = session.txn.as_ref()?.writer_snapshot();
+        let snapshot = session.transaction.current.as_ref()?.writer_snapshot();
         let mut builder = session.builder(&planned.plan, snapshot, &planned.schema, context);
         let calls = Calls::of(&mut builder, planned, Host::Writer);
         let (plan, row_types) = (Arc::clone(&reads.plan), row_types.to_vec());
@@ -120,17 +120,22 @@ impl Session {
         mode: OnDuplicate,
     ) -> Result<InsertTarget, DmlError> {
         let info = Arc::clone(&table.source.info);
-        let layout = layout_of(table, &self.vars.hot.time_zone);
-        let maker = RowMaker::new(table, &layout, &context.eval, &self.convert_context(&context.eval));
+        let layout = layout_of(table, &self.env.vars.hot.time_zone);
+        let maker = RowMaker::new(
+            table,
+            &layout,
+            &context.eval,
+            &tidewater_statement::convert_context(&context.eval),
+        );
         let auto_increment = maker
             .auto_increment()
             .map(|_| self.counter_of(&table.source, AutoIdKind::of_column(&info)))
             .transpose()?;
         let row_ids =
             layout.needs_row_id().then(|| self.counter_of(&table.source, AutoIdKind::RowId)).transpose()?;
-        self.check_temporary_size(&info)?;
+        self.transaction.check_temporary_size(&self.env, &info)?;
         self.programs.check_unused(&info)?;
-        if let Some(open) = &mut self.txn {
+        if let Some(open) = &mut self.transaction.current {
             open.touch_to_write(&info)?;
         }
         Ok(InsertTarget {
@@ -140,19 +145,19 @@ impl Session {
             view_checks: ViewChecks::new(self, table, &[], context)?,
             auto_increment,
             row_ids,
-            increment: self.vars.hot.auto_increment_increment,
-            offset: self.vars.hot.auto_increment_offset,
-            zero_is_a_value: self.vars.hot.sql_mode.contains(SqlMode::NO_AUTO_VALUE_ON_ZERO),
+            increment: self.env.vars.hot.auto_increment_increment,
+            offset: self.env.vars.hot.auto_increment_offset,
+            zero_is_a_value: self.env.vars.hot.sql_mode.contains(SqlMode::NO_AUTO_VALUE_ON_ZERO),
             mode,
             counts: Counts::default(),
             next_row: 0,
             undrawn: Vec::new(),
-            start_ts: self.txn.as_ref().map_or(0, |open| open.txn.start_ts().into_inner()),
+            start_ts: self.transaction.current.as_ref().map_or(0, |open| open.txn.start_ts().into_inner()),
             // Dumps set this mode, and bring their keys.
             refuses_explicit: info.auto_random().is_some()
-                && !self.vars.hot.sql_mode.contains(tidewater_types::SqlMode::NO_AUTO_VALUE_ON_ZERO)
-                && self.vars.by_name("allow_auto_random_explicit_insert") != "ON",
-            process: self.process.clone(),
+                && !self.env.vars.hot.sql_mode.contains(tidewater_types::SqlMode::NO_AUTO_VALUE_ON_ZERO)
+                && self.env.vars.by_name("allow_auto_random_explicit_insert") != "ON",
+            process: self.env.process.clone(),
         })
     }
 
@@ -238,7 +243,7 @@ impl Session {
         } else {
             target.write_all(self, rows).await?;
         }
-        target.writer.lock_parents(self.writing()?).await
+        target.writer.lock_parents(self.transaction.writing()?).await
     }
 }
 
@@ -374,7 +379,7 @@ impl InsertTarget {
                 let Some(place) = place else { continue };
                 keys.extend(mutation::unique_keys(&self.layout, row, place)?.into_iter().map(|(key, _)| key));
             }
-            existing.fetch(session.writing()?, keys).await?;
+            existing.fetch(session.transaction.writing()?, keys).await?;
         }
         for (number, (row, place)) in rows.into_iter().zip(places).enumerate() {
             let Some(place) = place else { continue };
@@ -478,14 +483,15 @@ impl InsertTarget {
         let uniqueness = match self.mode {
             OnDuplicate::Fail => mutation::Uniqueness::Presume,
             _ => {
-                let conflict = existing.conflict(session.writing()?, &self.layout, &row, &place).await?;
+                let conflict =
+                    existing.conflict(session.transaction.writing()?, &self.layout, &row, &place).await?;
                 if let Some(conflict) = conflict
                     && !self.resolve(session, existing, conflict, &row, &place).await?
                 {
                     return Ok(false);
                 }
                 // An optimistic transaction checks again at commit: what it saw may be outdated.
-                if session.writing()?.is_pessimistic() {
+                if session.transaction.writing()?.is_pessimistic() {
                     mutation::Uniqueness::Checked
                 } else {
                     mutation::Uniqueness::Presume
@@ -534,7 +540,8 @@ impl InsertTarget {
                         return Ok(false);
                     }
                     self.counts.affected += 1;
-                    conflict = existing.conflict(session.writing()?, &self.layout, row, place).await?;
+                    conflict =
+                        existing.conflict(session.transaction.writing()?, &self.layout, row, place).await?;
                 }
                 Ok(true)
             }
@@ -606,7 +613,7 @@ impl InsertTarget {
         // The new values may meet yet another row.
         let other = existing
             .other_owner(
-                session.writing()?,
+                session.transaction.writing()?,
                 &self.layout,
                 (&old_row, &conflict.place),
                 (&new_row, &new_place),

@@ -77,7 +77,7 @@ impl RowSource {
         planned: &Planned,
         context: &Statement,
     ) -> Result<Self, DmlError> {
-        let open = session.writing()?;
+        let open = session.transaction.writing()?;
         let (snapshot, points) = (open.writer_snapshot(), PointLocks::of(&planned.plan, open.isolation));
         let mut builder = session.builder(&planned.plan, snapshot, &planned.schema, context);
         let changes = matches!(&*planned.plan.root, PhysicalPlan::Update(_) | PhysicalPlan::Delete(_));

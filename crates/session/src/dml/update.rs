@@ -53,7 +53,7 @@ impl Session {
             .collect::<Result<_, _>>()?;
         let single = node.targets.len() == 1;
         // What UPDATE IGNORE has looked up: rows in the way are kept, with a warning.
-        let mut existing = Existing::new(self.process.clone());
+        let mut existing = Existing::new(self.env.process.clone());
         let mut writer = self.row_writer(context);
         writer.meets_own_changes = !single;
         while let Some(chunk) = rows.next(self).await? {
@@ -69,7 +69,7 @@ impl Session {
                     target.maker.set_row(counts.found);
                     let mut child_row = chunk.row(index, &types);
                     let old = target.old_row(&place, &child_row, fresh.full.as_ref())?;
-                    let Some(open) = &self.txn else { continue };
+                    let Some(open) = &self.transaction.current else { continue };
                     let Some(old) = writer.current(open, &target.layout, old)? else { continue };
                     let mut new_row = old.row.clone();
                     let mut assigned = Vec::with_capacity(plan.assignments.len());
@@ -112,7 +112,7 @@ impl Session {
                     if target.layout.renumbers(&place, &new_place) {
                         new_place.handle = self.new_row_id(&plan.table.source).await?;
                     }
-                    let Some(open) = &mut self.txn else { continue };
+                    let Some(open) = &mut self.transaction.current else { continue };
                     if node.ignore {
                         let (old, new) = ((&old.row[..], &old.place), (&new_row[..], &new_place));
                         if let Some(other) = existing.other_owner(open, &target.layout, old, new).await? {
@@ -143,10 +143,10 @@ impl Session {
         // Streamed rows could not be locked in advance.
         let locks_found =
             (counts.changed < counts.found && self.start_locking()) || rows.buffered().is_none();
-        if let Some(open) = &mut self.txn {
+        if let Some(open) = &mut self.transaction.current {
             if locks_found {
                 let found: Vec<_> = targets.iter().flat_map(Target::met_keys).collect();
-                self.process.unless_killed(open.txn.lock_keys(found, LockOptions::default())).await?;
+                self.env.process.unless_killed(open.txn.lock_keys(found, LockOptions::default())).await?;
             }
             writer.lock_parents(open).await?;
         }

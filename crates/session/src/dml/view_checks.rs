@@ -38,7 +38,7 @@ impl ViewChecks {
             return Ok(Self::default());
         }
         let (schema, mut types, mut checks) =
-            (session.schema(), column_types(&table.source.info), Vec::new());
+            (session.transaction.schema(&session.env), column_types(&table.source.info), Vec::new());
         for (view, condition) in &table.view_checks {
             let query =
                 session.with_plan_context(&schema, context, false, |cx| planner::view_check(condition, cx));

@@ -126,10 +126,15 @@ pub(crate) struct RowWriter {
 impl Session {
     pub(crate) fn row_writer(&self, context: &Statement) -> RowWriter {
         RowWriter {
-            schema: self.vars.hot.foreign_key_checks.then(|| self.temporary.below(self.schema())),
-            keys: ForeignKeys::new(&context.eval, self.convert_context(&context.eval)),
+            schema: self
+                .env
+                .vars
+                .hot
+                .foreign_key_checks
+                .then(|| self.transaction.temporary.below(self.transaction.schema(&self.env))),
+            keys: ForeignKeys::new(&context.eval, tidewater_statement::convert_context(&context.eval)),
             ignored: context.eval.ignore_errors.then(|| context.eval.warnings.clone()),
-            process: Arc::clone(&self.process),
+            process: Arc::clone(&self.env.process),
             meets_own_changes: false,
         }
     }
@@ -154,7 +159,7 @@ impl RowWriter {
         if let Change::Delete((old, _)) = change {
             session.fire(&layout.info, "BEFORE DELETE", old, &mut []).await?;
         }
-        let is_made = self.write(session.writing()?, layout, change).await?;
+        let is_made = self.write(session.transaction.writing()?, layout, change).await?;
         if is_made && !layout.info.triggers.is_empty() {
             let (firing, old, new) = match change {
                 Change::Insert((new, _), _) => ("AFTER INSERT", &[][..], new),

@@ -42,8 +42,8 @@ impl Session {
     fn gather_keys(&self, table: &TableRef, keys: &mut Vec<Keys>) -> Result<(), SqlError> {
         match table {
             TableRef::Table(factor) => {
-                let schema = self.schema();
-                let (_, info) = self.known_table(&schema, &factor.name)?;
+                let schema = self.transaction.schema(&self.env);
+                let (_, info) = self.env.names().known_table(&schema, &factor.name)?;
                 let name = factor.alias.as_ref().map_or(factor.name.name.as_str(), |alias| alias.as_str());
                 let first = key_parts(&info).into_iter().filter(|part| part.position == 1);
                 keys.push(Keys {

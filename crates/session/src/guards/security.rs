@@ -71,8 +71,9 @@ fn check_references(
         let TableConstraint::ForeignKey(key) = constraint else { continue };
         let parent = &key.references.table;
         // An unqualified parent is in the child's database, not in the default one.
-        let database = session.database_name(parent.schema.as_deref().or(child.schema.as_deref()))?;
-        session.privileges().check_table(&database, &parent.name, Rights::REFERENCES, "REFERENCES")?;
+        let database =
+            session.env.names().database_name(parent.schema.as_deref().or(child.schema.as_deref()))?;
+        session.env.privileges().check_table(&database, &parent.name, Rights::REFERENCES, "REFERENCES")?;
     }
     Ok(())
 }

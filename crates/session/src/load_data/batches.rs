@@ -46,23 +46,24 @@ impl Session {
         let batch = Batch { rows: std::mem::take(&mut loader.rows), lines_before: loader.records };
         loader.records += batch.rows.len() as u64;
         loader.row_bytes = 0;
-        let overlaps = loader.has_lone_rows && !loader.met_duplicate && !self.locks_reads();
-        let Some(compute) = self.db.options.compute.clone().filter(|_| overlaps) else {
+        let overlaps =
+            loader.has_lone_rows && !loader.met_duplicate && !self.transaction.locks_reads(&self.env);
+        let Some(compute) = self.env.db.options.compute.clone().filter(|_| overlaps) else {
             self.finish_batches(loader).await?;
             return self.write_to_the_end(loader, &batch).await;
         };
-        let warned = self.warnings.shared().count();
-        self.open_transaction().await?;
+        let warned = self.env.statement.warnings.shared().count();
+        self.transaction.open(&self.env).await?;
         let counts = self.write_batch(loader, &batch).await;
-        let open = self.txn.take();
+        let open = self.transaction.current.take();
         let was_written_again = self.finish_batches(loader).await?;
         let (Ok(counts), Some(mut open), false) = (counts, open, was_written_again) else {
             if !was_written_again {
-                self.warnings.shared().rewind(warned);
+                self.env.statement.warnings.shared().rewind(warned);
             }
             return self.write_to_the_end(loader, &batch).await;
         };
-        let (db, process) = (Arc::clone(&self.db), Arc::clone(&self.process));
+        let (db, process) = (Arc::clone(&self.env.db), Arc::clone(&self.env.process));
         let commit = compute.spawn(async move { open.commit(&db, &process).await });
         loader.committing = Some(Committing { batch, counts, warned, commit });
         Ok(())
@@ -86,7 +87,7 @@ impl Session {
                 if error.remedy() == Remedy::RestartTransaction
                     || matches!(error, TxnError::KeyExists { .. }) =>
             {
-                self.warnings.shared().rewind(warned);
+                self.env.statement.warnings.shared().rewind(warned);
                 self.write_to_the_end(loader, &batch).await.map(|()| true)
             }
             Err(error) => Err(from_txn(&error)),
@@ -96,20 +97,20 @@ impl Session {
     /// Writes a batch, commits it under autocommit, and tries again where that helps.
     async fn write_to_the_end(&mut self, loader: &mut Loader, batch: &Batch) -> Result<(), SqlError> {
         let mut tries = 0;
-        let warned = self.warnings.shared().count();
+        let warned = self.env.statement.warnings.shared().count();
         let counts = loop {
-            self.warnings.shared().rewind(warned);
-            let autocommit = !self.locks_reads();
+            self.env.statement.warnings.shared().rewind(warned);
+            let autocommit = !self.transaction.locks_reads(&self.env);
             loader.met_duplicate |= !autocommit;
-            let open = self.open_transaction().await?;
+            let open = self.transaction.open(&self.env).await?;
             if open.is_pessimistic() {
                 open.txn.refresh_for_update_ts().await.map_err(|error| from_txn(&error))?;
             }
             let error = match self.write_batch(loader, batch).await {
                 Ok(counts) if !autocommit => break counts,
                 Ok(counts) => {
-                    let Some(mut open) = self.txn.take() else { break counts };
-                    match self.commit(&mut open).await {
+                    let Some(mut open) = self.transaction.current.take() else { break counts };
+                    match open.commit(&self.env.db, &self.env.process).await {
                         Ok(()) => break counts,
                         Err(error) if error.remedy() == Remedy::RestartTransaction && tries < TRIES_MAX => {
                             tries += 1;
@@ -123,13 +124,13 @@ impl Session {
                             tries += 1;
                             continue;
                         }
-                        Err(error) => return Err(self.commit_error(&open, error)),
+                        Err(error) => return Err(self.transaction.commit_error(&self.env, &open, error)),
                     }
                 }
                 Err(error) => error,
             };
             if autocommit {
-                let open = self.txn.take();
+                let open = self.transaction.current.take();
                 if let Some(mut open) = open {
                     if let Err(error) = open.txn.rollback().await {
                         tracing::debug!(%error, "rollback");
@@ -199,14 +200,14 @@ impl Session {
         }
         self.check_writer()?;
         // A batch that fails undoes itself, and nothing before it.
-        let Some(stage) = self.txn.as_mut().map(|open| open.txn.savepoint()) else {
+        let Some(stage) = self.transaction.current.as_mut().map(|open| open.txn.savepoint()) else {
             return Ok(target.counts);
         };
         let mut result = self.insert_rows(&mut target, rows).await;
-        let Some(open) = &mut self.txn else { return Ok(target.counts) };
+        let Some(open) = &mut self.transaction.current else { return Ok(target.counts) };
         if result.is_ok() {
             let locked = open.txn.lock_written_since(stage, LockOptions::default());
-            result = self.process.unless_killed(locked).await.map(drop);
+            result = self.env.process.unless_killed(locked).await.map(drop);
         }
         match result {
             Ok(()) => {

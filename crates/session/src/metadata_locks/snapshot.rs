@@ -20,7 +20,7 @@ use crate::session::Session;
 
 /// Whether the transaction's writes may read at a time before one of these table versions of `schema` existed.
 pub(super) fn precedes(session: &Session, schema: &Arc<InfoSchema>, tables: &[TableUse<'_>]) -> bool {
-    session.txn.as_ref().is_some_and(|open| {
+    session.transaction.current.as_ref().is_some_and(|open| {
         !Arc::ptr_eq(&open.writer_schema, schema)
             && tables.iter().any(|(table, _)| is_newer(table, &open.writer_schema))
     })
@@ -28,13 +28,13 @@ pub(super) fn precedes(session: &Session, schema: &Arc<InfoSchema>, tables: &[Ta
 
 /// Makes a statement that writes read at a time that fits its tables.
 pub(super) async fn advance(session: &mut Session, tables: &[TableUse<'_>]) -> Result<(), DmlError> {
-    let (current, can_restart) = (session.db.schema(), !session.in_transaction());
-    let open = session.writing()?;
+    let (current, can_restart) = (session.env.db.schema(), !session.transaction.is_active(&session.env));
+    let open = session.transaction.writing()?;
     if open.is_pessimistic() {
         open.txn.refresh_for_update_ts().await?;
         open.writer_schema = current;
         // The calling statement has read rows at the earlier time, so it has to start again.
-        return match session.programs.is_within_writer() {
+        return match session.env.statement.is_within_writer() {
             true => Err(DmlError::Leaf(Box::new(sql_error(ErrorCode::InfoSchemaChanged, SCHEMA_CHANGED)))),
             false => Ok(()),
         };
@@ -59,7 +59,7 @@ pub(super) fn plan_read(
     planned: Planned,
     plan: impl FnOnce(&mut Session, &Statement) -> Result<Planned, SqlError>,
 ) -> Result<Planned, SqlError> {
-    let Some(open) = &session.txn else { return Ok(planned) };
+    let Some(open) = &session.transaction.current else { return Ok(planned) };
     let Some(then) = open.view_schema().filter(|then| !Arc::ptr_eq(then, &planned.schema)) else {
         return Ok(planned);
     };
@@ -78,11 +78,11 @@ pub(super) fn plan_read(
     if versions.is_empty() {
         return Ok(planned);
     }
-    let stored = session.temporary.below(planned.schema);
-    session.metadata.snapshot_schema =
-        Some(session.db.ddl().metadata_locks().with_versions(&stored, versions));
+    let stored = session.transaction.temporary.below(planned.base.schema);
+    session.transaction.metadata.snapshot_schema =
+        Some(session.env.db.ddl().metadata_locks().with_versions(&stored, versions));
     let planned = plan(session, context);
-    session.metadata.snapshot_schema = None;
+    session.transaction.metadata.snapshot_schema = None;
     planned.map_err(|_| definition_changed())
 }
 

@@ -70,27 +70,34 @@ pub(super) struct StatementWait {
 
 impl StatementWait {
     pub(super) fn new(session: &Session, closed: TableId, tables: &[TableUse<'_>]) -> Self {
-        let shown = ShownWait(Arc::clone(&session.process));
+        let shown = ShownWait(Arc::clone(&session.env.process));
         shown.show(&[closed], tables.iter().find(|(table, _)| table.id == closed).map(|(_, mode)| *mode));
-        let changes = session.db.ddl().metadata_locks().changes();
+        let changes = session.env.db.ddl().metadata_locks().changes();
         Self { shown, changes, deadline: Instant::now() + lock_wait_timeout(session) }
     }
 
     pub(super) async fn until_changed(&mut self) -> Result<(), SqlError> {
-        let changed = self.shown.0.interruptible(timeout_at(self.deadline, self.changes.changed())).await;
+        let changed =
+            self.shown.0.interrupt.interruptible(timeout_at(self.deadline, self.changes.changed())).await;
         changed.map_err(from_exec)?.map(drop).map_err(|_| SqlError::with(ErrorCode::LockWaitTimeout, &[]))
     }
 }
 
 /// Runs a DDL job subject to the session's `lock_wait_timeout` and to KILL.
 pub(crate) async fn run_job(session: &Session, job: Job, options: JobOptions<'_>) -> Result<Job, SqlError> {
-    session.process.release_query_locks();
-    let shown = ShownWait(Arc::clone(&session.process));
+    session.env.process.release_query_locks();
+    let shown = ShownWait(Arc::clone(&session.env.process));
     let show = |tables: &[TableId]| shown.show(tables, None);
     let mut options = options;
     options.on_lock_wait = Some(&show);
     options.lock_wait_timeout = Some(lock_wait_timeout(session));
-    session.db.ddl().run_with(job, options, session.process.query_killed()).await.map_err(from_ddl)
+    session
+        .env
+        .db
+        .ddl()
+        .run_with(job, options, session.env.process.interrupt.query_killed())
+        .await
+        .map_err(from_ddl)
 }
 
 /// A column or index that is half added or half dropped would mislead the planning of an ALTER TABLE. Waits for its
@@ -104,10 +111,10 @@ pub(crate) async fn for_background_job(session: &Session, table: &TableInfo) -> 
         return Ok(());
     }
     let mut wait = StatementWait::new(session, table.id, &[]);
-    while session.db.schema().table_by_id(table.id).is_some_and(|current| is_changing(current)) {
-        if !session.db.ddl().jobs(0).await.map_err(from_ddl)?.iter().any(|job| job.table_id == table.id) {
+    while session.env.db.schema().table_by_id(table.id).is_some_and(|current| is_changing(current)) {
+        if !session.env.db.ddl().jobs(0).await.map_err(from_ddl)?.iter().any(|job| job.table_id == table.id) {
             // Either the job has just ended, or its rollback failed and left the object behind for good.
-            let stored = session.db.ddl().load_latest().await.map_err(from_ddl)?;
+            let stored = session.env.db.ddl().load_latest().await.map_err(from_ddl)?;
             if stored.table_by_id(table.id).is_some_and(|current| current.update_ts == table.update_ts) {
                 return Ok(());
             }
@@ -123,13 +130,13 @@ pub(crate) async fn unless_deadlocked<T>(
     session: &Session,
     wait: impl Future<Output = T>,
 ) -> Result<T, SqlError> {
-    session.process.release_query_locks();
-    let locks = session.db.ddl().metadata_locks();
+    session.env.process.release_query_locks();
+    let locks = session.env.db.ddl().metadata_locks();
     // Only the holder of a write lock can run DDL on its table.
     let is_write_locked = |table| {
-        session.db.schema().located_table(table).is_some_and(|(database, table)| {
+        session.env.db.schema().located_table(table).is_some_and(|(database, table)| {
             let read = Tables::from([((database.as_str().into(), table.name.as_str().into()), Mode::Read)]);
-            session.db.table_locks.try_enter(session.id(), &read, GivesWay::ToGranted).is_err()
+            session.env.db.table_locks.try_enter(session.id(), &read, GivesWay::ToGranted).is_err()
         })
     };
     let blocks_holder = |lock: &HeldLock| {
@@ -147,5 +154,5 @@ pub(crate) async fn unless_deadlocked<T>(
 }
 
 pub(crate) fn lock_wait_timeout(session: &Session) -> Duration {
-    Duration::from_secs(session.vars.by_name("lock_wait_timeout").parse().unwrap_or(1))
+    Duration::from_secs(session.env.vars.by_name("lock_wait_timeout").parse().unwrap_or(1))
 }

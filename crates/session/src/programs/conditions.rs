@@ -84,21 +84,23 @@ impl Session {
         address: usize,
         resume: usize,
     ) -> Result<usize, SqlError> {
-        let ends_host =
-            self.programs.for_host.is_some() || (self.programs.host().is_some() && self.txn.is_none());
-        if ends_host || self.process.kill_query.check().is_err() {
+        let ends_host = self.programs.for_host.is_some()
+            || (self.env.statement.host.is_some() && self.transaction.current.is_none());
+        if ends_host || self.env.process.interrupt.check().is_err() {
             return Err(error);
         }
         let raised =
             Raised { error: error.clone(), level: WarningLevel::Error, ..self.raised(error.clone().into()) };
         let Some(entry) = self.begin_handler(raised, address, resume) else { return Err(error) };
-        self.warnings.push_error(&error);
+        self.env.statement.warnings.push_error(&error);
         Ok(entry)
     }
 
     /// The same for the warnings of an instruction.
     pub(super) fn handle_warnings(&mut self, address: usize) -> Option<usize> {
-        self.warnings
+        self.env
+            .statement
+            .warnings
             .list()
             .into_iter()
             .find_map(|warning| self.begin_handler(self.raised(warning), address, address + 1))
@@ -159,11 +161,13 @@ impl Session {
                 .nth(chars_max)
                 .filter(|_| *name != "MYSQL_ERRNO" && crate::restrictions::apply(self))
             {
-                if self.vars.hot.sql_mode.is_strict() {
+                if self.env.vars.hot.sql_mode.is_strict() {
                     return Err(ITEM_TOO_LONG.with(&[name]));
                 }
                 text.truncate(end);
-                self.warnings
+                self.env
+                    .statement
+                    .warnings
                     .push(Warning { level: WarningLevel::Warning, ..ITEM_TRUNCATED.with(&[name]).into() });
             }
             match (*name, text.parse::<f64>().map(|number| number.round() as u16)) {
@@ -179,12 +183,12 @@ impl Session {
         if level == WarningLevel::Error {
             return Err(error);
         }
-        self.warnings.push(Warning { level, ..error.into() });
-        Ok(self.ok())
+        self.env.statement.warnings.push(Warning { level, ..error.into() });
+        Ok(self.env.ok())
     }
 
     pub(crate) async fn get_diagnostics(&mut self, get: &GetDiagnostics) -> Result<OkResult, SqlError> {
-        let current = self.warnings.list();
+        let current = self.env.statement.warnings.list();
         let conditions = match self.handled() {
             Some(handled) if get.stacked || current.is_empty() => vec![handled],
             None if get.stacked => {
@@ -195,14 +199,16 @@ impl Session {
         let mut condition = None;
         if let Some(wanted) = &get.condition {
             let (wanted, _) = self.evaluate(wanted).await?;
-            condition = self
-                .datum_text(&wanted)
+            condition = tidewater_statement::datum_text(&wanted)
                 .parse::<usize>()
                 .ok()
                 .and_then(|wanted| conditions.get(wanted.checked_sub(1)?));
             if condition.is_none() {
-                self.warnings.push_error(&SqlError::with(ErrorCode::DaInvalidConditionNumber, &[]));
-                return Ok(self.ok());
+                self.env
+                    .statement
+                    .warnings
+                    .push_error(&SqlError::with(ErrorCode::DaInvalidConditionNumber, &[]));
+                return Ok(self.env.ok());
             }
         }
         for (target, name) in &get.items {
@@ -211,10 +217,10 @@ impl Session {
                 match condition {
                     Some(condition) => condition.item(name),
                     None if *name == "NUMBER" => number(conditions.len() as i64),
-                    None => number(self.row_count),
+                    None => number(self.env.statement.row_count),
                 },
             )?;
         }
-        Ok(self.ok())
+        Ok(self.env.ok())
     }
 }

@@ -36,7 +36,7 @@ pub(crate) fn spawn_scheduler(database: &Arc<Database>) {
             let Some(database) = database.upgrade().filter(|database| !database.ddl().is_stopped()) else {
                 return;
             };
-            if database.ddl().is_owner() && database.variables.is_on("event_scheduler") {
+            if database.ddl().is_owner() && database.services.variables.is_on("event_scheduler") {
                 runs = start_due(&database, runs);
             }
         }
@@ -78,15 +78,15 @@ async fn run(
 ) -> Result<(), SqlError> {
     let mut session =
         database.session(SessionOptions { user: event.definer.user.clone(), ..SessionOptions::default() })?;
-    session.vars.set_known("autocommit", "ON");
-    session.vars.set_known("time_zone", &schedule.time_zone);
+    session.env.vars.set_known("autocommit", "ON");
+    session.env.vars.set_known("time_zone", &schedule.time_zone);
     let claim = database.ddl().with_meta(|meta| {
         let (home, name) = (home.id, event.name.clone());
         Box::pin(async move { meta.claim_run(home, &name, due).await })
     });
     let is_due = due + SECOND > event.altered && claim.await.map_err(from_ddl)?;
     let outcome = if is_due { session.run_event(home, event).await } else { Ok(()) };
-    session.rollback_open().await;
+    session.transaction.rollback(&session.env).await;
     if is_over {
         let disabled = schedule.preserve.then(|| ProgramInfo {
             schedule: Some(Schedule { disabled: true, ..schedule }),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidewater_catalog::{Definer, ProgramInfo, ProgramKind};
+use tidewater_catalog::{ProgramInfo, ProgramKind};
 use tidewater_parser::ast::{ProgramVariable, Target};
 use tidewater_types::{ConvertContext, Datum, ErrorCode, FieldType, SqlError, convert_from};
 
@@ -21,7 +21,6 @@ pub(super) struct Frame {
     pub(super) variables: Vec<Parameter>,
     /// The handlers that run, the innermost last.
     pub(super) handling: Vec<Handling>,
-    pub(super) host: Option<Host>,
     caller: Surroundings,
 }
 
@@ -31,6 +30,7 @@ struct Surroundings {
     database: Option<Arc<str>>,
     sql_mode: String,
     collation: String,
+    host: Option<Host>,
 }
 
 /// What a program is begun with.
@@ -69,11 +69,12 @@ impl Session {
         let info = &program.info;
         self.check_depth(info)?;
         let (account, roles) = if info.invoker && invoker.is_none() {
-            (self.options.account.clone(), self.active_roles.clone())
+            (self.env.options.account.clone(), self.env.active_roles.clone())
         } else {
-            let account =
-                invoker.filter(|_| info.invoker).map_or_else(|| self.definer_account(&info.definer), Ok)?;
-            let roles = self.db.accounts().default_roles_of(&account);
+            let account = invoker
+                .filter(|_| info.invoker)
+                .map_or_else(|| self.env.definer_account(&info.definer), Ok)?;
+            let roles = self.env.db.accounts().default_roles_of(&account);
             (Some(account), roles)
         };
         let caller = self.replace_surroundings(Surroundings {
@@ -82,9 +83,9 @@ impl Session {
             database: Some(database),
             sql_mode: info.sql_mode.clone(),
             collation: info.collation.clone(),
+            host: host.max(self.env.statement.host),
         });
-        let host = host.max(self.programs.host());
-        self.programs.stack.push(Frame { program, variables, handling: Vec::new(), host, caller });
+        self.programs.stack.push(Frame { program, variables, handling: Vec::new(), caller });
         Ok(())
     }
 
@@ -98,7 +99,7 @@ impl Session {
     /// Begins a command of the client. A library's user may have dropped the future of the last one amid a program,
     /// whose definer's privileges and half-done work must not stay.
     pub(crate) fn begin_command(&mut self) {
-        self.process.kill_query.reset_statement();
+        self.env.process.interrupt.flag().reset_statement();
         if self.programs.is_running() {
             while self.programs.is_running() {
                 self.leave_program();
@@ -106,37 +107,28 @@ impl Session {
             self.programs = Default::default();
             self.abandon_transaction();
         }
-        std::mem::take(&mut self.prepared.outer_database).restore(&mut self.current_db);
+        std::mem::take(&mut self.prepared.outer_database).restore(&mut self.env.current_db);
     }
 
     fn replace_surroundings(&mut self, new: Surroundings) -> Surroundings {
-        let told = self.session_info.take().and_then(|info| info.next_last_insert_id.lock().take());
-        self.last_insert_id = told.unwrap_or(self.last_insert_id);
+        let told =
+            self.env.statement.session_info.take().and_then(|info| info.next_last_insert_id.lock().take());
+        self.env.statement.last_insert_id = told.unwrap_or(self.env.statement.last_insert_id);
         let mut replace = |name: &str, value: String| {
-            let old = self.vars.by_name(name).to_owned();
+            let old = self.env.vars.by_name(name).to_owned();
             if old != value {
-                self.vars.set_known(name, &value);
+                self.env.vars.set_known(name, &value);
             }
             old
         };
         Surroundings {
             sql_mode: replace("sql_mode", new.sql_mode),
             collation: replace("collation_connection", new.collation),
-            account: std::mem::replace(&mut self.options.account, new.account),
-            roles: std::mem::replace(&mut self.active_roles, new.roles),
-            database: std::mem::replace(&mut self.current_db, new.database),
+            account: std::mem::replace(&mut self.env.options.account, new.account),
+            roles: std::mem::replace(&mut self.env.active_roles, new.roles),
+            database: std::mem::replace(&mut self.env.current_db, new.database),
+            host: std::mem::replace(&mut self.env.statement.host, new.host),
         }
-    }
-
-    pub(crate) fn definer_account(&self, Definer { user, host }: &Definer) -> Result<AccountName, SqlError> {
-        let accounts = self.db.accounts();
-        // As in MySQL, the definer's host is matched like a client's.
-        let by_pattern = || accounts.matching(user, host).filter(|account| account.user == *user);
-        let account = accounts
-            .find(user, host)
-            .or_else(by_pattern)
-            .ok_or_else(|| SqlError::with(ErrorCode::NoSuchUser, &[user, host]))?;
-        Ok((account.user.clone(), account.host.clone()))
     }
 
     fn check_depth(&self, info: &ProgramInfo) -> Result<(), SqlError> {
@@ -150,7 +142,7 @@ impl Session {
         if recursions == 0 {
             return Ok(());
         }
-        let limit: usize = self.vars.by_name("max_sp_recursion_depth").parse().unwrap_or(0);
+        let limit: usize = self.env.vars.by_name("max_sp_recursion_depth").parse().unwrap_or(0);
         match info.kind {
             ProgramKind::Procedure if recursions <= limit => Ok(()),
             ProgramKind::Procedure => Err(SqlError::with(ErrorCode::SpRecursionLimit, &[&limit, &info.name])),
@@ -161,7 +153,7 @@ impl Session {
     pub(crate) fn assign(&mut self, target: &Target, mut value: Parameter) -> Result<(), SqlError> {
         match (target, self.programs.stack.len().checked_sub(1)) {
             (Target::User(name), _) => {
-                drop(self.user_vars.lock().insert(name.to_lowercase(), (value.value, value.field_type)))
+                drop(self.env.user_vars.lock().insert(name.to_lowercase(), (value.value, value.field_type)))
             }
             (&Target::Variable(number), Some(top)) => {
                 let frame = &self.programs.stack[top];
@@ -183,7 +175,10 @@ impl Session {
         if given.value.is_null() {
             return Ok(Datum::Null);
         }
-        let context = ConvertContext { column: name.into(), ..self.convert_context(&self.eval_context()) };
+        let context = ConvertContext {
+            column: name.into(),
+            ..tidewater_statement::convert_context(&self.env.eval_context(&self.transaction))
+        };
         let from = Some(&given.field_type).filter(|from| !from.is_string() || to.is_string());
         convert_from(&given.value, from, to, &context).map_err(|error| error.to_sql_error(name, 1))
     }

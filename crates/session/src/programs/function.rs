@@ -67,7 +67,7 @@ impl Calls {
 
 impl Session {
     pub(crate) async fn serve_call(&mut self, call: Call, calls: &Calls) -> Result<(), DmlError> {
-        let (schema, kind) = (self.schema(), ProgramKind::Function);
+        let (schema, kind) = (self.transaction.schema(&self.env), ProgramKind::Function);
         let StoredFunction { database, name, field_type, of_sequence, through } = &*call.function;
         let view = through.map(TableId);
         if let Some(asked) = of_sequence {
@@ -95,8 +95,8 @@ impl Session {
         calls: &mut Calls,
         work: impl Future<Output = T>,
     ) -> Result<T, DmlError> {
-        let process = Arc::clone(&self.process);
-        let mut work = std::pin::pin!(process.interruptible(work));
+        let process = Arc::clone(&self.env.process);
+        let mut work = std::pin::pin!(process.interrupt.interruptible(work));
         loop {
             tokio::select! {
                 biased;
@@ -112,15 +112,15 @@ impl Session {
         planned: &Planned,
         context: &Statement,
     ) -> Result<RecordSet, SqlError> {
-        let autocommit = !self.locks_reads();
+        let autocommit = !self.transaction.locks_reads(&self.env);
         if autocommit {
-            self.next_transaction.pessimistic = Some(true);
+            self.transaction.next.pessimistic = Some(true);
         }
-        let stage = self.open_transaction().await?.txn.savepoint();
+        let stage = self.transaction.open(&self.env).await?.txn.savepoint();
         let rows = self.read_calling(planned, context).await;
-        match (&mut self.txn, &rows) {
-            (_, Ok(_)) if autocommit => self.commit_open().await?,
-            (_, Err(_)) if autocommit => self.rollback_open().await,
+        match (&mut self.transaction.current, &rows) {
+            (_, Ok(_)) if autocommit => self.transaction.commit(&self.env).await?,
+            (_, Err(_)) if autocommit => self.transaction.rollback(&self.env).await,
             (Some(open), Ok(_)) => open.txn.release(stage),
             (Some(open), Err(_)) => open.txn.rollback_to(stage),
             (None, _) => {}
@@ -129,11 +129,12 @@ impl Session {
     }
 
     async fn read_calling(&mut self, planned: &Planned, context: &Statement) -> Result<RecordSet, SqlError> {
-        let snapshot = match self.locks_reads() || self.stale_read.is_some() {
-            true => self.read_snapshot(Reads::Rows).await?,
-            false => self.take_view().await?,
-        };
-        self.check_schema(planned, snapshot.ts()).await?;
+        let snapshot =
+            match self.transaction.locks_reads(&self.env) || self.env.statement.stale_read.is_some() {
+                true => self.transaction.read_snapshot(&self.env, Reads::Rows).await?,
+                false => self.transaction.take_view(&self.env).await?,
+            };
+        self.transaction.check_schema(&self.env, planned, snapshot.ts()).await?;
         let mut builder = self.builder(&planned.plan, snapshot, &planned.schema, context);
         let mut calls = Calls::of(&mut builder, planned, Host::Query);
         let mut operator = builder.build(&planned.plan.root).map_err(from_exec)?;

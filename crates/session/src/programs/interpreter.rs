@@ -20,7 +20,7 @@ use crate::prepared::Parameter;
 use crate::result::{RecordSet, Source, StatementResult};
 use crate::session::Session;
 use crate::stack::on_growing_stack;
-use crate::warnings::WarningList;
+use tidewater_statement::WarningList;
 
 /// After so many instructions the connection's task looks whether its client is still there.
 const STEPS_PER_TURN: u64 = 256;
@@ -74,36 +74,23 @@ impl Session {
         invocation: Invocation,
         used: &[TableId],
     ) -> Result<Finished, DmlError> {
-        let changes =
-            |session: &Self, table: &TableId| session.txn.as_ref()?.modified.get(&(*table).into()).copied();
+        let changes = |session: &Self, table: &TableId| {
+            session.transaction.current.as_ref()?.modified.get(&(*table).into()).copied()
+        };
         let before: Vec<_> = used.iter().map(|table| changes(self, table)).collect();
-        let own = (
-            self.warnings.clone(),
-            self.last_insert_id,
-            self.row_count,
-            self.session_info.take(),
-            std::mem::take(&mut self.arguments),
-            std::mem::take(&mut self.hinted),
-        );
+        let outer = self.env.statement.nest();
         self.programs.used.extend(used);
         let mut finished = self.run_program(invocation).await;
         // Cascades of foreign keys reach tables that no statement names.
         if let Some((table, _)) =
             used.iter().zip(before).find(|(table, before)| changes(self, table) != *before)
-            && let Some(table) = self.schema().table_by_id(*table)
+            && let Some(table) = self.transaction.schema(&self.env).table_by_id(*table)
         {
             finished = self.programs.check_unused(table).and(finished);
         }
         self.programs.used.truncate(self.programs.used.len() - used.len());
         self.follow_hints(&Statement::Empty);
-        (
-            self.warnings,
-            self.last_insert_id,
-            self.row_count,
-            self.session_info,
-            self.arguments,
-            self.hinted,
-        ) = own;
+        self.env.statement = outer;
         finished.map_err(|error| self.programs.for_host.take().unwrap_or(DmlError::Sql(error)))
     }
 
@@ -115,16 +102,16 @@ impl Session {
             if steps.is_multiple_of(STEPS_PER_TURN) {
                 tokio::task::yield_now().await;
             }
-            self.process.kill_query.check().map_err(from_exec)?;
+            self.env.process.interrupt.check().map_err(from_exec)?;
             let has_own_warnings = match instruction {
                 Instruction::Jump(_) => false,
                 Instruction::Run(statement, _) => !keeps_diagnostics(statement),
                 _ => true,
             };
             if has_own_warnings {
-                self.warnings = WarningList::new(self.vars.hot.notes);
+                self.env.statement.warnings = WarningList::new(self.env.vars.hot.notes);
             }
-            self.stale_read = None;
+            self.env.statement.stale_read = None;
             address = match self.step(program, address, &mut cursors).await {
                 Ok(Flow::Return(value)) => return Ok(value),
                 Ok(Flow::Jump(target)) => target,
@@ -196,7 +183,7 @@ impl Session {
         text: &str,
         arguments: Arguments,
     ) -> Result<(), SqlError> {
-        if self.programs.host().is_some() {
+        if self.env.statement.host.is_some() {
             // A procedure is not checked when it is defined: it may be called from anywhere.
             statement
                 .check_within_statement(ast::ProgramKind::Function)
@@ -205,9 +192,9 @@ impl Session {
         let result = match statement {
             Statement::Execute(execute) => {
                 let (prepared, arguments) = self.named_statement(execute)?;
-                let outer = prepared.enter_database(&mut self.current_db);
+                let outer = prepared.enter_database(&mut self.env.current_db);
                 let result = Box::pin(self.dispatch(&prepared.statement, &prepared.text, arguments)).await;
-                outer.restore(&mut self.current_db);
+                outer.restore(&mut self.env.current_db);
                 result
             }
             _ => Box::pin(self.dispatch(statement, &text.into(), arguments)).await,
@@ -220,7 +207,7 @@ impl Session {
             StatementResult::LocalInfile(_) => {
                 return Err(SqlError::with(ErrorCode::SpBadstatement, &[&"LOAD DATA"]));
             }
-            StatementResult::Rows(_) if self.programs.host().is_some() => {
+            StatementResult::Rows(_) if self.env.statement.host.is_some() => {
                 return Err(SqlError::with(ErrorCode::SpNoRetset, &[&"function"]));
             }
             StatementResult::Rows(_) if self.programs.results.lock().len() == RESULTS_MAX => {
@@ -248,7 +235,7 @@ impl Session {
         &self,
         mut rows: RecordSet,
     ) -> impl Future<Output = Result<RecordSet, SqlError>> + use<> {
-        let ctx = self.exec_context(self.eval_context());
+        let ctx = self.env.exec_context(self.env.eval_context(&self.transaction));
         async move {
             let types: Vec<_> = rows.fields().iter().map(|field| field.field_type.clone()).collect();
             let mut writer = RunWriter::new(&ctx, &types);

@@ -22,11 +22,15 @@ impl Session {
         call: &Call,
         arguments: &Arguments,
     ) -> Result<StatementResult, SqlError> {
-        let outcome =
-            self.call_procedure(call, arguments).await.map_err(|error| self.process.why_interrupted(error));
-        self.refresh_status();
-        let outcome = outcome
-            .map(|()| OkResult { affected_rows: u64::try_from(self.row_count).unwrap_or(0), ..self.ok() });
+        let outcome = self
+            .call_procedure(call, arguments)
+            .await
+            .map_err(|error| self.env.process.why_interrupted(error));
+        self.transaction.refresh_status(&self.env);
+        let outcome = outcome.map(|()| OkResult {
+            affected_rows: u64::try_from(self.env.statement.row_count).unwrap_or(0),
+            ..self.env.ok()
+        });
         if self.programs.is_running() {
             return outcome.map(StatementResult::Ok);
         }
@@ -93,12 +97,12 @@ pub(crate) fn called_procedure(
     session: &Session,
     call: &Call,
 ) -> Result<(String, Arc<ProgramInfo>), SqlError> {
-    let (schema, kind) = (session.db.schema(), ProgramKind::Procedure);
-    let database = session.database_name(call.name.schema.as_deref())?;
+    let (schema, kind) = (session.env.db.schema(), ProgramKind::Procedure);
+    let database = session.env.names().database_name(call.name.schema.as_deref())?;
     let info = schema
         .program(&database, kind, &call.name.name)
         .ok_or_else(|| no_such_program(kind, &database, &call.name.name))?;
-    session.privileges().check_routine(&database, info, Rights::EXECUTE)?;
+    session.env.privileges().check_routine(&database, info, Rights::EXECUTE)?;
     if call.args.len() != info.parameters.len() {
         return Err(SqlError::with(
             ErrorCode::SpWrongNoOfArgs,

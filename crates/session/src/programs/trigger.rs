@@ -53,8 +53,12 @@ impl Session {
     ) -> Result<Vec<usize>, DmlError> {
         let mut changed = Vec::new();
         for trigger in table.triggers.iter().filter(|trigger| trigger.firing == firing) {
-            let database =
-                self.schema().located_table(table.id).map(|(home, _)| home.clone()).unwrap_or_default();
+            let database = self
+                .transaction
+                .schema(&self.env)
+                .located_table(table.id)
+                .map(|(home, _)| home.clone())
+                .unwrap_or_default();
             let mut invocation = self.invocation(database.as_str(), trigger, &[], Some(Host::Writer))?;
             let mut outputs = Vec::new();
             for (number, (declared, variable)) in

@@ -62,7 +62,7 @@ impl Session {
             shape: shape(plan),
             runs: 1,
             form: form.clone(),
-            database: self.current_db.clone(),
+            database: self.env.current_db.clone(),
             sql: sql.to_owned(),
             values: values.map(|(value, field_type)| Parameter { value, field_type }).collect(),
         });

@@ -39,7 +39,7 @@ pub(crate) fn check_item(session: &Session, item: &SetItem) -> Result<(), SqlErr
                 ("max_allowed_packet" | "net_buffer_length" | "max_user_connections", _) if is_session => {
                     Err(SESSION_READ_ONLY.with(&[name]))
                 }
-                ("sql_log_bin", _) if is_session && session.in_transaction() => {
+                ("sql_log_bin", _) if is_session && session.transaction.is_active(&session.env) => {
                     Err(LOG_BIN_IN_TRANSACTION.with(&[]))
                 }
                 (

@@ -73,6 +73,7 @@ pub(crate) fn calls_stored_function(session: &Session, expr: &Expr) -> bool {
     let is_stored = |call: &FunctionCall| {
         let exists = |database: String| {
             session
+                .env
                 .db
                 .schema()
                 .program(&database, tidewater_catalog::ProgramKind::Function, &call.name)
@@ -80,7 +81,7 @@ pub(crate) fn calls_stored_function(session: &Session, expr: &Expr) -> bool {
         };
         call.schema.is_some()
             || (tidewater_expr::function(&call.name).is_none()
-                && session.database_name(None).is_ok_and(exists))
+                && session.env.names().database_name(None).is_ok_and(exists))
     };
     matches!(expr, Expr::Function(call) if is_stored(call))
         || expr.children().into_iter().any(|child| deeper(|| calls_stored_function(session, child)))

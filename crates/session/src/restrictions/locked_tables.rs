@@ -26,9 +26,9 @@ pub(crate) fn check_list(session: &Session, lock: &LockTables) -> Result<(), Sql
     let mut aliases = std::collections::BTreeSet::new();
     for named in &lock.tables {
         let alias = named.alias.as_ref().unwrap_or(&named.table.name);
-        let database = session.database_name(named.table.schema.as_deref())?.to_lowercase();
+        let database = session.env.names().database_name(named.table.schema.as_deref())?.to_lowercase();
         if database == "information_schema" {
-            return Err(session.privileges().database_denied(&database));
+            return Err(session.env.privileges().database_denied(&database));
         }
         if !aliases.insert((database, alias.0.clone())) {
             return Err(SqlError::with(ErrorCode::NonuniqTable, &[&alias.0]));
@@ -81,13 +81,13 @@ pub(super) fn check(session: &Session, locked: &[LockedName], statement: &Statem
 /// functions, and its locks follow RENAME and end with DROP. In those cases a table is refused only if using it would
 /// mean waiting.
 fn is_exhaustive(session: &Session, locked: &[LockedName]) -> bool {
-    let schema = session.db.schema();
+    let schema = session.env.db.schema();
     let is_plain = |lock: &LockedName| {
         schema
             .table(&lock.table.0, &lock.table.1)
             .is_some_and(|table| lock.mode == Mode::Read || table.triggers.is_empty())
     };
-    session.programs.host().is_none() && !locked.is_empty() && locked.iter().all(is_plain)
+    session.env.statement.host.is_none() && !locked.is_empty() && locked.iter().all(is_plain)
 }
 
 fn is_forbidden(statement: &Statement) -> bool {
@@ -126,9 +126,13 @@ fn take(
     alias: Option<&Ident>,
     mode: Mode,
 ) -> Result<(), SqlError> {
-    let database = Ident(session.database_name(name.schema.as_deref())?);
+    let database = Ident(session.env.names().database_name(name.schema.as_deref())?);
     let needs_no_lock = crate::infoschema::is_virtual_database(&database)
-        || session.newest_schema().table(&database, &name.name).is_some_and(|table| table.id.is_temporary());
+        || session
+            .transaction
+            .newest_schema(&session.env)
+            .table(&database, &name.name)
+            .is_some_and(|table| table.id.is_temporary());
     if needs_no_lock {
         return Ok(());
     }

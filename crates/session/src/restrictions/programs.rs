@@ -12,7 +12,7 @@ use crate::session::Session;
 const SAME_EVENT_NAME: ErrorDefinition = ErrorDefinition::new(1551, b"HY000", "Same old and new event name");
 
 pub(crate) fn check(session: &Session, program: &ProgramDefinition) -> Result<(), SqlError> {
-    let database = session.database_name(program.name.schema.as_deref())?.to_lowercase();
+    let database = session.env.names().database_name(program.name.schema.as_deref())?.to_lowercase();
     match program.firing.as_ref().and_then(|firing| firing.table.schema.as_ref()).map(|schema| schema.lower())
     {
         Some(schema) if schema == "mysql" => {
@@ -34,12 +34,12 @@ pub(crate) fn check(session: &Session, program: &ProgramDefinition) -> Result<()
             | ProgramOption::Starts(value)
             | ProgramOption::Ends(value) => check_schedule_value(session, value)?,
             ProgramOption::RenameTo(to) => {
-                let target = session.database_name(to.schema.as_deref())?;
+                let target = session.env.names().database_name(to.schema.as_deref())?;
                 if target.to_lowercase() == database && to.name == program.name.name {
                     return Err(SAME_EVENT_NAME.with(&[]));
                 }
-                session.require_database(&target.to_lowercase())?;
-                session.db.schema().database(&target).ok_or_else(|| unknown_database(&target))?;
+                session.env.names().require_database(&target.to_lowercase())?;
+                session.env.db.schema().database(&target).ok_or_else(|| unknown_database(&target))?;
             }
             _ => {}
         }

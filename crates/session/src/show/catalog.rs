@@ -26,7 +26,7 @@ pub(super) fn tables(
     schema: Option<&str>,
     full: bool,
 ) -> Result<Table, SqlError> {
-    let database = session.known_database(&source.schema, schema)?;
+    let database = session.env.names().known_database(&source.schema, schema)?;
     let name = database.name.as_str();
     let rows = source
         .schema
@@ -50,8 +50,8 @@ pub(super) async fn table_status(
     source: &Source,
     schema: Option<&str>,
 ) -> Result<Table, SqlError> {
-    let database = session.known_database(&source.schema, schema)?;
-    let rows = crate::infoschema::table_rows(source, &session.db, Some(database.id))
+    let database = session.env.names().known_database(&source.schema, schema)?;
+    let rows = crate::infoschema::table_rows(source, &session.env.db, Some(database.id))
         .await?
         .into_iter()
         .map(|row| {
@@ -91,15 +91,15 @@ pub(super) async fn table_status(
 }
 
 pub(super) async fn create_table(session: &Session, name: &ObjectName) -> Result<Table, SqlError> {
-    let schema = session.newest_schema();
-    let home = session.database_name(name.schema.as_deref())?;
-    let privileges = session.privileges();
+    let schema = session.transaction.newest_schema(&session.env);
+    let home = session.env.names().database_name(name.schema.as_deref())?;
+    let privileges = session.env.privileges();
     let is_own = schema.table(&home, &name.name).is_some_and(|table| table.id.is_of_session());
     // The definition names every column, so privileges on some columns are not enough.
     if !is_own && !privileges.on_table(&home, &name.name).intersects(Rights::TABLE) {
         privileges.check_table(&home, &name.name, Rights::SELECT, "SHOW")?;
     }
-    let (database, table) = session.known_table(&schema, name)?;
+    let (database, table) = session.env.names().known_table(&schema, name)?;
     if table.is_view() {
         return create_view(session, name);
     }
@@ -109,10 +109,10 @@ pub(super) async fn create_table(session: &Session, name: &ObjectName) -> Result
     let is_numbered = table.auto_increment_column().is_some() && !table.id.is_temporary();
     let numbered = schema.database(&database).filter(|_| is_numbered).map(|home| (home.id, table.clone()));
     let next =
-        session.db.auto_ids().next_values(numbered.as_slice()).await.map_err(crate::error::from_table)?;
+        session.env.db.auto_ids().next_values(numbered.as_slice()).await.map_err(crate::error::from_table)?;
     let next = next.get(&table.id).copied().unwrap_or(0);
     let options = ShowCreateOptions { next_auto_increment: next, ..options_of(session) };
-    let context = session.convert_context(&session.eval_context());
+    let context = tidewater_statement::convert_context(&session.env.eval_context(&session.transaction));
     Ok(Table::of_text(
         &["Table", "Create Table"],
         vec![vec![
@@ -123,21 +123,28 @@ pub(super) async fn create_table(session: &Session, name: &ObjectName) -> Result
 }
 
 fn options_of(session: &Session) -> ShowCreateOptions {
-    let ansi_quotes = session.vars.hot.sql_mode.contains(tidewater_types::SqlMode::ANSI_QUOTES);
+    let ansi_quotes = session.env.vars.hot.sql_mode.contains(tidewater_types::SqlMode::ANSI_QUOTES);
     ShowCreateOptions { ansi_quotes, ..ShowCreateOptions::default() }
 }
 
 pub(super) fn create_sequence(session: &Session, name: &ObjectName) -> Result<Table, SqlError> {
-    let (database, table) = session.known_table(&session.temporary.below(session.newest_schema()), name)?;
+    let (database, table) = session.env.names().known_table(
+        &session.transaction.temporary.below(session.transaction.newest_schema(&session.env)),
+        name,
+    )?;
     let sql = tidewater_catalog::show_create_sequence(&table)
         .ok_or_else(|| crate::error::wrong_object(format!("'{database}.{}' is not SEQUENCE", table.name)))?;
     Ok(Table::of_text(&["Sequence", "Create Sequence"], vec![vec![text(table.name.as_str()), text(sql)]]))
 }
 
 pub(super) fn create_view(session: &Session, name: &ObjectName) -> Result<Table, SqlError> {
-    let (home, privileges) = (session.database_name(name.schema.as_deref())?, session.privileges());
+    let (home, privileges) =
+        (session.env.names().database_name(name.schema.as_deref())?, session.env.privileges());
     privileges.check_table(&home, &name.name, Rights::SELECT, "SELECT")?;
-    let (database, table) = session.known_table(&session.temporary.below(session.newest_schema()), name)?;
+    let (database, table) = session.env.names().known_table(
+        &session.transaction.temporary.below(session.transaction.newest_schema(&session.env)),
+        name,
+    )?;
     if !table.is_view() {
         return Err(crate::error::wrong_object(format!("'{database}.{}' is not VIEW", table.name)));
     }

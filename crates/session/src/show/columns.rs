@@ -10,8 +10,9 @@ use crate::session::Session;
 use super::{Table, text_type};
 
 pub(super) fn columns(session: &Session, name: &ObjectName, full: bool) -> Result<Table, SqlError> {
-    let (database, table) = session.known_table(&session.newest_schema(), name)?;
-    let privileges = session.privileges();
+    let (database, table) =
+        session.env.names().known_table(&session.transaction.newest_schema(&session.env), name)?;
+    let privileges = session.env.privileges();
     let rows: Vec<_> = table
         .public_columns()
         .map(|column| (column, privileges.on_column_of(&database, &table, column)))
@@ -27,7 +28,7 @@ pub(super) fn columns(session: &Session, name: &ObjectName, full: bool) -> Resul
             row.extend([
                 text(if field_type.is_not_null() { "NO" } else { "YES" }),
                 text(table.key_word(column)),
-                optional(columns_of::default_text(column, &session.vars.hot.time_zone)),
+                optional(columns_of::default_text(column, &session.env.vars.hot.time_zone)),
                 text(columns_of::extra(column)),
             ]);
             if full {
@@ -48,7 +49,8 @@ pub(super) fn columns(session: &Session, name: &ObjectName, full: bool) -> Resul
 }
 
 pub(super) fn indexes(session: &Session, source: &Source, name: &ObjectName) -> Result<Table, SqlError> {
-    let (_, table) = session.known_table(&session.newest_schema(), name)?;
+    let (_, table) =
+        session.env.names().known_table(&session.transaction.newest_schema(&session.env), name)?;
     let stats = source.stats.table_stats(table.id);
     let rows = key_parts(&table)
         .into_iter()

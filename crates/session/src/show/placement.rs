@@ -76,7 +76,7 @@ pub(super) async fn all(session: &Session, source: &Source) -> Result<Table, Sql
 }
 
 pub(super) async fn of_database(session: &Session, source: &Source, name: &Ident) -> Result<Table, SqlError> {
-    let database = session.known_database(&source.schema, Some(name.as_str()))?;
+    let database = session.env.names().known_database(&source.schema, Some(name.as_str()))?;
     Ok(Table::of_text(
         COLUMNS,
         Vec::from_iter(Survey::new(session, source).await?.database(&database).await?),
@@ -89,11 +89,11 @@ pub(super) async fn of_table(
     name: &ObjectName,
     partition: Option<&Ident>,
 ) -> Result<Table, SqlError> {
-    let home = session.database_name(name.schema.as_deref())?;
+    let home = session.env.names().database_name(name.schema.as_deref())?;
     if !source.privileges.sees_table(&home.to_lowercase(), &name.name.lower()) {
         source.privileges.check_table(&home, &name.name, Rights::SELECT, "SHOW")?;
     }
-    let (home, table) = session.known_table(&source.schema, name)?;
+    let (home, table) = session.env.names().known_table(&source.schema, name)?;
     table.named_partitions(partition.map(Ident::as_str))?;
     let mut partitions = table.partitions().iter();
     let partition = partition.and_then(|name| partitions.find(|own| own.name.matches(name)));
@@ -106,7 +106,7 @@ pub(super) async fn of_table(
 impl<'a> Survey<'a> {
     async fn new(session: &'a Session, source: &'a Source) -> Result<Self, SqlError> {
         let stores =
-            session.db.cluster_stores().await?.into_iter().filter_map(|answer| answer.store).collect();
+            session.env.db.cluster_stores().await?.into_iter().filter_map(|answer| answer.store).collect();
         Ok(Survey { session, source, stores })
     }
 
@@ -160,7 +160,7 @@ impl<'a> Survey<'a> {
         {
             return Ok(State::Pending);
         }
-        let regions = self.session.db.cluster_regions(&physical_key::table_range(id)).await?;
+        let regions = self.session.env.db.cluster_regions(&physical_key::table_range(id)).await?;
         let is_placed = |region: &metapb::Region| {
             let fits = |seat: usize, peer: usize| {
                 let (seat, peer) = (seats[seat], &region.peers[peer]);

@@ -64,7 +64,8 @@ pub(super) async fn list(
     kind: ProgramKind,
     database: Option<&str>,
 ) -> Result<Table, SqlError> {
-    let home = || session.known_database(&source.schema, database).map(|home| home.name.to_string());
+    let home =
+        || session.env.names().known_database(&source.schema, database).map(|home| home.name.to_string());
     let (name, headings, like_column, (key, wanted)) = match kind {
         ProgramKind::Trigger => ("triggers", TRIGGERS, 2, ("trigger_schema", home()?)),
         ProgramKind::Event => ("events", EVENTS, 1, ("event_schema", home()?)),
@@ -76,7 +77,7 @@ pub(super) async fn list(
         .schema
         .table("information_schema", name)
         .ok_or_else(|| no_such_table("information_schema", name))?;
-    let mut rows = ask_rows(source, &session.db, table).await?;
+    let mut rows = ask_rows(source, &session.env.db, table).await?;
     rows.retain(|row| table.column(key).is_some_and(|key| row[key.offset] == text(&wanted)));
     let shown: Vec<_> = headings
         .iter()
@@ -102,7 +103,7 @@ pub(super) fn create(
     kind: ProgramKind,
     name: &ObjectName,
 ) -> Result<Table, SqlError> {
-    let database = session.database_name(name.schema.as_deref())?;
+    let database = session.env.names().database_name(name.schema.as_deref())?;
     let missing = || no_such_program(kind, &database, &name.name);
     let (program, heading, statement) = if kind == ProgramKind::Trigger {
         let (table, trigger) = source.schema.trigger(&database, &name.name).ok_or_else(missing)?;

@@ -39,7 +39,7 @@ pub(super) fn warnings(
     limit: Option<&Limit>,
     errors_only: bool,
 ) -> Result<Table, SqlError> {
-    let eval = session.eval_context();
+    let eval = session.env.eval_context(&session.transaction);
     let (offset, count) = match limit {
         None => (0, u64::MAX),
         Some(limit) => (
@@ -48,6 +48,8 @@ pub(super) fn warnings(
         ),
     };
     let rows = session
+        .env
+        .statement
         .warnings
         .list()
         .into_iter()
@@ -68,6 +70,8 @@ pub(super) fn warnings(
 
 pub(super) fn warning_count(session: &Session, name: &str, errors_only: bool) -> Table {
     let count = session
+        .env
+        .statement
         .warnings
         .list()
         .iter()

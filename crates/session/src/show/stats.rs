@@ -56,17 +56,22 @@ pub(super) fn stats(session: &Session, source: &Source, what: &str) -> Result<Ta
             |analyzed| analyzed.buckets(),
         ),
         "stats_extended" => return Ok(extended(session, source)),
-        "analyze_status" => return Ok(session.db.analyze_jobs.table(source)),
+        "analyze_status" => return Ok(session.env.db.analyze_jobs.table(source)),
         "stats_locked" => {
-            let allowed = session.privileges().has_table("mysql", "stats_table_locked", Rights::SELECT);
+            let allowed = session.env.privileges().has_table("mysql", "stats_table_locked", Rights::SELECT);
             if !allowed {
-                session.privileges().check_table("mysql", "stats_table_locked", Rights::SELECT, "SHOW")?;
+                session.env.privileges().check_table(
+                    "mysql",
+                    "stats_table_locked",
+                    Rights::SELECT,
+                    "SHOW",
+                )?;
             }
             return Ok(locked(session, source));
         }
         other => return Err(unsupported(&format!("SHOW {}", other.to_uppercase()))),
     };
-    let provider = session.db.stats();
+    let provider = session.env.db.stats();
     let mut all = Vec::new();
     for (database, table) in readable_tables(source) {
         let whole = provider.table_stats(table.id);
@@ -106,7 +111,7 @@ fn scopes(table: &TableInfo) -> impl Iterator<Item = (StatsScope, &str)> {
 fn extended(session: &Session, source: &Source) -> Table {
     let mut rows = Vec::new();
     for (database, table) in readable_tables(source) {
-        let stats = session.db.stats().table_stats(table.id);
+        let stats = session.env.db.stats().table_stats(table.id);
         for own in &stats.extended {
             let name = |id| Some(table.public_columns().find(|column| column.id == id)?.name.as_str());
             let Some(names) = own.group.columns.iter().copied().map(name).collect::<Option<Vec<_>>>() else {
@@ -138,7 +143,7 @@ fn extended(session: &Session, source: &Source) -> Table {
 /// The tables and partitions whose statistics ANALYZE leaves alone.
 fn locked(session: &Session, source: &Source) -> Table {
     let rows = visible_tables(source).flat_map(|(database, table)| {
-        let locked = scopes(table).filter(|(scope, _)| session.db.has_locked_stats(*scope));
+        let locked = scopes(table).filter(|(scope, _)| session.env.db.has_locked_stats(*scope));
         locked.map(|(_, name)| {
             vec![text(database.name.as_str()), text(table.name.as_str()), text(name), text("locked")]
         })

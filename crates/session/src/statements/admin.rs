@@ -44,7 +44,7 @@ impl Session {
                 FlushTarget::Tables { .. } => {}
             }
         }
-        Ok(self.ok())
+        Ok(self.env.ok())
     }
 
     /// Does for the whole table what is asked for some partitions.
@@ -53,7 +53,7 @@ impl Session {
         maintain: MaintainTable,
         names: &[ast::Ident],
     ) -> Result<StatementResult, SqlError> {
-        let (_, table) = self.known_table(&self.db.schema(), &maintain.tables[0])?;
+        let (_, table) = self.env.names().known_table(&self.env.db.schema(), &maintain.tables[0])?;
         if table.partition.is_none() {
             return Err(SqlError::with(ErrorCode::PartitionMgmtOnNonpartitioned, &[]));
         }
@@ -65,15 +65,16 @@ impl Session {
         &mut self,
         maintain: &MaintainTable,
     ) -> Result<StatementResult, SqlError> {
-        let schema = self.db.schema();
+        let schema = self.env.db.schema();
         let mut rows = Vec::new();
         for name in &maintain.tables {
-            let full_name = format!("{}.{}", self.database_name(name.schema.as_deref())?, name.name.as_str());
-            let found = self.known_table(&schema, name);
+            let full_name =
+                format!("{}.{}", self.env.names().database_name(name.schema.as_deref())?, name.name.as_str());
+            let found = self.env.names().known_table(&schema, name);
             if maintain.verb == MaintainVerb::Checksum {
                 let sum = match found {
                     Ok((database, table)) => {
-                        self.privileges().check_table(
+                        self.env.privileges().check_table(
                             &database,
                             table.name.lower(),
                             Rights::SELECT,
@@ -82,7 +83,7 @@ impl Session {
                         Datum::UInt(self.checksum(&table).await?)
                     }
                     Err(error) => {
-                        self.warnings.push_error(&error);
+                        self.env.statement.warnings.push_error(&error);
                         Datum::Null
                     }
                 };
@@ -122,8 +123,8 @@ impl Session {
 
     /// A number that changes when a row does: the exclusive or of the rows' CRCs.
     async fn checksum(&mut self, table: &TableInfo) -> Result<u64, SqlError> {
-        let ts = self.current_ts().await?;
-        let snapshot = self.db.client().snapshot(tidewater_codec::StartTs(ts));
+        let ts = self.env.db.services.current_ts().await?;
+        let snapshot = self.env.db.client().snapshot(tidewater_codec::StartTs(ts));
         let mut sum = 0u64;
         for physical in table.physical_tables() {
             let mut scan = snapshot.scan(physical_key::row_range(physical));
@@ -140,8 +141,8 @@ impl Session {
 
     /// Compares every index with the rows, both ways, in one snapshot.
     pub(crate) async fn check_indexes(&mut self, table: &Arc<TableInfo>) -> Result<(), SqlError> {
-        let ts = self.current_ts().await?;
-        let snapshot = self.db.client().snapshot(tidewater_codec::StartTs(ts));
+        let ts = self.env.db.services.current_ts().await?;
+        let snapshot = self.env.db.client().snapshot(tidewater_codec::StartTs(ts));
         let layout = crate::dml::table_layout(table, &TimeZone::utc());
         let mut expected = EntryCounts::new();
         for physical in table.physical_tables() {
@@ -163,39 +164,39 @@ impl Session {
     }
 
     pub(crate) async fn run_admin(&mut self, admin: &Admin) -> Result<StatementResult, SqlError> {
-        if !self.privileges().has_global(Rights::SUPER) {
+        if !self.env.privileges().has_global(Rights::SUPER) {
             return Err(SqlError::with(ErrorCode::PrivilegeCheckFail, &[&"Super"]));
         }
         match admin {
             Admin::ShowDdlJobs { count, condition } => {
                 let count = count.and_then(|count| usize::try_from(count).ok()).unwrap_or(HISTORY_JOBS);
-                let jobs = self.db.ddl().jobs(count).await.map_err(from_ddl)?;
-                let mut table = jobs::listed(&jobs, &self.vars.hot.time_zone);
+                let jobs = self.env.db.ddl().jobs(count).await.map_err(from_ddl)?;
+                let mut table = jobs::listed(&jobs, &self.env.vars.hot.time_zone);
                 if let Some(condition) = condition {
                     table.rows = super::show::filter_where(self, &table, condition).await?;
                 }
                 Ok(StatementResult::Rows(rows_of(self, table)))
             }
             Admin::ShowDdl => {
-                let table = jobs::status(&self.db).await?;
+                let table = jobs::status(&self.env.db).await?;
                 Ok(StatementResult::Rows(rows_of(self, table)))
             }
             Admin::CheckTable(tables) => {
-                let schema = self.db.schema();
+                let schema = self.env.db.schema();
                 for name in tables {
-                    let (_, table) = self.known_table(&schema, name)?;
+                    let (_, table) = self.env.names().known_table(&schema, name)?;
                     self.check_indexes(&table).await?;
                 }
-                Ok(StatementResult::Ok(self.ok()))
+                Ok(StatementResult::Ok(self.env.ok()))
             }
             Admin::CheckIndex { table, .. } => {
-                let schema = self.db.schema();
-                let (_, table) = self.known_table(&schema, table)?;
+                let schema = self.env.db.schema();
+                let (_, table) = self.env.names().known_table(&schema, table)?;
                 self.check_indexes(&table).await?;
-                Ok(StatementResult::Ok(self.ok()))
+                Ok(StatementResult::Ok(self.env.ok()))
             }
             Admin::ShowDdlJobQueries(ids) => {
-                let jobs = self.db.ddl().jobs(usize::MAX).await.map_err(from_ddl)?;
+                let jobs = self.env.db.ddl().jobs(usize::MAX).await.map_err(from_ddl)?;
                 let rows = jobs
                     .into_iter()
                     .filter(|job| ids.contains(&(job.id as u64)))
@@ -207,9 +208,10 @@ impl Session {
                 let mut rows = Vec::new();
                 for id in ids {
                     let asked = match admin {
-                        Admin::CancelDdlJobs(_) => self.db.ddl().cancel(*id as i64).await,
+                        Admin::CancelDdlJobs(_) => self.env.db.ddl().cancel(*id as i64).await,
                         _ => {
-                            self.db
+                            self.env
+                                .db
                                 .ddl()
                                 .set_paused(*id as i64, matches!(admin, Admin::PauseDdlJobs(_)))
                                 .await
@@ -228,7 +230,7 @@ impl Session {
                 self.repair_index(table, index, Repair::RemoveStray).await
             }
             Admin::ChecksumTable(_) | Admin::ShowNextRowId(_) => Err(unsupported("this ADMIN statement")),
-            Admin::Other(_) => Ok(StatementResult::Ok(self.ok())),
+            Admin::Other(_) => Ok(StatementResult::Ok(self.env.ok())),
         }
     }
 }

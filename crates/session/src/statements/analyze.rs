@@ -35,15 +35,15 @@ const SAMPLES_MAX: f64 = 5_000_000.0;
 
 impl Session {
     pub(crate) async fn run_analyze(&mut self, analyze: &AnalyzeTable) -> Result<StatementResult, SqlError> {
-        let schema = self.db.schema();
+        let schema = self.env.db.schema();
         if matches!(analyze.what, ast::AnalyzeWhat::DropHistogram(_)) {
             let message = "DROP HISTOGRAM has no effect; DROP STATS removes all statistics of a table";
-            self.warnings.push(Warning::new(ErrorCode::NotSupportedYet, message));
+            self.env.statement.warnings.push(Warning::new(ErrorCode::NotSupportedYet, message));
         }
         let mut rows = Vec::new();
         for name in &analyze.tables {
-            let (database, table) = self.known_table(&schema, name)?;
-            let privileges = self.privileges();
+            let (database, table) = self.env.names().known_table(&schema, name)?;
+            let privileges = self.env.privileges();
             privileges.check_table(&database, table.name.lower(), Rights::SELECT, "SELECT")?;
             privileges.check_table(&database, table.name.lower(), Rights::INSERT, "INSERT")?;
             let named = table.named_partitions(analyze.partitions.iter().map(|name| name.as_str()))?;
@@ -52,16 +52,20 @@ impl Session {
             } else {
                 let skip = |what: String| {
                     let message = format!("skip analyze locked table: {database}.{}{what}", table.name);
-                    self.warnings.push(Warning { level: WarningLevel::Warning, code: 1105, message });
+                    self.env.statement.warnings.push(Warning {
+                        level: WarningLevel::Warning,
+                        code: 1105,
+                        message,
+                    });
                 };
-                if self.db.has_locked_stats(table.id.into()) {
+                if self.env.db.has_locked_stats(table.id.into()) {
                     skip(String::new());
                     continue;
                 }
                 let named =
                     (!named.is_empty()).then(|| named.iter().map(|at| table.partitions()[*at].id).collect());
                 chosen(&table, named.as_ref())
-                    .filter(|own| self.db.has_locked_stats(StatsScope::partition(table.id, own.id)))
+                    .filter(|own| self.env.db.has_locked_stats(StatsScope::partition(table.id, own.id)))
                     .for_each(|own| skip(format!(" partition ({})", own.name)));
                 self.analyze_one(&database, &table, named.as_ref(), &analyze.options).await?;
                 "OK"
@@ -74,11 +78,11 @@ impl Session {
             ]);
         }
         // The result rows are all that mysqlcheck prints, so it gets them whatever the setting.
-        let is_check_tool = self.options.attributes.iter().any(|(name, value)| {
+        let is_check_tool = self.env.options.attributes.iter().any(|(name, value)| {
             name == "program_name" && matches!(value.as_str(), "mysqlcheck" | "mariadb-check")
         });
-        if !is_check_tool && self.db.global_variable("tidewater_analyze_rows").as_deref() != Some("ON") {
-            return Ok(StatementResult::Ok(self.ok()));
+        if !is_check_tool && self.env.db.global_variable("tidewater_analyze_rows").as_deref() != Some("ON") {
+            return Ok(StatementResult::Ok(self.env.ok()));
         }
         Ok(StatementResult::Rows(rows_of(
             self,
@@ -95,29 +99,29 @@ impl Session {
         named: Option<&BTreeSet<PhysicalTableId>>,
         options: &[(String, String)],
     ) -> Result<(), SqlError> {
-        let rows_expected = self.db.stats().row_count(table.id);
+        let rows_expected = self.env.db.stats().row_count(table.id);
         let options = self.build_options(options, rows_expected)?;
         let BuildOptions { sample_rows_max, bucket_count_max, top_n_max } = options;
-        let rows_of = |id: &PhysicalTableId| self.db.stats().partition_rows(table.id, *id);
+        let rows_of = |id: &PhysicalTableId| self.env.db.stats().partition_rows(table.id, *id);
         let names: Vec<_> =
             chosen(table, named).filter(|_| named.is_some()).map(|own| own.name.as_str()).collect();
-        let job = self.db.analyze_jobs.begin(AnalyzeJob {
+        let job = self.env.db.analyze_jobs.begin(AnalyzeJob {
             database: database.to_owned(),
             table: table.name.to_string(),
             partitions: names.join(","),
             info: format!(
                 "{}analyze table with {bucket_count_max} buckets, {top_n_max} topn, {sample_rows_max} samples",
-                if self.internal { "auto " } else { "" }
+                if self.env.internal { "auto " } else { "" }
             ),
             connection: self.id(),
-            started_micros: self.db.options.clock.now_micros(),
+            started_micros: self.env.db.options.clock.now_micros(),
             rows: 0,
             rows_expected: named.map_or(rows_expected, |named| named.iter().map(rows_of).sum()),
             end: None,
         });
-        let seen = self.db.stats().modified.lock().clone();
+        let seen = self.env.db.stats().modified.lock().clone();
         let analyzed = async {
-            let groups = self.db.column_groups(table.id).await?;
+            let groups = self.env.db.column_groups(table.id).await?;
             let run = Run { database, table, groups, options, job: &job };
             let (stats, read) = if table.partition.is_some() {
                 self.analyze_partitions(&run, named).await?
@@ -126,11 +130,11 @@ impl Session {
                 (self.sample(&run, None, rows_expected, rate).await?.0.finish(), BTreeSet::new())
             };
             let read = read.into_iter().map(Some).chain(named.is_none().then_some(None)).collect();
-            self.db.forget_modified(table.id, &read, &seen).await?;
+            self.env.db.forget_modified(table.id, &read, &seen).await?;
             self.store_stats(table.id, stats).await
         };
         let result = analyzed.await;
-        job.lock().end = Some((self.db.options.clock.now_micros(), result.as_ref().err().cloned()));
+        job.lock().end = Some((self.env.db.options.clock.now_micros(), result.as_ref().err().cloned()));
         result
     }
 
@@ -153,6 +157,8 @@ impl Session {
                     options.sample_rows_max = (rows.min(SAMPLES_MAX) as usize).max(options.sample_rows_max);
                 }
                 _ => self
+                    .env
+                    .statement
                     .warnings
                     .push(Warning::new(ErrorCode::NotSupportedYet, format!("{name} has no effect"))),
             }
@@ -170,7 +176,7 @@ impl Session {
     ) -> Result<(StatsBuilder<StdRng>, f64), SqlError> {
         let (mut rate, done) = (expected.map_or(1.0, &rate_by_rows), run.job.lock().rows);
         loop {
-            let mut builder = run.builder(self.db.next_seed());
+            let mut builder = run.builder(self.env.db.next_seed());
             let progress = |rows| run.job.lock().rows = done + rows;
             self.sample_rows(&all_rows(run.database, run.table, partition), &mut builder, rate, progress)
                 .await?;
@@ -190,18 +196,20 @@ impl Session {
         rate: f64,
         progress: impl Fn(u64),
     ) -> Result<(), SqlError> {
-        let context = self.statement(Vec::new());
+        let context = self.env.statement(&self.transaction, Vec::new());
         let mut planned = self.plan_statement(query, &context)?;
-        let step =
-            CopOp::Sample { spec: SampleSpec { rate, ..builder.spec().clone() }, seed: self.db.next_seed() };
-        let is_ours = self.db.options.protocol.target == PushdownTarget::Tidewater;
+        let step = CopOp::Sample {
+            spec: SampleSpec { rate, ..builder.spec().clone() },
+            seed: self.env.db.next_seed(),
+        };
+        let is_ours = self.env.db.options.protocol.target == PushdownTarget::Tidewater;
         let sampled = with_sample(&planned.plan.root, step).filter(|_| is_ours);
         let is_sampled = sampled.is_some();
         if let Some(root) = sampled {
-            Arc::make_mut(&mut planned.plan).root = Arc::new(root);
+            Arc::make_mut(&mut planned.base.plan).root = Arc::new(root);
         }
         let mut rows = self.run_planned(&planned, &context).await?;
-        let mut memory = self.process.statement_memory.reservation();
+        let mut memory = self.env.process.statement_memory.reservation();
         while let Some(chunk) = rows.next().await? {
             let take = |row| match chunk.datum(row, 0, &sample_type()) {
                 Datum::Bytes(bytes) => builder.merge(bytes.into()),

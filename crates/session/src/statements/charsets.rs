@@ -23,14 +23,14 @@ impl Session {
     pub(crate) fn note_replaced_collations<'n>(&self, names: impl IntoIterator<Item = &'n str>) {
         let names: BTreeSet<&str> = names.into_iter().collect();
         for note in names.into_iter().filter_map(Collation::replacement_note) {
-            self.warnings.push(Warning::new(ErrorCode::UnknownCollation, note));
+            self.env.statement.warnings.push(Warning::new(ErrorCode::UnknownCollation, note));
         }
     }
 
     /// `None` if the session has the built-in defaults.
     fn naming(&self) -> Option<Naming> {
-        let utf8mb4 = self.vars.default_collation(Charset::Utf8mb4);
-        let stopwords = self.vars.by_name("innodb_ft_enable_stopword") != "OFF";
+        let utf8mb4 = self.env.vars.default_collation(Charset::Utf8mb4);
+        let stopwords = self.env.vars.by_name("innodb_ft_enable_stopword") != "OFF";
         (utf8mb4 != Charset::Utf8mb4.default_collation() || !stopwords)
             .then_some(Naming { utf8mb4, stopwords })
     }

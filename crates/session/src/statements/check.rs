@@ -16,7 +16,7 @@ use crate::session::Session;
 impl Session {
     /// 3819 if a stored row breaks the constraint. Writers obey it already: rows that are committed later keep it.
     pub(super) async fn verify_check(&mut self, table: TableId, check: &CheckInfo) -> Result<(), SqlError> {
-        let schema = self.db.schema();
+        let schema = self.env.db.schema();
         // Earlier steps of the statement may have renamed the table; one that is gone has no rows.
         let Some((database, table)) = schema.located_table(table) else { return Ok(()) };
         let [database, table] = [database, &table.name].map(|name| quote_identifier(name.as_str(), '`'));
@@ -64,7 +64,7 @@ impl Session {
         table: TableId,
         key: &ForeignKeyInfo,
     ) -> Result<(), SqlError> {
-        let schema = self.db.schema();
+        let schema = self.env.db.schema();
         let Some((database, table)) = schema.located_table(table) else { return Ok(()) };
         // Other changes of the statement may have renamed what the key refers to.
         let key = table.foreign_keys.iter().find(|own| own.id == key.id).unwrap_or(key);
@@ -96,11 +96,11 @@ impl Session {
         text: &str,
     ) -> Result<Datum, SqlError> {
         let parsed = parse_one(text, &ParserOptions::default()).map_err(|error| from_parse(&error))?;
-        let context = self.statement(Vec::new());
+        let context = self.env.statement(&self.transaction, Vec::new());
         let plan = self
             .with_plan_context(schema, &context, false, |cx| planner::plan(&parsed.statement, cx))
             .map_err(|error| from_plan(&error))?;
-        let snapshot = self.db.client().snapshot(StartTs(self.current_ts().await?));
+        let snapshot = self.env.db.client().snapshot(StartTs(self.env.db.services.current_ts().await?));
         let builder = self.builder(&plan, snapshot, schema, &context);
         let mut operator = builder.build(&plan.root).map_err(from_exec)?;
         let types = plan.root.field_types();

@@ -35,14 +35,14 @@ impl Session {
                 return Ok(self.explained(plan.as_deref(), format));
             }
         };
-        let mut context = self.statement(arguments.values);
+        let mut context = self.env.statement(&self.transaction, arguments.values);
         if !statement.is_plannable() {
             return Err(unsupported("EXPLAIN of this statement"));
         }
         let writes = !matches!(&**statement, Statement::Query(_));
         context.eval.in_dml = writes;
         if !writes {
-            self.choose_stale_read().await?;
+            self.transaction.choose_stale_read(&mut self.env).await?;
         }
         let mut planned = self.plan_statement(statement, &context);
         if planned.is_err() && self.choose_as_of(statement).await? {
@@ -57,11 +57,11 @@ impl Session {
             .await;
             planned = locked.map_err(|error| self.reported(None, error))?;
             // The plan runs without a transaction under autocommit, whatever it locks.
-            if !self.locks_reads() {
-                self.metadata.early_locks = None;
+            if !self.transaction.locks_reads(&self.env) {
+                self.transaction.metadata.early_locks = None;
             }
         }
-        crate::access::check_explainable(&self.privileges(), &planned)?;
+        crate::access::check_explainable(&self.env.privileges(), &planned)?;
         let format = self.explain_format(explain);
         if explain.analyze && !matches!(format, Format::Hint) {
             return self.explain_analyze(statement, planned, &context, format).await;
@@ -72,7 +72,7 @@ impl Session {
     fn explain_format(&self, explain: &Explain) -> Format {
         let name = explain.format.as_deref().unwrap_or("row");
         Format::named(name).unwrap_or_else(|| {
-            self.warnings.push(Warning::new(
+            self.env.statement.warnings.push(Warning::new(
                 ErrorCode::NotSupportedYet,
                 format!("EXPLAIN has no format '{name}'; this is 'row'"),
             ));
@@ -83,9 +83,9 @@ impl Session {
     /// The plan of a connection of this node: one's own, or any with the right to see processes.
     fn plan_of_connection(&self, id: u64) -> Result<Option<Arc<PhysicalPlan>>, SqlError> {
         let process =
-            self.db.processes.get(id).ok_or_else(|| SqlError::with(ErrorCode::NoSuchThread, &[&id]))?;
-        if process.info().user != self.process.info().user {
-            self.privileges().check_global(Rights::PROCESS, "PROCESS")?;
+            self.env.db.processes.get(id).ok_or_else(|| SqlError::with(ErrorCode::NoSuchThread, &[&id]))?;
+        if process.info().user != self.env.process.info().user {
+            self.env.privileges().check_global(Rights::PROCESS, "PROCESS")?;
         }
         Ok(process.last_plan.lock().clone())
     }
@@ -120,12 +120,13 @@ impl Session {
         let mut stats = BTreeMap::new();
         let mut cop = None;
         if !matches!(statement, Statement::Query(_)) {
-            let values = self.arguments.clone();
+            let values = self.env.statement.arguments.clone();
             Box::pin(self.run_dml(statement, Arguments { values, key: None })).await?;
         } else {
-            self.use_up_settings(&planned.plan);
-            let snapshot = self.read_snapshot(crate::query::reads(&planned.plan)).await?;
-            self.check_schema(&planned, snapshot.ts()).await?;
+            self.transaction.use_up_settings(&self.env, &planned.plan);
+            let snapshot =
+                self.transaction.read_snapshot(&self.env, crate::query::reads(&planned.plan)).await?;
+            self.transaction.check_schema(&self.env, &planned, snapshot.ts()).await?;
             let mut builder = self.builder(&planned.plan, snapshot, &planned.schema, context);
             builder.stats = Some(Arc::default());
             let cop_stats = CopStats::default();
@@ -137,7 +138,7 @@ impl Session {
                 operator.close().await;
                 Ok::<(), ExecError>(())
             };
-            self.process.interruptible(run).await.and_then(|done| done).map_err(from_exec)?;
+            self.env.process.interrupt.interruptible(run).await.and_then(|done| done).map_err(from_exec)?;
             if let Some(collected) = &builder.stats {
                 stats = collected.lock().clone();
             }

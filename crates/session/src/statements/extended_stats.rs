@@ -21,15 +21,16 @@ const NAME_CHARS_MAX: usize = 64;
 
 impl Session {
     pub(super) async fn alter_extended_stats(&mut self, alter: &AlterExtendedStats) -> Result<(), SqlError> {
-        let database = self.database_name(alter.table.schema.as_deref())?;
-        self.privileges().check_table(&database, alter.table.name.as_str(), Rights::ALTER, "ALTER")?;
-        let (database, table) = self.known_table(&self.db.schema(), &alter.table)?;
+        let database = self.env.names().database_name(alter.table.schema.as_deref())?;
+        self.env.privileges().check_table(&database, alter.table.name.as_str(), Rights::ALTER, "ALTER")?;
+        let (database, table) = self.env.names().known_table(&self.env.db.schema(), &alter.table)?;
         if !table.is_base_table() {
             return Err(wrong_object(format!("'{database}.{}' is not BASE TABLE", table.name)));
         }
-        let (id, name, groups) = (table.id, alter.name.lower(), self.db.column_groups(table.id).await?);
+        let (id, name, groups) = (table.id, alter.name.lower(), self.env.db.column_groups(table.id).await?);
         // LOAD STATS brings groups without declarations.
-        let is_in_use = || self.db.stats().table_stats(id).extended.iter().any(|own| own.group.name == name);
+        let is_in_use =
+            || self.env.db.stats().table_stats(id).extended.iter().any(|own| own.group.name == name);
         let exists =
             groups.iter().any(|group| group.name == name) || (alter.definition.is_none() && is_in_use());
         if exists == alter.definition.is_some() {
@@ -38,14 +39,14 @@ impl Session {
             if !alter.conditional {
                 return Err(refusal(message));
             }
-            self.warnings.push(Warning { level: WarningLevel::Note, code: 1105, message });
+            self.env.statement.warnings.push(Warning { level: WarningLevel::Note, code: 1105, message });
             return Ok(());
         }
         let sql = match &alter.definition {
             None => {
                 format!("DELETE FROM mysql.stats_groups WHERE table_id = {id} AND name = {}", quoted(&name))
             }
-            Some(_) if self.vars.by_name("tidb_enable_extended_stats") != "ON" => {
+            Some(_) if self.env.vars.by_name("tidb_enable_extended_stats") != "ON" => {
                 return Err(refusal("ADD STATS_EXTENDED needs tidb_enable_extended_stats = ON"));
             }
             Some(_) if groups.len() >= GROUPS_MAX => {
@@ -64,7 +65,7 @@ impl Session {
                 )
             }
         };
-        let mut session = self.db.internal_session()?;
+        let mut session = self.env.db.internal_session()?;
         session.query(&sql).await?;
         // Those in memory may have lost their values to the quota.
         let stored =

@@ -40,7 +40,7 @@ impl Session {
         &mut self,
         handler: &HandlerStatement,
     ) -> Result<StatementResult, SqlError> {
-        let schema = self.newest_schema();
+        let schema = self.transaction.newest_schema(&self.env);
         self.handlers.retain(|_, open| {
             let table =
                 open.table.schema.as_ref().and_then(|database| schema.table(database, &open.table.name));
@@ -48,8 +48,8 @@ impl Session {
         });
         match handler {
             HandlerStatement::Open(name, alias) => {
-                let (database, table) = self.known_table(&schema, name)?;
-                self.privileges().check_table(&database, table.name.lower(), Rights::SELECT, "SELECT")?;
+                let (database, table) = self.env.names().known_table(&schema, name)?;
+                self.env.privileges().check_table(&database, table.name.lower(), Rights::SELECT, "SELECT")?;
                 if table.is_virtual() {
                     return Err(SqlError::with(ErrorCode::WrongUsage, &[&"HANDLER OPEN", &database]));
                 }
@@ -72,12 +72,12 @@ impl Session {
             }
             HandlerStatement::Read(read) => return self.read_handler(read).await.map(StatementResult::Rows),
         }
-        Ok(StatementResult::Ok(self.ok()))
+        Ok(StatementResult::Ok(self.env.ok()))
     }
 
     async fn read_handler(&mut self, read: &HandlerRead) -> Result<RecordSet, SqlError> {
         let open = self.handlers.get(&read.name.lower()).ok_or_else(|| not_open(&read.name))?;
-        let (_, table) = self.known_table(&self.schema(), &open.table)?;
+        let (_, table) = self.env.names().known_table(&self.transaction.schema(&self.env), &open.table)?;
         let (order, key_parts) = order_of(&table, read)?;
         check_expressions(self, &table, read)?;
         let place = if order == open.order { open.place.clone() } else { Place::Nowhere };
@@ -92,7 +92,7 @@ impl Session {
             " WHERE ({}) AND ",
             read.selection.as_ref().map_or("TRUE".to_owned(), ToString::to_string)
         );
-        let mut values = self.arguments.clone();
+        let mut values = self.env.statement.arguments.clone();
         let start = match (&read.from, place) {
             (HandlerPosition::Key(_, key), _) if key.len() > key_parts => {
                 return Err(SqlError::with(ErrorCode::TooManyKeyParts, &[&key_parts]));
@@ -136,14 +136,14 @@ impl Session {
         hidden: usize,
     ) -> Result<(RecordSet, Option<Vec<Parameter>>), SqlError> {
         let query = parse_one(sql, &Default::default()).map_err(|error| from_parse(&error))?.statement;
-        let context = self.statement(values);
+        let context = self.env.statement(&self.transaction, values);
         let mut rows = self
             .run_by_newest_schema(&context, |session, context| session.plan_statement(&query, context))
             .await?;
         let fields = rows.fields().clone();
         let shown: Vec<usize> = (0..fields.len() - hidden).collect();
         let (mut chunks, mut last, mut memory) =
-            (Vec::new(), None, self.process.statement_memory.reservation());
+            (Vec::new(), None, self.env.process.statement_memory.reservation());
         while let Some(chunk) = rows.next().await? {
             memory.grow(chunk.memory_size()).map_err(from_exec)?;
             let value = |column: usize| {

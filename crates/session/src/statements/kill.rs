@@ -14,19 +14,19 @@ impl Session {
         let id = match value {
             Datum::Int(id) => u64::try_from(id).unwrap_or(0),
             Datum::UInt(id) => id,
-            value => self.datum_text(&value).parse().unwrap_or(0),
+            value => tidewater_statement::datum_text(&value).parse().unwrap_or(0),
         };
         let target = if kill.query { KillTarget::Query } else { KillTarget::Connection };
         self.kill_process(id, target).await?;
-        Ok(self.ok())
+        Ok(self.env.ok())
     }
 
     /// KILL and COM_PROCESS_KILL, of connections to any SQL node.
     pub async fn kill_process(&mut self, id: u64, target: KillTarget) -> Result<(), SqlError> {
         let (is_admin, spares_system_users) =
-            (self.is_connection_administrator(), !self.privileges().is_system_user());
-        let killer = Killer { target, user: self.options.user.clone(), is_admin, spares_system_users };
-        match self.db.kill(id, killer).await? {
+            (self.is_connection_administrator(), !self.env.privileges().is_system_user());
+        let killer = Killer { target, user: self.env.options.user.clone(), is_admin, spares_system_users };
+        match self.env.db.kill(id, killer).await? {
             Killed::Done => Ok(()),
             Killed::Unknown => Err(sql_error(ErrorCode::NoSuchThread, format!("Unknown thread id: {id}"))),
             Killed::Denied => {

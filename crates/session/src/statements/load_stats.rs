@@ -30,14 +30,14 @@ impl Session {
                 format!("Load Stats: the file is no dump of statistics: {reason}"),
             )
         })?;
-        let privileges = self.privileges();
+        let privileges = self.env.privileges();
         privileges.check_table(&dump.database_name, &dump.table_name, Rights::INSERT, "INSERT")?;
         privileges.check_table(&dump.database_name, &dump.table_name, Rights::SELECT, "SELECT")?;
         let name = ObjectName {
             schema: Some(dump.database_name.as_str().into()),
             name: dump.table_name.as_str().into(),
         };
-        let (database, table) = self.known_table(&self.db.schema(), &name)?;
+        let (database, table) = self.env.names().known_table(&self.env.db.schema(), &name)?;
         if !table.is_base_table() {
             return Err(wrong_object(format!("'{database}.{}' is not BASE TABLE", table.name)));
         }
@@ -50,8 +50,10 @@ impl Session {
             table.ordered_indices().map(|index| (index.name.lower(), index.id, key(index))).collect();
         let mut stats = dump.table_stats(&columns, &indices);
         if let Some(info) = &table.partition {
-            let (mut records, version) =
-                (PartitionRecords::of(&self.db, table.id)?, self.current_ts().await?.into_inner());
+            let (mut records, version) = (
+                PartitionRecords::of(&self.env.db, table.id)?,
+                self.env.db.services.current_ts().await?.into_inner(),
+            );
             records.clear().await?;
             for partition in &info.definitions {
                 let Some(own) = dump.partition_stats(partition.name.lower(), &columns, &indices) else {
@@ -71,10 +73,10 @@ impl Session {
         if !left.is_empty() {
             let message =
                 format!("Load Stats: the file has nothing that fits the columns {}", left.join(", "));
-            self.warnings.push(Warning::new(ErrorCode::UnknownError, message));
+            self.env.statement.warnings.push(Warning::new(ErrorCode::UnknownError, message));
         }
         self.store_stats(table.id, stats).await?;
-        Ok(OkResult { warnings: self.warnings.count(), ..self.ok() })
+        Ok(OkResult { warnings: self.env.statement.warnings.count(), ..self.env.ok() })
     }
 }
 

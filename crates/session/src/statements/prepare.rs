@@ -16,7 +16,7 @@ use crate::query::result_fields;
 use crate::restrictions::expressions::planned_parts;
 use crate::result::{OkResult, ResultField, StatementResult};
 use crate::session::Session;
-use crate::warnings::WarningList;
+use tidewater_statement::WarningList;
 
 /// Most `?` of a statement.
 const PARAMETERS_MAX: usize = 65_535;
@@ -24,13 +24,13 @@ const PARAMETERS_MAX: usize = 65_535;
 impl Session {
     /// Prepares one statement.
     pub async fn prepare(&mut self, sql: &str) -> Result<PreparedInfo, SqlError> {
-        self.warnings = WarningList::default();
+        self.env.statement.warnings = WarningList::default();
         self.begin_command();
         self.prepare_text(sql)
     }
 
     fn prepare_text(&mut self, sql: &str) -> Result<PreparedInfo, SqlError> {
-        let options = self.parser_options();
+        let options = self.env.parser_options();
         let parsed = match parse_one(sql, &options) {
             Err(_) if !crate::restrictions::apply(self) => parse_stored_program(sql, &options),
             parsed => parsed,
@@ -56,13 +56,13 @@ impl Session {
             text: sql.into(),
             statement: Arc::new(parsed.statement),
             parameters: parsed.parameters,
-            database: self.current_db.clone(),
+            database: self.env.current_db.clone(),
         });
         let mut unknown = FieldType::binary_string();
         unknown.length = 0;
         unknown.flags = TypeFlags::BINARY;
         let params = (0..parsed.parameters).map(|_| ResultField::computed("?", unknown.clone())).collect();
-        Ok(PreparedInfo { id, params, columns, warnings: self.warnings.count() })
+        Ok(PreparedInfo { id, params, columns, warnings: self.env.statement.warnings.count() })
     }
 
     /// The result's columns before any parameter has a value.
@@ -74,10 +74,10 @@ impl Session {
         let unbound = (0..parameters)
             .map(|_| Parameter { value: Datum::Null, field_type: FieldType::null() })
             .collect();
-        let mut context = self.statement(unbound);
+        let mut context = self.env.statement(&self.transaction, unbound);
         // Types they have, but no values: LIMIT ? is a number yet to come.
         context.eval.params = Arc::from([]);
-        let schema = self.schema();
+        let schema = self.transaction.schema(&self.env);
         if let Statement::Query(_) = statement {
             // A time of AS OF TIMESTAMP is chosen when the statement runs.
             let shape = |cx: &planner::PlanContext<'_>| {
@@ -115,9 +115,9 @@ impl Session {
         prepared: &Prepared,
         arguments: Arguments,
     ) -> Result<StatementResult, SqlError> {
-        self.prepared.outer_database = prepared.enter_database(&mut self.current_db);
+        self.prepared.outer_database = prepared.enter_database(&mut self.env.current_db);
         let result = self.run_statement(&prepared.statement, &prepared.text, arguments).await;
-        std::mem::take(&mut self.prepared.outer_database).restore(&mut self.current_db);
+        std::mem::take(&mut self.prepared.outer_database).restore(&mut self.env.current_db);
         result
     }
 
@@ -134,7 +134,7 @@ impl Session {
         let text = match &prepare.source {
             PrepareSource::Text(text) => text.clone(),
             PrepareSource::Variable(name) => {
-                let value = self.user_vars.lock().get(&name.to_lowercase()).cloned();
+                let value = self.env.user_vars.lock().get(&name.to_lowercase()).cloned();
                 match value {
                     Some((value, field_type)) => tidewater_table::datum_text(&value, &field_type),
                     None => "NULL".to_owned(),
@@ -148,7 +148,7 @@ impl Session {
         let info = self.prepare_text(&text)?;
         self.check_named(info.id).inspect_err(|_| self.close_prepared(info.id))?;
         self.prepared.name(&prepare.name, info.id);
-        Ok(self.ok())
+        Ok(self.env.ok())
     }
 
     /// Applies the rules of PREPARE, and resolves the queries inside statements such as SET and CREATE VIEW.
@@ -168,7 +168,7 @@ impl Session {
     pub(crate) fn named_statement(&self, execute: &ast::Execute) -> Result<(Prepared, Arguments), SqlError> {
         let id = self.prepared.named(&execute.name).ok_or_else(|| unknown_handler(&execute.name))?;
         let params: Vec<Parameter> = {
-            let vars = self.user_vars.lock();
+            let vars = self.env.user_vars.lock();
             execute
                 .using
                 .iter()
@@ -191,7 +191,7 @@ impl Session {
     pub(crate) fn run_deallocate(&mut self, name: &str) -> Result<OkResult, SqlError> {
         let id = self.prepared.named(name).ok_or_else(|| unknown_handler(name))?;
         self.close_prepared(id);
-        Ok(self.ok())
+        Ok(self.env.ok())
     }
 }
 

@@ -56,7 +56,7 @@ impl Session {
         }
         let (mut seen, mut rows) = (BTreeSet::new(), Vec::new());
         for range in ranges {
-            for region in self.db.cluster_regions(&range).await? {
+            for region in self.env.db.cluster_regions(&range).await? {
                 if let Some(meta) = region.region.as_ref().filter(|meta| seen.insert(meta.id)) {
                     rows.push(region_row(&region, meta, &table));
                 }
@@ -86,8 +86,8 @@ impl Session {
     pub(crate) async fn run_split(&mut self, split: &SplitTable) -> Result<StatementResult, SqlError> {
         let (table, physical_tables) =
             self.table_with_regions(&split.table, &split.partitions, Rights::INSERT, "INSERT")?;
-        let context = self.statement(Vec::new());
-        let convert = self.convert_context(&context.eval);
+        let context = self.env.statement(&self.transaction, Vec::new());
+        let convert = tidewater_statement::convert_context(&context.eval);
         let layout = TableLayout::new(Arc::clone(&table), context.eval.time_zone.clone());
         let target = match &split.index {
             Some(name) => Target::Index(known_index(&table, name)?),
@@ -124,7 +124,7 @@ impl Session {
         for physical in physical_tables {
             keys.extend(splitter.keys(physical, &places)?);
         }
-        let new = self.db.client().split_regions(keys).await.map_err(|error| from_txn(&error))?;
+        let new = self.env.db.client().split_regions(keys).await.map_err(|error| from_txn(&error))?;
         let ratio = self.spread(&table, &new).await?;
         let shown = Table::new(
             &[("TOTAL_SPLIT_REGION", FieldType::int()), ("SCATTER_FINISH_RATIO", FieldType::double())],
@@ -136,7 +136,7 @@ impl Session {
     /// Spreads regions over the stores; gives the part of them that has arrived.
     async fn spread(&self, table: &TableInfo, regions: &[u64]) -> Result<f64, SqlError> {
         let accepted = self.scatter_regions(regions, table.id.0.to_string()).await;
-        let Some(patience) = self.vars.hot.split_patience.filter(|_| accepted > 0) else {
+        let Some(patience) = self.env.vars.hot.split_patience.filter(|_| accepted > 0) else {
             return Ok(0.0);
         };
         let arrived = self.wait_scattered(regions, patience).await?.min(accepted);
@@ -150,8 +150,8 @@ impl Session {
         right: Rights,
         verb: &str,
     ) -> Result<(Arc<TableInfo>, Vec<PhysicalTableId>), SqlError> {
-        let (database, table) = self.known_table(&self.db.schema(), name)?;
-        self.privileges().check_table(&database.to_lowercase(), table.name.lower(), right, verb)?;
+        let (database, table) = self.env.names().known_table(&self.env.db.schema(), name)?;
+        self.env.privileges().check_table(&database.to_lowercase(), table.name.lower(), right, verb)?;
         if !table.is_base_table() {
             return Err(wrong_object(format!("'{database}.{}' is not BASE TABLE", table.name)));
         }

@@ -41,7 +41,7 @@ impl Session {
         index: &str,
         repair: Repair,
     ) -> Result<StatementResult, SqlError> {
-        let (_, table) = self.known_table(&self.db.schema(), table)?;
+        let (_, table) = self.env.names().known_table(&self.env.db.schema(), table)?;
         let layout = crate::dml::table_layout(&table, &TimeZone::utc());
         let Some(index) =
             table.public_indices().find(|own| own.name.matches(index) && layout.has_entries(own))
@@ -56,9 +56,9 @@ impl Session {
         let (mut repaired, mut scanned) = (0, 0);
         for (mut start, end) in ranges {
             loop {
-                self.eval_context().check_killed().map_err(|error| from_expr(&error))?;
+                self.env.eval_context(&self.transaction).check_killed().map_err(|error| from_expr(&error))?;
                 let options = TxnOptions { kind: TxnKind::Optimistic, ..TxnOptions::default() };
-                let mut txn = self.db.client().begin(options).await.map_err(told)?;
+                let mut txn = self.env.db.client().begin(options).await.map_err(told)?;
                 // Writers of rows do not check index entries: they must find themselves above this.
                 txn.commit_in_two_phases();
                 let pairs = txn.scan(start.clone()..end.clone()).collect(BATCH_KEYS).await.map_err(told)?;
@@ -68,7 +68,13 @@ impl Session {
                     Repair::AddMissing => batch.add_missing(&pairs).await?,
                     Repair::RemoveStray => batch.remove_stray(&pairs).await?,
                 };
-                if self.db.schema().table_by_id(table.id).is_none_or(|now| now.update_ts != table.update_ts) {
+                if self
+                    .env
+                    .db
+                    .schema()
+                    .table_by_id(table.id)
+                    .is_none_or(|now| now.update_ts != table.update_ts)
+                {
                     return Err(SqlError::new(
                         ErrorCode::InfoSchemaChanged,
                         "The table has changed during the repair: run it again",

@@ -26,7 +26,7 @@ impl Session {
         }
         let request =
             pdpb::ScatterRegionRequest { regions_id: regions.to_vec(), group, ..Default::default() };
-        match self.db.client().pd().scatter_region(request).await {
+        match self.env.db.client().pd().scatter_region(request).await {
             Ok(answer) => regions.len() - answer.failed_regions_id.len().min(regions.len()),
             Err(error) => {
                 tracing::warn!(%error, "new regions stay where they are");
@@ -52,7 +52,7 @@ impl Session {
         tokio::select! {
             biased;
             arrived = waiting => Ok(arrived),
-            () = self.process.query_killed() => Err(from_exec(ExecError::Killed)),
+            () = self.env.process.interrupt.query_killed() => Err(from_exec(ExecError::Killed)),
         }
     }
 
@@ -74,7 +74,7 @@ impl Session {
 
     async fn is_scattering(&self, region_id: u64) -> Result<bool, PdError> {
         let request = pdpb::GetOperatorRequest { region_id, ..Default::default() };
-        let operator = self.db.client().pd().get_operator(request).await?;
+        let operator = self.env.db.client().pd().get_operator(request).await?;
         Ok(operator.desc[..] == *SCATTER && operator.status() == pdpb::OperatorStatus::Running)
     }
 }

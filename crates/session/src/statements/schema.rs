@@ -92,11 +92,11 @@ impl Plans {
 
 impl Session {
     fn define_context<'a>(&self, database: &'a DbInfo) -> DefineContext<'a> {
-        let eval = self.eval_context();
+        let eval = self.env.eval_context(&self.transaction);
         DefineContext {
-            convert: self.convert_context(&eval),
+            convert: tidewater_statement::convert_context(&eval),
             database,
-            clustered: self.vars.by_name("tidb_enable_clustered_index") != "OFF",
+            clustered: self.env.vars.by_name("tidb_enable_clustered_index") != "OFF",
         }
     }
 
@@ -151,9 +151,9 @@ impl Session {
                 &[&"system table", &database.name, &table.name],
             ));
         }
-        if self.metadata_locks().is_some() {
+        if self.transaction.metadata_locks().is_some() {
             // The job would wait for this session's own transaction.
-            Box::pin(self.commit_open()).await?;
+            Box::pin(self.transaction.commit(&self.env)).await?;
         }
         let name = |table: &TableInfo| (database.name.as_str().into(), table.name.as_str().into());
         let _claim = self
@@ -166,20 +166,20 @@ impl Session {
         let ended = Box::pin(waits::run_job(self, job, options));
         for warning in ended.await?.warnings {
             let JobError { code, message } = warning;
-            self.warnings.push(Warning { level: WarningLevel::Warning, code, message });
+            self.env.statement.warnings.push(Warning { level: WarningLevel::Warning, code, message });
         }
         Ok(())
     }
 
     async fn new_id(&self) -> Result<i64, SqlError> {
-        self.db.ddl().take_ids(1).await.map_err(from_ddl)
+        self.env.db.ddl().take_ids(1).await.map_err(from_ddl)
     }
 
     /// Gives ids to a new table and its partitions.
     async fn number_table(&self, table: &mut TableInfo, temporary: Temporary) -> Result<(), SqlError> {
         let mut partitions =
             table.partition.iter_mut().flat_map(|info| &mut info.definitions).collect::<Vec<_>>();
-        let first = self.db.ddl().take_ids(1 + partitions.len()).await.map_err(from_ddl)?;
+        let first = self.env.db.ddl().take_ids(1 + partitions.len()).await.map_err(from_ddl)?;
         for (id, partition) in (first + 1..).zip(&mut partitions) {
             partition.id = PhysicalTableId(id);
         }
@@ -190,15 +190,15 @@ impl Session {
 
     /// The database a table is to be made in or changed in; computed ones are refused.
     fn writable_database(&self, schema: &InfoSchema, name: Option<&str>) -> Result<Arc<DbInfo>, SqlError> {
-        let name = self.database_name(name)?;
+        let name = self.env.names().database_name(name)?;
         if is_virtual_database(&name) {
-            return Err(self.privileges().database_denied(&name));
+            return Err(self.env.privileges().database_denied(&name));
         }
         schema.database(&name).cloned().ok_or_else(|| unknown_database(&name))
     }
 
     fn check_right(&self, database: &DbInfo, table: &str, right: Rights, verb: &str) -> Result<(), SqlError> {
-        self.privileges().check_table(database.name.lower(), &table.to_lowercase(), right, verb)
+        self.env.privileges().check_table(database.name.lower(), &table.to_lowercase(), right, verb)
     }
 
     fn check_rename_rights(&self, from: (&DbInfo, &str), to: (&DbInfo, &str)) -> Result<(), SqlError> {
@@ -221,7 +221,7 @@ impl Session {
                 options: Vec::new(),
             };
             Box::pin(self.run_analyze(&analyze)).await?;
-            return Ok(self.ok());
+            return Ok(self.env.ok());
         }
 
         let mut plans = Plans::default();
@@ -238,7 +238,7 @@ impl Session {
         if let Some(ok) = Box::pin(self.alter_temporary_table(&alter.table, &alter.actions)).await? {
             return Ok(ok);
         }
-        let schema = self.db.schema();
+        let schema = self.env.db.schema();
         let database = self.writable_database(&schema, alter.table.schema.as_deref())?;
         let table = self.base_table(&schema, &database, &alter.table)?;
         self.check_right(&database, table.name.lower(), Rights::ALTER, "ALTER")?;
@@ -272,14 +272,14 @@ impl Session {
             self.verify_exchange(&schema, &table, partition, *table_id).await?;
         }
         foreign_keys::check_alter_with(
-            self.vars.hot.foreign_key_checks.into(),
+            self.env.vars.hot.foreign_key_checks.into(),
             &schema,
             &database,
             &table,
             &steps,
         )
         .map_err(from_ddl)?;
-        if !self.vars.hot.foreign_key_checks {
+        if !self.env.vars.hot.foreign_key_checks {
             return self.run_steps(steps, &database, &table, sql).await;
         }
         // Rows are verified before, so that a refusal leaves nothing behind, and after, for what clients wrote
@@ -299,7 +299,7 @@ impl Session {
         name: &ObjectName,
     ) -> Result<(DbId, Arc<TableInfo>), SqlError> {
         let database = self.writable_database(schema, name.schema.as_deref())?;
-        if self.temporary.find(database.name.lower(), &name.name).is_some() {
+        if self.transaction.temporary.find(database.name.lower(), &name.name).is_some() {
             return Err(SqlError::with(ErrorCode::PartitionExchangeTempTable, &[&name.name.as_str()]));
         }
         if schema.table(database.name.lower(), &name.name).is_some_and(|table| table.is_view()) {
@@ -354,7 +354,7 @@ impl Session {
                     }
                     way_back = Some(undo);
                 }
-                AlterStep::VerifyForeignKey { .. } if !self.vars.hot.foreign_key_checks => {}
+                AlterStep::VerifyForeignKey { .. } if !self.env.vars.hot.foreign_key_checks => {}
                 AlterStep::VerifyForeignKey { key, undo } => {
                     if let Err(error) = self.verify_foreign_key(table.id, &key).await {
                         self.run_undo(undo, database, table, sql).await?;
@@ -366,16 +366,19 @@ impl Session {
         }
         // Not before the jobs are done: the statement may have to be planned again.
         for (code, message) in notes {
-            self.warnings.push_note(code.number(), message);
+            self.env.statement.warnings.push_note(code.number(), message);
         }
-        let mut ok = self.ok();
-        ok.info = format!("Records: 0  Duplicates: 0  Warnings: {}", self.warnings.count());
+        let mut ok = self.env.ok();
+        ok.info = format!("Records: 0  Duplicates: 0  Warnings: {}", self.env.statement.warnings.count());
         Ok(ok)
     }
 
     /// Error 3554 for the tables in which the server keeps accounts and statistics: without them nobody gets in.
     fn check_not_system(&self, database: &DbInfo, table: &TableInfo) -> Result<(), SqlError> {
-        if self.internal || !database.name.matches(SYSTEM_DATABASE) || !is_system_table(table.name.lower()) {
+        if self.env.internal
+            || !database.name.matches(SYSTEM_DATABASE)
+            || !is_system_table(table.name.lower())
+        {
             return Ok(());
         }
         Err(SqlError::with(ErrorCode::NoSystemTableAccess, &[&"system table", &database.name, &table.name]))
@@ -411,11 +414,11 @@ impl Session {
     }
 
     async fn truncate_table_once(&mut self, name: &ObjectName, sql: &str) -> Result<OkResult, SqlError> {
-        if self.truncate_temporary_table(name)? {
-            return Ok(self.ok());
+        if self.transaction.truncate_temporary_table(&self.env, name)? {
+            return Ok(self.env.ok());
         }
-        let schema = self.db.schema();
-        let home = self.database_name(name.schema.as_deref())?;
+        let schema = self.env.db.schema();
+        let home = self.env.names().database_name(name.schema.as_deref())?;
         if !is_virtual_database(&home)
             && !schema.table(&home, &name.name).is_some_and(|table| table.is_base_table())
         {
@@ -425,7 +428,7 @@ impl Session {
         let table = self.base_table(&schema, &database, name)?;
         self.check_right(&database, table.name.lower(), Rights::DROP, "DROP")?;
         self.check_not_system(&database, &table)?;
-        if self.vars.hot.foreign_key_checks {
+        if self.env.vars.hot.foreign_key_checks {
             foreign_keys::check_truncate(&schema, &database, &table).map_err(from_ddl)?;
         }
         let kind = if table.id.is_temporary() { Temporary::Global } else { Temporary::No };
@@ -439,7 +442,7 @@ impl Session {
         )
         .await?;
         self.split_new_table(new_id).await?;
-        Ok(self.ok())
+        Ok(self.env.ok())
     }
 
     pub(crate) async fn rename_table(
@@ -461,11 +464,11 @@ impl Session {
         rename: &ast::RenameTable,
         sql: &str,
     ) -> Result<OkResult, SqlError> {
-        let schema = self.db.schema();
+        let schema = self.env.db.schema();
         let mut renames: Vec<TableRename> = Vec::new();
         let mut first = None;
         for (from, to) in &rename.renames {
-            self.refuse_temporary_rename(from)?;
+            self.transaction.refuse_temporary_rename(&self.env, from)?;
             let source = self.writable_database(&schema, from.schema.as_deref())?;
             let target = self.writable_database(&schema, to.schema.as_deref())?;
             // A name that an earlier pair of the statement has made.
@@ -498,9 +501,9 @@ impl Session {
                 new_name: CiName::new(to.name.as_str()),
             });
         }
-        let Some((database, table)) = first else { return Ok(self.ok()) };
+        let Some((database, table)) = first else { return Ok(self.env.ok()) };
         self.run_job(JobKind::RenameTables { renames }, &database, Some(&table), sql).await?;
-        Ok(self.ok())
+        Ok(self.env.ok())
     }
 
     pub(crate) async fn create_index(
@@ -551,7 +554,7 @@ impl Session {
         actions: &[ast::AlterAction],
         sql: &str,
     ) -> Result<OkResult, SqlError> {
-        let schema = self.db.schema();
+        let schema = self.env.db.schema();
         let database = self.writable_database(&schema, table.schema.as_deref())?;
         let table = self.base_table(&schema, &database, table)?;
         self.check_right(&database, table.name.lower(), Rights::INDEX, "INDEX")?;
@@ -565,7 +568,7 @@ impl Session {
             plan_alter(&context, &database, &table, actions).map_err(from_ddl)?
         };
         foreign_keys::check_alter_with(
-            self.vars.hot.foreign_key_checks.into(),
+            self.env.vars.hot.foreign_key_checks.into(),
             &schema,
             &database,
             &table,

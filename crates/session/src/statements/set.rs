@@ -73,7 +73,7 @@ impl Session {
         for change in changes {
             self.apply(change).await?;
         }
-        Ok(self.ok())
+        Ok(self.env.ok())
     }
 
     async fn checked(&mut self, item: &SetItem) -> Result<Change, SqlError> {
@@ -104,19 +104,25 @@ impl Session {
         let definition = id.definition();
         let target = target(definition, scope)?;
         match target {
-            Target::Global => self.require_admin("SUPER or SYSTEM_VARIABLES_ADMIN")?,
-            Target::NextTransaction if self.in_transaction() => return Err(transaction_in_progress()),
+            Target::Global => self.env.names().require_admin("SUPER or SYSTEM_VARIABLES_ADMIN")?,
+            Target::NextTransaction if self.transaction.is_active(&self.env) => {
+                return Err(transaction_in_progress());
+            }
             Target::Session if definition.name == "sql_require_primary_key" => {
-                self.require_admin("SUPER or SYSTEM_VARIABLES_ADMIN or SESSION_VARIABLES_ADMIN")?;
+                self.env
+                    .names()
+                    .require_admin("SUPER or SYSTEM_VARIABLES_ADMIN or SESSION_VARIABLES_ADMIN")?;
             }
             Target::NextTransaction | Target::Session => {}
         }
         let value = match value {
-            SetValue::Default if target == Target::Global => self.db.variables.default_of(id).to_string(),
-            SetValue::Default => self.db.variables.get(id).to_string(),
+            SetValue::Default if target == Target::Global => {
+                self.env.db.services.variables.default_of(id).to_string()
+            }
+            SetValue::Default => self.env.db.services.variables.get(id).to_string(),
             SetValue::Expr(expr) => {
                 let datum = self.variable_value(expr).await?;
-                let text = self.datum_text(&datum);
+                let text = tidewater_statement::datum_text(&datum);
                 assignments::check_value(self, definition, &datum, &text)?;
                 let checked = variables::check(definition, &datum, &text)?;
                 self.note_replaced_collations(definition.name.contains("collation").then_some(&*text));
@@ -128,7 +134,9 @@ impl Session {
         };
         self.check_meaning(definition, &value)?;
         let value = if definition.name == "tidb_session_alias" { self.alias(value) } else { value };
-        if definition.effect == Effect::None && value != self.db.variables.default_of(id).as_ref() {
+        if definition.effect == Effect::None
+            && value != self.env.db.services.variables.default_of(id).as_ref()
+        {
             self.warn(
                 SETTING_HAS_NO_EFFECT,
                 format!("setting {} has no effect in Tidewater", definition.name),
@@ -143,7 +151,7 @@ impl Session {
     /// Rules of single variables.
     fn check_meaning(&self, definition: &Definition, value: &str) -> Result<(), SqlError> {
         match definition.name {
-            "autocommit" if self.programs.host().is_some() => {
+            "autocommit" if self.env.statement.host.is_some() => {
                 Err(SqlError::with(ErrorCode::SpCantSetAutocommit, &[]))
             }
             name @ ("character_set_client" | "character_set_results")
@@ -170,7 +178,9 @@ impl Session {
             {
                 Err(crate::error::unsupported(name))
             }
-            "require_secure_transport" if value == "ON" && !self.internal && self.options.tls.is_none() => {
+            "require_secure_transport"
+                if value == "ON" && !self.env.internal && self.env.options.tls.is_none() =>
+            {
                 // Whoever says it over a plain connection could not come back to take it back.
                 Err(sql_error(
                     ErrorCode::UnknownError,
@@ -178,7 +188,7 @@ impl Session {
                 ))
             }
             "tidb_super_read_only"
-                if value == "OFF" && self.db.variables.is_on("tidb_restricted_read_only") =>
+                if value == "OFF" && self.env.db.services.variables.is_on("tidb_restricted_read_only") =>
             {
                 Err(sql_error(
                     ErrorCode::UnknownError,
@@ -203,7 +213,7 @@ impl Session {
     }
 
     fn warn(&self, code: u16, message: String) {
-        self.warnings.push(Warning { level: WarningLevel::Warning, code, message });
+        self.env.statement.warnings.push(Warning { level: WarningLevel::Warning, code, message });
     }
 
     /// Values of variables may be bare words, which the parser gives as strings or as column names.
@@ -227,30 +237,30 @@ impl Session {
             Change::System { target: Target::Global, .. } => Ok(()),
             Change::System { id, target: Target::Session, value } => self.store_session(id, &value).await,
             Change::System { id, target: Target::NextTransaction, value } => {
-                self.next_transaction.set(id.definition().name, &value);
+                self.transaction.next.set(id.definition().name, &value);
                 Ok(())
             }
             Change::User { name, value, field_type } => {
-                self.user_vars.lock().insert(name, (value, field_type));
+                self.env.user_vars.lock().insert(name, (value, field_type));
                 Ok(())
             }
             Change::Names(collation) => {
                 self.speak(collation.charset());
-                self.vars.set_known("collation_connection", collation.name());
+                self.env.vars.set_known("collation_connection", collation.name());
                 Ok(())
             }
             Change::Charset(charset) => {
                 self.speak(charset);
-                let collation = self.vars.by_name("collation_database").to_owned();
-                self.vars.set_known("collation_connection", &collation);
+                let collation = self.env.vars.by_name("collation_database").to_owned();
+                self.env.vars.set_known("collation_connection", &collation);
                 Ok(())
             }
         }
     }
 
     fn speak(&mut self, charset: Charset) {
-        self.vars.set_known("character_set_client", charset.name());
-        self.vars.set_known("character_set_results", charset.name());
+        self.env.vars.set_known("character_set_client", charset.name());
+        self.env.vars.set_known("character_set_results", charset.name());
     }
 
     async fn store_globals(&self, assignments: &[(VariableId, &str)]) -> Result<(), SqlError> {
@@ -266,7 +276,7 @@ impl Session {
                 _ => None,
             });
         }
-        self.db.set_global_variables(&values).await?;
+        self.env.db.set_global_variables(&values).await?;
         crate::cache_reload::wait_for_other_nodes(self).await;
         Ok(())
     }
@@ -274,22 +284,24 @@ impl Session {
     async fn store_session(&mut self, id: VariableId, value: &str) -> Result<(), SqlError> {
         match id.definition().name {
             // MySQL: switching autocommit on commits what is open.
-            "autocommit" if value == "ON" && !self.vars.hot.autocommit => self.commit_open().await?,
-            "tidb_snapshot" => self.name_snapshot(value).await?,
-            "last_insert_id" => self.last_insert_id = value.parse().unwrap_or(0),
-            "rand_seed1" => self.random.choose_seeds(value.parse().ok(), None),
-            "rand_seed2" => self.random.choose_seeds(None, value.parse().ok()),
+            "autocommit" if value == "ON" && !self.env.vars.hot.autocommit => {
+                self.transaction.commit(&self.env).await?
+            }
+            "tidb_snapshot" => self.transaction.name_snapshot(&self.env, value).await?,
+            "last_insert_id" => self.env.statement.last_insert_id = value.parse().unwrap_or(0),
+            "rand_seed1" => self.env.random.choose_seeds(value.parse().ok(), None),
+            "rand_seed2" => self.env.random.choose_seeds(None, value.parse().ok()),
             _ => {}
         }
-        self.vars.set(id, value);
-        self.refresh_status();
+        self.env.vars.set(id, value);
+        self.transaction.refresh_status(&self.env);
         Ok(())
     }
 
     /// The collation that SET NAMES asks for; its character set is the one that was named.
     fn named_collation(&self, charset: Option<&str>, collation: Option<&str>) -> Result<Collation, SqlError> {
         let charset = charset.map_or(Ok(Charset::Utf8mb4), charset_named)?;
-        let Some(name) = collation else { return Ok(self.vars.values().default_collation(charset)) };
+        let Some(name) = collation else { return Ok(self.env.vars.values().default_collation(charset)) };
         let collation = Collation::from_name(name)
             .ok_or_else(|| sql_error(ErrorCode::UnknownCollation, format!("Unknown collation: '{name}'")))?;
         if collation.charset() != charset {
@@ -303,7 +315,7 @@ impl Session {
 
     /// SET TRANSACTION: without a scope only the next transaction is meant.
     pub(crate) async fn run_set_transaction(&mut self, set: &SetTransaction) -> Result<OkResult, SqlError> {
-        if set.scope.is_none() && self.in_transaction() {
+        if set.scope.is_none() && self.transaction.is_active(&self.env) {
             return Err(transaction_in_progress());
         }
         let isolation = set.isolation.map(|level| match level {
@@ -317,15 +329,15 @@ impl Session {
         for (name, value) in settings {
             let (Some(value), Some(id)) = (value, variables::find(name)) else { continue };
             match set.scope {
-                None => self.next_transaction.set(name, value),
-                Some(VariableScope::Session) => self.vars.set(id, value),
+                None => self.transaction.next.set(name, value),
+                Some(VariableScope::Session) => self.env.vars.set(id, value),
                 Some(_) => {
-                    self.require_admin("SUPER or SYSTEM_VARIABLES_ADMIN")?;
+                    self.env.names().require_admin("SUPER or SYSTEM_VARIABLES_ADMIN")?;
                     self.store_globals(&[(id, value)]).await?;
                 }
             }
         }
-        Ok(self.ok())
+        Ok(self.env.ok())
     }
 }
 

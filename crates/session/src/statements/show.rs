@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use tidewater_catalog::{DbInfo, InfoSchemaBuilder, TableInfo, VirtualKind};
-use tidewater_chunk::{ChunkBuilder, MAX_CHUNK_ROWS};
 use tidewater_codec::{DbId, TableId};
 use tidewater_parser::ast::{self, DescribeTable, Expr, Show, ShowFilter, ShowKind};
-use tidewater_types::{FieldType, SqlError};
+use tidewater_types::SqlError;
 
 use crate::infoschema::Row;
 use crate::result::{RecordSet, ResultField, StatementResult};
@@ -46,20 +45,9 @@ impl Session {
 
 /// Gives a computed table out as a result.
 pub(crate) fn rows_of(session: &Session, table: Table) -> RecordSet {
-    let types: Vec<FieldType> = table.columns.iter().map(|(_, field_type)| field_type.clone()).collect();
+    let chunks = table.chunks();
     let fields =
         table.columns.into_iter().map(|(name, field_type)| ResultField::computed(name, field_type)).collect();
-    let chunks = table
-        .rows
-        .chunks(MAX_CHUNK_ROWS)
-        .map(|rows| {
-            let mut builder = ChunkBuilder::new(&types, rows.len());
-            for row in rows {
-                builder.push_row(row);
-            }
-            builder.finish()
-        })
-        .collect();
     RecordSet::from_chunks(fields, chunks, Some(session.statement_end()))
 }
 

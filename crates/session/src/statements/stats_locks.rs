@@ -14,22 +14,22 @@ use crate::session::Session;
 
 impl Session {
     pub(crate) async fn alter_stats(&mut self, alter: &AlterStats) -> Result<OkResult, SqlError> {
-        let schema = self.db.schema();
+        let schema = self.env.db.schema();
         let mut ids = Vec::new();
         let mut as_wanted = Vec::new();
         for name in &alter.tables {
-            let database = self.database_name(name.schema.as_deref())?;
-            let privileges = self.privileges();
+            let database = self.env.names().database_name(name.schema.as_deref())?;
+            let privileges = self.env.privileges();
             let table = name.name.as_str();
             privileges.check_table(&database, table, Rights::INSERT, "INSERT")?;
             privileges.check_table(&database, table, Rights::SELECT, "SELECT")?;
-            let (database, table) = self.known_table(&schema, name)?;
+            let (database, table) = self.env.names().known_table(&schema, name)?;
             let named = table.named_partitions(alter.partitions.iter().map(|name| name.as_str()))?;
             for partition in
                 named.iter().map(|at| table.partitions().get(*at)).chain(named.is_empty().then_some(None))
             {
                 let scope = StatsScope { table: table.id, partition: partition.map(|own| own.id) };
-                let is_locked = self.db.has_locked_stats(scope);
+                let is_locked = self.env.db.has_locked_stats(scope);
                 if (alter.action == StatsAction::Lock) == is_locked && alter.action != StatsAction::Drop {
                     let partition =
                         partition.map(|own| format!(" partition ({})", own.name)).unwrap_or_default();
@@ -41,7 +41,7 @@ impl Session {
         }
         self.warn_of_skipped(alter.action, as_wanted);
         if ids.is_empty() {
-            return Ok(self.ok());
+            return Ok(self.env.ok());
         }
         let list = |form: &dyn Fn(&i64) -> String| ids.iter().map(form).collect::<Vec<_>>().join(", ");
         let named = list(&|id| id.to_string());
@@ -57,13 +57,13 @@ impl Session {
                 .map(|table| format!("DELETE FROM mysql.{table} WHERE table_id IN ({named});"))
                 .concat(),
         };
-        let mut session = self.db.internal_session()?;
+        let mut session = self.env.db.internal_session()?;
         session.query(&statement).await?;
         session.close().await;
-        let db = Arc::clone(&self.db);
+        let db = Arc::clone(&self.env.db);
         db.notify(|notices| notices.statistics += 1).await?;
         db.load_statistics().await?;
-        Ok(self.ok())
+        Ok(self.env.ok())
     }
 
     fn warn_of_skipped(&self, action: StatsAction, mut tables: Vec<String>) {
@@ -77,7 +77,7 @@ impl Session {
         };
         let what = if tables.len() == 1 { "table" } else { "tables" };
         let message = format!("skip {verb} {state} {what}: {}", tables.join(", "));
-        self.warnings.push(Warning { level: WarningLevel::Warning, code: 1105, message });
+        self.env.statement.warnings.push(Warning { level: WarningLevel::Warning, code: 1105, message });
     }
 }
 

@@ -11,37 +11,39 @@ use crate::transaction::NextTransaction;
 impl Session {
     /// BEGIN: the transaction itself is opened by its first statement, unless its snapshot is wanted at once.
     pub(crate) async fn run_begin(&mut self, begin: &Begin) -> Result<OkResult, SqlError> {
-        self.commit_open().await?;
+        self.transaction.commit(&self.env).await?;
         self.locked_tables = None;
         if let Some(time) = &begin.as_of {
             let (time, _) = self.evaluate(time).await?;
-            self.begin_stale_transaction(&self.datum_text(&time)).await?;
-            return Ok(self.ok());
+            self.transaction
+                .begin_stale_transaction(&self.env, &tidewater_statement::datum_text(&time))
+                .await?;
+            return Ok(self.env.ok());
         }
         if let Some(read_only) = begin.read_only {
-            self.next_transaction.set("transaction_read_only", if read_only { "ON" } else { "OFF" });
+            self.transaction.next.set("transaction_read_only", if read_only { "ON" } else { "OFF" });
         }
         if begin.pessimistic.is_some() {
-            self.next_transaction.pessimistic = begin.pessimistic;
+            self.transaction.next.pessimistic = begin.pessimistic;
         }
-        self.fix_transaction_settings();
-        self.explicit = true;
+        self.transaction.fix_transaction_settings(&self.env);
+        self.transaction.explicit = true;
         if begin.consistent_snapshot {
-            self.take_first_view().await?;
+            self.transaction.take_first_view(&self.env).await?;
         }
-        self.refresh_status();
-        Ok(self.ok())
+        self.transaction.refresh_status(&self.env);
+        Ok(self.env.ok())
     }
 
     pub(crate) async fn run_commit(&mut self, completion: Completion) -> Result<OkResult, SqlError> {
-        let settings = self.chained_settings();
-        self.commit_open().await?;
+        let settings = self.transaction.chained_settings();
+        self.transaction.commit(&self.env).await?;
         self.complete(completion, settings).await
     }
 
     pub(crate) async fn run_rollback(&mut self, completion: Completion) -> Result<OkResult, SqlError> {
-        let settings = self.chained_settings();
-        self.rollback_open().await;
+        let settings = self.transaction.chained_settings();
+        self.transaction.rollback(&self.env).await;
         self.complete(completion, settings).await
     }
 
@@ -50,34 +52,34 @@ impl Session {
         completion: Completion,
         settings: NextTransaction,
     ) -> Result<OkResult, SqlError> {
-        let default = self.vars.by_name("completion_type");
+        let default = self.env.vars.by_name("completion_type");
         let chain = completion.chain.unwrap_or(default == "CHAIN");
         let release = completion.release.unwrap_or(default == "RELEASE" && completion.chain != Some(true));
         if chain {
-            self.next_transaction = settings;
+            self.transaction.next = settings;
             self.run_begin(&Begin::default()).await?;
         }
         if release {
-            self.process.kill_connection();
+            self.env.process.kill_connection();
         }
-        self.refresh_status();
-        Ok(self.ok())
+        self.transaction.refresh_status(&self.env);
+        Ok(self.env.ok())
     }
 
     pub(crate) async fn run_savepoint(&mut self, name: &str) -> Result<OkResult, SqlError> {
-        if self.in_transaction() || !self.vars.hot.autocommit {
-            self.open_transaction().await?;
-            self.set_savepoint(name);
+        if self.transaction.is_active(&self.env) || !self.env.vars.hot.autocommit {
+            self.transaction.open(&self.env).await?;
+            self.transaction.set_savepoint(name);
         }
-        Ok(self.ok())
+        Ok(self.env.ok())
     }
 
     pub(crate) fn run_rollback_to(&mut self, name: &str) -> Result<OkResult, SqlError> {
-        if self.rollback_to_savepoint(name) { Ok(self.ok()) } else { Err(no_savepoint(name)) }
+        if self.transaction.rollback_to_savepoint(name) { Ok(self.env.ok()) } else { Err(no_savepoint(name)) }
     }
 
     pub(crate) fn run_release(&mut self, name: &str) -> Result<OkResult, SqlError> {
-        if self.release_savepoint(name) { Ok(self.ok()) } else { Err(no_savepoint(name)) }
+        if self.transaction.release_savepoint(name) { Ok(self.env.ok()) } else { Err(no_savepoint(name)) }
     }
 }
 

@@ -64,7 +64,7 @@ impl Session {
                 whole("Replay", serde_json::json!(self.dump_replay(statement)?).to_string())
             }
             Tuning::DumpStats(name) => {
-                let (database, table) = self.known_table(&self.db.schema(), name)?;
+                let (database, table) = self.env.names().known_table(&self.env.db.schema(), name)?;
                 whole("Stats", self.dump_stats(&database, &table)?.to_string())
             }
             Tuning::LoadReplay(file) => {
@@ -77,11 +77,11 @@ impl Session {
             }
             Tuning::ExtendedStats(alter) => {
                 self.alter_extended_stats(alter).await?;
-                return Ok(StatementResult::Ok(self.ok()));
+                return Ok(StatementResult::Ok(self.env.ok()));
             }
             Tuning::BindFromHistory(scope, digests) => {
                 self.bind_from_history(*scope, digests).await?;
-                return Ok(StatementResult::Ok(self.ok()));
+                return Ok(StatementResult::Ok(self.env.ok()));
             }
         };
         Ok(StatementResult::Rows(rows_of(self, table)))
@@ -90,10 +90,10 @@ impl Session {
     fn trace_plan(&mut self, statement: &Statement) -> Result<Table, SqlError> {
         let bound = self.bound_statement(statement);
         let statement = bound.as_ref().unwrap_or(statement);
-        let mut context = self.statement(self.arguments.clone());
+        let mut context = self.env.statement(&self.transaction, self.env.statement.arguments.clone());
         let planned = self.plan_statement(statement, &context)?;
-        crate::access::check_explainable(&self.privileges(), &planned)?;
-        let schema = planned.schema;
+        crate::access::check_explainable(&self.env.privileges(), &planned)?;
+        let schema = planned.base.schema;
         context.eval.warnings = Default::default();
         let steps = self.with_plan_context(&schema, &context, false, |cx| planner::trace(statement, cx));
         let steps = steps.map_err(|error| self.plan_error(statement, &error))?;
@@ -105,8 +105,8 @@ impl Session {
     }
 
     fn dump_stats(&self, database: &str, table: &TableInfo) -> Result<Value, SqlError> {
-        self.privileges().check_table(database, table.name.lower(), Rights::SELECT, "SELECT")?;
-        let stats = self.db.stats().table_stats(table.id);
+        self.env.privileges().check_table(database, table.name.lower(), Rights::SELECT, "SELECT")?;
+        let stats = self.env.db.stats().table_stats(table.id);
         if stats.pseudo {
             return Err(sql_error(
                 ErrorCode::UnknownError,
@@ -124,29 +124,30 @@ impl Session {
     fn dump_replay(&mut self, statement: &Statement) -> Result<Replay, SqlError> {
         let bound = self.bound_statement(statement);
         let statement = bound.as_ref().unwrap_or(statement);
-        let context = self.statement(self.arguments.clone());
+        let context = self.env.statement(&self.transaction, self.env.statement.arguments.clone());
         let planned = self.plan_statement(statement, &context)?;
         let line = |row: planner::ExplainRow| format!("{} {:.2} {}", row.id, row.est_rows, row.access_object);
         let settings =
             variables::all().filter(|(_, own)| own.effect == Effect::Works && concerns_plans(own.name));
         let mut replay = Replay {
-            version: self.db.server_version().to_owned(),
+            version: self.env.db.server_version().to_owned(),
             sql: statement.to_string(),
             plan: planner::explain(&planned.plan.root).into_iter().map(line).collect(),
-            database: self.current_db.as_deref().map(str::to_owned),
+            database: self.env.current_db.as_deref().map(str::to_owned),
             variables: settings
-                .map(|(id, own)| (own.name.to_owned(), self.vars.get(id).to_string()))
+                .map(|(id, own)| (own.name.to_owned(), self.env.vars.get(id).to_string()))
                 .collect(),
             ..Replay::default()
         };
-        let home = self.current_db.as_deref().and_then(|name| planned.schema.database(name));
+        let home = self.env.current_db.as_deref().and_then(|name| planned.schema.database(name));
         replay
             .databases
             .extend(home.filter(|home| !home.is_virtual).map(|home| show_create_database(home, true)));
         let named = planned.tables().filter(|table| table.is_base_table() || table.is_view());
         // What a view reads was there before it.
         let tables: BTreeMap<_, _> = named.map(|table| ((table.is_view(), table.id), table)).collect();
-        let (options, convert) = (ShowCreateOptions::default(), self.convert_context(&context.eval));
+        let (options, convert) =
+            (ShowCreateOptions::default(), tidewater_statement::convert_context(&context.eval));
         for table in tables.into_values() {
             let Some(home) = planned
                 .schema
@@ -158,7 +159,7 @@ impl Session {
             let name = home.name.as_str();
             let (right, verb) =
                 if table.is_view() { (Rights::SHOW_VIEW, "SHOW VIEW") } else { (Rights::SELECT, "SELECT") };
-            self.privileges().check_table(name, table.name.lower(), right, verb)?;
+            self.env.privileges().check_table(name, table.name.lower(), right, verb)?;
             replay.databases.insert(show_create_database(home, true));
             replay.objects.push((
                 name.to_owned(),
@@ -167,7 +168,7 @@ impl Session {
                     false => show_create_table_of(name, table, options, &convert),
                 },
             ));
-            if !self.db.stats().table_stats(table.id).pseudo {
+            if !self.env.db.stats().table_stats(table.id).pseudo {
                 replay.statistics.push(self.dump_stats(name, table)?);
             }
         }
@@ -178,11 +179,11 @@ impl Session {
     pub(crate) async fn load_replay(&mut self, json: Vec<u8>) -> Result<OkResult, SqlError> {
         super::load_stats::check_length(json.len())?;
         let replay: Replay = serde_json::from_slice(&json).map_err(|error| not_a_replay(&error))?;
-        let checks = self.vars.by_name("foreign_key_checks").to_owned();
+        let checks = self.env.vars.by_name("foreign_key_checks").to_owned();
         // The parents of a table need not be in the query.
-        self.vars.set_known("foreign_key_checks", "OFF");
+        self.env.vars.set_known("foreign_key_checks", "OFF");
         let created = self.create_replayed(&replay).await;
-        self.vars.set_known("foreign_key_checks", &checks);
+        self.env.vars.set_known("foreign_key_checks", &checks);
         created?;
         for stats in replay.statistics {
             self.load_stats(stats.to_string().into_bytes()).await?;
@@ -196,7 +197,7 @@ impl Session {
         if let Some(database) = &replay.database {
             self.run_replayed(&format!("USE {}", quote_identifier(database, '`')), |_| true).await?;
         }
-        Ok(OkResult { warnings: self.warnings.count(), info: replay.sql, ..self.ok() })
+        Ok(OkResult { warnings: self.env.statement.warnings.count(), info: replay.sql, ..self.env.ok() })
     }
 
     async fn create_replayed(&mut self, replay: &Replay) -> Result<(), SqlError> {

@@ -22,13 +22,13 @@ impl Session {
         run: &Run<'_>,
         named: Option<&Partitions>,
     ) -> Result<(TableStats, Partitions), SqlError> {
-        let mut records = PartitionRecords::of(&self.db, run.table.id)?;
+        let mut records = PartitionRecords::of(&self.env.db, run.table.id)?;
         let all: Partitions = run.table.physical_tables().collect();
         let mut samples = records.samples(run.builder(0).shape()).await?;
         samples.retain(|id, _| all.contains(id));
         let is_wanted = |id: &PhysicalTableId| {
             named.is_none_or(|named| named.contains(id))
-                && !self.db.has_locked_stats(StatsScope::partition(run.table.id, *id))
+                && !self.env.db.has_locked_stats(StatsScope::partition(run.table.id, *id))
         };
         let mut read: Partitions =
             all.iter().copied().filter(|id| is_wanted(id) || !samples.contains_key(id)).collect();
@@ -57,7 +57,8 @@ impl Session {
         samples: &mut BTreeMap<PhysicalTableId, SampleRecord>,
     ) -> Result<(), SqlError> {
         let count = run.table.partitions().len();
-        let (shape, version) = (run.builder(0).shape(), self.current_ts().await?.into_inner());
+        let (shape, version) =
+            (run.builder(0).shape(), self.env.db.services.current_ts().await?.into_inner());
         let own_wanted = run.options.of_partition(count).sample_rows_max;
         let mut total: u64 = samples.values().map(|own| own.rows).sum();
         for partition in chosen(run.table, Some(ids)).collect::<Vec<_>>() {
@@ -69,7 +70,7 @@ impl Session {
             let rows = builder.sample().row_count;
             let (stats, kept) = builder.finish_partition(count, rate.min(for_table(rows)));
             let stats = TableStats { version, ..stats };
-            let is_locked = self.db.has_locked_stats(StatsScope::partition(run.table.id, partition.id));
+            let is_locked = self.env.db.has_locked_stats(StatsScope::partition(run.table.id, partition.id));
             // Those in memory may be gone for the quota.
             let locked = if is_locked { records.get(partition.id).await? } else { None };
             records.put(partition.id, &locked.unwrap_or(stats), Some((shape, &kept))).await?;
@@ -85,9 +86,9 @@ impl Session {
         run: &Run<'_>,
         records: &mut PartitionRecords,
     ) -> Result<Result<TableStats, Partitions>, SqlError> {
-        let (mut builder, mut memory) = (run.builder(0), self.process.statement_memory.reservation());
+        let (mut builder, mut memory) = (run.builder(0), self.env.process.statement_memory.reservation());
         let (mut partition_rows, mut unreadable, mut rate) = (BTreeMap::new(), Partitions::new(), 1.0_f64);
-        let (shape, context) = (builder.shape(), self.statement(Vec::new()));
+        let (shape, context) = (builder.shape(), self.env.statement(&self.transaction, Vec::new()));
         for id in run.table.physical_tables().collect::<Vec<_>>() {
             context.eval.check_killed().map_err(|error| from_expr(&error))?;
             let before = builder.sample().row_count;

@@ -46,7 +46,7 @@ impl Session {
         column: &CiName,
         sql: &str,
     ) -> Result<(), SqlError> {
-        let schema = self.db.schema();
+        let schema = self.env.db.schema();
         // The same statement may have renamed the table.
         let Some((home, current)) = schema.located_table(table.id) else { return Ok(()) };
         let last = self.last_number(&schema, [home, &current.name, column]).await?;
@@ -65,7 +65,7 @@ impl Session {
         next: u64,
         sql: &str,
     ) -> Result<bool, SqlError> {
-        let schema = self.db.schema();
+        let schema = self.env.db.schema();
         let Some((home, table)) = schema.located_table(table.id) else { return Ok(false) };
         let (Some(database), Some(column)) = (schema.database(home.as_str()), table.auto_increment_column())
         else {
@@ -76,7 +76,7 @@ impl Session {
         if !has_own_counter || table.id.is_temporary() || table.auto_random().is_some() {
             return Ok(false);
         }
-        let counter = self.db.auto_ids().counter(database.id, table.id, AutoIdKind::of_column(table));
+        let counter = self.env.db.auto_ids().counter(database.id, table.id, AutoIdKind::of_column(table));
         if counter.reserved().await.map_err(from_table)? < next.max(1) {
             return Ok(false);
         }

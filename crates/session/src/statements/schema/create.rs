@@ -46,20 +46,20 @@ impl Session {
         create: &ast::CreateTable,
         sql: &str,
     ) -> Result<OkResult, SqlError> {
-        self.refuse_writes_in_stale_read()?;
+        self.transaction.refuse_writes_in_stale_read()?;
         check_definition(create)?;
-        let schema = self.db.schema();
+        let schema = self.env.db.schema();
         let database = self.writable_database(&schema, create.name.schema.as_deref())?;
         let is_local = create.scope() == Temporary::Local;
         if let Some(like) = &create.like {
-            let home = self.database_name(like.schema.as_deref())?;
+            let home = self.env.names().database_name(like.schema.as_deref())?;
             if database.name.matches(&home) && like.name.eq_ignore_case(&create.name.name) {
                 return Err(SqlError::with(ErrorCode::NonuniqTable, &[&like.name.as_str()]));
             }
         }
         let exists = if is_local {
-            self.privileges().check_database(database.name.lower(), Rights::CREATE_TEMPORARY_TABLES)?;
-            self.temporary.find(database.name.lower(), &create.name.name).is_some()
+            self.env.privileges().check_database(database.name.lower(), Rights::CREATE_TEMPORARY_TABLES)?;
+            self.transaction.temporary.find(database.name.lower(), &create.name.name).is_some()
         } else {
             self.check_right(&database, &create.name.name, Rights::CREATE, "CREATE")?;
             schema.table(database.name.lower(), &create.name.name).is_some()
@@ -67,8 +67,8 @@ impl Session {
         if exists {
             let message = format!("Table '{}.{}' already exists", database.name, create.name.name.as_str());
             if create.if_not_exists {
-                self.warnings.push_note(ErrorCode::TableExistsError.number(), message);
-                return Ok(self.ok());
+                self.env.statement.warnings.push_note(ErrorCode::TableExistsError.number(), message);
+                return Ok(self.env.ok());
             }
             // A fault of the definition comes first: it would still be there after a DROP.
             if create.like.is_none() && create.query.is_none() {
@@ -79,13 +79,14 @@ impl Session {
         let create = &*self.with_collations_named(create);
         let mut table = match &create.like {
             Some(like) => {
-                let (home, like) = self.known_table(&self.newest_schema(), like)?;
+                let (home, like) =
+                    self.env.names().known_table(&self.transaction.newest_schema(&self.env), like)?;
 
                 if like.is_view() || like.sequence.is_some() {
                     return Err(wrong_object(format!("'{}.{}' is not BASE TABLE", database.name, like.name)));
                 }
                 if !like.is_virtual() && !like.id.is_of_session() {
-                    self.privileges().check_table(&home, like.name.lower(), Rights::SELECT, "SELECT")?;
+                    self.env.privileges().check_table(&home, like.name.lower(), Rights::SELECT, "SELECT")?;
                 }
                 if create.temporary && like.partition.is_some() {
                     return Err(SqlError::with(ErrorCode::PartitionNoTemporary, &[]));
@@ -102,11 +103,11 @@ impl Session {
         }
         self.place_new_table(&mut table, create, &database)?;
         if is_local {
-            self.add_temporary_table(&database, table)?;
-            return Ok(self.ok());
+            self.transaction.add_temporary_table(&database, table)?;
+            return Ok(self.env.ok());
         }
         foreign_keys::check_new_table_with(
-            self.vars.hot.foreign_key_checks.into(),
+            self.env.vars.hot.foreign_key_checks.into(),
             &schema,
             &database,
             &table,
@@ -117,7 +118,7 @@ impl Session {
         let kind = JobKind::CreateTable { table: Box::new(table.clone()) };
         self.run_job(kind, &database, Some(&table), sql).await?;
         self.split_new_table(id).await?;
-        Ok(self.ok())
+        Ok(self.env.ok())
     }
 
     /// A table that names no placement policy gets that of its database.
@@ -150,7 +151,7 @@ impl Session {
     ) -> Result<TableInfo, SqlError> {
         let mut context = self.define_context(database);
         let table = build_table_with(&context, create, selected).map_err(from_ddl)?;
-        if !table.is_common_handle || self.vars.by_name("tidb_enable_clustered_index") != "INT_ONLY" {
+        if !table.is_common_handle || self.env.vars.by_name("tidb_enable_clustered_index") != "INT_ONLY" {
             return Ok(table);
         }
         context.clustered = false;
@@ -164,9 +165,9 @@ impl Session {
         database: &Arc<DbInfo>,
         sql: &str,
     ) -> Result<OkResult, SqlError> {
-        let Some(query) = &create.query else { return Ok(self.ok()) };
+        let Some(query) = &create.query else { return Ok(self.env.ok()) };
         let statement = ast::Statement::Query(query.clone());
-        let context = self.statement(self.arguments.clone());
+        let context = self.env.statement(&self.transaction, self.env.statement.arguments.clone());
         let planned = self.plan_statement(&statement, &context)?;
         let selected: Vec<_> = planned.fields.iter().map(|field| self.selected_column(field)).collect();
         let mut table = self.define_table(database, create, &selected)?;
@@ -174,35 +175,42 @@ impl Session {
             table.ttl = None;
         }
         // While it is filled, the new table must neither hide nor be hidden by a table that the query can name.
-        let is_taken = self.newest_schema().table(database.name.lower(), &create.name.name).is_some();
+        let is_taken = self
+            .transaction
+            .newest_schema(&self.env)
+            .table(database.name.lower(), &create.name.name)
+            .is_some();
         let name = if is_taken { COPY } else { create.name.name.as_str() };
         let target = ObjectName { schema: Some(database.name.as_str().into()), name: name.into() };
         if create.scope() == Temporary::Local {
-            self.add_temporary_table(database, TableInfo { name: name.into(), ..table.clone() })?;
+            self.transaction
+                .add_temporary_table(database, TableInfo { name: name.into(), ..table.clone() })?;
             let filled = self.fill_new_table(create, query, &planned, &target).await;
-            match self.temporary.find(database.name.lower(), name).map(|own| own.id) {
-                Some(id) if filled.is_ok() => self.temporary.describe(database, TableInfo { id, ..table }),
-                _ => _ = self.drop_temporary_table(&target)?,
+            match self.transaction.temporary.find(database.name.lower(), name).map(|own| own.id) {
+                Some(id) if filled.is_ok() => {
+                    self.transaction.temporary.describe(database, TableInfo { id, ..table })
+                }
+                _ => _ = self.transaction.drop_temporary_table(&self.env, &target)?,
             }
             return filled;
         }
         self.place_new_table(&mut table, create, database)?;
         foreign_keys::check_new_table_with(
-            self.vars.hot.foreign_key_checks.into(),
-            &self.db.schema(),
+            self.env.vars.hot.foreign_key_checks.into(),
+            &self.env.db.schema(),
             database,
             &table,
         )
         .map_err(from_ddl)?;
         self.number_table(&mut table, create.scope()).await?;
-        let _staged = StagedTable::create(self.db.ddl(), database.id, &table).await.map_err(from_ddl)?;
-        self.metadata.staged =
+        let _staged = StagedTable::create(self.env.db.ddl(), database.id, &table).await.map_err(from_ddl)?;
+        self.transaction.metadata.staged =
             Some((database.id, Arc::new(TableInfo { name: name.into(), ..table.clone() })));
         let filled = self.fill_new_table(create, query, &planned, &target).await;
-        self.metadata.staged = None;
+        self.transaction.metadata.staged = None;
         match filled {
             Ok(_) => Box::pin(self.publish_staged_table(database, &table, sql)).await?,
-            Err(_) => self.rollback_open().await,
+            Err(_) => self.transaction.rollback(&self.env).await,
         }
         filled
     }
@@ -219,7 +227,7 @@ impl Session {
         self.run_job_with(kind, database, Some(table), options, sql).await?;
         // Until now other sessions could delete parent rows without seeing these children.
         for key in &table.foreign_keys {
-            if self.vars.hot.foreign_key_checks
+            if self.env.vars.hot.foreign_key_checks
                 && let Err(error) = self.verify_foreign_key(table.id, key).await
             {
                 self.run_undo(JobKind::DropTable, database, table, sql).await?;
@@ -258,14 +266,14 @@ impl Session {
             row_alias: None,
             on_duplicate: Vec::new(),
         };
-        let arguments = Arguments { values: self.arguments.clone(), key: None };
+        let arguments = Arguments { values: self.env.statement.arguments.clone(), key: None };
         let renamed =
             |error: SqlError| SqlError { message: error.message.replace(COPY, &create.name.name), ..error };
         let ok = Box::pin(self.run_dml(&ast::Statement::Insert(Box::new(insert)), arguments))
             .await
             .map_err(renamed)?;
         if create.scope() != Temporary::Local {
-            self.commit_open().await?;
+            self.transaction.commit(&self.env).await?;
         }
         Ok(ok)
     }
@@ -275,15 +283,15 @@ impl Session {
         if table.is_temporary() {
             return Ok(());
         }
-        let schema = self.db.schema();
+        let schema = self.env.db.schema();
         // Another statement may have dropped it already.
         let Some(info) = schema.table_by_id(table) else { return Ok(()) };
         let mut keys: Vec<Key> = info.physical_tables().map(physical_key::table_prefix).collect();
         keys.extend(shard_borders(info));
-        match self.db.options.split_tables {
+        match self.env.db.options.split_tables {
             TableSplit::Never if info.pre_split_regions == 0 => return Ok(()),
             TableSplit::Never | TableSplit::Apart => {
-                match self.db.client().split_regions(keys).await {
+                match self.env.db.client().split_regions(keys).await {
                     Ok(new) => self.scatter_new_table(table, &new).await,
                     // The table is there in any case, only less well spread.
                     Err(error) => {
@@ -303,13 +311,13 @@ impl Session {
                 keys.push(physical_key::index_prefix(physical, IndexId(index)));
             }
         }
-        let new = self.db.client().split_regions(keys).await.map_err(|error| from_txn(&error))?;
+        let new = self.env.db.client().split_regions(keys).await.map_err(|error| from_txn(&error))?;
         self.scatter_new_table(table, &new).await;
         Ok(())
     }
 
     async fn scatter_new_table(&self, table: TableId, regions: &[u64]) {
-        let group = match self.vars.hot.scatter_new {
+        let group = match self.env.vars.hot.scatter_new {
             ScatterNew::No => return,
             ScatterNew::ByTable => table.0.to_string(),
             ScatterNew::Together => String::new(),

@@ -36,7 +36,7 @@ impl Session {
         create: &ast::CreateDatabase,
         sql: &str,
     ) -> Result<OkResult, SqlError> {
-        self.privileges().check_database(&create.name.lower(), Rights::CREATE)?;
+        self.env.privileges().check_database(&create.name.lower(), Rights::CREATE)?;
         if create.name.chars().count() > 64 {
             return Err(sql_error(
                 ErrorCode::TooLongIdent,
@@ -49,18 +49,18 @@ impl Session {
                 format!("Incorrect database name '{}'", create.name.as_str()),
             ));
         }
-        let schema = self.db.schema();
+        let schema = self.env.db.schema();
         if schema.database(&create.name).is_some() {
             let message = format!("Can't create database '{}'; database exists", create.name.as_str());
             if create.if_not_exists {
-                self.warnings.push_note(ErrorCode::DbCreateExists.number(), message);
-                let mut ok = self.ok();
+                self.env.statement.warnings.push_note(ErrorCode::DbCreateExists.number(), message);
+                let mut ok = self.env.ok();
                 ok.affected_rows = 1;
                 return Ok(ok);
             }
             return Err(sql_error(ErrorCode::DbCreateExists, message));
         }
-        let default = Collation::from_name(self.vars.by_name("collation_server")).unwrap_or_default();
+        let default = Collation::from_name(self.env.vars.by_name("collation_server")).unwrap_or_default();
         let collation = options_collation(&self.with_collation_named(&create.options), default)?;
         let mut database = DbInfo::new(DbId(self.new_id().await?), create.name.as_str());
         database.charset = collation.charset().name().to_owned();
@@ -68,7 +68,7 @@ impl Session {
         database.placement_policy = options_policy(&create.options).flatten();
         self.check_policies(database.placement_policy.iter())?;
         self.run_job(JobKind::CreateDatabase { database: database.clone() }, &database, None, sql).await?;
-        let mut ok = self.ok();
+        let mut ok = self.env.ok();
         ok.affected_rows = 1;
         Ok(ok)
     }
@@ -92,12 +92,12 @@ impl Session {
         alter: &ast::AlterDatabase,
         sql: &str,
     ) -> Result<OkResult, SqlError> {
-        let schema = self.db.schema();
+        let schema = self.env.db.schema();
         if let Some(name) = alter.name.as_deref().filter(|name| schema.database(name).is_none()) {
             return Err(NO_SUCH_DATABASE.with(&[&name]));
         }
         let database = self.writable_database(&schema, alter.name.as_deref())?;
-        self.privileges().check_database(database.name.lower(), Rights::ALTER)?;
+        self.env.privileges().check_database(database.name.lower(), Rights::ALTER)?;
         let options = self.with_collation_named(&alter.options);
         let collation = options_collation(&options, database.default_collation())?;
         if let Some(policy) = options_policy(&options).filter(|policy| *policy != database.placement_policy) {
@@ -109,7 +109,7 @@ impl Session {
             collation: collation.name().to_owned(),
         };
         self.run_job(kind, &database, None, sql).await?;
-        let mut ok = self.ok();
+        let mut ok = self.env.ok();
         ok.affected_rows = 1;
         Ok(ok)
     }
@@ -133,16 +133,16 @@ impl Session {
         drop: &ast::DropDatabase,
         sql: &str,
     ) -> Result<OkResult, SqlError> {
-        self.privileges().check_database(&drop.name.lower(), Rights::DROP)?;
-        let schema = self.db.schema();
+        self.env.privileges().check_database(&drop.name.lower(), Rights::DROP)?;
+        let schema = self.env.db.schema();
         if is_virtual_database(&drop.name) {
-            return Err(self.privileges().database_denied(&drop.name));
+            return Err(self.env.privileges().database_denied(&drop.name));
         }
         let Some(database) = schema.database(&drop.name).cloned() else {
             let message = format!("Can't drop database '{}'; database doesn't exist", drop.name.as_str());
             if drop.if_exists {
-                self.warnings.push_note(ErrorCode::DbDropExists.number(), message);
-                return Ok(self.ok());
+                self.env.statement.warnings.push_note(ErrorCode::DbDropExists.number(), message);
+                return Ok(self.env.ok());
             }
             return Err(sql_error(ErrorCode::DbDropExists, message));
         };
@@ -150,7 +150,7 @@ impl Session {
             self.check_not_system(&database, table)?;
         }
         let tables = schema.tables(database.name.lower()).count() as u64;
-        if self.vars.hot.foreign_key_checks {
+        if self.env.vars.hot.foreign_key_checks {
             for table in schema.tables(database.name.lower()) {
                 foreign_keys::check_drop(&schema, &database, table, |home, _| home.id == database.id)
                     .map_err(from_ddl)?;
@@ -158,11 +158,11 @@ impl Session {
         }
         self.run_job(JobKind::DropDatabase, &database, None, sql).await?;
         Box::pin(crate::statements::accounts::forget_routines(self, &[database.name.as_str()])).await?;
-        if self.current_db.as_deref().is_some_and(|current| database.name.matches(current)) {
-            self.current_db = None;
-            self.process.update(|info| info.db = None);
+        if self.env.current_db.as_deref().is_some_and(|current| database.name.matches(current)) {
+            self.env.current_db = None;
+            self.env.process.update(|info| info.db = None);
         }
-        let mut ok = self.ok();
+        let mut ok = self.env.ok();
         ok.affected_rows = tables;
         Ok(ok)
     }

@@ -35,23 +35,23 @@ impl Session {
     fn drop_temporary_tables(&mut self, drop: &ast::DropTable) -> Result<OkResult, SqlError> {
         let mut missing = Vec::new();
         for name in &drop.tables {
-            let database = self.database_name(name.schema.as_deref())?;
-            if self.temporary.find(&database, &name.name).is_none() {
+            let database = self.env.names().database_name(name.schema.as_deref())?;
+            if self.transaction.temporary.find(&database, &name.name).is_none() {
                 missing.push(format!("{database}.{}", name.name.as_str()));
             }
         }
         self.report_missing(&missing, drop.if_exists)?;
         for name in &drop.tables {
-            self.drop_temporary_table(name)?;
+            self.transaction.drop_temporary_table(&self.env, name)?;
         }
-        Ok(self.ok())
+        Ok(self.env.ok())
     }
 
     /// Error 8007 if DROP GLOBAL TEMPORARY TABLE names a table of another kind.
     fn check_global_temporary(&self, names: &[ObjectName]) -> Result<(), SqlError> {
-        let schema = self.newest_schema();
+        let schema = self.transaction.newest_schema(&self.env);
         for name in names {
-            let database = self.database_name(name.schema.as_deref())?;
+            let database = self.env.names().database_name(name.schema.as_deref())?;
             let is_global = |table: &TableInfo| table.id.is_temporary() && !table.id.is_of_session();
             if schema.table(&database, &name.name).is_some_and(|table| !is_global(table)) {
                 return Err(tidb_error(
@@ -73,7 +73,10 @@ impl Session {
             return Err(sql_error(ErrorCode::BadTableError, message));
         }
         for name in missing {
-            self.warnings.push_note(ErrorCode::BadTableError.number(), format!("Unknown table '{name}'"));
+            self.env
+                .statement
+                .warnings
+                .push_note(ErrorCode::BadTableError.number(), format!("Unknown table '{name}'"));
         }
         Ok(())
     }
@@ -84,10 +87,10 @@ impl Session {
 
     /// Before any of the tables is dropped: whether others refer to one of them.
     fn check_references(&self, names: &[ObjectName]) -> Result<(), SqlError> {
-        let schema = self.db.schema();
+        let schema = self.env.db.schema();
         let mut dropped = Vec::new();
         for name in names {
-            let database = self.database_name(name.schema.as_deref())?;
+            let database = self.env.names().database_name(name.schema.as_deref())?;
             let found = schema.database(&database).zip(schema.table(&database, &name.name));
             dropped.extend(found.filter(|(_, table)| !table.is_view()));
         }
@@ -100,10 +103,10 @@ impl Session {
 
     /// Finds a table or view and checks that the user may drop it.
     fn object_to_drop(&self, name: &ObjectName, views: bool) -> Result<Option<Located>, SqlError> {
-        let schema = self.db.schema();
-        let home = self.database_name(name.schema.as_deref())?;
+        let schema = self.env.db.schema();
+        let home = self.env.names().database_name(name.schema.as_deref())?;
         if is_virtual_database(&home) {
-            return Err(self.privileges().database_denied(&home));
+            return Err(self.env.privileges().database_denied(&home));
         }
         let Some((database, table)) = schema.database(&home).zip(schema.table(&home, &name.name)) else {
             return Ok(None);
@@ -123,17 +126,17 @@ impl Session {
         views: bool,
         sql: &str,
     ) -> Result<OkResult, SqlError> {
-        if self.vars.hot.foreign_key_checks && !views {
+        if self.env.vars.hot.foreign_key_checks && !views {
             self.check_references(names)?;
         }
         // MySQL drops all of the objects or none, so every name is checked first.
         let (mut missing, mut seen) = (Vec::new(), BTreeSet::new());
         for name in names {
-            let database = self.database_name(name.schema.as_deref())?;
+            let database = self.env.names().database_name(name.schema.as_deref())?;
             if !seen.insert((database.to_lowercase(), name.name.lower())) && !if_exists {
                 return Err(SqlError::with(ErrorCode::NonuniqTable, &[&name.name.as_str()]));
             }
-            let is_temporary = !views && self.temporary.find(&database, &name.name).is_some();
+            let is_temporary = !views && self.transaction.temporary.find(&database, &name.name).is_some();
             if !is_temporary && self.object_to_drop(name, views)?.is_none() {
                 missing.push(format!("{database}.{}", name.name.as_str()));
             }
@@ -142,19 +145,19 @@ impl Session {
         let mut plans = Plans::default();
         // The first job waits for all tables, so that a timeout behind an open transaction drops none.
         let is_stored = |(database, table): &Located| {
-            views || self.temporary.find(database.name.lower(), table.name.lower()).is_none()
+            views || self.transaction.temporary.find(database.name.lower(), table.name.lower()).is_none()
         };
         let found = names.iter().filter_map(|name| self.object_to_drop(name, views).ok().flatten());
         let mut later_tables: Vec<_> = found.filter(is_stored).map(|(_, table)| table.id).collect();
         for name in names {
-            if !views && self.drop_temporary_table(name)? {
+            if !views && self.transaction.drop_temporary_table(&self.env, name)? {
                 continue;
             }
             loop {
                 let Some((database, table)) = self.object_to_drop(name, views)? else {
                     // Without IF EXISTS, another session has dropped it since the check.
                     if !if_exists {
-                        let database = self.database_name(name.schema.as_deref())?;
+                        let database = self.env.names().database_name(name.schema.as_deref())?;
                         self.report_missing(&[format!("{database}.{}", name.name.as_str())], false)?;
                     }
                     break;
@@ -165,7 +168,7 @@ impl Session {
                 let dropped = self.run_job_with(kind, &database, Some(&table), options, sql).await;
                 if dropped.is_ok() {
                     later_tables.clear();
-                } else if self.vars.hot.foreign_key_checks && !views {
+                } else if self.env.vars.hot.foreign_key_checks && !views {
                     // A foreign key may have been added while the job waited.
                     self.check_references(names)?;
                 }
@@ -175,6 +178,6 @@ impl Session {
                 }
             }
         }
-        Ok(self.ok())
+        Ok(self.env.ok())
     }
 }

@@ -9,7 +9,10 @@ impl Session {
     /// Warns of options that promise something about rows or their place. Those that tune the files of MySQL's engines
     /// promise nothing here, and stand in every dump.
     pub(super) fn warn_of_options(&mut self, name: &ObjectName, options: &[TableOption]) {
-        let Ok((_, table)) = self.known_table(&self.newest_schema(), name) else { return };
+        let Ok((_, table)) = self.env.names().known_table(&self.transaction.newest_schema(&self.env), name)
+        else {
+            return;
+        };
         for option in options {
             match option {
                 TableOption::AutoRandomBase(_) if table.auto_random().is_none() => {
@@ -44,7 +47,9 @@ impl Session {
                 AlterAction::OrderBy(_) => self.warn_without_effect("ORDER BY"),
                 AlterAction::Cache(true)
                     if self
-                        .known_table(&self.newest_schema(), &alter.table)
+                        .env
+                        .names()
+                        .known_table(&self.transaction.newest_schema(&self.env), &alter.table)
                         .is_ok_and(|(_, table)| table.caching.is_off()) =>
                 {
                     self.warn_without_effect("CACHE")
@@ -56,7 +61,9 @@ impl Session {
     }
 
     fn warn_without_effect(&mut self, option: &str) {
-        self.warnings
+        self.env
+            .statement
+            .warnings
             .push(Warning::new(ErrorCode::NotSupportedYet, format!("{option} has no effect on this table")));
     }
 }

@@ -14,22 +14,22 @@ impl Session {
         change: &ChangePolicy,
         sql: &str,
     ) -> Result<OkResult, SqlError> {
-        self.require_admin("SUPER or PLACEMENT_ADMIN")?;
+        self.env.names().require_admin("SUPER or PLACEMENT_ADMIN")?;
         let mut plans = Plans::default();
         loop {
             match self.change_policy_once(change, sql).await {
                 Err(error) if plans.again(&error) => {}
                 Err(error) if change.is_lenient && is_about_existence(&error) => {
-                    self.warnings.push_note(error.code, error.message);
-                    return Ok(self.ok());
+                    self.env.statement.warnings.push_note(error.code, error.message);
+                    return Ok(self.env.ok());
                 }
-                result => return result.map(|()| self.ok()),
+                result => return result.map(|()| self.env.ok()),
             }
         }
     }
 
     async fn change_policy_once(&mut self, change: &ChangePolicy, sql: &str) -> Result<(), SqlError> {
-        let schema = self.db.schema();
+        let schema = self.env.db.schema();
         let name = CiName::new(change.name.as_str());
         let old = schema.policy(&name).cloned();
         let id = match (&old, change.verb) {
@@ -53,14 +53,14 @@ impl Session {
         &self,
         mut names: impl Iterator<Item = &'n CiName>,
     ) -> Result<(), SqlError> {
-        let schema = self.db.schema();
+        let schema = self.env.db.schema();
         let Some(error) = names.find(|name| schema.policy(name).is_none()).map(unknown_policy) else {
             return Ok(());
         };
         if schema.policies().next().is_some() {
             return Err(error);
         }
-        self.warnings.push(Warning::new(ErrorCode::PlacementPolicyNotExists, error.message));
+        self.env.statement.warnings.push(Warning::new(ErrorCode::PlacementPolicyNotExists, error.message));
         Ok(())
     }
 

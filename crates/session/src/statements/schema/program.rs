@@ -78,13 +78,13 @@ impl Session {
                 _ => Err(unsupported("this statement about a stored program")),
             };
             if !result.as_ref().is_err_and(|error| plans.again(error)) {
-                return result.map(|()| self.ok());
+                return result.map(|()| self.env.ok());
             }
         }
     }
 
     async fn create_program(&mut self, create: &ProgramDefinition, sql: &str) -> Result<(), SqlError> {
-        let (schema, kind) = (self.db.schema(), kind_of(create.kind));
+        let (schema, kind) = (self.env.db.schema(), kind_of(create.kind));
         let database = self.writable_database(&schema, create.name.schema.as_deref())?;
         let table = create
             .firing
@@ -92,7 +92,7 @@ impl Session {
             .map(|firing| self.trigger_table(&schema, &database, &firing.table))
             .transpose()?;
         if table.is_none() {
-            self.privileges().check_database(
+            self.env.privileges().check_database(
                 database.name.lower(),
                 if kind == ProgramKind::Event { Rights::EVENT } else { Rights::CREATE_ROUTINE },
             )?;
@@ -127,8 +127,8 @@ impl Session {
     }
 
     async fn alter_program(&mut self, alter: &ProgramDefinition, sql: &str) -> Result<(), SqlError> {
-        let (schema, kind) = (self.db.schema(), kind_of(alter.kind));
-        let home = &self.database_name(alter.name.schema.as_deref())?;
+        let (schema, kind) = (self.env.db.schema(), kind_of(alter.kind));
+        let home = &self.env.names().database_name(alter.name.schema.as_deref())?;
         let old = schema
             .program(home, kind, &alter.name.name)
             .ok_or_else(|| no_such_program(kind, home, &alter.name.name))?;
@@ -147,12 +147,12 @@ impl Session {
         if reschedules && !self.keeps_past_event(&mut new) {
             return Err(ALTERED_INTO_THE_PAST.with(&[]));
         }
-        if old.invoker && !new.invoker && !self.privileges().has_defined(&new) {
-            self.require_admin("SUPER or SET_USER_ID or SET_ANY_DEFINER")?;
+        if old.invoker && !new.invoker && !self.env.privileges().has_defined(&new) {
+            self.env.names().require_admin("SUPER or SET_USER_ID or SET_ANY_DEFINER")?;
         }
         for option in &alter.options {
             let ProgramOption::RenameTo(to) = option else { continue };
-            if !database.name.matches(&self.database_name(to.schema.as_deref())?) {
+            if !database.name.matches(&self.env.names().database_name(to.schema.as_deref())?) {
                 return Err(unsupported("moving an event to another database"));
             }
             if let Some(other) = schema.program(home, kind, &to.name) {
@@ -164,8 +164,8 @@ impl Session {
     }
 
     async fn drop_program(&mut self, drop: &ast::DropProgram, sql: &str) -> Result<(), SqlError> {
-        let (schema, kind) = (self.db.schema(), kind_of(drop.kind));
-        let home = self.database_name(drop.name.schema.as_deref())?;
+        let (schema, kind) = (self.env.db.schema(), kind_of(drop.kind));
+        let home = self.env.names().database_name(drop.name.schema.as_deref())?;
         let (Some(database), (table, Some(old))) =
             (schema.database(&home), find(&schema, &home, kind, &drop.name.name))
         else {
@@ -211,7 +211,7 @@ impl Session {
     }
 
     fn note(&self, error: SqlError) -> Result<(), SqlError> {
-        self.warnings.push_note(error.code, error.message);
+        self.env.statement.warnings.push_note(error.code, error.message);
         Ok(())
     }
 
@@ -224,9 +224,11 @@ impl Session {
         match table {
             Some(table) => self.check_right(database, table.name.lower(), Rights::TRIGGER, "TRIGGER"),
             None if program.kind == ProgramKind::Event => {
-                self.privileges().check_database(database.name.lower(), Rights::EVENT)
+                self.env.privileges().check_database(database.name.lower(), Rights::EVENT)
             }
-            None => self.privileges().check_routine(database.name.lower(), program, Rights::ALTER_ROUTINE),
+            None => {
+                self.env.privileges().check_routine(database.name.lower(), program, Rights::ALTER_ROUTINE)
+            }
         }
     }
 
@@ -240,20 +242,20 @@ impl Session {
         if database.name.matches(SYSTEM_DATABASE) {
             return Err(SqlError::with(ErrorCode::NoTriggersOnSystemSchema, &[]));
         }
-        if self.temporary.find(database.name.lower(), &name.name).is_some() {
+        if self.transaction.temporary.find(database.name.lower(), &name.name).is_some() {
             return Err(SqlError::with(ErrorCode::TrgOnViewOrTempTable, &[&name.name.0]));
         }
         self.base_table(schema, database, name)
     }
 
     pub(super) fn chosen_definer(&self, named: Option<&ast::UserName>) -> Result<Definer, SqlError> {
-        let own = self.options.account.clone().unwrap_or_else(|| ("root".to_owned(), "%".to_owned()));
+        let own = self.env.options.account.clone().unwrap_or_else(|| ("root".to_owned(), "%".to_owned()));
         let (user, host) = named.map_or(own.clone(), |named| (named.user.clone(), named.host.clone()));
         if (&user, &host) != (&own.0, &own.1) {
-            self.require_admin("SUPER or SET_USER_ID or SET_ANY_DEFINER")?;
+            self.env.names().require_admin("SUPER or SET_USER_ID or SET_ANY_DEFINER")?;
         }
         let definer = Definer { user, host };
-        if let Err(missing) = self.definer_account(&definer) {
+        if let Err(missing) = self.env.definer_account(&definer) {
             self.note(missing)?;
         }
         Ok(definer)
@@ -265,11 +267,11 @@ impl Session {
         program: &mut ProgramInfo,
         definition: &ProgramDefinition,
     ) -> Result<(), SqlError> {
-        program.altered = self.db.options.clock.now_micros();
+        program.altered = self.env.db.options.clock.now_micros();
         if let Some(body) = &definition.body {
             program.body = body.text.clone();
-            program.sql_mode = self.vars.by_name("sql_mode").to_owned();
-            program.collation = self.vars.by_name("collation_connection").to_owned();
+            program.sql_mode = self.env.vars.by_name("sql_mode").to_owned();
+            program.collation = self.env.vars.by_name("collation_connection").to_owned();
         }
         for option in &definition.options {
             match option {

@@ -18,7 +18,7 @@ impl Session {
         schedule: &mut Schedule,
         option: &ProgramOption,
     ) -> Result<(), SqlError> {
-        let time_zone = self.vars.by_name("time_zone").to_owned();
+        let time_zone = self.env.vars.by_name("time_zone").to_owned();
         match option {
             ProgramOption::At(time) => {
                 *schedule = Schedule {
@@ -30,9 +30,9 @@ impl Session {
                 }
             }
             ProgramOption::Every(value, unit) => {
-                let starts = self.db.options.clock.now_micros() / SECOND * SECOND;
+                let starts = self.env.db.options.clock.now_micros() / SECOND * SECOND;
                 let (value, _) = self.evaluate(value).await?;
-                let text = self.datum_text(&value);
+                let text = tidewater_statement::datum_text(&value);
                 if value.is_null() || Interval::parse(&text, *unit).is_none() {
                     return Err(SqlError::with(ErrorCode::WrongPartitionValue, &[&"INTERVAL", &text]));
                 }
@@ -63,7 +63,7 @@ impl Session {
         };
         if schedule.preserve && !std::mem::replace(&mut schedule.disabled, true) {
             let code = ErrorCode::EventExecTimeInThePast;
-            self.warnings.push_note(code.number(), code.message(&[]));
+            self.env.statement.warnings.push_note(code.number(), code.message(&[]));
         }
         schedule.preserve
     }
@@ -72,7 +72,7 @@ impl Session {
         let cast =
             Expr::Cast { expr: Box::new(time.clone()), to: DataType::new(TypeName::DateTime), array: false };
         let micros = if let (Datum::Time(local), _) = self.evaluate(&cast).await? {
-            self.vars.hot.time_zone.utc_micros(local).ok()
+            self.env.vars.hot.time_zone.utc_micros(local).ok()
         } else {
             None
         };

@@ -16,7 +16,12 @@ impl Session {
         let mut column = ColumnInfo::new(ColumnId(0), field.name.as_str(), 0, stored_type(&field.field_type));
         let origin =
             ObjectName { schema: Some(field.db.as_str().into()), name: field.org_table.as_str().into() };
-        let table = self.known_table(&self.newest_schema(), &origin).ok().map(|(_, table)| table);
+        let table = self
+            .env
+            .names()
+            .known_table(&self.transaction.newest_schema(&self.env), &origin)
+            .ok()
+            .map(|(_, table)| table);
         match table.as_ref().and_then(|table| table.public_column(&field.org_name)) {
             // An expression may name columns that the new table lacks.
             Some(own) if own.default_is_expr || own.default_sequence.is_some() => {}

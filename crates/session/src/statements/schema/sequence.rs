@@ -17,7 +17,7 @@ impl Session {
         create: &SequenceDefinition,
         sql: &str,
     ) -> Result<OkResult, SqlError> {
-        let database = self.writable_database(&self.db.schema(), create.name.schema.as_deref())?;
+        let database = self.writable_database(&self.env.db.schema(), create.name.schema.as_deref())?;
         self.check_right(&database, &create.name.name, Rights::CREATE, "CREATE")?;
         let mut table = build_sequence(&database, create, None).map_err(from_ddl)?;
         self.number_table(&mut table, Temporary::No).await?;
@@ -45,7 +45,7 @@ impl Session {
             let dropped = self.change_sequence(name, None, sql).await;
             self.forgiving(dropped, drop.if_exists.then_some(ErrorCode::UnknownSequence))?;
         }
-        Ok(self.ok())
+        Ok(self.env.ok())
     }
 
     /// Without a definition the sequence is dropped.
@@ -59,7 +59,7 @@ impl Session {
             if definition.is_some() { (Rights::ALTER, "ALTER") } else { (Rights::DROP, "DROP") };
         let mut plans = Plans::default();
         loop {
-            let schema = self.db.schema();
+            let schema = self.env.db.schema();
             let database = self.writable_database(&schema, name.schema.as_deref())?;
             self.check_right(&database, &name.name, right, verb)?;
             let unknown = || {
@@ -97,10 +97,10 @@ impl Session {
     ) -> Result<OkResult, SqlError> {
         match outcome {
             Err(error) if forgiven.is_some_and(|code| code.number() == error.code) => {
-                self.warnings.push_note(error.code, error.message)
+                self.env.statement.warnings.push_note(error.code, error.message)
             }
             outcome => outcome?,
         }
-        Ok(self.ok())
+        Ok(self.env.ok())
     }
 }

@@ -25,9 +25,11 @@ impl Session {
         name: &ObjectName,
         actions: &[AlterAction],
     ) -> Result<Option<OkResult>, SqlError> {
-        let schema = self.db.schema();
-        let Ok(home) = self.database_name(name.schema.as_deref()) else { return Ok(None) };
-        let Some(old) = self.temporary.find(&home, &name.name).map(Arc::clone) else { return Ok(None) };
+        let schema = self.env.db.schema();
+        let Ok(home) = self.env.names().database_name(name.schema.as_deref()) else { return Ok(None) };
+        let Some(old) = self.transaction.temporary.find(&home, &name.name).map(Arc::clone) else {
+            return Ok(None);
+        };
         actions.iter().try_for_each(check_action)?;
         let database = self.writable_database(&schema, name.schema.as_deref())?;
         let (mut target, mut changes) = (name, Vec::new());
@@ -38,7 +40,11 @@ impl Session {
             }
         }
         let target_database = self.writable_database(&schema, target.schema.as_deref())?;
-        if self.temporary.find(target_database.name.lower(), &target.name).is_some_and(|own| own.id != old.id)
+        if self
+            .transaction
+            .temporary
+            .find(target_database.name.lower(), &target.name)
+            .is_some_and(|own| own.id != old.id)
         {
             return Err(SqlError::with(ErrorCode::TableExistsError, &[&target.name.as_str()]));
         }
@@ -52,16 +58,20 @@ impl Session {
         };
         (copy.table.name, copy.table.ttl) = (target.name.as_str().into(), None);
         let rows = self.copy_temporary_rows(&database, &old, &copy.table).await?;
-        let id =
-            self.temporary.find(&home, COPY).map(|own| own.id).ok_or_else(|| no_such_table(&home, COPY))?;
-        self.drop_temporary_table(name)?;
-        self.temporary.describe(&target_database, TableInfo { id, ..copy.table });
+        let id = self
+            .transaction
+            .temporary
+            .find(&home, COPY)
+            .map(|own| own.id)
+            .ok_or_else(|| no_such_table(&home, COPY))?;
+        self.transaction.drop_temporary_table(&self.env, name)?;
+        self.transaction.temporary.describe(&target_database, TableInfo { id, ..copy.table });
         for (code, message) in copy.notes {
-            self.warnings.push_note(code.number(), message);
+            self.env.statement.warnings.push_note(code.number(), message);
         }
-        let warnings = self.warnings.count();
+        let warnings = self.env.statement.warnings.count();
         let info = format!("Records: {rows}  Duplicates: 0  Warnings: {warnings}");
-        Ok(Some(OkResult { affected_rows: rows, info, ..self.ok() }))
+        Ok(Some(OkResult { affected_rows: rows, info, ..self.env.ok() }))
     }
 
     /// Leaves the table [`COPY`] with all rows, or nothing.
@@ -96,27 +106,27 @@ impl Session {
             sources.join(",")
         );
         let insert = parse_one(&sql, &Default::default()).map_err(|error| from_parse(&error))?.statement;
-        self.add_temporary_table(database, filled)?;
-        let mode = self.vars.by_name("sql_mode").to_owned();
+        self.transaction.add_temporary_table(database, filled)?;
+        let mode = self.env.vars.by_name("sql_mode").to_owned();
         let is_numbered = |column: &ColumnInfo| column.field_type.flags.contains(TypeFlags::AUTO_INCREMENT);
         // Only a column that is numbered from now on has its zeros replaced.
         if new.public_columns().any(|own| is_numbered(own) && source(own).is_some_and(is_numbered)) {
             let keeping_zeros = format!("{mode},NO_AUTO_VALUE_ON_ZERO");
-            self.vars.set_known("sql_mode", keeping_zeros.trim_start_matches(','));
+            self.env.vars.set_known("sql_mode", keeping_zeros.trim_start_matches(','));
         }
         let copied = async {
             let ok = Box::pin(self.run_dml(&insert, Arguments::default())).await?;
-            self.commit_open().await?;
+            self.transaction.commit(&self.env).await?;
             Ok(ok.affected_rows)
         };
         let copied = copied.await;
-        self.vars.set_known("sql_mode", &mode);
+        self.env.vars.set_known("sql_mode", &mode);
         if copied.is_err() {
-            self.rollback_open().await;
-            self.drop_temporary_table(&ObjectName {
-                schema: Some(database.name.as_str().into()),
-                name: COPY.into(),
-            })?;
+            self.transaction.rollback(&self.env).await;
+            self.transaction.drop_temporary_table(
+                &self.env,
+                &ObjectName { schema: Some(database.name.as_str().into()), name: COPY.into() },
+            )?;
         }
         copied
     }

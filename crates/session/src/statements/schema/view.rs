@@ -28,7 +28,7 @@ impl Session {
     }
 
     async fn create_view_once(&mut self, create: &ast::CreateView, sql: &str) -> Result<OkResult, SqlError> {
-        let schema = self.db.schema();
+        let schema = self.env.db.schema();
         let database = self.writable_database(&schema, create.name.schema.as_deref())?;
         self.check_right(&database, &create.name.name, Rights::CREATE_VIEW, "CREATE VIEW")?;
         let old = schema.table(database.name.lower(), &create.name.name);
@@ -55,7 +55,7 @@ impl Session {
         }
         check_variables(&create.query)?;
         let statement = ast::Statement::Query(create.query.clone());
-        let mut context = self.statement(Vec::new());
+        let mut context = self.env.statement(&self.transaction, Vec::new());
         let planned = self.plan_statement(&statement, &context).or_else(|_| {
             // Grouping is checked under the SQL mode of the session that reads the view. The mode is tried first, since
             // only with it does HAVING see the columns that the keys determine.
@@ -78,10 +78,10 @@ impl Session {
                  have different column counts",
             ));
         }
-        let home = self.current_db.as_deref().unwrap_or(database.name.as_str());
+        let home = self.env.current_db.as_deref().unwrap_or(database.name.as_str());
         let Definition { select, columns } = define(&create.query, &planned.fields, &create.columns, home)?;
         let mut view = TableInfo::new(TableId(self.new_id().await?), create.name.name.as_str());
-        let collation = self.vars.hot.collation_connection;
+        let collation = self.env.vars.hot.collation_connection;
         view.charset = collation.charset().name().to_owned();
         view.collation = collation.name().to_owned();
         for (name, field) in columns.iter().zip(planned.fields.iter()) {
@@ -89,7 +89,9 @@ impl Session {
         }
         // Any account may load a dump that names another definer, but it does not get that one's privileges.
         let definer = self.chosen_definer(create.definer.as_ref()).or_else(|denied| {
-            self.warnings
+            self.env
+                .statement
+                .warnings
                 .push_note(denied.code, format!("{}; the definer is the current user", denied.message));
             self.chosen_definer(None)
         })?;
@@ -113,7 +115,7 @@ impl Session {
         }
         let kind = JobKind::CreateView { view: Box::new(view.clone()), replaces };
         self.run_job(kind, &database, Some(&view), sql).await?;
-        Ok(self.ok())
+        Ok(self.env.ok())
     }
 }
 

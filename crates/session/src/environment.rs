@@ -1,0 +1,232 @@
+//! What a statement sees of its connection: the account, the settings and the default database.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use parking_lot::Mutex;
+use tidewater_accounts::{AccountName, Privileges};
+use tidewater_catalog::Definer;
+use tidewater_executor::{ExecContext, Workers};
+use tidewater_expr::{EvalContext, RandomSource, SessionInfo};
+use tidewater_parser::ParserOptions;
+use tidewater_statement::{Names, StatementContext};
+use tidewater_sysvars::SessionVariables;
+use tidewater_types::{Datum, ErrorCode, FieldType, SqlError};
+
+use crate::context::{Arguments, Statement};
+use crate::database::Database;
+use crate::error::unknown_database;
+use crate::prepared::Parameter;
+use crate::processes::Process;
+use crate::result::OkResult;
+use crate::session::SessionOptions;
+use crate::statement::StatementState;
+use crate::transaction::TransactionState;
+
+/// The identity and settings of a connection, and the state of its innermost statement.
+pub(crate) struct Environment {
+    pub(crate) db: Arc<Database>,
+    pub(crate) process: Arc<Process>,
+    pub(crate) options: SessionOptions,
+    pub(crate) vars: SessionVariables,
+    pub(crate) user_vars: Arc<Mutex<BTreeMap<String, (Datum, FieldType)>>>,
+    pub(crate) current_db: Option<Arc<str>>,
+    pub(crate) random: RandomSource,
+    /// The roles whose privileges count.
+    pub(crate) active_roles: Vec<AccountName>,
+    /// The account may do nothing but change its password.
+    pub(crate) is_password_expired: bool,
+    /// The server itself uses the session, so privileges are not checked.
+    pub(crate) internal: bool,
+    pub(crate) statement: StatementState,
+}
+
+impl Environment {
+    pub(crate) fn new(db: Arc<Database>, process: Arc<Process>, options: SessionOptions) -> Self {
+        Self {
+            vars: SessionVariables::new(&db.services.variables),
+            random: RandomSource::new(db.next_seed()),
+            db,
+            process,
+            options,
+            user_vars: Arc::default(),
+            current_db: None,
+            active_roles: Vec::new(),
+            is_password_expired: false,
+            internal: false,
+            statement: StatementState::default(),
+        }
+    }
+
+    pub(crate) fn names(&self) -> Names {
+        Names::new(self.privileges(), self.current_db.clone())
+    }
+
+    /// Takes the snapshot that a utility statement works with.
+    pub(crate) fn context(&mut self, transaction: &TransactionState) -> StatementContext {
+        let eval = self.statement(transaction, self.statement.arguments.clone()).eval;
+        let mut context = StatementContext::new(
+            Arc::clone(&self.db.services),
+            self.names(),
+            self.vars.clone(),
+            self.statement.warnings.clone(),
+            eval,
+            self.process.interrupt.clone(),
+        );
+        context.internal = self.internal;
+        context
+    }
+
+    /// An OK of nothing.
+    pub(crate) fn ok(&self) -> OkResult {
+        OkResult {
+            status: self.process.status(),
+            warnings: self.statement.warnings.count(),
+            ..OkResult::default()
+        }
+    }
+
+    /// What this session's account may do.
+    pub(crate) fn privileges(&self) -> Privileges {
+        let account = if self.internal { None } else { self.options.account.clone() };
+        Privileges::new(self.db.accounts(), account, &self.active_roles)
+    }
+
+    fn information(&self) -> Arc<SessionInfo> {
+        let found_rows = self.process.found_rows.load(Ordering::Relaxed);
+        if let Some(info) = &self.statement.session_info
+            && info.last_insert_id == self.statement.last_insert_id
+            && info.row_count == self.statement.row_count
+            && info.found_rows == found_rows
+            && info.database.as_deref() == self.current_db.as_deref()
+        {
+            return Arc::clone(info);
+        }
+        let (user, host) = match &self.options.account {
+            Some((user, host)) => (user.as_str(), host.as_str()),
+            None => (self.options.user.as_str(), "%"),
+        };
+        Arc::new(SessionInfo {
+            connection_id: self.process.id,
+            user: [&self.options.user, "@", &self.options.client_host].concat(),
+            current_user: [user, "@", host].concat(),
+            current_role: self.db.accounts().current_role(self.options.account.as_ref(), &self.active_roles),
+            database: self.current_db.as_deref().map(str::to_owned),
+            last_insert_id: self.statement.last_insert_id,
+            found_rows,
+            row_count: self.statement.row_count,
+            version: self.db.options.server_version.clone(),
+            next_last_insert_id: Arc::default(),
+        })
+    }
+
+    /// The context of a statement's operators.
+    pub(crate) fn exec_context(&self, eval: EvalContext) -> ExecContext {
+        let hot = &self.vars.hot;
+        let memory = self.process.statement_memory.clone();
+        memory.set_quota(hot.memory_quota.unwrap_or(u64::MAX));
+        let mut exec = ExecContext::new(eval, memory, self.process.interrupt.flag().clone());
+        exec.initial_chunk_rows = hot.init_chunk_rows;
+        exec.max_chunk_rows = hot.max_chunk_rows;
+        exec.spill = self.db.spill_store();
+        exec
+    }
+
+    /// For expressions.
+    pub(crate) fn eval_context(&self, transaction: &TransactionState) -> EvalContext {
+        let hot = &self.vars.hot;
+        let clock = self.db.options.clock.clone();
+        let now_micros = hot.timestamp_micros.unwrap_or_else(|| clock.now_micros());
+        EvalContext {
+            time_zone: hot.time_zone.clone(),
+            sql_mode: hot.sql_mode,
+            now_micros,
+            clock,
+            warnings: self.statement.warnings.shared(),
+            in_dml: false,
+            ignore_errors: false,
+            div_precision_increment: hot.div_precision_increment,
+            max_allowed_packet: usize::try_from(hot.max_allowed_packet).unwrap_or(usize::MAX),
+            group_concat_max_len: usize::try_from(hot.group_concat_max_len).unwrap_or(usize::MAX),
+            collation: hot.collation_connection,
+            utf8mb4_collation: hot.utf8mb4_collation,
+            client_charset: hot.client_charset,
+            default_week_format: hot.default_week_format,
+            session: self.information(),
+            user_vars: Arc::clone(&self.user_vars),
+            params: Arc::from([]),
+            correlated: Arc::from([]),
+            kill: self.process.interrupt.flag().expression_flag(),
+            random: self.random.clone(),
+            sleeper: self.db.options.sleeper.clone(),
+            locks: Arc::clone(&self.db.locks),
+            services: Some(self.function_services(transaction)),
+        }
+    }
+
+    /// The context of a statement with these parameters.
+    pub(crate) fn statement(&mut self, transaction: &TransactionState, params: Vec<Parameter>) -> Statement {
+        self.statement_with(transaction, Arguments { values: params, key: None })
+    }
+
+    /// The context of a statement with these arguments.
+    pub(crate) fn statement_with(
+        &mut self,
+        transaction: &TransactionState,
+        arguments: Arguments,
+    ) -> Statement {
+        // A query before this one has called LAST_INSERT_ID(n).
+        let told =
+            self.statement.session_info.as_ref().and_then(|info| info.next_last_insert_id.lock().take());
+        self.statement.last_insert_id = told.unwrap_or(self.statement.last_insert_id);
+        let mut eval = self.eval_context(transaction);
+        self.statement.session_info = Some(Arc::clone(&eval.session));
+        let mut values = Vec::with_capacity(arguments.values.len());
+        let mut types = Vec::with_capacity(arguments.values.len());
+        for parameter in arguments.values {
+            values.push(parameter.value);
+            types.push(parameter.field_type);
+        }
+        eval.params = values.into();
+        Statement { eval, param_types: types.into(), key: arguments.key, uses_result_cache: true }
+    }
+
+    pub(crate) fn run_use(&mut self, name: &str) -> Result<OkResult, SqlError> {
+        let schema = self.db.schema();
+        let database = schema.database(name).ok_or_else(|| unknown_database(name))?;
+        self.names().require_database(database.name.lower())?;
+        self.current_db = Some(Arc::from(database.name.as_str()));
+        let collation = database.default_collation();
+        self.vars.set_known("collation_database", collation.name());
+        let shown = Some(database.name.as_str().to_owned());
+        self.process.update(|info| info.db = shown);
+        Ok(self.ok())
+    }
+
+    pub(crate) fn definer_account(&self, Definer { user, host }: &Definer) -> Result<AccountName, SqlError> {
+        let accounts = self.db.accounts();
+        // As in MySQL, the definer's host is matched like a client's.
+        let by_pattern = || accounts.matching(user, host).filter(|account| account.user == *user);
+        let account = accounts
+            .find(user, host)
+            .or_else(by_pattern)
+            .ok_or_else(|| SqlError::with(ErrorCode::NoSuchUser, &[user, host]))?;
+        Ok((account.user.clone(), account.host.clone()))
+    }
+
+    pub(crate) fn parser_options(&self) -> ParserOptions {
+        ParserOptions { sql_mode: self.vars.hot.sql_mode }
+    }
+
+    /// No more than there are threads to compute on: with one, tasks would only take turns.
+    pub(crate) fn workers(&self) -> Workers {
+        let threads = self.db.options.compute.as_ref().map_or(1, |compute| compute.metrics().num_workers());
+        let hot = &self.vars.hot;
+        Workers {
+            joins: hot.join_concurrency.min(threads),
+            aggregates: hot.aggregate_concurrency.min(threads),
+            sorts: hot.executor_concurrency.min(threads),
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! The tables that a planned statement has to lock.
+
+use std::sync::Arc;
+
+use tidewater_catalog::{ForeignKeyInfo, InfoSchema, TableInfo};
+use tidewater_ddl::LockMode;
+use tidewater_planner::{PhysicalPlan, Plan, TableAccess};
+use tidewater_statement::Planned;
+
+use crate::table_locks::{Claim, Mode, TableName, Tables};
+
+/// A table with the metadata lock that a statement needs on it.
+pub type TableUse<'s> = (&'s Arc<TableInfo>, LockMode);
+
+/// The tables and views of a plan, each once. `foreign_keys` is the schema in which foreign keys are enforced, if they
+/// are; the tables that they can lead to are included.
+pub fn tables_of<'s>(planned: &'s Planned, foreign_keys: Option<&'s InfoSchema>) -> Vec<TableUse<'s>> {
+    let (plan, mut tables) = (&planned.plan, Vec::new());
+    let mut unnamed = LockMode::Read;
+    for named in &plan.tables {
+        let Some(table) = planned.schema.table(&named.database, &named.table) else { continue };
+        let mode = if named.access == TableAccess::Select { LockMode::Read } else { LockMode::Write };
+        if table.is_view() {
+            // Any table below the view may be the one that is written.
+            unnamed = unnamed.max(mode);
+        }
+        add(&mut tables, table, mode);
+    }
+    for table in plan.traits.stored_tables.iter().filter_map(|id| planned.schema.table_by_id(*id)) {
+        add(&mut tables, table, unnamed);
+    }
+    let changes_rows = match &*plan.root {
+        PhysicalPlan::Insert(insert) => {
+            add(&mut tables, &insert.table.source.info, LockMode::Write);
+            insert.replace || !insert.on_duplicate.is_empty()
+        }
+        PhysicalPlan::Update(_) | PhysicalPlan::Delete(_) => true,
+        _ => return tables,
+    };
+    let Some(schema) = foreign_keys else { return tables };
+    let mut pending: Vec<_> = written(&tables).collect();
+    while let Some(table) = pending.pop() {
+        let parent = |key: &ForeignKeyInfo| schema.table(key.ref_schema.lower(), key.ref_table.lower());
+        for parent in table.foreign_keys.iter().filter_map(parent) {
+            add(&mut tables, parent, LockMode::Read);
+        }
+        let Some((database, _)) = schema.located_table(table.id).filter(|_| changes_rows) else { continue };
+        for (_, child, key) in schema.references_to(database, &table.name) {
+            let cascades = |action| matches!(action, ForeignKeyInfo::CASCADE | ForeignKeyInfo::SET_NULL);
+            if !cascades(key.on_update) && !cascades(key.on_delete) {
+                add(&mut tables, child, LockMode::Read);
+            } else if add(&mut tables, child, LockMode::Write) {
+                pending.push(child);
+            }
+        }
+    }
+    tables
+}
+
+fn written<'s>(tables: &[TableUse<'s>]) -> impl Iterator<Item = &'s Arc<TableInfo>> {
+    tables.iter().filter(|(_, mode)| *mode == LockMode::Write).map(|(table, _)| *table)
+}
+
+/// Returns whether the table was added or its mode raised.
+fn add<'s>(tables: &mut Vec<TableUse<'s>>, table: &'s Arc<TableInfo>, mode: LockMode) -> bool {
+    if table.is_virtual() || table.id.is_of_session() {
+        return false;
+    }
+    match tables.iter_mut().find(|(known, _)| known.id == table.id) {
+        Some((_, known)) if *known >= mode => return false,
+        Some((_, known)) => *known = mode,
+        None => tables.push((table, mode)),
+    }
+    true
+}
+
+/// The tables of a plan on which other sessions' LOCK TABLES matter. Leaves out the session's temporary tables and
+/// those that its transaction has claimed.
+pub fn unclaimed_tables(plan: &Plan, claims: &[Claim], is_temporary: impl Fn(&TableName) -> bool) -> Tables {
+    let mode = |access| if access == TableAccess::Select { Mode::Read } else { Mode::Write };
+    let is_unclaimed = |name: &TableName| claims.iter().all(|claim| !claim.tables.contains(name));
+    let named = plan
+        .tables
+        .iter()
+        .map(|table| ((Arc::clone(&table.database), Arc::clone(&table.table)), mode(table.access)));
+    // The statement may name a view.
+    let inserted =
+        if let PhysicalPlan::Insert(insert) = &*plan.root { Some(&insert.table.source) } else { None };
+    let inserted =
+        inserted.map(|table| ((Arc::clone(&table.database), Arc::clone(&table.alias)), Mode::Write));
+    // A view reads the stored table even if a temporary one has its name.
+    let in_views = plan.tables.iter().filter(|table| table.through.is_some());
+    let in_views =
+        in_views.map(|table| ((Arc::clone(&table.database), Arc::clone(&table.table)), Mode::Read));
+    let stored = named.chain(inserted).filter(|(name, _)| !is_temporary(name));
+    strongest(stored.chain(in_views).filter(|(name, _)| is_unclaimed(name)))
+}
+
+/// Each table once, with the strongest of its modes.
+pub(crate) fn strongest(uses: impl Iterator<Item = (TableName, Mode)>) -> Tables {
+    let mut tables = Tables::new();
+    for (name, mode) in uses {
+        tables.entry(name).and_modify(|known| *known = mode.max(*known)).or_insert(mode);
+    }
+    tables
+}

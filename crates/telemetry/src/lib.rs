@@ -1,0 +1,33 @@
+//! What a server process records about itself: metric history, recent log lines, and CPU and heap profiles.
+//!
+//! Sits directly above `types`. The programs start it; system views and the dashboard read it.
+//!
+//! # Invariants
+//! * **Nothing runs unless a program starts it.** In an embedded or simulated database the history and log are empty.
+//! * **All state is bounded**, and belongs to the process, like the `metrics` recorder and the allocator it observes.
+//! * **A value that cannot be measured is `None`**, not zero.
+//! * **The profiler's signal handler does not lock, allocate or unwind.**
+//!
+//! # Tour
+//! [`METRICS`] describes every metric. [`start_sampling`] copies them into the [`History`]. [`recent_logs`] returns
+//! what [`record_log`] was given. The feature `profile` adds `cpu_profile`, `heap_profile` and `profile_routes`.
+//!
+//! ```
+//! tidewater_telemetry::record_log("WARN", "example", "disk almost full");
+//! assert_eq!(tidewater_telemetry::recent_logs()[0].message, "disk almost full");
+//! ```
+
+mod catalog;
+mod history;
+mod logs;
+#[cfg(feature = "profile")]
+mod profile;
+mod sampler;
+mod scrape;
+
+pub use catalog::{METRICS, Metric, MetricKind};
+pub use history::{History, MetricPoint, Overview, history};
+pub use logs::{LOG_METHOD, LogLine, recent_logs, record_log};
+#[cfg(feature = "profile")]
+pub use profile::{Profile, ProfileError, SamplingAllocator, cpu_profile, heap_profile, profile_routes};
+pub use sampler::{start_sampling, watch_disk};

@@ -23,6 +23,7 @@
 mod backup;
 mod error;
 mod file;
+mod jobs;
 mod manifest;
 mod protection;
 mod restore;
@@ -31,6 +32,7 @@ mod survey;
 
 pub use backup::{BackupOptions, backup};
 pub use error::BackupError;
+pub use jobs::{BackupJob, JobReporter, jobs};
 pub use manifest::{FileEntry, KeyspaceEntry, Manifest};
 pub use restore::{RestoreOptions, restore};
 pub use space::Space;

@@ -29,12 +29,12 @@
 //!
 //! [`SqlError`]: tidewater_types::SqlError
 
-mod administrator;
 mod auth;
 mod command;
 mod connection;
 mod error;
 mod handshake;
+mod login;
 mod packet;
 mod packets;
 mod parameters;
@@ -44,7 +44,7 @@ mod server;
 mod status;
 mod tls;
 
-pub use administrator::authenticate_administrator;
+pub use login::{authenticate_administrator, login};
 pub use packet::{FLUSH_BYTES, LOGIN_PACKET_BYTES};
 pub use rows::{RowError, RowFormat, encode_chunk};
 pub use server::{Server, ServerError, ServerOptions};

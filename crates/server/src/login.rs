@@ -1,4 +1,4 @@
-//! Logins of administrators outside the MySQL protocol.
+//! Logins outside the MySQL protocol.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -6,16 +6,31 @@ use std::sync::Arc;
 use tidewater_session::{Database, SessionOptions, password};
 use tidewater_types::{ErrorCode, SqlError};
 
-/// Checks a clear-text password that arrived over an unencrypted connection, and that the account has SUPER.
-///
-/// Failed attempts count towards `FAILED_LOGIN_ATTEMPTS`. Locked accounts, expired passwords and accounts that require
-/// TLS are refused. Under `require_secure_transport`, only loopback clients are accepted.
+/// Like [`login`], and requires the SUPER privilege.
 pub async fn authenticate_administrator(
     db: &Arc<Database>,
     user: &str,
     password: &str,
     client: IpAddr,
 ) -> Result<(), SqlError> {
+    match db.session(login(db, user, password, client).await?)?.is_administrator() {
+        true => Ok(()),
+        false => Err(SqlError::with(ErrorCode::SpecificAccessDeniedError, &[&"SUPER"])),
+    }
+}
+
+/// Checks a clear-text password that arrived over an unencrypted connection, and returns the options for the user's
+/// sessions.
+///
+/// Failed attempts count towards `FAILED_LOGIN_ATTEMPTS`. Locked accounts, expired passwords and accounts that require
+/// TLS are refused. Under `require_secure_transport`, only loopback clients are accepted.
+pub async fn login(
+    db: &Arc<Database>,
+    user: &str,
+    password: &str,
+    client: IpAddr,
+) -> Result<SessionOptions, SqlError> {
+    let client = client.to_canonical();
     let host = client.to_string();
     let denied =
         || SqlError::new(ErrorCode::AccessDeniedError, format!("Access denied for user '{user}'@'{host}'"));
@@ -42,17 +57,15 @@ pub async fn authenticate_administrator(
     if !is_verified || account.locked || account.require_tls {
         return Err(denied());
     }
-    let session = db.session(SessionOptions {
+    let options = SessionOptions {
         user: user.to_owned(),
+        client_address: host.clone(),
         client_host: host,
         account: Some((account.user, account.host)),
         ..SessionOptions::default()
-    })?;
-    if session.is_password_expired() {
+    };
+    if db.session(options.clone())?.is_password_expired() {
         return Err(SqlError::with(ErrorCode::MustChangePasswordLogin, &[]));
     }
-    match session.is_administrator() {
-        true => Ok(()),
-        false => Err(SqlError::with(ErrorCode::SpecificAccessDeniedError, &[&"SUPER"])),
-    }
+    Ok(options)
 }

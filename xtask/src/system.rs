@@ -44,6 +44,22 @@ pub fn ensure_postgresql() -> anyhow::Result<()> {
     ensure(&[Package { name: "postgresql", present: || Path::new("/usr/lib/postgresql").exists() }])
 }
 
+/// Makes sure that Node.js and npm are installed.
+pub fn ensure_node() -> anyhow::Result<()> {
+    ensure(&[
+        Package { name: "nodejs", present: || command::exists("node") },
+        Package { name: "npm", present: || command::exists("npm") },
+    ])
+}
+
+/// Makes sure that Chromium and a font are installed.
+pub fn ensure_browser_packages() -> anyhow::Result<()> {
+    ensure(&[
+        Package { name: "chromium", present: || command::exists("chromium") },
+        Package { name: "fonts-dejavu-core", present: || folder_has("/usr/share/fonts/truetype", "dejavu") },
+    ])
+}
+
 /// Returns the path of MySQL's server: `$MYSQLD`, or version 8.4 from conda-forge, since Debian does not package it.
 pub fn ensure_mysql() -> anyhow::Result<PathBuf> {
     if let Some(program) = std::env::var_os("MYSQLD") {

@@ -8,6 +8,7 @@
 mod account;
 mod admin;
 mod binding;
+mod command;
 mod data_type;
 mod ddl;
 mod deep;
@@ -25,6 +26,7 @@ mod walk;
 pub use account::*;
 pub use admin::*;
 pub use binding::*;
+pub use command::*;
 pub use data_type::*;
 pub use ddl::*;
 pub use dml::*;

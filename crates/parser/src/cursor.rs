@@ -29,6 +29,10 @@ pub(crate) struct Cursor<'a> {
 }
 
 impl<'a> Cursor<'a> {
+    pub fn new(text: &'a [u8], lexemes: &'a [Lexeme], sql_mode: SqlMode) -> Self {
+        Self { text, lexemes, position: 0, sql_mode, depth: 0, scope: None, is_lenient: false }
+    }
+
     pub fn at(&self, position: usize) -> Cursor<'a> {
         Cursor { position, ..*self }
     }

@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 use tidewater_types::SqlMode;
 
 use crate::cursor::Cursor;
-use crate::lexer::{Kind, Lexeme, Lexer};
+use crate::lexer::{self, Kind, Lexeme};
 use crate::literal;
 use crate::words;
 
@@ -41,15 +41,8 @@ enum Names {
 }
 
 fn normalize_names(sql: &str, sql_mode: SqlMode, names: Names) -> Normalized {
-    let mut lexemes = Vec::new();
-    let text = sql.as_bytes();
-    // Up to an unreadable place there are lexemes to work with; the end has to be marked there.
-    if Lexer::new(text, 0, sql_mode).statement(&mut lexemes).is_err() {
-        let end = text.len() as u32;
-        lexemes.push(Lexeme { kind: Kind::End, start: end, end, ordinal: 0 });
-    }
-    let cursor =
-        Cursor { text, lexemes: &lexemes, position: 0, sql_mode, depth: 0, scope: None, is_lenient: false };
+    let lexemes = lexer::readable_prefix(sql, sql_mode);
+    let cursor = Cursor::new(sql.as_bytes(), &lexemes, sql_mode);
     let text = collapse(words_of(&cursor, names)).join_words(names);
     let digest = hex::encode(Sha256::digest(text.as_bytes()));
     Normalized { text, digest }
@@ -94,15 +87,7 @@ fn words_of(cursor: &Cursor<'_>, names: Names) -> Vec<Word> {
         match lexeme.kind {
             Kind::End | Kind::Semicolon => break,
             Kind::Hint => {}
-            Kind::String
-            | Kind::NationalString
-            | Kind::Integer
-            | Kind::Decimal
-            | Kind::Float
-            | Kind::Hex
-            | Kind::Bit
-            | Kind::NullEscape
-            | Kind::Parameter => {
+            kind if kind.is_constant() => {
                 // A sign belongs to the constant when no operand stands before it; neighbouring strings are one
                 // constant.
                 let joined =
@@ -126,7 +111,7 @@ fn words_of(cursor: &Cursor<'_>, names: Names) -> Vec<Word> {
 }
 
 /// Whether a NULL is a value and not part of IS NULL or NOT NULL.
-fn is_value(cursor: &Cursor<'_>, index: usize) -> bool {
+pub(crate) fn is_value(cursor: &Cursor<'_>, index: usize) -> bool {
     let previous = |lexeme: Lexeme| {
         lexeme.kind == Kind::Word && {
             let word = cursor.word_of(lexeme);

@@ -10,6 +10,7 @@ mod alter;
 mod binding;
 mod clause;
 mod column;
+mod command;
 mod compound;
 mod condition;
 mod dml;

@@ -98,6 +98,17 @@ pub(crate) enum Kind {
     End,
 }
 
+impl Kind {
+    /// Whether this is a literal or a parameter.
+    pub fn is_constant(self) -> bool {
+        use Kind::{Bit, Decimal, Float, Hex, Integer, NationalString, NullEscape, Parameter, String};
+        matches!(
+            self,
+            String | NationalString | Integer | Decimal | Float | Hex | Bit | NullEscape | Parameter
+        )
+    }
+}
+
 /// A piece of the text.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Lexeme {
@@ -116,6 +127,16 @@ pub(crate) struct Lexer<'a> {
     sql_mode: SqlMode,
     /// Inside an executable comment, whose end is then no error.
     in_comment: bool,
+}
+
+/// Returns the lexemes of the first statement up to any error, followed by [`Kind::End`].
+pub(crate) fn readable_prefix(sql: &str, sql_mode: SqlMode) -> Vec<Lexeme> {
+    let mut lexemes = Vec::new();
+    if Lexer::new(sql.as_bytes(), 0, sql_mode).statement(&mut lexemes).is_err() {
+        let end = sql.len() as u32;
+        lexemes.push(Lexeme { kind: Kind::End, start: end, end, ordinal: 0 });
+    }
+    lexemes
 }
 
 fn is_name_start(byte: u8) -> bool {

@@ -2,7 +2,7 @@
 //!
 //! Sits on `types` (for [`SqlMode`](tidewater_types::SqlMode)) and below everything that speaks of statements. One way
 //! in: [`parse_one`], [`parse`] and, for texts of several statements, [`StatementIter`]; one thing out:
-//! [`ast::Statement`].
+//! [`ast::Statement`]. [`parse_command`] also accepts diagnostic commands such as `TRACE`.
 //!
 //! ```
 //! use tidewater_parser::{ParserOptions, parse_one};
@@ -38,10 +38,12 @@ mod cursor;
 mod dialect;
 mod digest;
 mod error;
+mod fingerprint;
 mod grammar;
 mod hint;
 mod lexer;
 mod literal;
+mod log_text;
 mod lower;
 mod program_scope;
 mod restore;
@@ -53,7 +55,12 @@ mod words;
 
 pub use digest::{Normalized, normalize, normalize_for_binding};
 pub use error::ParseError;
+pub use fingerprint::fingerprint;
+pub use log_text::{inline_parameters, mask_passwords};
 pub use restore::{compact, is_introduced, quoted_length};
-pub use statement::{ParsedStatement, ParserOptions, StatementIter, parse, parse_one, parse_stored_program};
+pub use statement::{
+    ParsedCommand, ParsedStatement, ParserOptions, StatementIter, parse, parse_command, parse_one,
+    parse_stored_program,
+};
 pub use transcode::{sent_position, transcode};
 pub use words::reserved_words;

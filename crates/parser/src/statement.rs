@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use tidewater_types::SqlMode;
 
-use crate::ast::Statement;
+use crate::ast::{Command, Statement};
 use crate::cursor::{Cursor, Result};
 use crate::error::ParseError;
 use crate::lexer::{Kind, Lexeme, Lexer};
@@ -28,6 +28,26 @@ pub struct ParsedStatement {
     pub parameters: usize,
 }
 
+/// A command, its position and its fingerprint.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct ParsedCommand {
+    /// The command.
+    pub command: Command,
+    /// See [`ParsedStatement::text`].
+    pub text: Range<usize>,
+    /// The number of `?`.
+    pub parameters: usize,
+    /// See [`fingerprint`](crate::fingerprint()).
+    pub fingerprint: u64,
+}
+
+/// A start symbol of the grammar.
+type Rule<T> = fn(&mut Cursor<'_>) -> Result<T>;
+
+/// What a [`Rule`] returned, its position in the text, and the number of its parameters.
+type Parsed<T> = (T, Range<usize>, usize);
+
 /// Parses all statements of a text. Comments and semicolons alone give none.
 pub fn parse(sql: &str, options: &ParserOptions) -> Result<Vec<ParsedStatement>> {
     let mut statements = StatementIter::new(sql);
@@ -44,13 +64,15 @@ pub fn parse_one(sql: &str, options: &ParserOptions) -> Result<ParsedStatement> 
 }
 
 fn only_statement(mut statements: StatementIter<'_>, options: &ParserOptions) -> Result<ParsedStatement> {
-    let Some(first) = statements.next_statement(options) else { return Err(ParseError::Empty) };
-    let first = first?;
-    match statements.next_statement(options) {
-        None => Ok(first),
-        Some(Err(error)) => Err(error),
-        Some(Ok(second)) => Err(ParseError::at(statements.text, second.text.start)),
-    }
+    let first = statements.next_statement(options).ok_or(ParseError::Empty)??;
+    statements.expect_end(options).map(|()| first)
+}
+
+/// Like [`parse_one`], but also accepts diagnostic commands.
+pub fn parse_command(sql: &str, options: &ParserOptions) -> Result<ParsedCommand> {
+    let mut statements = StatementIter::new(sql);
+    let first = statements.next_command(options).ok_or(ParseError::Empty)??;
+    statements.expect_end(options).map(|()| first)
 }
 
 /// Parses one statement [leniently](StatementIter::lenient), as the definition of an existing program requires.
@@ -103,21 +125,40 @@ impl<'a> StatementIter<'a> {
 
     /// The next statement; `None` at the end and after an error.
     pub fn next_statement(&mut self, options: &ParserOptions) -> Option<Result<ParsedStatement>> {
+        let next = self.next_by(|cursor| cursor.whole_statement(), options)?;
+        Some(next.map(|(statement, text, parameters)| ParsedStatement { statement, text, parameters }))
+    }
+
+    /// Like [`Self::next_statement`], but also accepts diagnostic commands and computes the fingerprint.
+    pub fn next_command(&mut self, options: &ParserOptions) -> Option<Result<ParsedCommand>> {
+        let next = self.next_by(|cursor| cursor.whole_command(), options)?;
+        Some(next.map(|(command, text, parameters)| ParsedCommand {
+            command,
+            text,
+            parameters,
+            fingerprint: self.cursor(options).fingerprint(),
+        }))
+    }
+
+    fn expect_end(&mut self, options: &ParserOptions) -> Result<()> {
+        match self.next_statement(options) {
+            None => Ok(()),
+            Some(second) => Err(ParseError::at(self.text, second?.text.start)),
+        }
+    }
+
+    fn next_by<T>(&mut self, rule: Rule<T>, options: &ParserOptions) -> Option<Result<Parsed<T>>> {
         while !self.failed {
-            match self.parse_next(options) {
-                Ok(Some(parsed)) if parsed.statement == Statement::Empty => {}
-                Ok(Some(parsed)) => return Some(Ok(parsed)),
-                Ok(None) => return None,
-                Err(error) => {
-                    self.failed = true;
-                    return Some(Err(error));
-                }
+            let next = self.parse_next(rule, options).transpose()?;
+            self.failed = next.is_err();
+            if !matches!(&next, Ok((_, text, _)) if text.is_empty()) {
+                return Some(next);
             }
         }
         None
     }
 
-    fn parse_next(&mut self, options: &ParserOptions) -> Result<Option<ParsedStatement>> {
+    fn parse_next<T>(&mut self, rule: Rule<T>, options: &ParserOptions) -> Result<Option<Parsed<T>>> {
         if u32::try_from(self.text.len()).is_err() {
             return Err(ParseError::Unsupported { what: "statements of 4 GiB and more".to_owned() });
         }
@@ -126,21 +167,22 @@ impl<'a> StatementIter<'a> {
         lexer.statement(&mut self.lexemes)?;
         self.position = lexer.position();
         if self.cursor(options).is_program_definition() {
-            return self.parse_program(lexer, options);
+            return self.parse_program(rule, lexer, options);
         }
-        self.parse_lexemes(options)
+        self.parse_lexemes(rule, options)
     }
 
     /// The semicolons of a stored program do not end it; only its grammar tells where it ends. So it is tried with ever
     /// more of the text.
-    fn parse_program(
+    fn parse_program<T>(
         &mut self,
+        rule: Rule<T>,
         mut lexer: Lexer<'a>,
         options: &ParserOptions,
-    ) -> Result<Option<ParsedStatement>> {
+    ) -> Result<Option<Parsed<T>>> {
         let mut has_more = true;
         loop {
-            let parsed = self.parse_lexemes(options);
+            let parsed = self.parse_lexemes(rule, options);
             if parsed.is_ok() || !has_more {
                 return parsed;
             }
@@ -156,30 +198,22 @@ impl<'a> StatementIter<'a> {
         }
     }
 
-    fn parse_lexemes(&mut self, options: &ParserOptions) -> Result<Option<ParsedStatement>> {
+    fn parse_lexemes<T>(&mut self, rule: Rule<T>, options: &ParserOptions) -> Result<Option<Parsed<T>>> {
         let mut cursor = self.cursor(options);
         if cursor.is(Kind::End) {
             return Ok(None);
         }
         let start = cursor.peek().start as usize;
-        let statement = cursor.whole_statement()?;
+        let statement = rule(&mut cursor)?;
         let own = &self.lexemes[..cursor.position.min(self.lexemes.len())];
         let parameters = own.iter().filter(|lexeme| lexeme.kind == Kind::Parameter).count();
         let last = own.iter().rfind(|lexeme| !matches!(lexeme.kind, Kind::End | Kind::Semicolon));
         let end = last.map_or(start, |lexeme| lexeme.end as usize);
         self.position = cursor.peek().end as usize;
-        Ok(Some(ParsedStatement { statement, text: start..end, parameters }))
+        Ok(Some((statement, start..end, parameters)))
     }
 
     fn cursor(&self, options: &ParserOptions) -> Cursor<'_> {
-        Cursor {
-            text: self.text,
-            lexemes: &self.lexemes,
-            position: 0,
-            sql_mode: options.sql_mode,
-            depth: 0,
-            scope: None,
-            is_lenient: self.is_lenient,
-        }
+        Cursor { is_lenient: self.is_lenient, ..Cursor::new(self.text, &self.lexemes, options.sql_mode) }
     }
 }

@@ -2,6 +2,7 @@
 
 mod clients;
 mod columns;
+mod commands;
 mod digests;
 mod errors;
 mod golden;

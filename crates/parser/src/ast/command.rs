@@ -1,0 +1,74 @@
+//! Everything a client can send: a [`Statement`] or a diagnostic command.
+
+use std::ops::Range;
+
+use super::Statement;
+
+/// A top-level statement. Only [`Self::Statement`] can occur inside a stored program.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+#[allow(clippy::large_enum_variant, reason = "boxing would add an allocation to every statement")]
+pub enum Command {
+    /// An ordinary statement.
+    Statement(Statement),
+    /// `TRACE [FORMAT = name] statement`.
+    Trace {
+        /// The format, in lower case.
+        format: Option<String>,
+        /// The statement to run.
+        statement: Box<Statement>,
+        /// The position of that statement, relative to the word `TRACE`.
+        text: Range<usize>,
+    },
+    /// `RECOMMEND ...`.
+    Recommend(Recommend),
+    /// `ADMIN SHOW SLOW ...`.
+    ShowSlow(ShowSlow),
+    /// `SHOW PROFILE ...`.
+    ShowProfile(ShowProfile),
+}
+
+/// A request for advice.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Recommend {
+    /// `RECOMMEND INDEX [RUN] [FOR 'sql'] [WITH name = value, ...]`.
+    Run {
+        /// The statements to examine instead of the recorded workload.
+        sql: Option<String>,
+        /// Names in lower case, and values.
+        options: Vec<(String, String)>,
+    },
+    /// `RECOMMEND INDEX SHOW OPTION`.
+    ShowOptions,
+    /// `RECOMMEND MAINTENANCE`.
+    Maintenance,
+}
+
+/// The entries that `ADMIN SHOW SLOW` lists, with their maximum number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ShowSlow {
+    /// `RECENT n`.
+    Recent(u64),
+    /// `TOP n`.
+    Top(u64),
+    /// `TOP INTERNAL n`.
+    TopInternal(u64),
+    /// `TOP ALL n`.
+    TopAll(u64),
+}
+
+/// `SHOW PROFILE [type, ...] [FOR QUERY n] [LIMIT n [OFFSET m]]`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ShowProfile {
+    /// The column groups in upper case, such as `CPU` or `BLOCK IO`.
+    pub types: Vec<String>,
+    /// The statement's number in `SHOW PROFILES`; by default the latest.
+    pub query: Option<u64>,
+    /// The number of rows to skip.
+    pub offset: u64,
+    /// The maximum number of rows.
+    pub limit: Option<u64>,
+}

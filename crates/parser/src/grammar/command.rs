@@ -1,0 +1,135 @@
+//! TRACE, RECOMMEND, ADMIN SHOW SLOW and SHOW PROFILE.
+
+use crate::ast::{Command, Recommend, ShowProfile, ShowSlow, Statement};
+use crate::cursor::{Cursor, Result};
+use crate::lexer::Kind;
+
+const PROFILE_TYPES: &[&[&str]] = &[
+    &["ALL"],
+    &["BLOCK", "IO"],
+    &["CONTEXT", "SWITCHES"],
+    &["CPU"],
+    &["IPC"],
+    &["MEMORY"],
+    &["PAGE", "FAULTS"],
+    &["SOURCE"],
+    &["SWAPS"],
+];
+
+impl Cursor<'_> {
+    /// Parses a command up to, but not including, its semicolon.
+    pub fn whole_command(&mut self) -> Result<Command> {
+        let verb = self.source(self.peek());
+        let is = |word: &str| verb.eq_ignore_ascii_case(word.as_bytes());
+        let command = if is("TRACE") && !self.is_word_at(1, "PLAN") {
+            self.trace()?
+        } else if is("RECOMMEND") {
+            self.advance();
+            Command::Recommend(self.recommend()?)
+        } else if is("ADMIN")
+            // Otherwise `slow` is the table of ADMIN SHOW t NEXT_ROW_ID.
+            && (self.is_word_at(3, "RECENT") || self.is_word_at(3, "TOP"))
+            && self.eat_words(&["ADMIN", "SHOW", "SLOW"])
+        {
+            Command::ShowSlow(self.show_slow()?)
+        } else if is("SHOW") && self.eat_words(&["SHOW", "PROFILE"]) {
+            Command::ShowProfile(self.show_profile()?)
+        } else {
+            return self.whole_statement().map(Command::Statement);
+        };
+        if self.at_end() { Ok(command) } else { self.fail() }
+    }
+
+    fn trace(&mut self) -> Result<Command> {
+        let origin = self.peek().start;
+        self.advance();
+        let mut format = None;
+        if self.eat_word("FORMAT") {
+            self.expect(Kind::Eq)?;
+            format = Some(self.ident_or_text()?.to_lowercase());
+        }
+        let first = self.position;
+        let statement = Box::new(self.whole_statement()?);
+        if !is_traceable(&statement) {
+            return Err(self.error_at(first));
+        }
+        let (start, end) = (self.lexeme(first).start, self.lexeme(self.position - 1).end);
+        Ok(Command::Trace { format, statement, text: (start - origin) as usize..(end - origin) as usize })
+    }
+
+    fn recommend(&mut self) -> Result<Recommend> {
+        if self.eat_word("MAINTENANCE") {
+            return Ok(Recommend::Maintenance);
+        }
+        self.expect_word("INDEX")?;
+        if self.eat_words(&["SHOW", "OPTION"]) {
+            return Ok(Recommend::ShowOptions);
+        }
+        if let Some(action) = self.eat_one_of(&["SET", "APPLY", "IGNORE"]) {
+            return self.unsupported(format!("RECOMMEND INDEX {action}"));
+        }
+        self.eat_word("RUN");
+        let sql = if self.eat_word("FOR") { Some(self.string()?) } else { None };
+        let options =
+            if self.eat_word("WITH") { self.comma_separated(Self::advice_option)? } else { Vec::new() };
+        Ok(Recommend::Run { sql, options })
+    }
+
+    fn advice_option(&mut self) -> Result<(String, String)> {
+        let name = self.ident()?.0.to_lowercase();
+        self.expect(Kind::Eq)?;
+        Ok((name, if self.is(Kind::Integer) { self.unsigned()?.to_string() } else { self.string()? }))
+    }
+
+    fn show_slow(&mut self) -> Result<ShowSlow> {
+        if self.eat_word("RECENT") {
+            return self.unsigned().map(ShowSlow::Recent);
+        }
+        self.expect_word("TOP")?;
+        match self.eat_one_of(&["INTERNAL", "ALL"]) {
+            Some("ALL") => self.unsigned().map(ShowSlow::TopAll),
+            Some(_) => self.unsigned().map(ShowSlow::TopInternal),
+            None => self.unsigned().map(ShowSlow::Top),
+        }
+    }
+
+    fn show_profile(&mut self) -> Result<ShowProfile> {
+        let mut show = ShowProfile::default();
+        if !self.at_end() && !self.is_one_of(&["FOR", "LIMIT"]) {
+            show.types = self.comma_separated(|cursor| {
+                let found = PROFILE_TYPES.iter().find(|words| cursor.eat_words(words));
+                found.map(|words| words.join(" ")).ok_or_else(|| cursor.error())
+            })?;
+        }
+        if self.eat_words(&["FOR", "QUERY"]) {
+            show.query = Some(self.unsigned()?);
+        }
+        if self.eat_word("LIMIT") {
+            let mut count = self.unsigned()?;
+            if self.eat(Kind::Comma) {
+                (show.offset, count) = (count, self.unsigned()?);
+            } else if self.eat_word("OFFSET") {
+                show.offset = self.unsigned()?;
+            }
+            show.limit = Some(count);
+        }
+        Ok(show)
+    }
+}
+
+fn is_traceable(statement: &Statement) -> bool {
+    match statement {
+        // The client would have to send its file in the middle of the trace.
+        Statement::LoadData(load) => !load.local,
+        Statement::Do(_)
+        | Statement::Begin(_)
+        | Statement::Commit(_)
+        | Statement::Rollback(_)
+        | Statement::Savepoint(_)
+        | Statement::RollbackToSavepoint(_)
+        | Statement::ReleaseSavepoint(_)
+        | Statement::Set(_)
+        | Statement::Analyze(_) => true,
+        _ => statement.is_plannable(),
+    }
+}

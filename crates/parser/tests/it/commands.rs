@@ -1,0 +1,107 @@
+//! Diagnostic commands, fingerprints and statement text for logs.
+
+use proptest::prelude::*;
+use tidewater_parser::ast::{Command, Recommend, ShowSlow};
+use tidewater_parser::{
+    ParserOptions, fingerprint, inline_parameters, mask_passwords, normalize, parse_command,
+};
+use tidewater_types::SqlMode;
+
+const MODE: SqlMode = SqlMode::DEFAULT;
+
+fn command(sql: &str) -> Result<Command, u16> {
+    parse_command(sql, &ParserOptions::default())
+        .map(|parsed| parsed.command)
+        .map_err(|error| error.mysql_code())
+}
+
+#[test]
+fn diagnostic_commands_parse() {
+    let Ok(Command::Trace { format, text, .. }) = command(" trace format='ROW' select 1;") else { panic!() };
+    assert_eq!((format.as_deref(), text), (Some("row"), 19..27));
+    let run = Recommend::Run { sql: Some("select 1".into()), options: vec![("a".into(), "3".into())] };
+    assert_eq!(command("recommend index run for 'select 1' with A = 3"), Ok(Command::Recommend(run)));
+    assert_eq!(command("admin show slow top all 3"), Ok(Command::ShowSlow(ShowSlow::TopAll(3))));
+    let Ok(Command::ShowProfile(show)) = command("show profile cpu, block io for query 7 limit 1, 2") else {
+        panic!()
+    };
+    assert_eq!(show.types, ["CPU", "BLOCK IO"]);
+    assert_eq!((show.query, show.offset, show.limit), (Some(7), 1, Some(2)));
+    for sql in ["admin show slow next_row_id", "trace plan select 1", "show profiles"] {
+        assert!(matches!(command(sql), Ok(Command::Statement(_))), "{sql}");
+    }
+    for sql in
+        ["trace", "trace trace select 1", "trace drop table t", "show profile x", "admin show slow top -1"]
+    {
+        assert_eq!(command(sql), Err(1064), "{sql}");
+    }
+}
+
+#[test]
+fn fingerprints_ignore_constants_case_and_list_lengths() {
+    for (one, other) in [
+        ("select a from t where b = -1", "SELECT /*+ x() */ `A` FROM t /* c */ WHERE b = ?;"),
+        ("select 1 from t where a in (1)", "select 2 from t where a in ('a', null, -3, _binary 'x')"),
+        ("insert into t values (1, 2), (3, 4)", "insert into t values (1, 2), (3, null), (5, 6)"),
+    ] {
+        assert_eq!(
+            fingerprint(one, MODE),
+            parse_command(other, &ParserOptions::default()).unwrap().fingerprint
+        );
+    }
+}
+
+#[test]
+fn equal_fingerprints_imply_equal_digests() {
+    let words = ["1", "'a'", "null", "-", ",", "(", ")", "in", "a", "(1)", "(1,2)", ",(1)", ",(1,2)"];
+    let mut seen = std::collections::HashMap::new();
+    for number in 0..words.len().pow(4) {
+        let sql = [0, 1, 2, 3].map(|place| words[number / words.len().pow(place) % words.len()]).join(" ");
+        let text = normalize(&sql, MODE).text;
+        let (first, expected) = seen.entry(fingerprint(&sql, MODE)).or_insert((sql.clone(), text.clone()));
+        assert_eq!(text, *expected, "{sql} and {first}");
+    }
+}
+
+#[test]
+fn passwords_are_masked() {
+    for sql in [
+        "create user a identified by 's3cret', b identified with x as 's3cret'",
+        "alter user a identified/**/by 'x' 's3cret' replace \"s3cret\" -- s3cret",
+        "create user a /*!99999 identified by 's3cret' */",
+        "create user a identified by 'it's s3cret'",
+        "create user a identified by s3cret",
+        "create user a identifed by 's3cret'",
+        "create user a with password 's3cret'",
+        "grant all on *.* to a identified by 's3cret",
+        "set password for a = password('s3cret')",
+        "set password to random replace 's3cret'",
+        "set global authentication_ldap_sasl_bind_root_pwd = s3cret",
+        "change master to master_password='s3cret'",
+        "prepare p from 'create user a\\nidentified\\nby ''s3cret'''",
+        "set @s = concat('alter user a identified by ', quote('s3cret'))",
+        "create procedure p() begin select 1; create user a identified by 's3cret'; end",
+        "update mysql.user set authentication_string = 's3cret'",
+        "select aes_encrypt(a, 's3cret')",
+        "select validate_password_strength('s3cret')",
+    ] {
+        assert!(!mask_passwords(sql, MODE).contains("s3cret"), "{sql}");
+    }
+    let harmless = "select password, identified from users where name = 'ann' /* login */";
+    assert_eq!(mask_passwords(harmless, MODE), harmless);
+}
+
+#[test]
+fn parameters_are_inlined_outside_of_strings() {
+    let value = |index: usize| (index < 2).then(|| index.to_string());
+    assert_eq!(inline_parameters("select ?, '?', ?, ?", MODE, value), "select 0, '?', 1, ?");
+}
+
+proptest! {
+    #[test]
+    fn no_text_causes_a_panic(sql in "(do |password=|identified by|[é'`\"\\\\;?(),1 \\x00-]|/\\*!?|\\*/){0,12}") {
+        mask_passwords(&sql, MODE);
+        inline_parameters(&sql, MODE, |_| Some("1".into()));
+        prop_assert_ne!(fingerprint(&sql, MODE), 0);
+    }
+}

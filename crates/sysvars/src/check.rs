@@ -2,7 +2,7 @@
 
 use tidewater_types::{Charset, Collation, Datum, ErrorCode, FieldType, SqlError, SqlMode, TimeZone};
 
-use super::{Definition, Kind};
+use super::{Definition, Effect, Kind, recording};
 use crate::memory_limit::{MemoryLimit, SERVER_LIMIT_MIN_BYTES, SESSION_MIN_SIZE_MIN_BYTES};
 
 /// A value that `SET` may store. `truncated` is the text of warning 1292 where the value was brought into bounds.
@@ -40,6 +40,8 @@ pub fn datum(definition: &Definition, value: &str) -> (Datum, FieldType) {
         | Kind::Duration
         | Kind::TimeOfDay
         | Kind::Rules
+        | Kind::LogFile
+        | Kind::LogOutput
         | Kind::MemoryLimit
         | Kind::MemorySize => text(),
     }
@@ -76,6 +78,16 @@ pub fn check(definition: &Definition, value: &Datum, text: &str) -> Result<Check
             return bounded_number(definition, value, text, min, max, |number| format!("{number:.6}"));
         }
         Kind::Text => text.to_owned(),
+        Kind::LogFile if recording::is_log_file_name(text) => text.to_owned(),
+        Kind::LogFile => {
+            let mut error = wrong_value(definition, text);
+            error.message +=
+                ": expected a file name or absolute path that ends in .log and is not that of a data file";
+            return Err(error);
+        }
+        Kind::LogOutput => {
+            recording::log_output(text).ok_or_else(|| wrong_value(definition, text))?.to_owned()
+        }
         Kind::Enum(words) => {
             // Every word has its number, as `OFF` and `ON` have theirs.
             let by_name = words.iter().find(|word| word.eq_ignore_ascii_case(text));
@@ -135,6 +147,10 @@ pub fn check(definition: &Definition, value: &Datum, text: &str) -> Result<Check
         }
         Kind::Computed => return Err(read_only(definition.name)),
     };
+    if definition.effect == Effect::Refused && checked != definition.default {
+        let message = format!("This version of Tidewater doesn't yet support '{}'", definition.name);
+        return Err(SqlError::new(ErrorCode::NotSupportedYet, message));
+    }
     Ok(Checked { value: checked, truncated: None })
 }
 
@@ -293,6 +309,15 @@ mod tests {
             set("tidb_hash_join_concurrency", Datum::Int(0), "0").expect("brought into bounds").value,
             "1"
         );
+    }
+
+    #[test]
+    fn unenforced_security_settings_keep_their_defaults() {
+        assert_eq!(set("offline_mode", Datum::Int(1), "1").expect_err("not enforced").code, 1235);
+        assert_eq!(set("offline_mode", Datum::Int(0), "0").expect("the default").value, "OFF");
+        let global = crate::GlobalVariables::new("");
+        global.set(find("partial_revokes").expect("known"), "ON");
+        assert!(!global.is_on("partial_revokes"));
     }
 
     #[test]

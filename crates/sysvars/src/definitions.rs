@@ -34,6 +34,11 @@ const fn moot(name: &'static str, scope: Scope, kind: Kind, default: &'static st
     Definition { name, scope, kind, default, effect: Effect::Moot }
 }
 
+/// A security setting that the server does not enforce.
+const fn refused(name: &'static str, scope: Scope, kind: Kind, default: &'static str) -> Definition {
+    Definition { name, scope, kind, default, effect: Effect::Refused }
+}
+
 /// A fact that cannot be set.
 const fn fixed(name: &'static str, kind: Kind, default: &'static str) -> Definition {
     Definition { name, scope: Scope::ReadOnly, kind, default, effect: Effect::Moot }

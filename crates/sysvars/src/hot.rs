@@ -8,7 +8,7 @@ use tidewater_planner::{PlannerVars, RuleSet};
 use tidewater_txn::ReplicaRead;
 use tidewater_types::{Charset, Collation, SqlMode, TimeZone};
 
-use super::{Effect, Values};
+use super::{Effect, Recording, Values};
 
 /// The isolation levels we tell apart. READ UNCOMMITTED is run as READ COMMITTED.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -148,6 +148,8 @@ pub struct Hot {
     pub planner: PlannerVars,
     /// The folder for spilled rows and their quota, if statements may spill; of use in the global variables only.
     pub spilling: Option<(Arc<Path>, u64)>,
+    /// The settings of logs and profiles.
+    pub recording: Recording,
 }
 
 impl Hot {
@@ -198,6 +200,7 @@ impl Hot {
             plan_cache_size: 100,
             planner: PlannerVars::default(),
             spilling: None,
+            recording: Recording::default(),
         };
         for (_, definition) in super::all().filter(|(_, definition)| definition.effect == Effect::Works) {
             hot.refresh(definition.name, values);
@@ -210,6 +213,7 @@ impl Hot {
         let text = values.by_name(name);
         let on = text == "ON";
         let number = || text.parse::<u64>().unwrap_or(0);
+        self.recording.refresh(name, text);
         match name {
             "autocommit" => self.autocommit = on,
             "tidb_enable_metadata_lock" => self.metadata_locks = on,

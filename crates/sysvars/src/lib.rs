@@ -24,6 +24,7 @@ mod check;
 mod definitions;
 mod hot;
 mod memory_limit;
+mod recording;
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
@@ -35,6 +36,7 @@ pub use check::{Checked, check, datum, duration_secs, minute_of_day, read_only};
 use definitions::{ALIASES, HIDDEN, definitions};
 pub use hot::{Hot, Isolation, ScatterNew, Writes};
 pub use memory_limit::{MemoryLimit, Unit};
+pub use recording::{GlobalRecording, Recording, Redaction, is_log_file_name};
 
 /// Where a variable may be set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,6 +62,8 @@ pub enum Effect {
     /// Nothing, and no value promises anything: it is about a part that the server does not have, or only permits
     /// something.
     Moot,
+    /// Any value except the default is an error, because it would promise protection that does not exist.
+    Refused,
 }
 
 /// The type of a variable.
@@ -102,6 +106,10 @@ pub enum Kind {
     TimeOfDay,
     /// Names of the planner's rules, with commas between them.
     Rules,
+    /// The name of a log file; see [`is_log_file_name`].
+    LogFile,
+    /// A list of `FILE`, `TABLE` and `NONE`.
+    LogOutput,
     /// Computed from the session's state; cannot be set.
     Computed,
 }
@@ -215,9 +223,16 @@ impl Values {
         }
     }
 
-    /// A character set brings its default collation along, and the reverse.
+    /// A character set brings its default collation along, and the reverse. So do the MySQL and TiDB switches of a log.
     pub fn companion(&self, id: VariableId, value: &str) -> Option<(VariableId, &'static str)> {
         let name = id.definition().name;
+        for [mysql, tidb] in [["slow_query_log", "tidb_enable_slow_log"], ["general_log", "tidb_general_log"]]
+        {
+            if name == mysql || name == tidb {
+                let other = if name == mysql { tidb } else { mysql };
+                return Some((find(other)?, if value == "ON" { "ON" } else { "OFF" }));
+            }
+        }
         let (other, value) = if let Some(place) = name.strip_prefix("character_set_") {
             (format!("collation_{place}"), self.default_collation(Charset::from_name(value)?).name())
         } else {
@@ -246,6 +261,7 @@ struct GlobalState {
     defaults: Values,
     /// The parsed forms that new sessions begin with.
     hot: Hot,
+    recording: GlobalRecording,
 }
 
 impl GlobalVariables {
@@ -256,7 +272,8 @@ impl GlobalVariables {
             values.set(id, server_version);
         }
         let hot = Hot::new(&values);
-        Self(ArcSwap::from_pointee(GlobalState { defaults: values.clone(), values, hot }))
+        let recording = GlobalRecording::new(&values, hot.recording);
+        Self(ArcSwap::from_pointee(GlobalState { defaults: values.clone(), values, hot, recording }))
     }
 
     /// Returns the current values.
@@ -289,6 +306,12 @@ impl GlobalVariables {
         self.0.load().hot.spilling.clone()
     }
 
+    /// Returns the settings of logs and statement statistics.
+    #[inline]
+    pub fn recording(&self) -> GlobalRecording {
+        self.0.load().recording
+    }
+
     /// What DEFAULT means.
     pub fn default_of(&self, id: VariableId) -> Arc<str> {
         Arc::clone(self.0.load().defaults.get(id))
@@ -296,7 +319,10 @@ impl GlobalVariables {
 
     /// Sets a value that went through [`check()`].
     pub fn set(&self, id: VariableId, value: &str) {
-        self.change(|state| state.values.set_with_companion(id, value));
+        // Earlier releases stored values for these, which must not appear to be in force.
+        if id.definition().effect != Effect::Refused {
+            self.change(|state| state.values.set_with_companion(id, value));
+        }
     }
 
     /// Gives a variable another default than the table's. It has it as its value, too, unless it was set to something
@@ -315,6 +341,7 @@ impl GlobalVariables {
             let mut state = GlobalState::clone(state);
             change(&mut state);
             state.hot = Hot::new(&state.values);
+            state.recording = GlobalRecording::new(&state.values, state.hot.recording);
             state
         });
     }
@@ -403,8 +430,8 @@ mod tests {
     fn what_works_is_read() {
         let crates = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the folder of all crates");
         let mut code = String::new();
-        for folder in ["sysvars/src", "accounts/src", "session/src", "server/src", "expr/src"] {
-            gather(&crates.join(folder), &mut code);
+        for entry in std::fs::read_dir(crates).expect("the folder of all crates") {
+            gather(&entry.expect("a crate").path().join("src"), &mut code);
         }
         let works = |definition: &&Definition| {
             definition.effect == Effect::Works && definition.kind != Kind::Computed

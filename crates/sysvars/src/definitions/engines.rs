@@ -2,7 +2,7 @@
 
 use super::Kind::{Bool, Enum, Int, Text, Unsigned};
 use super::Scope::{Both, Global};
-use super::{BIG, Definition, U32, YEAR, fixed, idle, moot};
+use super::{BIG, Definition, U32, YEAR, fixed, idle, moot, refused};
 
 pub(super) const ENGINES: &[Definition] = &[
     idle("authentication_ldap_sasl_auth_method_name", Global, Text, "SCRAM-SHA-1"),
@@ -122,7 +122,7 @@ pub(super) const ENGINES: &[Definition] = &[
     fixed("innodb_read_io_threads", Int(1, 64), "4"),
     fixed("innodb_read_only", Bool, "OFF"),
     idle("innodb_redo_log_capacity", Global, Int(8_388_608, BIG), "104857600"),
-    idle("innodb_redo_log_encrypt", Global, Bool, "OFF"),
+    refused("innodb_redo_log_encrypt", Global, Bool, "OFF"),
     idle("innodb_replication_delay", Global, Int(0, BIG), "0"),
     fixed("innodb_rollback_on_timeout", Bool, "OFF"),
     idle("innodb_rollback_segments", Global, Int(0, BIG), "128"),
@@ -144,7 +144,7 @@ pub(super) const ENGINES: &[Definition] = &[
     idle("innodb_thread_concurrency", Global, Int(0, 1000), "0"),
     idle("innodb_thread_sleep_delay", Global, Int(0, BIG), "10000"),
     fixed("innodb_undo_directory", Text, "."),
-    idle("innodb_undo_log_encrypt", Global, Bool, "OFF"),
+    refused("innodb_undo_log_encrypt", Global, Bool, "OFF"),
     idle("innodb_undo_log_truncate", Global, Text, ""),
     fixed("innodb_undo_tablespaces", Int(0, BIG), "0"),
     fixed("innodb_use_native_aio", Int(0, BIG), "0"),
@@ -161,9 +161,9 @@ pub(super) const ENGINES: &[Definition] = &[
     idle("myisam_sort_buffer_size", Both, Int(4096, BIG), "8388608"),
     idle("myisam_stats_method", Both, Text, "nulls_unequal"),
     idle("myisam_use_mmap", Global, Bool, "OFF"),
-    fixed("performance_schema", Bool, "OFF"),
+    fixed("performance_schema", Bool, "ON"),
     fixed("performance_schema_accounts_size", Int(0, BIG), "100"),
-    fixed("performance_schema_digests_size", Int(0, BIG), "10000"),
+    fixed("performance_schema_digests_size", Int(-1, BIG), "-1"),
     fixed("performance_schema_events_stages_history_long_size", Int(0, BIG), "10000"),
     fixed("performance_schema_events_stages_history_size", Int(0, BIG), "10"),
     fixed("performance_schema_events_statements_history_long_size", Int(0, BIG), "10000"),

@@ -1,6 +1,6 @@
 //! Compiles the `.proto` files with `protox`, so that no `protoc` is needed on the machine.
 
-const FILES: [&str; 15] = [
+const FILES: [&str; 17] = [
     "metapb.proto",
     "errorpb.proto",
     "deadlock.proto",
@@ -16,6 +16,8 @@ const FILES: [&str; 15] = [
     "regionpb.proto",
     "tikvpb.proto",
     "tipb.proto",
+    "diagnosticspb.proto",
+    "sqlpeerpb.proto",
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {

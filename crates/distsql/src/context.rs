@@ -10,7 +10,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tidewater_catalog::{IndexInfo, TableInfo};
 use tidewater_codec::{Key, PhysicalTableId};
-use tidewater_executor::{ExecContext, ExecError, SortOrder};
+use tidewater_executor::{ExecContext, ExecError, OperatorRows, SortOrder};
 use tidewater_plan::{LockWait, PushdownTarget};
 use tidewater_txn::{Snapshot, TxnClient, TxnError, WriteBuffer, WrittenValues};
 
@@ -208,8 +208,20 @@ impl ReadContext {
 }
 
 /// What stores did for each step of a plan, by the plan node's id.
-#[derive(Clone, Debug, Default)]
-pub struct CopStats(Arc<Mutex<BTreeMap<u32, CopStepStats>>>);
+#[derive(Clone, Debug)]
+pub struct CopStats(Detail);
+
+#[derive(Clone, Debug)]
+enum Detail {
+    Full(Arc<Mutex<BTreeMap<u32, CopStepStats>>>),
+    Rows(OperatorRows),
+}
+
+impl Default for CopStats {
+    fn default() -> Self {
+        Self(Detail::Full(Arc::default()))
+    }
+}
 
 /// What stores did for one step.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -225,13 +237,26 @@ pub struct CopStepStats {
 }
 
 impl CopStats {
+    /// Collects only row counts, into `rows`. Unlike the default, this leaves the result cache in use.
+    pub fn counting(rows: OperatorRows) -> Self {
+        Self(Detail::Rows(rows))
+    }
+
+    pub(crate) fn row_counts(&self) -> Option<&OperatorRows> {
+        if let Detail::Rows(rows) = &self.0 { Some(rows) } else { None }
+    }
+
     /// What is known of a step.
     pub fn step(&self, plan_id: u32) -> Option<CopStepStats> {
-        self.0.lock().get(&plan_id).cloned()
+        let Detail::Full(steps) = &self.0 else { return None };
+        steps.lock().get(&plan_id).cloned()
     }
 
     pub(crate) fn add(&self, plan_id: u32, rows: u64, loops: u64, time: Duration) {
-        let mut steps = self.0.lock();
+        let mut steps = match &self.0 {
+            Detail::Full(steps) => steps.lock(),
+            Detail::Rows(counts) => return counts.add(plan_id, rows),
+        };
         let step = steps.entry(plan_id).or_default();
         step.tasks += 1;
         step.rows += rows;

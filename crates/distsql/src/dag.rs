@@ -15,6 +15,7 @@ use tidewater_types::{
     Collation, ConvertContext, FieldType, SqlMode, TimeZone, TypeCode, TypeFlags, Warnings,
 };
 
+use crate::accounting::Accounting;
 use crate::context::{AnswerEncoding, ReadContext, StoreProtocol};
 use crate::error::ReadError;
 
@@ -346,6 +347,13 @@ impl<'a> DagBuilder<'a> {
     fn expr(&self, expr: &Expr) -> Result<tipb::Expr, ReadError> {
         let bound = bind(expr.clone(), self.ctx)?;
         pushdown::to_tipb_in(&bound, self.protocol.target.dialect()).ok_or_else(|| not_pushable(expr))
+    }
+
+    /// The request, with the summaries that the statement needs. Cached summaries have valid row counts but stale times.
+    pub(crate) fn encode_for(self, ctx: &ReadContext, accounting: &Accounting) -> Fragment {
+        let is_worth_keeping = self.is_worth_keeping()
+            && ctx.cop_stats.as_ref().is_none_or(|stats| stats.row_counts().is_some());
+        Fragment { is_worth_keeping, ..self.summaries(accounting.summaries(ctx)).encode() }
     }
 
     /// The request.

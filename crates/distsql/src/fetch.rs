@@ -27,6 +27,7 @@ use tidewater_txn::{CacheUse, CoprocessorRequest, RegionTask, ScanOrder};
 use tidewater_types::{ErrorCode, SqlError};
 use tokio::time::Instant;
 
+use crate::accounting::Accounting;
 use crate::context::ReadContext;
 use crate::dag::Fragment;
 use crate::error::ReadError;
@@ -94,6 +95,7 @@ struct Shared {
     ctx: ReadContext,
     dag: Fragment,
     order: FetchOrder,
+    accounting: Accounting,
 }
 
 /// A task and the size of its next page.
@@ -113,9 +115,18 @@ struct Page {
 impl Fetch {
     /// Nothing is sent before the first [`Fetch::next`].
     pub fn new(ctx: &ReadContext, plan: FetchPlan) -> Fetch {
+        Self::accounted(ctx, plan, Accounting::default())
+    }
+
+    pub(crate) fn accounted(ctx: &ReadContext, plan: FetchPlan, accounting: Accounting) -> Fetch {
         let is_short = plan.rows_wanted.is_some_and(|rows| rows <= SERIAL_ROWS_MAX);
         Fetch {
-            shared: Arc::new(Shared { ctx: ctx.clone(), dag: plan.dag.clone(), order: plan.order }),
+            shared: Arc::new(Shared {
+                ctx: ctx.clone(),
+                dag: plan.dag.clone(),
+                order: plan.order,
+                accounting,
+            }),
             plan: Some(plan),
             waiting: VecDeque::new(),
             in_flight: FuturesOrdered::new(),
@@ -130,6 +141,7 @@ impl Fetch {
         let Some(plan) = self.plan.take() else {
             return Ok(());
         };
+        self.shared.accounting.record_read(plan.ranges.len(), 0);
         let page_rows = match plan.rows_wanted {
             Some(rows) => rows.clamp(PAGE_ROWS_MIN, PAGE_ROWS_MAX),
             None if plan.order == FetchOrder::Any => PAGE_ROWS_FIRST,
@@ -225,25 +237,27 @@ async fn fetch_page(shared: Arc<Shared>, pending: Pending) -> Result<Page, ExecE
     let page_rows = (pending.page_rows * 2).min(PAGE_ROWS_MAX);
     let cached = shared.ctx.cached.as_deref();
     let slot = cached.and_then(|cached| cached.of_page(&shared.dag.data, &pending.task, pending.page_rows));
-    let (data, rest) = match slot.as_ref().and_then(Slot::get) {
-        Some(Answer { data, rest }) => (data.unwrap_or_default(), rest),
+    let (data, rest, scanned) = match slot.as_ref().and_then(Slot::get) {
+        Some(Answer { data, rest }) => (data.unwrap_or_default(), rest, 0),
         None => {
-            let (data, rest) = ask_store(&shared, pending).await?;
+            let (data, rest, scanned) = ask_store(&shared, pending).await?;
             // An answer may be an error, which need not come again.
             if let Some(slot) = slot
                 .filter(|_| tipb::SelectResponse::decode(data.clone()).is_ok_and(|all| all.error.is_none()))
             {
                 slot.put(Some(&data), &rest);
             }
-            (data, rest)
+            (data, rest, scanned)
         }
     };
     let rest = rest.into_iter().map(|task| Pending { task, page_rows, pieces_max: 1 }).collect();
-    Ok(Page { chunks: shared.read_answer(data)?, rest })
+    let chunks = shared.read_answer(data)?;
+    shared.accounting.record_page(&shared.ctx, scanned, chunks.iter().map(Chunk::num_rows).sum());
+    Ok(Page { chunks, rest })
 }
 
-/// The answer, and what is left of the task.
-async fn ask_store(shared: &Shared, pending: Pending) -> Result<(Bytes, Vec<RegionTask>), ExecError> {
+/// The response, the rest of the task, and the number of keys scanned.
+async fn ask_store(shared: &Shared, pending: Pending) -> Result<(Bytes, Vec<RegionTask>, u64), ExecError> {
     let Pending { task, page_rows, pieces_max } = pending;
     let request = CoprocessorRequest {
         kind: REQUEST_TYPE_DAG,
@@ -264,16 +278,19 @@ async fn ask_store(shared: &Shared, pending: Pending) -> Result<(Bytes, Vec<Regi
     let request = CoprocessorRequest { cache, ..request };
     let (began, ranges) = (Instant::now(), task.ranges.len());
     let page = ctx.client.send_coprocessor(&ctx.snapshot, task, &request).await.map_err(ReadError::from)?;
+    let (elapsed, scanned) = (began.elapsed(), page.response.scanned_keys());
+    metrics::histogram!("tidewater_distsql_request_duration_seconds").record(elapsed);
+    metrics::counter!("tidewater_distsql_scanned_keys_total").increment(scanned);
     if let Some(work) = &ctx.work {
         work.add(ranges, &page.response);
     }
     let data = match look {
         None => page.response.data,
-        Some(look) => look.settle(page.response, page.is_whole, began.elapsed()).ok_or_else(|| {
+        Some(look) => look.settle(page.response, page.is_whole, elapsed).ok_or_else(|| {
             ReadError::Answer { reason: "the store means an answer that nobody has".to_owned() }
         })?,
     };
-    Ok((data, page.rest))
+    Ok((data, page.rest, scanned))
 }
 
 impl Shared {

@@ -18,6 +18,7 @@
 //!
 //! [`Operator`]: tidewater_executor::Operator
 
+mod accounting;
 mod build;
 mod context;
 mod dag;

@@ -16,13 +16,14 @@ use tidewater_executor::{ExecError, MemoryReservation, Operator};
 use tidewater_plan::{HandlePositions, IndexLookUp, ScanColumn, TableScan};
 use tidewater_types::{FieldType, TypeCode};
 
+use crate::accounting::Accounting;
 use crate::context::ReadContext;
 use crate::dag::{DagBuilder, Fragment, handle_columns};
 use crate::fetch::{Fetch, FetchOrder, FetchPlan};
 use crate::handles::HandleReader;
 use crate::key_ranges::{KeyRanges, place_ranges};
 use crate::prefetch::Prefetch;
-use crate::reader::{index_scan_ranges, order, rows_wanted, summaries};
+use crate::reader::{index_scan_ranges, order, rows_wanted};
 
 /// Handles of the first batch.
 const BATCH_ROWS_FIRST: usize = 512;
@@ -63,6 +64,7 @@ pub struct IndexLookUpReader {
 struct TableSide {
     ctx: ReadContext,
     dag: Fragment,
+    accounting: Accounting,
     /// To keep order the rows carry their handle behind the columns wanted.
     restore: Option<RestoreOrder>,
 }
@@ -89,9 +91,8 @@ impl IndexLookUpReader {
         let time_zone = &ctx.exec.eval.time_zone;
         let ranges = ranges.map_or_else(|| index_scan_ranges(ctx, &plan.table, &plan.index_scan), Ok)?;
         let (skip, take) = plan.limit.unwrap_or((0, u64::MAX));
-        let mut dag = DagBuilder::handle_scan(ctx, table, &plan.index_scan)?
-            .steps(&plan.index_cop)?
-            .summaries(summaries(ctx));
+        let mut dag = DagBuilder::handle_scan(ctx, table, &plan.index_scan)?.steps(&plan.index_cop)?;
+        let accounting = Accounting::index(&plan.table, &plan.index_scan, &plan.index_cop);
         let mut wanted = rows_wanted(&plan.index_cop);
         if plan.limit.is_some() {
             let limit = skip.saturating_add(take);
@@ -99,14 +100,15 @@ impl IndexLookUpReader {
             wanted = Some(wanted.map_or(limit, |wanted| wanted.min(limit)));
         }
         let order = order(plan.index_scan.keep_order || plan.keep_order, plan.index_scan.desc);
-        let index_plan = FetchPlan { dag: dag.encode(), ranges, order, rows_wanted: wanted };
+        let index_plan =
+            FetchPlan { dag: dag.encode_for(ctx, &accounting), ranges, order, rows_wanted: wanted };
         // A limit of its own is filled at once.
         let first_rows =
             if plan.keep_order && wanted.is_none() { BATCH_ROWS_FIRST_ORDERED } else { BATCH_ROWS_FIRST };
         Ok(IndexLookUpReader {
             ctx: ctx.clone(),
             schema: plan.base.field_types(),
-            index: Fetch::new(ctx, index_plan),
+            index: Fetch::accounted(ctx, index_plan, accounting),
             index_schema: plan.index_scan.base.field_types(),
             handles: HandleReader::of_entries(table, &plan.index_scan.index, plan.handle.clone(), time_zone),
             table_side: TableSide::new(ctx, plan)?,
@@ -174,11 +176,10 @@ impl TableSide {
         let table = &plan.table.info;
         let scan = TableScan { keep_order: false, desc: false, ..plan.table_scan.clone() };
         let (scan, restore) = if plan.keep_order { with_handles(ctx, plan, scan) } else { (scan, None) };
-        let dag = DagBuilder::table_scan(ctx, table, &scan)?
-            .steps(&plan.table_cop)?
-            .summaries(summaries(ctx))
-            .encode();
-        Ok(TableSide { ctx: ctx.clone(), dag, restore })
+        let accounting = Accounting::nodes_only(scan.base.id, &plan.table_cop);
+        let dag =
+            DagBuilder::table_scan(ctx, table, &scan)?.steps(&plan.table_cop)?.encode_for(ctx, &accounting);
+        Ok(TableSide { ctx: ctx.clone(), dag, accounting, restore })
     }
 
     async fn read(self, mut places: Vec<RowPlace>) -> Result<Batch, ExecError> {
@@ -193,7 +194,7 @@ impl TableSide {
             order: FetchOrder::Any,
             rows_wanted: None,
         };
-        let mut fetch = Fetch::new(&self.ctx, plan);
+        let mut fetch = Fetch::accounted(&self.ctx, plan, self.accounting);
         let mut chunks = Vec::new();
         while let Some(chunk) = fetch.next().await? {
             chunks.push(chunk);

@@ -14,6 +14,7 @@ use tidewater_chunk::Chunk;
 use tidewater_codec::{Handle, Key, PhysicalTableId, RowPlace, datum, index_value, physical_key};
 use tidewater_executor::{ExecError, Operator};
 use tidewater_expr::Expr;
+use tidewater_meter::{ReadKind, TableRead, record_read};
 use tidewater_plan::{BatchPointGet, LockWait, PointAccess, PointGet, ScanColumn, TableSource, key_offsets};
 use tidewater_types::{Datum, FieldType};
 
@@ -122,6 +123,14 @@ impl PointReader {
                 None => {}
             }
         }
+        let index_id = if let PointAccess::Index(index) = &self.access { Some(index.id.0) } else { None };
+        record_read(TableRead::new(
+            self.table.info.id.0,
+            index_id,
+            ReadKind::Point,
+            keys.len() as u64,
+            rows.len() as u64,
+        ));
         if rows.is_empty() {
             return Ok(Vec::new());
         }

@@ -9,6 +9,7 @@ use std::task::{Context, Poll};
 
 use futures::FutureExt;
 use tidewater_executor::ExecError;
+use tidewater_meter::inherit;
 use tokio::task::JoinHandle;
 
 /// A piece of work under way. Dropping it stops the work.
@@ -24,13 +25,13 @@ impl<T: Send + 'static> Prefetch<T> {
         let mut work = Box::pin(work);
         match (&mut work).now_or_never() {
             Some(done) => Self::Done(Some(done)),
-            None => Self::Task(tokio::spawn(work)),
+            None => Self::Task(tokio::spawn(inherit(work))),
         }
     }
 
     /// Begins work that goes on beside other work.
     pub(crate) fn beside(work: impl Future<Output = Result<T, ExecError>> + Send + 'static) -> Self {
-        Self::Task(tokio::spawn(work))
+        Self::Task(tokio::spawn(inherit(work)))
     }
 }
 

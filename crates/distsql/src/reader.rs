@@ -8,8 +8,9 @@ use tidewater_executor::{ExecError, Operator};
 use tidewater_plan::{CopNode, CopOp, IndexReader, IndexScan, KeyRange, Ranges, TableReader, TableSource};
 use tidewater_types::FieldType;
 
+use crate::accounting::Accounting;
 use crate::context::ReadContext;
-use crate::dag::{DagBuilder, Summaries};
+use crate::dag::DagBuilder;
 use crate::error::ReadError;
 use crate::fetch::{Fetch, FetchOrder, FetchPlan};
 use crate::key_ranges::{KeyRanges, physical_index_ranges, physical_row_ranges};
@@ -28,15 +29,15 @@ impl CopReader {
         ranges: Option<KeyRanges>,
     ) -> Result<CopReader, ExecError> {
         let ranges = ranges.map_or_else(|| planned_ranges(ctx, &plan.table, None, &plan.scan.ranges), Ok)?;
+        let accounting = Accounting::table(&plan.table, &plan.scan, &plan.cop);
         let dag = DagBuilder::table_scan(ctx, &plan.table.info, &plan.scan)?
             .steps(&plan.cop)?
-            .summaries(summaries(ctx))
-            .encode();
+            .encode_for(ctx, &accounting);
         let order = order(plan.scan.keep_order, plan.scan.desc);
         let rows_wanted = rows_wanted(&plan.cop);
         Ok(CopReader {
             schema: plan.base.field_types(),
-            fetch: Fetch::new(ctx, FetchPlan { dag, ranges, order, rows_wanted }),
+            fetch: Fetch::accounted(ctx, FetchPlan { dag, ranges, order, rows_wanted }, accounting),
         })
     }
 
@@ -47,15 +48,15 @@ impl CopReader {
         ranges: Option<KeyRanges>,
     ) -> Result<CopReader, ExecError> {
         let ranges = ranges.map_or_else(|| index_scan_ranges(ctx, &plan.table, &plan.scan), Ok)?;
+        let accounting = Accounting::index(&plan.table, &plan.scan, &plan.cop);
         let dag = DagBuilder::index_scan(ctx, &plan.table.info, &plan.scan)?
             .steps(&plan.cop)?
-            .summaries(summaries(ctx))
-            .encode();
+            .encode_for(ctx, &accounting);
         let order = order(plan.scan.keep_order, plan.scan.desc);
         let rows_wanted = rows_wanted(&plan.cop);
         Ok(CopReader {
             schema: plan.base.field_types(),
-            fetch: Fetch::new(ctx, FetchPlan { dag, ranges, order, rows_wanted }),
+            fetch: Fetch::accounted(ctx, FetchPlan { dag, ranges, order, rows_wanted }, accounting),
         })
     }
 
@@ -133,10 +134,6 @@ pub(crate) fn encode_ranges(
         Some(index) => physical_index_ranges(&table.info, index, stored_in, values, time_zone),
         None => physical_row_ranges(&table.info, stored_in, values, time_zone),
     }
-}
-
-pub(crate) fn summaries(ctx: &ReadContext) -> Summaries {
-    if ctx.cop_stats.is_some() { Summaries::Collect } else { Summaries::Omit }
 }
 
 pub(crate) fn order(keep_order: bool, desc: bool) -> FetchOrder {

@@ -12,6 +12,7 @@ use tidewater_expr::{StoredFunction, TableFunction};
 use tidewater_plan::{self as plan, CopOp, PhysicalPlan};
 use tidewater_types::{Datum, deeper};
 
+use crate::operator_rows::{OperatorRows, counted};
 use crate::sample::Sample;
 use crate::with_ties::WithTies;
 use crate::{
@@ -72,6 +73,7 @@ pub struct Builder<L> {
     lookup_keys: Option<Arc<[Vec<Datum>]>>,
     workers: Workers,
     level: Level,
+    rows: Option<OperatorRows>,
 }
 
 /// Tasks that may share the work of one operator.
@@ -120,7 +122,13 @@ impl<L: Leaves> Builder<L> {
             lookup_keys: None,
             workers,
             level: Level::default(),
+            rows: None,
         }
+    }
+
+    /// Counts the rows of all operators that are built from now on.
+    pub fn count_rows(&mut self, rows: OperatorRows) {
+        self.rows = Some(rows);
     }
 
     /// The operators of a plan.
@@ -134,6 +142,7 @@ impl<L: Leaves> Builder<L> {
     }
 
     fn measured(&self, plan: &PhysicalPlan, operator: BoxedOperator) -> BoxedOperator {
+        let operator = counted(operator, plan.base().id, self.rows.as_ref());
         let Some(stats) = self.stats_of(plan) else { return operator };
         instrument(operator, stats)
     }

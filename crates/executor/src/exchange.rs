@@ -26,6 +26,7 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use tidewater_chunk::Chunk;
 use tidewater_expr::Expr;
+use tidewater_meter::inherit;
 use tidewater_plan::{BROADCAST_ROWS_MAX, FEW_ROWS};
 use tidewater_types::FieldType;
 use tokio::sync::mpsc;
@@ -281,12 +282,12 @@ impl Exchange {
                     is_over: false,
                 }));
             }
-            tasks.spawn(TimeSliced::new(Box::pin(distribute(
+            tasks.spawn(inherit(TimeSliced::new(Box::pin(distribute(
                 self.ctx.clone(),
                 input,
                 senders,
                 failure.clone(),
-            ))));
+            )))));
         }
         let mut results = Vec::new();
         let mut channel = || {
@@ -301,7 +302,7 @@ impl Exchange {
                 sender = channel();
             }
             let operator = (self.factory)(&self.ctx, share)?;
-            tasks.spawn(TimeSliced::new(Box::pin(work(operator, sender.clone(), failure.clone()))));
+            tasks.spawn(inherit(TimeSliced::new(Box::pin(work(operator, sender.clone(), failure.clone())))));
         }
         drop(sender);
         let rows = match results.pop() {

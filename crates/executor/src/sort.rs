@@ -77,6 +77,7 @@ impl Sort {
 
     async fn sort(&mut self) -> Result<State, ExecError> {
         while let Some(chunk) = self.child.next().await? {
+            tidewater_meter::record(|usage| usage.sorted_rows += chunk.num_rows() as u64);
             self.push(chunk).await?;
         }
         if self.runs.is_empty() {

@@ -184,6 +184,8 @@ impl TempFile {
     pub(crate) fn create(ctx: &ExecContext) -> Result<TempFile, ExecError> {
         let store = ctx.spill.as_ref().ok_or(ExecError::InvalidPlan { reason: "a spill without a store" })?;
         let file = tempfile::tempfile_in(&store.folder).map_err(ExecError::Spill)?;
+        metrics::counter!("tidewater_executor_spill_files_total").increment(1);
+        tidewater_meter::record(|usage| usage.spill_files += 1);
         Ok(TempFile { file, disk: store.disk.reservation() })
     }
 
@@ -195,6 +197,8 @@ impl TempFile {
         if let Some(more) = (offset + bytes.len() as u64).checked_sub(self.len()) {
             self.disk.grow(more as usize).map_err(|_| ExecError::DiskQuotaExceeded)?;
         }
+        metrics::counter!("tidewater_executor_spill_bytes_total").increment(bytes.len() as u64);
+        tidewater_meter::record(|usage| usage.spill_bytes += bytes.len() as u64);
         self.file.write_all_at(bytes, offset).map_err(ExecError::Spill)
     }
 

@@ -83,7 +83,8 @@ impl<F: Future + Unpin> Future for TimeSliced<F> {
         let started = Instant::now();
         if this.is_long {
             let outer = TURN.replace(None);
-            let result = block_in_place(|| Pin::new(work).poll(cx));
+            let result =
+                block_in_place(|| with_checkpoints(tidewater_meter::checkpoint, || Pin::new(work).poll(cx)));
             TURN.set(outer);
             this.is_long = started.elapsed() > 2 * SLICE;
             return result;
@@ -106,7 +107,12 @@ pub fn begin_long_computation() {
 
 /// The hook of checkpoints.
 fn leave_when_due() {
-    if TURN.get().is_some_and(|turn| Instant::now() >= turn.leave_at) {
+    let Some(turn) = TURN.get() else { return };
+    // Short turns are spared the second look at the clock.
+    if turn.pause > SLICE {
+        tidewater_meter::checkpoint();
+    }
+    if Instant::now() >= turn.leave_at {
         hand_over(HANDOVER_MAX);
     }
 }

@@ -144,7 +144,9 @@ impl Operator for TopN {
         }
         self.ctx.kill.check()?;
         match &mut self.output {
-            Some(output) => Ok(output.next()),
+            Some(output) => Ok(output.next().inspect(|chunk| {
+                tidewater_meter::record(|usage| usage.sorted_rows += chunk.num_rows() as u64);
+            })),
             None if self.wanted == 0 => Ok(None),
             None => self.child.next().await,
         }

@@ -14,7 +14,8 @@
 //! commands; [`tikvpb`] joins them into the closed enums [`StoreRequest`] and [`StoreResponse`]; [`coprocessor`] and
 //! [`tipb`] carry plan fragments; [`pdpb`] is the placement driver, [`etcdserverpb`] and [`meta_storagepb`] its keys.
 //! [`StoreService`], [`StoreConnector`], [`PdService`] and [`KeyValues`] are the seams; [`PdPeer`] and
-//! [`PdPeerConnector`] those between the members of a placement driver.
+//! [`PdPeerConnector`] those between the members of a placement driver, and [`SqlPeerService`] between SQL nodes.
+//! [`diagnosticspb`] describes lock waits, key traffic and spans.
 //!
 //! ```
 //! use prost::Message;
@@ -28,10 +29,12 @@
 //! # Ok::<(), prost::DecodeError>(())
 //! ```
 
+mod diagnostics;
 mod key_values;
 mod lock_hint;
 mod pd;
 mod peer;
+mod sql_peer;
 mod store;
 
 #[allow(missing_docs, clippy::all, reason = "generated from proto/*.proto")]
@@ -39,14 +42,16 @@ mod packages {
     include!(concat!(env!("OUT_DIR"), "/packages.rs"));
 }
 
+pub use diagnostics::RequestCost;
 pub use key_values::{KeyValueError, KeyValues, KeyWatch};
 pub use lock_hint::{LockHint, STRICT_PREWRITE_SOURCE};
 pub use packages::{
-    coprocessor, deadlock, errorpb, etcdserverpb, keyspacepb, kvrpcpb, meta_storagepb, metapb, pdpb,
-    pdpeerpb, raftpb, regionmovepb, regionpb, tikvpb, tipb,
+    coprocessor, deadlock, diagnosticspb, errorpb, etcdserverpb, keyspacepb, kvrpcpb, meta_storagepb, metapb,
+    pdpb, pdpeerpb, raftpb, regionmovepb, regionpb, sqlpeerpb, tikvpb, tipb,
 };
 pub use pd::{PdError, PdService};
 pub use peer::{PdPeer, PdPeerConnector};
+pub use sql_peer::{PeerError, PeerStream, SqlPeerConnector, SqlPeerService};
 pub use store::{
     COMMAND_NAMES, StoreConnector, StoreRequest, StoreResponse, StoreService, TransportError, command_index,
     context_of,

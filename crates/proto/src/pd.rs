@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 
-use crate::{KeyValues, TransportError, keyspacepb, pdpb};
+use crate::{KeyValues, TransportError, keyspacepb, metapb, pdpb};
 
 /// Why the placement driver did not do what was asked.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -241,6 +241,13 @@ pub trait PdService: Send + Sync {
         _: pdpb::DeleteGlobalGcBarrierRequest,
     ) -> Result<pdpb::DeleteGlobalGcBarrierResponse, PdError> {
         Err(no_barriers())
+    }
+
+    /// Starts (`Offline`) or cancels (`Up`) the removal of a store.
+    async fn change_store_state(&self, store_id: u64, state: metapb::StoreState) -> Result<(), PdError> {
+        Err(PdError::InvalidValue {
+            reason: format!("cannot set store {store_id} to {state:?} through this client"),
+        })
     }
 
     /// The members of the driver, each with where its clients find it. A driver inside of the asker's process is one

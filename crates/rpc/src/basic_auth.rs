@@ -8,7 +8,6 @@ use axum::http::{StatusCode, header};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Json, Response};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use tonic::transport::server::TcpConnectInfo;
 
 /// What a client presented.
 #[non_exhaustive]
@@ -52,7 +51,7 @@ where
 }
 
 fn credentials(request: &Request) -> Option<Credentials> {
-    let client = request.extensions().get::<TcpConnectInfo>()?.remote_addr()?.ip().to_canonical();
+    let client = crate::remote_address(request.extensions())?.ip().to_canonical();
     let value = request.headers().get(header::AUTHORIZATION)?.to_str().ok()?;
     let (_, encoded) = value.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("Basic"))?;
     let decoded = String::from_utf8(BASE64_STANDARD.decode(encoded.trim()).ok()?).ok()?;

@@ -79,13 +79,13 @@ impl ChannelOptions {
     }
 
     /// A channel that connects when it is first used, and again when the connection is lost.
-    fn lazy(&self, address: &str) -> Result<Channel, TransportError> {
+    pub(crate) fn lazy(&self, address: &str) -> Result<Channel, TransportError> {
         Ok(self.endpoint(address)?.connect_lazy())
     }
 }
 
 /// What a gRPC status says about a request that brought no answer.
-fn lost(address: &str, status: &Status) -> TransportError {
+pub(crate) fn lost(address: &str, status: &Status) -> TransportError {
     match status.code() {
         Code::DeadlineExceeded => TransportError::Timeout,
         Code::Cancelled => TransportError::Closed,

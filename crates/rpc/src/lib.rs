@@ -18,22 +18,25 @@
 //! [`RpcServer`] listens; [`store_routes`], [`pd_routes`] and [`pd_member_routes`] say what it serves.
 //! [`GrpcConnector`] reaches stores (many commands share one stream), [`GrpcPd`] the placement driver (it follows the
 //! leader), [`GrpcPeerConnector`] members of it each other. [`Security`] is TLS for both. [`StatusServer`] is the HTTP
-//! port for operators.
+//! port for operators; [`sql_peer_routes`] and [`GrpcSqlPeerConnector`] connect SQL nodes through it.
 
 mod basic_auth;
 mod client;
+mod metering;
 mod pd_error;
 mod security;
 mod server;
+mod sql_peer;
 mod status;
 
 pub use basic_auth::{Credentials, authenticate_changes};
 pub use client::{ChannelOptions, GrpcConnector, GrpcPd, GrpcPeerConnector};
 pub use security::{Security, SecurityError};
 pub use server::{
-    PdIdentity, RpcServer, ServeError, pd_leader_pages, pd_member_routes, pd_peer_routes, pd_routes,
-    store_routes,
+    PdIdentity, RpcServer, ServeError, is_tls, pd_leader_pages, pd_member_routes, pd_peer_routes, pd_routes,
+    remote_address, store_routes,
 };
+pub use sql_peer::{GrpcSqlPeerConnector, sql_peer_routes};
 pub use status::{StatusPages, StatusServer, install_metrics};
 
 /// The largest message taken in or given out, in bytes.

@@ -13,14 +13,14 @@ mod watching;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use axum::http::{StatusCode, header};
+use axum::http::{Extensions, StatusCode, header};
 use axum::response::IntoResponse;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::service::Routes;
 use tonic::transport::Server;
-use tonic::transport::server::TcpIncoming;
+use tonic::transport::server::{TcpConnectInfo, TcpIncoming, TlsConnectInfo};
 
 use crate::{Security, SecurityError};
 
@@ -126,6 +126,17 @@ impl RpcServer {
             () = out_of_patience => Ok(()),
         }
     }
+}
+
+/// The client address of a request that an [`RpcServer`] received.
+pub fn remote_address(extensions: &Extensions) -> Option<SocketAddr> {
+    let tls = extensions.get::<TlsConnectInfo<TcpConnectInfo>>();
+    tls.map(TlsConnectInfo::get_ref).or_else(|| extensions.get())?.remote_addr()
+}
+
+/// Whether an [`RpcServer`] received a request over TLS.
+pub fn is_tls(extensions: &Extensions) -> bool {
+    extensions.get::<TlsConnectInfo<TcpConnectInfo>>().is_some()
 }
 
 /// Requests have it among their extensions when the server is to stop: streams that clients never end have to end then,

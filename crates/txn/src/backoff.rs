@@ -8,6 +8,7 @@ use std::time::Duration;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tidewater_codec::Key;
+use tidewater_meter::{Span, Timer};
 
 use crate::{GaveUp, Place, ReplicaRead, TxnError};
 
@@ -186,6 +187,12 @@ impl Backoff {
             .max(Duration::from_millis(1));
         metrics::counter!("tidewater_txn_backoff_total").increment(1);
         self.waited += pause;
+        let mut span = Span::start("txn.backoff");
+        span.set("reason", format_args!("{kind:?}"));
+        tidewater_meter::record(|usage| usage.backoffs += 1);
+        let _timer = Timer::start(|usage| &mut usage.backoff_ns);
+        let is_lock_wait = matches!(kind, Pause::LockOfRead | Pause::LockOfWrite);
+        let _lock_timer = is_lock_wait.then(|| Timer::start(|usage| &mut usage.lock_wait_ns));
         self.sleep(kind, pause).await
     }
 

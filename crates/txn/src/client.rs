@@ -11,7 +11,7 @@ use crate::cluster::{Cluster, Sent};
 use crate::keyspace::Mode;
 use crate::resolver::earlier_end;
 use crate::snapshot::{Isolation, Snapshot};
-use crate::transaction::{Transaction, TxnOptions};
+use crate::transaction::{Transaction, TxnKind, TxnOptions};
 use crate::{Region, TxnConfig, TxnError};
 
 /// Keys of one request to cut a region: the placement driver gives ids for four times as many.
@@ -42,6 +42,24 @@ impl TxnClient {
         self.pd().timestamps(1).await.map_err(|error| format!("the placement driver failed: {error}"))?;
         let read = self.snapshot(Snapshot::LATEST).get(&tidewater_codec::meta_key::bootstrap()).await;
         read.map(drop).map_err(|error| format!("cannot read the schema: {error}"))
+    }
+
+    /// The secret with which clients of this cluster authenticate to each other. The first caller's `candidate`, which
+    /// must be random, is stored and returned to all.
+    pub async fn peer_secret(&self, candidate: [u8; 32]) -> Result<[u8; 32], TxnError> {
+        let key = tidewater_codec::meta_key::string_key(b"PeerSecret");
+        loop {
+            let mut txn = self.begin(TxnOptions { kind: TxnKind::Optimistic, ..Default::default() }).await?;
+            if let Some(stored) = txn.get(&key).await?.and_then(|stored| stored[..].try_into().ok()) {
+                return Ok(stored);
+            }
+            txn.put(key.clone(), candidate.to_vec())?;
+            txn.commit_on_full_disk();
+            match txn.commit().await {
+                Err(TxnError::WriteConflict { .. }) => {}
+                result => return result.map(|_| candidate),
+            }
+        }
     }
 
     /// The placement driver.

@@ -15,11 +15,14 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tidewater_codec::{Key, TimeStamp};
+use tidewater_meter::Span;
 use tidewater_proto::{PdError, PdService, StoreConnector, errorpb, kvrpcpb, metapb, pdpb};
+use tokio::time::Instant;
 
 use crate::backoff::{Backoff, Pause};
 use crate::command::Command;
 use crate::keyspace::{KeyForm, Mode, Prefix};
+use crate::metering::{TxnMetrics, record_request};
 use crate::open_snapshots::OpenSnapshots;
 use crate::oracle::Oracle;
 use crate::resolver::Outcomes;
@@ -35,6 +38,7 @@ pub(crate) struct Cluster {
     pub(crate) outcomes: Mutex<Outcomes>,
     pub(crate) kept: Arc<OpenSnapshots>,
     pub(crate) reports_full_disk: AtomicBool,
+    pub(crate) metrics: TxnMetrics,
     key_form: KeyForm,
     oracle: Oracle,
     /// How many back-offs were made: each gets a seed of its own.
@@ -69,6 +73,7 @@ impl Cluster {
             outcomes: Mutex::new(Outcomes::new(config.outcomes_cached_max)),
             backoffs: AtomicU64::new(0),
             kept: Arc::default(),
+            metrics: TxnMetrics::new(),
             reports_full_disk: AtomicBool::new(false),
             pd,
             config,
@@ -84,9 +89,13 @@ impl Cluster {
 
     pub(crate) async fn timestamp(&self) -> Result<TimeStamp, TxnError> {
         let mut backoff = self.backoff(self.config.patience.timestamp);
+        let (_span, started) = (Span::start("pd.timestamp"), Instant::now());
         loop {
             match self.oracle.timestamp().await {
-                Ok(timestamp) => return Ok(timestamp),
+                Ok(timestamp) => {
+                    self.metrics.record_timestamp(started.elapsed());
+                    return Ok(timestamp);
+                }
                 Err(error) => self.pause_for_pd(&mut backoff, error).await?,
             }
         }
@@ -255,7 +264,14 @@ impl Cluster {
                 }
             },
         };
-        match connection.call(command.into_request()).await {
+        let (mut span, started) = (Span::start(C::SPAN), Instant::now());
+        span.set("store", store_id);
+        span.set("region", region.id());
+        let finish = move |result: Result<_, _>| {
+            record_request(result.as_ref().ok(), started.elapsed());
+            result
+        };
+        match finish(span.around(connection.call(command.into_request())).await) {
             Ok(response) => {
                 let Some(mut response) = C::from_response(response) else {
                     // It did something, and we do not know what.
@@ -271,6 +287,7 @@ impl Cluster {
             }
             Err(error) => {
                 backoff.lost_answers += 1;
+                drop(span);
                 self.stores.forget(store_id);
                 self.regions.forget(region);
                 backoff.pause(Pause::Transport, error).await?;

@@ -8,6 +8,7 @@ use crate::wire_keys::{Incoming, Outgoing};
 pub(crate) trait Command: Outgoing + Send + 'static {
     type Response: Incoming + Send + 'static;
     const NAME: &'static str;
+    const SPAN: &'static str;
 
     fn context_mut(&mut self) -> &mut kvrpcpb::Context;
     fn into_request(self) -> StoreRequest;
@@ -21,6 +22,7 @@ macro_rules! commands {
         impl Command for $request {
             type Response = $response;
             const NAME: &'static str = stringify!($variant);
+            const SPAN: &'static str = concat!("txn.", stringify!($variant));
 
             fn context_mut(&mut self) -> &mut kvrpcpb::Context {
                 self.context.get_or_insert_default()

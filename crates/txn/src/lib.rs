@@ -78,12 +78,14 @@ mod cluster;
 mod command;
 mod config;
 mod coprocessor;
+mod diagnostics;
 mod error;
 #[cfg(feature = "testing")]
 pub mod fault;
 mod grouping;
 mod key_error;
 mod keyspace;
+mod metering;
 mod open_snapshots;
 mod oracle;
 mod own_rows;
@@ -103,8 +105,10 @@ pub use buffer::{BufferView, Locking, Presumption, Stage, Write, WriteBuffer, Wr
 pub use client::{RegionTask, TxnClient};
 pub use config::{AsyncCommit, OnePhaseCommit, Patience, TxnConfig};
 pub use coprocessor::{CacheUse, CoprocessorPage, CoprocessorRequest, ScanOrder};
+pub use diagnostics::StoreReport;
 pub use error::{ConflictReason, GaveUp, Place, Remedy, TxnError, WaitEdge};
 pub use keyspace::Keyspace;
+pub use metering::CommitMode;
 pub use own_rows::OwnRows;
 pub use raw::{Checksum, RawClient, RawEntries, RawEntry, RawFamily, RawKeys, Swap, Ttl};
 pub use region::Region;

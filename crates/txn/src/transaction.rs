@@ -28,6 +28,7 @@ pub use scan::TxnScan;
 use crate::TxnError;
 use crate::buffer::{Locking, Stage, Write, WriteBuffer};
 use crate::cluster::Cluster;
+use crate::metering::CommitMode;
 use crate::own_rows::{Borrowed, OwnRows};
 use crate::resolver::Outcome;
 use crate::snapshot::{Isolation, Snapshot};
@@ -92,6 +93,9 @@ pub struct Transaction {
     on_full_disk: bool,
     interrupt: Option<Arc<AtomicBool>>,
     state: State,
+    commit_mode: Option<CommitMode>,
+    /// The modes that a commit tried and gave up.
+    fallbacks: Vec<CommitMode>,
 }
 
 enum State {
@@ -128,6 +132,8 @@ impl Transaction {
             on_full_disk: false,
             interrupt: options.interrupt.clone(),
             state: State::Active,
+            commit_mode: None,
+            fallbacks: Vec::new(),
         }
     }
 

@@ -6,6 +6,7 @@ use tidewater_expr::{AggregateCall, AggregateMode, Expr};
 use tidewater_plan::{self as plan, Distribution, PhysicalPlan};
 
 use super::{Builder, Leaves, Workers, hash_join_spec, over, sort_keys};
+use crate::operator_rows::{OperatorRows, counted};
 use crate::{
     BoxedOperator, Exchange, ExecContext, ExecError, HashAggregate, HashJoin, RuntimeStats, SortKey,
     instrument,
@@ -17,6 +18,7 @@ struct Step {
     ctx: ExecContext,
     /// None for the highest node, which is measured above the exchange.
     stats: Option<Arc<RuntimeStats>>,
+    rows: Option<OperatorRows>,
 }
 
 impl<L: Leaves> Builder<L> {
@@ -43,6 +45,7 @@ impl<L: Leaves> Builder<L> {
             plan: PhysicalPlan::clone(node),
             ctx: stats.get(at).map_or_else(|| self.ctx().clone(), |stats| stats.context(self.ctx())),
             stats: stats.get(at).filter(|_| at > 0).cloned(),
+            rows: self.rows.clone().filter(|_| at > 0),
         };
         let mut steps: Vec<Step> = nodes.iter().enumerate().map(step).collect();
         let (ctx, merging) = (steps[0].ctx.clone(), make_partial(&mut steps[0].plan));
@@ -105,6 +108,7 @@ impl Workers {
 
 impl Step {
     fn measured(&self, operator: BoxedOperator) -> BoxedOperator {
+        let operator = counted(operator, self.plan.base().id, self.rows.as_ref());
         let Some(stats) = &self.stats else { return operator };
         instrument(operator, Arc::clone(stats))
     }

@@ -1,9 +1,10 @@
 //! The driver as the service that clients and stores know: which call is answered where.
 
 use async_trait::async_trait;
-use tidewater_proto::{KeyValues, PdError, PdService, keyspacepb::KeyspaceMeta, pdpb};
+use tidewater_proto::{KeyValues, PdError, PdService, keyspacepb::KeyspaceMeta, metapb, pdpb};
 
 use super::PlacementDriver;
+use crate::StoreState;
 
 macro_rules! service {
     ($($method:ident($request:ident) -> $response:ident by $answer:ident;)*) => {
@@ -19,6 +20,15 @@ macro_rules! service {
 
             async fn is_bootstrapped(&self) -> Result<bool, PdError> {
                 Ok(self.cluster.read().bootstrapped)
+            }
+
+            async fn change_store_state(&self, store_id: u64, state: metapb::StoreState) -> Result<(), PdError> {
+                let state = match state {
+                    metapb::StoreState::Up => StoreState::Up,
+                    metapb::StoreState::Offline => StoreState::Offline,
+                    metapb::StoreState::Tombstone => StoreState::Tombstone,
+                };
+                self.set_store_state(store_id, state).await
             }
 
             async fn members(&self) -> Result<Vec<pdpb::Member>, PdError> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use tidewater_proto::{KeyValues, PdError, PdService, keyspacepb, pdpb};
+use tidewater_proto::{KeyValues, PdError, PdService, keyspacepb, metapb, pdpb};
 use tidewater_raft::Role;
 use tokio::time::{Instant, sleep};
 
@@ -69,6 +69,10 @@ macro_rules! service {
 
             fn key_values(&self) -> Option<&dyn KeyValues> {
                 Some(self)
+            }
+
+            async fn change_store_state(&self, store_id: u64, state: metapb::StoreState) -> Result<(), PdError> {
+                write!(self, change_store_state(store_id, state))
             }
 
             async fn is_bootstrapped(&self) -> Result<bool, PdError> {

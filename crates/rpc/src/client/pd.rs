@@ -10,6 +10,7 @@
 //! no harm to any but the founding of the cluster: that one is made again only if it certainly was not carried out.
 
 mod key_values;
+mod store_state;
 
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
@@ -21,7 +22,7 @@ use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tidewater_proto::keyspacepb::{self, keyspace_client::KeyspaceClient};
 use tidewater_proto::pdpb::{self, pd_client::PdClient};
-use tidewater_proto::{KeyValues, PdError, PdService, TransportError};
+use tidewater_proto::{KeyValues, PdError, PdService, TransportError, metapb};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
@@ -655,6 +656,10 @@ impl PdService for GrpcPd {
         request: pdpb::DeleteGlobalGcBarrierRequest,
     ) -> Result<pdpb::DeleteGlobalGcBarrierResponse, PdError> {
         call!(self, pd, delete_global_gc_barrier, request)
+    }
+
+    async fn change_store_state(&self, store_id: u64, state: metapb::StoreState) -> Result<(), PdError> {
+        store_state::change(self, store_id, state).await
     }
 
     async fn members(&self) -> Result<Vec<pdpb::Member>, PdError> {

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use async_trait::async_trait;
 use parking_lot::{Mutex, RwLock};
@@ -15,15 +15,19 @@ use tidewater_proto::tikvpb::BatchCommandsRequest;
 use tidewater_proto::tikvpb::BatchCommandsResponse;
 use tidewater_proto::tikvpb::batch_commands_request::Request as BatchedRequest;
 use tidewater_proto::tikvpb::tikv_client::TikvClient;
-use tidewater_proto::{StoreConnector, StoreRequest, StoreResponse, StoreService, TransportError};
+use tidewater_proto::{
+    COMMAND_NAMES, StoreConnector, StoreRequest, StoreResponse, StoreService, TransportError, command_index,
+};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use super::pulse::{Pulse, TICK};
 use super::{ChannelOptions, lost};
 use crate::MESSAGE_BYTES_MAX;
+use crate::metering::{charge_response, tag_request};
 
 /// Commands joined into one message.
 const COMMANDS_PER_MESSAGE_MAX: usize = 128;
@@ -65,6 +69,8 @@ struct GrpcStore {
     links: RwLock<Arc<Links>>,
     pulse: Arc<Pulse>,
     network: Handle,
+    /// By command, registered on first use.
+    durations: [OnceLock<metrics::Histogram>; COMMAND_NAMES.len()],
 }
 
 /// Connections to a store.
@@ -147,6 +153,7 @@ impl GrpcStore {
             options: options.clone(),
             links: RwLock::new(Arc::new(Links::new(address, options)?)),
             pulse: Arc::new(Pulse::new()),
+            durations: std::array::from_fn(|_| OnceLock::new()),
             network: Handle::current(),
         })
     }
@@ -200,7 +207,9 @@ async fn watch(store: Weak<GrpcStore>) {
 
 #[async_trait]
 impl StoreService for GrpcStore {
-    async fn call(&self, request: StoreRequest) -> Result<StoreResponse, TransportError> {
+    async fn call(&self, mut request: StoreRequest) -> Result<StoreResponse, TransportError> {
+        tag_request(&mut request);
+        let (command, started) = (command_index(&request), Instant::now());
         let answer = async {
             match request {
                 StoreRequest::Coprocessor(request) => self.call_coprocessor(request).await,
@@ -215,9 +224,19 @@ impl StoreService for GrpcStore {
                 command => self.send(command).await,
             }
         };
-        tokio::time::timeout(self.options.request_timeout, answer)
+        let mut result = tokio::time::timeout(self.options.request_timeout, answer)
             .await
-            .unwrap_or(Err(TransportError::Timeout))
+            .unwrap_or(Err(TransportError::Timeout));
+        let name = COMMAND_NAMES[command];
+        let register = || metrics::histogram!("tidewater_rpc_request_duration_seconds", "command" => name);
+        self.durations[command].get_or_init(register).record(started.elapsed());
+        match &mut result {
+            Ok(response) => charge_response(response),
+            Err(_) => {
+                metrics::counter!("tidewater_rpc_request_failures_total", "command" => name).increment(1)
+            }
+        }
+        result
     }
 }
 

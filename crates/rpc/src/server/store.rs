@@ -15,6 +15,7 @@ use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::MESSAGE_BYTES_MAX;
+use crate::metering::MeteredStore;
 
 /// Commands of one stream under way at the same time; what comes after waits in the transport.
 const COMMANDS_PER_STREAM_MAX: usize = 4096;
@@ -25,7 +26,7 @@ const STOP_LINGER: Duration = Duration::from_millis(300);
 
 /// The `tikvpb.Tikv` service of a store.
 pub fn store_routes(store: Arc<dyn StoreService>) -> Routes {
-    let service = TikvServer::new(StoreServer { store })
+    let service = TikvServer::new(StoreServer { store: Arc::new(MeteredStore::new(store)) })
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
     Routes::new(service)

@@ -21,6 +21,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp};
+use tidewater_meter::{Span, Timer};
 use tidewater_proto::kvrpcpb::prewrite_request::PessimisticAction;
 use tidewater_proto::kvrpcpb::{self, Op};
 use tidewater_types::on_heap;
@@ -40,6 +41,7 @@ use crate::cluster::{Cluster, Sent};
 use crate::config::OnePhaseCommit;
 use crate::grouping::{Batch, Done, Keyed};
 use crate::key_error::{KeyFailure, rolled_back};
+use crate::metering::{CommitMode, record_failed_commit};
 
 /// A request to a lone store crosses no network and enters no log, so it may be as large as so many others.
 const LONE_STORE_REQUESTS: usize = 16;
@@ -133,7 +135,10 @@ impl Transaction {
                 self.advance_for_update_ts(conflict_ts);
             }
             let two_phase = Arc::new(self.two_phase());
-            let result = self.run(&two_phase).await;
+            let span = Span::start("txn.commit_protocol");
+            let result = span.around(self.run(&two_phase)).await;
+            let result =
+                result.inspect_err(record_failed_commit).inspect(|_| self.record_commit(&two_phase, span));
             self.heart_beat = None;
             let was_prewriting =
                 matches!(std::mem::replace(&mut self.state, State::Over), State::Prewriting(_));
@@ -165,6 +170,28 @@ impl Transaction {
         })
     }
 
+    /// The protocol of the last commit attempt; `None` before a commit and for a transaction without writes.
+    pub fn commit_mode(&self) -> Option<CommitMode> {
+        self.commit_mode
+    }
+
+    /// Whether the commit tried this mode and then had to use another.
+    pub fn fell_back_from(&self, mode: CommitMode) -> bool {
+        self.fallbacks.contains(&mode)
+    }
+
+    fn enter_mode(&mut self, mode: CommitMode) {
+        self.fallbacks.extend(self.commit_mode.replace(mode));
+    }
+
+    fn record_commit(&self, two_phase: &TwoPhase, mut span: Span) {
+        let Some(mode) = self.commit_mode else { return };
+        span.set("mode", mode.name());
+        let written =
+            two_phase.mutations.iter().filter(|each| matches!(each.op, Op::Put | Op::Insert | Op::Del));
+        self.cluster.metrics.record_commit(mode, two_phase.called.elapsed(), written.map(Keyed::bytes));
+    }
+
     async fn run(&mut self, two_phase: &Arc<TwoPhase>) -> Result<CommitTs, TxnError> {
         self.state = State::Prewriting(two_phase.clone());
         let mut backoff = self.cluster.backoff(self.cluster.config.patience.prewrite);
@@ -186,6 +213,8 @@ impl Transaction {
             let floor = *floor.insert(two_phase.floor().await?);
             // A lost answer may be a commit: we must not roll back on our own.
             self.state = State::Undecided(two_phase.clone());
+            self.enter_mode(CommitMode::OnePhase);
+            let _timer = Timer::start(|usage| &mut usage.prewrite_ns);
             match two_phase.one_phase(batches, &floor, &mut backoff).await {
                 Ok(OnePhase::Committed(commit)) => {
                     self.shared.forget_claims();
@@ -212,6 +241,8 @@ impl Transaction {
                 None => two_phase.floor().await?,
             };
             self.state = State::Undecided(two_phase.clone());
+            self.enter_mode(CommitMode::Async);
+            let _timer = Timer::start(|usage| &mut usage.prewrite_ns);
             match two_phase.prewrite_async(batches, &floor, &mut backoff).await {
                 Ok(Prewritten::Committed(commit)) => {
                     self.state = State::Over;
@@ -222,14 +253,17 @@ impl Transaction {
                 Err(error) => return two_phase.after_failure(error, &backoff).await,
             }
         } else {
+            let _timer = Timer::start(|usage| &mut usage.prewrite_ns);
             two_phase.prewrite(batches, &mut backoff).await?;
         }
+        self.enter_mode(CommitMode::TwoPhase);
         if !two_phase.mutations.iter().any(is_lockable) {
             return Ok(CommitTs(self.start_ts.0));
         }
         let mut backoff = self.cluster.backoff(self.cluster.config.patience.commit);
         let commit = two_phase.confirmed_commit_ts().await?;
         self.state = State::Undecided(two_phase.clone());
+        let _timer = Timer::start(|usage| &mut usage.commit_ns);
         match two_phase.commit_primary(commit, &mut backoff).await {
             Ok((commit, committed)) => {
                 two_phase.clone().commit_rest(commit, committed);
@@ -394,6 +428,7 @@ impl TwoPhase {
 
     /// A timestamp to commit at.
     pub(super) async fn next_commit_ts(&self) -> Result<CommitTs, TxnError> {
+        let _timer = Timer::start(|usage| &mut usage.commit_ts_ns);
         Ok(CommitTs(self.cluster.timestamp().await?))
     }
 

@@ -139,6 +139,7 @@ impl Request {
                     true => self.read(&wanted, response.values, response.not_founds)?,
                     false => self.read_results(&wanted, response.results)?,
                 };
+                tidewater_meter::record(|usage| usage.keys_locked += got.len() as u64);
                 got.extend(skipped.into_iter().map(Got::Skipped));
                 return Ok(Done::Answer(got));
             }

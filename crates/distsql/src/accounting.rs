@@ -1,0 +1,66 @@
+//! Attributes the rows of a fetch to its table and its plan nodes.
+
+use tidewater_meter::{ReadKind, TableRead, record_read};
+use tidewater_plan::{CopNode, IndexScan, KeyRange, Ranges, TableScan, TableSource};
+
+use crate::context::{CopStats, ReadContext};
+use crate::dag::Summaries;
+
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Accounting {
+    /// Absent for the table side of an index lookup, whose rows count under the index.
+    read: Option<TableRead>,
+    /// The plan node of the scan and of the only step above it, if any. Every response reveals their row counts, so the
+    /// store need not instrument such a pipeline.
+    short_pipeline: Option<(u32, Option<u32>)>,
+}
+
+impl Accounting {
+    pub(crate) fn table(table: &TableSource, scan: &TableScan, steps: &[CopNode]) -> Self {
+        let read = TableRead::new(table.info.id.0, None, kind_of(&scan.ranges), 0, 0);
+        Self { read: Some(read), ..Self::nodes_only(scan.base.id, steps) }
+    }
+
+    pub(crate) fn index(table: &TableSource, scan: &IndexScan, steps: &[CopNode]) -> Self {
+        let read = TableRead::new(table.info.id.0, Some(scan.index.id.0), kind_of(&scan.ranges), 0, 0);
+        Self { read: Some(read), ..Self::nodes_only(scan.base.id, steps) }
+    }
+
+    pub(crate) fn nodes_only(scan_id: u32, steps: &[CopNode]) -> Self {
+        let short_pipeline = (steps.len() <= 1).then(|| (scan_id, steps.first().map(|step| step.base.id)));
+        Self { read: None, short_pipeline }
+    }
+
+    pub(crate) fn summaries(&self, ctx: &ReadContext) -> Summaries {
+        match &ctx.cop_stats {
+            Some(stats) if stats.row_counts().is_none() || self.short_pipeline.is_none() => {
+                Summaries::Collect
+            }
+            _ => Summaries::Omit,
+        }
+    }
+
+    pub(crate) fn record_read(&self, seeks: usize, rows: u64) {
+        if let Some(mut read) = self.read {
+            (read.seeks, read.rows) = (seeks as u64, rows);
+            record_read(read);
+        }
+    }
+
+    pub(crate) fn record_page(&self, ctx: &ReadContext, scanned: u64, returned: usize) {
+        self.record_read(0, scanned);
+        let rows = ctx.cop_stats.as_ref().and_then(CopStats::row_counts);
+        let (Some(rows), Some((scan, step))) = (rows, self.short_pipeline) else { return };
+        rows.add(step.unwrap_or(scan), returned as u64);
+        if step.is_some() {
+            rows.add(scan, scanned);
+        }
+    }
+}
+
+fn kind_of(ranges: &Ranges) -> ReadKind {
+    match ranges {
+        Ranges::Static(ranges) if ranges.iter().any(KeyRange::is_full) => ReadKind::FullScan,
+        _ => ReadKind::Range,
+    }
+}

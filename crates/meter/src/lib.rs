@@ -1,0 +1,31 @@
+//! Attributes CPU time, resource counters and trace spans to the statement that causes them.
+//!
+//! Floor 0. A session owns a [`Meter`], which is *current* on a thread while a future of [`Meter::run`] is polled.
+//! Lower layers [`record`] into the current meter and start [`Span`]s. Spawned tasks [`inherit`] it.
+//!
+//! # Invariants
+//! * **CPU time is charged once**, to the innermost meter, as either SQL or store time.
+//! * **An untraced statement allocates nothing here** and writes no memory that other sessions use.
+//! * **Without a current meter, recording does nothing.**
+//! * **Measurements never influence execution**, so simulation stays deterministic.
+//!
+//! ```
+//! use tidewater_meter::{Meter, record};
+//!
+//! let meter = Meter::default();
+//! futures::executor::block_on(meter.run(async { record(|usage| usage.keys_read += 2) }));
+//! assert_eq!(meter.usage().keys_read, 2);
+//! ```
+
+mod cpu;
+mod meter;
+mod scope;
+mod span;
+mod usage;
+
+pub use meter::{Meter, RequestTag, Timer, current_tag, record, record_read};
+pub use scope::{Metered, as_store, attribute_to_store, blocking, checkpoint, inherit, unmetered};
+pub use span::{
+    Destination, Span, SpanRecord, SpanSink, Trace, current_trace, in_span, install_sink, sample_trace,
+};
+pub use usage::{ReadKind, TableRead, Usage, nanos};

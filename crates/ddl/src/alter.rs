@@ -134,7 +134,8 @@ pub fn check_new_name(schema: &InfoSchema, table: &TableInfo, steps: &[AlterStep
         let JobKind::RenameTables { renames } = kind else { continue };
         for rename in renames {
             let home = schema.database_by_id(rename.new_schema_id);
-            let other = home.and_then(|home| schema.table(home.name.lower(), rename.new_name.lower()));
+            let other =
+                home.and_then(|home| crate::user_table(schema, home.name.lower(), rename.new_name.lower()));
             if other.is_some_and(|other| other.id != table.id) {
                 return Err(refuse(ErrorCode::TableExistsError, &[&rename.new_name]));
             }

@@ -184,6 +184,7 @@ async fn batches(
         Meta::new(&mut txn).put_job(&moved)?;
         match commit_batch(&mut txn, stage).await {
             Ok(()) => {
+                crate::job_metrics::count_backfilled(count as u64);
                 *job = moved;
                 // What clients add behind the end is their own work: the job would never catch up with them.
                 if count < batch_rows {

@@ -25,7 +25,7 @@ pub(crate) use check::refuse;
 pub(crate) use column::primary_cant_be_null;
 pub use column::{ColumnParts, build_column, set_default};
 pub(crate) use column::{check_identifier, check_place, store_literal};
-pub use data_type::build_field_type;
+pub use data_type::{auto_increment_max, build_field_type};
 pub(crate) use default_text::parse_expression;
 pub(crate) use expression_index::{drop_hidden_keys, is_hidden_key, rename_hidden_keys};
 pub use generated::check_generated;

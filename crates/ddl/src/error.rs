@@ -1,6 +1,6 @@
 //! Why a schema change fails.
 
-use tidewater_catalog::JobError;
+use tidewater_catalog::{JobError, ProgramKind};
 use tidewater_table::TableError;
 use tidewater_txn::TxnError;
 use tidewater_types::{ErrorCode, ErrorDefinition, SqlError};
@@ -106,4 +106,15 @@ pub fn job_failure(error: &JobError) -> DdlError {
     let mut sql = SqlError::new(code, error.message.clone());
     sql.code = error.code;
     DdlError::Rejected(sql)
+}
+
+/// Returns the error for a stored program that does not exist.
+pub fn no_such_program(kind: ProgramKind, database: &str, name: &str) -> SqlError {
+    match kind {
+        ProgramKind::Trigger => SqlError::with(ErrorCode::TrgDoesNotExist, &[]),
+        ProgramKind::Event => SqlError::with(ErrorCode::EventDoesNotExist, &[&name]),
+        ProgramKind::Procedure | ProgramKind::Function => {
+            SqlError::with(ErrorCode::SpDoesNotExist, &[&kind, &format_args!("{database}.{name}")])
+        }
+    }
 }

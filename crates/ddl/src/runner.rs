@@ -22,6 +22,7 @@ use tokio::task::JoinSet;
 
 use crate::error::{DdlError, reject};
 use crate::job_locks::{JobLocks, Requirement};
+use crate::job_metrics::RunningJob;
 use crate::meta::{Meta, SchemaDiff};
 use crate::queue::give_way;
 use crate::signals::{Listener, Topic};
@@ -159,6 +160,7 @@ impl Ddl {
     }
 
     async fn carry_out(&self, mut job: Job) {
+        let running = RunningJob::start();
         let mut locks = JobLocks::new(self, job.id);
         while !job.state.is_final() {
             if *self.stopped.borrow() {
@@ -176,6 +178,7 @@ impl Ddl {
             }
         }
         drop(locks);
+        running.finish(&job);
         self.forget_job(job.id);
         self.cancellations.lock().remove(&job.id);
         if let Some(sender) = self.waiting.lock().remove(&job.id) {
@@ -248,7 +251,7 @@ impl Ddl {
         let ended = Job { state: JobState::RollbackDone, ..job.clone() };
         match self.note_end(&ended).await {
             Ok(()) => {
-                tracing::error!(job = job.id, "a schema change could not be taken back; what it did stays");
+                tracing::error!(job = job.id, "DDL rollback failed; the partial change remains");
                 *job = ended;
             }
             Err(error) => tracing::warn!(%error, job = job.id, "the end of a schema change was not noted"),

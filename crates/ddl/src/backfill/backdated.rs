@@ -67,6 +67,7 @@ pub(super) async fn fill(ddl: &Ddl, job: &mut Job, rows: Rows, index: IndexId) -
                 Err(error) => return Err(error.into()),
             }
         }
+        crate::job_metrics::count_backfilled(moved.row_count - job.row_count);
         *job = moved;
         // What clients add behind the end is their own work: the job would never catch up with them.
         if reader.is_at_end {

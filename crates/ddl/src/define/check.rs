@@ -8,9 +8,8 @@ use super::check_text::Condition;
 use super::column::check_identifier;
 use crate::error::DdlError;
 
-/// Functions whose value is not the same for the same row at any time, by any client.
-pub(super) const DISALLOWED: &[&str] = &[
-    "benchmark",
+/// Functions that depend on the time, the client or chance.
+pub(super) const VOLATILE: &[&str] = &[
     "connection_id",
     "curdate",
     "current_date",
@@ -20,23 +19,13 @@ pub(super) const DISALLOWED: &[&str] = &[
     "current_user",
     "curtime",
     "database",
-    "found_rows",
-    "get_lock",
-    "is_free_lock",
-    "is_used_lock",
-    "last_insert_id",
-    "load_file",
     "localtime",
     "localtimestamp",
     "now",
     "rand",
     "random_bytes",
-    "release_all_locks",
-    "release_lock",
-    "row_count",
     "schema",
     "session_user",
-    "sleep",
     "sysdate",
     "system_user",
     "unix_timestamp",
@@ -46,7 +35,6 @@ pub(super) const DISALLOWED: &[&str] = &[
     "utc_timestamp",
     "uuid",
     "uuid_short",
-    "version",
 ];
 
 /// Functions that are true or false.
@@ -181,5 +169,7 @@ pub(crate) fn refuse(code: ErrorCode, args: &[&dyn std::fmt::Display]) -> DdlErr
 /// Whether a function's value depends on more than its arguments, as that of any stored function may.
 pub(super) fn is_disallowed(call: &tidewater_parser::ast::FunctionCall) -> bool {
     let name = call.name.to_ascii_lowercase();
-    DISALLOWED.contains(&name.as_str()) || call.schema.is_some() || tidewater_expr::function(&name).is_none()
+    [VOLATILE, super::default_expression::DISALLOWED].iter().any(|names| names.contains(&name.as_str()))
+        || call.schema.is_some()
+        || tidewater_expr::function(&name).is_none()
 }

@@ -317,3 +317,18 @@ fn check_scale(name: &str, precision: u32, scale: u32) -> Result<(), DdlError> {
     }
     Ok(())
 }
+
+/// The largest value an AUTO_INCREMENT column takes.
+pub fn auto_increment_max(field_type: &FieldType) -> u64 {
+    let bits = match field_type.code {
+        TypeCode::Tiny => 8,
+        TypeCode::Short => 16,
+        TypeCode::Int24 => 24,
+        TypeCode::Long => 32,
+        TypeCode::Float => return 1 << 24,
+        TypeCode::Double => return 1 << 53,
+        _ => 64,
+    };
+    let max = u64::MAX >> (64 - bits);
+    if field_type.is_unsigned() { max } else { max >> 1 }
+}

@@ -10,7 +10,7 @@ use crate::codes;
 use crate::error::{DdlError, raise};
 
 /// Unlike a generated column, a default may depend on the time, the user or chance, but not on these.
-const DISALLOWED: &[&str] = &[
+pub(super) const DISALLOWED: &[&str] = &[
     "benchmark",
     "found_rows",
     "get_lock",
@@ -40,8 +40,8 @@ fn check_node(column: &CiName, expr: &Expr) -> Result<(), DdlError> {
     match expr {
         Expr::Function(call) => {
             let name = call.name.to_ascii_lowercase();
-            let is_built_in = tidewater_expr::function(&name).is_some()
-                || super::check::DISALLOWED.contains(&name.as_str());
+            let is_built_in =
+                tidewater_expr::function(&name).is_some() || super::check::VOLATILE.contains(&name.as_str());
             if DISALLOWED.contains(&name.as_str()) || call.schema.is_some() || !is_built_in {
                 return Err(disallowed(&name));
             }

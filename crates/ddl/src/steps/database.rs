@@ -12,7 +12,7 @@ pub(super) async fn create(
     schema: &InfoSchema,
     database: &DbInfo,
 ) -> Result<Changes, DdlError> {
-    if schema.database(database.name.lower()).is_some() {
+    if schema.database(database.name.lower()).is_some_and(|old| !old.is_virtual) {
         return Err(reject(
             ErrorCode::DbCreateExists,
             format!("Can't create database '{}'; database exists", database.name),

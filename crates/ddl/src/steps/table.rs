@@ -60,7 +60,7 @@ async fn check_free(meta: &mut Meta<'_>, schema: &InfoSchema, job: &Job, name: &
     let Some(database) = meta.database(job.schema_id).await? else {
         return Err(outdated());
     };
-    if schema.table(database.name.lower(), name).is_some() {
+    if crate::user_table(schema, database.name.lower(), name).is_some() {
         return Err(exists(name));
     }
     Ok(())
@@ -120,7 +120,7 @@ pub(super) async fn rename(
             Some((.., taken)) => *taken,
             None => schema
                 .database_by_id(rename.new_schema_id)
-                .and_then(|database| schema.table(database.name.lower(), &new_name))
+                .and_then(|database| crate::user_table(schema, database.name.lower(), &new_name))
                 .is_some_and(|table| table.id != rename.table_id),
         };
         if is_taken {

@@ -1,0 +1,259 @@
+//! ALTER TABLE, CREATE INDEX and DROP INDEX.
+
+use std::sync::Arc;
+
+use tidewater_accounts::Rights;
+use tidewater_catalog::{DbInfo, InfoSchema, JobKind, TableInfo};
+use tidewater_codec::DbId;
+use tidewater_ddl::{AlterContext, AlterStep, foreign_keys, plan_alter};
+use tidewater_parser::ast::{self, ObjectName};
+use tidewater_statement::StatementContext;
+use tidewater_statement::error::from_ddl;
+use tidewater_types::{ErrorCode, SqlError};
+
+use crate::auto_increment::{newly_numbered, number_back, number_behind_rows, wanted_next};
+use crate::charsets::with_new_collations_named;
+use crate::check::{verify_check, verify_exchange, verify_foreign_key};
+use crate::define::{Outcome, Plans};
+use crate::host::SchemaHost;
+use crate::jobs::{run_planned_job, run_undo};
+use crate::lookup::{base_table, check_rename_rights, check_right, define_context, writable_database};
+use crate::policy::check_policies_of;
+use crate::temporary::{alter_temporary_table, unsupported_on_temporary};
+
+pub(crate) async fn alter_table(
+    cx: &StatementContext,
+    host: &mut dyn SchemaHost,
+    alter: &ast::AlterTable,
+    sql: &str,
+) -> Result<Outcome, SqlError> {
+    let alter = &*with_new_collations_named(cx, alter);
+    if let Some(ok) = Box::pin(alter_temporary_table(cx, host, &alter.table, &alter.actions)).await? {
+        return Ok(ok);
+    }
+    let schema = cx.services.schema();
+    let database = writable_database(cx, &schema, alter.table.schema.as_deref())?;
+    let table = base_table(&schema, &database, &alter.table)?;
+    check_right(cx, &database, table.name.lower(), Rights::ALTER, "ALTER")?;
+    host.wait_for_background_job(&table).await?;
+    if alter.actions.iter().any(removes_rows) {
+        check_right(cx, &database, table.name.lower(), Rights::DROP, "DROP")?;
+    }
+    for action in &alter.actions {
+        if let ast::AlterAction::RenameTable(name) = action {
+            let target = writable_database(cx, &schema, name.schema.as_deref())?;
+            check_rename_rights(cx, (&database, table.name.lower()), (&target, &name.name))?;
+        }
+    }
+    check_policies_of(cx, &alter.actions)?;
+    if table.id.is_temporary() && alter.actions.iter().any(places_table) {
+        return Err(unsupported_on_temporary("placement"));
+    }
+
+    let steps = plan_steps(cx, host, &schema, &database, &table, &alter.actions)?;
+    tidewater_ddl::check_new_name(&schema, &table, &steps).map_err(from_ddl)?;
+    if let [AlterStep::Job(JobKind::ExchangePartition { partition, table_id, validates: true, .. })] =
+        &steps[..]
+    {
+        verify_exchange(host, &schema, &table, partition, *table_id).await?;
+    }
+    check_foreign_keys(cx, &schema, &database, &table, &steps)?;
+    if !cx.vars.hot.foreign_key_checks {
+        return run_steps(cx, host, steps, &database, &table, sql).await;
+    }
+    // Rows are verified before, so that a refusal leaves nothing behind, and after, for what clients wrote
+    // meanwhile.
+    for key in foreign_keys::added_by(&steps) {
+        if let Some(key) = foreign_keys::key_before(&steps, &table, &key) {
+            verify_foreign_key(cx, host, table.id, &key).await?;
+        }
+    }
+    run_steps(cx, host, steps, &database, &table, sql).await
+}
+
+pub(crate) async fn create_index(
+    cx: &StatementContext,
+    host: &mut dyn SchemaHost,
+    create: &ast::CreateIndex,
+    sql: &str,
+) -> Result<Outcome, SqlError> {
+    let action = ast::AlterAction::AddConstraint(ast::TableConstraint::Index(create.index.clone()));
+    alter_index(cx, host, &create.table, action, &create.online, sql).await
+}
+
+pub(crate) async fn drop_index(
+    cx: &StatementContext,
+    host: &mut dyn SchemaHost,
+    drop: &ast::DropIndex,
+    sql: &str,
+) -> Result<Outcome, SqlError> {
+    let action = ast::AlterAction::DropIndex { if_exists: drop.if_exists, name: drop.name.clone() };
+    alter_index(cx, host, &drop.table, action, &drop.online, sql).await
+}
+
+async fn alter_index(
+    cx: &StatementContext,
+    host: &mut dyn SchemaHost,
+    table: &ObjectName,
+    action: ast::AlterAction,
+    online: &ast::OnlineOptions,
+    sql: &str,
+) -> Result<Outcome, SqlError> {
+    let alter = ast::AlterTable {
+        table: table.clone(),
+        actions: vec![action, ast::AlterAction::Online(online.clone())],
+    };
+    let actions = &with_new_collations_named(cx, &alter).actions;
+    if let Some(ok) = Box::pin(alter_temporary_table(cx, host, table, actions)).await? {
+        return Ok(ok);
+    }
+    let mut plans = Plans::default();
+    loop {
+        match alter_index_once(cx, host, table, actions, sql).await {
+            Err(error) if plans.again(&error) => {}
+            result => return result,
+        }
+    }
+}
+
+async fn alter_index_once(
+    cx: &StatementContext,
+    host: &mut dyn SchemaHost,
+    table: &ObjectName,
+    actions: &[ast::AlterAction],
+    sql: &str,
+) -> Result<Outcome, SqlError> {
+    let schema = cx.services.schema();
+    let database = writable_database(cx, &schema, table.schema.as_deref())?;
+    let table = base_table(&schema, &database, table)?;
+    check_right(cx, &database, table.name.lower(), Rights::INDEX, "INDEX")?;
+    host.wait_for_background_job(&table).await?;
+    let steps = plan_steps(cx, host, &schema, &database, &table, actions)?;
+    check_foreign_keys(cx, &schema, &database, &table, &steps)?;
+    run_steps(cx, host, steps, &database, &table, sql).await
+}
+
+fn plan_steps(
+    cx: &StatementContext,
+    host: &dyn SchemaHost,
+    schema: &InfoSchema,
+    database: &DbInfo,
+    table: &TableInfo,
+    actions: &[ast::AlterAction],
+) -> Result<Vec<AlterStep>, SqlError> {
+    let context = AlterContext {
+        define: define_context(cx, database),
+        database_id: &|name| schema.database(name).map(|database| database.id),
+        table: &|name| exchanged_table(cx, host, schema, name),
+    };
+    plan_alter(&context, database, table, actions).map_err(from_ddl)
+}
+
+fn check_foreign_keys(
+    cx: &StatementContext,
+    schema: &InfoSchema,
+    database: &DbInfo,
+    table: &TableInfo,
+    steps: &[AlterStep],
+) -> Result<(), SqlError> {
+    let checks = cx.vars.hot.foreign_key_checks.into();
+    foreign_keys::check_alter_with(checks, schema, database, table, steps).map_err(from_ddl)
+}
+
+/// The table that takes the place of a partition.
+fn exchanged_table(
+    cx: &StatementContext,
+    host: &dyn SchemaHost,
+    schema: &InfoSchema,
+    name: &ObjectName,
+) -> Result<(DbId, Arc<TableInfo>), SqlError> {
+    let database = writable_database(cx, schema, name.schema.as_deref())?;
+    if host.temporary_table(database.name.lower(), &name.name).is_some() {
+        return Err(SqlError::with(ErrorCode::PartitionExchangeTempTable, &[&name.name.as_str()]));
+    }
+    if schema.table(database.name.lower(), &name.name).is_some_and(|table| table.is_view()) {
+        return Err(SqlError::with(ErrorCode::CheckNoSuchTable, &[]));
+    }
+    let table = base_table(schema, &database, name)?;
+    check_right(cx, &database, table.name.lower(), Rights::ALTER | Rights::DROP, "ALTER")?;
+    check_right(cx, &database, table.name.lower(), Rights::CREATE | Rights::INSERT, "INSERT")?;
+    Ok((database.id, table))
+}
+
+async fn run_steps(
+    cx: &StatementContext,
+    host: &mut dyn SchemaHost,
+    steps: Vec<AlterStep>,
+    database: &DbInfo,
+    table: &TableInfo,
+    sql: &str,
+) -> Result<Outcome, SqlError> {
+    let mut planned = Some(table.update_ts);
+    // A job that fails takes itself back, but not the jobs before it.
+    let (mut notes, mut way_back) = (Vec::new(), None);
+    for step in steps {
+        match step {
+            AlterStep::Job(kind) => {
+                // Later jobs find what the first has made of the table.
+                let planned = planned.take();
+                let numbered = newly_numbered(&kind, table);
+                let mut next = wanted_next(&kind);
+                if let Some(next) = next.take_if(|_| matches!(kind, JobKind::RebaseAutoIncrement { .. }))
+                    && Box::pin(number_back(cx, host, table, next, sql)).await?
+                {
+                    continue;
+                }
+                if let Err(error) = run_planned_job(cx, host, kind, database, Some(table), planned, sql).await
+                {
+                    if let Some(undo) = way_back {
+                        run_undo(cx, host, undo, database, table, sql).await?;
+                    }
+                    return Err(error);
+                }
+                if let Some(column) = numbered {
+                    number_behind_rows(cx, host, database, table, &column, sql).await?;
+                }
+                if let Some(next) = next {
+                    Box::pin(number_back(cx, host, table, next, sql)).await?;
+                }
+            }
+            AlterStep::VerifyCheck { check, undo } => {
+                if let Err(error) = verify_check(cx, host, table.id, &check).await {
+                    run_undo(cx, host, undo, database, table, sql).await?;
+                    return Err(error);
+                }
+                way_back = Some(undo);
+            }
+            AlterStep::VerifyForeignKey { .. } if !cx.vars.hot.foreign_key_checks => {}
+            AlterStep::VerifyForeignKey { key, undo } => {
+                if let Err(error) = verify_foreign_key(cx, host, table.id, &key).await {
+                    run_undo(cx, host, undo, database, table, sql).await?;
+                    return Err(error);
+                }
+            }
+            AlterStep::Note { code, message } => notes.push((code, message)),
+        }
+    }
+    // Not before the jobs are done: the statement may have to be planned again.
+    for (code, message) in notes {
+        cx.warnings.push_note(code.number(), message);
+    }
+    Ok(Outcome::of_records(cx, 0))
+}
+
+/// Whether an action needs the right to drop tables.
+fn removes_rows(action: &ast::AlterAction) -> bool {
+    matches!(
+        action,
+        ast::AlterAction::DropPartitions { .. }
+            | ast::AlterAction::TruncatePartitions(_)
+            | ast::AlterAction::FirstPartition(_)
+            | ast::AlterAction::ExchangePartition { .. }
+    )
+}
+
+/// Whether an action sets the table's own placement policy.
+fn places_table(action: &ast::AlterAction) -> bool {
+    let ast::AlterAction::Options(options) = action else { return false };
+    options.iter().any(|option| matches!(option, ast::TableOption::PlacementPolicy(_)))
+}

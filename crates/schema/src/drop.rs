@@ -1,0 +1,249 @@
+//! DROP TABLE, DROP VIEW and TRUNCATE TABLE.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use tidewater_accounts::{Rights, is_virtual_database};
+use tidewater_catalog::{DbInfo, JobKind, TableInfo};
+use tidewater_ddl::foreign_keys;
+use tidewater_parser::ast::{self, ObjectName, Temporary};
+use tidewater_statement::StatementContext;
+use tidewater_statement::error::{from_ddl, no_such_table, sql_error, tidb_error, wrong_object};
+use tidewater_types::{ErrorCode, SqlError};
+
+use crate::built_in::{is_built_in_view, warn_kept};
+use crate::define::{Outcome, Plans};
+use crate::host::SchemaHost;
+use crate::jobs::{new_table_id, run_job_with, run_planned_job};
+use crate::lookup::{base_table, check_not_system, check_right, writable_database};
+use crate::presplit::split_new_table;
+use crate::temporary::{drop_temporary_table, truncate_temporary_table};
+
+type Located = (Arc<DbInfo>, Arc<TableInfo>);
+
+pub(crate) async fn drop_table(
+    cx: &StatementContext,
+    host: &mut dyn SchemaHost,
+    drop: &ast::DropTable,
+    sql: &str,
+) -> Result<Outcome, SqlError> {
+    match drop.scope() {
+        Temporary::Local => return drop_temporary_tables(cx, host, drop),
+        Temporary::Global => check_global_temporary(cx, host, &drop.tables)?,
+        Temporary::No => {}
+    }
+    drop_objects(cx, host, &drop.tables, drop.if_exists, false, sql).await
+}
+
+/// DROP TEMPORARY TABLE: all of them or, where one is missing, none.
+fn drop_temporary_tables(
+    cx: &StatementContext,
+    host: &mut dyn SchemaHost,
+    drop: &ast::DropTable,
+) -> Result<Outcome, SqlError> {
+    let mut missing = Vec::new();
+    for name in &drop.tables {
+        let database = cx.database_name(name.schema.as_deref())?;
+        if host.temporary_table(&database, &name.name).is_none() {
+            missing.push(format!("{database}.{}", name.name.as_str()));
+        }
+    }
+    report_missing(cx, &missing, drop.if_exists)?;
+    for name in &drop.tables {
+        drop_temporary_table(cx, host, name)?;
+    }
+    Ok(Outcome::default())
+}
+
+/// Error 8007 if DROP GLOBAL TEMPORARY TABLE names a table of another kind.
+fn check_global_temporary(
+    cx: &StatementContext,
+    host: &dyn SchemaHost,
+    names: &[ObjectName],
+) -> Result<(), SqlError> {
+    let schema = host.schema();
+    for name in names {
+        let database = cx.database_name(name.schema.as_deref())?;
+        let is_global = |table: &TableInfo| table.id.is_temporary() && !table.id.is_of_session();
+        if schema.table(&database, &name.name).is_some_and(|table| !is_global(table)) {
+            return Err(tidb_error(
+                8007,
+                "`drop global temporary table` can only drop global temporary table",
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Error 1051 for what is not there, or a note.
+fn report_missing(cx: &StatementContext, missing: &[String], if_exists: bool) -> Result<(), SqlError> {
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let message = format!("Unknown table '{}'", missing.join(","));
+    if !if_exists {
+        return Err(sql_error(ErrorCode::BadTableError, message));
+    }
+    for name in missing {
+        cx.warnings.push_note(ErrorCode::BadTableError.number(), format!("Unknown table '{name}'"));
+    }
+    Ok(())
+}
+
+pub(crate) async fn drop_view(
+    cx: &StatementContext,
+    host: &mut dyn SchemaHost,
+    drop: &ast::DropView,
+    sql: &str,
+) -> Result<Outcome, SqlError> {
+    drop_objects(cx, host, &drop.views, drop.if_exists, true, sql).await
+}
+
+/// Before any of the tables is dropped: whether others refer to one of them.
+fn check_references(cx: &StatementContext, names: &[ObjectName]) -> Result<(), SqlError> {
+    let schema = cx.services.schema();
+    let mut dropped = Vec::new();
+    for name in names {
+        let database = cx.database_name(name.schema.as_deref())?;
+        let found = schema.database(&database).zip(schema.table(&database, &name.name));
+        dropped.extend(found.filter(|(_, table)| !table.is_view()));
+    }
+    for (database, table) in &dropped {
+        let goes = |_: &DbInfo, other: &TableInfo| dropped.iter().any(|(_, table)| table.id == other.id);
+        foreign_keys::check_drop(&schema, database, table, goes).map_err(from_ddl)?;
+    }
+    Ok(())
+}
+
+/// Warns if a name is that of a built-in view.
+fn keeps_built_in_view(cx: &StatementContext, host: &dyn SchemaHost, name: &ObjectName) -> bool {
+    let found = cx.known_table(&host.schema(), name).ok().filter(|(_, table)| is_built_in_view(table));
+    found.inspect(|(database, view)| warn_kept(cx, &format!("{database}.{}", view.name))).is_some()
+}
+
+/// Finds a table or view and checks that the user may drop it.
+fn object_to_drop(
+    cx: &StatementContext,
+    name: &ObjectName,
+    views: bool,
+) -> Result<Option<Located>, SqlError> {
+    let schema = cx.services.schema();
+    let home = cx.database_name(name.schema.as_deref())?;
+    if is_virtual_database(&home) {
+        return Err(cx.privileges.database_denied(&home));
+    }
+    let Some((database, table)) = schema.database(&home).zip(schema.table(&home, &name.name)) else {
+        return Ok(None);
+    };
+    check_right(cx, database, table.name.lower(), Rights::DROP, "DROP")?;
+    check_not_system(cx, database, table)?;
+    if views && !table.is_view() {
+        return Err(wrong_object(format!("'{}.{}' is not VIEW", database.name, table.name)));
+    }
+    Ok((table.is_view() == views).then(|| (Arc::clone(database), Arc::clone(table))))
+}
+
+async fn drop_objects(
+    cx: &StatementContext,
+    host: &mut dyn SchemaHost,
+    names: &[ObjectName],
+    if_exists: bool,
+    views: bool,
+    sql: &str,
+) -> Result<Outcome, SqlError> {
+    let mut names = names.to_vec();
+    names.retain(|name| !(if_exists && keeps_built_in_view(cx, host, name)));
+    let names = &names[..];
+    if cx.vars.hot.foreign_key_checks && !views {
+        check_references(cx, names)?;
+    }
+    // MySQL drops all of the objects or none, so every name is checked first.
+    let (mut missing, mut seen) = (Vec::new(), BTreeSet::new());
+    for name in names {
+        let database = cx.database_name(name.schema.as_deref())?;
+        if !seen.insert((database.to_lowercase(), name.name.lower())) && !if_exists {
+            return Err(SqlError::with(ErrorCode::NonuniqTable, &[&name.name.as_str()]));
+        }
+        let is_temporary = !views && host.temporary_table(&database, &name.name).is_some();
+        if !is_temporary && object_to_drop(cx, name, views)?.is_none() {
+            missing.push(format!("{database}.{}", name.name.as_str()));
+        }
+    }
+    report_missing(cx, &missing, if_exists)?;
+    let mut plans = Plans::default();
+    // The first job waits for all tables, so that a timeout behind an open transaction drops none.
+    let is_stored = |(database, table): &Located| {
+        views || host.temporary_table(database.name.lower(), table.name.lower()).is_none()
+    };
+    let found = names.iter().filter_map(|name| object_to_drop(cx, name, views).ok().flatten());
+    let mut later_tables: Vec<_> = found.filter(is_stored).map(|(_, table)| table.id).collect();
+    for name in names {
+        if !views && drop_temporary_table(cx, host, name)? {
+            continue;
+        }
+        loop {
+            let Some((database, table)) = object_to_drop(cx, name, views)? else {
+                // Without IF EXISTS, another session has dropped it since the check.
+                if !if_exists {
+                    let database = cx.database_name(name.schema.as_deref())?;
+                    report_missing(cx, &[format!("{database}.{}", name.name.as_str())], false)?;
+                }
+                break;
+            };
+            let kind = if views { JobKind::DropView } else { JobKind::DropTable };
+            let mut options = tidewater_ddl::JobOptions::default();
+            (options.planned, options.later_tables) = (Some(table.update_ts), &later_tables[..]);
+            let dropped = run_job_with(cx, host, kind, &database, Some(&table), options, sql).await;
+            if dropped.is_ok() {
+                later_tables.clear();
+            } else if cx.vars.hot.foreign_key_checks && !views {
+                // A foreign key may have been added while the job waited.
+                check_references(cx, names)?;
+            }
+            match dropped {
+                Err(error) if plans.again(&error) => {}
+                dropped => break dropped?,
+            }
+        }
+    }
+    Ok(Outcome::default())
+}
+
+pub(crate) async fn truncate_table(
+    cx: &StatementContext,
+    host: &mut dyn SchemaHost,
+    name: &ObjectName,
+    sql: &str,
+) -> Result<Outcome, SqlError> {
+    if truncate_temporary_table(cx, host, name)? {
+        return Ok(Outcome::default());
+    }
+    let schema = cx.services.schema();
+    let home = cx.database_name(name.schema.as_deref())?;
+    if !is_virtual_database(&home)
+        && !schema.table(&home, &name.name).is_some_and(|table| table.is_base_table())
+    {
+        return Err(no_such_table(&home, &name.name));
+    }
+    let database = writable_database(cx, &schema, name.schema.as_deref())?;
+    let table = base_table(&schema, &database, name)?;
+    check_right(cx, &database, table.name.lower(), Rights::DROP, "DROP")?;
+    check_not_system(cx, &database, &table)?;
+    if cx.vars.hot.foreign_key_checks {
+        foreign_keys::check_truncate(&schema, &database, &table).map_err(from_ddl)?;
+    }
+    let kind = if table.id.is_temporary() { Temporary::Global } else { Temporary::No };
+    let new_id = new_table_id(cx, kind).await?;
+    run_planned_job(
+        cx,
+        host,
+        JobKind::TruncateTable { new_id },
+        &database,
+        Some(&table),
+        Some(table.update_ts),
+        sql,
+    )
+    .await?;
+    split_new_table(cx, host, new_id).await?;
+    Ok(Outcome::default())
+}

@@ -1,0 +1,85 @@
+//! The garbage collection worker: old versions below the safe point, and the data of dropped tables. And what keeps it
+//! from taking what the sessions of this node read: every node claims that, whoever collects.
+
+use std::time::Duration;
+
+use tidewater_codec::{Key, StartTs, TimeStamp};
+use tidewater_statement::Services;
+use tidewater_statement::error::{from_ddl, from_txn};
+use tidewater_sysvars::duration_secs;
+use tidewater_txn::TxnError;
+use tidewater_types::SqlError;
+use tokio::time::Instant;
+
+/// Shortest time between two rounds.
+const INTERVAL_SECS_MIN: u64 = 10;
+
+/// How long a node that is closed tries to give its claim up.
+const DISCLAIM_PATIENCE: Duration = Duration::from_secs(2);
+
+/// Keeps what the sessions of this node read from garbage collection, as long as `tidb_gc_max_wait_time` allows.
+pub async fn claim_versions(services: &Services) -> Result<(), TxnError> {
+    let longest = services.global_variable("tidb_gc_max_wait_time").and_then(|text| text.parse().ok());
+    let longest = Duration::from_secs(longest.unwrap_or(86_400));
+    services.client.claim_versions(&claim_name(services), longest).await
+}
+
+/// Gives the claim up; else it would last some minutes longer.
+pub async fn disclaim_versions(services: &Services) {
+    let name = claim_name(services);
+    let disclaimed = tokio::time::timeout(DISCLAIM_PATIENCE, services.client.disclaim_versions(&name));
+    if !matches!(disclaimed.await, Ok(Ok(()))) {
+        tracing::info!("the placement driver keeps garbage for this node a while longer");
+    }
+}
+
+fn claim_name(services: &Services) -> String {
+    format!("tidewater-sql-{}", services.ddl.node())
+}
+
+/// Returns the pause between rounds of [`collect_garbage`].
+pub fn gc_interval(services: &Services) -> Duration {
+    let secs =
+        services.global_variable("tidb_gc_run_interval").and_then(|text| duration_secs(&text)).unwrap_or(600);
+    Duration::from_secs(secs.max(INTERVAL_SECS_MIN))
+}
+
+/// Runs one round unless `tidb_gc_enable` is off. One node of a cluster is enough.
+pub async fn collect_garbage(services: &Services) -> Result<(), SqlError> {
+    if !services.variables.is_on("tidb_gc_enable") {
+        return Ok(());
+    }
+    let started = Instant::now();
+    let collected = round(services).await;
+    metrics::histogram!("tidewater_gc_round_seconds").record(started.elapsed());
+    let result = if collected.is_ok() { "ok" } else { "error" };
+    metrics::counter!("tidewater_gc_rounds_total", "result" => result).increment(1);
+    let safe_point_secs = collected?.0.physical_ms() as f64 / 1e3;
+    metrics::gauge!("tidewater_gc_safe_point_timestamp_seconds").set(safe_point_secs);
+    Ok(())
+}
+
+/// One round: everything older than `tidb_gc_life_time` that no running transaction on any node needs.
+async fn round(services: &Services) -> Result<StartTs, SqlError> {
+    let life_secs =
+        services.global_variable("tidb_gc_life_time").and_then(|text| duration_secs(&text)).unwrap_or(600);
+    let now = services.client.current_timestamp().await.map_err(|error| from_txn(&error))?;
+    let wanted = StartTs(TimeStamp::compose(now.physical_ms().saturating_sub(life_secs * 1000), 0));
+    let safe_point = services.client.collect_garbage(wanted).await.map_err(|error| from_txn(&error))?;
+    tidewater_ddl::StagedTable::discard_abandoned(&services.ddl).await.map_err(from_ddl)?;
+    // What was dropped as of the safe point: nobody reads as of then any more.
+    for (key, range) in services.ddl.dropped_at(safe_point).await.map_err(from_ddl)? {
+        let doomed = Key::new(range.start)..Key::new(range.end);
+        services.client.destroy_range(doomed).await.map_err(|error| from_txn(&error))?;
+        services
+            .ddl
+            .with_meta(move |meta| {
+                let key = key.clone();
+                Box::pin(async move { meta.forget_delete_range(key) })
+            })
+            .await
+            .map_err(from_ddl)?;
+        metrics::counter!("tidewater_gc_ranges_destroyed_total").increment(1);
+    }
+    Ok(safe_point)
+}

@@ -1,0 +1,69 @@
+//! The SQL statements that define and maintain schema objects, and the background work that follows from them.
+//!
+//! Sits above `ddl`, which executes jobs, and below `session`. A statement is checked here against the account's
+//! privileges and the session's variables, and becomes one or more jobs.
+//!
+//! # Invariants
+//! * **The catalog changes only through jobs.** If another statement changes a table first, the job is refused before
+//!   it has any effect, and the statement is checked again.
+//! * **No session state lives here.** Locks, transactions and temporary tables are behind [`SchemaHost`].
+//! * **No task is spawned here.** The caller schedules each round of background work.
+//!
+//! # Tour
+//! | Statements | Entry point |
+//! | --- | --- |
+//! | CREATE, ALTER, DROP, RENAME, TRUNCATE | [`define()`] |
+//! | CHECK, CHECKSUM, OPTIMIZE, REPAIR | [`maintain_tables`] |
+//! | ADMIN | [`run_admin`] |
+//! | SPLIT TABLE | [`split_table`] |
+//!
+//! [`TtlScheduler`], [`PlacementSync`] and [`collect_garbage`] are the background work.
+
+#![recursion_limit = "256"]
+
+mod admin;
+mod alter;
+mod auto_increment;
+mod built_in;
+mod charsets;
+mod check;
+mod counters;
+mod create;
+mod database;
+mod define;
+mod drop;
+mod gc;
+mod host;
+mod jobs;
+mod lookup;
+mod maintain;
+mod options;
+mod placement;
+mod policy;
+mod presplit;
+mod program;
+mod regions;
+mod rename;
+mod repair_index;
+mod scatter;
+mod schedule;
+mod selected;
+mod sequence;
+mod temporary;
+#[cfg(test)]
+mod testing;
+mod ttl;
+mod view;
+mod view_text;
+
+pub use admin::{check_admin, run_admin};
+pub use charsets::note_replaced_collations;
+pub use counters::configure_auto_increment;
+pub use define::{Outcome, define};
+pub use gc::{claim_versions, collect_garbage, disclaim_versions, gc_interval};
+pub use host::{Fill, SchemaHost, TableLock, TableRegions, TemporaryChange};
+pub use maintain::{maintain_partitions, maintain_tables, maintenance_of};
+pub use placement::PlacementSync;
+pub use program::end_event;
+pub use regions::{key_ranges, split_table};
+pub use ttl::{TtlHost, TtlScheduler, TypedValues};

@@ -1,0 +1,200 @@
+//! CHECK, CHECKSUM, OPTIMIZE and REPAIR TABLE.
+
+use std::sync::Arc;
+
+use tidewater_accounts::Rights;
+use tidewater_catalog::TableInfo;
+use tidewater_codec::{Key, PhysicalTableId, RowPlace, physical_key};
+use tidewater_ddl::table_layout;
+use tidewater_parser::ast::{self, MaintainTable, MaintainVerb};
+use tidewater_statement::error::{from_table, from_txn, sql_error};
+use tidewater_statement::{ResultTable, StatementContext, text, text_type};
+use tidewater_table::TableLayout;
+use tidewater_txn::Snapshot;
+use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, TimeZone};
+
+/// Rows that ADMIN CHECK TABLE compares at a time.
+const CHECK_ROWS: usize = 1024;
+
+/// What `ALTER TABLE .. CHECK | OPTIMIZE | REPAIR PARTITION` asks for, and for which partitions.
+pub fn maintenance_of(alter: &ast::AlterTable) -> Option<(MaintainTable, &[ast::Ident])> {
+    let [ast::AlterAction::MaintainPartitions { verb, names }] = &alter.actions[..] else { return None };
+    let verb = match verb.as_str() {
+        "CHECK" => MaintainVerb::Check,
+        "OPTIMIZE" => MaintainVerb::Optimize,
+        "REPAIR" => MaintainVerb::Repair,
+        _ => return None,
+    };
+    Some((MaintainTable { verb, tables: vec![alter.table.clone()], options: Vec::new() }, names))
+}
+
+/// Does for the whole table what is asked for some partitions.
+pub async fn maintain_partitions(
+    cx: &StatementContext,
+    maintain: MaintainTable,
+    names: &[ast::Ident],
+) -> Result<ResultTable, SqlError> {
+    let (_, table) = cx.known_table(&cx.services.schema(), &maintain.tables[0])?;
+    if table.partition.is_none() {
+        return Err(SqlError::with(ErrorCode::PartitionMgmtOnNonpartitioned, &[]));
+    }
+    table.named_partitions(names.iter().map(ast::Ident::as_str))?;
+    maintain_tables(cx, &maintain).await
+}
+
+/// Runs CHECK, CHECKSUM, OPTIMIZE or REPAIR TABLE.
+pub async fn maintain_tables(
+    cx: &StatementContext,
+    maintain: &MaintainTable,
+) -> Result<ResultTable, SqlError> {
+    let schema = cx.services.schema();
+    let mut rows = Vec::new();
+    for name in &maintain.tables {
+        let full_name = format!("{}.{}", cx.database_name(name.schema.as_deref())?, name.name.as_str());
+        let found = cx.known_table(&schema, name);
+        if maintain.verb == MaintainVerb::Checksum {
+            let sum = match found {
+                Ok((database, table)) => {
+                    cx.privileges.check_table(&database, table.name.lower(), Rights::SELECT, "SELECT")?;
+                    Datum::UInt(checksum(cx, &table).await?)
+                }
+                Err(error) => {
+                    cx.warnings.push_error(&error);
+                    Datum::Null
+                }
+            };
+            rows.push(vec![text(full_name), sum]);
+            continue;
+        }
+        let verb = match maintain.verb {
+            MaintainVerb::Check => "check",
+            MaintainVerb::Checksum => "checksum",
+            MaintainVerb::Optimize => "optimize",
+            MaintainVerb::Repair => "repair",
+        };
+        let mut push = |kind: &str, message: &str| {
+            rows.push(vec![text(full_name.clone()), text(verb), text(kind), text(message)]);
+        };
+        match found {
+            Err(error) => {
+                push("Error", &error.message);
+                push("status", "Operation failed");
+            }
+            Ok((_, table)) if maintain.verb == MaintainVerb::Check && table.is_base_table() => {
+                match check_indexes(cx, &table).await {
+                    Ok(()) => push("status", "OK"),
+                    Err(error) => push("error", &error.message),
+                }
+            }
+            Ok(_) => push("status", "OK"),
+        }
+    }
+    let table = if maintain.verb == MaintainVerb::Checksum {
+        ResultTable::new(&[("Table", text_type()), ("Checksum", FieldType::uint())], rows)
+    } else {
+        ResultTable::of_text(&["Table", "Op", "Msg_type", "Msg_text"], rows)
+    };
+    Ok(table)
+}
+
+/// A number that changes when a row does: the exclusive or of the rows' CRCs.
+async fn checksum(cx: &StatementContext, table: &TableInfo) -> Result<u64, SqlError> {
+    let ts = cx.services.current_ts().await?;
+    let snapshot = cx.services.client.snapshot(tidewater_codec::StartTs(ts));
+    let mut sum = 0u64;
+    for physical in table.physical_tables() {
+        let mut scan = snapshot.scan(physical_key::row_range(physical));
+        while let Some((key, value)) = scan.next().await.map_err(|error| from_txn(&error))? {
+            let mut crc = 0xcbf2_9ce4_8422_2325u64;
+            for byte in key.as_bytes().iter().chain(value.iter()) {
+                crc = (crc ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
+            }
+            sum ^= crc;
+        }
+    }
+    Ok(sum & 0xffff_ffff)
+}
+
+/// Compares every index with the rows, both ways, in one snapshot.
+pub(crate) async fn check_indexes(cx: &StatementContext, table: &Arc<TableInfo>) -> Result<(), SqlError> {
+    let ts = cx.services.current_ts().await?;
+    let snapshot = cx.services.client.snapshot(tidewater_codec::StartTs(ts));
+    let layout = table_layout(table, &TimeZone::utc());
+    let mut expected = EntryCounts::new();
+    for physical in table.physical_tables() {
+        check_physical(&snapshot, &layout, physical, &mut expected).await?;
+    }
+    for ((place, index), rows) in expected {
+        let (mut scan, mut entries) = (snapshot.scan(physical_key::index_range(place, index)), 0);
+        while scan.next().await.map_err(|error| from_txn(&error))?.is_some() {
+            entries += 1;
+        }
+        if let Some(index) = table.index_by_id(index).filter(|_| entries != rows) {
+            return Err(inconsistent(
+                table,
+                &format!("index:{}, {entries} index entries, {rows} rows", index.name),
+            ));
+        }
+    }
+    Ok(())
+}
+
+type EntryCounts = std::collections::BTreeMap<(PhysicalTableId, tidewater_codec::IndexId), u64>;
+
+/// Looks up the entries of each row of a table, or of one of its partitions, and counts them.
+async fn check_physical(
+    snapshot: &Snapshot,
+    layout: &TableLayout,
+    physical: PhysicalTableId,
+    expected: &mut EntryCounts,
+) -> Result<(), SqlError> {
+    let table = &*layout.info;
+    let mut scan = snapshot.scan(physical_key::row_range(physical));
+    let mut batch: Vec<(Key, Vec<u8>, String)> = Vec::new();
+    loop {
+        let next = scan.next().await.map_err(|error| from_txn(&error))?;
+        let at_end = next.is_none();
+        if let Some((key, value)) = next {
+            let (_, handle) = physical_key::decode_row_key(key.as_bytes())
+                .map_err(|error| inconsistent(table, &error.to_string()))?;
+            let row = layout.decode_row(&handle, &value).map_err(from_table)?;
+            let (row, _) = layout.complete_stored(&row);
+            let place = RowPlace { table: physical, handle };
+            for index in table.public_indices().filter(|index| layout.has_entries(index)) {
+                for entry in layout.entries_at(index, &row, &place).map_err(from_table)? {
+                    *expected.entry((table.place_of_entries(index, physical), index.id)).or_default() += 1;
+                    batch.push((
+                        entry.key,
+                        entry.value,
+                        format!("index:{}, handle:{}", index.name, place.handle),
+                    ));
+                }
+            }
+        }
+        if batch.len() >= CHECK_ROWS || at_end {
+            let found = snapshot
+                .batch_get(batch.iter().map(|(key, ..)| key))
+                .await
+                .map_err(|error| from_txn(&error))?;
+            for (key, value, what) in batch.drain(..) {
+                if found.get(&key).is_none_or(|stored| stored[..] != value[..]) {
+                    return Err(inconsistent(table, &what));
+                }
+            }
+        }
+        if at_end {
+            break;
+        }
+    }
+    for index in table.public_indices().filter(|index| layout.has_entries(index)) {
+        expected.entry((table.place_of_entries(index, physical), index.id)).or_default();
+    }
+    Ok(())
+}
+
+pub(crate) fn inconsistent(table: &TableInfo, what: &str) -> SqlError {
+    sql_error(
+        ErrorCode::AdminCheckTable,
+        format!("Inconsistent data found between table and index: table:{}, {what}", table.name),
+    )
+}

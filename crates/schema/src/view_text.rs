@@ -1,0 +1,218 @@
+//! The query of a view as it is kept, and the names of the view's columns.
+
+use std::collections::BTreeSet;
+
+use tidewater_parser::ast::{self, ColumnName, Expr, JoinConstraint, SelectItem, TableRef};
+use tidewater_parser::compact;
+use tidewater_parser::visit::{Visitor, qualify, walk};
+use tidewater_planner::OutputColumn;
+use tidewater_statement::error::sql_error;
+use tidewater_types::{ErrorCode, SqlError};
+
+/// Longest name of a column, in characters.
+const NAME_MAX: usize = 64;
+
+/// What a view is defined by.
+pub(crate) struct Definition {
+    pub(crate) select: String,
+    pub(crate) columns: Vec<String>,
+}
+
+/// Refuses a query whose rows depend on who asks for them: 1351.
+pub(crate) fn check_variables(query: &ast::Query) -> Result<(), SqlError> {
+    struct Search(bool);
+    impl Visitor for Search {
+        fn expression(&mut self, expr: &Expr) {
+            self.0 |= matches!(
+                expr,
+                Expr::SystemVariable(_) | Expr::UserVariable(_) | Expr::Assign { .. } | Expr::Parameter(_)
+            );
+        }
+    }
+    let mut search = Search(false);
+    walk(&mut ast::Statement::Query(Box::new(query.clone())), &mut search);
+    if search.0 { Err(SqlError::with(ErrorCode::ViewSelectVariable, &[])) } else { Ok(()) }
+}
+
+/// The definition of a view whose query gives these fields. All that the text names is qualified and has a name: what
+/// `*` stands for does not change when a table gets another column.
+pub(crate) fn view_definition(
+    query: &ast::Query,
+    fields: &[OutputColumn],
+    named: &[ast::Ident],
+    home: &str,
+) -> Result<Definition, SqlError> {
+    let mut query = query.clone();
+    if let Some(select) = first_select(&mut query.body) {
+        expand_wildcards(select, fields);
+    }
+    let items = first_select(&mut query.body).map(|select| &mut select.items);
+    let columns = match items {
+        _ if !named.is_empty() => named.iter().map(|name| name.0.clone()).collect(),
+        Some(items) if items.len() == fields.len() && !items.iter().any(is_wildcard) => name_columns(items)?,
+        _ => fields.iter().map(|field| field.name.to_string()).collect(),
+    };
+    check_names(&columns)?;
+    let mut statement = ast::Statement::Query(Box::new(query));
+    qualify(&mut statement, home);
+    walk(&mut statement, &mut NameItems);
+    Ok(Definition { select: compact(&statement.to_string(), true), columns })
+}
+
+fn check_names(columns: &[String]) -> Result<(), SqlError> {
+    let mut known = BTreeSet::new();
+    for name in columns {
+        check_name(name, ErrorCode::WrongColumnName)?;
+        if !known.insert(name.to_lowercase()) {
+            return Err(duplicate(name));
+        }
+    }
+    Ok(())
+}
+
+/// Checks the name of a view or of one of its columns.
+pub(crate) fn check_name(name: &str, malformed: ErrorCode) -> Result<(), SqlError> {
+    if name.chars().count() > NAME_MAX {
+        return Err(sql_error(ErrorCode::TooLongIdent, format!("Identifier name '{name}' is too long")));
+    }
+    if name.is_empty() || name.ends_with(' ') { Err(SqlError::with(malformed, &[&name])) } else { Ok(()) }
+}
+
+fn duplicate(name: &str) -> SqlError {
+    sql_error(ErrorCode::DupFieldname, format!("Duplicate column name '{name}'"))
+}
+
+/// The SELECT that names the columns of a query.
+fn first_select(body: &mut ast::QueryBody) -> Option<&mut ast::Select> {
+    match body {
+        ast::QueryBody::Select(select) => Some(select),
+        ast::QueryBody::SetOperation(operation) => first_select(&mut operation.first),
+        ast::QueryBody::Query(query) => first_select(&mut query.body),
+        ast::QueryBody::Table(_) | ast::QueryBody::Values(_) => None,
+    }
+}
+
+fn is_wildcard(item: &SelectItem) -> bool {
+    !matches!(item, SelectItem::Expr { .. })
+}
+
+/// Puts the columns that `*` stands for in its place. It stays where tables share columns, which belong to none.
+fn expand_wildcards(select: &mut ast::Select, fields: &[OutputColumn]) {
+    if select.from.iter().any(shares_columns) {
+        return;
+    }
+    let mut expanded = Vec::with_capacity(fields.len());
+    let mut left = fields;
+    for (at, item) in select.items.iter().enumerate() {
+        let behind = &select.items[at + 1..];
+        let count = match item {
+            SelectItem::Expr { .. } => 1,
+            SelectItem::Wildcard if behind.iter().any(is_wildcard) => return,
+            SelectItem::Wildcard => left.len().saturating_sub(behind.len()),
+            SelectItem::QualifiedWildcard(table) => {
+                let is_of_table = |field: &&OutputColumn| table.name.eq_ignore_case(&field.table);
+                left.iter().take_while(is_of_table).count()
+            }
+        };
+        let Some((these, rest)) = left.split_at_checked(count) else { return };
+        left = rest;
+        if !is_wildcard(item) {
+            expanded.push(item.clone());
+            continue;
+        }
+        for field in these {
+            let column = ColumnName {
+                // An alias, or a query of its own, is in no database.
+                schema: (field.table == field.org_table && !field.db.is_empty()).then(|| (*field.db).into()),
+                table: (!field.table.is_empty()).then(|| (*field.table).into()),
+                name: (*field.name).into(),
+            };
+            let alias = Some((*field.name).into());
+            expanded.push(SelectItem::Expr {
+                expr: Expr::Column(column),
+                alias,
+                text: ast::SourceText::default(),
+            });
+        }
+    }
+    if left.is_empty() {
+        select.items = expanded;
+    }
+}
+
+/// Whether a join gives a column only once that both sides have.
+fn shares_columns(table: &TableRef) -> bool {
+    match table {
+        TableRef::Table(_) | TableRef::Derived(_) | TableRef::Json(_) => false,
+        TableRef::Join(join) => {
+            join.natural
+                || matches!(join.constraint, Some(JoinConstraint::Using(_)))
+                || tidewater_types::deeper(|| shares_columns(&join.left) || shares_columns(&join.right))
+        }
+    }
+}
+
+/// The names of the columns. Those that only come from the text of an expression give way to the others.
+fn name_columns(items: &mut [SelectItem]) -> Result<Vec<String>, SqlError> {
+    let is_given = |item: &SelectItem| {
+        matches!(
+            item,
+            SelectItem::Expr { alias: Some(_), .. } | SelectItem::Expr { expr: Expr::Column(_), .. }
+        )
+    };
+    let mut taken = BTreeSet::new();
+    for item in items.iter().filter(|item| is_given(item)) {
+        let name = item.name().unwrap_or_default();
+        if !taken.insert(name.to_lowercase()) {
+            return Err(duplicate(&name));
+        }
+    }
+    let mut names = Vec::with_capacity(items.len());
+    for (at, item) in items.iter_mut().enumerate() {
+        let mut name = item.name().unwrap_or_default();
+        if name.is_empty() || name.ends_with(' ') || name.chars().count() > NAME_MAX {
+            name = format!("name_exp_{}", at + 1);
+            taken.insert(name.clone());
+        } else if !is_given(item) && !taken.insert(name.to_lowercase()) {
+            let others = (1..).map(|number| format!("Name_exp_{number}_{name}"));
+            let mut free = std::iter::once(format!("Name_exp_{name}")).chain(others);
+            name = free.find(|free| taken.insert(free.to_lowercase())).unwrap_or_default();
+            if let SelectItem::Expr { alias, .. } = item {
+                *alias = Some(name.as_str().into());
+            }
+        }
+        names.push(name);
+    }
+    Ok(names)
+}
+
+/// Gives each member of a select list the name that its column has.
+struct NameItems;
+
+impl Visitor for NameItems {
+    fn items(&mut self, items: &mut Vec<SelectItem>) {
+        for item in items {
+            let name = item.name().filter(|name| !name.is_empty());
+            if let (SelectItem::Expr { alias: alias @ None, .. }, Some(name)) = (item, name) {
+                *alias = Some(name.as_str().into());
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::parse;
+
+    #[test]
+    fn variables_are_found_in_subqueries() {
+        for (value, code) in [("1", None), ("@a", Some(1351)), ("@@sql_mode", Some(1351))] {
+            let ast::Statement::Query(query) = parse(&format!("SELECT * FROM (SELECT (SELECT {value})) d"))
+            else {
+                panic!("not a query")
+            };
+            assert_eq!(check_variables(&query).err().map(|error| error.code), code);
+        }
+    }
+}

@@ -138,6 +138,10 @@ impl Default for NodeConfig {
 }
 
 impl NodeConfig {
+    pub(crate) fn now_unix_s(&self) -> i64 {
+        self.clock.now_micros() / 1_000_000
+    }
+
     pub(crate) fn read_limits(&self) -> ReadLimits {
         ReadLimits { requests: self.split_qps_threshold, bytes: self.split_byte_threshold }
     }

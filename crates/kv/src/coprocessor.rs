@@ -39,6 +39,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
 use tidewater_executor::{ExecError, MemoryTracker};
+use tidewater_meter::inherit;
 use tidewater_proto::{coprocessor, kvrpcpb, tipb};
 
 use crate::error::CommandError;
@@ -131,7 +132,7 @@ pub(crate) async fn execute(
 ) -> coprocessor::Response {
     if request.tp == REQUEST_TYPE_CHECKSUM {
         let running = checksum::run(request, view);
-        return AbortOnDrop(compute.spawn(running)).join().await.unwrap_or_else(error_response);
+        return AbortOnDrop(compute.spawn(inherit(running))).join().await.unwrap_or_else(error_response);
     }
     let result = match prepare(request, view, config) {
         Err(error) => Err(error),
@@ -139,7 +140,7 @@ pub(crate) async fn execute(
             let mut running = Box::pin(task.run());
             match futures::poll!(&mut running) {
                 Poll::Ready(result) => result,
-                Poll::Pending => AbortOnDrop(compute.spawn(running)).join().await,
+                Poll::Pending => AbortOnDrop(compute.spawn(inherit(running))).join().await,
             }
         }
     };
@@ -272,8 +273,10 @@ impl Task {
         let read =
             kvrpcpb::ScanDetailV2 { processed_versions: self.source.lock().given(), ..Default::default() };
         let answer = Answer { dag: &self.dag, pipeline: &self.pipeline, range_counts };
+        let data = answer.encode(chunks)?;
+        self.source.lock().record_traffic(data.len());
         Ok(coprocessor::Response {
-            data: answer.encode(chunks)?.into(),
+            data: data.into(),
             can_be_cached: scanned.is_none(),
             exec_details_v2: Some(kvrpcpb::ExecDetailsV2 { scan_detail_v2: Some(read) }),
             range: scanned,

@@ -7,6 +7,7 @@
 
 use std::{collections::VecDeque, time::Duration};
 
+use bytes::Bytes;
 use tidewater_codec::{Key, StartTs};
 use tidewater_proto::deadlock::{DeadlockRequest, DeadlockRequestType, DeadlockResponse, WaitForEntry};
 use tokio::{sync::mpsc, time::Instant};
@@ -34,7 +35,8 @@ pub(crate) enum WaitEvent {
 #[derive(Default)]
 pub(crate) struct Detector {
     graph: WaitGraph,
-    reported: VecDeque<(Instant, WaitEdge)>,
+    /// Each edge with the opaque description that its store sent.
+    reported: VecDeque<(Instant, WaitEdge, Bytes)>,
 }
 
 impl Detector {
@@ -47,12 +49,16 @@ impl Detector {
         let Ok(kind) = DeadlockRequestType::try_from(request.tp) else { return DeadlockResponse::default() };
         match kind {
             DeadlockRequestType::Detect => match self.graph.add(&edge) {
-                Ok(()) => self.reported.push_back((Instant::now(), edge)),
+                Ok(()) => self.reported.push_back((
+                    Instant::now(),
+                    edge,
+                    Bytes::copy_from_slice(&entry.resource_group_tag),
+                )),
                 Err(chain) => {
                     return DeadlockResponse {
                         entry: Some(entry.clone()),
                         deadlock_key_hash: chain.last().map_or(entry.key_hash, |last| key_hash(&last.key)),
-                        wait_chain: chain.iter().map(wait_for_entry).collect(),
+                        wait_chain: chain.iter().map(|edge| self.entry_of(edge)).collect(),
                     };
                 }
             },
@@ -62,10 +68,18 @@ impl Detector {
         DeadlockResponse::default()
     }
 
+    fn entry_of(&self, edge: &WaitEdge) -> WaitForEntry {
+        let report = self.reported.iter().rfind(|(_, reported, _)| reported == edge);
+        WaitForEntry {
+            resource_group_tag: report.map(|(.., tag)| tag.clone()).unwrap_or_default(),
+            ..wait_for_entry(edge)
+        }
+    }
+
     fn forget_old(&mut self) {
-        while let Some((at, _)) = self.reported.front()
+        while let Some((at, ..)) = self.reported.front()
             && at.elapsed() > EDGE_LIFETIME
-            && let Some((_, edge)) = self.reported.pop_front()
+            && let Some((_, edge, _)) = self.reported.pop_front()
         {
             self.graph.remove(&edge);
         }

@@ -280,6 +280,8 @@ pub trait Engine: Send + Sync {
     fn write_error(&self) -> Option<EngineError> {
         None
     }
+    /// Updates the engine's gauges. The node calls this every ten seconds.
+    fn publish_metrics(&self) {}
     /// The files in which damage was found and which are still in use.
     fn damaged_files(&self) -> Vec<std::path::PathBuf> {
         Vec::new()

@@ -11,6 +11,8 @@
 //! A request returns after a short time, so that its client can check whether the holder is alive. Meanwhile its place
 //! is *parked*. When an edge would close a cycle, the lightest waiter of the cycle fails.
 
+mod history;
+
 use std::{
     collections::BTreeMap,
     sync::{
@@ -22,6 +24,9 @@ use std::{
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use tidewater_codec::StartTs;
+use tidewater_meter::{RequestTag, current_tag};
+use tidewater_proto::diagnosticspb::{LockOwner, LockWait};
+use tidewater_types::clock::WallClock;
 use tokio::{
     sync::{Notify, mpsc},
     time::{Duration, Instant},
@@ -32,8 +37,10 @@ use crate::{
     detector::WaitEvent,
     error::CommandError,
     mvcc::DataKey,
+    pessimistic::PessimisticLocks,
     shared_locks::SharedLocks,
 };
+use history::History;
 
 /// How long a place is kept for a client that is expected to repeat its request.
 const PARKING_TIME: Duration = Duration::from_secs(1);
@@ -77,8 +84,8 @@ pub(crate) enum Wake {
     Cancelled,
 }
 
-#[derive(Default)]
 struct State {
+    locks: Arc<PessimisticLocks>,
     edges: Edges,
     queues: BTreeMap<DataKey, Queue>,
 }
@@ -95,6 +102,9 @@ struct Waiter {
     /// Its edges in the graph.
     blockers: Blockers,
     since: Instant,
+    since_unix_us: i64,
+    tag: RequestTag,
+    first_blocker: Option<LockOwner>,
     signal: Arc<Notify>,
     is_parked: bool,
     /// Once set, the waiter neither blocks nor is blocked.
@@ -104,8 +114,14 @@ struct Waiter {
 type Blockers = SmallVec<[StartTs; 2]>;
 
 impl LockWaits {
-    pub(crate) fn new(shared: Arc<SharedLocks>) -> Self {
-        Self { tickets: AtomicUsize::new(0), shared, state: Mutex::default() }
+    pub(crate) fn new(locks: Arc<PessimisticLocks>, clock: Arc<dyn WallClock>) -> Self {
+        let shared = locks.shared.clone();
+        let edges = Edges { history: History::new(clock), graph: WaitGraph::default(), listener: None };
+        Self {
+            tickets: AtomicUsize::new(0),
+            shared,
+            state: Mutex::new(State { locks, edges, queues: BTreeMap::new() }),
+        }
     }
 
     /// Reports every wait to `listener` from now on.
@@ -113,10 +129,12 @@ impl LockWaits {
         self.state.lock().edges.listener = Some(listener);
     }
 
-    /// Fails a waiter whose edge closes a cycle across stores.
-    pub(crate) fn break_circle(&self, edge: WaitEdge, mut chain: Vec<WaitEdge>) {
+    /// Fails a waiter whose edge closes a cycle across stores. `waits` describes the edges of `chain`.
+    pub(crate) fn break_circle(&self, edge: WaitEdge, mut chain: Vec<WaitEdge>, mut waits: Vec<LockWait>) {
         chain.push(edge.clone());
-        self.state.lock().fail(&edge, chain, |waiter| waiter.blockers.contains(&edge.holder));
+        let mut state = self.state.lock();
+        waits.push(state.describe(&edge));
+        state.fail(&edge, chain, waits, |waiter| waiter.blockers.contains(&edge.holder));
     }
 
     /// The first waiter that a request must not overtake.
@@ -140,7 +158,7 @@ impl LockWaits {
         self.tickets.fetch_add(1, Ordering::SeqCst);
         let ticket = Ticket { waits: self.clone(), key, signal: Arc::default() };
         let mut state = self.state.lock();
-        let State { edges, queues } = &mut *state;
+        let State { edges, queues, .. } = &mut *state;
         let queue = queues.entry(ticket.key.clone()).or_default();
         queue.exclusive = exclusive;
         let is_resumed = |waiter: &&mut Waiter| match &previous {
@@ -158,6 +176,9 @@ impl LockWaits {
                 requester,
                 blockers: Blockers::new(),
                 since: Instant::now(),
+                since_unix_us: edges.history.now_unix_us(),
+                tag: current_tag().unwrap_or_default(),
+                first_blocker: None,
                 signal: ticket.signal.clone(),
                 is_parked: false,
                 failure: None,
@@ -165,6 +186,7 @@ impl LockWaits {
             queue.waiters.insert(place, waiter);
         }
         state.refresh(&ticket.key, &self.sharers(&ticket.key));
+        state.note_first_blocker(&ticket.key, requester.start_ts);
         // Dropping the previous ticket takes the mutex.
         drop(state);
         ticket
@@ -299,7 +321,8 @@ impl State {
             let victim = (0..cycle.len()).rev().min_by_key(|at| self.weight(&cycle[*at])).unwrap_or(0);
             cycle.rotate_left(victim + 1);
             let edge = cycle[cycle.len() - 1].clone();
-            self.fail(&edge, cycle, |_| true);
+            let waits = cycle.iter().map(|edge| self.describe(edge)).collect();
+            self.fail(&edge, cycle, waits, |_| true);
         }
     }
 
@@ -309,7 +332,13 @@ impl State {
     }
 
     /// Fails the waiter of `edge`, which is the last edge of the cycle.
-    fn fail(&mut self, edge: &WaitEdge, cycle: Vec<WaitEdge>, applies: impl Fn(&Waiter) -> bool) {
+    fn fail(
+        &mut self,
+        edge: &WaitEdge,
+        cycle: Vec<WaitEdge>,
+        waits: Vec<LockWait>,
+        applies: impl Fn(&Waiter) -> bool,
+    ) {
         let key = DataKey::from_raw(edge.key.as_bytes());
         // The key by which the cycle reaches the victim.
         let deadlock_key = cycle.iter().nth_back(1).unwrap_or(edge).key.clone();
@@ -319,12 +348,17 @@ impl State {
             deadlock_key,
             wait_chain: cycle,
         };
+        let mut has_victim = false;
         for waiter in self.queues.get_mut(&key).into_iter().flat_map(|queue| &mut queue.waiters) {
             if waiter.requester.start_ts == edge.waiter && applies(waiter) {
                 waiter.retain_blockers(&mut self.edges, &key, &[]);
                 waiter.failure = Some(Wake::Deadlock(Box::new(error.clone())));
                 waiter.signal.notify_one();
+                has_victim = true;
             }
+        }
+        if has_victim {
+            self.edges.history.record_deadlock(waits);
         }
     }
 }
@@ -396,6 +430,7 @@ impl Queue {
 
     fn remove(&mut self, edges: &mut Edges, key: &DataKey, leaves: impl Fn(&Waiter) -> bool) {
         for mut waiter in self.waiters.extract_if(.., |waiter| leaves(waiter)) {
+            edges.history.record_wait(key, &waiter);
             waiter.retain_blockers(edges, key, &[]);
             waiter.signal.notify_one();
         }
@@ -431,8 +466,8 @@ impl Waiter {
 }
 
 /// Who waits for whom.
-#[derive(Default)]
 struct Edges {
+    history: History,
     graph: WaitGraph,
     /// Whom to tell of waits; nobody where one store sees them all.
     listener: Option<mpsc::UnboundedSender<WaitEvent>>,
@@ -465,7 +500,8 @@ mod tests {
     use super::*;
 
     fn waits() -> Arc<LockWaits> {
-        Arc::new(LockWaits::new(Arc::new(SharedLocks::new(Arc::default()))))
+        let locks = PessimisticLocks::new(Arc::new(SharedLocks::new(Arc::default())));
+        Arc::new(LockWaits::new(Arc::new(locks), Arc::new(tidewater_types::clock::SystemClock)))
     }
 
     fn enter(

@@ -43,9 +43,10 @@ use std::sync::{
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tidewater_codec::TimeStamp;
+use tidewater_meter::{Span, as_store, attribute_to_store};
 use tidewater_proto::{
     PdService, StoreConnector, StoreRequest, StoreResponse, StoreService, TransportError, command_index,
-    context_of, errorpb, kvrpcpb, metapb, raftpb, tikvpb,
+    context_of, diagnosticspb, errorpb, kvrpcpb, metapb, raftpb, tikvpb,
 };
 use tokio::{sync::mpsc, task::AbortHandle, time::Instant};
 
@@ -54,7 +55,9 @@ use crate::{
     column_cache::ColumnCache,
     config::NodeConfig,
     detector::Detector,
+    diagnostics,
     health::{DiskSpace, Health},
+    key_traffic::KeyTraffic,
     region::RegionTable,
     scheduler::Scheduler,
 };
@@ -113,6 +116,7 @@ pub struct Node {
     /// For tasks that outlive a call.
     this: Weak<Node>,
     metrics: metrics::CommandMetrics,
+    traffic: Arc<KeyTraffic>,
     consistency: consistency::Consistency,
     /// Others can reach it, or will in a moment.
     is_open: AtomicBool,
@@ -188,12 +192,14 @@ impl StoreService for Node {
                     && convert::check_isolation(request.context.as_ref()).is_ok() =>
             {
                 Box::pin(async move {
-                    let started = Instant::now();
+                    let (_span, started) = (Span::start(metrics::SPAN_NAMES[command]), Instant::now());
                     let mut response = Some(self.get(&request));
                     // Dropped before anything is waited for: the future stays small.
                     response.take_if(|response| serving::may_pass(response.region_error.as_ref()));
                     if let Some(response) = response {
-                        self.metrics.record(command, started.elapsed());
+                        let elapsed = started.elapsed();
+                        attribute_to_store(elapsed);
+                        self.metrics.record(command, elapsed);
                         return Ok(StoreResponse::Get(response));
                     }
                     self.await_service(request.context.as_ref()).await;
@@ -215,12 +221,22 @@ impl StoreService for Node {
                 self.metrics.record(command, started.elapsed());
                 Ok(StoreResponse::RawGet(response))
             }),
-            request => Box::pin(async move {
-                let started = Instant::now();
-                let response = self.execute(request).await;
+            StoreRequest::Coprocessor(request) if request.tp == diagnosticspb::Request::TYPE => {
+                Box::pin(async move {
+                    Ok(diagnostics::respond(
+                        &self.scheduler,
+                        &self.traffic,
+                        self.config.now_unix_s(),
+                        &request.data,
+                    ))
+                })
+            }
+            request => Box::pin(as_store(async move {
+                let (span, started) = (Span::start(metrics::SPAN_NAMES[command]), Instant::now());
+                let response = span.around(self.execute(request)).await;
                 self.metrics.record(command, started.elapsed());
                 Ok(response)
-            }),
+            })),
         }
     }
 }

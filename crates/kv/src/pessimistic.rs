@@ -10,7 +10,7 @@
 //! can have led since they were locked: see `node::serving`.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, btree_map::Entry},
     ops::Bound,
     sync::{
         Arc,
@@ -20,11 +20,14 @@ use std::{
 
 use parking_lot::RwLock;
 use tidewater_codec::{
-    DecodeError,
+    DecodeError, StartTs,
     mvcc::{Lock, LockType},
 };
+use tidewater_meter::RequestTag;
+use tidewater_proto::diagnosticspb::LockOwner;
 
 use crate::{
+    lock_wait::LockMode,
     mvcc::{DataKey, PessimisticChange},
     shared_locks::{Holder, SharedLocks},
 };
@@ -36,7 +39,8 @@ pub(crate) struct PessimisticLocks {
     /// Added and forgotten through this table, under the same rules as exclusive locks.
     pub shared: Arc<SharedLocks>,
     count: AtomicUsize,
-    locks: RwLock<BTreeMap<DataKey, Lock>>,
+    /// Each lock with the statement that took it.
+    locks: RwLock<BTreeMap<DataKey, (Lock, RequestTag)>>,
 }
 
 impl PessimisticLocks {
@@ -56,7 +60,21 @@ impl PessimisticLocks {
         if self.count.load(Ordering::Relaxed) == 0 {
             return None;
         }
-        self.locks.read().get(key).cloned()
+        self.locks.read().get(key).map(|(lock, _)| lock.clone())
+    }
+
+    /// The holders of shared locks on a key, followed by that of the exclusive one.
+    pub(crate) fn owners(&self, key: &DataKey) -> Vec<LockOwner> {
+        let exclusive = self
+            .locks
+            .read()
+            .get(key)
+            .map(|(lock, tag)| lock_owner(lock.start_ts, *tag, LockMode::Exclusive));
+        let shared = self.shared.holders(key).into_iter();
+        shared
+            .map(|holder| lock_owner(holder.start_ts, holder.tag, LockMode::Shared))
+            .chain(exclusive)
+            .collect()
     }
 
     /// Whether there are none at the moment.
@@ -66,7 +84,12 @@ impl PessimisticLocks {
 
     /// Makes changes; locks are put in only if they still may be. That is asked while nobody else changes the table:
     /// who first ends the right to lock and then removes the locks leaves none behind.
-    pub(crate) fn apply(&self, changes: Vec<PessimisticChange>, may_lock: impl FnOnce() -> bool) {
+    pub(crate) fn apply(
+        &self,
+        changes: Vec<PessimisticChange>,
+        tag: RequestTag,
+        may_lock: impl FnOnce() -> bool,
+    ) {
         if changes.is_empty() {
             return;
         }
@@ -75,13 +98,22 @@ impl PessimisticLocks {
         for change in changes {
             match change {
                 PessimisticChange::Put(key, lock) if may_lock && lock.lock_type == LockType::Shared => {
-                    self.shared.insert(key, Holder::of(&lock));
+                    self.shared.insert(key, Holder::of(&lock, tag));
                 }
                 PessimisticChange::RemoveShared(key, start_ts) => self.shared.remove(&key, start_ts),
                 PessimisticChange::Put(key, lock) if may_lock => {
                     // Any other must survive this process.
                     assert_eq!(lock.lock_type, LockType::Pessimistic, "the lock on {}", key.raw());
-                    locks.insert(key, *lock);
+                    match locks.entry(key) {
+                        // A heartbeat or a later statement only renews the lock.
+                        Entry::Occupied(mut held) if held.get().0.start_ts == lock.start_ts => {
+                            held.get_mut().0 = *lock
+                        }
+                        Entry::Occupied(mut held) => *held.get_mut() = (*lock, tag),
+                        Entry::Vacant(free) => {
+                            free.insert((*lock, tag));
+                        }
+                    }
                 }
                 PessimisticChange::Put(..) => {}
                 PessimisticChange::Remove(key) => drop(locks.remove(&key)),
@@ -129,10 +161,19 @@ impl PessimisticLocks {
         let locks = self.locks.read();
         locks
             .range::<DataKey, _>(range)
-            .filter(|(_, lock)| wanted(lock))
+            .filter(|(_, (lock, _))| wanted(lock))
             .take(limit)
-            .map(|(key, lock)| (key.clone(), lock.clone()))
+            .map(|(key, (lock, _))| (key.clone(), lock.clone()))
             .collect()
+    }
+}
+
+pub(crate) fn lock_owner(start_ts: StartTs, tag: RequestTag, mode: LockMode) -> LockOwner {
+    LockOwner {
+        start_ts: start_ts.into_inner(),
+        fingerprint: tag.fingerprint,
+        connection_id: tag.connection_id,
+        shared: mode == LockMode::Shared,
     }
 }
 

@@ -20,6 +20,7 @@ use std::{
 
 use bytes::Bytes;
 use crossbeam_channel::{Receiver, RecvTimeoutError, SendError, Sender};
+use tidewater_meter::{Span, blocking};
 use tidewater_proto::errorpb;
 use tidewater_raft::GroupError;
 use tokio::{
@@ -198,6 +199,9 @@ pub(crate) async fn propose(
     command: Bytes,
     release: Release,
 ) -> Result<(), WriteError> {
+    let mut span = Span::start("raft.replicate");
+    span.set("term", lead.term);
+    span.set("bytes", command.len());
     let (done, result) = oneshot::channel();
     let answer = move |answer: Result<Bytes, GroupError>| {
         let result = match answer.map(answer_error) {
@@ -266,13 +270,14 @@ impl LocalReplication {
             release(Outcome::Visible);
             return Ok(());
         }
+        let _span = Span::start("engine.write");
         let Some(queue) = self.writer.as_ref().and_then(|writer| writer.queue.as_ref()) else {
             return self.write_here(batch, durability, release);
         };
         let (_passage, is_lone) = self.traffic.enter();
         if is_lone && waiting == Waiting::MayBlock {
             let watch = || drop(queue.send(Message::Watch));
-            return self.traffic.block(watch, || self.write_here(batch, durability, release));
+            return blocking(|| self.traffic.block(watch, || self.write_here(batch, durability, release)));
         }
         let (done, result) = oneshot::channel();
         let sent = queue.send(Message::Write(Job { batch, durability, release, done }));

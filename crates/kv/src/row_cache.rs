@@ -97,6 +97,9 @@ struct Stripe {
     in_flight: u32,
     /// Writes that have finished.
     epoch: u64,
+    /// Counted under the mutex, which a lookup takes anyway, until they are published.
+    lookups: u64,
+    hits: u64,
 }
 
 #[derive(Clone)]
@@ -125,13 +128,25 @@ impl RowCache {
                 hasher.clone(),
                 unsync::DefaultLifecycle::default(),
             );
-            Mutex::new(Stripe { entries, in_flight: 0, epoch: 0 })
+            Mutex::new(Stripe { entries, in_flight: 0, epoch: 0, lookups: 0, hits: 0 })
         };
         Arc::new(Self {
             stripes: (0..STRIPES).map(stripe).collect(),
             hasher,
             is_off: AtomicBool::new(bytes == 0),
         })
+    }
+
+    pub(crate) fn publish_metrics(&self) {
+        let (mut lookups, mut hits, mut bytes) = (0, 0, 0);
+        for mut stripe in self.stripes.iter().map(Mutex::lock) {
+            lookups += std::mem::take(&mut stripe.lookups);
+            hits += std::mem::take(&mut stripe.hits);
+            bytes += stripe.entries.weight();
+        }
+        metrics::counter!("tidewater_kv_row_cache_total", "outcome" => "hit").increment(hits);
+        metrics::counter!("tidewater_kv_row_cache_total", "outcome" => "miss").increment(lookups - hits);
+        metrics::gauge!("tidewater_kv_row_cache_bytes").set(bytes as f64);
     }
 
     fn stripe_of(&self, key: &[u8]) -> usize {
@@ -150,10 +165,14 @@ impl RowCache {
             return Look::Unknown(None);
         }
         let key = key.as_bytes();
-        let stripe = self.stripes[self.stripe_of(key)].lock();
+        let stripe = &mut *self.stripes[self.stripe_of(key)].lock();
+        stripe.lookups += 1;
         match stripe.entries.get(key) {
             Some(entry) if entry.locked || entry.pending > 0 => Look::Unknown(None),
-            Some(entry) => Look::Known(entry.newest.clone()),
+            Some(entry) => {
+                stripe.hits += 1;
+                Look::Known(entry.newest.clone())
+            }
             None => Look::Unknown((stripe.in_flight == 0).then_some(Ticket { epoch: stripe.epoch })),
         }
     }

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 use tidewater_codec::mvcc::LockType;
+use tidewater_meter::{Span, Timer, current_tag};
+use tidewater_types::clock::WallClock;
 use tokio::time::{Duration, Instant, timeout_at};
 
 use crate::{
@@ -45,6 +47,7 @@ pub(crate) struct Scheduler {
     pub waits: Arc<LockWaits>,
     pub rows: Arc<RowCache>,
     pub raw_expiry: Arc<EarliestExpiry>,
+    write_durations: metrics::Histogram,
 }
 
 impl Scheduler {
@@ -52,15 +55,18 @@ impl Scheduler {
         engine: Arc<dyn Engine>,
         concurrency: Arc<ConcurrencyManager>,
         row_cache_bytes: u64,
+        clock: Arc<dyn WallClock>,
     ) -> Result<Self, EngineError> {
         let shared = Arc::new(SharedLocks::new(concurrency.clone()));
+        let pessimistic = Arc::new(PessimisticLocks::new(shared));
         Ok(Self {
             replication: LocalReplication::new(engine.clone())?,
             engine,
             latches: Latches::new(),
             concurrency,
-            pessimistic: Arc::new(PessimisticLocks::new(shared.clone())),
-            waits: Arc::new(LockWaits::new(shared)),
+            waits: Arc::new(LockWaits::new(pessimistic.clone(), clock)),
+            pessimistic,
+            write_durations: metrics::histogram!("tidewater_kv_write_duration_seconds"),
             rows: RowCache::new(row_cache_bytes),
             raw_expiry: Arc::default(),
         })
@@ -136,6 +142,7 @@ impl Scheduler {
             let entered =
                 self.waits.enter(blocked, command.requester(values.len()), exclusive, ticket.take());
             drop(latches);
+            let _waiting = (Span::start("store.lock_wait"), Timer::start(|usage| &mut usage.lock_wait_ns));
             match timeout_at(begun + patience.timeout, entered.wait()).await {
                 Ok(Wake::TryAgain) => ticket = Some(entered),
                 Ok(Wake::Deadlock(error)) => return Err(*error),
@@ -178,6 +185,7 @@ impl Scheduler {
         let MvccTxn { batch, pessimistic, released, acquired, reshared, memory_locks, newest_ts } = txn;
         let (locks, waits) = (self.pessimistic.clone(), self.waits.clone());
         let region = regions[0].clone();
+        let tag = current_tag().unwrap_or_default();
         let flight = self.rows.begin(&batch);
         let shares = regions.iter().zip(Written::by_region(&batch, regions));
         let shares: SmallVec<[_; 2]> = shares
@@ -194,7 +202,7 @@ impl Scheduler {
                     region.note_written(written);
                     mark.done();
                 }
-                locks.apply(pessimistic, || region.may_lock());
+                locks.apply(pessimistic, tag, || region.may_lock());
                 waits.acquired(&acquired);
                 waits.released(&released);
                 waits.reshared(&reshared);
@@ -207,10 +215,14 @@ impl Scheduler {
             // Last: whoever gets the latches sees everything above.
             drop(latches);
         });
+        let started = (!batch.is_empty()).then(Instant::now);
         let written = match &regions[0].lead {
             None => self.replication.write_waiting(batch, durability, release, waiting).await,
             Some(lead) => replicate(lead, &regions[0], batch, release).await,
         };
+        if let Some(started) = started {
+            self.write_durations.record(started.elapsed());
+        }
         Ok(written?)
     }
 

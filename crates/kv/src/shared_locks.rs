@@ -33,6 +33,7 @@ use tidewater_codec::{
     StartTs, TimeStamp,
     mvcc::{Lock, LockType},
 };
+use tidewater_meter::RequestTag;
 
 use crate::{concurrency::ConcurrencyManager, mvcc::DataKey};
 
@@ -59,6 +60,8 @@ pub(crate) struct Holder {
     pub ttl_ms: u64,
     /// The key has not been written after this timestamp.
     pub locked_ts: TimeStamp,
+    /// The statement that took the lock.
+    pub tag: RequestTag,
 }
 
 /// A shared lock that a committing transaction relies on.
@@ -105,13 +108,15 @@ impl SharedLocks {
         self.state.lock().holders.range::<DataKey, _>(range).take(limit).map(|(key, _)| key.clone()).collect()
     }
 
-    pub(crate) fn insert(&self, key: DataKey, holder: Holder) {
+    pub(crate) fn insert(&self, key: DataKey, mut holder: Holder) {
         let mut state = self.state.lock();
         if state.holders.len() >= state.purge_at {
             state.holders.retain(|_, holders| holders.iter().any(|holder| self.is_live(holder)));
             state.purge_at = PURGE_KEYS_MIN.max(state.holders.len() * 2);
         }
         let holders = state.holders.entry(key).or_default();
+        holder.tag =
+            holders.iter().find(|held| held.start_ts == holder.start_ts).map_or(holder.tag, |held| held.tag);
         holders.retain(|other| other.start_ts != holder.start_ts && self.is_live(other));
         holders.push(holder);
         self.has_locks.store(true, Ordering::SeqCst);
@@ -216,8 +221,8 @@ impl SharedLocks {
 }
 
 impl Holder {
-    pub(crate) fn of(lock: &Lock) -> Self {
-        Self { start_ts: lock.start_ts, ttl_ms: lock.ttl_ms, locked_ts: lock.for_update_ts }
+    pub(crate) fn of(lock: &Lock, tag: RequestTag) -> Self {
+        Self { start_ts: lock.start_ts, ttl_ms: lock.ttl_ms, locked_ts: lock.for_update_ts, tag }
     }
 
     pub(crate) fn to_lock(self, key: &DataKey) -> Lock {
@@ -239,7 +244,7 @@ mod tests {
         let clock = ConcurrencyManager::new(TimeStamp::ZERO);
         let (locks, start_ts) = (SharedLocks::new(clock.clone()), StartTs::new(1));
         let [key, end] = [b"a", b"b"].map(|key| DataKey::from_raw(key));
-        let claims = [Claim { key: key.clone(), locked_ts: start_ts.0 }];
+        let claims = [Claim { key: key.clone(), locked_ts: start_ts.0, tag: RequestTag::default() }];
         locks.insert(key.clone(), Holder { start_ts, ttl_ms: 10, locked_ts: start_ts.0 });
         for (now_ms, is_held) in [(5, true), (14, true), (24, false)] {
             let now = TimeStamp::compose(now_ms, 0);

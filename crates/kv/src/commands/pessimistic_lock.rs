@@ -173,6 +173,7 @@ impl PessimisticLock<'_> {
             _ if self.fair_weight.is_none() || sharers.iter().any(is_own) => None,
             // Reported as a shared lock that does not expire, which clients wait for without resolving it.
             _ => context.waits.waiter_ahead(key, self.requester(0)).map(|start_ts| Holder {
+                tag: Default::default(),
                 start_ts,
                 ttl_ms: u64::from(u32::MAX),
                 locked_ts: start_ts.0,
@@ -228,7 +229,9 @@ impl PessimisticLock<'_> {
         let locked_ts = conflict_ts.unwrap_or(self.for_update_ts);
         match sharers.iter().find(|holder| holder.start_ts == self.start_ts) {
             Some(held) => Holder { ttl_ms: held.ttl_ms.max(self.ttl_ms), ..*held },
-            None => Holder { start_ts: self.start_ts, ttl_ms: self.ttl_ms, locked_ts },
+            None => {
+                Holder { start_ts: self.start_ts, ttl_ms: self.ttl_ms, locked_ts, tag: Default::default() }
+            }
         }
     }
 

@@ -15,6 +15,7 @@ use super::loose_scan::{LooseScan, STEP_ROWS};
 use super::segment_reader::{CachedRegion, CachedRows, SegmentReader};
 use crate::Snapshot;
 use crate::error::CommandError;
+use crate::key_traffic::{Access, KeyTraffic};
 use crate::mvcc::{
     Direction, IsolationLevel, PassableLocks, PointGetter, ScanStep, Scanner, ScannerOptions, decode_raw,
 };
@@ -35,6 +36,8 @@ pub(crate) struct ReadView {
     pub(crate) hot_rows: Option<Arc<RowCache>>,
     /// The region's decoded columns, where the read may go by them.
     pub(crate) cached: Option<CachedRegion>,
+    /// Where to record the extent of the scan.
+    pub(crate) traffic: Option<Arc<KeyTraffic>>,
 }
 
 impl ReadView {
@@ -127,6 +130,16 @@ impl RangeSource {
     /// Rows given out.
     pub(super) fn given(&self) -> u64 {
         self.given
+    }
+
+    /// The last key is noted only after full chunks, so the rows of a final partial chunk count for earlier keys.
+    pub(super) fn record_traffic(&self, bytes: usize) {
+        let Some(traffic) = &self.view.traffic else { return };
+        let ends = match [&self.first_key[..], &self.last_key[..]] {
+            [[], key] | [key, []] => [key, key],
+            ends => ends,
+        };
+        traffic.record(Access::Read, ends, self.given, bytes as u64);
     }
 
     /// The last key given out.

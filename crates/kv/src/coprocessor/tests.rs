@@ -72,6 +72,7 @@ fn engine() -> MemoryEngine {
 
 fn view(engine: &MemoryEngine, read_ts: u64) -> ReadView {
     ReadView {
+        traffic: None,
         hot_rows: None,
         cached: None,
         snapshot: engine.snapshot(),

@@ -6,6 +6,7 @@
 
 #[cfg(test)]
 mod damage_tests;
+mod gauges;
 mod ingest;
 mod journal;
 mod offline;
@@ -348,6 +349,10 @@ impl Engine for RocksEngine {
         let unbounded = [0xff; 16];
         let end = if end.is_empty() { &unbounded[..] } else { end };
         self.db.db.get_approximate_sizes_cf(self.db.family(cf), &[Range::new(start, end)])[0]
+    }
+
+    fn publish_metrics(&self) {
+        gauges::publish(|cf, name| self.db.db.property_int_value_cf(self.db.family(cf), name).ok()?);
     }
 
     fn write_cost(&self) -> WriteCost {

@@ -3,7 +3,9 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use tidewater_proto::deadlock::{DeadlockRequest, DeadlockResponse};
+use prost::Message;
+use tidewater_proto::deadlock::{DeadlockRequest, DeadlockRequestType, DeadlockResponse, WaitForEntry};
+use tidewater_proto::diagnosticspb::LockWait;
 use tidewater_proto::{StoreRequest, StoreResponse, StoreService, pdpb};
 use tokio::time::Instant;
 
@@ -22,8 +24,15 @@ enum Leader {
 /// Reports waits until the node is gone.
 pub(super) async fn report_waits(node: Weak<Node>, mut reports: Reports) {
     let mut leader: Option<(Instant, Leader)> = None;
-    while let Some(request) = reports.next().await {
+    while let Some(mut request) = reports.next().await {
         let Some(node) = node.upgrade() else { return };
+        let waits = &node.scheduler.waits;
+        // The victim's store records the whole cycle, but knows only its own waits.
+        if request.tp() == DeadlockRequestType::Detect
+            && let Some(entry) = &mut request.entry
+        {
+            entry.resource_group_tag = waits.describe(&edge(entry)).encode_to_vec().into();
+        }
         if leader.as_ref().is_none_or(|(since, _)| since.elapsed() > LEADER_TRUST) {
             leader = node.detection_leader().await.map(|found| (Instant::now(), found));
         }
@@ -40,7 +49,11 @@ pub(super) async fn report_waits(node: Weak<Node>, mut reports: Reports) {
         };
         if let Some(entry) = &answer.entry {
             let chain = answer.wait_chain.iter().map(edge).collect();
-            node.scheduler.waits.break_circle(edge(entry), chain);
+            let describe = |entry: &WaitForEntry| {
+                let reported = LockWait::decode(&entry.resource_group_tag[..]).ok();
+                reported.filter(|wait| wait.waiter.is_some()).unwrap_or_else(|| waits.describe(&edge(entry)))
+            };
+            waits.break_circle(edge(entry), chain, answer.wait_chain.iter().map(describe).collect());
         }
     }
 }

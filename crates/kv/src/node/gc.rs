@@ -58,6 +58,7 @@ impl Node {
 
     async fn collect(&self, region: &Arc<Region>, safe_point: TimeStamp) -> Result<usize, CommandError> {
         self.scheduler.concurrency.note_collection(safe_point);
+        let started = tokio::time::Instant::now();
         let (mut lower, upper) = region.data_range();
         let mut deleted = 0;
         loop {
@@ -73,6 +74,7 @@ impl Node {
                 Some(resume) => lower = resume,
                 None => {
                     metrics::counter!("tidewater_kv_gc_versions_deleted_total").increment(deleted as u64);
+                    metrics::histogram!("tidewater_kv_gc_duration_seconds").record(started.elapsed());
                     return Ok(deleted);
                 }
             }

@@ -22,6 +22,7 @@ use crate::{
     config::NodeConfig,
     detector::Reports,
     health::Health,
+    key_traffic::KeyTraffic,
     meta,
     mvcc::data_range,
     raw::all_raw,
@@ -175,7 +176,8 @@ impl Node {
                 true => ConcurrencyManager::blind(now),
                 false => ConcurrencyManager::new(now),
             };
-            let scheduler = Scheduler::new(engine, concurrency, config.row_cache_bytes)?;
+            let scheduler =
+                Scheduler::new(engine, concurrency, config.row_cache_bytes, config.clock.clone())?;
             let mut events = None;
             let mut failure = None;
             let raft = config.raft.clone();
@@ -194,6 +196,7 @@ impl Node {
             };
             let node = Arc::new_cyclic(|this| Self {
                 replicas: replicas_of(this),
+                traffic: Arc::new(KeyTraffic::new(config.now_unix_s())),
                 scheduler,
                 columns: ColumnCache::new(config.column_cache_bytes, config.column_cache_segment_rows),
                 config,
@@ -263,6 +266,7 @@ impl Node {
     fn start_tasks(self: &Arc<Self>, split_checks: mpsc::UnboundedReceiver<u64>) {
         // Tasks hold the node weakly: it closes when its owner drops it.
         let mut tasks = vec![
+            tokio::spawn(super::metrics::publish_regularly(Arc::downgrade(self))).abort_handle(),
             tokio::spawn(super::split::check_splits(
                 Arc::downgrade(self),
                 split_checks,

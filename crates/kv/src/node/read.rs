@@ -18,6 +18,7 @@ use crate::{
     },
     coprocessor,
     error::{CommandError, lock_info},
+    key_traffic::{Access, KeyTraffic},
     mvcc::{DataKey, Direction, IsolationLevel, ScannerOptions, lock_error},
     region::{Region, RegionError},
     row_cache::Look,
@@ -43,6 +44,7 @@ impl Node {
         let key = DataKey::from_raw(&request.key);
         try_command!(self.announce_point_reads([&key], &options));
         let value = try_command!(self.get_value(key, &request.key, &options, &mut None));
+        self.traffic.record_key(Access::Read, &request.key, value.as_ref().map_or(0, Bytes::len));
         region.load.reads.note_key(&request.key, value.as_ref().map_or(0, Bytes::len));
         match value {
             Some(value) => kvrpcpb::GetResponse { value, ..Default::default() },
@@ -81,6 +83,9 @@ impl Node {
             }
         }
         let bytes = pairs.iter().map(bytes_of).sum();
+        for pair in &pairs {
+            self.traffic.record_key(Access::Read, &pair.key, pair.value.as_ref().map_or(0, Bytes::len));
+        }
         region.load.reads.note_keys(request.keys.iter().map(|key| &key[..]), bytes);
         kvrpcpb::BatchGetResponse { pairs: wire_pairs(pairs), ..Default::default() }
     }
@@ -147,6 +152,9 @@ impl Node {
         ));
         let bytes = pairs.iter().map(bytes_of).sum();
         region.load.reads.note_ranges([(start, end)].into_iter(), pairs.len(), bytes);
+        if let Some((first, last)) = pairs.first().zip(pairs.last()) {
+            self.traffic.record(Access::Read, [&first.key, &last.key], pairs.len() as u64, bytes as u64);
+        }
         kvrpcpb::ScanResponse { pairs: wire_pairs(pairs), ..Default::default() }
     }
 
@@ -217,6 +225,7 @@ impl Node {
         let view = coprocessor::ReadView {
             snapshot,
             cached,
+            traffic: (request.ranges.len() == 1).then(|| Arc::clone(&self.traffic)),
             hot_rows: (!options.is_follower).then(|| Arc::clone(&self.scheduler.rows)),
             read_ts: options.read_ts,
             isolation: options.isolation,
@@ -228,6 +237,9 @@ impl Node {
         let step = request.ranges.len().div_ceil(SAMPLED_RANGES_MAX).max(1);
         let ranges: Vec<_> = request.ranges.iter().step_by(step).cloned().collect();
         let response = coprocessor::execute(request, view, config, &self.compute).await;
+        if ranges.len() > 1 {
+            record_ranges(&self.traffic, &ranges, &response);
+        }
         let read = ranges.iter().map(|range| (&range.start[..], &range.end[..]));
         region.load.reads.note_ranges(read, 1, response.data.len());
         wire::Response {
@@ -328,6 +340,24 @@ impl Node {
         self.note_read(options);
         self.check_memory_locks(start, end, options)?;
         Ok(self.scheduler.engine.snapshot())
+    }
+}
+
+/// Divides the traffic of a request with several ranges among the starts of those that it reached.
+fn record_ranges(traffic: &KeyTraffic, ranges: &[wire::KeyRange], response: &wire::Response) {
+    let is_reached = |range: &&wire::KeyRange| {
+        response.range.as_ref().is_none_or(|page| range.start < page.end && page.start < range.end)
+    };
+    let reached = ranges.iter().filter(is_reached);
+    let count = (reached.clone().count() as u64).min(response.scanned_keys());
+    for (at, range) in (0..count).zip(reached) {
+        let part = |total: u64| (total + at) / count;
+        traffic.record(
+            Access::Read,
+            [&range.start[..]; 2],
+            part(response.scanned_keys()),
+            part(response.data.len() as u64),
+        );
     }
 }
 

@@ -233,7 +233,7 @@ impl Node {
         let is_own = |key: &DataKey| *key.as_bytes() >= lower[..] && *key.as_bytes() < upper[..];
         let locks = handed.into_locks().filter(|(key, _)| is_own(key));
         let locks = locks.map(|(key, lock)| PessimisticChange::Put(key, Box::new(lock))).collect();
-        self.scheduler.pessimistic.apply(locks, || true);
+        self.scheduler.pessimistic.apply(locks, Default::default(), || true);
     }
 
     /// Those who wait for locks come and see that they have to go elsewhere.

@@ -415,7 +415,7 @@ impl Node {
         // Nothing may commit below what the last owner has read.
         self.scheduler.concurrency.note_read(tidewater_codec::TimeStamp::new(max_ts));
         self.scheduler.pessimistic.shared.raise_horizon(tidewater_codec::TimeStamp::new(max_ts));
-        self.scheduler.pessimistic.apply(locks, || true);
+        self.scheduler.pessimistic.apply(locks, Default::default(), || true);
         let bytes = super::open::approximate_bytes(&*self.scheduler.engine, &region);
         region.load.bytes.store(bytes, Ordering::Relaxed);
         let region = Arc::new(region);

@@ -30,6 +30,7 @@ use crate::{
         txn_heart_beat::TxnHeartBeat,
     },
     error::{CommandError, lock_info},
+    key_traffic::Access,
     lock_wait::LockMode,
     mvcc::DataKey,
     region::Region,
@@ -94,6 +95,9 @@ impl Node {
         for (index, mutation) in request.mutations.into_iter().enumerate() {
             let behind = regions.partition_point(|region| region.raw_start[..] <= mutation.key[..]);
             try_region!(regions[behind.saturating_sub(1)].check_key(&mutation.key));
+            if !matches!(mutation.op(), kvrpcpb::Op::Lock | kvrpcpb::Op::CheckNotExists) {
+                self.traffic.record_key(Access::Write, &mutation.key, mutation.value.len());
+            }
             let action = request.pessimistic_actions.get(index).copied();
             let action = action.filter(|_| is_pessimistic || request.guarded);
             mutations.push(try_command!(convert::mutation(mutation, action, is_pessimistic)));

@@ -1,0 +1,217 @@
+//! One statement within its transaction: stage, write, lock, and run again when another transaction was faster.
+//!
+//! A statement writes into a stage of the transaction's buffer, so that a failure undoes only itself. Pessimistic
+//! transactions lock the rows to change in key order once they are read, and other written keys at the end. A conflict
+//! moves the statement's time forward and runs it again, with the locks kept.
+
+use std::collections::BTreeMap;
+
+use tidewater_planner::PhysicalPlan;
+use tidewater_statement::Planned;
+use tidewater_statement::error::sql_error;
+use tidewater_sysvars::Isolation;
+use tidewater_txn::{LockOptions, TxnError};
+use tidewater_types::{Datum, ErrorCode, FieldType};
+
+use crate::contention::Attempts;
+use crate::counts::Counts;
+use crate::delete::delete;
+use crate::error::DmlError;
+use crate::insert::insert;
+use crate::plans::{Reading, reaches_other_rows, reading, runs_programs};
+use crate::row_locks;
+use crate::session::{WriteContext, WriteSession};
+use crate::source::{RowsRead, read_rows};
+use crate::transaction::WriteTransaction;
+use crate::update::update;
+
+/// Times a statement of a pessimistic transaction is run again before its conflict is reported.
+const STATEMENT_TRIES_MAX: u32 = 256;
+
+/// Runs an INSERT, UPDATE or DELETE in the open transaction. A failure undoes only the statement.
+pub async fn write(
+    session: &mut dyn WriteSession,
+    planned: &Planned,
+    context: &WriteContext<'_>,
+    before: &Effects,
+) -> Result<Counts, DmlError> {
+    let has_own_time = !context.is_nested();
+    let mut attempts = Attempts::default();
+    let mut tries = 0;
+    loop {
+        let open = session.writing()?;
+        if open.read_only {
+            return Err(DmlError::Sql(sql_error(
+                ErrorCode::CantExecuteInReadOnlyTransaction,
+                "Cannot execute statement in a READ ONLY transaction.",
+            )));
+        }
+        let is_dated = match reading(&planned.plan.root) {
+            Reading::Nothing => false,
+            // For the first statement the time of BEGIN will mostly do; if not, the locks tell.
+            Reading::Points => !open.txn.is_readonly(),
+            Reading::Rows => true,
+        };
+        if has_own_time && open.is_pessimistic() && (tries > 0 || is_dated || reaches_other_rows(planned)) {
+            open.txn.refresh_for_update_ts().await?;
+        }
+        let stage = open.undo_point();
+        let result = write_plan(session, planned, context, &mut attempts).await;
+        let mut result = session.check_definitions(planned).and(result);
+        let mut duplicate = None;
+        let Some(open) = session.transaction() else { return result };
+        if result.is_ok()
+            && open.is_pessimistic()
+            && let Err(error) = open.lock_written_since(&stage).await
+        {
+            // Told in values while the rows are still in the buffer.
+            result = Err(match error {
+                DmlError::Txn(TxnError::KeyExists { key }) => {
+                    duplicate = Some(key.clone());
+                    let error = DmlError::Txn(TxnError::KeyExists { key });
+                    DmlError::Sql(open.reported(error, &context.eval.time_zone))
+                }
+                error => error,
+            });
+        }
+        let keeps_locks = has_own_time && !context.is_autocommit();
+        open.keep_if_ok(stage, &result);
+        match result {
+            Ok(counts) => {
+                if tries > 0 {
+                    release_unused_locks(open).await;
+                }
+                return Ok(counts);
+            }
+            Err(error) => {
+                if let Some(key) = duplicate.filter(|_| keeps_locks) {
+                    // As in InnoDB, the duplicate stays locked. The statement's error is the same if that fails.
+                    let options =
+                        LockOptions { wait: tidewater_txn::LockWait::NoWait, ..LockOptions::default() };
+                    let _ = open.lock_keys_shared(vec![key], options).await;
+                }
+                let again = open.is_pessimistic()
+                    && has_own_time
+                    && error.may_retry(false)
+                    && tries < STATEMENT_TRIES_MAX;
+                // The values that an optimistic UPDATE rejects may be about to change: it has to wait for them.
+                let may_be_stale =
+                    matches!((&error, &*planned.plan.root), (DmlError::Sql(_), PhysicalPlan::Update(_)));
+                if !(again || (may_be_stale && session.start_locking(context))) {
+                    return Err(error);
+                }
+            }
+        }
+        before.restore(context);
+        session.note_conflict();
+        tries += 1;
+        session.interrupt().check()?;
+    }
+}
+
+async fn write_plan(
+    session: &mut dyn WriteSession,
+    planned: &Planned,
+    context: &WriteContext<'_>,
+    attempts: &mut Attempts,
+) -> Result<Counts, DmlError> {
+    lock_tables_if_serializable(session.writing()?, planned, context).await?;
+    match &*planned.plan.root {
+        PhysicalPlan::Insert(node) => insert(session, node, planned, context).await,
+        PhysicalPlan::Update(node) => update(session, attempts, node, planned, context).await,
+        PhysicalPlan::Delete(node) => delete(session, attempts, node, planned, context).await,
+        _ => Err(DmlError::Sql(sql_error(ErrorCode::UnknownError, "this plan does not write"))),
+    }
+}
+
+async fn lock_tables_if_serializable(
+    open: &mut WriteTransaction,
+    planned: &Planned,
+    context: &WriteContext<'_>,
+) -> Result<(), DmlError> {
+    if open.isolation != Isolation::Serializable {
+        return Ok(());
+    }
+    Box::pin(row_locks::lock_tables(open, context.eval.session.connection_id, planned)).await
+}
+
+/// A SELECT .. FOR UPDATE: its rows, all read and locked.
+pub async fn read_locking(
+    session: &mut dyn WriteSession,
+    planned: &Planned,
+    context: &WriteContext<'_>,
+) -> Result<RowsRead, DmlError> {
+    let (plan, schema) = (&planned.plan.root, &planned.schema);
+
+    let has_own_time = !context.is_nested();
+    let before = Effects::save(planned, context);
+    let mut tries = 0;
+    loop {
+        let open = session.writing()?;
+        for table in &planned.plan.traits.stored_tables {
+            if let Some(info) = schema.table_by_id(*table) {
+                open.touch(info);
+            }
+        }
+        if has_own_time && open.is_pessimistic() {
+            open.txn.refresh_for_update_ts().await?;
+        }
+        let stage = planned.plan.traits.calls_functions.then(|| open.undo_point());
+        let result = match lock_tables_if_serializable(session.writing()?, planned, context).await {
+            Ok(()) => read_rows(session, plan, planned, context).await,
+            Err(error) => Err(error),
+        };
+        let result = session.check_definitions(planned).and(result);
+        if let Some((open, stage)) = session.transaction().zip(stage) {
+            open.keep_if_ok(stage, &result);
+        }
+        match result {
+            Ok(rows) => {
+                if let Some(open) = session.transaction().filter(|_| tries > 0) {
+                    release_unused_locks(open).await;
+                }
+                return Ok(rows);
+            }
+            Err(error) if has_own_time && error.may_retry(false) && tries < STATEMENT_TRIES_MAX => {
+                before.restore(context);
+                tries += 1;
+            }
+            Err(error) => return Err(error),
+        }
+        session.interrupt().check()?;
+    }
+}
+
+/// What an attempt of a statement changes outside its transaction, and a repeated attempt must not count twice.
+pub struct Effects {
+    warnings: usize,
+    user_vars: Option<BTreeMap<String, (Datum, FieldType)>>,
+}
+
+impl Effects {
+    /// Records the warnings and user variables before the first attempt.
+    pub fn save(planned: &Planned, context: &WriteContext<'_>) -> Self {
+        // Single-row statements without programs do not pay for the copy.
+        let may_count = !context.is_nested()
+            && (runs_programs(planned) || matches!(reading(&planned.plan.root), Reading::Rows));
+        Self {
+            warnings: context.eval.warnings.count(),
+            user_vars: may_count.then(|| context.eval.user_vars.lock().clone()),
+        }
+    }
+
+    /// Discards what an attempt has changed.
+    pub fn restore(&self, context: &WriteContext<'_>) {
+        context.eval.warnings.rewind(self.warnings);
+        if let Some(user_vars) = &self.user_vars {
+            context.eval.user_vars.lock().clone_from(user_vars);
+        }
+    }
+}
+
+/// READ COMMITTED keeps no lock on a row that no longer matches after a wait.
+async fn release_unused_locks(open: &mut WriteTransaction) {
+    if open.isolation == Isolation::ReadCommitted {
+        open.txn.release_unused_locks().await;
+    }
+}

@@ -1,0 +1,310 @@
+//! What foreign keys demand after a row was written.
+//!
+//! As in InnoDB they are enforced row by row: the row's children are changed, depth first, and its parents are looked
+//! for.
+//!
+//! A transaction that adds a child takes a shared lock on the parent: on its unique index entry if the key refers to
+//! one, and otherwise on its row. A transaction that deletes the parent waits for that lock. The store then reports the
+//! holder's commit as a conflict, so the statement runs again and sees the child. In the other order the first
+//! transaction meets the deletion. If a store loses either lock, at most one of the two commits.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+
+use tidewater_catalog::{CiName, ForeignKeyInfo, InfoSchema, TableInfo};
+use tidewater_codec::{Key, RowPlace, TableId};
+use tidewater_expr::EvalContext;
+use tidewater_statement::error::from_plan;
+use tidewater_table::TableLayout;
+use tidewater_types::{ConvertContext, Datum, ErrorCode, FieldType, SqlError};
+
+use crate::changes::OldRow;
+use crate::error::DmlError;
+use crate::finder::Finder;
+use crate::layout::layout_of;
+use crate::row::RowMaker;
+use crate::transaction::WriteTransaction;
+use crate::writer::Change;
+
+/// Most levels of a cascade, as in MySQL.
+const CASCADE_DEPTH_MAX: usize = 15;
+
+/// Enforces the keys for one statement.
+pub(crate) struct ForeignKeys {
+    tables: Tables,
+    /// Values that have a parent, by table and foreign key; forgotten when a parent changes.
+    with_parent: HashSet<(TableId, i64, Vec<u8>)>,
+    pub(crate) parents_to_lock: Vec<Key>,
+    /// The key whose absence or presence caused the last violation.
+    pub(crate) cause: Option<Key>,
+    /// Whether a cascade has changed a row.
+    pub(crate) has_cascaded: bool,
+}
+
+/// The tables that keys have led to.
+struct Tables {
+    eval: EvalContext,
+    convert: ConvertContext,
+    known: BTreeMap<TableId, (TableLayout, RowMaker)>,
+}
+
+/// A foreign key, with the table that it belongs to and the name of that one's database.
+type Reference<'s> = (&'s CiName, &'s Arc<TableInfo>, &'s ForeignKeyInfo);
+
+/// A row that was written.
+struct Written<'s> {
+    table: &'s TableInfo,
+    before: Option<Vec<Datum>>,
+    after: Option<Vec<Datum>>,
+    /// For each level of the cascade down to this one the table that it updates; `None` where it deletes.
+    path: Vec<Option<TableId>>,
+}
+
+/// What is left to do for a written row.
+enum Step {
+    RequireParent,
+    FindChildren,
+    /// The last of these rows is next, if it still has the values.
+    ChangeChildren(Vec<RowPlace>, Vec<Datum>),
+}
+
+/// The next step is the last.
+type Steps<'s> = Vec<(Step, Reference<'s>, Arc<Written<'s>>)>;
+
+impl ForeignKeys {
+    pub(crate) fn new(eval: &EvalContext, convert: ConvertContext) -> Self {
+        // A cascade never changes a value to make it fit.
+        let (eval, convert) = (
+            EvalContext { ignore_errors: false, ..eval.clone() },
+            ConvertContext { strict: true, ..convert },
+        );
+        Self {
+            tables: Tables { eval, convert, known: BTreeMap::new() },
+            with_parent: HashSet::new(),
+            parents_to_lock: Vec::new(),
+            cause: None,
+            has_cascaded: false,
+        }
+    }
+
+    /// After an error the caller takes back the row, and what followed from it.
+    pub(crate) async fn enforce(
+        &mut self,
+        schema: &InfoSchema,
+        open: &mut WriteTransaction,
+        table: TableId,
+        change: Change<'_>,
+    ) -> Result<(), DmlError> {
+        let mut steps = steps_after(schema, table, change, &[]);
+        while let Some((step, reference, row)) = steps.pop() {
+            self.tables.eval.check_killed()?;
+            let next = match step {
+                Step::RequireParent => {
+                    self.require_parent(schema, open, reference, &row).await.map(|()| Vec::new())
+                }
+                Step::FindChildren => self.find_children(open, reference, row).await,
+                Step::ChangeChildren(mut places, values) => {
+                    let Some(place) = places.pop() else { continue };
+                    let next = self.change_child(schema, open, reference, &row, (place, &values)).await;
+                    steps.push((Step::ChangeChildren(places, values), reference, row));
+                    next
+                }
+            };
+            steps.extend(next.inspect_err(|_| self.with_parent.clear())?);
+        }
+        Ok(())
+    }
+
+    async fn require_parent(
+        &mut self,
+        schema: &InfoSchema,
+        open: &mut WriteTransaction,
+        reference: Reference<'_>,
+        row: &Written<'_>,
+    ) -> Result<(), DmlError> {
+        let (_, child, key) = reference;
+        let Some(values) = row.changed_key(row.after.as_deref(), &key.columns) else { return Ok(()) };
+        let missing = || violation(ErrorCode::NoReferencedRow2, reference);
+        let parent = schema.table(key.ref_schema.lower(), key.ref_table.lower()).ok_or_else(missing)?;
+        let Some(columns) = offsets(parent, &key.ref_columns) else { return Ok(()) };
+        open.touch(parent);
+        let (layout, _) = self.tables.get(parent)?;
+        let finder = Finder::new(open, layout, &columns);
+        let values = finder.fit(values.into_iter()).ok_or_else(missing)?;
+        if self.with_parent.insert((child.id, key.id, finder.encode(&values)?)) {
+            let unique = finder.unique_key(&values)?;
+            let Some(place) = Box::pin(finder.places(&values, 1)).await?.pop() else {
+                self.cause = unique;
+                return Err(missing());
+            };
+            self.parents_to_lock.push(unique.unwrap_or_else(|| layout.key_at(&place)));
+        }
+        Ok(())
+    }
+
+    async fn find_children<'s>(
+        &mut self,
+        open: &mut WriteTransaction,
+        reference: Reference<'s>,
+        row: Arc<Written<'s>>,
+    ) -> Result<Steps<'s>, DmlError> {
+        let (_, child, key) = reference;
+        let Some((values, columns)) =
+            row.changed_key(row.before.as_deref(), &key.ref_columns).zip(offsets(child, &key.columns))
+        else {
+            return Ok(Vec::new());
+        };
+        self.with_parent.clear();
+        open.touch_to_write(child)?;
+        open.txn.require_unbroken_locks();
+        let (layout, _) = self.tables.get(child)?;
+        let finder = Finder::new(open, layout, &columns);
+        let Some(values) = finder.fit(values.into_iter()) else { return Ok(Vec::new()) };
+        // As in InnoDB, an update that would come back to a table is refused: it might never end.
+        let follows = matches!(row.action(key), ForeignKeyInfo::CASCADE | ForeignKeyInfo::SET_NULL)
+            && !row.path.contains(&Some(child.id));
+        match Box::pin(finder.places(&values, if follows { usize::MAX } else { 1 })).await? {
+            places if places.is_empty() => Ok(Vec::new()),
+            mut places if !follows => {
+                if let Some(found) = Box::pin(finder.row(places.swap_remove(0), &values)).await? {
+                    self.cause = Some(finder.key_of(&found.row, &found.place)?);
+                }
+                Err(violation(ErrorCode::RowIsReferenced2, reference))
+            }
+            _ if row.path.len() >= CASCADE_DEPTH_MAX => {
+                Err(SqlError::with(ErrorCode::FkDepthExceeded, &[&CASCADE_DEPTH_MAX]).into())
+            }
+            places => {
+                Ok(vec![(Step::ChangeChildren(places.into_iter().rev().collect(), values), reference, row)])
+            }
+        }
+    }
+
+    async fn change_child<'s>(
+        &mut self,
+        schema: &'s InfoSchema,
+        open: &mut WriteTransaction,
+        reference: Reference<'_>,
+        parent: &Written<'_>,
+        (place, values): (RowPlace, &[Datum]),
+    ) -> Result<Steps<'s>, DmlError> {
+        let (_, child, key) = reference;
+        let Some((columns, sources)) =
+            offsets(child, &key.columns).zip(offsets(parent.table, &key.ref_columns))
+        else {
+            return Ok(Vec::new());
+        };
+        let (layout, maker) = self.tables.get(child)?;
+        let found = Box::pin(Finder::new(open, layout, &columns).row(place, values)).await?;
+        let Some(OldRow { place, row: old }) = found else { return Ok(Vec::new()) };
+        let cascades = parent.action(key) == ForeignKeyInfo::CASCADE;
+        let (mut new, new_place);
+        let change = if cascades && parent.after.is_none() {
+            Change::Delete((&old, &place))
+        } else {
+            let refusal = |_| violation(ErrorCode::RowIsReferenced2, reference);
+            new = old.clone();
+            for (to, from) in columns.into_iter().zip(sources) {
+                let value = parent.after.as_ref().filter(|_| cascades).map_or(&Datum::Null, |row| &row[from]);
+                maker.assign(&mut new, to, value, &parent.table.columns[from].field_type).map_err(refusal)?;
+            }
+            maker.check_updated_nulls(&mut new, false).map_err(refusal)?;
+            maker.generate(&mut new)?;
+            maker.keeps_checks(&new)?;
+            new_place = layout.new_place(&new, &place)?;
+            Change::Update((&old, &place), (&new, &new_place))
+        };
+        self.has_cascaded = true;
+        change.write(open, layout).await?;
+        open.charge_writes()?;
+        Ok(steps_after(schema, child.id, change, &parent.path))
+    }
+}
+
+/// Makes the statement lock the index entries that a changed child has removed. A RESTRICT check waits for such a lock
+/// instead of the row's, so that, as in InnoDB, other changes of the child do not delay it.
+pub(crate) fn lock_removed_references(
+    open: &mut WriteTransaction,
+    layout: &TableLayout,
+    change: Change<'_>,
+) -> Result<(), DmlError> {
+    let (Change::Update((row, place), _) | Change::Delete((row, place))) = change else { return Ok(()) };
+    for columns in layout.info.foreign_keys.iter().filter_map(|key| offsets(&layout.info, &key.columns)) {
+        if matches!(change, Change::Update(_, (new, _)) if columns.iter().all(|at| row[*at] == new[*at])) {
+            continue;
+        }
+        let key = Finder::new(open, layout, &columns).key_of(row, place)?;
+        if open.txn.buffer().get(key.as_bytes()).is_some_and(|write| write.value.is_none()) {
+            open.txn.delete(key)?;
+        }
+    }
+    Ok(())
+}
+
+fn steps_after<'s>(
+    schema: &'s InfoSchema,
+    table: TableId,
+    change: Change<'_>,
+    above: &[Option<TableId>],
+) -> Steps<'s> {
+    let Some((database, table)) = schema.located_table(table) else { return Vec::new() };
+    let (before, after) = match change {
+        Change::Insert((new, _), _) => (None, Some(new.to_vec())),
+        Change::Update((old, _), (new, _)) => (Some(old.to_vec()), Some(new.to_vec())),
+        Change::Delete((old, _)) => (Some(old.to_vec()), None),
+    };
+    let path = [above, &[after.as_ref().map(|_| table.id)]].concat();
+    let row = Arc::new(Written { table, before, after, path });
+    let children = schema
+        .references_to(database, &table.name)
+        .into_iter()
+        .map(|reference| (Step::FindChildren, reference));
+    let parents = table.foreign_keys.iter().map(|key| (Step::RequireParent, (database, table, key)));
+    // Without `foreign_key_checks` anything may have been defined.
+    let steps = children.chain(parents).filter(|(_, (.., key))| key.columns.len() == key.ref_columns.len());
+    steps.rev().map(|(step, reference)| (step, reference, Arc::clone(&row))).collect()
+}
+
+impl Written<'_> {
+    /// What `row`, which is one of its two, has in these columns; `None` if one is NULL, or the other row has the same.
+    fn changed_key<'r>(
+        &'r self,
+        row: Option<&'r [Datum]>,
+        names: &[CiName],
+    ) -> Option<Vec<(&'r Datum, &'r FieldType)>> {
+        let (row, columns) = (row?, offsets(self.table, names)?);
+        let stays = matches!((&self.before, &self.after), (Some(old), Some(new)) if columns.iter().all(|at| old[*at] == new[*at]));
+        let value = |at: usize| {
+            (!stays && !row[at].is_null()).then(|| (&row[at], &self.table.columns[at].field_type))
+        };
+        columns.into_iter().map(value).collect()
+    }
+
+    fn action(&self, key: &ForeignKeyInfo) -> u8 {
+        if self.after.is_some() { key.on_update } else { key.on_delete }
+    }
+}
+
+impl Tables {
+    fn get(&mut self, table: &Arc<TableInfo>) -> Result<&mut (TableLayout, RowMaker), DmlError> {
+        Ok(match self.known.entry(table.id) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(slot) => {
+                let table = tidewater_planner::write_table(table).map_err(|error| from_plan(&error))?;
+                let layout = layout_of(&table, &self.eval.time_zone);
+                let maker = RowMaker::new(&table, &layout, &self.eval, &self.convert);
+                slot.insert((layout, maker))
+            }
+        })
+    }
+}
+
+/// `None` for a key whose columns were dropped or renamed under it: it demands nothing.
+fn offsets(table: &TableInfo, names: &[CiName]) -> Option<Vec<usize>> {
+    names.iter().map(|name| Some(table.public_column(name.lower())?.offset)).collect()
+}
+
+fn violation(code: ErrorCode, (database, table, key): Reference<'_>) -> DmlError {
+    DmlError::Constraint(SqlError::with(code, &[&key.describe(database, &table.name)]))
+}

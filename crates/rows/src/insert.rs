@@ -1,0 +1,649 @@
+//! INSERT, REPLACE, ON DUPLICATE KEY UPDATE, and the rows of LOAD DATA.
+
+use std::sync::Arc;
+
+use tidewater_catalog::{IndexInfo, TableInfo};
+use tidewater_codec::{Handle, RowPlace};
+use tidewater_expr::Expr;
+use tidewater_parser::ast::LoadConflict;
+use tidewater_planner::{self as planner, InsertSource};
+use tidewater_statement::error::{from_table, sql_error};
+use tidewater_statement::{Planned, convert_context};
+use tidewater_table::{AutoId, AutoIdKind, NewPlace, TableLayout, mutation};
+use tidewater_types::{Datum, ErrorCode, FieldType, SqlMode, TypeCode};
+
+use crate::counts::Counts;
+use crate::error::DmlError;
+use crate::existing::{Conflict, Existing};
+use crate::layout::{column_types, layout_of};
+use crate::operators::RowReads;
+use crate::row::RowMaker;
+use crate::session::{WriteContext, WriteSession};
+use crate::source::WriterInput;
+use crate::view_checks::ViewChecks;
+use crate::writer::{Change, RowWriter};
+
+/// Rows whose keys are looked up together.
+const LOOKUP_ROWS: usize = 1024;
+const NOT_EXPLICITLY: &str = "Explicit insertion on auto_random column is disabled. Try to set @@allow_auto_random_explicit_insert = true.";
+
+/// Everything that inserting into one table needs for one statement.
+pub struct InsertTarget {
+    layout: TableLayout,
+    maker: RowMaker,
+    writer: RowWriter,
+    view_checks: ViewChecks,
+    auto_increment: Option<Arc<AutoId>>,
+    row_ids: Option<Arc<AutoId>>,
+    increment: u64,
+    offset: u64,
+    zero_is_a_value: bool,
+    mode: OnDuplicate,
+    counts: Counts,
+    next_row: u64,
+    /// The numbers of rows and the offsets of columns that wait for the value of a sequence.
+    undrawn: Vec<(u64, usize)>,
+    /// What scattered numbers are scattered by.
+    start_ts: u64,
+    refuses_explicit: bool,
+}
+
+/// What happens when a key is there already.
+enum OnDuplicate {
+    /// Error 1062.
+    Fail,
+    /// A warning.
+    Skip,
+    /// REPLACE.
+    Replace,
+    /// ON DUPLICATE KEY UPDATE.
+    Update {
+        assignments: Vec<planner::Assignment>,
+        /// The types of the old row's columns, the new one's, the query's, and those of `reads`.
+        types: Vec<FieldType>,
+        /// Computes what the assignments' subqueries give.
+        reads: Option<Box<RowReads>>,
+    },
+}
+
+pub(crate) async fn insert(
+    session: &mut dyn WriteSession,
+    node: &planner::Insert,
+    planned: &Planned,
+    context: &WriteContext<'_>,
+) -> Result<Counts, DmlError> {
+    let mode = if node.replace {
+        OnDuplicate::Replace
+    } else if !node.on_duplicate.is_empty() {
+        let mut types = column_types(&node.table.source.info);
+        types.extend(types.clone());
+        if let InsertSource::Query(child) = &node.source {
+            types.extend(child.field_types());
+        }
+        let reads = node
+            .reads
+            .as_ref()
+            .map(|reads| RowReads::new(session, reads, planned, context, &types))
+            .transpose()?;
+        types.extend(reads.iter().flat_map(|reads| reads.plan.field_types()));
+        OnDuplicate::Update { assignments: node.on_duplicate.clone(), types, reads }
+    } else if node.ignore {
+        OnDuplicate::Skip
+    } else {
+        OnDuplicate::Fail
+    };
+    let mut target = InsertTarget::new(session, &node.table, context, mode)?;
+    match &node.source {
+        InsertSource::Values(rows) => {
+            let forgiving = rows.len() > 1;
+            for batch in rows.chunks(LOOKUP_ROWS) {
+                session.check_writer()?;
+                let mut made = Vec::with_capacity(batch.len());
+                for values in batch {
+                    made.push(target.row_of_exprs(&node.columns, values, forgiving)?);
+                }
+                target.insert_rows(session, made).await?;
+            }
+        }
+        InsertSource::Query(child) => {
+            let mut rows = WriterInput::open(session, child, planned, context).await?;
+            let types = child.field_types();
+            while let Some(chunk) = rows.next(session).await? {
+                session.check_writer()?;
+                let mut made = Vec::with_capacity(chunk.num_rows());
+                for row in 0..chunk.num_rows() {
+                    let selected = chunk.row(row, &types);
+                    let mut new = target.row_of_values(&node.columns, selected.iter().zip(&types), true)?;
+                    if matches!(target.mode, OnDuplicate::Update { .. }) {
+                        // Assignments may read them: they ride behind the row's own columns.
+                        new.extend(selected);
+                    }
+                    made.push(new);
+                }
+                target.insert_rows(session, made).await?;
+            }
+        }
+    }
+    Ok(target.counts)
+}
+
+impl InsertTarget {
+    /// Prepares a table for inserts.
+    fn new(
+        session: &mut dyn WriteSession,
+        table: &planner::WriteTable,
+        context: &WriteContext<'_>,
+        mode: OnDuplicate,
+    ) -> Result<InsertTarget, DmlError> {
+        let info = Arc::clone(&table.source.info);
+        let layout = layout_of(table, &session.vars().hot.time_zone);
+        let maker = RowMaker::new(table, &layout, context.eval, &convert_context(context.eval));
+        let auto_increment = maker
+            .auto_increment()
+            .map(|_| session.counter_of(&table.source, AutoIdKind::of_column(&info)))
+            .transpose()?;
+        let row_ids = layout
+            .needs_row_id()
+            .then(|| session.counter_of(&table.source, AutoIdKind::RowId))
+            .transpose()?;
+        if info.id.is_temporary() {
+            let limit = session.vars().by_name("tidb_tmp_table_max_size").parse().unwrap_or(usize::MAX);
+            session.writing()?.check_temporary_size(&info, limit)?;
+        }
+        session.check_unused(&info)?;
+        if let Some(open) = session.transaction() {
+            open.touch_to_write(&info)?;
+        }
+        Ok(InsertTarget {
+            layout,
+            maker,
+            writer: RowWriter::new(session, context.eval, [info.id]),
+            view_checks: ViewChecks::new(session, table, &[], context)?,
+            auto_increment,
+            row_ids,
+            increment: session.vars().hot.auto_increment_increment,
+            offset: session.vars().hot.auto_increment_offset,
+            zero_is_a_value: session.vars().hot.sql_mode.contains(SqlMode::NO_AUTO_VALUE_ON_ZERO),
+            mode,
+            counts: Counts::default(),
+            next_row: 0,
+            undrawn: Vec::new(),
+            start_ts: session.transaction().map_or(0, |open| open.txn.start_ts().into_inner()),
+            // Dumps set this mode, and bring their keys.
+            refuses_explicit: info.auto_random().is_some()
+                && !session.vars().hot.sql_mode.contains(tidewater_types::SqlMode::NO_AUTO_VALUE_ON_ZERO)
+                && session.vars().by_name("allow_auto_random_explicit_insert") != "ON",
+        })
+    }
+
+    /// Prepares a table for one batch of LOAD DATA.
+    pub fn for_load(
+        session: &mut dyn WriteSession,
+        table: &planner::WriteTable,
+        context: &WriteContext<'_>,
+        conflict: LoadConflict,
+    ) -> Result<Self, DmlError> {
+        let mode = match conflict {
+            LoadConflict::Error => OnDuplicate::Fail,
+            LoadConflict::Ignore => OnDuplicate::Skip,
+            LoadConflict::Replace => OnDuplicate::Replace,
+        };
+        Self::new(session, table, context, mode)
+    }
+
+    /// Sets the values of `?` for [`Self::row_of_exprs`].
+    pub fn set_parameters(&mut self, values: Arc<[Datum]>) {
+        self.maker.eval.params = values;
+    }
+
+    /// Writes and locks the rows that this target has made. A batch that fails undoes itself, and nothing before it.
+    pub async fn load(
+        mut self,
+        session: &mut dyn WriteSession,
+        rows: Vec<Vec<Datum>>,
+    ) -> Result<Counts, DmlError> {
+        session.check_writer()?;
+        let stage = session.writing()?.undo_point();
+        let mut result = self.insert_rows(session, rows).await;
+        if let Some(open) = session.transaction() {
+            if result.is_ok() {
+                result = open.lock_written_since(&stage).await;
+            }
+            open.keep_if_ok(stage, &result);
+        }
+        result.map(|()| self.counts)
+    }
+
+    /// Writes rows that are made but for their AUTO_INCREMENT value and handle.
+    async fn insert_rows(
+        &mut self,
+        session: &mut dyn WriteSession,
+        mut rows: Vec<Vec<Datum>>,
+    ) -> Result<(), DmlError> {
+        for (number, offset) in std::mem::take(&mut self.undrawn) {
+            let position = rows.len() - 1 - (self.next_row - number) as usize;
+            session.assign_default(&self.maker, &mut rows[position], offset).await?;
+        }
+        if has_trigger(&self.layout.info, "BEFORE INSERT") {
+            // A trigger sees the rows before its own.
+            for mut row in rows {
+                session.fire(&self.layout.info, "BEFORE INSERT", &[], &mut row).await?;
+                self.maker.check_nulls(&mut row, true)?;
+                Box::pin(self.write_all(session, vec![row])).await?;
+            }
+        } else {
+            self.write_all(session, rows).await?;
+        }
+        self.writer.lock_parents(session.writing()?).await
+    }
+
+    /// The next row, without values, and which of its columns were given one: none.
+    fn begin_row(&mut self) -> (Vec<Datum>, Vec<bool>) {
+        self.next_row += 1;
+        self.maker.set_row(self.next_row);
+        let row = self.maker.blank();
+        let given = vec![false; row.len()];
+        (row, given)
+    }
+
+    /// A row of VALUES.
+    pub fn row_of_exprs(
+        &mut self,
+        columns: &[usize],
+        values: &[Option<Expr>],
+        forgiving: bool,
+    ) -> Result<Vec<Datum>, DmlError> {
+        let (mut row, mut given) = self.begin_row();
+        // Columns refer to those assigned before them, and to the defaults of all others.
+        let refers = values.iter().flatten().any(|value| {
+            let mut found = false;
+            value.columns(&mut |_| found = true);
+            found
+        });
+        if refers {
+            for column in self.maker.table.columns.iter().filter(|column| !column.is_generated()) {
+                if self.maker.has_default(column.offset) {
+                    // An expression that fails is complained of below, if its column gets no value.
+                    let _ = self.maker.assign_default(&mut row, column.offset);
+                } else if columns.contains(&column.offset) {
+                    row[column.offset] = tidewater_table::implicit_default(&column.field_type);
+                }
+            }
+        }
+        for (&offset, value) in columns.iter().zip(values) {
+            match value {
+                None if self.maker.table.columns[offset].is_generated() => {}
+                // It may read the columns that are given.
+                None if self.maker.table.columns[offset].default_is_expr => continue,
+                None => self.maker.assign_default(&mut row, offset)?,
+                Some(Expr::Literal { value, field_type }) => {
+                    self.maker.assign(&mut row, offset, value, field_type)?;
+                }
+                Some(value) => {
+                    let from = value.field_type_ref();
+                    let value = if refers {
+                        value.eval_row(&self.maker.eval, &row, &self.maker.types)?
+                    } else {
+                        value.eval_datum(&self.maker.eval)?
+                    };
+                    self.maker.assign(&mut row, offset, &value, from)?;
+                }
+            }
+            given[offset] = true;
+        }
+        self.complete(row, &given, forgiving)
+    }
+
+    /// A row of values that are in step with `columns`.
+    pub fn row_of_values<'v>(
+        &mut self,
+        columns: &[usize],
+        values: impl IntoIterator<Item = (impl std::borrow::Borrow<Datum>, &'v FieldType)>,
+        forgiving: bool,
+    ) -> Result<Vec<Datum>, DmlError> {
+        let (mut row, mut given) = self.begin_row();
+        for (&offset, (value, from)) in columns.iter().zip(values) {
+            self.maker.assign(&mut row, offset, value.borrow(), from)?;
+            given[offset] = true;
+        }
+        self.complete(row, &given, forgiving)
+    }
+
+    /// A row of a file's fields; messages speak of its line.
+    pub fn row_of_fields(
+        &mut self,
+        columns: &[usize],
+        values: &[Datum],
+        line: u64,
+    ) -> Result<Vec<Datum>, DmlError> {
+        self.next_row = line - 1;
+        let text = FieldType::string();
+        self.row_of_values(columns, values.iter().map(|value| (value, &text)), true)
+    }
+
+    /// Defaults for what was not given, then the checks.
+    fn complete(
+        &mut self,
+        mut row: Vec<Datum>,
+        given: &[bool],
+        forgiving: bool,
+    ) -> Result<Vec<Datum>, DmlError> {
+        // It may still fill what is missing.
+        let awaits_trigger = has_trigger(&self.layout.info, "BEFORE INSERT");
+        for is_expression in [false, true] {
+            for (column, given) in self.maker.table.columns.iter().zip(given) {
+                if !given && is_expression && column.default_sequence.is_some() {
+                    row[column.offset] = tidewater_table::implicit_default(&column.field_type);
+                    self.undrawn.push((self.next_row, column.offset));
+                } else if !given
+                    && !column.is_generated()
+                    && column.default_is_expr == is_expression
+                    && (!awaits_trigger || self.maker.has_default(column.offset))
+                {
+                    self.maker.assign_default(&mut row, column.offset)?;
+                }
+            }
+        }
+        if !awaits_trigger {
+            self.maker.check_nulls(&mut row, forgiving)?;
+        }
+        Ok(row)
+    }
+
+    async fn write_all(
+        &mut self,
+        session: &mut dyn WriteSession,
+        mut rows: Vec<Vec<Datum>>,
+    ) -> Result<(), DmlError> {
+        let generated = self.number(&mut rows).await?;
+        for row in &mut rows {
+            self.maker.generate(row)?;
+        }
+        let mut places = Vec::with_capacity(rows.len());
+        for row in &rows {
+            let place = self.layout.place_for(row);
+            places.push(self.maker.unless_ignored(place)?);
+        }
+        let mut existing = Existing::default();
+        existing.only_reads = matches!(self.mode, OnDuplicate::Skip);
+        if !matches!(self.mode, OnDuplicate::Fail) {
+            let mut keys = Vec::new();
+            for (row, place) in rows.iter().zip(&places) {
+                let Some(place) = place else { continue };
+                keys.extend(mutation::unique_keys(&self.layout, row, place)?.into_iter().map(|(key, _)| key));
+            }
+            existing.fetch(session.writing()?, keys).await?;
+        }
+        for (number, (row, place)) in rows.into_iter().zip(places).enumerate() {
+            let Some(place) = place else { continue };
+            // As in MySQL, rows that IGNORE leaves out for a constraint are not among those it counts.
+            if !self.maker.keeps_checks(&row)?
+                || !self.view_checks.accept(session, &self.maker, &row, &[]).await?
+            {
+                continue;
+            }
+            self.counts.found += 1;
+            let id = self.maker.auto_value(&row);
+            if self.write_row(session, &mut existing, row, place).await? {
+                match generated.get(number) {
+                    Some(true) => self.counts.generated_id = self.counts.generated_id.or(id),
+                    _ => self.counts.explicit_id = id.or(self.counts.explicit_id),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// AUTO_INCREMENT: NULL and 0 take the next value, other values move the counter. Gives which rows took one.
+    async fn number(&mut self, rows: &mut [Vec<Datum>]) -> Result<Vec<bool>, DmlError> {
+        let (Some(offset), Some(counter)) = (self.maker.auto_increment(), self.auto_increment.clone()) else {
+            return Ok(Vec::new());
+        };
+        let mut generated = vec![false; rows.len()];
+        let field_type = self.maker.types[offset].clone();
+        let random = self.layout.info.auto_random();
+        let (max, shard) = random.map_or((auto_increment_max(&field_type), 0), |bits| {
+            (bits.counter_max(), bits.shard_of(self.start_ts))
+        });
+        let wants_value = |value: &Datum| match value {
+            Datum::Null => true,
+            Datum::Int(0) | Datum::UInt(0) => !self.zero_is_a_value,
+            Datum::Double(value) => *value == 0.0 && !self.zero_is_a_value,
+            Datum::Float(value) => *value == 0.0 && !self.zero_is_a_value,
+            _ => false,
+        };
+        let mut position = 0;
+        while position < rows.len() {
+            if !wants_value(&rows[position][offset]) {
+                if self.refuses_explicit {
+                    return Err(tidewater_types::SqlError::with(
+                        ErrorCode::InvalidAutoRandom,
+                        &[&NOT_EXPLICITLY],
+                    )
+                    .into());
+                }
+                // One update of the counter covers all adjacent explicit values.
+                let run = rows[position..].iter().take_while(|row| !wants_value(&row[offset])).count();
+                let explicit = rows[position..position + run]
+                    .iter()
+                    .filter_map(|row| self.maker.counted_value(row))
+                    .max();
+                if let Some(explicit) = explicit {
+                    counter.rebase(explicit).await?;
+                }
+                position += run;
+                continue;
+            }
+            // Neighbours are numbered together: their values are consecutive, as MySQL promises.
+            let run = rows[position..].iter().take_while(|row| wants_value(&row[offset])).count();
+            let first = counter.next(run as u64, self.increment, self.offset, max).await?;
+            generated[position..position + run].fill(true);
+            for (step, row) in rows[position..position + run].iter_mut().enumerate() {
+                let value = shard + first + step as u64 * self.increment.max(1);
+                row[offset] = match field_type.code {
+                    TypeCode::Float => Datum::Float(value as f32),
+                    TypeCode::Double => Datum::Double(value as f64),
+                    _ if field_type.is_unsigned() => Datum::UInt(value),
+                    _ => Datum::Int(value as i64),
+                };
+            }
+            position += run;
+        }
+        Ok(generated)
+    }
+
+    async fn row_place(&self, place: NewPlace) -> Result<RowPlace, DmlError> {
+        let handle = match (place.handle, &self.row_ids) {
+            (Some(handle), _) => handle,
+            (None, Some(ids)) => {
+                let sharding = self.layout.info.row_id_sharding();
+                let (max, shard) = sharding
+                    .map_or((i64::MAX as u64, 0), |bits| (bits.counter_max(), bits.shard_of(self.start_ts)));
+                Handle::Int((shard + ids.next(1, 1, 1, max).await?) as i64)
+            }
+            (None, None) => return Err(sql_error(ErrorCode::UnknownError, "the row has no handle").into()),
+        };
+        Ok(RowPlace { table: place.table, handle })
+    }
+
+    /// Gives whether the row was added.
+    async fn write_row(
+        &mut self,
+        session: &mut dyn WriteSession,
+        existing: &mut Existing,
+        row: Vec<Datum>,
+        place: NewPlace,
+    ) -> Result<bool, DmlError> {
+        let uniqueness = match self.mode {
+            OnDuplicate::Fail => mutation::Uniqueness::Presume,
+            _ => {
+                let conflict = existing.conflict(session.writing()?, &self.layout, &row, &place).await?;
+                if let Some(conflict) = conflict
+                    && !self.resolve(session, existing, conflict, &row, &place).await?
+                {
+                    return Ok(false);
+                }
+                // An optimistic transaction checks again at commit: what it saw may be outdated.
+                if session.writing()?.is_pessimistic() {
+                    mutation::Uniqueness::Checked
+                } else {
+                    mutation::Uniqueness::Presume
+                }
+            }
+        };
+        let place = self.row_place(place).await?;
+        let is_added =
+            self.writer.apply(session, &mut self.layout, Change::Insert((&row, &place), uniqueness)).await?;
+        self.counts.affected += u64::from(is_added);
+        Ok(is_added)
+    }
+
+    /// Deals with a row that is in the way; gives whether the new row is to be inserted.
+    async fn resolve(
+        &mut self,
+        session: &mut dyn WriteSession,
+        existing: &mut Existing,
+        conflict: Conflict,
+        row: &[Datum],
+        place: &NewPlace,
+    ) -> Result<bool, DmlError> {
+        self.counts.duplicates += 1;
+        match &self.mode {
+            OnDuplicate::Fail => Err(self.layout.duplicate(conflict.index.as_ref(), row).into()),
+            OnDuplicate::Skip => {
+                let error = self.layout.duplicate(conflict.index.as_ref(), row);
+                self.maker.warn(ErrorCode::DupEntry, from_table(error).message);
+                Ok(false)
+            }
+            OnDuplicate::Replace => {
+                let mut conflict = Some(conflict);
+                while let Some(old) = conflict {
+                    if old.row == row && !self.writer.has_side_effects(&self.layout.info) {
+                        // By its last key MySQL updates a row, which changes nothing; by others it deletes and inserts
+                        // it.
+                        let is_updated = self.is_last_unique_key(old.index.as_ref());
+                        self.counts.affected += if is_updated { 1 } else { 2 };
+                        return Ok(false);
+                    }
+                    if !self
+                        .writer
+                        .apply(session, &mut self.layout, Change::Delete((&old.row, &old.place)))
+                        .await?
+                    {
+                        return Ok(false);
+                    }
+                    self.counts.affected += 1;
+                    conflict = existing.conflict(session.writing()?, &self.layout, row, place).await?;
+                }
+                Ok(true)
+            }
+            OnDuplicate::Update { .. } => {
+                self.update_conflicting(session, existing, conflict, row).await?;
+                Ok(false)
+            }
+        }
+    }
+
+    /// Whether no unique key comes behind this one; `None` is the primary key that is the handle.
+    fn is_last_unique_key(&self, index: Option<&IndexInfo>) -> bool {
+        let info = &self.layout.info;
+        let last = info.public_indices().rfind(|other| other.unique && self.layout.has_entries(other));
+        last.map(|last| last.id) == index.map(|index| index.id)
+    }
+
+    async fn update_conflicting(
+        &mut self,
+        session: &mut dyn WriteSession,
+        existing: &mut Existing,
+        conflict: Conflict,
+        row: &[Datum],
+    ) -> Result<(), DmlError> {
+        let OnDuplicate::Update { assignments, types, reads } = &mut self.mode else { return Ok(()) };
+        let old_row = conflict.row;
+        // Assignments see the old row as those before them left it, and the new row.
+        let mut both = old_row.clone();
+        both.extend_from_slice(row);
+        if let Some(reads) = reads {
+            both.extend(reads.of(session, &both).await?);
+        }
+        let mut assigned = Vec::with_capacity(assignments.len());
+        let mut new_row = old_row.clone();
+        for assignment in assignments {
+            match &assignment.value {
+                None if self.maker.table.columns[assignment.column].is_generated() => {}
+                None => session.assign_default(&self.maker, &mut new_row, assignment.column).await?,
+                Some(value) => {
+                    let from = value.field_type_ref();
+                    let value = value.eval_row(&self.maker.eval, &both, types)?;
+                    self.maker.assign(&mut new_row, assignment.column, &value, from)?;
+                }
+            }
+            both[assignment.column] = new_row[assignment.column].clone();
+            assigned.push(assignment.column);
+        }
+        assigned.extend(session.fire(&self.layout.info, "BEFORE UPDATE", &old_row, &mut new_row).await?);
+        self.maker.check_updated_nulls(&mut new_row, false)?;
+        if new_row == old_row {
+            session.fire(&self.layout.info, "AFTER UPDATE", &old_row, &mut new_row).await?;
+            self.counts.untouched += 1;
+            // MySQL counts the rows that were changed.
+            self.counts.duplicates -= 1;
+            return Ok(());
+        }
+        self.maker.touch(&mut new_row, &assigned);
+        self.maker.generate(&mut new_row)?;
+        if !self.maker.keeps_checks(&new_row)?
+            || !self.view_checks.accept(session, &self.maker, &new_row, &[]).await?
+        {
+            return Ok(());
+        }
+        let new_place = self.layout.new_place(&new_row, &conflict.place);
+        let Some(mut new_place) = self.maker.unless_ignored(new_place)? else { return Ok(()) };
+        if self.layout.renumbers(&conflict.place, &new_place) {
+            new_place = self.row_place(NewPlace { table: new_place.table, handle: None }).await?;
+        }
+        // The new values may meet yet another row.
+        let other = existing
+            .other_owner(
+                session.writing()?,
+                &self.layout,
+                (&old_row, &conflict.place),
+                (&new_row, &new_place),
+            )
+            .await?;
+        if let (Some(other), true) = (&other, self.maker.eval.ignore_errors) {
+            let error = self.layout.duplicate(other.index.as_ref(), &new_row);
+            self.maker.warn(ErrorCode::DupEntry, from_table(error).message);
+            return Ok(());
+        }
+        let change = Change::Update((&old_row, &conflict.place), (&new_row, &new_place));
+        if !self.writer.apply(session, &mut self.layout, change).await? {
+            return Ok(());
+        }
+        self.counts.affected += 2;
+        if let Some((counter, value)) = self.auto_increment.as_ref().zip(self.maker.counted_value(&new_row)) {
+            counter.rebase(value).await?;
+        }
+        self.counts.explicit_id = self.maker.auto_value(&new_row).or(self.counts.explicit_id);
+        Ok(())
+    }
+}
+
+fn has_trigger(table: &TableInfo, firing: &str) -> bool {
+    table.triggers.iter().any(|trigger| trigger.firing == firing)
+}
+
+/// The largest value an AUTO_INCREMENT column takes.
+fn auto_increment_max(field_type: &FieldType) -> u64 {
+    let bits = match field_type.code {
+        TypeCode::Tiny => 8,
+        TypeCode::Short => 16,
+        TypeCode::Int24 => 24,
+        TypeCode::Long => 32,
+        TypeCode::Float => return 1 << 24,
+        TypeCode::Double => return 1 << 53,
+        _ => 64,
+    };
+    let max = u64::MAX >> (64 - bits);
+    if field_type.is_unsigned() { max } else { max >> 1 }
+}

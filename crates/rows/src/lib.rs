@@ -1,0 +1,54 @@
+//! INSERT, REPLACE, UPDATE, DELETE and locking reads: from a plan to the writes and locks of a transaction.
+//!
+//! Sits above `table`, `distsql` and `statement`, and below `session`, which implements [`WriteSession`].
+//!
+//! # Invariants
+//! * **A statement that fails undoes only itself.** Nothing here begins, commits or rolls back a transaction.
+//! * **Every row change passes through one function**, which also counts it, including the changes of cascades.
+//! * **A nested statement neither moves `for_update_ts` nor retries.** Its conflict restarts the calling statement.
+//!
+//! # Tour
+//! [`write()`] and [`read_locking`] repeat a statement until it meets no conflict. `insert`, `update` and `delete` loop
+//! over its rows, which [`RowMaker`] builds. `writer` passes them to the [`WriteTransaction`] and to `foreign_keys`.
+//! Operators send lock requests to a [`LockList`], and calls of stored functions to [`Calls`].
+
+mod call_order;
+mod calls;
+mod changes;
+mod contention;
+mod counts;
+mod delete;
+mod error;
+mod execute;
+mod existing;
+mod finder;
+mod foreign_keys;
+mod insert;
+mod layout;
+mod operators;
+mod plans;
+mod row;
+mod row_locks;
+mod session;
+mod source;
+mod transaction;
+mod update;
+mod view_checks;
+mod writer;
+mod written_rows;
+
+pub use calls::{Call, CallFunction, CallSender, Calls, Host};
+pub use contention::Contention;
+pub use counts::{Counts, RowChanges, TableChanges};
+pub use error::DmlError;
+pub use execute::{Effects, read_locking, write};
+pub use insert::InsertTarget;
+pub use layout::{layout_of, table_layout};
+pub use operators::{Hooks, Operators};
+pub use plans::reaches_other_rows;
+pub use row::RowMaker;
+pub use row_locks::{LockList, LockRows};
+pub use session::{Scope, WriteContext, WriteSession};
+pub use source::{RowsRead, read_rows};
+pub use transaction::{UndoPoint, WriteTransaction};
+pub use written_rows::WrittenRows;

@@ -1,0 +1,305 @@
+//! From values to a row: defaults, conversion, generated columns, NOT NULL, CHECK.
+
+use std::sync::{Arc, OnceLock};
+
+use tidewater_catalog::{ColumnInfo, DefaultValue, TableInfo};
+use tidewater_expr::{EvalContext, Expr};
+use tidewater_planner::{Assignment, WriteTable};
+use tidewater_statement::error::{from_table, sql_error};
+use tidewater_table::{GeneratedColumns, TableError, TableLayout, implicit_default, literal_default};
+use tidewater_types::{
+    ConvertContext, Datum, ErrorCode, FieldType, SqlError, TypeCode, Warning, WarningLevel, convert_from,
+};
+
+use crate::error::DmlError;
+use crate::layout::column_types;
+
+/// Makes rows of one table for one statement.
+pub struct RowMaker {
+    pub(crate) table: Arc<TableInfo>,
+    pub(crate) types: Vec<FieldType>,
+    pub(crate) eval: EvalContext,
+    convert: ConvertContext,
+    /// A copy for each column that has been assigned, so that messages name it.
+    contexts: Vec<OnceLock<ConvertContext>>,
+    defaults: Vec<Default>,
+    /// By the statement's rules: what does not fit is an error, or a warning.
+    generated: Vec<Assignment>,
+    /// By the table's rules, which all who write index entries keep.
+    virtual_columns: Option<Arc<GeneratedColumns>>,
+    checks: Vec<(Arc<str>, Expr)>,
+    auto_increment: Option<usize>,
+}
+
+/// What a column gets when no value is given.
+enum Default {
+    Value(Datum),
+    /// Converted when it is first needed: most statements need none.
+    Literal(OnceLock<Datum>),
+    Expression(Expr),
+    /// 1364 in strict mode.
+    Missing,
+    /// AUTO_INCREMENT.
+    Generate,
+}
+
+impl RowMaker {
+    /// Prepares the defaults and constraints of a table.
+    pub fn new(
+        table: &WriteTable,
+        layout: &TableLayout,
+        eval: &EvalContext,
+        convert: &ConvertContext,
+    ) -> Self {
+        let info = Arc::clone(&table.source.info);
+        let defaults = info
+            .columns
+            .iter()
+            .map(|column| {
+                let expression = table
+                    .default_exprs
+                    .iter()
+                    .find(|assignment| assignment.column == column.offset)
+                    .and_then(|assignment| assignment.value.clone());
+                if let Some(expression) = expression {
+                    return Default::Expression(expression);
+                }
+                if !column.state.is_public() {
+                    return Default::Value(column.origin_default_datum(&layout.convert_context()));
+                }
+                match column.default() {
+                    DefaultValue::AutoIncrement => Default::Generate,
+                    DefaultValue::CurrentTimestamp => Default::Value(now(eval, &column.field_type)),
+                    DefaultValue::Missing if column.field_type.code == TypeCode::Enum => {
+                        Default::Value(implicit_default(&column.field_type))
+                    }
+                    DefaultValue::Missing | DefaultValue::Expression(_) => Default::Missing,
+                    DefaultValue::Null
+                        if eval.sql_mode.is_strict()
+                            && column
+                                .field_type
+                                .flags
+                                .contains(tidewater_types::TypeFlags::NO_DEFAULT_VALUE) =>
+                    {
+                        Default::Missing
+                    }
+                    DefaultValue::Null => Default::Value(Datum::Null),
+                    DefaultValue::Literal(_) => Default::Literal(OnceLock::new()),
+                }
+            })
+            .collect();
+        let is_written = |assignment: &&Assignment| {
+            let column = &info.columns[assignment.column];
+            column.state.is_writable() && !column.hidden
+        };
+        let auto_increment = info.auto_increment_column().map(|column| column.offset);
+        Self {
+            types: column_types(&info),
+            eval: eval.clone(),
+            convert: convert.clone(),
+            contexts: vec![OnceLock::new(); info.columns.len()],
+            defaults,
+            generated: table.generated.iter().filter(is_written).cloned().collect(),
+            virtual_columns: layout.generated().filter(|generated| generated.has_virtual()).cloned(),
+            checks: table.checks.clone(),
+            auto_increment,
+            table: info,
+        }
+    }
+
+    /// The AUTO_INCREMENT column.
+    pub(crate) fn auto_increment(&self) -> Option<usize> {
+        self.auto_increment
+    }
+
+    /// The positive AUTO_INCREMENT value of a row.
+    pub(crate) fn auto_value(&self, row: &[Datum]) -> Option<u64> {
+        match &row[self.auto_increment?] {
+            Datum::Int(value) => u64::try_from(*value).ok(),
+            Datum::UInt(value) => Some(*value),
+            Datum::Double(value) if *value > 0.0 => Some(*value as u64),
+            Datum::Float(value) if *value > 0.0 => Some(*value as u64),
+            _ => None,
+        }
+        .filter(|value| *value > 0)
+    }
+
+    /// The part of it that a counter gives: AUTO_RANDOM has scattered bits above.
+    pub(crate) fn counted_value(&self, row: &[Datum]) -> Option<u64> {
+        Some(
+            self.auto_value(row)?
+                & self.table.columns[self.auto_increment?]
+                    .auto_random
+                    .map_or(u64::MAX, |bits| bits.counter_max()),
+        )
+    }
+
+    /// Messages speak of this row from now on.
+    pub(crate) fn set_row(&mut self, row: u64) {
+        self.convert.row = row;
+        for context in self.contexts.iter_mut().filter_map(OnceLock::get_mut) {
+            context.row = row;
+        }
+    }
+
+    /// A row of NULLs to be filled.
+    pub fn blank(&self) -> Vec<Datum> {
+        vec![Datum::Null; self.table.columns.len()]
+    }
+
+    /// Converts a value to a column's type. Its own type tells a DATE from a DATETIME, and the member of an ENUM from
+    /// its number.
+    pub fn assign(
+        &self,
+        row: &mut [Datum],
+        offset: usize,
+        value: &Datum,
+        from: &FieldType,
+    ) -> Result<(), DmlError> {
+        if value.is_null() {
+            row[offset] = Datum::Null;
+            return Ok(());
+        }
+        let context = self.contexts[offset].get_or_init(|| ConvertContext {
+            column: self.table.columns[offset].name.as_str().into(),
+            ..self.convert.clone()
+        });
+        // Strings of any charset are texts to JSON.
+        let from = Some(from).filter(|from| !from.is_string() || self.types[offset].is_string());
+        row[offset] = convert_from(value, from, &self.types[offset], context)
+            .map_err(|error| error.to_sql_error(&context.column, context.row))?;
+        Ok(())
+    }
+
+    pub(crate) fn has_default(&self, offset: usize) -> bool {
+        !matches!(self.defaults[offset], Default::Missing)
+    }
+
+    /// Gives a column its default.
+    pub fn assign_default(&self, row: &mut [Datum], offset: usize) -> Result<(), DmlError> {
+        match &self.defaults[offset] {
+            Default::Value(value) => row[offset] = value.clone(),
+            Default::Literal(value) => {
+                let convert = || literal_default(&self.table.columns[offset], &self.eval.time_zone);
+                row[offset] = value.get_or_init(|| convert().unwrap_or(Datum::Null)).clone();
+            }
+            Default::Expression(expression) => {
+                let value = expression.eval_row(&self.eval, row, &self.types)?;
+                self.assign(row, offset, &value, expression.field_type_ref())?;
+            }
+            Default::Generate => row[offset] = Datum::Null,
+            Default::Missing => {
+                let column = &self.table.columns[offset];
+                let message = format!("Field '{}' doesn't have a default value", column.name);
+                if self.convert.strict {
+                    return Err(sql_error(ErrorCode::NoDefaultForField, message).into());
+                }
+                self.warn(ErrorCode::NoDefaultForField, message);
+                row[offset] = implicit_default(&column.field_type);
+            }
+        }
+        Ok(())
+    }
+
+    /// NULL in a NOT NULL column: an error, or without strict mode (and with `forgiving`) the implicit default.
+    pub fn check_nulls(&self, row: &mut [Datum], forgiving: bool) -> Result<(), DmlError> {
+        for column in self.table.columns.iter().filter(|column| column.state.is_public()) {
+            if Some(column.offset) != self.auto_increment && !column.is_generated() {
+                self.check_null(row, column, forgiving)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The same for a row that exists, in which NULL does not ask for an AUTO_INCREMENT value.
+    pub(crate) fn check_updated_nulls(&self, row: &mut [Datum], forgiving: bool) -> Result<(), DmlError> {
+        self.check_nulls(row, forgiving)?;
+        self.auto_increment
+            .map_or(Ok(()), |offset| self.check_null(row, &self.table.columns[offset], forgiving))
+    }
+
+    fn check_null(&self, row: &mut [Datum], column: &ColumnInfo, forgiving: bool) -> Result<(), DmlError> {
+        let offset = column.offset;
+        if !row[offset].is_null() || !column.field_type.is_not_null() {
+            return Ok(());
+        }
+        let message = format!("Column '{}' cannot be null", column.name);
+        if self.eval.ignore_errors || (forgiving && !self.convert.strict) {
+            self.warn(ErrorCode::BadNullError, message);
+            row[offset] = implicit_default(&column.field_type);
+            return Ok(());
+        }
+        Err(sql_error(ErrorCode::BadNullError, message).into())
+    }
+
+    /// Computes the generated columns from the others.
+    pub fn generate(&self, row: &mut [Datum]) -> Result<(), DmlError> {
+        for assignment in &self.generated {
+            let Some(expression) = &assignment.value else { continue };
+            let value = expression.eval_row(&self.eval, row, &self.types)?;
+            self.assign(row, assignment.column, &value, expression.field_type_ref())?;
+            self.check_null(row, &self.table.columns[assignment.column], true)?;
+        }
+        if let Some(columns) = &self.virtual_columns {
+            columns.fill_virtual(row);
+        }
+        Ok(())
+    }
+
+    /// Whether a finished row keeps the table's CHECK constraints, for which a condition that is NULL is kept.
+    /// With IGNORE the row is to be left out, with a warning.
+    pub fn keeps_checks(&self, row: &[Datum]) -> Result<bool, DmlError> {
+        for (name, condition) in &self.checks {
+            let value = condition.eval_row(&self.eval, row, &self.types)?;
+            if !value.is_null() && !is_true(&value) {
+                return self.violated(SqlError::with(ErrorCode::CheckConstraintViolated, &[name]));
+            }
+        }
+        Ok(true)
+    }
+
+    /// A row's place. With IGNORE a row that no partition takes is to be left out, with a warning: then there is none.
+    pub(crate) fn unless_ignored<T>(&self, place: Result<T, TableError>) -> Result<Option<T>, DmlError> {
+        match place {
+            Err(error @ (TableError::NoPartition { .. } | TableError::OutsideOfPartitions))
+                if self.eval.ignore_errors =>
+            {
+                let warning = from_table(error).into();
+                self.eval.warnings.push(Warning { level: WarningLevel::Warning, ..warning });
+                Ok(None)
+            }
+            place => Ok(Some(place?)),
+        }
+    }
+
+    pub(crate) fn violated(&self, error: SqlError) -> Result<bool, DmlError> {
+        if !self.eval.ignore_errors {
+            return Err(error.into());
+        }
+        self.eval.warnings.push(Warning { level: WarningLevel::Warning, ..error.into() });
+        Ok(false)
+    }
+
+    /// Sets ON UPDATE CURRENT_TIMESTAMP columns that the statement did not set.
+    pub(crate) fn touch(&self, row: &mut [Datum], assigned: &[usize]) {
+        for column in self.table.columns.iter().filter(|column| column.is_on_update_now()) {
+            if !assigned.contains(&column.offset) {
+                row[column.offset] = now(&self.eval, &column.field_type);
+            }
+        }
+    }
+
+    pub(crate) fn warn(&self, code: ErrorCode, message: String) {
+        self.eval.warnings.push(Warning { level: WarningLevel::Warning, code: code.number(), message });
+    }
+}
+
+/// The truth of a condition's number.
+fn is_true(value: &Datum) -> bool {
+    !matches!(value, Datum::Int(0) | Datum::UInt(0))
+}
+
+/// CURRENT_TIMESTAMP with a column's digits.
+fn now(eval: &EvalContext, field_type: &FieldType) -> Datum {
+    Datum::Time(eval.time_zone.local_time(eval.now_micros).truncate(field_type.fsp()))
+}

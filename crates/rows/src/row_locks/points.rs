@@ -1,0 +1,64 @@
+//! Locks of point reads that follow from their place in the plan.
+//!
+//! A point read locks its keys whether or not a row is found and passes the filters. It therefore waits for an
+//! uncommitted insert or update of the row, as in InnoDB.
+
+use tidewater_codec::TableId;
+use tidewater_planner::{LockWait, PhysicalPlan, Plan};
+use tidewater_sysvars::Isolation;
+
+use super::LockKind;
+
+/// By the address of the plan node.
+#[derive(Default)]
+pub(crate) struct PointLocks(Vec<(usize, LockKind)>);
+
+impl PointLocks {
+    pub(crate) fn of(plan: &Plan, isolation: Isolation) -> Self {
+        let mut locks = Vec::new();
+        let is_serializable = isolation == Isolation::Serializable;
+        if !plan.traits.takes_locks && plan.traits.stored_tables.len() < 2 && !is_serializable {
+            return Self(locks);
+        }
+        let changed: Vec<TableId> = match &*plan.root {
+            PhysicalPlan::Update(node) => {
+                node.targets.iter().map(|target| target.table.source.info.id).collect()
+            }
+            PhysicalPlan::Delete(node) => {
+                node.targets.iter().map(|target| target.table.source.info.id).collect()
+            }
+            _ => Vec::new(),
+        };
+        let implied = |table: TableId| {
+            ((is_serializable || !changed.is_empty()) && !changed.contains(&table))
+                .then_some(LockKind::SHARED)
+        };
+        let mut stack: Vec<(&PhysicalPlan, Option<LockKind>)> = vec![(&plan.root, None)];
+        while let Some((node, clause)) = stack.pop() {
+            let table = match node {
+                PhysicalPlan::PointGet(get) if get.lock.is_none() => Some(get.table.info.id),
+                PhysicalPlan::BatchPointGet(get) if get.lock.is_none() => Some(get.table.info.id),
+                _ => None,
+            };
+            locks.extend(table.and_then(|table| clause.or(implied(table))).map(|kind| (address(node), kind)));
+            let below = match node {
+                PhysicalPlan::SelectLock(lock) if lock.wait == LockWait::SkipLocked => continue,
+                PhysicalPlan::SelectLock(lock) => Some(LockKind::of(lock)),
+                // READ COMMITTED keeps no lock on a row that a filter rejects.
+                PhysicalPlan::Selection(_) if isolation == Isolation::ReadCommitted => None,
+                PhysicalPlan::Selection(_) | PhysicalPlan::Projection(_) => clause,
+                _ => None,
+            };
+            stack.extend(node.children().into_iter().map(|child| (&**child, below)));
+        }
+        Self(locks)
+    }
+
+    pub(super) fn get(&self, node: &PhysicalPlan) -> Option<LockKind> {
+        self.0.iter().find(|(known, _)| *known == address(node)).map(|(_, kind)| *kind)
+    }
+}
+
+fn address(node: &PhysicalPlan) -> usize {
+    std::ptr::from_ref(node).addr()
+}

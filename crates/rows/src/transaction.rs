@@ -1,0 +1,216 @@
+//! A transaction as the statements that write see it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tidewater_catalog::TableInfo;
+use tidewater_codec::physical_key::{self, TableKeyKind};
+use tidewater_codec::{Handle, Key, PhysicalTableId, RowPlace, StartTs, TableId};
+use tidewater_ddl::StatsScope;
+use tidewater_executor::{ExecError, MemoryReservation};
+use tidewater_statement::Interrupt;
+use tidewater_statement::error::{SCHEMA_CHANGED, from_table, sql_error};
+use tidewater_sysvars::Isolation;
+use tidewater_txn::{
+    Isolation as ReadIsolation, LockOptions, Locked, Snapshot, Stage, Transaction, TxnError,
+};
+use tidewater_types::{ErrorCode, SqlError, TimeZone, on_heap};
+
+use crate::counts::RowChanges;
+use crate::error::DmlError;
+use crate::layout::table_layout;
+
+/// What a write takes in memory beside its key and value, which the undo log of the statement shares.
+const WRITE_BYTES: usize = 256;
+
+/// A key-value transaction, with the tables that it has written or locked.
+pub struct WriteTransaction {
+    /// The key-value transaction.
+    pub txn: Transaction,
+    /// The SQL isolation level.
+    pub isolation: Isolation,
+    /// Whether statements that write are refused.
+    pub read_only: bool,
+    /// The tables written or locked, as they were when that first happened.
+    pub touched: BTreeMap<TableId, Arc<TableInfo>>,
+    /// Rows written, by table and partition, for statistics; those of statements that were undone count, too.
+    pub modified: BTreeMap<StatsScope, u64>,
+    pub(crate) changes: RowChanges,
+    /// For what it has written.
+    memory: MemoryReservation,
+    /// Ends waits for locks.
+    interrupt: Interrupt,
+}
+
+/// The state to which a failed statement or row returns.
+pub struct UndoPoint {
+    stage: Stage,
+    changes: RowChanges,
+}
+
+impl WriteTransaction {
+    /// Wraps a transaction that may write. Its buffer is charged to `memory`.
+    pub fn new(
+        txn: Transaction,
+        isolation: Isolation,
+        memory: MemoryReservation,
+        interrupt: Interrupt,
+    ) -> Self {
+        Self {
+            txn,
+            isolation,
+            read_only: false,
+            touched: BTreeMap::new(),
+            modified: BTreeMap::new(),
+            changes: RowChanges::default(),
+            memory,
+            interrupt,
+        }
+    }
+
+    /// Returns the row changes since the last call, without those that were undone.
+    pub fn take_changes(&mut self) -> RowChanges {
+        std::mem::take(&mut self.changes)
+    }
+
+    /// Begins work that [`Self::keep_if_ok`] must end.
+    pub fn undo_point(&mut self) -> UndoPoint {
+        UndoPoint { stage: self.txn.savepoint(), changes: self.changes.clone() }
+    }
+
+    /// Keeps the writes since `point` if `result` is a success, and otherwise undoes them. Locks stay.
+    pub fn keep_if_ok<T, E>(&mut self, point: UndoPoint, result: &Result<T, E>) {
+        if result.is_ok() {
+            self.txn.release(point.stage);
+        } else {
+            self.txn.rollback_to(point.stage);
+            self.changes = point.changes;
+        }
+    }
+
+    pub(crate) async fn lock_keys(
+        &mut self,
+        keys: Vec<Key>,
+        options: LockOptions,
+    ) -> Result<Locked, DmlError> {
+        Ok(self.interrupt.interruptible(on_heap(|| self.txn.lock_keys(keys, options))).await??)
+    }
+
+    pub(crate) async fn lock_keys_shared(
+        &mut self,
+        keys: Vec<Key>,
+        options: LockOptions,
+    ) -> Result<Locked, DmlError> {
+        Ok(self.interrupt.interruptible(on_heap(|| self.txn.lock_keys_shared(keys, options))).await??)
+    }
+
+    pub(crate) async fn lock_written_since(&mut self, point: &UndoPoint) -> Result<(), DmlError> {
+        let locking = on_heap(|| self.txn.lock_written_since(point.stage, LockOptions::default()));
+        self.interrupt.interruptible(locking).await??;
+        Ok(())
+    }
+
+    /// Charges the session for what the transaction has written by now.
+    pub(crate) fn charge_writes(&mut self) -> Result<(), ExecError> {
+        let buffer = self.txn.buffer();
+        self.memory.resize(buffer.bytes() + buffer.len() * WRITE_BYTES)
+    }
+
+    /// Notes a table that the transaction locks rows of.
+    pub(crate) fn touch(&mut self, table: &Arc<TableInfo>) {
+        self.touched.entry(table.id).or_insert_with(|| Arc::clone(table));
+    }
+
+    /// Notes a table that the transaction writes to.
+    ///
+    /// # Errors
+    /// The table is closed to writes. Only a transaction that no metadata lock protects can find it so.
+    pub(crate) fn touch_to_write(&mut self, table: &Arc<TableInfo>) -> Result<(), TxnError> {
+        self.touch(table);
+        if table.writes_wait {
+            return Err(TxnError::CommitRefused { reason: SCHEMA_CHANGED.to_owned() });
+        }
+        Ok(())
+    }
+
+    /// Whether statements lock rows before the commit.
+    pub fn is_pessimistic(&self) -> bool {
+        self.txn.is_pessimistic()
+    }
+
+    /// Where a statement that writes or locks reads. A pessimistic transaction reads at its `for_update_ts`, and stops
+    /// at locks of commits under way: reading around them would show a value that is being replaced, at a time from
+    /// which the lock would find no conflict, and the other's update would be lost.
+    pub fn writer_snapshot(&self) -> Snapshot {
+        if self.is_pessimistic() {
+            self.txn.snapshot_at(StartTs(self.txn.for_update_ts()), ReadIsolation::Snapshot)
+        } else {
+            self.txn.snapshot().clone()
+        }
+    }
+
+    /// Whether the transaction has written to a table.
+    pub fn is_dirty(&self, table: TableId) -> bool {
+        let is_written =
+            |physical| self.txn.buffer().range(&physical_key::table_range(physical)).next().is_some();
+        if table.is_of_session() {
+            return is_written(table.unpartitioned());
+        }
+        self.touched.get(&table).is_some_and(|table| table.physical_tables().any(is_written))
+    }
+
+    /// Error 1114 if a temporary table has outgrown `tidb_tmp_table_max_size`.
+    pub(crate) fn check_temporary_size(&self, table: &TableInfo, limit: usize) -> Result<(), SqlError> {
+        let buffer = self.txn.buffer();
+        if buffer.bytes() < limit {
+            return Ok(());
+        }
+        let writes = buffer.range(&physical_key::table_range(table.id.unpartitioned()));
+        let size: usize =
+            writes.map(|(key, write)| key.len() + write.value.as_ref().map_or(0, |value| value.len())).sum();
+        if size < limit {
+            return Ok(());
+        }
+        Err(sql_error(ErrorCode::RecordFileFull, format!("The table '{}' is full", table.name)))
+    }
+
+    /// Converts an error for the client. A duplicate key is reported with the values that this transaction wrote.
+    pub fn reported(&self, error: DmlError, time_zone: &TimeZone) -> SqlError {
+        let DmlError::Txn(TxnError::KeyExists { key }) = &error else { return error.into() };
+        self.duplicate_error(key, time_zone).unwrap_or_else(|| error.into())
+    }
+
+    /// The error for a key that exists, with the values of the row that wanted it.
+    fn duplicate_error(&self, key: &Key, time_zone: &TimeZone) -> Option<SqlError> {
+        let (table, kind) = physical_key::decode_table_key(key.as_bytes()).ok()?;
+        let info = self.written_table(table)?;
+        let layout = table_layout(info, time_zone);
+        let written = |key: &[u8]| self.txn.buffer().get(key).and_then(|write| write.value.clone());
+        let (table, handle, index) = match kind {
+            TableKeyKind::Row { handle } => {
+                (table, physical_key::decode_handle(handle).ok()?, info.primary_index())
+            }
+            TableKeyKind::Index { index, .. } => {
+                let value = written(key.as_bytes())?;
+                let value = tidewater_codec::index_value::decode(&value).ok()?;
+                (value.row_table(table), value.handle?, info.index_by_id(index))
+            }
+        };
+        let place = RowPlace { table, handle };
+        let Some(row) = written(layout.key_at(&place).as_bytes()) else {
+            // The row has moved on since; its handle is its key.
+            let Handle::Int(handle) = place.handle else { return None };
+            let message = format!("Duplicate entry '{handle}' for key '{}.PRIMARY'", info.name);
+            return index.is_none().then(|| sql_error(ErrorCode::DupEntry, message));
+        };
+        let row = layout.decode_row(&place.handle, &row).ok()?;
+        let (row, _) = layout.complete_stored(&row);
+        Some(from_table(layout.duplicate(index, &row)))
+    }
+
+    /// The table, among those that the transaction has touched, whose rows are stored there.
+    fn written_table(&self, physical: PhysicalTableId) -> Option<&Arc<TableInfo>> {
+        let owns = |table: &&Arc<TableInfo>| table.all_physical_tables().contains(&physical);
+        self.touched.values().find(owns)
+    }
+}

@@ -1,0 +1,81 @@
+//! WITH CHECK OPTION: rows that are written through a view must be visible in it.
+
+use std::sync::Arc;
+
+use tidewater_expr::Expr;
+use tidewater_planner::{DuplicateReads, WriteTable};
+use tidewater_statement::error::sql_error;
+use tidewater_types::{Datum, ErrorCode, FieldType};
+
+use crate::error::DmlError;
+use crate::layout::column_types;
+use crate::operators::RowReads;
+use crate::row::RowMaker;
+use crate::session::{WriteContext, WriteSession};
+
+/// The checks on the rows that one statement writes to one table.
+#[derive(Default)]
+pub(crate) struct ViewChecks {
+    /// Each with the full name of its view.
+    checks: Vec<(Arc<str>, Check)>,
+    /// The types of the table's row, followed by those of the row that it is joined with.
+    types: Vec<FieldType>,
+}
+
+enum Check {
+    Condition(Expr),
+    Query(Box<RowReads>),
+}
+
+impl ViewChecks {
+    pub(crate) fn new(
+        session: &mut dyn WriteSession,
+        table: &WriteTable,
+        joined: &[FieldType],
+        context: &WriteContext<'_>,
+    ) -> Result<Self, DmlError> {
+        if table.view_checks.is_empty() {
+            return Ok(Self::default());
+        }
+        let (mut types, mut checks) = (column_types(&table.source.info), Vec::new());
+        for (view, condition) in &table.view_checks {
+            let check = match session.plan_view_check(condition, context)? {
+                None => Check::Condition(condition.clone()),
+                Some((planned, row)) => {
+                    let reads = DuplicateReads { row, plan: Arc::clone(&planned.plan.root) };
+                    Check::Query(RowReads::new(session, &reads, &planned, context, &types)?)
+                }
+            };
+            checks.push((Arc::clone(view), check));
+        }
+        types.extend_from_slice(joined);
+        Ok(Self { checks, types })
+    }
+
+    /// Returns whether a finished row passes. One that does not is an error, or with IGNORE a warning.
+    pub(crate) async fn accept(
+        &mut self,
+        session: &mut dyn WriteSession,
+        maker: &RowMaker,
+        row: &[Datum],
+        joined: &[Datum],
+    ) -> Result<bool, DmlError> {
+        for (view, check) in &mut self.checks {
+            // The values of an INSERT's query may follow the row.
+            let row = &row[..self.types.len() - joined.len()];
+            let is_visible = match check {
+                Check::Condition(condition) => {
+                    condition.eval_row(&maker.eval, &[row, joined].concat(), &self.types)? == Datum::Int(1)
+                }
+                Check::Query(query) => Box::pin(query.of(session, row)).await? == [Datum::Int(1)],
+            };
+            if !is_visible {
+                return maker.violated(sql_error(
+                    ErrorCode::ViewCheckFailed,
+                    format!("CHECK OPTION failed '{view}'"),
+                ));
+            }
+        }
+        Ok(true)
+    }
+}

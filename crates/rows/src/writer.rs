@@ -1,0 +1,245 @@
+//! The one way of a statement's rows into its transaction, with their foreign keys and triggers.
+
+use std::sync::Arc;
+
+use tidewater_catalog::{IndexInfo, InfoSchema, TableInfo};
+use tidewater_codec::{RowPlace, TableId};
+use tidewater_ddl::StatsScope;
+use tidewater_expr::EvalContext;
+use tidewater_statement::convert_context;
+use tidewater_table::{TableLayout, mutation};
+use tidewater_txn::LockOptions;
+use tidewater_types::{Datum, Warning, WarningLevel, Warnings};
+
+use crate::changes::OldRow;
+use crate::error::DmlError;
+use crate::foreign_keys::{ForeignKeys, lock_removed_references};
+use crate::session::WriteSession;
+use crate::transaction::WriteTransaction;
+
+type Row<'r> = (&'r [Datum], &'r RowPlace);
+
+/// What happens to a row.
+#[derive(Clone, Copy)]
+pub(crate) enum Change<'r> {
+    Insert(Row<'r>, mutation::Uniqueness),
+    Update(Row<'r>, Row<'r>),
+    Delete(Row<'r>),
+}
+
+impl Change<'_> {
+    pub(crate) async fn write(
+        self,
+        open: &mut WriteTransaction,
+        layout: &mut TableLayout,
+    ) -> Result<(), DmlError> {
+        match self {
+            Self::Update(old, _) | Self::Delete(old) if layout.info.indices.iter().any(is_unproven) => {
+                Box::pin(self.write_beside_backfill(open, layout, old)).await
+            }
+            _ => self.write_to_buffer(open, layout),
+        }
+    }
+
+    /// Until a unique index is complete, two rows may have one key, and its entry belongs to one of them. A change of
+    /// the other row must not take it away: the backfill may have passed its owner.
+    async fn write_beside_backfill(
+        self,
+        open: &mut WriteTransaction,
+        layout: &mut TableLayout,
+        (row, place): Row<'_>,
+    ) -> Result<(), DmlError> {
+        let info = Arc::clone(&layout.info);
+        let mut of_others = Vec::new();
+        for (key, index) in mutation::unique_keys(layout, row, &place.into())? {
+            let Some(index) =
+                index.and_then(|index| info.index_by_id(index.id)).filter(|index| is_unproven(index))
+            else {
+                continue;
+            };
+            let value = match open.txn.buffer().get(key.as_bytes()) {
+                Some(write) => write.value.clone(),
+                None => open.writer_snapshot().get(&key).await?,
+            };
+            if let Some(value) = value
+                && layout.row_of_entry(index, &key, &value).is_ok_and(|owner| owner != *place)
+            {
+                of_others.push((index, key, value));
+            }
+        }
+        self.write_to_buffer(open, layout)?;
+        for (index, key, value) in of_others {
+            match open.txn.buffer().get(key.as_bytes()).map(|write| write.value.clone()) {
+                Some(None) => open.txn.put(key, value)?,
+                Some(Some(written)) if written != value => {
+                    return Err(layout.duplicate(Some(index), row).into());
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn write_to_buffer(self, open: &mut WriteTransaction, layout: &mut TableLayout) -> Result<(), DmlError> {
+        let mut count = |partition| {
+            *open.modified.entry(StatsScope { table: layout.info.id, partition }).or_default() += 1
+        };
+        count(None);
+        if layout.info.partition.is_some() {
+            let (Self::Insert((_, place), _) | Self::Update((_, place), _) | Self::Delete((_, place))) = self;
+            count(Some(place.table));
+            if let Self::Update(_, (_, moved)) = self
+                && moved.table != place.table
+            {
+                count(Some(moved.table));
+            }
+        }
+        let changes = open.changes.of(layout.info.id);
+        Ok(match self {
+            Self::Insert((row, place), uniqueness) => {
+                changes.inserted += 1;
+                mutation::insert(&mut open.txn, layout, row, place, uniqueness)
+            }
+            Self::Update(old, new) => {
+                changes.updated += 1;
+                mutation::update(&mut open.txn, layout, old, new, mutation::Uniqueness::Presume)
+            }
+            Self::Delete((row, place)) => {
+                changes.deleted += 1;
+                mutation::remove(&mut open.txn, layout, row, place)
+            }
+        }?)
+    }
+}
+
+/// Whether an index is unique, and not all rows are known to agree.
+fn is_unproven(index: &IndexInfo) -> bool {
+    index.unique && !index.state.is_public()
+}
+
+/// Writes the rows of one statement.
+pub(crate) struct RowWriter {
+    /// `None` without `foreign_key_checks`, and if no foreign key leads from or to the tables.
+    keys: Option<(Arc<InfoSchema>, Box<ForeignKeys>)>,
+    /// With IGNORE: where violations go.
+    ignored: Option<Warnings>,
+    /// The statement has several tables, so it may meet a row that it has changed under another name.
+    pub(crate) meets_own_changes: bool,
+}
+
+/// Whether foreign keys lead from a table or to it.
+pub(crate) fn has_relatives(schema: &InfoSchema, table: TableId) -> bool {
+    schema.located_table(table).is_some_and(|(database, table)| {
+        !table.foreign_keys.is_empty() || !schema.references_to(database, &table.name).is_empty()
+    })
+}
+
+impl RowWriter {
+    pub(crate) fn new(
+        session: &dyn WriteSession,
+        eval: &EvalContext,
+        tables: impl IntoIterator<Item = TableId>,
+    ) -> Self {
+        let schema = session.vars().hot.foreign_key_checks.then(|| session.shared_schema());
+        let schema = schema.filter(|schema| tables.into_iter().any(|table| has_relatives(schema, table)));
+        Self {
+            keys: schema.map(|schema| (schema, Box::new(ForeignKeys::new(eval, convert_context(eval))))),
+            ignored: eval.ignore_errors.then(|| eval.warnings.clone()),
+            meets_own_changes: false,
+        }
+    }
+
+    /// Gives whether the change was made: with IGNORE one that a foreign key forbids is left out, with a warning.
+    pub(crate) async fn apply(
+        &mut self,
+        session: &mut dyn WriteSession,
+        layout: &mut TableLayout,
+        change: Change<'_>,
+    ) -> Result<bool, DmlError> {
+        // The other BEFORE triggers take part in making the new row, and have run.
+        if let Change::Delete((old, _)) = change {
+            session.fire(&layout.info, "BEFORE DELETE", old, &mut []).await?;
+        }
+        let is_made = self.write(session.writing()?, layout, change).await?;
+        if is_made && !layout.info.triggers.is_empty() {
+            let (firing, old, new) = match change {
+                Change::Insert((new, _), _) => ("AFTER INSERT", &[][..], new),
+                Change::Update((old, _), (new, _)) => ("AFTER UPDATE", old, new),
+                Change::Delete((old, _)) => ("AFTER DELETE", old, &[][..]),
+            };
+            session.fire(&layout.info, firing, old, &mut new.to_vec()).await?;
+        }
+        Ok(is_made)
+    }
+
+    async fn write(
+        &mut self,
+        open: &mut WriteTransaction,
+        layout: &mut TableLayout,
+        change: Change<'_>,
+    ) -> Result<bool, DmlError> {
+        let Some((schema, keys)) =
+            self.keys.as_mut().filter(|(schema, _)| has_relatives(schema, layout.info.id))
+        else {
+            return change.write(open, layout).await.map(|()| true);
+        };
+        let stage = open.undo_point();
+        // Duplicates of the row itself are the statement's to deal with.
+        change.write(open, layout).await?;
+        if open.is_pessimistic() {
+            lock_removed_references(open, layout, change)?;
+        }
+        let enforced = Box::pin(keys.enforce(schema, open, layout.info.id, change)).await;
+        open.keep_if_ok(stage, &enforced);
+        let Err(error) = enforced else { return Ok(true) };
+        if let Some(key) = keys.cause.take().filter(|_| open.is_pessimistic()) {
+            // If a transaction is inserting the parent or deleting the child, its commit restarts the statement.
+            let options = LockOptions { only_if_exists: true, ..LockOptions::default() };
+            open.lock_keys_shared(vec![key], options).await?;
+        }
+        match (error, &self.ignored) {
+            (DmlError::Constraint(error), Some(warnings)) => {
+                warnings.push(Warning { level: WarningLevel::Warning, ..error.into() });
+                Ok(false)
+            }
+            (error, _) => Err(error),
+        }
+    }
+
+    /// Whether deleting a row of the table may concern other rows.
+    pub(crate) fn has_side_effects(&self, table: &TableInfo) -> bool {
+        let references = |schema: &InfoSchema| {
+            Some(schema.references_to(schema.located_table(table.id)?.0, &table.name).len())
+        };
+        !table.triggers.is_empty()
+            || self.keys.as_ref().and_then(|(schema, _)| references(schema)).is_some_and(|count| count > 0)
+    }
+
+    /// Locks the parents of the rows so far. A statement has to end with this.
+    pub(crate) async fn lock_parents(&mut self, open: &mut WriteTransaction) -> Result<(), DmlError> {
+        if let Some((_, keys)) = &mut self.keys
+            && !keys.parents_to_lock.is_empty()
+        {
+            let mut keys = std::mem::take(&mut keys.parents_to_lock);
+            // Written keys are locked exclusively.
+            keys.retain(|key| open.txn.buffer().get(key.as_bytes()).is_none());
+            open.lock_keys_shared(keys, LockOptions::default()).await?;
+        }
+        Ok(())
+    }
+
+    /// A row that the statement has read, as it is by now.
+    pub(crate) fn current(
+        &self,
+        open: &WriteTransaction,
+        layout: &TableLayout,
+        read: OldRow,
+    ) -> Result<Option<OldRow>, DmlError> {
+        if (self.meets_own_changes || self.keys.as_ref().is_some_and(|(_, keys)| keys.has_cascaded))
+            && let Some(write) = open.txn.buffer().get(layout.key_at(&read.place).as_bytes())
+        {
+            return write.value.as_ref().map(|stored| OldRow::decode(layout, read.place, stored)).transpose();
+        }
+        Ok(Some(read))
+    }
+}

@@ -11,8 +11,8 @@ use tidewater_catalog::{Caching, TableInfo};
 use tidewater_codec::{CommitTs, StartTs, TableId, TimeStamp};
 use tidewater_ddl::{Ddl, TableLease};
 use tidewater_distsql::{CachedReads, TableCache};
-use tidewater_statement::Planned;
 use tidewater_statement::error::SCHEMA_OUT_OF_DATE;
+use tidewater_statement::{Planned, Services};
 use tidewater_txn::{TxnClient, TxnError};
 
 /// A waiting writer looks at the time at least so often: the placement driver's clock may jump.
@@ -42,8 +42,8 @@ impl CachedTables {
     }
 
     /// Which tables of a query may be read from the cache at this time.
-    /// `span` is the duration of a new lease.
-    pub fn reads(&self, planned: &Planned, read: StartTs, span: Duration) -> Option<Arc<CachedReads>> {
+    pub fn reads(&self, services: &Services, planned: &Planned, read: StartTs) -> Option<Arc<CachedReads>> {
+        let span = Duration::from_secs(services.global_variable("tidb_table_cache_lease")?.parse().ok()?);
         let mut states = BTreeMap::new();
         for table in cached_tables(planned) {
             let Some(lease) = self.lease_at(table, read, span) else { continue };

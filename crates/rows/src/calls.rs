@@ -92,8 +92,15 @@ impl Calls {
         session: &mut dyn WriteSession,
         (call, result): Request,
     ) -> Result<(), DmlError> {
+        let StoredFunction { database, name, of_sequence, through, .. } = &*call.function;
+        let value = match *of_sequence {
+            Some(asked) => {
+                session.call_sequence((database, name), asked, &call.arguments, through.map(TableId)).await?
+            }
+            None => session.call_function(call, self.host, &self.tables).await?,
+        };
         // An operator that has gone needs no result.
-        let _ = result.send(session.call_function(call, self.host, &self.tables).await?);
+        let _ = result.send(value);
         Ok(())
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tidewater_catalog::{IndexInfo, TableInfo};
 use tidewater_codec::{Handle, RowPlace};
+use tidewater_ddl::auto_increment_max;
 use tidewater_expr::Expr;
 use tidewater_parser::ast::LoadConflict;
 use tidewater_planner::{self as planner, InsertSource};
@@ -631,19 +632,4 @@ impl InsertTarget {
 
 fn has_trigger(table: &TableInfo, firing: &str) -> bool {
     table.triggers.iter().any(|trigger| trigger.firing == firing)
-}
-
-/// The largest value an AUTO_INCREMENT column takes.
-fn auto_increment_max(field_type: &FieldType) -> u64 {
-    let bits = match field_type.code {
-        TypeCode::Tiny => 8,
-        TypeCode::Short => 16,
-        TypeCode::Int24 => 24,
-        TypeCode::Long => 32,
-        TypeCode::Float => return 1 << 24,
-        TypeCode::Double => return 1 << 53,
-        _ => 64,
-    };
-    let max = u64::MAX >> (64 - bits);
-    if field_type.is_unsigned() { max } else { max >> 1 }
 }

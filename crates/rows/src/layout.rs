@@ -7,13 +7,6 @@ use tidewater_planner::{Assignment, WriteTable};
 use tidewater_table::{GeneratedColumns, Partitioner, TableLayout};
 use tidewater_types::{FieldType, TimeZone};
 
-/// The layout of a table whose rows no statement describes. TIMESTAMPs are in `time_zone`.
-pub fn table_layout(info: &Arc<TableInfo>, time_zone: &TimeZone) -> TableLayout {
-    // An expression that cannot be read leaves its column NULL.
-    let generated = tidewater_planner::generated_columns(info).unwrap_or_default();
-    with_generated(TableLayout::new(Arc::clone(info), time_zone.clone()), &generated, time_zone)
-}
-
 /// The layout of a table that a statement writes to.
 pub fn layout_of(table: &WriteTable, time_zone: &TimeZone) -> TableLayout {
     let info = &table.source.info;

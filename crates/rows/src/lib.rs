@@ -43,7 +43,7 @@ pub use counts::{Counts, RowChanges, TableChanges};
 pub use error::DmlError;
 pub use execute::{Effects, read_locking, write};
 pub use insert::InsertTarget;
-pub use layout::{layout_of, table_layout};
+pub use layout::layout_of;
 pub use operators::{Hooks, Operators};
 pub use plans::reaches_other_rows;
 pub use row::RowMaker;

@@ -25,7 +25,7 @@ pub trait Operators: Send + Sync {
     ) -> Result<BoxedOperator, ExecError>;
 }
 
-impl<L: Leaves> Operators for Builder<L> {
+impl<L: Leaves + Sync> Operators for Builder<L> {
     fn exec(&self) -> &ExecContext {
         self.leaves.exec()
     }

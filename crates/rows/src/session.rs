@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use tidewater_catalog::{InfoSchema, TableInfo};
 use tidewater_codec::TableId;
 use tidewater_executor::ExecError;
-use tidewater_expr::{EvalContext, Expr};
+use tidewater_expr::{EvalContext, Expr, SequenceCall};
 use tidewater_planner::TableSource;
 use tidewater_statement::error::tidb_error;
 use tidewater_statement::{Interrupt, Planned};
@@ -70,11 +70,13 @@ pub trait WriteSession: Send + Sync + 'static {
         host: Host,
         used: &'a [TableId],
     ) -> BoxFuture<'a, Result<Datum, DmlError>>;
-    /// Takes the next value of a sequence.
-    fn next_value<'a>(
+    /// Reads or advances a sequence, named with its database. Within a `view`, its definer's privileges apply.
+    fn call_sequence<'a>(
         &'a mut self,
-        database: &'a str,
-        sequence: &'a str,
+        name: (&'a str, &'a str),
+        call: SequenceCall,
+        arguments: &'a [(Datum, FieldType)],
+        view: Option<TableId>,
     ) -> BoxFuture<'a, Result<Datum, SqlError>>;
 }
 
@@ -160,7 +162,8 @@ impl dyn WriteSession {
         let Some((database, name)) = maker.table.columns[offset].default_sequence.as_deref() else {
             return maker.assign_default(row, offset);
         };
-        let value = self.next_value(database.as_str(), name.as_str()).await?;
+        let value =
+            self.call_sequence((database.as_str(), name.as_str()), SequenceCall::Next, &[], None).await?;
         maker.assign(row, offset, &value, &FieldType::int())
     }
 }

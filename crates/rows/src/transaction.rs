@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tidewater_catalog::TableInfo;
 use tidewater_codec::physical_key::{self, TableKeyKind};
 use tidewater_codec::{Handle, Key, PhysicalTableId, RowPlace, StartTs, TableId};
-use tidewater_ddl::StatsScope;
+use tidewater_ddl::{StatsScope, table_layout};
 use tidewater_executor::{ExecError, MemoryReservation};
 use tidewater_statement::Interrupt;
 use tidewater_statement::error::{SCHEMA_CHANGED, from_table, sql_error};
@@ -18,7 +18,6 @@ use tidewater_types::{ErrorCode, SqlError, TimeZone, on_heap};
 
 use crate::counts::RowChanges;
 use crate::error::DmlError;
-use crate::layout::table_layout;
 
 /// What a write takes in memory beside its key and value, which the undo log of the statement shares.
 const WRITE_BYTES: usize = 256;

@@ -10,12 +10,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tidewater_codec::{Key, RowPlace, physical_key};
+use tidewater_ddl::table_layout;
 use tidewater_distsql::{DirtyCopy, DirtyRows, IndexSearch, ReadError};
 use tidewater_executor::{ExecContext, ExecError, SortOrder};
 use tidewater_statement::error::from_table;
 use tidewater_txn::BufferView;
-
-use crate::layout::table_layout;
 
 /// A transaction's uncommitted rows, searchable by key and by index.
 pub struct WrittenRows {

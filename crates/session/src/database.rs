@@ -11,7 +11,8 @@ use tidewater_catalog::InfoSchema;
 use tidewater_ddl::{Ddl, Membership};
 use tidewater_distsql::{ResultCache, StoreProtocol};
 use tidewater_executor::{MemoryTracker, SpillStore};
-use tidewater_expr::{NamedLocks, Sleeper};
+use tidewater_expr::Sleeper;
+use tidewater_locks::NodeLocks;
 use tidewater_statement::Services;
 use tidewater_table::AutoIds;
 use tidewater_txn::TxnClient;
@@ -78,14 +79,9 @@ pub struct Database {
     /// The files of spilled rows.
     disk: MemoryTracker,
     pub(crate) cancelled: Cancelled,
-    /// The locks of GET_LOCK().
-    pub(crate) locks: Arc<NamedLocks>,
-    pub(crate) stored_locks: crate::named_locks::StoredLocks,
+    pub(crate) locks: Arc<NodeLocks>,
     /// Answers of stores that may be given again.
     pub(crate) results: Arc<ResultCache>,
-    pub(crate) table_locks: Arc<crate::table_locks::TableLocks>,
-    pub(crate) cluster_locks: Arc<crate::table_locks::cluster::Mirror>,
-    pub(crate) cached_tables: crate::cached_tables::CachedTables,
     pub(crate) shared_plans: crate::plan_cache::SharedPlans,
     pub(crate) update_times: crate::update_times::UpdateTimes,
     pub(crate) analyze_jobs: crate::analyze_jobs::AnalyzeJobs,
@@ -121,20 +117,15 @@ impl Database {
         let ddl = Ddl::open(client, Arc::clone(&auto_ids), membership, crate::infoschema::add_to)
             .await
             .map_err(from_ddl)?;
-        let table_locks = Arc::default();
-        let stored_locks = crate::named_locks::StoredLocks::new(&ddl);
+        let locks = NodeLocks::new(&ddl);
         let database = Arc::new_cyclic(|database| Self {
-            cluster_locks: crate::table_locks::cluster::Mirror::new(&ddl, &table_locks),
-            cached_tables: crate::cached_tables::CachedTables::new(&ddl),
-            processes: ProcessList::new(ddl.number()),
+            processes: ProcessList::new(ddl.number(), locks.metadata_waits().clone()),
             memory: MemoryTracker::unlimited("server"),
             disk: MemoryTracker::unlimited("disk"),
             cancelled: Cancelled::default(),
-            locks: stored_locks.lock_table(),
-            stored_locks,
+            locks,
             results: options.result_cache.clone().unwrap_or_default(),
             services: services(&options, ddl, auto_ids, database),
-            table_locks,
             shared_plans: Default::default(),
             update_times: Default::default(),
             analyze_jobs: Default::default(),
@@ -174,7 +165,7 @@ impl Database {
             self.reload_bindings().await?;
             self.load_statistics().await?;
             self.services.ddl.set_lease_recovery(Arc::<Self>::downgrade(self));
-            self.cluster_locks.start().await?;
+            self.locks.start().await?;
             crate::cache_reload::spawn(self);
             crate::gc::spawn_claims(self);
             crate::programs::spawn_scheduler(self);
@@ -412,7 +403,7 @@ impl Database {
         for (name, count) in [("hits", &self.shared_plans.hits), ("misses", &self.shared_plans.misses)] {
             lines.insert(format!("Plan_cache_{name}"), count.load(Ordering::Relaxed).to_string());
         }
-        lines.insert("Table_cache_hits".to_owned(), self.cached_tables.hits().to_string());
+        lines.insert("Table_cache_hits".to_owned(), self.locks.cached_tables().hits().to_string());
         let sessions = self.processes.count().to_string();
         lines.insert("Threads_connected".to_owned(), sessions.clone());
         lines.insert("Threads_running".to_owned(), sessions);

@@ -227,7 +227,7 @@ impl Session {
         arguments: Arguments,
     ) -> Result<StatementResult, SqlError> {
         if !self.env.db.ddl().has_lease() {
-            Box::pin(crate::lost_locks::confirm(self)).await?;
+            Box::pin(crate::lost_locks::confirm(&self.env, &self.transaction.table_locks)).await?;
         }
         self.guard(statement).await?;
         crate::restrictions::check(self, statement)?;
@@ -239,15 +239,17 @@ impl Session {
         let ok = match statement {
             Statement::Query(_) => return on_heap(|| self.run_query(statement, Some(sql), arguments)).await,
             Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
-                on_heap(|| self.run_dml(statement, arguments)).await?
+                on_heap(|| crate::dml::run(self, statement, arguments)).await?
             }
-            Statement::LoadData(load) => return on_heap(|| self.run_load_data(load)).await,
-            Statement::Call(call) => return on_heap(|| self.run_call(call, &arguments)).await,
+            Statement::LoadData(load) => return on_heap(|| crate::load_data::run(self, load)).await,
+            Statement::Call(call) => {
+                return on_heap(|| crate::programs::run_call(self, call, &arguments)).await;
+            }
             Statement::CreateProgram(_) | Statement::AlterProgram(_) | Statement::DropProgram(_) => {
                 on_heap(|| self.define_program(statement, sql)).await?
             }
-            Statement::Signal(signal) => on_heap(|| self.run_signal(signal)).await?,
-            Statement::GetDiagnostics(get) => on_heap(|| self.get_diagnostics(get)).await?,
+            Statement::Signal(signal) => on_heap(|| crate::programs::run_signal(self, signal)).await?,
+            Statement::GetDiagnostics(get) => on_heap(|| crate::programs::get_diagnostics(self, get)).await?,
             Statement::Do(exprs) => {
                 for expr in exprs {
                     on_heap(|| self.evaluate(expr)).await?;
@@ -302,8 +304,8 @@ impl Session {
             Statement::Savepoint(name) => on_heap(|| self.run_savepoint(name)).await?,
             Statement::RollbackToSavepoint(name) => self.run_rollback_to(name)?,
             Statement::ReleaseSavepoint(name) => self.run_release(name)?,
-            Statement::LockTables(lock) => on_heap(|| self.run_lock_tables(lock)).await?,
-            Statement::UnlockTables => on_heap(|| self.run_unlock_tables()).await?,
+            Statement::LockTables(lock) => on_heap(|| crate::table_locks::lock_tables(self, lock)).await?,
+            Statement::UnlockTables => on_heap(|| self.transaction.unlock_tables(&self.env)).await?,
             Statement::Prepare(prepare) => self.run_prepare(prepare)?,
             Statement::Execute(_) => unreachable!("the statement that it names is run in its place"),
             Statement::Deallocate(name) => self.run_deallocate(name)?,

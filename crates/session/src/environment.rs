@@ -160,7 +160,7 @@ impl Environment {
             kill: self.process.interrupt.flag().expression_flag(),
             random: self.random.clone(),
             sleeper: self.db.options.sleeper.clone(),
-            locks: Arc::clone(&self.db.locks),
+            locks: Arc::clone(self.db.locks.named()),
             services: Some(self.function_services(transaction)),
         }
     }
@@ -213,6 +213,11 @@ impl Environment {
             .or_else(by_pattern)
             .ok_or_else(|| SqlError::with(ErrorCode::NoSuchUser, &[user, host]))?;
         Ok((account.user.clone(), account.host.clone()))
+    }
+
+    /// Whether statements that MySQL rejects, but earlier releases ran, are rejected.
+    pub(crate) fn is_strict(&self) -> bool {
+        !self.internal && self.vars.by_name("tidewater_strict_queries") == "ON"
     }
 
     pub(crate) fn parser_options(&self) -> ParserOptions {

@@ -6,17 +6,15 @@ use async_trait::async_trait;
 use futures::future::BoxFuture;
 use tidewater_catalog::TableInfo;
 use tidewater_chunk::Chunk;
-use tidewater_distsql::{KeyLocker, ReadContext, UnionScanReader, build_lookup_reader, build_reader};
+use tidewater_distsql::{ReadContext, UnionScanReader, build_lookup_reader, build_reader};
 use tidewater_executor::{BoxedOperator, ExecContext, ExecError, Leaves, Operator, Values};
 use tidewater_expr::StoredFunction;
 use tidewater_planner::{self as planner, PhysicalPlan, ScanColumn};
+use tidewater_rows::{CallFunction, CallSender, LockList, LockRows};
 use tidewater_types::{Datum, FieldType, SqlError};
-use tokio::sync::mpsc;
 
 use crate::error::unsupported;
 use crate::infoschema::Row;
-use crate::programs::{CallFunction, CallSender};
-use crate::row_locks::{LockAtOnce, LockList, LockRows, PointLocks};
 
 /// Builds the operators of a statement.
 pub(crate) type Builder = tidewater_executor::Builder<StatementLeaves>;
@@ -39,16 +37,6 @@ pub(crate) struct StatementLeaves {
 }
 
 impl StatementLeaves {
-    /// Gives the receiver of keys that must be locked before the statement goes on.
-    pub(crate) fn lock_at_once(&mut self, points: PointLocks) -> mpsc::UnboundedReceiver<LockAtOnce> {
-        let (locks, receiver) = LockList::at_once(points);
-        self.locks = Arc::new(locks);
-        if let Some(locker) = &mut self.read.locker {
-            *locker = Arc::clone(&self.locks) as Arc<dyn KeyLocker>;
-        }
-        receiver
-    }
-
     fn virtual_scan(&self, node: &planner::VirtualTableScan) -> BoxedOperator {
         let schema = node.base.field_types();
         Box::new(VirtualScan {

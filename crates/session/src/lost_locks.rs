@@ -5,11 +5,12 @@
 
 use futures::future::BoxFuture;
 use tidewater_ddl::{DdlError, LeaseRecovery};
+use tidewater_locks::SessionLocks;
 use tidewater_types::SqlError;
 
 use crate::database::Database;
+use crate::environment::Environment;
 use crate::error::{from_ddl, from_exec};
-use crate::session::Session;
 
 impl LeaseRecovery for Database {
     fn recover(&self) -> BoxFuture<'_, Result<(), DdlError>> {
@@ -22,17 +23,14 @@ impl LeaseRecovery for Database {
                 process.kill_connection();
             }
         };
-        Box::pin(async move {
-            close(self.stored_locks.revoke_lost().await?);
-            self.cluster_locks.recover(close).await
-        })
+        Box::pin(self.locks.recover(close))
     }
 }
 
 /// If the session holds locks, waits until the node has a lease and so knows whether they are still held.
-pub(crate) async fn confirm(session: &Session) -> Result<(), SqlError> {
-    let (db, process) = (&session.env.db, &session.env.process);
-    if session.locked_tables.is_none() && session.read_lock.is_none() && !db.locks.holds_any(process.id) {
+pub(crate) async fn confirm(env: &Environment, locks: &SessionLocks) -> Result<(), SqlError> {
+    let (db, process) = (&env.db, &env.process);
+    if locks.is_empty() && !db.locks.named().holds_any(process.id) {
         return Ok(());
     }
     process.interrupt.interruptible(db.ddl().await_lease()).await.map_err(from_exec)?.map_err(from_ddl)?;

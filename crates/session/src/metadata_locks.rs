@@ -5,24 +5,26 @@
 //!
 //! Hot path: a read of one key outside a transaction takes no lock.
 
-mod snapshot;
-mod tables;
-pub(crate) mod waits;
-
 use std::sync::Arc;
 
 use tidewater_catalog::{InfoSchema, TableInfo};
 use tidewater_codec::DbId;
 use tidewater_ddl::{LockConflict, LockScope, LockSet};
+use tidewater_locks::{
+    StatementWait, TableUse, has_newer_tables, require_readable, snapshot_versions, tables_of,
+};
 use tidewater_planner::PhysicalPlan;
-use tidewater_types::{SqlError, on_heap};
+use tidewater_rows::DmlError;
+use tidewater_txn::TxnError;
+use tidewater_types::{ErrorCode, SqlError, on_heap};
 
 use crate::context::Statement;
-use crate::dml::DmlError;
+use crate::dml::DmlSession;
+use crate::environment::Environment;
+use crate::error::SCHEMA_CHANGED;
 use crate::query::Planned;
-use crate::session::Session;
-use tables::tables_of;
-use waits::StatementWait;
+use crate::table_locks::lock_waiter;
+use crate::transaction::TransactionState;
 
 /// What a session keeps beside the locks of its open transaction.
 #[derive(Default)]
@@ -36,18 +38,20 @@ pub(crate) struct SessionMetadata {
 }
 
 /// Plans a statement and returns once it holds the locks on all tables that it uses.
-pub(crate) async fn plan_and_lock(
-    session: &mut Session,
+pub(crate) async fn plan_and_lock<S: DmlSession + ?Sized>(
+    session: &mut S,
     context: &Statement,
-    mut plan: impl FnMut(&mut Session, &Statement) -> Result<Planned, SqlError>,
+    mut plan: impl FnMut(&mut S, &Statement) -> Result<Planned, SqlError>,
 ) -> Result<Planned, DmlError> {
-    if let Some((database, table)) = session.transaction.metadata.staged.clone() {
-        session.transaction.lock_set(&session.env).show_staged(database, &table);
+    let (env, transaction) = session.state();
+    if let Some((database, table)) = transaction.metadata.staged.clone() {
+        transaction.lock_set(env).show_staged(database, &table);
     }
     let mut wait: Option<StatementWait> = None;
     let warnings = context.eval.warnings.count();
     loop {
         let planned = plan(session, context)?;
+        let (env, transaction) = session.state();
         let traits = &planned.plan.traits;
         let writes = traits.takes_locks
             || matches!(
@@ -55,50 +59,100 @@ pub(crate) async fn plan_and_lock(
                 PhysicalPlan::Insert(_) | PhysicalPlan::Update(_) | PhysicalPlan::Delete(_)
             );
         // This comes first, because the holder of LOCK TABLES may run DDL on its tables.
-        if writes || !session.env.db.table_locks.is_idle() {
-            session.enter_tables_of(&planned.plan).await?;
+        if writes || env.db.locks.has_table_locks() {
+            transaction.enter_tables_of(env, &planned.plan).await?;
         }
-        let has_transaction =
-            writes || traits.calls_functions || session.transaction.locks_reads(&session.env);
-        let is_exempt =
-            !has_transaction && (session.env.internal || (traits.reads_one_key && !traits.may_wait));
-        if is_exempt || session.transaction.past_schema(&session.env).is_some() {
+        let has_transaction = writes || traits.calls_functions || transaction.locks_reads(env);
+        let is_exempt = !has_transaction && (env.internal || (traits.reads_one_key && !traits.may_wait));
+        if is_exempt || transaction.past_schema(env).is_some() {
             return Ok(planned);
         }
-        let stored = session.transaction.temporary.below(Arc::clone(&planned.schema));
-        let tables = tables_of(&planned, session.env.vars.hot.foreign_key_checks.then_some(&*stored));
+        let stored = transaction.temporary.below(Arc::clone(&planned.schema));
+        let tables = tables_of(&planned, env.vars.hot.foreign_key_checks.then_some(&*stored));
         if tables.is_empty() {
             return Ok(planned);
         }
         let acquired = if has_transaction {
-            session.transaction.lock_set(&session.env).acquire(&tables, || session.env.db.schema())
+            transaction.lock_set(env).acquire(&tables, || env.db.schema())
         } else {
-            let locks = new_locks(&session.env, LockScope::Query);
-            let acquired = locks.acquire(&tables, || session.env.db.schema());
-            *session.env.process.query_locks.lock() = Some(locks);
+            let locks = new_locks(env, LockScope::Query);
+            let acquired = locks.acquire(&tables, || env.db.schema());
+            *env.process.query_locks.lock() = Some(locks);
             acquired
         };
         match (acquired, &mut wait) {
-            (Ok(()), _) if writes || session.env.statement.is_within_writer() => {
-                if snapshot::precedes(session, &stored, &tables) {
-                    on_heap(|| snapshot::advance(session, &tables)).await?;
+            (Ok(()), _) if writes || env.statement.is_within_writer() => {
+                if transaction.current.as_ref().is_some_and(|open| {
+                    !Arc::ptr_eq(&open.writer_schema, &stored)
+                        && has_newer_tables(&tables, &open.writer_schema)
+                }) {
+                    on_heap(|| advance(env, transaction, &tables)).await?;
                 }
                 return Ok(planned);
             }
-            (Ok(()), _) => return Ok(snapshot::plan_read(session, context, planned, plan)?),
+            (Ok(()), _) => return Ok(plan_read(session, context, planned, plan)?),
             (Err(LockConflict::Closed(_)), Some(wait)) => on_heap(|| wait.until_changed()).await?,
             // Try once more after subscribing, so that no change is missed.
             (Err(LockConflict::Closed(table)), None) => {
-                wait = Some(StatementWait::new(session, table, &tables))
+                wait = Some(lock_waiter(env).for_table(table, &tables))
             }
-            (Err(_), _) => session.env.process.interrupt.check()?,
+            (Err(_), _) => env.process.interrupt.check()?,
         }
         context.eval.warnings.rewind(warnings);
     }
 }
 
-pub(crate) fn new_locks(env: &crate::environment::Environment, scope: LockScope) -> LockSet {
+pub(crate) fn new_locks(env: &Environment, scope: LockScope) -> LockSet {
     let is_enabled = env.db.services.variables.metadata_locks();
     let scope = if is_enabled { scope } else { LockScope::Unprotected };
     env.db.ddl().metadata_locks().lock_set(env.process.id, env.process.busy_since().unwrap_or(0), scope)
+}
+
+/// Makes a statement that writes read at a time that fits its tables.
+async fn advance(
+    env: &Environment,
+    transaction: &mut TransactionState,
+    tables: &[TableUse<'_>],
+) -> Result<(), DmlError> {
+    let (current, can_restart) = (env.db.schema(), !transaction.is_active(env));
+    let open = transaction.writing()?;
+    if open.is_pessimistic() {
+        open.txn.refresh_for_update_ts().await?;
+        open.writer_schema = current;
+        // The calling statement has read rows at the earlier time, so it has to start again.
+        return match env.statement.is_within_writer() {
+            true => {
+                Err(DmlError::Leaf(Box::new(SqlError::new(ErrorCode::InfoSchemaChanged, SCHEMA_CHANGED))))
+            }
+            false => Ok(()),
+        };
+    }
+    if can_restart {
+        return Err(TxnError::CommitRefused { reason: SCHEMA_CHANGED.to_owned() }.into());
+    }
+    Ok(require_readable(tables, &open.writer_schema)?)
+}
+
+/// Returns `planned` if it can read the transaction's snapshot, and otherwise a plan that can.
+fn plan_read<S: DmlSession + ?Sized>(
+    session: &mut S,
+    context: &Statement,
+    planned: Planned,
+    plan: impl FnOnce(&mut S, &Statement) -> Result<Planned, SqlError>,
+) -> Result<Planned, SqlError> {
+    let (env, transaction) = session.state();
+    let Some(open) = &transaction.current else { return Ok(planned) };
+    let Some(then) = open.view_schema().filter(|then| !Arc::ptr_eq(then, &planned.schema)) else {
+        return Ok(planned);
+    };
+    let versions = snapshot_versions(&planned, then, |table| open.is_dirty(table))?;
+    if versions.is_empty() {
+        return Ok(planned);
+    }
+    let stored = transaction.temporary.below(Arc::clone(&planned.schema));
+    transaction.metadata.snapshot_schema =
+        Some(env.db.ddl().metadata_locks().with_versions(&stored, versions));
+    let planned = plan(session, context);
+    session.state().1.metadata.snapshot_schema = None;
+    planned.map_err(|_| SqlError::with(ErrorCode::TableDefChanged, &[]))
 }

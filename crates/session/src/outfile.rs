@@ -1,202 +1,24 @@
-//! `SELECT .. INTO OUTFILE` and `INTO DUMPFILE`: rows into a new file on the server, in the form that LOAD DATA reads.
+//! `SELECT .. INTO OUTFILE` and `INTO DUMPFILE`.
 
-use std::fs::{File, OpenOptions};
-use std::io::{BufWriter, ErrorKind, Write};
-use std::path::{Path, PathBuf};
+use tidewater_accounts::Rights;
+use tidewater_delimited::Outfile;
+use tidewater_parser::ast::SelectInto;
+use tidewater_types::SqlError;
 
-use tidewater_expr::write_datum;
-use tidewater_parser::ast::{FieldsFormat, LinesFormat, SelectInto};
-use tidewater_types::{Charset, Datum, ErrorCode, FieldType, SqlError};
+use crate::environment::Environment;
+use crate::result::{OkResult, RecordSet, StatementResult};
 
-use crate::error::{sql_error, unsupported};
-use crate::files::cannot_create;
-use crate::privileges::Rights;
-use crate::result::{RecordSet, StatementResult};
-use crate::session::Session;
-
-impl Session {
-    /// Writes all rows. A statement that fails leaves no file.
-    pub(crate) async fn select_into_file(
-        &mut self,
-        mut rows: RecordSet,
-        into: &SelectInto,
-    ) -> Result<StatementResult, SqlError> {
-        self.env.privileges().check_global(Rights::FILE, "FILE")?;
-        let (path, form) = match into {
-            SelectInto::Outfile { path, charset, fields, lines } => {
-                (path, Form::Lines(LineForm::new(fields, lines, charset.as_deref())?))
-            }
-            SelectInto::Dumpfile(path) => (path, Form::Dump),
-            SelectInto::Variables(_) | SelectInto::Targets(_) => {
-                return Err(unsupported("a file of variables"));
-            }
-        };
-        let mut file = NewFile::create(&self.env.db.statement_file(path)?)?;
-        let types: Vec<FieldType> = rows.fields().iter().map(|field| field.field_type.clone()).collect();
-        let (mut written, mut line) = (0u64, Vec::new());
-        while let Some(chunk) = rows.next().await? {
-            for row in 0..chunk.num_rows() {
-                let values = chunk.row(row, &types);
-                match &form {
-                    Form::Lines(form) => form.write(&values, &types, &mut line),
-                    Form::Dump if written > 0 => {
-                        return Err(sql_error(
-                            ErrorCode::TooManyRows,
-                            "Result consisted of more than one row",
-                        ));
-                    }
-                    Form::Dump => values
-                        .iter()
-                        .zip(&types)
-                        .filter(|(value, _)| !value.is_null())
-                        .for_each(|(value, field_type)| write_datum(value, field_type, &mut line)),
-                }
-                file.write(&line)?;
-                line.clear();
-                written += 1;
-            }
-        }
-        file.finish()?;
-        let mut ok = self.env.ok();
-        ok.affected_rows = written;
-        Ok(StatementResult::Ok(ok))
+/// Writes all rows. A statement that fails leaves no file.
+pub(crate) async fn write(
+    env: &Environment,
+    mut rows: RecordSet,
+    into: &SelectInto,
+) -> Result<StatementResult, SqlError> {
+    env.privileges().check_global(Rights::FILE, "FILE")?;
+    let mut file = Outfile::create(into, &env.db.global_variable("secure_file_priv").unwrap_or_default())?;
+    let types: Vec<_> = rows.fields().iter().map(|field| field.field_type.clone()).collect();
+    while let Some(chunk) = rows.next().await? {
+        file.write(&chunk, &types)?;
     }
-}
-
-enum Form {
-    Lines(LineForm),
-    /// The values of one row and nothing else.
-    Dump,
-}
-
-/// FIELDS and LINES.
-struct LineForm {
-    field_end: Vec<u8>,
-    enclosed: Option<u8>,
-    /// Only texts are enclosed.
-    optionally: bool,
-    escape: Option<u8>,
-    line_start: Vec<u8>,
-    line_end: Vec<u8>,
-    charset: Charset,
-}
-
-impl LineForm {
-    fn new(fields: &FieldsFormat, lines: &LinesFormat, charset: Option<&str>) -> Result<Self, SqlError> {
-        let bytes =
-            |text: &Option<String>, default: &str| text.as_deref().unwrap_or(default).as_bytes().to_vec();
-        for one in [&fields.enclosed, &fields.escaped].into_iter().flatten() {
-            if one.chars().count() > 1 {
-                return Err(sql_error(
-                    ErrorCode::WrongFieldTerminators,
-                    "Field separator argument is not what is expected; check the manual",
-                ));
-            }
-        }
-        let form = Self {
-            field_end: bytes(&fields.terminated, "\t"),
-            enclosed: fields.enclosed.as_ref().and_then(|text| text.bytes().next()),
-            optionally: fields.optionally,
-            escape: bytes(&fields.escaped, "\\").first().copied(),
-            line_start: bytes(&lines.starting, ""),
-            line_end: bytes(&lines.terminated, "\n"),
-            charset: charset.map_or(Ok(Charset::Utf8mb4), crate::load_data::charset_of_file)?,
-        };
-        if form.field_end.is_empty() && form.enclosed.is_none() {
-            return Err(unsupported("fixed-size INTO OUTFILE"));
-        }
-        Ok(form)
-    }
-
-    fn write(&self, values: &[Datum], types: &[FieldType], line: &mut Vec<u8>) {
-        line.extend_from_slice(&self.line_start);
-        for (position, (value, field_type)) in values.iter().zip(types).enumerate() {
-            if position > 0 {
-                line.extend_from_slice(&self.field_end);
-            }
-            match (value, self.escape) {
-                (Datum::Null, Some(escape)) => line.extend([escape, b'N']),
-                (Datum::Null, None) => line.extend_from_slice(b"NULL"),
-                _ => self.write_value(value, field_type, line),
-            }
-        }
-        line.extend_from_slice(&self.line_end);
-    }
-
-    fn write_value(&self, value: &Datum, field_type: &FieldType, line: &mut Vec<u8>) {
-        let mut text = Vec::new();
-        write_datum(value, field_type, &mut text);
-        if !field_type.is_binary_string() {
-            text = self.charset.encode(&text).into_owned();
-        }
-        let is_number = matches!(
-            value,
-            Datum::Int(_) | Datum::UInt(_) | Datum::Float(_) | Datum::Double(_) | Datum::Decimal(_)
-        );
-        let is_named =
-            matches!(field_type.code, tidewater_types::TypeCode::Enum | tidewater_types::TypeCode::Set);
-        let enclosed = self.enclosed.filter(|_| !self.optionally || !is_number || is_named);
-        line.extend(enclosed);
-        // What begins the end of a field matters only where no character encloses it.
-        let ends_field = enclosed.or_else(|| self.field_end.first().copied());
-        for byte in text {
-            let means_something = byte == 0
-                || Some(byte) == self.escape
-                || Some(byte) == ends_field
-                || Some(&byte) == self.line_end.first();
-            match self.escape.filter(|_| means_something) {
-                Some(escape) => line.extend([escape, if byte == 0 { b'0' } else { byte }]),
-                None => line.push(byte),
-            }
-        }
-        line.extend(enclosed);
-    }
-}
-
-/// A file that is removed again unless it is finished.
-struct NewFile {
-    path: PathBuf,
-    file: BufWriter<File>,
-    is_finished: bool,
-}
-
-impl NewFile {
-    fn create(path: &Path) -> Result<Self, SqlError> {
-        match OpenOptions::new().write(true).create_new(true).open(path) {
-            Ok(file) => Ok(Self { path: path.to_owned(), file: BufWriter::new(file), is_finished: false }),
-            Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-                Err(SqlError::with(ErrorCode::FileExistsError, &[&path.display()]))
-            }
-            Err(error) => Err(cannot_create(path, &error)),
-        }
-    }
-
-    fn write(&mut self, bytes: &[u8]) -> Result<(), SqlError> {
-        self.file.write_all(bytes).map_err(|error| self.failed(&error))
-    }
-
-    fn finish(mut self) -> Result<(), SqlError> {
-        self.file.flush().map_err(|error| self.failed(&error))?;
-        self.is_finished = true;
-        Ok(())
-    }
-
-    fn failed(&self, error: &std::io::Error) -> SqlError {
-        let message = format!(
-            "Error writing file '{}' (errno: {} - {error})",
-            self.path.display(),
-            error.raw_os_error().unwrap_or(0)
-        );
-        sql_error(ErrorCode::ErrorOnWrite, message)
-    }
-}
-
-impl Drop for NewFile {
-    fn drop(&mut self) {
-        if !self.is_finished
-            && let Err(error) = std::fs::remove_file(&self.path)
-        {
-            tracing::warn!(path = %self.path.display(), %error, "the file of a failed statement stays");
-        }
-    }
+    Ok(StatementResult::Ok(OkResult { affected_rows: file.finish()?, ..env.ok() }))
 }

@@ -12,15 +12,13 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tidewater_ddl::{LockSet, NODE_NUMBERS};
 use tidewater_executor::{KillFlag, MemoryTracker};
-use tidewater_txn::TxnError;
+use tidewater_locks::MetadataWaits;
 use tidewater_types::{ErrorCode, SqlError};
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-use crate::dml::DmlError;
 use crate::error::from_exec;
-use crate::metadata_locks::waits::{PendingLock, WAITING_STATE};
 use crate::result::StatusFlags;
 use tidewater_statement::Interrupt;
 
@@ -51,7 +49,7 @@ pub struct Process {
     pub(crate) last_plan: Mutex<Option<Arc<tidewater_planner::PhysicalPlan>>>,
     /// The metadata locks of a query that runs outside a transaction.
     pub(crate) query_locks: Mutex<Option<LockSet>>,
-    pub(crate) pending_locks: Mutex<Vec<PendingLock>>,
+    waits: MetadataWaits,
 }
 
 /// A row of the process list.
@@ -139,14 +137,6 @@ impl Process {
         }
     }
 
-    /// Waits for locks, but not beyond a KILL. Work that is dropped half-way has to leave nothing behind.
-    pub(crate) async fn unless_killed<T>(
-        &self,
-        work: impl Future<Output = Result<T, TxnError>>,
-    ) -> Result<T, DmlError> {
-        Ok(self.interrupt.interruptible(Box::pin(work)).await??)
-    }
-
     /// Whether the connection was killed; the server closes it then.
     pub fn is_connection_killed(&self) -> bool {
         self.kill_connection.load(Ordering::SeqCst)
@@ -166,8 +156,8 @@ impl Process {
     /// A copy of what the process list shows.
     pub fn info(&self) -> ProcessInfo {
         let mut info = self.info.lock().clone();
-        if !self.pending_locks.lock().is_empty() {
-            info.state = WAITING_STATE.into();
+        if self.waits.is_waiting(self.id) {
+            info.state = "Waiting for table metadata lock".into();
         }
         info
     }
@@ -205,6 +195,7 @@ pub struct ProcessList {
     processes: Mutex<BTreeMap<u64, Arc<Process>>>,
     /// How many ids were given out.
     ids: AtomicU32,
+    waits: MetadataWaits,
 }
 
 /// Who kills what.
@@ -239,8 +230,14 @@ pub enum KillTarget {
 }
 
 impl ProcessList {
-    pub(crate) fn new(number: u16) -> Self {
-        Self { number, quota_only_logs: Arc::default(), processes: Mutex::default(), ids: AtomicU32::new(0) }
+    pub(crate) fn new(number: u16, waits: MetadataWaits) -> Self {
+        Self {
+            number,
+            waits,
+            quota_only_logs: Arc::default(),
+            processes: Mutex::default(),
+            ids: AtomicU32::new(0),
+        }
     }
 
     /// A fresh connection id; the server needs it in the handshake, before a session exists.
@@ -293,7 +290,7 @@ impl ProcessList {
             info: Mutex::new(info),
             last_plan: Mutex::default(),
             query_locks: Mutex::default(),
-            pending_locks: Mutex::default(),
+            waits: self.waits.clone(),
         });
         self.processes.lock().insert(id, process.clone());
         process

@@ -14,7 +14,6 @@
 //! time at which it read them. So a conflict of an inner statement is handed up past all handlers, and the host runs
 //! again.
 
-mod call_order;
 mod conditions;
 mod event;
 mod frame;
@@ -25,25 +24,31 @@ mod trigger;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::vec::IntoIter;
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use tidewater_catalog::{ProgramInfo, ProgramKind, TableInfo};
+use tidewater_catalog::{ProgramInfo, TableInfo};
 use tidewater_codec::TableId;
 use tidewater_ddl::define::build_field_type;
-use tidewater_parser::ast::{ProgramBody, ProgramVariable, Statement};
+use tidewater_parser::ast::{Expr, ProgramBody, ProgramVariable, Statement};
 use tidewater_parser::{ParserOptions, parse_stored_program};
-use tidewater_types::{Collation, ErrorCode, FieldType, SqlError};
+use tidewater_types::{Collation, Datum, ErrorCode, FieldType, SqlError};
 
-use crate::dispatch::from_parse;
-use crate::dml::DmlError;
+use crate::context::Arguments;
+use crate::environment::Environment;
 use crate::error::{from_ddl, unsupported};
-use crate::result::RecordSet;
+use crate::prepared::Parameter;
+use crate::result::{OkResult, RecordSet, StatementResult};
+use crate::transaction::TransactionState;
 
-pub(crate) use call_order::writes_between_calls;
+pub(crate) use conditions::{get_diagnostics, run_signal};
 pub(crate) use event::spawn_scheduler;
-pub(crate) use function::{CallFunction, CallSender, Calls};
-pub(crate) use procedure::called_procedure;
-pub(crate) use trigger::{has_trigger, row_column};
+pub(crate) use function::{called_function, run_function};
+pub(crate) use interpreter::buffered;
+pub(crate) use procedure::{called_procedure, run_call};
+pub(crate) use tidewater_ddl::no_such_program;
+pub(crate) use trigger::{row_column, run_triggers};
 
 /// A session that has compiled more programs forgets them.
 const COMPILED_MAX: usize = 256;
@@ -61,16 +66,46 @@ pub(crate) struct Programs {
     used: Vec<TableId>,
     /// What the last SIGNAL said; the list of warnings has only its number and text.
     signaled: Option<conditions::Raised>,
-    /// A failure of the transaction on its way up to the host.
-    pub(crate) for_host: Option<DmlError>,
 }
 
-/// The statement within which a function or trigger runs.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Host {
-    Query,
-    /// It writes or locks.
-    Writer,
+/// How a stored program runs SQL in its session.
+pub(crate) trait ProgramSession: Send + 'static {
+    fn program_state(&mut self) -> ProgramState<'_>;
+    /// Runs a statement of a body.
+    fn run_nested<'a>(
+        &'a mut self,
+        statement: &'a Statement,
+        text: &'a str,
+        arguments: Arguments,
+    ) -> Running<'a, StatementResult>;
+    /// Starts the query of a cursor.
+    fn open_cursor<'a>(
+        &'a mut self,
+        query: &'a Statement,
+        arguments: Arguments,
+    ) -> Running<'a, StatementResult>;
+    /// Returns the one value of a query.
+    fn select_value<'a>(&'a mut self, query: &'a Statement, arguments: Arguments) -> Running<'a, Parameter>;
+    /// Evaluates an expression with the current statement's parameters.
+    fn evaluate_expr<'a>(&'a mut self, expr: &'a Expr) -> Running<'a, (Datum, FieldType)>;
+    /// Restores the variables that hints of the last statement have set.
+    fn undo_hints(&mut self);
+    /// Ends an outermost CALL that has result sets, and links them with its outcome.
+    fn chain_results(
+        &mut self,
+        first: RecordSet,
+        rest: IntoIter<RecordSet>,
+        outcome: Result<OkResult, SqlError>,
+    ) -> RecordSet;
+}
+
+pub(crate) type Running<'a, T> = BoxFuture<'a, Result<T, SqlError>>;
+
+/// The parts of a session that a program uses between two of its statements.
+pub(crate) struct ProgramState<'a> {
+    pub(crate) programs: &'a mut Programs,
+    pub(crate) env: &'a mut Environment,
+    pub(crate) transaction: &'a mut TransactionState,
 }
 
 pub(crate) struct Compiled {
@@ -100,7 +135,7 @@ impl Programs {
         }
         let options = ParserOptions { sql_mode: info.sql_mode.parse().unwrap_or_default() };
         let parsed = parse_stored_program(&info.create_statement("table"), &options)
-            .map_err(|error| from_parse(&error))?;
+            .map_err(|error| error.to_sql_error())?;
         let body = if let Statement::CreateProgram(create) = parsed.statement { create.body } else { None };
         let body = body.ok_or_else(|| unsupported("a stored program without a body"))?;
         let collation = Collation::from_name(&info.database_collation).unwrap_or(Collation::Utf8mb4Bin);
@@ -117,15 +152,5 @@ impl Programs {
         let compiled = Arc::new(Compiled { info: Arc::clone(info), body, types });
         self.compiled.insert(info.id, Arc::clone(&compiled));
         Ok(compiled)
-    }
-}
-
-pub(crate) fn no_such_program(kind: ProgramKind, database: &str, name: &str) -> SqlError {
-    match kind {
-        ProgramKind::Trigger => SqlError::with(ErrorCode::TrgDoesNotExist, &[]),
-        ProgramKind::Event => SqlError::with(ErrorCode::EventDoesNotExist, &[&name]),
-        ProgramKind::Procedure | ProgramKind::Function => {
-            SqlError::with(ErrorCode::SpDoesNotExist, &[&kind, &format_args!("{database}.{name}")])
-        }
     }
 }

@@ -9,21 +9,23 @@ use tidewater_chunk::Chunk;
 use tidewater_distsql::ReadContext;
 use tidewater_executor::{BoxedOperator, ExecError, TimeSliced, Workers};
 
+use tidewater_expr::EvalContext;
 use tidewater_parser::ast::{self, SelectInto, Target};
 use tidewater_planner::{self as planner, PhysicalPlan, Plan};
+use tidewater_rows::{Hooks, LockList};
 use tidewater_txn::Snapshot;
 use tidewater_types::{Datum, ErrorCode, Failure, FieldType, Remedy, SqlError, on_heap};
 use tokio::sync::mpsc;
 
 use crate::context::{Arguments, Statement};
-use crate::dml::RowsRead;
+use crate::dml;
 use crate::error::{SCHEMA_CHANGED, from_exec, from_expr, from_plan, sql_error, tidb_error};
 use crate::infoschema::{self, Row, Source as VirtualSource};
 use crate::leaves::{Builder, StatementLeaves, VirtualRows};
 use crate::metadata_locks::plan_and_lock;
 use crate::prepared::Parameter;
+use crate::programs::ProgramSession;
 use crate::result::{RecordSet, ResultField, Source, StatementResult};
-use crate::row_locks::LockList;
 use crate::session::Session;
 use crate::transaction::Reads;
 
@@ -95,7 +97,7 @@ impl Session {
                 self.select_into(rows, names.iter().cloned().map(Target::User).collect()).await
             }
             Some(SelectInto::Targets(targets)) => self.select_into(rows, targets.clone()).await,
-            Some(into) => self.select_into_file(rows, into).await,
+            Some(into) => crate::outfile::write(&self.env, rows, into).await,
         }
     }
 
@@ -126,7 +128,7 @@ impl Session {
         loop {
             let planned = match plan_and_lock(self, context, &mut plan).await {
                 Ok(planned) => planned,
-                Err(error) => return Err(on_heap(|| self.end_in_transaction(error)).await),
+                Err(error) => return Err(on_heap(|| self.transaction.fail_statement(&self.env, error)).await),
             };
             let was_open = self.transaction.current.is_some();
             let process = Arc::clone(&self.env.process);
@@ -142,7 +144,7 @@ impl Session {
                 Err(error)
                     if error.remedy() == Remedy::RetryStatement
                         && left > 0
-                        && self.programs.for_host.is_none()
+                        && self.transaction.for_host.is_none()
                         && (!was_open || self.transaction.current.is_some()) =>
                 {
                     left -= 1;
@@ -205,26 +207,31 @@ impl Session {
         let plan = Arc::clone(&planned.plan);
         if plan.traits.takes_locks {
             self.transaction.refuse_writes_in_stale_read()?;
-            let rows = on_heap(|| self.run_locking_query(planned, context)).await?;
+            let rows = on_heap(|| dml::read_locking(self, planned, context)).await?;
             let source = Source::Held { chunks: rows.chunks.into(), _memory: rows.memory };
             return Ok(RecordSet::new(Arc::clone(&planned.fields), source, Some(self.statement_end())));
         }
-        if !self.env.db.table_locks.is_idle() {
-            on_heap(|| self.enter_tables_of(&plan)).await?;
+        if self.env.db.locks.has_table_locks() {
+            on_heap(|| self.transaction.enter_tables_of(&self.env, &plan)).await?;
         }
         if plan.traits.calls_functions {
-            return on_heap(|| self.run_calling(planned, context)).await;
+            let rows = on_heap(|| dml::read_calling(self, planned, context)).await?;
+            return Ok(rows.ending(self.statement_end()));
         }
         let single_key = plan.traits.reads_one_key;
         self.transaction.use_up_settings(&self.env, &plan);
         // A lease covers timestamps, so even a read of one key takes one.
-        let is_cached = context.uses_result_cache && planned.cached_tables().next().is_some();
+        let is_cached = context.uses_result_cache && tidewater_locks::cached_tables(planned).next().is_some();
         let snapshot = self
             .transaction
             .read_snapshot(&self.env, if is_cached { Reads::Rows } else { reads(&plan) })
             .await?;
         self.transaction.check_schema(&self.env, planned, snapshot.ts()).await?;
-        let cached = if is_cached { self.cached_reads(planned, snapshot.ts()) } else { None };
+        let cached = if is_cached {
+            self.env.db.locks.cached_tables().reads(&self.env.db.services, planned, snapshot.ts())
+        } else {
+            None
+        };
         let mut builder = self.builder(&plan, snapshot, &planned.schema, context);
         builder.leaves.read.cached = cached;
         builder.leaves.read.work = planned.watch.as_ref().map(|watch| Arc::clone(&watch.work));
@@ -264,26 +271,6 @@ impl Session {
         Ok(RecordSet::new(Arc::clone(&planned.fields), source, Some(end)))
     }
 
-    /// Under autocommit a locking read has a transaction of its own, in which it meets the locks of others.
-    async fn run_locking_query(
-        &mut self,
-        planned: &Planned,
-        context: &Statement,
-    ) -> Result<RowsRead, SqlError> {
-        if self.transaction.locks_reads(&self.env) {
-            return self.run_locking(planned, context).await;
-        }
-        self.transaction.next.pessimistic = Some(true);
-        let rows = self.run_locking(planned, context).await;
-        // Only a stored function can have written.
-        if rows.is_ok() && planned.plan.traits.calls_functions {
-            self.transaction.commit(&self.env).await?;
-        } else {
-            self.transaction.rollback(&self.env).await;
-        }
-        rows
-    }
-
     /// The builder of a statement's operators.
     pub(crate) fn builder(
         &self,
@@ -292,12 +279,25 @@ impl Session {
         schema: &Arc<InfoSchema>,
         context: &Statement,
     ) -> Builder {
-        let exec = self.env.exec_context(context.eval.clone());
+        self.builder_with(plan, snapshot, schema, &context.eval, context.uses_result_cache, Hooks::default())
+    }
+
+    pub(crate) fn builder_with(
+        &self,
+        plan: &Plan,
+        snapshot: Snapshot,
+        schema: &Arc<InfoSchema>,
+        eval: &EvalContext,
+        uses_result_cache: bool,
+        hooks: Hooks,
+    ) -> Builder {
+        let exec = self.env.exec_context(eval.clone());
         let mut read = ReadContext::new(exec, self.env.db.client().clone(), snapshot);
         read.protocol = self.env.db.options.protocol;
-        read.result_cache = context.uses_result_cache.then(|| Arc::clone(&self.env.db.results));
+        read.result_cache = uses_result_cache.then(|| Arc::clone(&self.env.db.results));
         read.scan_concurrency = self.env.vars.hot.scan_concurrency;
-        let locks = Arc::new(LockList::default());
+        let Hooks { locks, lock_points, calls, .. } = hooks;
+        read.lock_points = lock_points;
         read.dirty = self.transaction.own_rows(&plan.traits.stored_tables);
         // An optimistic autocommit statement does not lock while it reads.
         if self
@@ -321,7 +321,7 @@ impl Session {
         });
         // Workers read ahead, which would reorder the calls.
         let workers = if plan.traits.calls_functions { Workers::ONE } else { self.env.workers() };
-        let mut builder = Builder::new(StatementLeaves { read, virtual_rows, locks, calls: None }, workers);
+        let mut builder = Builder::new(StatementLeaves { read, virtual_rows, locks, calls }, workers);
         builder.apply_cache_bytes = self.env.vars.hot.apply_cache_bytes;
         builder
     }
@@ -429,22 +429,6 @@ impl Session {
         })
     }
 
-    /// Gives variables the values of a chunk's first row.
-    pub(crate) fn assign_row(
-        &mut self,
-        targets: impl Iterator<Item = Target>,
-        chunk: &Chunk,
-        fields: &[ResultField],
-    ) -> Result<(), SqlError> {
-        for (column, (target, ResultField { field_type, .. })) in targets.zip(fields).enumerate() {
-            self.assign(
-                &target,
-                Parameter { value: chunk.datum(0, column, field_type), field_type: field_type.clone() },
-            )?;
-        }
-        Ok(())
-    }
-
     async fn select_into(
         &mut self,
         mut rows: RecordSet,
@@ -463,7 +447,7 @@ impl Session {
             if found > 1 {
                 return Err(sql_error(ErrorCode::TooManyRows, "Result consisted of more than one row"));
             }
-            self.assign_row(targets.iter().cloned(), &chunk, &fields)?;
+            self.program_state().assign_row(targets.iter().cloned(), &chunk, &fields)?;
         }
         let mut ok = self.env.ok();
         ok.affected_rows = found as u64;

@@ -9,8 +9,8 @@ use tidewater_types::SqlError;
 
 use crate::database::Database;
 use crate::error::from_ddl;
-use crate::metadata_locks::waits::LockReport;
 use crate::processes::{Killed, Killer, ProcessInfo};
+use tidewater_locks::LockReport;
 
 /// Characters of a statement that other nodes are told.
 const STATEMENT_CHARS: usize = 256;
@@ -48,7 +48,7 @@ impl Database {
     /// The metadata locks of a node; none if it does not respond.
     pub(crate) async fn metadata_locks_of(&self, node: i64) -> Result<LockReport, SqlError> {
         if node == self.ddl().node() {
-            return Ok(LockReport::of(self));
+            return Ok(self.locks.report());
         }
         Ok(self.ask(node, &NodeRequest::MetadataLocks).await?.unwrap_or_default())
     }
@@ -72,7 +72,7 @@ impl Database {
                     serde_json::to_string(&self.processes.kill(id, &killer))
                 }
                 Ok(NodeRequest::Processes) => serde_json::to_string(&self.told_processes()),
-                Ok(NodeRequest::MetadataLocks) => serde_json::to_string(&LockReport::of(self)),
+                Ok(NodeRequest::MetadataLocks) => serde_json::to_string(&self.locks.report()),
                 Err(error) => {
                     tracing::warn!(%error, "another node asks what this one does not understand");
                     continue;

@@ -3,7 +3,6 @@
 
 pub(crate) mod assignments;
 pub(crate) mod expressions;
-pub(crate) mod locked_tables;
 pub(crate) mod prepare;
 pub(crate) mod programs;
 
@@ -22,11 +21,7 @@ pub(crate) fn check(session: &Session, statement: &Statement) -> Result<(), SqlE
     if violates_read_only(session, statement) && apply(session) {
         return Err(SqlError::with(ErrorCode::CantExecuteInReadOnlyTransaction, &[]));
     }
-    session
-        .locked_tables
-        .as_ref()
-        .filter(|_| apply(session))
-        .map_or(Ok(()), |locked| locked_tables::check(session, &locked.names, statement))
+    session.transaction.check_locked_tables(&session.env, statement)
 }
 
 /// Row changes are not decided here, but when they run in their transaction.
@@ -66,26 +61,4 @@ fn is_temporary(session: &Session, name: &ObjectName) -> bool {
         .names()
         .database_name(name.schema.as_deref())
         .is_ok_and(|database| session.transaction.temporary.find(&database, &name.name).is_some())
-}
-
-/// The tables that a statement creates, alters, renames, empties or drops.
-fn redefined_tables(statement: &Statement) -> Vec<&ObjectName> {
-    match statement {
-        Statement::CreateTable(create) if statement.commits_implicitly() => vec![&create.name],
-        Statement::DropTable(drop) if statement.commits_implicitly() => drop.tables.iter().collect(),
-        Statement::AlterTable(alter) => vec![&alter.table],
-        Statement::TruncateTable(name) => vec![name],
-        Statement::CreateIndex(create) => vec![&create.table],
-        Statement::DropIndex(drop) => vec![&drop.table],
-        Statement::CreateProgram(create) => create.firing.iter().map(|firing| &firing.table).collect(),
-        Statement::RenameTable(rename) => {
-            // A name that an earlier pair introduces is not a table yet.
-            let pairs = &rename.renames;
-            let existing = pairs.iter().enumerate().filter(|(at, (from, _))| {
-                pairs[..*at].iter().all(|(_, to)| !to.name.eq_ignore_case(&from.name))
-            });
-            existing.map(|(_, (from, _))| from).collect()
-        }
-        _ => Vec::new(),
-    }
 }

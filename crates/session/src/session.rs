@@ -1,6 +1,8 @@
 //! One session.
 
-use std::collections::BTreeMap;
+mod programs;
+mod writing;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -18,7 +20,7 @@ use crate::infile::{Destination, LocalInfile};
 use crate::plan_cache::PlanCache;
 use crate::prepared::PreparedStatements;
 use crate::processes::{Process, ProcessInfo};
-use crate::programs::Programs;
+use crate::programs::{ProgramSession, Programs};
 use crate::result::{OkResult, ResultField, StatementResult, StatusFlags};
 use crate::statement_end::StatementEnd;
 use crate::transaction::TransactionState;
@@ -58,17 +60,12 @@ pub struct SessionOptions {
 pub struct Session {
     pub(crate) env: Environment,
     pub(crate) transaction: TransactionState,
-    pub(crate) contention: crate::dml::Contention,
     pub(crate) prepared: PreparedStatements,
     pub(crate) plan_cache: PlanCache,
-    /// What LOCK TABLES holds.
-    pub(crate) locked_tables: Option<crate::table_locks::Locked>,
-    /// Of FLUSH TABLES WITH READ LOCK.
-    pub(crate) read_lock: Option<crate::table_locks::Locked>,
     /// The tables of HANDLER .. OPEN, by their names in lower case.
     pub(crate) handlers: std::collections::BTreeMap<String, crate::statements::OpenHandler>,
     /// LASTVAL of each sequence.
-    pub(crate) sequence_values: BTreeMap<tidewater_codec::TableId, i64>,
+    pub(crate) sequence_values: crate::sequences::SequenceValues,
     pub(crate) programs: Programs,
     /// Plan bindings of this session.
     pub(crate) bindings: Bindings,
@@ -99,13 +96,10 @@ impl Session {
         let mut session = Self {
             env: Environment::new(db, process, options),
             transaction: TransactionState::default(),
-            contention: Default::default(),
             prepared: PreparedStatements::default(),
             plan_cache: PlanCache::default(),
-            locked_tables: None,
-            read_lock: None,
             handlers: Default::default(),
-            sequence_values: BTreeMap::new(),
+            sequence_values: Default::default(),
             programs: Programs::default(),
             bindings: Bindings::new(),
             plan_from_binding: false,
@@ -144,6 +138,13 @@ impl Session {
             self.env.run_use(&database)?;
         }
         Ok(())
+    }
+
+    /// Begins a command of the client. A library's user may have dropped the future of the last one.
+    pub(crate) fn begin_command(&mut self) {
+        self.env.process.interrupt.flag().reset_statement();
+        self.program_state().unwind();
+        std::mem::take(&mut self.prepared.outer_database).restore(&mut self.env.current_db);
     }
 
     /// Connection id.
@@ -229,7 +230,7 @@ impl Session {
     ) -> BoxFuture<'a, Result<(), SqlError>> {
         Box::pin(async move {
             match &mut infile.destination {
-                Destination::Rows(loader) => self.load_feed(loader, &data).await,
+                Destination::Rows(loader) => loader.feed(self, &data).await,
                 Destination::Statistics(json) | Destination::Replay(json) => {
                     crate::statements::append_stats(json, &data)
                 }
@@ -241,7 +242,7 @@ impl Session {
     pub fn infile_finish(&mut self, infile: LocalInfile) -> BoxFuture<'_, Result<OkResult, SqlError>> {
         Box::pin(async move {
             let result = match infile.destination {
-                Destination::Rows(loader) => self.load_finish(*loader).await,
+                Destination::Rows(loader) => loader.finish(self).await,
                 Destination::Statistics(json) => self.load_stats(json).await,
                 Destination::Replay(json) => self.load_replay(json).await,
             };
@@ -271,15 +272,15 @@ impl Session {
     pub async fn change_user(&mut self, options: SessionOptions) -> Result<OkResult, SqlError> {
         self.begin_command();
         self.transaction.rollback(&self.env).await;
-        self.env.db.locks.release_all(self.env.process.id);
+        self.env.db.locks.named().release_all(self.env.process.id);
         self.env.options = options;
         self.env.vars = SessionVariables::new(&self.env.db.services.variables);
         self.env.statement = Default::default();
         self.transaction = TransactionState::default();
         self.bindings.clear();
-        (self.locked_tables, self.read_lock) = (None, None);
+        self.transaction.table_locks = Default::default();
         self.handlers.clear();
-        self.sequence_values.clear();
+        self.sequence_values = Default::default();
         self.env.user_vars = Arc::default();
         self.env.current_db = None;
         self.prepared = PreparedStatements::default();
@@ -393,6 +394,6 @@ impl std::fmt::Debug for Session {
 impl Drop for Session {
     fn drop(&mut self) {
         self.env.db.processes.remove(self.env.process.id);
-        self.env.db.locks.release_all(self.env.process.id);
+        self.env.db.locks.named().release_all(self.env.process.id);
     }
 }

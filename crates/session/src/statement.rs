@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use tidewater_expr::SessionInfo;
+use tidewater_rows::{Host, RowChanges, TableChanges};
 use tidewater_statement::WarningList;
 use tidewater_sysvars::VariableId;
 
 use crate::prepared::Parameter;
-use crate::programs::Host;
 use crate::stale_read::StaleRead;
 
 /// What belongs to the running statement, and what the next statement can ask about it. A function or trigger runs on
@@ -30,6 +30,8 @@ pub(crate) struct StatementState {
     pub(crate) session_info: Option<Arc<SessionInfo>>,
     /// The kind of statement that called the function or trigger to which this one belongs.
     pub(crate) host: Option<Host>,
+    /// The rows that the statement has changed, without those of attempts that were undone.
+    pub(crate) writes: Vec<TableChanges>,
 }
 
 impl Default for StatementState {
@@ -44,6 +46,7 @@ impl Default for StatementState {
             row_count: -1,
             session_info: None,
             host: None,
+            writes: Vec::new(),
         }
     }
 }
@@ -55,6 +58,19 @@ impl StatementState {
         let inner =
             Self { warnings: self.warnings.clone(), last_insert_id, row_count, host, ..Self::default() };
         std::mem::replace(self, inner)
+    }
+
+    pub(crate) fn count_writes(&mut self, changes: &RowChanges) {
+        for change in changes.tables() {
+            match self.writes.iter_mut().find(|known| known.table == change.table) {
+                Some(known) => {
+                    known.inserted += change.inserted;
+                    known.updated += change.updated;
+                    known.deleted += change.deleted;
+                }
+                None => self.writes.push(*change),
+            }
+        }
     }
 
     pub(crate) fn is_within_writer(&self) -> bool {

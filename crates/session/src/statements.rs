@@ -10,7 +10,6 @@ mod extended_stats;
 mod handler;
 mod kill;
 mod load_stats;
-mod locks;
 mod prepare;
 mod regions;
 mod repair_index;

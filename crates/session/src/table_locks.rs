@@ -1,225 +1,140 @@
-//! The locks of LOCK TABLES, as the sessions of one SQL node meet them. [`cluster`] brings those of other nodes here.
-//!
-//! A transaction *claims* the tables that it writes until it ends, and a lock waits for these claims. Readers claim
-//! nothing, since they keep their snapshots; they only wait while a table is locked for writing. A session takes all
-//! its locks at once and never waits while it has any, so there are no deadlocks. Tables go by name: TRUNCATE keeps a
-//! lock.
-//!
-//! Hot path: without locks a reader loads one number, and a writer takes one mutex to claim and one to let go.
+//! LOCK TABLES, FLUSH TABLES WITH READ LOCK and UNLOCK TABLES, and how other statements wait for them.
 
-pub(crate) mod cluster;
+use std::time::Duration;
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use tidewater_accounts::Rights;
+use tidewater_codec::{Key, StartTs};
+use tidewater_locks::{
+    Admission, Claim, LockRequest, LockWaiter, Tables, check_locked_tables, unclaimed_tables,
+};
+use tidewater_parser::ast::{self, LockTables, TableLockKind};
+use tidewater_planner::{Plan, TableAccess};
+use tidewater_txn::TxnError;
+use tidewater_types::{ErrorCode, SqlError, Warning, on_heap};
 
-use parking_lot::Mutex;
-use tokio::sync::Notify;
+use crate::dml::DmlSession;
+use crate::environment::Environment;
+use crate::restrictions::expressions::planned_parts;
+use crate::result::OkResult;
+use crate::transaction::TransactionState;
 
-/// A table with its database, as the catalog spells them.
-pub(crate) type TableName = (Arc<str>, Arc<str>);
-pub(crate) type Tables = BTreeMap<TableName, Mode>;
-
-/// Stands for every table, also for those yet to be made. No table has this name, and it sorts first.
-pub(crate) fn all_tables() -> TableName {
-    Default::default()
-}
-
-fn is_all(name: &TableName) -> bool {
-    name.0.is_empty()
-}
-
-fn covers(tables: &Tables, name: &TableName) -> bool {
-    tables.contains_key(name) || tables.keys().next().is_some_and(is_all)
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Mode {
-    Read,
-    Write,
-}
-
-#[derive(Default)]
-pub(crate) struct TableLocks {
-    state: Mutex<State>,
-    /// The length of [`State::requests`].
-    request_count: AtomicUsize,
-    /// Counts the locks that were granted or released.
-    version: AtomicU64,
-    changed: Notify,
-}
-
-#[derive(Default)]
-struct State {
-    /// In the order of arrival.
-    requests: Vec<Request>,
-    /// Counted by connection and table.
-    claims: BTreeMap<(u64, TableName), usize>,
-    last_ticket: u64,
-}
-
-struct Request {
-    ticket: u64,
-    connection: u64,
-    tables: Tables,
-    is_granted: bool,
-}
-
-/// The locks of a session, or its place in the queue, until it is dropped.
-pub(crate) struct Held {
-    locks: Arc<TableLocks>,
-    ticket: u64,
-}
-
-/// What a session has locked, until it is dropped.
-pub(crate) struct Locked {
-    pub(crate) tables: Tables,
-    /// What statements may use; empty if they are not restricted.
-    pub(crate) names: Vec<crate::restrictions::locked_tables::LockedName>,
-    _held: Box<dyn Send + Sync>,
-}
-
-impl Locked {
-    pub(crate) fn new(tables: Tables, held: impl Send + Sync + 'static) -> Self {
-        Self { tables, names: Vec::new(), _held: Box::new(held) }
+pub(crate) async fn lock_tables(
+    session: &mut dyn DmlSession,
+    lock: &LockTables,
+) -> Result<OkResult, SqlError> {
+    let (env, transaction) = session.state();
+    let (names, warnings, schema) =
+        (env.names(), env.statement.warnings.clone(), transaction.newest_schema(env));
+    if env.is_strict() {
+        LockRequest::check_list(&names, lock)?;
     }
+    transaction.table_locks.unlock_tables();
+    let context = env.statement(transaction, Vec::new());
+    let request = LockRequest::resolve(&names, &warnings, &schema, lock, |query| {
+        Ok(tidewater_statement::Planned::clone(&*session.plan_checked(query, &context)?))
+    })?;
+    let (env, transaction) = session.state();
+    transaction.table_locks.lock_tables(&lock_waiter(env), request).await?;
+    Ok(env.ok())
 }
 
-/// Keeps locks away from tables until it is dropped.
-pub(crate) struct Claim {
-    locks: Arc<TableLocks>,
-    connection: u64,
-    pub(crate) tables: Vec<TableName>,
-}
-
-/// Which requests of others hold a statement back.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum GivesWay {
-    /// Also those that wait, which would otherwise starve.
-    ToAll,
-    /// One that waits may be waiting for this session.
-    ToGranted,
-}
-
-impl Request {
-    fn conflict<'t>(&self, wanted: &'t Tables) -> Option<&'t TableName> {
-        let of_all = self.tables.first_key_value().filter(|(name, _)| is_all(name)).map(|(_, mode)| mode);
-        let conflicts = |(name, mode): &(&TableName, &Mode)| {
-            let own =
-                if is_all(name) { self.tables.values().max() } else { self.tables.get(*name).max(of_all) };
-            own.is_some_and(|own| *own.max(mode) == Mode::Write)
-        };
-        wanted.iter().find(conflicts).map(|(name, _)| name)
+/// FLUSH TABLES WITH READ LOCK, on the named tables or on all.
+pub(crate) async fn take_read_lock(
+    session: &mut dyn DmlSession,
+    names: &[ast::ObjectName],
+) -> Result<(), SqlError> {
+    let (env, transaction) = session.state();
+    if let Err(denied) = env.privileges().check_global(Rights::RELOAD, "RELOAD or FLUSH_TABLES") {
+        let message = format!("Tables are not locked: {}", denied.message);
+        env.statement.warnings.push(Warning { message, ..denied.into() });
+        return Ok(());
     }
+    if transaction.table_locks.locked_tables().is_some() {
+        return Err(SqlError::with(ErrorCode::LockOrActiveTransaction, &[]));
+    }
+    transaction.commit(env).await?;
+    if names.is_empty() {
+        return transaction.table_locks.lock_all(&lock_waiter(env)).await;
+    }
+    let mut tables = Vec::new();
+    for name in names {
+        let (database, table) = env.names().known_table(&transaction.newest_schema(env), name)?;
+        if table.is_view() && env.is_strict() {
+            return Err(SqlError::with(ErrorCode::WrongObject, &[&database, &table.name, &"BASE TABLE"]));
+        }
+        tables.push(ast::TableLock { table: name.clone(), alias: None, kind: TableLockKind::Read });
+    }
+    lock_tables(session, &LockTables { tables }).await.map(drop)
 }
 
-impl TableLocks {
-    pub(crate) fn is_idle(&self) -> bool {
-        self.request_count.load(Ordering::SeqCst) == 0
+pub(crate) fn lock_waiter(env: &Environment) -> LockWaiter {
+    let timeout = Duration::from_secs(env.vars.by_name("lock_wait_timeout").parse().unwrap_or(1));
+    LockWaiter::new(&env.db.locks, env.process.id, &env.process.interrupt, timeout)
+}
+
+impl TransactionState {
+    pub(crate) async fn unlock_tables(&mut self, env: &Environment) -> Result<OkResult, SqlError> {
+        if let Some(_held) = self.table_locks.unlock_all() {
+            self.commit(env).await?;
+        }
+        Ok(env.ok())
     }
 
-    pub(crate) fn version(&self) -> u64 {
-        self.version.load(Ordering::SeqCst)
+    /// Rejects a statement that the session's LOCK TABLES forbids.
+    pub(crate) fn check_locked_tables(
+        &self,
+        env: &Environment,
+        statement: &ast::Statement,
+    ) -> Result<(), SqlError> {
+        // MySQL locks the tables of triggers and functions implicitly.
+        if self.table_locks.locked_tables().is_none() || env.statement.host.is_some() || !env.is_strict() {
+            return Ok(());
+        }
+        let (stored, visible) = (env.db.schema(), self.newest_schema(env));
+        check_locked_tables(&self.table_locks, &env.names(), &stored, &visible, statement, planned_parts)
     }
 
-    /// Takes a place in the queue.
-    pub(crate) fn request(self: &Arc<Self>, connection: u64, tables: Tables) -> Held {
-        self.request_count.fetch_add(1, Ordering::SeqCst);
-        let mut state = self.state.lock();
-        state.last_ticket += 1;
-        let ticket = state.last_ticket;
-        state.requests.push(Request { ticket, connection, tables, is_granted: false });
-        Held { locks: Arc::clone(self), ticket }
-    }
-
-    /// Lets a statement in, or names a table that another session has locked.
-    pub(crate) fn try_enter<'t>(
-        self: &Arc<Self>,
-        connection: u64,
-        wanted: &'t Tables,
-        gives_way: GivesWay,
-    ) -> Result<Claim, &'t TableName> {
-        let mut state = self.state.lock();
-        let counts = |request: &&Request| {
-            request.connection != connection && (request.is_granted || gives_way == GivesWay::ToAll)
-        };
-        if let Some(name) = state.requests.iter().filter(counts).find_map(|request| request.conflict(wanted))
+    /// Waits for the locks of others on the tables of a plan. An open transaction keeps the claim.
+    pub(crate) async fn enter_tables_of(&mut self, env: &Environment, plan: &Plan) -> Result<(), SqlError> {
+        if !env.db.locks.has_table_locks()
+            && plan.tables.iter().all(|table| table.access == TableAccess::Select)
         {
-            return Err(name);
+            return Ok(());
         }
-        let tables: Vec<_> =
-            wanted.iter().filter(|(_, mode)| **mode == Mode::Write).map(|(name, _)| name.clone()).collect();
-        tables.iter().for_each(|name| *state.claims.entry((connection, name.clone())).or_default() += 1);
-        Ok(Claim { locks: Arc::clone(self), connection, tables })
-    }
-
-    /// Tries again after each change.
-    pub(crate) async fn until<T>(&self, mut attempt: impl FnMut() -> Option<T>) -> T {
-        loop {
-            let changed = self.changed.notified();
-            if let Some(done) = attempt() {
-                return done;
-            }
-            changed.await;
+        let wanted = unclaimed_tables(plan, self.claims(), |(database, table)| {
+            self.temporary.find(database, table).is_some()
+        });
+        let entered = self.enter_tables(env, &wanted).await;
+        if entered.as_ref().is_err_and(|error| error.is(ErrorCode::LockDeadlock)) {
+            let deadlock =
+                TxnError::Deadlock { key: Key::default(), holder: StartTs::new(0), chain: Vec::new() };
+            return Err(on_heap(|| self.fail_statement(env, deadlock.into())).await);
         }
-    }
-}
-
-impl Held {
-    /// Grants a request that is already held on other nodes. Returns the connections whose writes conflict with it.
-    fn impose(&self) -> Vec<u64> {
-        let State { requests, claims, .. } = &mut *self.locks.state.lock();
-        let Some(own) = requests.iter_mut().find(|request| request.ticket == self.ticket) else {
-            return Vec::new();
-        };
-        own.is_granted = true;
-        self.locks.version.fetch_add(1, Ordering::SeqCst);
-        claims
-            .keys()
-            .filter(|(_, name)| covers(&own.tables, name))
-            .map(|(connection, _)| *connection)
-            .collect()
-    }
-
-    /// Waits for earlier requests that conflict, and for the transactions that have written to the tables.
-    pub(crate) async fn granted(&self) {
-        let try_grant = || {
-            let State { requests, claims, .. } = &mut *self.locks.state.lock();
-            let own = requests.iter().position(|request| request.ticket == self.ticket)?;
-            let tables = &requests[own].tables;
-            let is_free = requests[..own].iter().all(|earlier| earlier.conflict(tables).is_none())
-                && !claims.keys().any(|(_, name)| covers(tables, name));
-            is_free.then(|| requests[own].is_granted = true)
-        };
-        self.locks.until(try_grant).await;
-        self.locks.version.fetch_add(1, Ordering::SeqCst);
-    }
-}
-
-impl Drop for Held {
-    fn drop(&mut self) {
-        self.locks.version.fetch_add(1, Ordering::SeqCst);
-        self.locks.state.lock().requests.retain(|request| request.ticket != self.ticket);
-        self.locks.request_count.fetch_sub(1, Ordering::SeqCst);
-        self.locks.changed.notify_waiters();
-    }
-}
-
-impl Drop for Claim {
-    fn drop(&mut self) {
-        if self.tables.is_empty() {
-            return;
+        if let Some((claim, open)) = entered?.zip(self.current.as_mut()) {
+            open.claims.push(claim);
         }
-        let mut state = self.locks.state.lock();
-        for name in self.tables.drain(..) {
-            let claim = (self.connection, name);
-            match state.claims.get_mut(&claim) {
-                Some(count @ 2..) => *count -= 1,
-                _ => _ = state.claims.remove(&claim),
+        Ok(())
+    }
+
+    pub(crate) async fn enter_tables(
+        &self,
+        env: &Environment,
+        wanted: &Tables,
+    ) -> Result<Option<Claim>, SqlError> {
+        if env.internal || wanted.is_empty() {
+            return Ok(None);
+        }
+        let metadata = self.metadata_locks().map(|locks| &**locks);
+        match self.table_locks.try_enter(&env.db.locks, env.process.id, wanted, self.claims(), metadata)? {
+            Admission::Entered(claim) => Ok(claim),
+            Admission::Blocked(blocked) => {
+                env.process.release_query_locks();
+                on_heap(|| async { lock_waiter(env).enter(blocked).await }).await
             }
         }
-        if !state.requests.is_empty() {
-            self.locks.changed.notify_waiters();
-        }
+    }
+
+    fn claims(&self) -> &[Claim] {
+        self.current.as_ref().map_or(&[], |open| &open.claims)
     }
 }

@@ -16,6 +16,7 @@ use tidewater_catalog::{DbInfo, InfoSchema, InfoSchemaBuilder, TableInfo};
 use tidewater_codec::{DbId, Key, TableId, physical_key};
 use tidewater_distsql::DirtyRows;
 use tidewater_parser::ast::{self, ObjectName, TableOption};
+use tidewater_rows::WrittenRows;
 use tidewater_table::{AutoId, AutoIdKind};
 use tidewater_txn::OwnRows;
 use tidewater_types::{ErrorCode, SqlError};
@@ -23,7 +24,6 @@ use tidewater_types::{ErrorCode, SqlError};
 use crate::environment::Environment;
 use crate::error::{sql_error, tidb_error};
 use crate::transaction::TransactionState;
-use crate::written_rows::WrittenRows;
 
 /// The temporary tables of a session.
 pub(crate) struct TemporaryTables {
@@ -190,23 +190,6 @@ impl TransactionState {
             Some(open) => open.txn.forget_own_rows(range),
             None => self.temporary.rows.forget(range),
         }
-    }
-
-    /// Error 1114 if a temporary table has outgrown `tidb_tmp_table_max_size`.
-    pub(crate) fn check_temporary_size(&self, env: &Environment, table: &TableInfo) -> Result<(), SqlError> {
-        let Some(open) = self.current.as_ref().filter(|_| table.id.is_temporary()) else { return Ok(()) };
-        let limit = env.vars.by_name("tidb_tmp_table_max_size").parse().unwrap_or(usize::MAX);
-        let buffer = open.txn.buffer();
-        if buffer.bytes() < limit {
-            return Ok(());
-        }
-        let writes = buffer.range(&physical_key::table_range(table.id.unpartitioned()));
-        let size: usize =
-            writes.map(|(key, write)| key.len() + write.value.as_ref().map_or(0, |value| value.len())).sum();
-        if size < limit {
-            return Ok(());
-        }
-        Err(sql_error(ErrorCode::RecordFileFull, format!("The table '{}' is full", table.name)))
     }
 
     /// Makes a table of the session itself.

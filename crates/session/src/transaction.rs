@@ -7,30 +7,28 @@
 //! start: it is what its commit checks.
 
 use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use tidewater_catalog::{InfoSchema, TableInfo};
-use tidewater_codec::{
-    CommitTs, Handle, PhysicalTableId, RowPlace, StartTs, TableId, TimeStamp, physical_key,
-};
+use tidewater_codec::{CommitTs, StartTs, TableId, TimeStamp};
 use tidewater_ddl::{LockScope, LockSet};
-use tidewater_executor::{ExecError, MemoryReservation, begin_long_computation};
+use tidewater_executor::{ExecError, begin_long_computation};
+use tidewater_locks::{Claim, SessionLocks};
 use tidewater_planner::Plan;
+use tidewater_rows::{Contention, DmlError, WriteTransaction};
 use tidewater_txn::{
     CommitGate, CommitPass, Isolation as ReadIsolation, Refusal, Snapshot, Stage, Transaction, TxnError,
     TxnKind, TxnOptions,
 };
-use tidewater_types::{ErrorCode, SqlError, SqlMode, Warning, WarningLevel};
+use tidewater_types::{SqlError, SqlMode, Warning, WarningLevel};
 
 use crate::database::Database;
-use crate::dml::DmlError;
 use crate::environment::Environment;
-use crate::error::{
-    SCHEMA_CHANGED, SCHEMA_OUT_OF_DATE, from_ddl, from_exec, from_table, from_txn, sql_error, tidb_error,
-};
+use crate::error::{SCHEMA_CHANGED, SCHEMA_OUT_OF_DATE, from_ddl, from_exec, from_txn, tidb_error};
 use crate::processes::Process;
 use crate::query::{Planned, reads};
 use crate::result::StatusFlags;
@@ -88,13 +86,9 @@ struct View {
 
 /// A transaction under way.
 pub(crate) struct OpenTransaction {
-    pub(crate) txn: Transaction,
+    rows: WriteTransaction,
     /// `None` until something is read without a lock, and where each statement has a snapshot of its own.
     view: Option<View>,
-    pub(crate) isolation: Isolation,
-    pub(crate) read_only: bool,
-    /// The tables written or locked, as they were when that first happened.
-    touched: BTreeMap<TableId, Arc<TableInfo>>,
     /// Its metadata locks.
     locks: Arc<LockSet>,
     /// A schema that is not newer than the time at which its writes read.
@@ -104,15 +98,22 @@ pub(crate) struct OpenTransaction {
     /// Each with the number of metadata locks held when it was set.
     savepoints: Vec<(String, Stage, usize)>,
     /// Keep LOCK TABLES waiting for the tables that it writes.
-    pub(crate) claims: Vec<crate::table_locks::Claim>,
-    /// Rows written, by table and partition, for statistics; those of statements that were undone count, too.
-    pub(crate) modified: BTreeMap<tidewater_ddl::StatsScope, u64>,
-    /// For what it has written.
-    memory: MemoryReservation,
+    pub(crate) claims: Vec<Claim>,
 }
 
-/// What a write takes in memory beside its key and value, which the undo log of the statement shares.
-const WRITE_BYTES: usize = 256;
+impl Deref for OpenTransaction {
+    type Target = WriteTransaction;
+
+    fn deref(&self) -> &WriteTransaction {
+        &self.rows
+    }
+}
+
+impl DerefMut for OpenTransaction {
+    fn deref_mut(&mut self) -> &mut WriteTransaction {
+        &mut self.rows
+    }
+}
 
 /// To sort so many keys by their regions takes longer than a connection may keep a thread.
 const LONG_COMMIT_KEYS: usize = 4096;
@@ -137,7 +138,7 @@ impl OpenTransaction {
             latest = tokio::select! {
                 biased;
                 () = process.interrupt.query_killed() => return Err(TxnError::Interrupted),
-                latest = Box::pin(db.cached_tables.outlast_readers(db.client(), &cached)) => latest?,
+                latest = Box::pin(db.locks.cached_tables().outlast_readers(db.client(), &cached)) => latest?,
             };
         }
         let (touched, process) = (self.touched.clone(), Arc::clone(process));
@@ -153,63 +154,16 @@ impl OpenTransaction {
         Ok(())
     }
 
-    /// Charges the session for what the transaction has written by now.
-    pub(crate) fn charge_writes(&mut self) -> Result<(), ExecError> {
-        let buffer = self.txn.buffer();
-        self.memory.resize(buffer.bytes() + buffer.len() * WRITE_BYTES)
-    }
-
-    /// Notes a table that the transaction locks rows of.
-    pub(crate) fn touch(&mut self, table: &Arc<TableInfo>) {
-        self.touched.entry(table.id).or_insert_with(|| Arc::clone(table));
-    }
-
-    /// Notes a table that the transaction writes to.
-    ///
-    /// # Errors
-    /// The table is closed to writes. Only a transaction that no metadata lock protects can find it so.
-    pub(crate) fn touch_to_write(&mut self, table: &Arc<TableInfo>) -> Result<(), TxnError> {
-        self.touch(table);
-        if table.writes_wait {
-            return Err(TxnError::CommitRefused { reason: SCHEMA_CHANGED.to_owned() });
+    pub(crate) async fn rollback(&mut self) {
+        if let Err(error) = self.txn.rollback().await {
+            // Locks that cannot be given back lapse.
+            tracing::debug!(%error, "rollback");
         }
-        Ok(())
     }
 
     /// The schema at the time of the view, if there is one.
     pub(crate) fn view_schema(&self) -> Option<&Arc<InfoSchema>> {
         self.view.as_ref().map(|view| &view.schema)
-    }
-
-    pub(crate) fn is_pessimistic(&self) -> bool {
-        self.txn.is_pessimistic()
-    }
-
-    /// Where a statement that writes or locks reads. A pessimistic transaction reads at its `for_update_ts`, and stops
-    /// at locks of commits under way: reading around them would show a value that is being replaced, at a time from
-    /// which the lock would find no conflict, and the other's update would be lost.
-    pub(crate) fn writer_snapshot(&self) -> Snapshot {
-        if self.is_pessimistic() {
-            self.txn.snapshot_at(StartTs(self.txn.for_update_ts()), ReadIsolation::Snapshot)
-        } else {
-            self.txn.snapshot().clone()
-        }
-    }
-
-    /// Whether the transaction has written to a table.
-    pub(crate) fn is_dirty(&self, table: TableId) -> bool {
-        let is_written =
-            |physical| self.txn.buffer().range(&physical_key::table_range(physical)).next().is_some();
-        if table.is_of_session() {
-            return is_written(table.unpartitioned());
-        }
-        self.touched.get(&table).is_some_and(|table| table.physical_tables().any(is_written))
-    }
-
-    /// The table, among those that the transaction has touched, whose rows are stored there.
-    pub(crate) fn written_table(&self, physical: PhysicalTableId) -> Option<TableId> {
-        let owns = |table: &&Arc<TableInfo>| table.all_physical_tables().contains(&physical);
-        self.touched.values().find(owns).map(|table| table.id)
     }
 }
 
@@ -253,6 +207,22 @@ impl CommitGate for SchemaGate {
     }
 }
 
+fn write_transaction(
+    env: &Environment,
+    txn: Transaction,
+    isolation: Isolation,
+    read_only: bool,
+) -> WriteTransaction {
+    let mut rows = WriteTransaction::new(
+        txn,
+        isolation,
+        env.process.memory.reservation(),
+        env.process.interrupt.clone(),
+    );
+    rows.read_only = read_only;
+    rows
+}
+
 fn are_unchanged(touched: &BTreeMap<TableId, Arc<TableInfo>>, schema: &InfoSchema) -> bool {
     // Nobody else changes a table of the session.
     touched.iter().filter(|(id, _)| !id.is_of_session()).all(|(id, seen)| {
@@ -273,6 +243,10 @@ pub(crate) struct TransactionState {
     pub(crate) temporary: crate::temporary::TemporaryTables,
     /// What `tidb_snapshot` names.
     pub(crate) named_snapshot: Option<Snapshot>,
+    pub(crate) table_locks: SessionLocks,
+    pub(crate) contention: Contention,
+    /// A failure of the transaction within a trigger or function, on its way up to the calling statement.
+    pub(crate) for_host: Option<DmlError>,
 }
 
 impl TransactionState {
@@ -303,41 +277,6 @@ impl TransactionState {
         if reads(plan) != Reads::Nothing {
             self.next = NextTransaction::default();
         }
-    }
-
-    /// The error for a key that exists, with the values of the row that wanted it.
-    pub(crate) fn duplicate_error(
-        &self,
-        env: &Environment,
-        open: &OpenTransaction,
-        key: &tidewater_codec::Key,
-    ) -> Option<SqlError> {
-        use tidewater_codec::physical_key::{self, TableKeyKind};
-        let schema = self.schema(env);
-        let (table, kind) = physical_key::decode_table_key(key.as_bytes()).ok()?;
-        let info = schema.table_by_id(open.written_table(table)?)?;
-        let layout = crate::dml::table_layout(info, &env.vars.hot.time_zone);
-        let written = |key: &[u8]| open.txn.buffer().get(key).and_then(|write| write.value.clone());
-        let (table, handle, index) = match kind {
-            TableKeyKind::Row { handle } => {
-                (table, physical_key::decode_handle(handle).ok()?, info.primary_index())
-            }
-            TableKeyKind::Index { index, .. } => {
-                let value = written(key.as_bytes())?;
-                let value = tidewater_codec::index_value::decode(&value).ok()?;
-                (value.row_table(table), value.handle?, info.index_by_id(index))
-            }
-        };
-        let place = RowPlace { table, handle };
-        let Some(row) = written(layout.key_at(&place).as_bytes()) else {
-            // The row has moved on since; its handle is its key.
-            let Handle::Int(handle) = place.handle else { return None };
-            let message = format!("Duplicate entry '{handle}' for key '{}.PRIMARY'", info.name);
-            return index.is_none().then(|| sql_error(ErrorCode::DupEntry, message));
-        };
-        let row = layout.decode_row(&place.handle, &row).ok()?;
-        let (row, _) = layout.complete_stored(&row);
-        Some(from_table(layout.duplicate(index, &row)))
     }
 
     /// Rolls back the open transaction without waiting: its locks are released in the background.
@@ -419,20 +358,18 @@ impl TransactionState {
         locks
     }
 
-    /// What a statement that writes or locks may have come to by reading rows as they are now, later than the schema
-    /// that it went by: nothing that counts, if one of its tables has changed since, or one that the transaction has
-    /// written to, so that its commit will be refused.
-    pub(crate) fn unless_schema_changed<T>(
+    /// A statement that writes or locks reads rows that may be newer than its schema. Fails if one of its tables has
+    /// changed since, or one that the transaction has written to, so that its commit would be refused.
+    pub(crate) fn check_definitions(
         &self,
         env: &Environment,
-        planned: &Planned,
-        result: Result<T, DmlError>,
-    ) -> Result<T, DmlError> {
+        planned: &tidewater_statement::Planned,
+    ) -> Result<(), DmlError> {
         // Others read their snapshot, by the schema of that.
-        let Some(open) = self.current.as_ref().filter(|open| open.is_pessimistic()) else { return result };
+        let Some(open) = self.current.as_ref().filter(|open| open.is_pessimistic()) else { return Ok(()) };
         let current = open.locks.schema(env.db.schema());
         if are_unchanged(&open.touched, &current) && planned.fits(&current) {
-            return result;
+            return Ok(());
         }
         Err(DmlError::Txn(TxnError::CommitRefused { reason: SCHEMA_CHANGED.to_owned() }))
     }
@@ -556,18 +493,13 @@ impl TransactionState {
             let view =
                 is_view.then(|| View { snapshot: txn.snapshot().clone(), schema: Arc::clone(&schema) });
             self.current = Some(OpenTransaction {
-                txn,
+                rows: write_transaction(env, txn, isolation, read_only),
                 view,
                 locks: self.take_early_locks(env),
                 writer_schema: schema,
                 is_stale: false,
-                isolation,
-                read_only,
-                touched: BTreeMap::new(),
                 savepoints: Vec::new(),
                 claims: Vec::new(),
-                modified: BTreeMap::new(),
-                memory: env.process.memory.reservation(),
             });
         }
         let open = self.current.as_mut().expect("opened above");
@@ -643,18 +575,13 @@ impl TransactionState {
         self.next = NextTransaction::default();
         self.explicit = true;
         self.current = Some(OpenTransaction {
-            txn,
+            rows: write_transaction(env, txn, Isolation::RepeatableRead, true),
             locks: self.take_early_locks(env),
             writer_schema: Arc::clone(&schema),
             is_stale: true,
             view: Some(View { snapshot, schema }),
-            isolation: Isolation::RepeatableRead,
-            read_only: true,
-            touched: BTreeMap::new(),
-            memory: env.process.memory.reservation(),
             savepoints: Vec::new(),
             claims: Vec::new(),
-            modified: BTreeMap::new(),
         });
         self.refresh_status(env);
         Ok(())
@@ -699,7 +626,7 @@ impl TransactionState {
         };
         let result = open.commit(&env.db, &env.process).await;
         self.refresh_status(env);
-        result.map_err(|error| self.commit_error(env, &open, error))
+        result.map_err(|error| open.reported(error.into(), &env.vars.hot.time_zone))
     }
 
     /// The transaction that BEGIN announced is over, also if no statement has opened it: its settings are not the next
@@ -711,28 +638,10 @@ impl TransactionState {
         }
     }
 
-    /// The error of a commit, with duplicates told in values.
-    pub(crate) fn commit_error(
-        &self,
-        env: &Environment,
-        open: &OpenTransaction,
-        error: TxnError,
-    ) -> SqlError {
-        match &error {
-            TxnError::KeyExists { key } => {
-                self.duplicate_error(env, open, key).unwrap_or_else(|| from_txn(&error))
-            }
-            _ => from_txn(&error),
-        }
-    }
-
     pub(crate) async fn rollback(&mut self, env: &Environment) {
         self.end_explicit();
-        if let Some(mut open) = self.current.take()
-            && let Err(error) = open.txn.rollback().await
-        {
-            // Locks that cannot be given back lapse.
-            tracing::debug!(%error, "rollback");
+        if let Some(mut open) = self.current.take() {
+            open.rollback().await;
         }
         self.refresh_status(env);
     }

@@ -10,8 +10,8 @@ use super::definitions::Column::{self, DateTime, Int, Long, Text, UInt};
 use super::{Row, Source, optional, text};
 use crate::database::Database;
 use crate::error::from_ddl;
-use crate::metadata_locks::waits::LockReport;
 use crate::privileges::Rights;
+use tidewater_locks::LockReport;
 
 pub(super) const METADATA_LOCKS: &[(&str, Column)] = &[
     ("OBJECT_TYPE", Text(64)),

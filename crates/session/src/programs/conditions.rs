@@ -4,13 +4,13 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use tidewater_parser::ast::{Condition, GetDiagnostics, Signal};
+use tidewater_statement::{datum_text, text};
 use tidewater_types::{Datum, ErrorCode, ErrorDefinition, FieldType, SqlError, Warning, WarningLevel};
 
+use super::{ProgramSession, ProgramState};
 use crate::error::tidb_error;
-use crate::infoschema::text;
 use crate::prepared::Parameter;
 use crate::result::OkResult;
-use crate::session::Session;
 
 const ITEM_TRUNCATED: ErrorDefinition =
     ErrorDefinition::new(1647, b"HY000", "Data truncated for condition item '%s'");
@@ -61,7 +61,7 @@ fn number(value: i64) -> Parameter {
     Parameter { value: Datum::Int(value), field_type: FieldType::int() }
 }
 
-impl Session {
+impl ProgramState<'_> {
     fn raised(&self, Warning { level, code, message }: Warning) -> Raised {
         let signaled = self
             .programs
@@ -84,7 +84,7 @@ impl Session {
         address: usize,
         resume: usize,
     ) -> Result<usize, SqlError> {
-        let ends_host = self.programs.for_host.is_some()
+        let ends_host = self.transaction.for_host.is_some()
             || (self.env.statement.host.is_some() && self.transaction.current.is_none());
         if ends_host || self.env.process.interrupt.check().is_err() {
             return Err(error);
@@ -136,91 +136,102 @@ impl Session {
     fn handled(&self) -> Option<Raised> {
         Some(self.programs.stack.last()?.handling.last()?.raised.clone())
     }
+}
 
-    pub(crate) async fn run_signal(&mut self, signal: &Signal) -> Result<OkResult, SqlError> {
-        let (code, level) = match signal.state {
-            Some([b'0', b'1', ..]) => (ErrorCode::SignalWarn, WarningLevel::Warning),
-            Some([b'0', b'2', ..]) => (ErrorCode::SignalNotFound, WarningLevel::Error),
-            _ => (ErrorCode::SignalException, WarningLevel::Error),
-        };
-        let mut raised = match signal.again {
-            true => {
-                self.handled().ok_or_else(|| SqlError::with(ErrorCode::ResignalWithoutActiveHandler, &[]))?
-            }
-            false => Raised { error: SqlError::with(code, &[]), level, items: BTreeMap::new() },
-        };
-        if let Some(state) = signal.state {
-            (raised.error.sqlstate, raised.error.code, raised.level) = (state, code.number(), level);
-        }
-        for (name, value) in &signal.items {
-            let (value, field_type) = self.evaluate(value).await?;
-            let mut text = tidewater_table::datum_text(&value, &field_type);
-            let chars_max = if *name == "MESSAGE_TEXT" { 128 } else { 64 };
-            if let Some((end, _)) = text
-                .char_indices()
-                .nth(chars_max)
-                .filter(|_| *name != "MYSQL_ERRNO" && crate::restrictions::apply(self))
-            {
-                if self.env.vars.hot.sql_mode.is_strict() {
-                    return Err(ITEM_TOO_LONG.with(&[name]));
-                }
-                text.truncate(end);
-                self.env
-                    .statement
-                    .warnings
-                    .push(Warning { level: WarningLevel::Warning, ..ITEM_TRUNCATED.with(&[name]).into() });
-            }
-            match (*name, text.parse::<f64>().map(|number| number.round() as u16)) {
-                ("MYSQL_ERRNO", Ok(code @ 1..=65_534)) => raised.error.code = code,
-                _ if value.is_null() || *name == "MYSQL_ERRNO" => {
-                    return Err(SqlError::with(ErrorCode::WrongValueForVar, &[name, &text]));
-                }
-                ("MESSAGE_TEXT", _) => raised.error.message = text,
-                _ => drop(raised.items.insert(name, text)),
-            }
-        }
-        let Raised { error, level, .. } = self.programs.signaled.insert(raised).clone();
-        if level == WarningLevel::Error {
-            return Err(error);
-        }
-        self.env.statement.warnings.push(Warning { level, ..error.into() });
-        Ok(self.env.ok())
+pub(crate) async fn run_signal(
+    session: &mut dyn ProgramSession,
+    signal: &Signal,
+) -> Result<OkResult, SqlError> {
+    let (code, level) = match signal.state {
+        Some([b'0', b'1', ..]) => (ErrorCode::SignalWarn, WarningLevel::Warning),
+        Some([b'0', b'2', ..]) => (ErrorCode::SignalNotFound, WarningLevel::Error),
+        _ => (ErrorCode::SignalException, WarningLevel::Error),
+    };
+    let mut raised = match signal.again {
+        true => session
+            .program_state()
+            .handled()
+            .ok_or_else(|| SqlError::with(ErrorCode::ResignalWithoutActiveHandler, &[]))?,
+        false => Raised { error: SqlError::with(code, &[]), level, items: BTreeMap::new() },
+    };
+    if let Some(state) = signal.state {
+        (raised.error.sqlstate, raised.error.code, raised.level) = (state, code.number(), level);
     }
+    for (name, value) in &signal.items {
+        let (value, field_type) = session.evaluate_expr(value).await?;
+        let state = session.program_state();
+        let mut text = tidewater_table::datum_text(&value, &field_type);
+        let chars_max = if *name == "MESSAGE_TEXT" { 128 } else { 64 };
+        if let Some((end, _)) =
+            text.char_indices().nth(chars_max).filter(|_| *name != "MYSQL_ERRNO" && state.env.is_strict())
+        {
+            if state.env.vars.hot.sql_mode.is_strict() {
+                return Err(ITEM_TOO_LONG.with(&[name]));
+            }
+            text.truncate(end);
+            state
+                .env
+                .statement
+                .warnings
+                .push(Warning { level: WarningLevel::Warning, ..ITEM_TRUNCATED.with(&[name]).into() });
+        }
+        match (*name, text.parse::<f64>().map(|number| number.round() as u16)) {
+            ("MYSQL_ERRNO", Ok(code @ 1..=65_534)) => raised.error.code = code,
+            _ if value.is_null() || *name == "MYSQL_ERRNO" => {
+                return Err(SqlError::with(ErrorCode::WrongValueForVar, &[name, &text]));
+            }
+            ("MESSAGE_TEXT", _) => raised.error.message = text,
+            _ => drop(raised.items.insert(name, text)),
+        }
+    }
+    let state = session.program_state();
+    let Raised { error, level, .. } = state.programs.signaled.insert(raised).clone();
+    if level == WarningLevel::Error {
+        return Err(error);
+    }
+    state.env.statement.warnings.push(Warning { level, ..error.into() });
+    Ok(state.env.ok())
+}
 
-    pub(crate) async fn get_diagnostics(&mut self, get: &GetDiagnostics) -> Result<OkResult, SqlError> {
-        let current = self.env.statement.warnings.list();
-        let conditions = match self.handled() {
-            Some(handled) if get.stacked || current.is_empty() => vec![handled],
-            None if get.stacked => {
-                return Err(SqlError::with(ErrorCode::GetStackedDaWithoutActiveHandler, &[]));
-            }
-            _ => current.into_iter().map(|warning| self.raised(warning)).collect(),
-        };
-        let mut condition = None;
-        if let Some(wanted) = &get.condition {
-            let (wanted, _) = self.evaluate(wanted).await?;
-            condition = tidewater_statement::datum_text(&wanted)
-                .parse::<usize>()
-                .ok()
-                .and_then(|wanted| conditions.get(wanted.checked_sub(1)?));
-            if condition.is_none() {
-                self.env
-                    .statement
-                    .warnings
-                    .push_error(&SqlError::with(ErrorCode::DaInvalidConditionNumber, &[]));
-                return Ok(self.env.ok());
-            }
+pub(crate) async fn get_diagnostics(
+    session: &mut dyn ProgramSession,
+    get: &GetDiagnostics,
+) -> Result<OkResult, SqlError> {
+    let mut state = session.program_state();
+    let current = state.env.statement.warnings.list();
+    let conditions = match state.handled() {
+        Some(handled) if get.stacked || current.is_empty() => vec![handled],
+        None if get.stacked => {
+            return Err(SqlError::with(ErrorCode::GetStackedDaWithoutActiveHandler, &[]));
         }
-        for (target, name) in &get.items {
-            self.assign(
-                target,
-                match condition {
-                    Some(condition) => condition.item(name),
-                    None if *name == "NUMBER" => number(conditions.len() as i64),
-                    None => number(self.env.statement.row_count),
-                },
-            )?;
+        _ => current.into_iter().map(|warning| state.raised(warning)).collect(),
+    };
+    let mut condition = None;
+    if let Some(wanted) = &get.condition {
+        let (wanted, _) = session.evaluate_expr(wanted).await?;
+        state = session.program_state();
+        condition = datum_text(&wanted)
+            .parse::<usize>()
+            .ok()
+            .and_then(|wanted| conditions.get(wanted.checked_sub(1)?));
+        if condition.is_none() {
+            state
+                .env
+                .statement
+                .warnings
+                .push_error(&SqlError::with(ErrorCode::DaInvalidConditionNumber, &[]));
+            return Ok(state.env.ok());
         }
-        Ok(self.env.ok())
     }
+    for (target, name) in &get.items {
+        state.assign(
+            target,
+            match condition {
+                Some(condition) => condition.item(name),
+                None if *name == "NUMBER" => number(conditions.len() as i64),
+                None => number(state.env.statement.row_count),
+            },
+        )?;
+    }
+    Ok(state.env.ok())
 }

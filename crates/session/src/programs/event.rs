@@ -10,11 +10,11 @@ use tidewater_executor::TimeSliced;
 use tidewater_types::SqlError;
 use tokio::task::JoinHandle;
 
+use super::ProgramSession;
+use super::interpreter::run_program;
 use crate::database::Database;
 use crate::error::from_ddl;
 use crate::session::{Session, SessionOptions};
-
-const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Times of schedules are whole seconds.
 const SECOND: i64 = 1_000_000;
@@ -26,18 +26,36 @@ struct Run {
     task: JoinHandle<()>,
 }
 
+/// Starts the events that are due, each on a task of its own.
+#[derive(Default)]
+pub(crate) struct EventScheduler {
+    /// By [`ProgramInfo::id`].
+    runs: BTreeMap<i64, Run>,
+}
+
+impl EventScheduler {
+    pub(crate) const INTERVAL: Duration = Duration::from_millis(500);
+
+    /// One round, for the node that owns schema changes.
+    pub(crate) fn run_round(&mut self, database: &Arc<Database>) {
+        if database.services.variables.is_on("event_scheduler") {
+            self.runs = start_due(database, std::mem::take(&mut self.runs));
+        }
+    }
+}
+
 /// Starts the scheduler; it ends with the database.
 pub(crate) fn spawn_scheduler(database: &Arc<Database>) {
     let database = Arc::downgrade(database);
     tokio::spawn(async move {
-        let mut runs = BTreeMap::new();
+        let mut scheduler = EventScheduler::default();
         loop {
-            tokio::time::sleep(INTERVAL).await;
+            tokio::time::sleep(EventScheduler::INTERVAL).await;
             let Some(database) = database.upgrade().filter(|database| !database.ddl().is_stopped()) else {
                 return;
             };
-            if database.ddl().is_owner() && database.services.variables.is_on("event_scheduler") {
-                runs = start_due(&database, runs);
+            if database.ddl().is_owner() {
+                scheduler.run_round(&database);
             }
         }
     });
@@ -78,15 +96,17 @@ async fn run(
 ) -> Result<(), SqlError> {
     let mut session =
         database.session(SessionOptions { user: event.definer.user.clone(), ..SessionOptions::default() })?;
-    session.env.vars.set_known("autocommit", "ON");
-    session.env.vars.set_known("time_zone", &schedule.time_zone);
+    let state = session.program_state();
+    state.env.vars.set_known("autocommit", "ON");
+    state.env.vars.set_known("time_zone", &schedule.time_zone);
     let claim = database.ddl().with_meta(|meta| {
         let (home, name) = (home.id, event.name.clone());
         Box::pin(async move { meta.claim_run(home, &name, due).await })
     });
     let is_due = due + SECOND > event.altered && claim.await.map_err(from_ddl)?;
-    let outcome = if is_due { session.run_event(home, event).await } else { Ok(()) };
-    session.transaction.rollback(&session.env).await;
+    let outcome = if is_due { run_event(&mut session, home, event).await } else { Ok(()) };
+    let state = session.program_state();
+    state.transaction.rollback(state.env).await;
     if is_over {
         let disabled = schedule.preserve.then(|| ProgramInfo {
             schedule: Some(Schedule { disabled: true, ..schedule }),
@@ -97,10 +117,8 @@ async fn run(
     outcome
 }
 
-impl Session {
-    async fn run_event(&mut self, home: &DbInfo, event: &Arc<ProgramInfo>) -> Result<(), SqlError> {
-        self.begin_statement("Query", Some(&event.body.as_str().into()));
-        let invocation = self.invocation(home.name.as_str(), event, &[], None)?;
-        self.run_program(invocation).await.map(drop)
-    }
+async fn run_event(session: &mut Session, home: &DbInfo, event: &Arc<ProgramInfo>) -> Result<(), SqlError> {
+    session.begin_statement("Query", Some(&event.body.as_str().into()));
+    let invocation = session.program_state().invocation(home.name.as_str(), event, &[], None)?;
+    run_program(session, invocation).await.map(drop)
 }

@@ -2,16 +2,18 @@
 
 use std::sync::Arc;
 
+use tidewater_accounts::AccountName;
 use tidewater_catalog::{ProgramInfo, ProgramKind};
+use tidewater_chunk::Chunk;
 use tidewater_parser::ast::{ProgramVariable, Target};
+use tidewater_rows::Host;
 use tidewater_types::{ConvertContext, Datum, ErrorCode, FieldType, SqlError, convert_from};
 
 use super::conditions::Handling;
-use super::{Compiled, Host};
+use super::{Compiled, ProgramState};
 use crate::error::sql_error;
 use crate::prepared::Parameter;
-use crate::privileges::AccountName;
-use crate::session::Session;
+use crate::result::ResultField;
 
 /// Most programs that run within each other.
 const DEPTH_MAX: usize = 300;
@@ -43,7 +45,7 @@ pub(super) struct Invocation {
     pub(super) host: Option<Host>,
 }
 
-impl Session {
+impl ProgramState<'_> {
     /// Compiles a program and converts its arguments.
     pub(super) fn invocation(
         &mut self,
@@ -96,18 +98,17 @@ impl Session {
         frame.variables
     }
 
-    /// Begins a command of the client. A library's user may have dropped the future of the last one amid a program,
-    /// whose definer's privileges and half-done work must not stay.
-    pub(crate) fn begin_command(&mut self) {
-        self.env.process.interrupt.flag().reset_statement();
+    /// Leaves the programs of a command whose future was dropped. Their definers' privileges and their unfinished work
+    /// must not stay.
+    pub(crate) fn unwind(&mut self) {
         if self.programs.is_running() {
             while self.programs.is_running() {
                 self.leave_program();
             }
-            self.programs = Default::default();
-            self.abandon_transaction();
+            *self.programs = Default::default();
+            self.transaction.for_host = None;
+            self.transaction.abandon(self.env);
         }
-        std::mem::take(&mut self.prepared.outer_database).restore(&mut self.env.current_db);
     }
 
     fn replace_surroundings(&mut self, new: Surroundings) -> Surroundings {
@@ -170,6 +171,22 @@ impl Session {
         Ok(())
     }
 
+    /// Gives variables the values of a chunk's first row.
+    pub(crate) fn assign_row(
+        &mut self,
+        targets: impl Iterator<Item = Target>,
+        chunk: &Chunk,
+        fields: &[ResultField],
+    ) -> Result<(), SqlError> {
+        for (column, (target, ResultField { field_type, .. })) in targets.zip(fields).enumerate() {
+            self.assign(
+                &target,
+                Parameter { value: chunk.datum(0, column, field_type), field_type: field_type.clone() },
+            )?;
+        }
+        Ok(())
+    }
+
     /// A value as a column of this type and name would take it.
     pub(super) fn converted(&self, given: &Parameter, to: &FieldType, name: &str) -> Result<Datum, SqlError> {
         if given.value.is_null() {
@@ -177,7 +194,7 @@ impl Session {
         }
         let context = ConvertContext {
             column: name.into(),
-            ..tidewater_statement::convert_context(&self.env.eval_context(&self.transaction))
+            ..tidewater_statement::convert_context(&self.env.eval_context(self.transaction))
         };
         let from = Some(&given.field_type).filter(|from| !from.is_string() || to.is_string());
         convert_from(&given.value, from, to, &context).map_err(|error| error.to_sql_error(name, 1))

@@ -5,22 +5,21 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use tidewater_catalog::ProgramKind;
 use tidewater_codec::TableId;
-use tidewater_executor::RunWriter;
+use tidewater_executor::{ExecContext, RunWriter};
 use tidewater_parser::ast::{self, Instruction, Statement, Target};
+use tidewater_rows::DmlError;
+use tidewater_statement::WarningList;
 use tidewater_types::{Datum, ErrorCode, SqlError};
 
-use super::Compiled;
 use super::frame::Invocation;
+use super::{Compiled, ProgramSession, ProgramState};
 use crate::context::Arguments;
-use crate::dispatch::{from_parse, keeps_diagnostics};
-use crate::dml::DmlError;
+use crate::dispatch::keeps_diagnostics;
 use crate::error::{from_exec, unsupported};
 use crate::plan_cache::StatementKey;
 use crate::prepared::Parameter;
 use crate::result::{RecordSet, Source, StatementResult};
-use crate::session::Session;
 use crate::stack::on_growing_stack;
-use tidewater_statement::WarningList;
 
 /// After so many instructions the connection's task looks whether its client is still there.
 const STEPS_PER_TURN: u64 = 256;
@@ -55,69 +54,86 @@ fn statement_end(body: &ast::ProgramBody, address: usize) -> usize {
     }
 }
 
-impl Session {
-    pub(super) fn run_program(
-        &mut self,
-        invocation: Invocation,
-    ) -> BoxFuture<'_, Result<Finished, SqlError>> {
-        on_growing_stack(Box::pin(async move {
-            let program = Arc::clone(&invocation.program);
-            self.enter_program(invocation)?;
-            let value = self.run_code(&program).await;
-            Ok(Finished { variables: self.leave_program(), value: value? })
-        }))
+pub(super) fn run_program(
+    session: &mut dyn ProgramSession,
+    invocation: Invocation,
+) -> BoxFuture<'_, Result<Finished, SqlError>> {
+    on_growing_stack(Box::pin(async move {
+        let program = Arc::clone(&invocation.program);
+        session.program_state().enter_program(invocation)?;
+        let value = Interpreter::new(&program).run(session).await;
+        Ok(Finished { variables: session.program_state().leave_program(), value: value? })
+    }))
+}
+
+/// Runs a function or trigger. It leaves the host's warnings and counters alone, and must not change `used` tables.
+pub(super) async fn run_hosted(
+    session: &mut dyn ProgramSession,
+    invocation: Invocation,
+    used: &[TableId],
+) -> Result<Finished, DmlError> {
+    let state = session.program_state();
+    let changes = |state: &ProgramState<'_>, table: &TableId| {
+        state.transaction.current.as_ref()?.modified.get(&(*table).into()).copied()
+    };
+    let before: Vec<_> = used.iter().map(|table| changes(&state, table)).collect();
+    let outer = state.env.statement.nest();
+    state.programs.used.extend(used);
+    let mut finished = run_program(session, invocation).await;
+    session.undo_hints();
+    let state = session.program_state();
+    // Cascades of foreign keys reach tables that no statement names.
+    if let Some((table, _)) =
+        used.iter().zip(before).find(|(table, before)| changes(&state, table) != *before)
+        && let Some(table) = state.transaction.schema(state.env).table_by_id(*table)
+    {
+        finished = state.programs.check_unused(table).and(finished);
+    }
+    state.programs.used.truncate(state.programs.used.len() - used.len());
+
+    state.env.statement = outer;
+    finished.map_err(|error| state.transaction.for_host.take().unwrap_or(DmlError::Sql(error)))
+}
+
+/// One run of a body. Its variables and active handlers are in the session's innermost frame, where SELECT .. INTO and
+/// RESIGNAL reach them.
+struct Interpreter<'p> {
+    program: &'p Compiled,
+    cursors: Vec<Option<RecordSet>>,
+}
+
+impl<'p> Interpreter<'p> {
+    fn new(program: &'p Compiled) -> Self {
+        Self { program, cursors: program.body.cursors.iter().map(|_| None).collect() }
     }
 
-    /// Runs a function or trigger. It leaves the host's warnings and counters alone, and must not change `used` tables.
-    pub(super) async fn run_hosted(
-        &mut self,
-        invocation: Invocation,
-        used: &[TableId],
-    ) -> Result<Finished, DmlError> {
-        let changes = |session: &Self, table: &TableId| {
-            session.transaction.current.as_ref()?.modified.get(&(*table).into()).copied()
-        };
-        let before: Vec<_> = used.iter().map(|table| changes(self, table)).collect();
-        let outer = self.env.statement.nest();
-        self.programs.used.extend(used);
-        let mut finished = self.run_program(invocation).await;
-        // Cascades of foreign keys reach tables that no statement names.
-        if let Some((table, _)) =
-            used.iter().zip(before).find(|(table, before)| changes(self, table) != *before)
-            && let Some(table) = self.transaction.schema(&self.env).table_by_id(*table)
-        {
-            finished = self.programs.check_unused(table).and(finished);
-        }
-        self.programs.used.truncate(self.programs.used.len() - used.len());
-        self.follow_hints(&Statement::Empty);
-        self.env.statement = outer;
-        finished.map_err(|error| self.programs.for_host.take().unwrap_or(DmlError::Sql(error)))
-    }
-
-    async fn run_code(&mut self, program: &Compiled) -> Result<Datum, SqlError> {
-        let mut cursors: Vec<Option<RecordSet>> = program.body.cursors.iter().map(|_| None).collect();
+    async fn run(mut self, session: &mut dyn ProgramSession) -> Result<Datum, SqlError> {
+        let program = self.program;
         let (mut address, mut steps) = (0, 0_u64);
         while let Some(instruction) = program.body.code.get(address) {
             steps += 1;
             if steps.is_multiple_of(STEPS_PER_TURN) {
                 tokio::task::yield_now().await;
             }
-            self.env.process.interrupt.check().map_err(from_exec)?;
+            let state = session.program_state();
+            state.env.process.interrupt.check().map_err(from_exec)?;
             let has_own_warnings = match instruction {
                 Instruction::Jump(_) => false,
                 Instruction::Run(statement, _) => !keeps_diagnostics(statement),
                 _ => true,
             };
             if has_own_warnings {
-                self.env.statement.warnings = WarningList::new(self.env.vars.hot.notes);
+                state.env.statement.warnings = WarningList::new(state.env.vars.hot.notes);
             }
-            self.env.statement.stale_read = None;
-            address = match self.step(program, address, &mut cursors).await {
+            state.env.statement.stale_read = None;
+            let flow = self.step(session, address).await;
+            let mut state = session.program_state();
+            address = match flow {
                 Ok(Flow::Return(value)) => return Ok(value),
                 Ok(Flow::Jump(target)) => target,
-                Ok(Flow::Next) if has_own_warnings => self.handle_warnings(address).unwrap_or(address + 1),
+                Ok(Flow::Next) if has_own_warnings => state.handle_warnings(address).unwrap_or(address + 1),
                 Ok(Flow::Next) => address + 1,
-                Err(error) => self.handle_error(error, address, statement_end(&program.body, address))?,
+                Err(error) => state.handle_error(error, address, statement_end(&program.body, address))?,
             };
         }
         match program.info.kind {
@@ -126,28 +142,30 @@ impl Session {
         }
     }
 
-    async fn step(
-        &mut self,
-        program: &Compiled,
-        address: usize,
-        cursors: &mut [Option<RecordSet>],
-    ) -> Result<Flow, SqlError> {
-        let arguments = |session: &Self| Arguments {
-            values: session.programs.stack.last().map(|frame| frame.variables.clone()).unwrap_or_default(),
+    async fn step(&mut self, session: &mut dyn ProgramSession, address: usize) -> Result<Flow, SqlError> {
+        let (program, cursors) = (self.program, &mut self.cursors);
+        let mut state = session.program_state();
+        let arguments = || Arguments {
+            values: state.programs.stack.last().map(|frame| frame.variables.clone()).unwrap_or_default(),
             key: Some(StatementKey::Program(program.info.id, address)),
         };
         let not_open = || SqlError::with(ErrorCode::SpCursorNotOpen, &[]);
         match &program.body.code[address] {
-            Instruction::Run(statement, text) => self.run_inner(statement, text, arguments(self)).await?,
+            Instruction::Run(statement, text) => {
+                let arguments = arguments();
+                run_inner(session, statement, text, arguments).await?;
+            }
             Instruction::Assign(variables, value) => {
-                let value = self.value_of(value, arguments(self)).await?;
-                variables
-                    .iter()
-                    .try_for_each(|number| self.assign(&Target::Variable(*number), value.clone()))?;
+                let arguments = arguments();
+                let value = session.select_value(value, arguments).await?;
+                variables.iter().try_for_each(|number| {
+                    session.program_state().assign(&Target::Variable(*number), value.clone())
+                })?;
             }
             Instruction::Jump(target) => return Ok(Flow::Jump(*target)),
             Instruction::JumpUnless { condition, target, .. } => {
-                if self.value_of(condition, arguments(self)).await?.value != Datum::Int(1) {
+                let arguments = arguments();
+                if session.select_value(condition, arguments).await?.value != Datum::Int(1) {
                     return Ok(Flow::Jump(*target));
                 }
             }
@@ -157,70 +175,64 @@ impl Session {
                 return Err(SqlError::with(ErrorCode::SpCursorAlreadyOpen, &[]));
             }
             Instruction::Open(cursor) => {
+                let arguments = arguments();
                 if let StatementResult::Rows(rows) =
-                    Box::pin(self.run_query(&program.body.cursors[*cursor], None, arguments(self))).await?
+                    session.open_cursor(&program.body.cursors[*cursor], arguments).await?
                 {
-                    cursors[*cursor] = Some(self.buffered(rows).await?);
+                    cursors[*cursor] = Some(session.program_state().buffered(rows).await?);
                 }
             }
             Instruction::Fetch(cursor, variables) => {
-                self.fetch(cursors[*cursor].as_mut().ok_or_else(not_open)?, variables).await?
+                state.fetch(cursors[*cursor].as_mut().ok_or_else(not_open)?, variables).await?
             }
             Instruction::Close(cursor) => drop(cursors[*cursor].take().ok_or_else(not_open)?),
-            Instruction::EndHandler => return Ok(self.end_handler().map_or(Flow::Next, Flow::Jump)),
+            Instruction::EndHandler => return Ok(state.end_handler().map_or(Flow::Next, Flow::Jump)),
             Instruction::Return(value) => {
-                let value = self.value_of(value, arguments(self)).await?;
+                let arguments = arguments();
+                let value = session.select_value(value, arguments).await?;
                 let to = program.info.returns.as_ref().map_or(&value.field_type, |result| &result.field_type);
-                return self.converted(&value, to, program.info.name.as_str()).map(Flow::Return);
+                return session
+                    .program_state()
+                    .converted(&value, to, program.info.name.as_str())
+                    .map(Flow::Return);
             }
         }
         Ok(Flow::Next)
     }
+}
 
-    async fn run_inner(
-        &mut self,
-        statement: &Statement,
-        text: &str,
-        arguments: Arguments,
-    ) -> Result<(), SqlError> {
-        if self.env.statement.host.is_some() {
-            // A procedure is not checked when it is defined: it may be called from anywhere.
-            statement
-                .check_within_statement(ast::ProgramKind::Function)
-                .map_err(|error| from_parse(&error))?;
-        }
-        let result = match statement {
-            Statement::Execute(execute) => {
-                let (prepared, arguments) = self.named_statement(execute)?;
-                let outer = prepared.enter_database(&mut self.env.current_db);
-                let result = Box::pin(self.dispatch(&prepared.statement, &prepared.text, arguments)).await;
-                outer.restore(&mut self.env.current_db);
-                result
-            }
-            _ => Box::pin(self.dispatch(statement, &text.into(), arguments)).await,
-        };
-        if !matches!(statement, Statement::GetDiagnostics(_)) {
-            self.count_rows(&result);
-        }
-        match result? {
-            StatementResult::Ok(_) => {}
-            StatementResult::LocalInfile(_) => {
-                return Err(SqlError::with(ErrorCode::SpBadstatement, &[&"LOAD DATA"]));
-            }
-            StatementResult::Rows(_) if self.env.statement.host.is_some() => {
-                return Err(SqlError::with(ErrorCode::SpNoRetset, &[&"function"]));
-            }
-            StatementResult::Rows(_) if self.programs.results.lock().len() == RESULTS_MAX => {
-                return Err(unsupported(&format!("more than {RESULTS_MAX} result sets of one CALL")));
-            }
-            StatementResult::Rows(rows) => {
-                let rows = self.buffered(rows).await?;
-                self.programs.results.get_mut().push(rows);
-            }
-        }
-        Ok(())
+async fn run_inner(
+    session: &mut dyn ProgramSession,
+    statement: &Statement,
+    text: &str,
+    arguments: Arguments,
+) -> Result<(), SqlError> {
+    if session.program_state().env.statement.host.is_some() {
+        // A procedure is not checked when it is defined: it may be called from anywhere.
+        statement.check_within_statement(ast::ProgramKind::Function).map_err(|error| error.to_sql_error())?;
     }
+    let result = session.run_nested(statement, text, arguments).await;
+    let state = session.program_state();
+    match result? {
+        StatementResult::Ok(_) => {}
+        StatementResult::LocalInfile(_) => {
+            return Err(SqlError::with(ErrorCode::SpBadstatement, &[&"LOAD DATA"]));
+        }
+        StatementResult::Rows(_) if state.env.statement.host.is_some() => {
+            return Err(SqlError::with(ErrorCode::SpNoRetset, &[&"function"]));
+        }
+        StatementResult::Rows(_) if state.programs.results.lock().len() == RESULTS_MAX => {
+            return Err(unsupported(&format!("more than {RESULTS_MAX} result sets of one CALL")));
+        }
+        StatementResult::Rows(rows) => {
+            let rows = state.buffered(rows).await?;
+            state.programs.results.get_mut().push(rows);
+        }
+    }
+    Ok(())
+}
 
+impl ProgramState<'_> {
     async fn fetch(&mut self, cursor: &mut RecordSet, variables: &[usize]) -> Result<(), SqlError> {
         if cursor.fields().len() != variables.len() {
             return Err(SqlError::with(ErrorCode::SpWrongNoOfFetchArgs, &[]));
@@ -230,21 +242,19 @@ impl Session {
         self.assign_row(variables.iter().copied().map(Target::Variable), &row, cursor.fields())
     }
 
-    /// Reads rows to their end, into memory or a file.
-    pub(super) fn buffered(
-        &self,
-        mut rows: RecordSet,
-    ) -> impl Future<Output = Result<RecordSet, SqlError>> + use<> {
-        let ctx = self.env.exec_context(self.env.eval_context(&self.transaction));
-        async move {
-            let types: Vec<_> = rows.fields().iter().map(|field| field.field_type.clone()).collect();
-            let mut writer = RunWriter::new(&ctx, &types);
-            while let Some(chunk) = rows.next().await? {
-                writer.push(chunk).map_err(from_exec)?;
-            }
-            let mut scan = writer.finish().map_err(from_exec)?.scan(&ctx);
-            scan.open().await.map_err(from_exec)?;
-            Ok(RecordSet::new(Arc::clone(rows.fields()), Source::Inline(scan), None))
-        }
+    async fn buffered(&self, rows: RecordSet) -> Result<RecordSet, SqlError> {
+        buffered(&self.env.exec_context(self.env.eval_context(self.transaction)), rows).await
     }
+}
+
+/// Reads rows to their end, into memory or a file.
+pub(crate) async fn buffered(ctx: &ExecContext, mut rows: RecordSet) -> Result<RecordSet, SqlError> {
+    let types: Vec<_> = rows.fields().iter().map(|field| field.field_type.clone()).collect();
+    let mut writer = RunWriter::new(ctx, &types);
+    while let Some(chunk) = rows.next().await? {
+        writer.push(chunk).map_err(from_exec)?;
+    }
+    let mut scan = writer.finish().map_err(from_exec)?.scan(ctx);
+    scan.open().await.map_err(from_exec)?;
+    Ok(RecordSet::new(Arc::clone(rows.fields()), Source::Inline(scan), None))
 }

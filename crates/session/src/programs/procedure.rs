@@ -2,107 +2,110 @@
 
 use std::sync::Arc;
 
+use tidewater_accounts::Rights;
 use tidewater_catalog::{ProgramInfo, ProgramKind};
 use tidewater_parser::ast::{Call, Expr, ProgramVariable, Target};
+use tidewater_statement::ResultTable;
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError};
 
-use super::no_such_program;
+use super::interpreter::run_program;
+use super::{ProgramSession, Programs, no_such_program};
 use crate::context::Arguments;
+use crate::environment::Environment;
 use crate::plan_cache::StatementKey;
 use crate::prepared::Parameter;
-use crate::privileges::Rights;
-use crate::result::{OkResult, StatementResult, StatusFlags};
-use crate::session::Session;
-use crate::show::Table;
-use crate::statements::rows_of;
+use crate::result::{OkResult, RecordSet, ResultField, StatementResult, StatusFlags};
 
-impl Session {
-    pub(crate) async fn run_call(
-        &mut self,
-        call: &Call,
-        arguments: &Arguments,
-    ) -> Result<StatementResult, SqlError> {
-        let outcome = self
-            .call_procedure(call, arguments)
-            .await
-            .map_err(|error| self.env.process.why_interrupted(error));
-        self.transaction.refresh_status(&self.env);
-        let outcome = outcome.map(|()| OkResult {
-            affected_rows: u64::try_from(self.env.statement.row_count).unwrap_or(0),
-            ..self.env.ok()
-        });
-        if self.programs.is_running() {
-            return outcome.map(StatementResult::Ok);
-        }
-        let mut results = std::mem::take(self.programs.results.get_mut()).into_iter();
-        let Some(first) = results.next() else { return outcome.map(StatementResult::Ok) };
-        self.after_statement(outcome.as_ref().err());
-        Ok(StatementResult::Rows(first.followed_by(results, outcome, self.status_flags())))
+pub(crate) async fn run_call(
+    session: &mut dyn ProgramSession,
+    call: &Call,
+    arguments: &Arguments,
+) -> Result<StatementResult, SqlError> {
+    let outcome = call_procedure(session, call, arguments).await;
+    let state = session.program_state();
+    let outcome = outcome.map_err(|error| state.env.process.why_interrupted(error));
+    state.transaction.refresh_status(state.env);
+    let outcome = outcome.map(|()| OkResult {
+        affected_rows: u64::try_from(state.env.statement.row_count).unwrap_or(0),
+        ..state.env.ok()
+    });
+    if state.programs.is_running() {
+        return outcome.map(StatementResult::Ok);
     }
+    let mut results = std::mem::take(state.programs.results.get_mut()).into_iter();
+    let Some(first) = results.next() else { return outcome.map(StatementResult::Ok) };
+    Ok(StatementResult::Rows(session.chain_results(first, results, outcome)))
+}
 
-    async fn call_procedure(&mut self, call: &Call, arguments: &Arguments) -> Result<(), SqlError> {
-        let (database, info) = called_procedure(self, call)?;
-        let name = format!("{database}.{}", info.name);
-        // Otherwise a parameter is a `?` of a prepared statement, and its value goes to the client.
-        let is_in_body = matches!(arguments.key, Some(StatementKey::Program(..)));
-        let (mut values, mut outputs) = (Vec::new(), Vec::new());
-        for (position, (arg, parameter)) in call.args.iter().zip(&info.parameters).enumerate() {
-            match arg {
-                _ if parameter.mode == "IN" => {}
-                Expr::UserVariable(name) => outputs.push((position, Some(Target::User(name.clone())))),
-                Expr::Parameter(_) if !is_in_body => outputs.push((position, None)),
-                Expr::Parameter(number) if self.is_assignable(*number) => {
-                    outputs.push((position, Some(Target::Variable(*number))))
-                }
-                _ => return Err(SqlError::with(ErrorCode::SpNotVarArg, &[&(position + 1), &name])),
+async fn call_procedure(
+    session: &mut dyn ProgramSession,
+    call: &Call,
+    arguments: &Arguments,
+) -> Result<(), SqlError> {
+    let (database, info) = called_procedure(session.program_state().env, call)?;
+    let name = format!("{database}.{}", info.name);
+    // Otherwise a parameter is a `?` of a prepared statement, and its value goes to the client.
+    let is_in_body = matches!(arguments.key, Some(StatementKey::Program(..)));
+    let (mut values, mut outputs) = (Vec::new(), Vec::new());
+    for (position, (arg, parameter)) in call.args.iter().zip(&info.parameters).enumerate() {
+        match arg {
+            _ if parameter.mode == "IN" => {}
+            Expr::UserVariable(name) => outputs.push((position, Some(Target::User(name.clone())))),
+            Expr::Parameter(_) if !is_in_body => outputs.push((position, None)),
+            Expr::Parameter(number) if is_assignable(session.program_state().programs, *number) => {
+                outputs.push((position, Some(Target::Variable(*number))))
             }
-            let (value, field_type) = if parameter.mode == "OUT" {
-                (Datum::Null, FieldType::null())
-            } else {
-                self.evaluate(arg).await?
-            };
-            values.push(Parameter { value, field_type });
+            _ => return Err(SqlError::with(ErrorCode::SpNotVarArg, &[&(position + 1), &name])),
         }
-        let invocation = self.invocation(&database, &info, &values, None)?;
-        let variables = self.run_program(invocation).await?.variables;
-        let (mut columns, mut row) = (Vec::new(), Vec::new());
-        for (position, target) in outputs {
-            let output = variables[position].clone();
-            match target {
-                Some(target) => self.assign(&target, output)?,
-                None => {
-                    columns.push((info.parameters[position].name.as_str(), output.field_type));
-                    row.push(output.value);
-                }
+        let (value, field_type) = if parameter.mode == "OUT" {
+            (Datum::Null, FieldType::null())
+        } else {
+            session.evaluate_expr(arg).await?
+        };
+        values.push(Parameter { value, field_type });
+    }
+    let invocation = session.program_state().invocation(&database, &info, &values, None)?;
+    let variables = run_program(session, invocation).await?.variables;
+    let mut state = session.program_state();
+    let (mut columns, mut row) = (Vec::new(), Vec::new());
+    for (position, target) in outputs {
+        let output = variables[position].clone();
+        match target {
+            Some(target) => state.assign(&target, output)?,
+            None => {
+                columns.push((info.parameters[position].name.as_str(), output.field_type));
+                row.push(output.value);
             }
         }
-        if !row.is_empty() {
-            let rows = rows_of(self, Table::new(&columns, vec![row]));
-            self.programs.results.get_mut().push(rows.with_status(StatusFlags::PS_OUT_PARAMS));
-        }
-        Ok(())
     }
+    if !row.is_empty() {
+        let table = ResultTable::new(&columns, vec![row]);
+        let fields = columns.into_iter().map(|(name, field_type)| ResultField::computed(name, field_type));
+        let rows = RecordSet::from_chunks(fields.collect(), table.chunks(), None);
+        state.programs.results.get_mut().push(rows.with_status(StatusFlags::PS_OUT_PARAMS));
+    }
+    Ok(())
+}
 
-    fn is_assignable(&self, variable: usize) -> bool {
-        self.programs.stack.last().is_some_and(|frame| match frame.program.body.variables[variable] {
-            ProgramVariable::Declared(..) => true,
-            ProgramVariable::New(_) => frame.program.info.firing.starts_with("BEFORE"),
-            ProgramVariable::Old(_) | ProgramVariable::Operand => false,
-        })
-    }
+fn is_assignable(programs: &Programs, variable: usize) -> bool {
+    programs.stack.last().is_some_and(|frame| match frame.program.body.variables[variable] {
+        ProgramVariable::Declared(..) => true,
+        ProgramVariable::New(_) => frame.program.info.firing.starts_with("BEFORE"),
+        ProgramVariable::Old(_) | ProgramVariable::Operand => false,
+    })
 }
 
 /// Finds the procedure of a CALL and its database, and checks the privilege and the arguments.
 pub(crate) fn called_procedure(
-    session: &Session,
+    env: &Environment,
     call: &Call,
 ) -> Result<(String, Arc<ProgramInfo>), SqlError> {
-    let (schema, kind) = (session.env.db.schema(), ProgramKind::Procedure);
-    let database = session.env.names().database_name(call.name.schema.as_deref())?;
+    let (schema, kind) = (env.db.schema(), ProgramKind::Procedure);
+    let database = env.names().database_name(call.name.schema.as_deref())?;
     let info = schema
         .program(&database, kind, &call.name.name)
         .ok_or_else(|| no_such_program(kind, &database, &call.name.name))?;
-    session.env.privileges().check_routine(&database, info, Rights::EXECUTE)?;
+    env.privileges().check_routine(&database, info, Rights::EXECUTE)?;
     if call.args.len() != info.parameters.len() {
         return Err(SqlError::with(
             ErrorCode::SpWrongNoOfArgs,

@@ -12,7 +12,7 @@ pub(crate) fn check(session: &Session, statement: &Statement) -> Result<(), SqlE
         return Err(SqlError::with(ErrorCode::UnsupportedPs, &[]));
     }
     match statement {
-        Statement::Call(call) => crate::programs::called_procedure(session, call).map(drop),
+        Statement::Call(call) => crate::programs::called_procedure(&session.env, call).map(drop),
         _ if statement.is_plannable() => Ok(()),
         _ => super::expressions::check_deferred(statement),
     }

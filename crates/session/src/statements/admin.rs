@@ -40,7 +40,9 @@ impl Session {
         for what in &flush.what {
             match what {
                 FlushTarget::Other(option) => super::accounts::flush(self, option).await?,
-                FlushTarget::Tables { tables, read_lock: true } => self.take_read_lock(tables).await?,
+                FlushTarget::Tables { tables, read_lock: true } => {
+                    crate::table_locks::take_read_lock(self, tables).await?
+                }
                 FlushTarget::Tables { .. } => {}
             }
         }
@@ -143,7 +145,7 @@ impl Session {
     pub(crate) async fn check_indexes(&mut self, table: &Arc<TableInfo>) -> Result<(), SqlError> {
         let ts = self.env.db.services.current_ts().await?;
         let snapshot = self.env.db.client().snapshot(tidewater_codec::StartTs(ts));
-        let layout = crate::dml::table_layout(table, &TimeZone::utc());
+        let layout = tidewater_ddl::table_layout(table, &TimeZone::utc());
         let mut expected = EntryCounts::new();
         for physical in table.physical_tables() {
             check_physical(&snapshot, &layout, physical, &mut expected).await?;

@@ -55,7 +55,7 @@ impl Session {
                 first.take().map_or_else(|| session.plan_statement(statement, context), Ok)
             })
             .await;
-            planned = locked.map_err(|error| self.reported(None, error))?;
+            planned = locked.map_err(|error| SqlError::from(error))?;
             // The plan runs without a transaction under autocommit, whatever it locks.
             if !self.transaction.locks_reads(&self.env) {
                 self.transaction.metadata.early_locks = None;
@@ -121,7 +121,7 @@ impl Session {
         let mut cop = None;
         if !matches!(statement, Statement::Query(_)) {
             let values = self.env.statement.arguments.clone();
-            Box::pin(self.run_dml(statement, Arguments { values, key: None })).await?;
+            Box::pin(crate::dml::run(self, statement, Arguments { values, key: None })).await?;
         } else {
             self.transaction.use_up_settings(&self.env, &planned.plan);
             let snapshot =

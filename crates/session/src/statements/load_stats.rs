@@ -16,7 +16,7 @@ const BYTES_MAX: usize = 256 << 20;
 
 impl Session {
     pub(crate) fn ask_for_stats(&self, file: &str) -> Result<LocalInfile, SqlError> {
-        self.check_local_files()?;
+        crate::load_data::check_local_files(&self.env)?;
         Ok(LocalInfile { file_name: file.to_owned(), destination: Destination::Statistics(Vec::new()) })
     }
 

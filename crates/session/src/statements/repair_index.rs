@@ -42,7 +42,7 @@ impl Session {
         repair: Repair,
     ) -> Result<StatementResult, SqlError> {
         let (_, table) = self.env.names().known_table(&self.env.db.schema(), table)?;
-        let layout = crate::dml::table_layout(&table, &TimeZone::utc());
+        let layout = tidewater_ddl::table_layout(&table, &TimeZone::utc());
         let Some(index) =
             table.public_indices().find(|own| own.name.matches(index) && layout.has_entries(own))
         else {

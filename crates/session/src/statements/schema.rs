@@ -28,10 +28,10 @@ use tidewater_types::{ErrorCode, Failure, Remedy, SqlError, Warning, WarningLeve
 
 use crate::error::{from_ddl, no_such_table, unknown_database, wrong_object};
 use crate::infoschema::is_virtual_database;
-use crate::metadata_locks::waits;
 use crate::privileges::Rights;
 use crate::result::OkResult;
 use crate::session::Session;
+use crate::table_locks::lock_waiter;
 
 /// How often a statement is planned because others change the same tables.
 const PLANS_MAX: u32 = 256;
@@ -157,13 +157,17 @@ impl Session {
         }
         let name = |table: &TableInfo| (database.name.as_str().into(), table.name.as_str().into());
         let _claim = self
+            .transaction
             .enter_tables(
-                &table.into_iter().map(|table| (name(table), crate::table_locks::Mode::Write)).collect(),
+                &self.env,
+                &table.into_iter().map(|table| (name(table), tidewater_locks::Mode::Write)).collect(),
             )
             .await?;
         let job = Job::new(kind, database, table, sql);
         // On the heap: it would be a part of the future of every kind of schema statement.
-        let ended = Box::pin(waits::run_job(self, job, options));
+        self.env.process.release_query_locks();
+        let waiter = lock_waiter(&self.env);
+        let ended = Box::pin(waiter.run_job(job, options));
         for warning in ended.await?.warnings {
             let JobError { code, message } = warning;
             self.env.statement.warnings.push(Warning { level: WarningLevel::Warning, code, message });
@@ -242,7 +246,7 @@ impl Session {
         let database = self.writable_database(&schema, alter.table.schema.as_deref())?;
         let table = self.base_table(&schema, &database, &alter.table)?;
         self.check_right(&database, table.name.lower(), Rights::ALTER, "ALTER")?;
-        Box::pin(waits::for_background_job(self, &table)).await?;
+        Box::pin(lock_waiter(&self.env).for_background_job(&table)).await?;
         if alter.actions.iter().any(removes_rows) {
             self.check_right(&database, table.name.lower(), Rights::DROP, "DROP")?;
         }
@@ -558,7 +562,7 @@ impl Session {
         let database = self.writable_database(&schema, table.schema.as_deref())?;
         let table = self.base_table(&schema, &database, table)?;
         self.check_right(&database, table.name.lower(), Rights::INDEX, "INDEX")?;
-        Box::pin(waits::for_background_job(self, &table)).await?;
+        Box::pin(lock_waiter(&self.env).for_background_job(&table)).await?;
         let steps = {
             let context = AlterContext {
                 define: self.define_context(&database),

@@ -12,7 +12,7 @@ impl Session {
     /// BEGIN: the transaction itself is opened by its first statement, unless its snapshot is wanted at once.
     pub(crate) async fn run_begin(&mut self, begin: &Begin) -> Result<OkResult, SqlError> {
         self.transaction.commit(&self.env).await?;
-        self.locked_tables = None;
+        self.transaction.table_locks.unlock_tables();
         if let Some(time) = &begin.as_of {
             let (time, _) = self.evaluate(time).await?;
             self.transaction

@@ -68,7 +68,7 @@ impl Session {
                 whole("Stats", self.dump_stats(&database, &table)?.to_string())
             }
             Tuning::LoadReplay(file) => {
-                self.check_local_files()?;
+                crate::load_data::check_local_files(&self.env)?;
                 let destination = Destination::Replay(Vec::new());
                 return Ok(StatementResult::LocalInfile(LocalInfile {
                     file_name: file.clone(),

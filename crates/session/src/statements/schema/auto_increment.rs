@@ -9,7 +9,7 @@ use tidewater_types::{Datum, SqlError};
 
 use crate::error::from_table;
 use crate::session::Session;
-use crate::table_locks::{Mode, Tables};
+use tidewater_locks::{Mode, Tables};
 
 /// The `n` of `AUTO_INCREMENT = n` in a job.
 pub(super) fn wanted_next(kind: &JobKind) -> Option<u64> {
@@ -81,15 +81,21 @@ impl Session {
             return Ok(false);
         }
         let name = (Arc::from(home.as_str()), Arc::from(table.name.as_str()));
-        let locks_here = match &self.locked_tables {
+        let locks_here = match self.transaction.table_locks.locked_tables() {
             None => true,
-            Some(own) if own.tables.get(&name) == Some(&Mode::Write) => false,
+            Some(own) if own.get(&name) == Some(&Mode::Write) => false,
             // To wait for more locks could be a deadlock.
             Some(_) => return Ok(false),
         };
         if locks_here {
             // As the session's own, or the job would give way to sessions that wait for this lock.
-            self.locked_tables = Some(self.wait_for_locks(Tables::from([(name, Mode::Write)])).await?);
+            self.transaction
+                .table_locks
+                .lock_tables(
+                    &crate::table_locks::lock_waiter(&self.env),
+                    Tables::from([(name, Mode::Write)]).into(),
+                )
+                .await?;
         }
         let restart = async {
             let last = self.last_number(&schema, [home, &table.name, &column.name]).await?;
@@ -100,7 +106,9 @@ impl Session {
             counter.restart_behind(last).await.map_err(from_table)
         };
         let restarted = restart.await;
-        self.locked_tables.take_if(|_| locks_here);
+        if locks_here {
+            self.transaction.table_locks.unlock_tables();
+        }
         restarted.map(|()| true)
     }
 

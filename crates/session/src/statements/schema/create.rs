@@ -269,7 +269,7 @@ impl Session {
         let arguments = Arguments { values: self.env.statement.arguments.clone(), key: None };
         let renamed =
             |error: SqlError| SqlError { message: error.message.replace(COPY, &create.name.name), ..error };
-        let ok = Box::pin(self.run_dml(&ast::Statement::Insert(Box::new(insert)), arguments))
+        let ok = Box::pin(crate::dml::run(self, &ast::Statement::Insert(Box::new(insert)), arguments))
             .await
             .map_err(renamed)?;
         if create.scope() != Temporary::Local {

@@ -115,7 +115,7 @@ impl Session {
             self.env.vars.set_known("sql_mode", keeping_zeros.trim_start_matches(','));
         }
         let copied = async {
-            let ok = Box::pin(self.run_dml(&insert, Arguments::default())).await?;
+            let ok = Box::pin(crate::dml::run(self, &insert, Arguments::default())).await?;
             self.transaction.commit(&self.env).await?;
             Ok(ok.affected_rows)
         };

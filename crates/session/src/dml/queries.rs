@@ -1,0 +1,89 @@
+//! Queries that need a transaction even under autocommit, because they lock rows or call stored functions.
+
+use std::sync::Arc;
+
+use tidewater_rows::{Calls, DmlError, Hooks, Host, RowsRead};
+use tidewater_types::SqlError;
+
+use super::{DmlSession, write_context};
+use crate::context::Statement;
+use crate::programs::buffered;
+use crate::query::Planned;
+use crate::result::{RecordSet, Source};
+use crate::transaction::Reads;
+
+/// Reads and locks all rows of a SELECT .. FOR UPDATE.
+pub(crate) async fn read_locking(
+    session: &mut dyn DmlSession,
+    planned: &Planned,
+    context: &Statement,
+) -> Result<RowsRead, SqlError> {
+    let (env, transaction) = session.state();
+    let autocommit = !transaction.locks_reads(env);
+    if autocommit {
+        transaction.next.pessimistic = Some(true);
+    }
+    let rows = async {
+        let (env, transaction) = session.state();
+        transaction.open(env).await?;
+        transaction.enter_tables_of(env, &planned.plan).await?;
+        let context = write_context(env, transaction, context);
+        tidewater_rows::read_locking(session, planned, &context).await
+    };
+    let rows = rows.await;
+    let (env, transaction) = session.state();
+    let rows = transaction.end_statement(env, rows).await;
+    // Only a stored function can have written.
+    if autocommit && rows.is_ok() && planned.plan.traits.calls_functions {
+        transaction.commit(env).await?;
+    } else if autocommit {
+        transaction.rollback(env).await;
+    }
+    rows
+}
+
+/// Runs a query that calls stored functions to its end. They may write, so a failure undoes the statement.
+pub(crate) async fn read_calling(
+    session: &mut dyn DmlSession,
+    planned: &Planned,
+    context: &Statement,
+) -> Result<RecordSet, SqlError> {
+    let (env, transaction) = session.state();
+    let autocommit = !transaction.locks_reads(env);
+    if autocommit {
+        transaction.next.pessimistic = Some(true);
+    }
+    let point = transaction.open(env).await?.undo_point();
+    let rows = serve_calls(session, planned, context).await;
+    let (env, transaction) = session.state();
+    let rows = transaction.end_statement(env, rows).await;
+    match (&mut transaction.current, &rows) {
+        (_, Ok(_)) if autocommit => transaction.commit(env).await?,
+        (_, Err(_)) if autocommit => transaction.rollback(env).await,
+        (Some(open), _) => open.keep_if_ok(point, &rows),
+        (None, _) => {}
+    }
+    rows
+}
+
+async fn serve_calls(
+    session: &mut dyn DmlSession,
+    planned: &Planned,
+    context: &Statement,
+) -> Result<RecordSet, DmlError> {
+    let (env, transaction) = session.state();
+    let snapshot = match transaction.locks_reads(env) || env.statement.stale_read.is_some() {
+        true => transaction.read_snapshot(env, Reads::Rows).await?,
+        false => transaction.take_view(env).await?,
+    };
+    transaction.check_schema(env, planned, snapshot.ts()).await?;
+    let context = write_context(env, transaction, context);
+    let (sender, mut calls) = Calls::of(planned, Host::Query);
+    let mut hooks = Hooks::default();
+    hooks.calls = sender;
+    let operators = session.operators(planned, &context, snapshot, hooks);
+    let mut operator = operators.build_with(&planned.plan.root, None)?;
+    calls.serve_during(session, operator.open()).await??;
+    let rows = RecordSet::new(Arc::clone(&planned.fields), Source::Inline(operator), None);
+    Ok(calls.serve_during(session, buffered(operators.exec(), rows)).await??)
+}

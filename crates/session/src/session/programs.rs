@@ -1,0 +1,73 @@
+//! What stored programs may ask of their session.
+
+use std::vec::IntoIter;
+
+use tidewater_parser::ast::{Expr, Statement};
+use tidewater_types::{Datum, FieldType, SqlError, on_heap};
+
+use super::Session;
+use crate::context::Arguments;
+use crate::prepared::Parameter;
+use crate::programs::{ProgramSession, ProgramState, Running};
+use crate::result::{OkResult, RecordSet, StatementResult};
+
+impl ProgramSession for Session {
+    fn program_state(&mut self) -> ProgramState<'_> {
+        ProgramState { programs: &mut self.programs, env: &mut self.env, transaction: &mut self.transaction }
+    }
+
+    fn run_nested<'a>(
+        &'a mut self,
+        statement: &'a Statement,
+        text: &'a str,
+        arguments: Arguments,
+    ) -> Running<'a, StatementResult> {
+        Box::pin(async move {
+            let result = match statement {
+                Statement::Execute(execute) => {
+                    let (prepared, arguments) = self.named_statement(execute)?;
+                    let outer = prepared.enter_database(&mut self.env.current_db);
+                    let result =
+                        Box::pin(self.dispatch(&prepared.statement, &prepared.text, arguments)).await;
+                    outer.restore(&mut self.env.current_db);
+                    result
+                }
+                _ => Box::pin(self.dispatch(statement, &text.into(), arguments)).await,
+            };
+            if !matches!(statement, Statement::GetDiagnostics(_)) {
+                self.count_rows(&result);
+            }
+            result
+        })
+    }
+
+    fn open_cursor<'a>(
+        &'a mut self,
+        query: &'a Statement,
+        arguments: Arguments,
+    ) -> Running<'a, StatementResult> {
+        on_heap(|| self.run_query(query, None, arguments))
+    }
+
+    fn select_value<'a>(&'a mut self, query: &'a Statement, arguments: Arguments) -> Running<'a, Parameter> {
+        on_heap(|| self.value_of(query, arguments))
+    }
+
+    fn evaluate_expr<'a>(&'a mut self, expr: &'a Expr) -> Running<'a, (Datum, FieldType)> {
+        on_heap(|| self.evaluate(expr))
+    }
+
+    fn undo_hints(&mut self) {
+        self.follow_hints(&Statement::Empty);
+    }
+
+    fn chain_results(
+        &mut self,
+        first: RecordSet,
+        rest: IntoIter<RecordSet>,
+        outcome: Result<OkResult, SqlError>,
+    ) -> RecordSet {
+        self.after_statement(outcome.as_ref().err());
+        first.followed_by(rest, outcome, self.status_flags())
+    }
+}

@@ -1,0 +1,171 @@
+//! What statements that write or lock may ask of their session.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use tidewater_accounts::Rights;
+use tidewater_catalog::{InfoSchema, TableInfo};
+use tidewater_codec::TableId;
+use tidewater_expr::{Expr, SequenceCall};
+use tidewater_parser::ast;
+use tidewater_planner::{self as planner, TableSource};
+use tidewater_rows::{Call, DmlError, Hooks, Host, Operators, WriteContext, WriteSession, WriteTransaction};
+use tidewater_statement::{Interrupt, Planned};
+use tidewater_sysvars::SessionVariables;
+use tidewater_table::{AutoId, AutoIdKind};
+use tidewater_txn::Snapshot;
+use tidewater_types::{Datum, FieldType, SqlError, on_heap};
+
+use super::Session;
+use crate::context::Statement;
+use crate::dml::DmlSession;
+use crate::environment::Environment;
+use crate::error::{from_plan, no_such_table, unknown_database};
+use crate::transaction::TransactionState;
+use crate::{programs, query};
+
+impl DmlSession for Session {
+    fn state(&mut self) -> (&mut Environment, &mut TransactionState) {
+        (&mut self.env, &mut self.transaction)
+    }
+
+    fn plan_checked(
+        &mut self,
+        statement: &ast::Statement,
+        context: &Statement,
+    ) -> Result<query::Planned, SqlError> {
+        self.plan_statement(statement, context)
+    }
+
+    fn plan_generic(
+        &self,
+        statement: &ast::Statement,
+        context: &Statement,
+    ) -> Result<query::Planned, SqlError> {
+        let schema = self.transaction.schema(&self.env);
+        let plan = self
+            .with_plan_context(&schema, context, true, |cx| planner::plan(statement, cx))
+            .map_err(|error| from_plan(&error))?;
+        self.check_access(&plan)?;
+        Ok(query::Planned::new(plan, schema))
+    }
+}
+
+impl WriteSession for Session {
+    fn transaction(&mut self) -> Option<&mut WriteTransaction> {
+        self.transaction.current.as_deref_mut()
+    }
+
+    fn vars(&self) -> &SessionVariables {
+        &self.env.vars
+    }
+
+    fn interrupt(&self) -> &Interrupt {
+        &self.env.process.interrupt
+    }
+
+    fn shared_schema(&self) -> Arc<InfoSchema> {
+        self.transaction.temporary.below(self.transaction.schema(&self.env))
+    }
+
+    fn check_definitions(&self, planned: &Planned) -> Result<(), DmlError> {
+        self.transaction.check_definitions(&self.env, planned)
+    }
+
+    fn check_unused(&self, table: &TableInfo) -> Result<(), SqlError> {
+        self.programs.check_unused(table)
+    }
+
+    fn note_conflict(&mut self) {
+        self.transaction.contention.note_conflict();
+    }
+
+    fn counter_of(&self, table: &TableSource, kind: AutoIdKind) -> Result<Arc<AutoId>, SqlError> {
+        let schema = self.transaction.schema(&self.env);
+        let database = schema.database(&table.database).ok_or_else(|| unknown_database(&table.database))?;
+        Ok(self.transaction.counter(&self.env, database.id, &table.info, kind))
+    }
+
+    fn operators(
+        &self,
+        planned: &Planned,
+        context: &WriteContext<'_>,
+        snapshot: Snapshot,
+        hooks: Hooks,
+    ) -> Box<dyn Operators> {
+        Box::new(self.builder_with(
+            &planned.plan,
+            snapshot,
+            &planned.schema,
+            context.eval,
+            context.uses_result_cache,
+            hooks,
+        ))
+    }
+
+    fn plan_view_check(
+        &self,
+        condition: &Expr,
+        context: &WriteContext<'_>,
+    ) -> Result<Option<(Planned, u64)>, SqlError> {
+        let schema = self.transaction.schema(&self.env);
+        let statement = Statement {
+            eval: context.eval.clone(),
+            param_types: context.param_types.into(),
+            uses_result_cache: context.uses_result_cache,
+            key: None,
+        };
+        let query =
+            self.with_plan_context(&schema, &statement, false, |cx| planner::view_check(condition, cx));
+        Ok(query
+            .map_err(|error| from_plan(&error))?
+            .map(|query| (Planned::new(query.plan, schema), query.row)))
+    }
+
+    fn run_triggers<'a>(
+        &'a mut self,
+        table: &'a TableInfo,
+        firing: &'a str,
+        old: &'a [Datum],
+        new: &'a mut [Datum],
+    ) -> BoxFuture<'a, Result<Vec<usize>, DmlError>> {
+        on_heap(|| programs::run_triggers(self, table, firing, old, new))
+    }
+
+    fn call_function<'a>(
+        &'a mut self,
+        call: Call,
+        host: Host,
+        used: &'a [TableId],
+    ) -> BoxFuture<'a, Result<Datum, DmlError>> {
+        Box::pin(async move {
+            let info = programs::called_function(&self.transaction.schema(&self.env), &call)?;
+            let (database, view) = (&call.function.database, call.function.through.map(TableId));
+            self.check_within(view, |privileges| privileges.check_routine(database, &info, Rights::EXECUTE))?;
+            let invoker = view.map(|view| self.view_definer(view)).transpose()?;
+            programs::run_function(self, &info, call, invoker, host, used).await
+        })
+    }
+
+    fn call_sequence<'a>(
+        &'a mut self,
+        name: (&'a str, &'a str),
+        call: SequenceCall,
+        arguments: &'a [(Datum, FieldType)],
+        view: Option<TableId>,
+    ) -> BoxFuture<'a, Result<Datum, SqlError>> {
+        Box::pin(async move {
+            let (schema, (database, table)) = (self.env.db.schema(), name);
+            let found =
+                schema.table(database, table).and_then(|table| Some((table.id, table.sequence.as_ref()?)));
+            let found = found.ok_or_else(|| no_such_table(database, table))?;
+            let writes = matches!(call, SequenceCall::Next | SequenceCall::Set);
+            let (right, verb) = if writes { (Rights::INSERT, "INSERT") } else { (Rights::SELECT, "SELECT") };
+            self.check_within(view, |privileges| privileges.check_table(database, table, right, verb))?;
+            if writes {
+                self.check_writable()?;
+            }
+            self.sequence_values.call(&self.env.db.services.sequences, name, found, call, arguments).await
+        })
+    }
+}

@@ -8,8 +8,8 @@
 //! * **Hot path**: with default settings, [`check_settings`] and [`check_state`] do not allocate for queries and DML.
 //!
 //! # Tour
-//! `guards` enforces settings such as `read_only`. `restrictions` rejects what MySQL forbids under LOCK TABLES, in
-//! PREPARE, in SET and in stored programs. `access` checks the privileges that a plan needs.
+//! `guards` enforces settings such as `read_only`. `restrictions` rejects what MySQL forbids in read-only
+//! transactions, in PREPARE, in SET and in stored programs. `access` checks the privileges that a plan needs.
 
 mod access;
 mod guards;
@@ -20,7 +20,6 @@ pub use access::{check_access, check_explainable, check_within, definer_account,
 pub use guards::{check_settings, check_writable, is_allowed_when_expired, writes};
 pub use restrictions::assignments::{check_set_item, check_set_value};
 pub use restrictions::expressions::{calls_stored_function, check_scalar, planned_parts};
-pub use restrictions::locked_tables::{LockedName, check_lock_list};
 pub use restrictions::prepare::check_preparable;
 pub use restrictions::programs::check_program;
 pub use restrictions::{check_state, is_strict};

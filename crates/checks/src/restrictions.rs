@@ -1,9 +1,8 @@
-//! Well-formed statements that MySQL rejects because of where they stand: under LOCK TABLES, in a read-only
+//! Well-formed statements that MySQL rejects because of where they stand: in a read-only
 //! transaction, in PREPARE, or in the definition of a stored program.
 
 pub(crate) mod assignments;
 pub(crate) mod expressions;
-pub(crate) mod locked_tables;
 pub(crate) mod prepare;
 pub(crate) mod programs;
 
@@ -17,15 +16,12 @@ pub fn is_strict(session: &dyn SessionView) -> bool {
     !session.is_internal() && session.vars().by_name("tidewater_strict_queries") == "ON"
 }
 
-/// Rejects a statement that the session's state forbids. Runs before the statement's implicit commit.
+/// Rejects a statement that a read-only transaction forbids. Runs before the statement's implicit commit.
 pub fn check_state(session: &dyn SessionView, statement: &Statement) -> Result<(), SqlError> {
     if violates_read_only(session, statement) && is_strict(session) {
         return Err(SqlError::with(ErrorCode::CantExecuteInReadOnlyTransaction, &[]));
     }
-    session
-        .locked_names()
-        .filter(|_| is_strict(session))
-        .map_or(Ok(()), |locked| locked_tables::check(session, locked, statement))
+    Ok(())
 }
 
 /// Row changes are not decided here, but when they run in their transaction.
@@ -58,26 +54,4 @@ fn is_temporary(session: &dyn SessionView, name: &ObjectName) -> bool {
         .names()
         .database_name(name.schema.as_deref())
         .is_ok_and(|database| session.has_temporary_table(&database, &name.name))
-}
-
-/// The tables that a statement creates, alters, renames, empties or drops.
-fn redefined_tables(statement: &Statement) -> Vec<&ObjectName> {
-    match statement {
-        Statement::CreateTable(create) if statement.commits_implicitly() => vec![&create.name],
-        Statement::DropTable(drop) if statement.commits_implicitly() => drop.tables.iter().collect(),
-        Statement::AlterTable(alter) => vec![&alter.table],
-        Statement::TruncateTable(name) => vec![name],
-        Statement::CreateIndex(create) => vec![&create.table],
-        Statement::DropIndex(drop) => vec![&drop.table],
-        Statement::CreateProgram(create) => create.firing.iter().map(|firing| &firing.table).collect(),
-        Statement::RenameTable(rename) => {
-            // A name that an earlier pair introduces is not a table yet.
-            let pairs = &rename.renames;
-            let existing = pairs.iter().enumerate().filter(|(at, (from, _))| {
-                pairs[..*at].iter().all(|(_, to)| !to.name.eq_ignore_case(&from.name))
-            });
-            existing.map(|(_, (from, _))| from).collect()
-        }
-        _ => Vec::new(),
-    }
 }

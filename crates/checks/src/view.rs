@@ -7,8 +7,6 @@ use tidewater_catalog::InfoSchema;
 use tidewater_statement::Names;
 use tidewater_sysvars::{GlobalVariables, SessionVariables};
 
-use crate::LockedName;
-
 /// Read-only access to a session. A trait rather than a snapshot, because most statements need almost none of it.
 pub trait SessionView {
     /// The session's variables.
@@ -35,8 +33,4 @@ pub trait SessionView {
     fn in_transaction(&self) -> bool;
     /// Whether that transaction is read-only.
     fn in_read_only_transaction(&self) -> bool;
-    /// Whether the statement runs inside another statement.
-    fn in_function_or_trigger(&self) -> bool;
-    /// The tables of LOCK TABLES, while it is in effect.
-    fn locked_names(&self) -> Option<&[LockedName]>;
 }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use tidewater_accounts::{Accounts, Privileges};
 use tidewater_catalog::{DbInfo, InfoSchema, InfoSchemaBuilder, TableInfo};
-use tidewater_checks::{LockedName, SessionView, check_settings, check_state};
+use tidewater_checks::{SessionView, check_settings, check_state};
 use tidewater_codec::{DbId, TableId};
-use tidewater_parser::{ast::Ident, parse_one};
+use tidewater_parser::parse_one;
 use tidewater_statement::Names;
 use tidewater_sysvars::{GlobalVariables, SessionVariables};
 use tidewater_types::FieldType;
@@ -14,7 +14,6 @@ use tidewater_types::FieldType;
 struct Session {
     globals: GlobalVariables,
     vars: SessionVariables,
-    locked: Option<Vec<LockedName>>,
 }
 
 impl Session {
@@ -23,7 +22,7 @@ impl Session {
         let mut vars = SessionVariables::new(&globals);
         vars.set_known("tidewater_strict_queries", "ON");
         vars.set_known(switch, "ON");
-        Self { globals, vars, locked: None }
+        Self { globals, vars }
     }
 
     fn error(&self, sql: &str) -> Option<u16> {
@@ -68,12 +67,6 @@ impl SessionView for Session {
     fn in_read_only_transaction(&self) -> bool {
         false
     }
-    fn in_function_or_trigger(&self) -> bool {
-        false
-    }
-    fn locked_names(&self) -> Option<&[LockedName]> {
-        self.locked.as_deref()
-    }
 }
 
 #[test]
@@ -89,13 +82,4 @@ fn settings_forbid_statements() {
     ] {
         assert_eq!(Session::with(switch).error(sql), error, "{sql}");
     }
-}
-
-#[test]
-fn lock_tables_permits_only_the_locked_names() {
-    let locked = vec![LockedName::read(("test".into(), "t".into()), Ident::new("t"))];
-    let session = Session { locked: Some(locked), ..Session::with("autocommit") };
-    assert_eq!(session.error("SELECT * FROM t, scratch"), None);
-    assert_eq!(session.error("SELECT * FROM t AS other"), Some(1100));
-    assert_eq!(session.error("DELETE FROM t"), Some(1099));
 }

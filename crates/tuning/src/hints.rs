@@ -1,0 +1,173 @@
+//! Hints that set variables for one statement: `/*+ SET_VAR(name = value) MAX_EXECUTION_TIME(ms) */`.
+//!
+//! The values hold until the next statement begins, because rows are still computed when a statement has given its
+//! result. A hint that cannot be followed is a warning, never an error.
+
+use std::sync::Arc;
+
+use tidewater_parser::ast::{Hint, HintArg, QueryBody, Statement};
+use tidewater_statement::WarningList;
+use tidewater_statement::error::tidb_error;
+use tidewater_sysvars::{self as sysvars, Scope, SessionVariables, VariableId};
+use tidewater_types::{Datum, ErrorCode, SqlError, Warning, WarningLevel};
+
+/// MySQL's variables that a hint may set, sorted; of TiDB's it may set all that sessions have.
+const HINTABLE: &[&str] = &[
+    "auto_increment_increment",
+    "auto_increment_offset",
+    "big_tables",
+    "bulk_insert_buffer_size",
+    "cte_max_recursion_depth",
+    "default_tmp_storage_engine",
+    "div_precision_increment",
+    "end_markers_in_json",
+    "eq_range_index_dive_limit",
+    "foreign_key_checks",
+    "group_concat_max_len",
+    "insert_id",
+    "internal_tmp_mem_storage_engine",
+    "join_buffer_size",
+    "lock_wait_timeout",
+    "max_error_count",
+    "max_execution_time",
+    "max_heap_table_size",
+    "max_join_size",
+    "max_length_for_sort_data",
+    "max_points_in_geometry",
+    "max_seeks_for_key",
+    "max_sort_length",
+    "optimizer_prune_level",
+    "optimizer_search_depth",
+    "optimizer_switch",
+    "range_alloc_block_size",
+    "range_optimizer_max_mem_size",
+    "read_buffer_size",
+    "read_rnd_buffer_size",
+    "sort_buffer_size",
+    "sql_auto_is_null",
+    "sql_big_selects",
+    "sql_buffer_result",
+    "sql_mode",
+    "sql_require_primary_key",
+    "sql_safe_updates",
+    "sql_select_limit",
+    "time_zone",
+    "timestamp",
+    "tmp_table_size",
+    "unique_checks",
+    "updatable_views_with_limit",
+    "windowing_use_high_precision",
+];
+
+/// The previous values of the variables that hints have set.
+#[derive(Debug, Default)]
+pub struct HintedVariables(Vec<(VariableId, Arc<str>)>);
+
+impl HintedVariables {
+    /// Restores the previous values.
+    pub fn restore(&mut self, vars: &mut SessionVariables) {
+        while let Some((id, value)) = self.0.pop() {
+            vars.set(id, &value);
+        }
+    }
+
+    /// Takes back what hints of the last statement set, and sets what those of this one say.
+    pub fn follow(&mut self, vars: &mut SessionVariables, warnings: &WarningList, statement: &Statement) {
+        self.restore(vars);
+        for hint in hints(statement) {
+            for (name, value) in settings(hint) {
+                if let Err(error) = self.set(vars, warnings, &name, &value) {
+                    let (level, code, message) = (WarningLevel::Warning, error.code, error.message);
+                    warnings.push(Warning { level, code, message });
+                }
+            }
+        }
+    }
+
+    fn set(
+        &mut self,
+        vars: &mut SessionVariables,
+        warnings: &WarningList,
+        name: &str,
+        text: &str,
+    ) -> Result<(), SqlError> {
+        let id: VariableId = sysvars::find(name)
+            .ok_or_else(|| tidb_error(3128, format!("Unresolved name '{name}' for SET_VAR hint")))?;
+        let definition = id.definition();
+        let is_hintable = HINTABLE.binary_search(&definition.name).is_ok()
+            || ["tidb_", "tidewater_opt_", "tikv_", "tiflash_", "mpp_"]
+                .iter()
+                .any(|prefix| definition.name.starts_with(prefix));
+        if !is_hintable || !matches!(definition.scope, Scope::Both | Scope::Session) {
+            return Err(tidb_error(3637, format!("Variable '{name}' cannot be set using SET_VAR hint.")));
+        }
+        let value = match (text.parse::<i64>(), text.parse::<u64>(), text.parse::<f64>()) {
+            (Ok(value), ..) => Datum::Int(value),
+            (_, Ok(value), _) => Datum::UInt(value),
+            (.., Ok(value)) => Datum::Double(value),
+            _ => Datum::Bytes(text.as_bytes().to_vec()),
+        };
+        let checked = sysvars::check(definition, &value, text)?;
+        if let Some(message) = checked.truncated {
+            warnings.push(Warning::new(ErrorCode::TruncatedWrongValue, message));
+        }
+        self.0.push((id, vars.get(id).clone()));
+        vars.set(id, &checked.value);
+        Ok(())
+    }
+}
+
+/// The hints behind the first word of a statement.
+fn hints(statement: &Statement) -> &[Hint] {
+    match crate::explain::explained(statement).unwrap_or(statement) {
+        Statement::Query(query) => of_body(&query.body),
+        Statement::Insert(insert) => &insert.hints,
+        Statement::Update(update) => &update.hints,
+        Statement::Delete(delete) => &delete.hints,
+        _ => &[],
+    }
+}
+
+fn of_body(body: &QueryBody) -> &[Hint] {
+    match body {
+        QueryBody::Select(select) => &select.hints,
+        QueryBody::SetOperation(operation) => of_body(&operation.first),
+        QueryBody::Query(query) => of_body(&query.body),
+        QueryBody::Values(_) | QueryBody::Table(_) => &[],
+    }
+}
+
+/// What a hint sets.
+fn settings(hint: &Hint) -> Vec<(String, String)> {
+    match (hint.name.as_str(), &hint.args[..]) {
+        ("set_var", args) => args
+            .iter()
+            .filter_map(|arg| match arg {
+                HintArg::Assignment { name, value } => Some((name.to_lowercase(), value.clone())),
+                _ => None,
+            })
+            .collect(),
+        ("max_execution_time", [HintArg::Number { value, unit: None }]) => {
+            vec![("max_execution_time".to_owned(), value.to_string())]
+        }
+        ("read_consistent_replica", []) => vec![("tidb_replica_read".to_owned(), "follower".to_owned())],
+        ("memory_quota", [HintArg::Number { value, unit: Some(unit) }]) => {
+            let bytes = value.saturating_mul(if unit.eq_ignore_ascii_case("GB") { 1 << 30 } else { 1 << 20 });
+            vec![("tidb_mem_quota_query".to_owned(), bytes.to_string())]
+        }
+        _ => Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_list_is_sorted_and_of_known_variables() {
+        assert!(HINTABLE.is_sorted());
+        for name in HINTABLE {
+            assert!(sysvars::find(name).is_some(), "{name}");
+        }
+    }
+}

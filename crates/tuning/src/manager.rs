@@ -1,0 +1,223 @@
+//! The plan state of a session and of a node.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use tidewater_catalog::InfoSchema;
+use tidewater_parser::ast::Statement;
+use tidewater_planner::{self as planner, Plan, PlanError};
+use tidewater_statement::Planned;
+use tidewater_sysvars::SessionVariables;
+use tidewater_types::{Datum, FieldType};
+
+use crate::plan_cache::{PlanCache, SharedPlans, parametrize};
+use crate::{GlobalBindings, PlanInput, Regressions, SessionBindings, StatementKey, Watch};
+
+/// Chooses the plans of one session. `A` is a value that the caller derives from each plan and wants cached with it,
+/// such as the column definitions of its result.
+pub struct PlanManager<A> {
+    node: Arc<NodePlans<A>>,
+    cache: PlanCache<A>,
+    bindings: SessionBindings,
+    is_bound: bool,
+    last: PlanOrigin,
+}
+
+/// The plan state that the sessions of a node share.
+pub struct NodePlans<A> {
+    pub(crate) shared: SharedPlans<A>,
+    bindings: Arc<GlobalBindings>,
+    regressions: Arc<Regressions>,
+    attach: fn(&Plan) -> A,
+    optimizations: AtomicU64,
+    binding_hits: AtomicU64,
+}
+
+/// A plan with the values that are computed once for it.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct ChosenPlan<A> {
+    /// The plan and its schema.
+    pub planned: Planned,
+    /// See [`planner::fingerprint`].
+    pub fingerprint: u64,
+    /// The caller's value.
+    pub attachment: A,
+}
+
+/// Where the plan of a statement came from.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct PlanOrigin {
+    /// It was cached.
+    pub from_cache: bool,
+    /// It follows the hints of a binding.
+    pub from_binding: bool,
+    /// Why no cached plan was used, if one could have been.
+    pub cache_miss: &'static str,
+}
+
+/// The statement that runs in place of the client's.
+#[non_exhaustive]
+pub struct Rewritten {
+    /// With the hints of a binding, or with parameters for its literals.
+    pub statement: Statement,
+    /// The values of those parameters; `None` if the client's still apply.
+    pub parameters: Option<Vec<(Datum, FieldType)>>,
+}
+
+impl<A: Clone> PlanManager<A> {
+    /// Creates the state of a new session.
+    pub fn new(node: Arc<NodePlans<A>>) -> Self {
+        let bindings = SessionBindings::new(Arc::clone(&node.bindings));
+        Self { node, cache: PlanCache::default(), bindings, is_bound: false, last: PlanOrigin::default() }
+    }
+
+    /// Starts a top-level statement.
+    pub fn begin_statement(&mut self) {
+        self.last = PlanOrigin {
+            from_binding: std::mem::take(&mut self.is_bound),
+            ..std::mem::take(self.cache.origin_mut())
+        };
+    }
+
+    /// Describes the plan of the running statement.
+    pub fn origin(&mut self) -> PlanOrigin {
+        PlanOrigin { from_binding: self.is_bound, ..*self.cache.origin_mut() }
+    }
+
+    /// Describes the plan of the previous statement, for `@@last_plan_from_cache` and the related variables.
+    pub fn last_origin(&self) -> PlanOrigin {
+        self.last
+    }
+
+    /// Applies a binding or the cache for text statements, and sets `key` to the statement's key in the cache.
+    pub fn rewrite(
+        &mut self,
+        vars: &SessionVariables,
+        database: Option<&str>,
+        statement: &Statement,
+        key: &mut Option<StatementKey>,
+    ) -> Option<Rewritten> {
+        if let Some(bound) = self.bindings.apply(vars, database, statement) {
+            self.is_bound = statement.is_plannable();
+            self.node.binding_hits.fetch_add(self.is_bound.into(), Relaxed);
+            // A cached plan is that without the hints of a binding.
+            (*key, self.cache.origin_mut().cache_miss) = (None, "the statement has a binding");
+            return Some(Rewritten { statement: bound, parameters: None });
+        }
+        if key.is_some() && !vars.hot.caches_prepared_plans {
+            (*key, self.cache.origin_mut().cache_miss) = (None, "the cache is off");
+        } else if key.is_none() && vars.hot.caches_plain_plans {
+            let (rewritten, plain) = parametrize(statement, vars.hot.collation_connection)?;
+            *key = Some(plain);
+            return Some(rewritten);
+        }
+        None
+    }
+
+    /// Returns a cached plan or a new one. The caller checks privileges, which may have changed since it was cached.
+    pub fn plan(
+        &self,
+        input: &PlanInput<'_>,
+        statement: &Statement,
+        key: Option<&StatementKey>,
+    ) -> Result<ChosenPlan<A>, PlanError> {
+        if let Some(key) = key
+            && let Some(cached) = self.cache.plan(&self.node, input, key, statement)?
+        {
+            return Ok(cached);
+        }
+        let schema = input.session.schema();
+        let plan = input.with_context(&schema, |cx| planner::plan(statement, &cx))?;
+        Ok(self.node.adopt(plan, schema))
+    }
+
+    /// Starts to watch a top-level query for a plan regression, and replaces its plan if one was found earlier.
+    /// `fingerprint` is the parser's, of `sql`.
+    pub fn watch(
+        &self,
+        input: &PlanInput<'_>,
+        chosen: &mut ChosenPlan<A>,
+        statement: &Statement,
+        sql: &str,
+        fingerprint: u64,
+    ) -> Option<Arc<Watch>> {
+        let (watch, former) =
+            self.node.regressions.watch(input, &chosen.planned, statement, sql, fingerprint)?;
+        if let Some(plan) = former {
+            *chosen = self.node.adopt(plan, Arc::clone(&chosen.planned.schema));
+        }
+        watch.note_plan(input, &chosen.planned.plan, chosen.fingerprint, sql);
+        Some(Arc::new(watch))
+    }
+
+    /// Drops the plans of a prepared statement that was closed.
+    pub fn forget(&mut self, id: u32) {
+        self.cache.forget(id);
+    }
+
+    /// Returns the bindings that apply to the session.
+    pub fn bindings(&self) -> &SessionBindings {
+        &self.bindings
+    }
+
+    /// Returns the bindings, for the statements that change them.
+    pub fn bindings_mut(&mut self) -> &mut SessionBindings {
+        &mut self.bindings
+    }
+}
+
+impl<A: Clone> NodePlans<A> {
+    /// Creates the state of a node. `attach` is called once for each new plan.
+    pub fn new(attach: fn(&Plan) -> A) -> Self {
+        Self {
+            shared: SharedPlans::default(),
+            bindings: Arc::default(),
+            regressions: Arc::default(),
+            attach,
+            optimizations: 0.into(),
+            binding_hits: 0.into(),
+        }
+    }
+
+    /// Computes the fingerprint and the attachment of a new plan.
+    pub fn adopt(&self, plan: Plan, schema: Arc<InfoSchema>) -> ChosenPlan<A> {
+        self.optimizations.fetch_add(1, Relaxed);
+        ChosenPlan {
+            fingerprint: planner::fingerprint(&plan.root),
+            attachment: (self.attach)(&plan),
+            planned: Planned::new(plan, schema),
+        }
+    }
+
+    /// Returns the node's copy of `mysql.bind_info`.
+    pub fn bindings(&self) -> &GlobalBindings {
+        &self.bindings
+    }
+
+    /// Returns the plan history of the node's queries.
+    pub fn regressions(&self) -> &Arc<Regressions> {
+        &self.regressions
+    }
+
+    /// Returns `Plan_cache_hits`.
+    pub fn cache_hits(&self) -> u64 {
+        self.shared.hits.load(Relaxed)
+    }
+
+    /// Returns `Plan_cache_misses`.
+    pub fn cache_misses(&self) -> u64 {
+        self.shared.misses.load(Relaxed)
+    }
+
+    /// Copies the counters to the metrics recorder, so that statements do not pay for looking them up there.
+    pub fn publish_metrics(&self) {
+        metrics::counter!("tidewater_plan_cache_lookups_total", "result" => "hit")
+            .absolute(self.cache_hits());
+        metrics::counter!("tidewater_plan_cache_lookups_total", "result" => "miss")
+            .absolute(self.cache_misses());
+        metrics::counter!("tidewater_plan_optimizations_total").absolute(self.optimizations.load(Relaxed));
+        metrics::counter!("tidewater_plan_binding_hits_total").absolute(self.binding_hits.load(Relaxed));
+    }
+}

@@ -1,0 +1,241 @@
+//! A session's plans, kept for statements that come again with other values.
+//!
+//! Prepared statements are known by their ids. Plain ones are known by their text without the constants of their WHERE
+//! (`tidb_enable_non_prepared_plan_cache`). With `tidb_enable_instance_plan_cache` a session that lacks a plan looks
+//! among those that the others have made.
+//!
+//! Hot path: a hit takes no lock that sessions share.
+
+mod parametrize;
+
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use quick_cache::unsync::Cache;
+use tidewater_catalog::InfoSchema;
+use tidewater_parser::ast;
+use tidewater_planner::{self as planner, Plan, PlanContext, PlanError, PlannerSettings, PlannerVars};
+use tidewater_statement::Planned;
+use tidewater_types::FieldType;
+
+use crate::{ChosenPlan, NodePlans, PlanInput, PlanOrigin, PlanView};
+pub(crate) use parametrize::parametrize;
+
+/// Plans that the sessions of a node share, and the longest text of one.
+const SHARED_PLANS_MAX: usize = 4096;
+const SHARED_TEXT_BYTES_MAX: usize = 16 << 10;
+
+/// A statement whose values are parameters.
+#[derive(Clone, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum StatementKey {
+    /// A prepared statement, by its id.
+    Prepared(u32),
+    /// A text statement whose literals were replaced.
+    Plain(Arc<str>),
+    /// An instruction of a stored program, by that one's id and its address.
+    Program(i64, usize),
+}
+
+#[derive(Clone, PartialEq, Eq)]
+struct Key {
+    statement: StatementKey,
+    parameter_types: Vec<FieldType>,
+    database: Option<Arc<str>>,
+    settings: PlannerSettings,
+}
+
+impl Hash for Key {
+    /// Not by the settings: they are many, and nearly always the same.
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (&self.statement, &self.database).hash(state);
+        self.parameter_types.iter().for_each(|field_type| field_type.code.hash(state));
+    }
+}
+
+#[derive(Clone)]
+struct Entry<A> {
+    /// Of the schema, and of the statistics.
+    versions: (i64, u64),
+    /// `None` where the plan depends on the values.
+    plan: Option<CachedPlan<A>>,
+}
+
+#[derive(Clone)]
+struct CachedPlan<A> {
+    plan: Arc<Plan>,
+    fingerprint: u64,
+    attachment: A,
+    /// Which of its scanned tables the transaction had written to.
+    written: Vec<bool>,
+}
+
+/// The lock is never contended: it lets a session lend itself to the cache that it owns. It is not held while planning.
+pub(crate) struct PlanCache<A>(Mutex<State<A>>);
+
+struct State<A> {
+    /// With its capacity; made when the first plan comes.
+    entries: Option<(usize, Cache<Key, Entry<A>>)>,
+    origin: PlanOrigin,
+}
+
+/// The plans and the counts of all sessions of a node.
+pub(crate) struct SharedPlans<A> {
+    entries: quick_cache::sync::Cache<Key, Entry<A>>,
+    pub(crate) hits: AtomicU64,
+    pub(crate) misses: AtomicU64,
+}
+
+impl<A: Clone> Default for SharedPlans<A> {
+    fn default() -> Self {
+        Self { entries: quick_cache::sync::Cache::new(SHARED_PLANS_MAX), hits: 0.into(), misses: 0.into() }
+    }
+}
+
+impl<A> Default for PlanCache<A> {
+    fn default() -> Self {
+        Self(Mutex::new(State { entries: None, origin: PlanOrigin::default() }))
+    }
+}
+
+impl<A: Clone> PlanCache<A> {
+    pub(crate) fn origin_mut(&mut self) -> &mut PlanOrigin {
+        &mut self.0.get_mut().origin
+    }
+
+    pub(crate) fn forget(&mut self, id: u32) {
+        if let Some((_, entries)) = &mut self.0.get_mut().entries {
+            entries.retain(|key, _| key.statement != StatementKey::Prepared(id));
+        }
+    }
+
+    /// The statement's cached plan, or a new one that fits all values; `None` when its plan depends on these.
+    pub(crate) fn plan(
+        &self,
+        node: &NodePlans<A>,
+        input: &PlanInput<'_>,
+        id: &StatementKey,
+        statement: &ast::Statement,
+    ) -> Result<Option<ChosenPlan<A>>, PlanError> {
+        let session = input.session;
+        let schema = session.schema();
+        // The length of a text decides nothing.
+        let kind = |own: &FieldType| FieldType {
+            length: if own.is_string() { 0 } else { own.length },
+            ..own.clone()
+        };
+        let vars = || PlannerVars { keep_parameters: true, ..session.planner_vars() };
+        let key = Key {
+            statement: id.clone(),
+            parameter_types: input.param_types.iter().map(kind).collect(),
+            database: session.current_db().cloned(),
+            settings: PlannerSettings::new(vars(), input.eval),
+        };
+        let versions = (schema.version(), session.statistics().version());
+        let mut state = self.0.lock();
+        let own = state.entries.as_ref().and_then(|(_, entries)| entries.get(&key));
+        let miss = match reuse(input, own, versions, &schema) {
+            Ok(found) => return Ok(state.count(&node.shared, found)),
+            Err(miss) => miss,
+        };
+        let capacity = session.vars().hot.plan_cache_size;
+        let shared_key = shared_key(session, &key, statement, &schema);
+        let shared = shared_key.as_ref().and_then(|key| node.shared.entries.get(key));
+        if let (Ok(found), Some(entry)) = (reuse(input, shared.as_ref(), versions, &schema), shared) {
+            state.insert(capacity, key, entry);
+            return Ok(state.count(&node.shared, found));
+        }
+        state.count(&node.shared, None);
+        drop(state);
+        // A plan would not repeat the warnings of its planning: such a statement is planned with its values.
+        let quiet = input.quiet_eval();
+        let plan = input.with_context(&schema, |cx| {
+            planner::plan(statement, &PlanContext { eval: &quiet, vars: vars(), ..cx })
+        })?;
+        let chosen = (plan.cacheable && quiet.warnings.count() == 0).then(|| node.adopt(plan, schema));
+        let plan = chosen.clone().map(|ChosenPlan { planned, fingerprint, attachment }| {
+            let written = written(session, &planned.plan).collect();
+            CachedPlan { plan: planned.plan, fingerprint, attachment, written }
+        });
+        let mut state = self.0.lock();
+        if plan.is_some() {
+            state.origin.cache_miss = miss;
+        }
+        let entry = Entry { versions, plan };
+        if let Some(key) = shared_key {
+            node.shared.entries.insert(key, entry.clone());
+        }
+        state.insert(capacity, key, entry);
+        Ok(chosen)
+    }
+}
+
+impl<A> State<A> {
+    fn insert(&mut self, capacity: usize, key: Key, entry: Entry<A>) {
+        self.entries.take_if(|(before, _)| *before != capacity);
+        self.entries.get_or_insert_with(|| (capacity, Cache::new(capacity))).1.insert(key, entry);
+    }
+
+    fn count(&mut self, shared: &SharedPlans<A>, found: Option<ChosenPlan<A>>) -> Option<ChosenPlan<A>> {
+        if found.is_some() {
+            self.origin.from_cache = true;
+            shared.hits.fetch_add(1, Ordering::Relaxed);
+        } else {
+            self.origin.cache_miss = "the plan depends on the values, or planning it warns";
+            shared.misses.fetch_add(1, Ordering::Relaxed);
+        }
+        found
+    }
+}
+
+/// What an entry says, or why it does not count.
+fn reuse<A: Clone>(
+    input: &PlanInput<'_>,
+    entry: Option<&Entry<A>>,
+    versions: (i64, u64),
+    schema: &Arc<InfoSchema>,
+) -> Result<Option<ChosenPlan<A>>, &'static str> {
+    let entry = entry.ok_or("no plan was kept for these types of values and these settings")?;
+    match &entry.plan {
+        _ if entry.versions.0 != versions.0 => Err("the schema has changed"),
+        _ if entry.versions.1 != versions.1 => Err("statistics have changed"),
+        None => Ok(None),
+        Some(cached) if !cached.plan.takes(&input.eval.params) => Ok(None),
+        Some(cached) if written(input.session, &cached.plan).ne(cached.written.iter().copied()) => {
+            Err("the transaction has written to other tables")
+        }
+        Some(cached) => Ok(Some(ChosenPlan {
+            planned: Planned::new(Arc::clone(&cached.plan), Arc::clone(schema)),
+            fingerprint: cached.fingerprint,
+            attachment: cached.attachment.clone(),
+        })),
+    }
+}
+
+/// The key under which other sessions know a statement, if they may.
+fn shared_key(
+    session: &dyn PlanView,
+    key: &Key,
+    statement: &ast::Statement,
+    schema: &Arc<InfoSchema>,
+) -> Option<Key> {
+    // Temporary tables make a schema of the session's own.
+    if !session.globals().is_on("tidb_enable_instance_plan_cache")
+        || !Arc::ptr_eq(schema, &session.stored_schema())
+    {
+        return None;
+    }
+    let text: Arc<str> = match &key.statement {
+        // The text names the result's columns, and what it meant depends on the SQL mode of its preparation.
+        StatementKey::Prepared(id) => format!("{}\0{statement}", session.prepared_text(*id)?).into(),
+        StatementKey::Plain(text) => Arc::clone(text),
+        StatementKey::Program(..) => return None,
+    };
+    (text.len() <= SHARED_TEXT_BYTES_MAX).then(|| Key { statement: StatementKey::Plain(text), ..key.clone() })
+}
+
+fn written(session: &dyn PlanView, plan: &Plan) -> impl Iterator<Item = bool> {
+    plan.traits.scanned_tables.iter().map(|table| session.has_own_rows(*table))
+}

@@ -49,6 +49,16 @@ impl Accounts {
             .min_by_key(|account| (host::specificity(&account.host), account.user.is_empty()))
     }
 
+    /// Returns the rows of `mysql.global_priv`: host, user and TLS requirement.
+    pub fn global_priv_rows(&self) -> Vec<Vec<tidewater_types::Datum>> {
+        let row = |account: &Account| {
+            [&account.host, &account.user, &account.tls.to_json().to_string()]
+                .map(crate::privileges::text)
+                .into()
+        };
+        self.users.iter().map(row).collect()
+    }
+
     /// Returns an `ALTER USER` for each privileged account that other machines can use without a credential.
     pub fn without_password(&self) -> Vec<String> {
         let has_rights = |account: &Account| {

@@ -200,6 +200,11 @@ impl Privileges {
         Self { accounts, account, holders: holders.unwrap_or_default() }
     }
 
+    /// Returns the active roles and those granted to them.
+    pub fn roles(&self) -> &[AccountName] {
+        self.holders.get(1..).unwrap_or_default()
+    }
+
     /// Whether what was granted to an account or role counts here.
     pub fn counts(&self, user: &str, host: &str) -> bool {
         self.holders.iter().any(|(own_user, own_host)| own_user == user && own_host == host)
@@ -285,14 +290,16 @@ impl Privileges {
         right: Rights,
         verb: &str,
     ) -> Result<(), SqlError> {
-        if self.has_table(database, table, right) {
-            return Ok(());
-        }
+        if self.has_table(database, table, right) { Ok(()) } else { Err(self.table_denied(table, verb)) }
+    }
+
+    /// Returns error 1142.
+    pub fn table_denied(&self, table: &str, verb: &str) -> SqlError {
         let (user, host) = self.account.clone().unwrap_or_default();
-        Err(SqlError::new(
+        SqlError::new(
             ErrorCode::TableaccessDeniedError,
             format!("{verb} command denied to user '{user}'@'{host}' for table '{table}'"),
-        ))
+        )
     }
 
     /// 1044 unless the account has the right on the database.

@@ -63,6 +63,20 @@ impl TlsRequirement {
         Ok(Self::Specified(values))
     }
 
+    /// Returns the form that TiDB stores in `mysql.global_priv`.
+    pub(crate) fn to_json(&self) -> serde_json::Value {
+        let (ssl_type, values) = match self {
+            Self::None => return serde_json::json!({}),
+            Self::Encrypted => (1, &[][..]),
+            Self::Certificate => (2, &[][..]),
+            Self::Specified(values) => (3, &values[..]),
+        };
+        let named = ["x509_subject", "x509_issuer", "ssl_cipher"].into_iter().zip(values.iter().cloned());
+        let mut json: serde_json::Value = named.filter(|(_, value)| !value.is_empty()).collect();
+        json["ssl_type"] = ssl_type.into();
+        json
+    }
+
     pub(crate) fn needs_certificate(&self) -> bool {
         matches!(self, Self::Certificate | Self::Specified(_))
     }

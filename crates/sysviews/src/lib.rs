@@ -1,0 +1,59 @@
+//! System tables and `SHOW`: `information_schema`, `performance_schema`, `sys`, `metrics_schema` and the computed
+//! tables of `mysql`.
+//!
+//! Sits above the crates whose state it presents, and below `session`.
+//!
+//! # Invariants
+//! * **A table is declared once**, with its columns, privilege and rows. A table without rows is [`Rows::Empty`].
+//! * **No value is invented.** A figure that has no equivalent here is NULL.
+//! * **A [`Filter`] changes cost, never results.**
+//! * **The reader's privileges apply on every node.** A node that fails to respond causes a warning, not an error.
+//!
+//! # Tour
+//! The [`Registry`] lists each [`VirtualTable`]. [`VirtualRows`] builds the scan operator, which passes a [`Source`]
+//! to the table. [`Node`] holds the state that tables read, and serves other nodes. [`show`] runs `SHOW`.
+
+mod cells;
+mod cluster;
+mod deadlocks;
+mod empty;
+mod engine_status;
+mod fan_out;
+mod filter;
+mod host;
+mod infoschema;
+mod jobs;
+mod key_owners;
+mod key_traffic;
+mod log;
+mod metrics;
+mod mysql;
+mod node;
+mod peers;
+mod registry;
+mod row_locks;
+mod scan;
+mod sessions;
+mod show;
+mod source;
+mod sys;
+mod table;
+mod transactions;
+mod view;
+
+pub use filter::Filter;
+pub use host::{BackgroundJob, Host, SessionInfo, TransactionInfo};
+pub use infoschema::jobs::{ddl_jobs, ddl_status};
+pub use node::Node;
+pub use registry::Registry;
+pub use scan::VirtualRows;
+pub use show::{ShowSession, show, where_query};
+pub use source::Source;
+pub use table::{Batches, Column, Columns, Privilege, Rows, VirtualTable};
+use tidewater_statement::Row;
+
+const INFORMATION_SCHEMA: &str = "information_schema";
+const PERFORMANCE_SCHEMA: &str = "performance_schema";
+const METRICS_SCHEMA: &str = "metrics_schema";
+const MYSQL: &str = "mysql";
+const SYS: &str = "sys";

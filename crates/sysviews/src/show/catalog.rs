@@ -1,0 +1,165 @@
+//! SHOW DATABASES, TABLES, TABLE STATUS, CREATE ...
+
+use tidewater_accounts::Rights;
+use tidewater_catalog::{
+    InfoSchema, ShowCreateOptions, show_create_database, show_create_table_of, show_create_view,
+};
+use tidewater_parser::ast::ObjectName;
+use tidewater_statement::error::{from_table, unknown_database, wrong_object};
+use tidewater_statement::{StatementContext, convert_context};
+use tidewater_types::{FieldType, SqlError};
+
+use super::{Table, text_type};
+use crate::Source;
+use crate::cells::text;
+
+pub(super) fn databases(source: &Source) -> Table {
+    let rows = source
+        .schema
+        .databases()
+        .filter(|database| source.privileges.sees_database(database.name.lower()))
+        .map(|database| vec![text(database.name.as_str())])
+        .collect();
+    Table::of_text(&["Database"], rows)
+}
+
+pub(super) fn tables(
+    cx: &StatementContext,
+    source: &Source,
+    schema: Option<&str>,
+    full: bool,
+) -> Result<Table, SqlError> {
+    let database = cx.known_database(&source.schema, schema)?;
+    let name = database.name.as_str();
+    let rows = source
+        .schema
+        .tables(name)
+        .filter(|table| source.privileges.sees_table(database.name.lower(), table.name.lower()))
+        .map(|table| {
+            let mut row = vec![text(table.name.as_str())];
+            if full {
+                row.push(text(table.type_name()));
+            }
+            row
+        })
+        .collect();
+    let first = format!("Tables_in_{name}");
+    let columns: &[&str] = if full { &[&first, "Table_type"] } else { &[&first] };
+    Ok(Table::of_text(columns, rows))
+}
+
+pub(super) async fn table_status(
+    cx: &StatementContext,
+    source: &Source,
+    schema: Option<&str>,
+) -> Result<Table, SqlError> {
+    let database = cx.known_database(&source.schema, schema)?;
+    let rows = crate::infoschema::table_rows(source, Some(database.id))
+        .await?
+        .into_iter()
+        .map(|row| {
+            // Name, Engine, Version .. Checksum, Create_options, Comment: the columns of TABLES from the fifth on.
+            let mut out = Vec::with_capacity(18);
+            out.push(row[2].clone());
+            out.extend(row[4..21].iter().cloned());
+            out
+        })
+        .collect();
+    let u = FieldType::uint;
+    let t = text_type;
+    let d = || FieldType::datetime(0);
+    Ok(Table::new(
+        &[
+            ("Name", t()),
+            ("Engine", t()),
+            ("Version", u()),
+            ("Row_format", t()),
+            ("Rows", u()),
+            ("Avg_row_length", u()),
+            ("Data_length", u()),
+            ("Max_data_length", u()),
+            ("Index_length", u()),
+            ("Data_free", u()),
+            ("Auto_increment", u()),
+            ("Create_time", d()),
+            ("Update_time", d()),
+            ("Check_time", d()),
+            ("Collation", t()),
+            ("Checksum", u()),
+            ("Create_options", t()),
+            ("Comment", t()),
+        ],
+        rows,
+    ))
+}
+
+pub(super) async fn create_table(
+    cx: &StatementContext,
+    schema: &InfoSchema,
+    name: &ObjectName,
+) -> Result<Table, SqlError> {
+    let home = cx.database_name(name.schema.as_deref())?;
+    let privileges = &cx.privileges;
+    let is_own = schema.table(&home, &name.name).is_some_and(|table| table.id.is_of_session());
+    // The definition names every column, so privileges on some columns are not enough.
+    if !is_own && !privileges.on_table(&home, &name.name).intersects(Rights::TABLE) {
+        privileges.check_table(&home, &name.name, Rights::SELECT, "SHOW")?;
+    }
+    let (database, table) = cx.known_table(schema, name)?;
+    if table.is_view() {
+        return create_view(cx, name);
+    }
+    if table.sequence.is_some() {
+        return create_sequence(cx, name);
+    }
+    let is_numbered = table.auto_increment_column().is_some() && !table.id.is_temporary();
+    let numbered = schema.database(&database).filter(|_| is_numbered).map(|home| (home.id, table.clone()));
+    let next = cx.services.auto_ids.next_values(numbered.as_slice()).await.map_err(from_table)?;
+    let next = next.get(&table.id).copied().unwrap_or(0);
+    let options = ShowCreateOptions { next_auto_increment: next, ..options_of(cx) };
+    let context = convert_context(&cx.eval);
+    Ok(Table::of_text(
+        &["Table", "Create Table"],
+        vec![vec![
+            text(table.name.as_str()),
+            text(show_create_table_of(&database, &table, options, &context)),
+        ]],
+    ))
+}
+
+fn options_of(cx: &StatementContext) -> ShowCreateOptions {
+    let ansi_quotes = cx.vars.hot.sql_mode.contains(tidewater_types::SqlMode::ANSI_QUOTES);
+    ShowCreateOptions { ansi_quotes, ..ShowCreateOptions::default() }
+}
+
+pub(super) fn create_sequence(cx: &StatementContext, name: &ObjectName) -> Result<Table, SqlError> {
+    let (database, table) = cx.known_table(&cx.services.schema(), name)?;
+    let sql = tidewater_catalog::show_create_sequence(&table)
+        .ok_or_else(|| wrong_object(format!("'{database}.{}' is not SEQUENCE", table.name)))?;
+    Ok(Table::of_text(&["Sequence", "Create Sequence"], vec![vec![text(table.name.as_str()), text(sql)]]))
+}
+
+pub(super) fn create_view(cx: &StatementContext, name: &ObjectName) -> Result<Table, SqlError> {
+    let (home, privileges) = (cx.database_name(name.schema.as_deref())?, &cx.privileges);
+    privileges.check_table(&home, &name.name, Rights::SELECT, "SELECT")?;
+    let (database, table) = cx.known_table(&cx.services.schema(), name)?;
+    if !table.is_view() {
+        return Err(wrong_object(format!("'{database}.{}' is not VIEW", table.name)));
+    }
+    privileges.check_table(&home, &name.name, Rights::SHOW_VIEW, "SHOW VIEW")?;
+    Ok(Table::of_text(
+        &["View", "Create View", "character_set_client", "collation_connection"],
+        vec![vec![
+            text(table.name.as_str()),
+            text(show_create_view(&table, options_of(cx))),
+            text(table.default_collation().charset().name()),
+            text(table.default_collation().name()),
+        ]],
+    ))
+}
+
+pub(super) fn create_database(source: &Source, name: &str, if_not_exists: bool) -> Result<Table, SqlError> {
+    let database = source.schema.database(name).ok_or_else(|| unknown_database(name))?;
+    let sql = show_create_database(database, if_not_exists);
+    Ok(Table::of_text(&["Database", "Create Database"], vec![vec![text(database.name.as_str()), text(sql)]]))
+}

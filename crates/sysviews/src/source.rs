@@ -1,0 +1,107 @@
+//! What the rows of a table are computed from.
+
+use std::sync::Arc;
+
+use futures::TryStreamExt;
+use tidewater_accounts::Privileges;
+use tidewater_catalog::{DbInfo, InfoSchema, TableInfo};
+use tidewater_statement::StatementContext;
+use tidewater_statement::error::no_such_table;
+use tidewater_sysvars::Values;
+use tidewater_types::{Datum, ErrorCode, SqlError, TimeZone, Warning, WarningLevel, Warnings};
+
+use crate::{Filter, INFORMATION_SCHEMA, Node, Row};
+
+/// A table with its database.
+pub(crate) type Located<'s> = (&'s Arc<DbInfo>, &'s Arc<TableInfo>);
+
+/// The node and the reader of one scan. It holds no lock.
+#[derive(Clone)]
+pub struct Source {
+    /// The schema that the statement sees, without temporary tables.
+    pub schema: Arc<InfoSchema>,
+    /// What the reader may see.
+    pub privileges: Privileges,
+    /// The current time, in microseconds since the epoch.
+    pub now_micros: i64,
+    /// The reader's time zone.
+    pub time_zone: TimeZone,
+    /// The rows and columns that the reader needs.
+    pub filter: Arc<Filter>,
+    pub(crate) node: Arc<Node>,
+    /// `None` if the reader is not a session of this node.
+    pub(crate) connection: Option<u64>,
+    /// The session's variables.
+    pub(crate) session: Values,
+    pub(crate) warnings: Warnings,
+}
+
+impl Source {
+    /// Creates the source for a statement of this node.
+    pub fn new(node: &Arc<Node>, cx: &StatementContext, schema: Arc<InfoSchema>) -> Self {
+        Self {
+            schema,
+            connection: Some(cx.connection_id()),
+            session: cx.vars.values().clone(),
+            warnings: cx.warnings.shared(),
+            ..Self::without_session(node, cx.privileges.clone(), cx.vars.hot.time_zone.clone())
+        }
+    }
+
+    pub(crate) fn without_session(node: &Arc<Node>, privileges: Privileges, time_zone: TimeZone) -> Self {
+        Self {
+            schema: node.services.schema(),
+            privileges,
+            now_micros: node.services.clock.now_micros(),
+            time_zone,
+            filter: Arc::default(),
+            node: Arc::clone(node),
+            connection: None,
+            session: node.services.variables.values(),
+            warnings: Warnings::default(),
+        }
+    }
+
+    /// Converts microseconds since the epoch to a DATETIME in the reader's time zone, and 0 to NULL.
+    pub fn time(&self, micros: i64) -> Datum {
+        self.precise_time(micros / 1_000_000 * 1_000_000)
+    }
+
+    /// Like [`Self::time`], for a DATETIME(6).
+    pub fn precise_time(&self, micros: i64) -> Datum {
+        let is_valid = micros != 0 && tidewater_types::Time::from_micros_since_epoch(micros).is_some();
+        if is_valid { Datum::Time(self.time_zone.local_time(micros)) } else { Datum::Null }
+    }
+
+    /// Adds warning 1105 to the statement.
+    pub fn warn(&self, message: String) {
+        self.warnings.push(Warning {
+            level: WarningLevel::Warning,
+            code: ErrorCode::UnknownError.number(),
+            message,
+        });
+    }
+
+    /// Returns the microseconds that have passed since a time.
+    pub(crate) fn micros_since(&self, micros: i64) -> u64 {
+        u64::try_from(self.now_micros.saturating_sub(micros)).unwrap_or(0)
+    }
+
+    /// Returns the visible tables and views whose database and name the filter admits in these two columns.
+    pub(crate) fn tables(&self, [schema_column, name_column]: [&str; 2]) -> Vec<Located<'_>> {
+        self.schema
+            .databases()
+            .filter(|home| self.filter.admits_text(schema_column, home.name.as_str()))
+            .flat_map(|home| self.schema.tables(home.name.lower()).map(move |table| (home, table)))
+            .filter(|(_, table)| self.filter.admits_text(name_column, table.name.as_str()))
+            .filter(|(home, table)| self.privileges.sees_table(home.name.lower(), table.name.lower()))
+            .collect()
+    }
+
+    /// Reads a whole table of `information_schema`.
+    pub(crate) async fn read_all(&self, name: &str) -> Result<Vec<Row>, SqlError> {
+        let table = self.node.registry.named(INFORMATION_SCHEMA, name);
+        let table = table.ok_or_else(|| no_such_table(INFORMATION_SCHEMA, name))?;
+        table.read(Self { filter: Arc::default(), ..self.clone() })?.try_concat().await
+    }
+}

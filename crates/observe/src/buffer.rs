@@ -1,0 +1,94 @@
+//! Recent executions, accumulated per thread so that threads that run the same statement do not contend.
+//!
+//! This is the hot path: one uncontended lock, and one hash lookup for the statement and each table.
+
+use std::collections::HashMap;
+use std::hash::BuildHasher;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use foldhash::fast::FixedState;
+use parking_lot::{Mutex, MutexGuard};
+
+use crate::summary::SummaryKey;
+use crate::table_usage::UsageByPath;
+use crate::{Client, ClientKey, PlanCounts, StatementRecord, Totals};
+
+/// Further threads share buffers.
+const BUFFERS: usize = 16;
+const STATEMENTS_MAX: usize = 384;
+const PATHS_MAX: usize = 384;
+
+#[derive(Default)]
+pub(crate) struct Buffers([Aligned; BUFFERS]);
+
+#[derive(Default)]
+#[repr(align(128))]
+struct Aligned(Mutex<Buffer>);
+
+impl Buffers {
+    pub fn of_thread(&self) -> MutexGuard<'_, Buffer> {
+        static THREADS: AtomicUsize = AtomicUsize::new(0);
+        thread_local!(static INDEX: usize = THREADS.fetch_add(1, Ordering::Relaxed) % BUFFERS);
+        self.0[INDEX.with(|index| *index)].0.lock()
+    }
+
+    pub fn take_all(&self) -> impl Iterator<Item = Buffer> {
+        self.0.iter().map(|buffer| std::mem::take(&mut *buffer.0.lock()))
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Buffer {
+    pub statements: HashMap<BufferKey, Box<Executions>, FixedState>,
+    pub tables: UsageByPath,
+}
+
+impl Buffer {
+    pub fn is_full(&self) -> bool {
+        self.statements.len() >= STATEMENTS_MAX || self.tables.len() >= PATHS_MAX
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct BufferKey {
+    pub summary: SummaryKey,
+    host: u64,
+}
+
+impl BufferKey {
+    pub fn of(record: &StatementRecord<'_>) -> Self {
+        let (statement, hasher) = (&record.statement, FixedState::default());
+        let summary = SummaryKey {
+            statement: statement.fingerprint,
+            plan: record.plan_fingerprint,
+            database_and_user: hasher.hash_one((statement.database, statement.client.user)),
+        };
+        Self { summary, host: hasher.hash_one(statement.client.host) }
+    }
+}
+
+pub(crate) struct Executions {
+    pub client: ClientKey,
+    /// Of one execution.
+    pub plan: PlanCounts,
+    pub totals: Totals,
+}
+
+impl Executions {
+    pub fn new(record: &StatementRecord<'_>) -> Box<Self> {
+        let Client { user, host, .. } = record.statement.client;
+        Box::new(Self {
+            client: (Some((user.to_owned(), host.to_owned())), record.statement.kind),
+            plan: record
+                .plan
+                .map(|plan| PlanCounts::of(&tidewater_planner::PlanFacts::of(plan)))
+                .unwrap_or_default(),
+            totals: Totals::default(),
+        })
+    }
+
+    pub fn record(&mut self, record: &StatementRecord<'_>) -> PlanCounts {
+        self.totals.record(record, &self.plan);
+        self.plan
+    }
+}

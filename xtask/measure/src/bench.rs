@@ -12,6 +12,7 @@ mod load;
 pub mod oltp;
 mod operators;
 mod optimizer;
+mod recording;
 mod replica;
 mod servers;
 mod start;
@@ -35,7 +36,7 @@ pub struct Options {
     /// Seconds for each OLTP workload.
     #[arg(long, default_value_t = 10)]
     seconds: u32,
-    /// How often the servers take turns at each workload of `oltp`. Many short turns even out a noisy machine.
+    /// How often the servers take turns at each workload of `oltp` and `recording`. Short turns even out noise.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     turns: u32,
     /// Numbers of clients: 1 and 32 for the OLTP workloads, 1, 16 and 128 for the ladder if none are given.
@@ -63,6 +64,9 @@ pub struct Options {
     /// A program to measure in place of a fresh release build.
     #[arg(long)]
     program: Option<PathBuf>,
+    /// Another build of Tidewater that `oltp` compares with in place of MariaDB.
+    #[arg(long)]
+    baseline: Option<PathBuf>,
 }
 
 /// The benchmarks.
@@ -70,6 +74,8 @@ pub struct Options {
 enum What {
     /// sysbench workloads, transactions per second.
     Oltp,
+    /// sysbench workloads with the default recording of statements, relative to the same server without it.
+    Recording,
     /// Transactions per second that insert children of one parent row.
     Children,
     /// The 22 TPC-H queries, seconds; the answers of both servers are compared.
@@ -97,6 +103,10 @@ enum What {
 
 /// Builds what is to be measured, and measures it.
 pub fn run(options: Options) -> anyhow::Result<()> {
+    anyhow::ensure!(
+        options.baseline.is_none() || matches!(options.what, What::Oltp),
+        "only `bench oltp` takes --baseline"
+    );
     system::ensure_build_packages()?;
     if !matches!(options.what, What::Idle | What::Ladder | What::Replica | What::Operators | What::Plans) {
         system::ensure_bench_packages()?;
@@ -104,6 +114,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     let program = || command::release_program(options.program.as_deref());
     match options.what {
         What::Oltp => oltp::run(&options, &program()?),
+        What::Recording => recording::run(&options, &program()?),
         What::Children => children::run(&options, &program()?),
         What::Tpch => tpch_queries::run(&options, &program()?),
         What::Tpcds => tpcds::run(&options, &program()?),

@@ -11,7 +11,8 @@ use crate::command;
 /// The scripts that run unless others are named.
 pub const WORKLOADS: &str = "oltp_point_select,oltp_read_only,oltp_read_write,oltp_write_only,oltp_insert,\
     oltp_update_index,oltp_update_non_index,oltp_delete";
-const CLIENTS: [u32; 2] = [1, 32];
+/// The numbers of clients unless others are named.
+pub const CLIENTS: [u32; 2] = [1, 32];
 
 /// How sysbench is run.
 #[derive(Clone, Copy)]
@@ -39,7 +40,11 @@ pub struct Figures {
 
 /// Prepares both servers, lets them take turns, prints the table.
 pub fn run(options: &Options, program: &Path) -> anyhow::Result<()> {
-    let servers = [Server::tidewater(program)?, Server::mariadb()?];
+    let servers = [
+        Server::tidewater(program)?,
+        options.baseline.as_deref().map_or_else(Server::mariadb, Server::tidewater)?,
+    ];
+    let peer = if options.baseline.is_some() { "baseline" } else { "mariadb" };
     let Options { tables, rows, seconds, text, .. } = *options;
     let sysbench = Sysbench { tables, rows, seconds, text };
     for server in &servers {
@@ -48,7 +53,7 @@ pub fn run(options: &Options, program: &Path) -> anyhow::Result<()> {
         server.wait_until_idle()?;
     }
     println!(
-        "| workload | clients | tidewater tps | p95 ms | errors | mariadb tps | p95 ms | errors | ratio |"
+        "| workload | clients | tidewater tps | p95 ms | errors | {peer} tps | p95 ms | errors | ratio |"
     );
     println!("| --- | --- | --- | --- | --- | --- | --- | --- | --- |");
     let mut ratios = Vec::new();

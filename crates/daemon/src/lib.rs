@@ -1,13 +1,17 @@
 //! What every server process does: settings from a file under the command line, logs, runtimes, stopping in order.
 //!
-//! Floor 1, for the programs of the top floor. No component logic, no network.
+//! Floor 2, for the programs of the top floor. No component logic.
 //!
 //! # Invariants
 //! * **A setting that is not known is an error**, with the file and the line: a typing error must not become a default.
 //! * **Two runtimes**: work that takes long must never keep a packet waiting.
 //! * Ctrl-C and SIGTERM stop in order; nothing else ends a process on purpose.
 
-use std::io::{IsTerminal, Read};
+mod logs;
+mod option_file;
+mod telemetry;
+
+use std::io::Read;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -20,9 +24,11 @@ use serde::{Deserialize, Serialize};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
-use tracing_subscriber::EnvFilter;
 
 pub use bytesize::ByteSize as Size;
+pub use logs::announce;
+pub use option_file::parse_with_option_file;
+pub use telemetry::TelemetryOptions;
 
 /// How long tasks may go on after the stop.
 const NETWORK_PATIENCE: Duration = Duration::from_secs(1);
@@ -90,7 +96,7 @@ pub fn exit(program: &str, outcome: anyhow::Result<()>) -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("{program}: {}", explain(&error));
+            logs::announce_at(tracing::Level::ERROR, &format!("{program}: {}", explain(&error)));
             ExitCode::FAILURE
         }
     }
@@ -120,6 +126,17 @@ where
     T: DeserializeOwned + Serialize + Default,
     F: Future<Output = anyhow::Result<()>>,
 {
+    run_with(common, &TelemetryOptions::default(), log, change, work)
+}
+
+/// Like [`run`], with a log format and trace export.
+pub fn run_with<T: DeserializeOwned + Serialize + Default, F: Future<Output = anyhow::Result<()>>>(
+    common: &CommonOptions,
+    telemetry: &TelemetryOptions,
+    log: impl FnOnce(&mut T) -> &mut LogSettings,
+    change: impl FnOnce(&mut T),
+    work: impl FnOnce(T, Handle, CancellationToken) -> F,
+) -> anyhow::Result<()> {
     let mut settings: T = load_settings(common.config.as_deref())?;
     change(&mut settings);
     let log = log(&mut settings);
@@ -132,7 +149,7 @@ where
         return Ok(());
     }
     let with_parent = common.stop_with_stdin;
-    serve(&level, |compute, stop| {
+    serve_with(&level, telemetry, |compute, stop| {
         if with_parent {
             std::thread::spawn({
                 let stop = stop.clone();
@@ -152,25 +169,23 @@ pub fn serve<F>(log_level: &str, work: impl FnOnce(Handle, CancellationToken) ->
 where
     F: Future<Output = anyhow::Result<()>>,
 {
-    // It warns of every message to a member that is away, many times a second; what comes of it is logged by its users.
-    // Its API layer logs at ERROR what it also returns, such as a membership change that met a leader transfer and is
-    // retried. Fatal errors are logged by its core.
-    let filter = EnvFilter::try_new(format!("openraft=error,openraft::raft::=off,{log_level}"))
-        .with_context(|| format!("the log level {log_level:?}"))?;
-    let uses_color =
-        std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_ansi(uses_color)
-        .with_writer(std::io::stderr)
-        .init();
+    serve_with(log_level, &TelemetryOptions::default(), work)
+}
+
+/// Like [`serve`], with a log format and trace export.
+pub fn serve_with<F: Future<Output = anyhow::Result<()>>>(
+    log_level: &str,
+    telemetry: &TelemetryOptions,
+    work: impl FnOnce(Handle, CancellationToken) -> F,
+) -> anyhow::Result<()> {
+    logs::start(log_level, telemetry.log_format)?;
     allow_all_files();
     let compute = runtime("compute", false)?;
     let network = runtime("network", true)?;
     let outcome = network.block_on(async {
         let stop = CancellationToken::new();
         tokio::spawn(cancel_on_signal(stop.clone()));
-        work(compute.handle().clone(), stop).await
+        telemetry.export_during(Box::pin(work(compute.handle().clone(), stop))).await
     });
     network.shutdown_timeout(NETWORK_PATIENCE);
     compute.shutdown_background();

@@ -65,6 +65,9 @@ pub static METRICS: &[Metric] = &[
     counter("tidewater_txn_region_errors_total", &[], "Requests that a store rejected with a region error."),
 ];
 
+/// The [layers](Metric::layer) of a SQL node.
+pub const SQL_LAYERS: &[&str] = &["server", "statement", "executor", "distsql", "txn", "ddl"];
+
 /// The description of a metric.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]

@@ -11,6 +11,7 @@
 //! # Tour
 //! [`METRICS`] describes every metric. [`start_sampling`] copies them into the [`History`]. [`recent_logs`] returns
 //! what [`record_log`] was given. The feature `profile` adds `cpu_profile`, `heap_profile` and `profile_routes`.
+//! The feature `export` adds `OtlpExporter` and `LogService`.
 //!
 //! ```
 //! tidewater_telemetry::record_log("WARN", "example", "disk almost full");
@@ -19,15 +20,23 @@
 
 mod catalog;
 mod history;
+#[cfg(feature = "export")]
+mod log_service;
 mod logs;
+#[cfg(feature = "export")]
+mod otlp;
 #[cfg(feature = "profile")]
 mod profile;
 mod sampler;
 mod scrape;
 
-pub use catalog::{METRICS, Metric, MetricKind};
+pub use catalog::{METRICS, Metric, MetricKind, SQL_LAYERS};
 pub use history::{History, MetricPoint, Overview, history};
+#[cfg(feature = "export")]
+pub use log_service::LogService;
 pub use logs::{LOG_METHOD, LogLine, recent_logs, record_log};
+#[cfg(feature = "export")]
+pub use otlp::{OtlpEndpoint, OtlpExporter};
 #[cfg(feature = "profile")]
 pub use profile::{Profile, ProfileError, SamplingAllocator, cpu_profile, heap_profile, profile_routes};
 pub use sampler::{start_sampling, watch_disk};

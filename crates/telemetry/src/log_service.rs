@@ -1,0 +1,62 @@
+//! Carries the log lines of stores and PD members to SQL nodes.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use tidewater_proto::{PeerError, PeerStream, SqlPeerConnector, SqlPeerService, TransportError};
+
+use crate::{LOG_METHOD, recent_logs};
+
+/// Serves [`LOG_METHOD`] on the gRPC port of a store or PD member.
+pub struct LogService;
+
+impl LogService {
+    /// These ports already serve all data to their clients. Cluster TLS protects them, not a secret.
+    pub const NO_SECRET: [u8; 32] = [0; 32];
+
+    /// Returns a connector that sends [`LOG_METHOD`] through `components` and all other calls through `sql_nodes`.
+    pub fn connector(
+        sql_nodes: Arc<dyn SqlPeerConnector>,
+        components: Arc<dyn SqlPeerConnector>,
+    ) -> Arc<dyn SqlPeerConnector> {
+        Arc::new(Connectors { sql_nodes, components })
+    }
+}
+
+#[async_trait]
+impl SqlPeerService for LogService {
+    async fn call(&self, method: &str, _: Bytes) -> Result<PeerStream, PeerError> {
+        if method != LOG_METHOD {
+            return Err(PeerError::Unsupported);
+        }
+        let lines = serde_json::to_vec(&recent_logs()).map_err(|error| PeerError::Failed(error.to_string()));
+        Ok(Box::pin(futures::stream::iter([lines.map(Bytes::from)])))
+    }
+}
+
+#[derive(Clone)]
+struct Connectors {
+    sql_nodes: Arc<dyn SqlPeerConnector>,
+    components: Arc<dyn SqlPeerConnector>,
+}
+
+impl SqlPeerConnector for Connectors {
+    fn connect(&self, address: &str) -> Result<Arc<dyn SqlPeerService>, TransportError> {
+        Ok(Arc::new(Peer { connectors: self.clone(), address: address.to_owned() }))
+    }
+}
+
+struct Peer {
+    connectors: Connectors,
+    address: String,
+}
+
+#[async_trait]
+impl SqlPeerService for Peer {
+    async fn call(&self, method: &str, payload: Bytes) -> Result<PeerStream, PeerError> {
+        let connector =
+            if method == LOG_METHOD { &self.connectors.components } else { &self.connectors.sql_nodes };
+        connector.connect(&self.address).map_err(PeerError::Transport)?.call(method, payload).await
+    }
+}

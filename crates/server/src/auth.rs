@@ -52,7 +52,7 @@ pub struct Claim {
     pub plugin: String,
     /// The proof.
     pub proof: Vec<u8>,
-    /// Whether the connection is encrypted.
+    /// Whether the connection is encrypted or a Unix socket.
     pub secure: bool,
     /// The major version of MySQL's client library, where the client says that it uses that.
     pub library: Option<u32>,

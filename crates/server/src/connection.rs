@@ -34,6 +34,7 @@ pub struct Peer {
     pub host: String,
     /// Address with port.
     pub address: String,
+    pub is_unix_socket: bool,
 }
 
 /// Serves a client until it leaves, is killed, or the server stops.
@@ -46,7 +47,7 @@ pub async fn serve(
 ) {
     let mut stream = PacketStream::new(transport);
     let connection_id = shared.db.processes().next_connection_id();
-    let greeted = handshake::welcome(&mut stream, &shared, connection_id, &peer.host, &peer.address);
+    let greeted = handshake::welcome(&mut stream, &shared, connection_id, &peer);
     let welcome = match tokio::time::timeout(shared.login_timeout(), greeted).await {
         Ok(Ok(welcome)) if place.is_extra && !welcome.session.is_connection_administrator() => {
             end(&mut stream, &ConnectionError::Refused(too_many_connections())).await;
@@ -74,6 +75,7 @@ pub async fn serve(
         session: welcome.session,
         capabilities: welcome.capabilities,
         nonce: welcome.nonce,
+        is_secure: welcome.options.tls.is_some() || peer.is_unix_socket,
         options: welcome.options,
         statements: BTreeMap::new(),
         payload: Vec::new(),
@@ -132,6 +134,7 @@ pub(crate) struct Connection {
     capabilities: CapabilityFlags,
     nonce: [u8; NONCE_LEN],
     options: SessionOptions,
+    is_secure: bool,
     multi_statements: bool,
     statements: BTreeMap<u32, prepared::Statement>,
     /// Scratch space for one outgoing packet.
@@ -344,6 +347,7 @@ impl Connection {
     }
 
     fn send_error(&mut self, error: &SqlError) -> Result<(), ConnectionError> {
+        metrics::counter!("tidewater_server_errors_total").increment(1);
         packets::error(&mut self.payload, error, self.session.results_charset());
         Ok(self.stream.queue(&self.payload)?)
     }
@@ -398,7 +402,7 @@ impl Connection {
         })?;
         let claim = Claim {
             host: self.options.client_host.clone(),
-            secure: self.options.tls.is_some(),
+            secure: self.is_secure,
             library: handshake::library_version(&self.options.attributes),
             ..parsed.claim
         };

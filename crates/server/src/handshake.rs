@@ -12,6 +12,7 @@ use tidewater_session::{Database, Session, SessionOptions};
 use tidewater_types::{Collation, ErrorCode, SqlError};
 
 use crate::auth::{self, AuthError, Claim};
+use crate::connection::Peer;
 use crate::error::ConnectionError;
 use crate::packet::{PacketStream, TlsFacts};
 use crate::packets;
@@ -68,8 +69,7 @@ pub async fn welcome(
     stream: &mut PacketStream,
     shared: &Arc<Shared>,
     connection_id: u64,
-    host: &str,
-    address: &str,
+    peer: &Peer,
 ) -> Result<Welcome, ConnectionError> {
     let nonce = shared.nonce();
     let capabilities = offered(shared.tls.is_some());
@@ -90,14 +90,15 @@ pub async fn welcome(
         tls = Some(start_tls(stream, shared, &response).await?);
         response = stream.read().await?.to_vec();
     }
-    if tls.is_none() && shared.db.global_variable("require_secure_transport").as_deref() == Some("ON") {
+    let secure = tls.is_some() || peer.is_unix_socket;
+    if !secure && shared.db.global_variable("require_secure_transport").as_deref() == Some("ON") {
         return Err(ConnectionError::Refused(SqlError::with(ErrorCode::SecureTransportRequired, &[])));
     }
     let (claim, mut options, capabilities) = parse_response(&response, capabilities)?;
-    let claim = Claim { host: host.to_owned(), secure: tls.is_some(), ..claim };
+    let claim = Claim { host: peer.host.clone(), secure, ..claim };
     options.connection_id = Some(connection_id);
-    options.client_host = host.to_owned();
-    options.client_address = address.to_owned();
+    options.client_host.clone_from(&peer.host);
+    options.client_address.clone_from(&peer.address);
     options.tls = tls.map(|facts| (facts.protocol, facts.cipher));
 
     let account = auth::authenticate(stream, &shared.db, &shared.auth, &nonce, claim).await.map_err(

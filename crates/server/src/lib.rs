@@ -41,6 +41,7 @@ mod parameters;
 mod presence;
 mod rows;
 mod server;
+mod socket;
 mod status;
 mod tls;
 
@@ -48,6 +49,7 @@ pub use login::{authenticate_administrator, login};
 pub use packet::{FLUSH_BYTES, LOGIN_PACKET_BYTES};
 pub use rows::{RowError, RowFormat, encode_chunk};
 pub use server::{Server, ServerError, ServerOptions};
+pub use socket::SocketFile;
 pub use status::status_report;
 pub use tidewater_session::ThreadSleeper;
 pub use tls::{TlsError, TlsSettings};

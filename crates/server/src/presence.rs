@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tidewater_session::Process;
-use tokio::net::TcpStream;
 
 /// A second handle of a connection's socket, which is asked from outside of the connection's task. It closes with the
 /// connection: as long as it is open the client would wait for an end.
@@ -13,7 +12,7 @@ pub struct Presence(Option<Arc<OwnedFd>>);
 
 impl Presence {
     /// Of this socket's other end. Without a handle to spare, a client that leaves is noticed later.
-    pub fn of(socket: &TcpStream) -> Self {
+    pub fn of(socket: &impl AsFd) -> Self {
         Self(socket.as_fd().try_clone_to_owned().ok().map(Arc::new))
     }
 
@@ -35,6 +34,8 @@ fn is_open(socket: &OwnedFd) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use tokio::net::TcpStream;
+
     use super::*;
 
     #[tokio::test]

@@ -1,6 +1,7 @@
 //! Listening, accepting, and stopping.
 
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,7 +23,7 @@ use crate::connection::{self, Peer};
 use crate::packet::{PacketStream, Transport};
 use crate::presence::Presence;
 use crate::tls::{self, TlsError, TlsSettings};
-use crate::{handshake, packets};
+use crate::{SocketFile, handshake, packets};
 
 /// Connections that are open when the server stops have this long to finish their statement and transaction.
 const DRAIN_TIME: Duration = Duration::from_secs(5);
@@ -110,6 +111,7 @@ impl Shared {
 pub struct Server {
     shared: Arc<Shared>,
     listener: TcpListener,
+    socket: Option<SocketFile>,
     tasks: TaskTracker,
 }
 
@@ -129,7 +131,18 @@ impl Server {
         let listener = TcpListener::bind(address)
             .await
             .map_err(|source| ServerError::Bind { address: address.to_owned(), source })?;
-        Ok(Self { shared: Arc::new(Self::shared(options, client_ca)?), listener, tasks: TaskTracker::new() })
+        Ok(Self {
+            shared: Arc::new(Self::shared(options, client_ca)?),
+            listener,
+            socket: None,
+            tasks: TaskTracker::new(),
+        })
+    }
+
+    /// Also accepts clients on a Unix socket. Their host is `localhost`, and their transport counts as secure.
+    pub fn with_socket(self, socket: SocketFile) -> Self {
+        self.shared.db.set_variable_default("socket", &socket.path.to_string_lossy());
+        Self { socket: Some(socket), ..self }
     }
 
     fn shared(options: ServerOptions, client_ca: Option<&Path>) -> Result<Shared, ServerError> {
@@ -167,17 +180,15 @@ impl Server {
     pub async fn run(self, stop: CancellationToken) {
         let monitor = tokio::spawn(self.shared.db.clone().monitor_statements());
         loop {
-            tokio::select! {
-                biased;
+            let accepted = tokio::select! {
                 () = stop.cancelled() => break,
-                accepted = self.listener.accept() => match accepted {
-                    Ok((socket, peer)) => self.accept(socket, peer),
-                    // Out of file descriptors, or a client that left again: neither ends the server.
-                    Err(error) => {
-                        tracing::warn!(%error, "cannot accept a connection");
-                        tokio::time::sleep(Duration::from_millis(10)).await;
-                    }
-                },
+                accepted = self.listener.accept() => accepted.map(|(socket, peer)| self.accept(socket, peer)),
+                accepted = self.accept_local() => accepted,
+            };
+            // Out of file descriptors, or a client that left again: neither ends the server.
+            if let Err(error) = accepted {
+                tracing::warn!(%error, "cannot accept a connection");
+                tokio::time::sleep(Duration::from_millis(10)).await;
             }
         }
         self.drain().await;
@@ -189,13 +200,31 @@ impl Server {
         if let Err(error) = socket.set_nodelay(true) {
             tracing::debug!(%error, "cannot set TCP_NODELAY");
         }
-        let peer = Peer { host: peer.ip().to_canonical().to_string(), address: peer.to_string() };
+        let peer = Peer {
+            host: peer.ip().to_canonical().to_string(),
+            address: peer.to_string(),
+            is_unix_socket: false,
+        };
+        self.spawn(socket, peer);
+    }
+
+    async fn accept_local(&self) -> std::io::Result<()> {
+        let Some(file) = &self.socket else { return std::future::pending().await };
+        let (socket, _) = file.listener.accept().await?;
+        self.spawn(
+            socket,
+            Peer { host: "localhost".to_owned(), address: "localhost".to_owned(), is_unix_socket: true },
+        );
+        Ok(())
+    }
+
+    fn spawn(&self, socket: impl Transport + AsFd + 'static, peer: Peer) {
         let (shared, presence) = (self.shared.clone(), Presence::of(&socket));
         self.tasks.spawn(async move { serve(shared, Box::new(socket), peer, presence).await });
     }
 
     async fn drain(self) {
-        drop(self.listener);
+        drop((self.listener, self.socket));
         self.shared.stopping.cancel();
         self.tasks.close();
         if tokio::time::timeout(DRAIN_TIME, self.tasks.wait()).await.is_err() {
@@ -237,14 +266,15 @@ impl Place {
         let before = shared.connections.fetch_add(1, Ordering::Relaxed);
         let limit = shared.max_connections();
         let place = Self { shared: shared.clone(), is_extra: before == limit };
-        metrics::gauge!("tidewater_server_connections").set(before as f64 + 1.0);
+        metrics::gauge!("tidewater_server_connections").increment(1);
+        metrics::gauge!("tidewater_server_max_connections").set(limit as f64);
         (before <= limit).then_some(place)
     }
 }
 
 impl Drop for Place {
     fn drop(&mut self) {
-        let before = self.shared.connections.fetch_sub(1, Ordering::Relaxed);
-        metrics::gauge!("tidewater_server_connections").set(before as f64 - 1.0);
+        self.shared.connections.fetch_sub(1, Ordering::Relaxed);
+        metrics::gauge!("tidewater_server_connections").decrement(1);
     }
 }

@@ -28,6 +28,13 @@ pub enum TlsSettings {
     Off,
 }
 
+impl TlsSettings {
+    /// Checks that a server could start with these files and this client CA.
+    pub fn verify(&self, client_ca: Option<&Path>) -> Result<(), TlsError> {
+        acceptor(self, client_ca).map(drop)
+    }
+}
+
 /// Why TLS could not be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {

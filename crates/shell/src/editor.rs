@@ -1,0 +1,123 @@
+//! Reads lines and passwords from the terminal.
+
+use std::io::{self, Stdin, Write};
+
+use liner::{Buffer, Completer, Context, Emacs, EventKind, KeyMap, Prompt};
+use termion::event::{Event, Key};
+use termion::input::{Events, TermRead};
+use termion::raw::IntoRawMode;
+
+use crate::completion::is_word_character;
+use crate::history::{self, HistoryFile};
+
+/// With bracketed paste, a pasted tab does not complete and a pasted line feed does not execute.
+const BRACKETED_PASTE_ON: &[u8] = b"\x1b[?2004h";
+const BRACKETED_PASTE_OFF: &[u8] = b"\x1b[?2004l";
+const PASTE_START: &[u8] = b"\x1b[200~";
+const PASTE_END: &[u8] = b"\x1b[201~";
+
+pub(crate) struct Editor {
+    context: Context,
+    /// Kept between lines, because it reads ahead.
+    events: Events<Stdin>,
+    file: Option<HistoryFile>,
+}
+
+impl Editor {
+    pub fn new() -> Self {
+        let context = Context { word_divider_fn: Box::new(words), ..Context::new() };
+        let mut editor = Self { context, events: io::stdin().events(), file: HistoryFile::locate() };
+        let entries = editor.with_file(HistoryFile::load).unwrap_or_default();
+        editor.context.history.buffers.extend(entries.into_iter().map(Buffer::from));
+        editor
+    }
+
+    /// `complete` receives the text before a word, and the word. Ctrl-C and Ctrl-D return the errors `Interrupted` and
+    /// `UnexpectedEof`.
+    pub fn read(
+        &mut self,
+        prompt: &str,
+        complete: impl FnMut(&str, &str) -> Vec<String>,
+    ) -> io::Result<String> {
+        let mut terminal = io::stdout().into_raw_mode()?;
+        terminal.write_all(BRACKETED_PASTE_ON)?;
+        let line = self.edit(prompt, &mut Completion { complete, before_cursor: String::new() });
+        terminal.write_all(BRACKETED_PASTE_OFF)?;
+        terminal.flush()?;
+        line
+    }
+
+    fn edit(&mut self, prompt: &str, completer: &mut impl Completer) -> io::Result<String> {
+        let mut line = liner::Editor::new(io::stdout(), Prompt::from(prompt), None, &mut self.context)?;
+        let (mut keys, mut pasted) = (Emacs::new(), None::<String>);
+        for event in &mut self.events {
+            match (event?, &mut pasted) {
+                (Event::Unsupported(code), _) if code == PASTE_START => pasted = Some(String::new()),
+                (Event::Unsupported(code), _) if code == PASTE_END => {
+                    line.insert_str_after_cursor(&pasted.take().unwrap_or_default())?;
+                }
+                (Event::Key(Key::Char(character)), Some(text)) => text.push(character),
+                (Event::Key(key), _) if keys.handle_key(key, &mut line, completer)? => return Ok(line.into()),
+                _ => {}
+            }
+        }
+        Err(io::ErrorKind::UnexpectedEof.into())
+    }
+
+    pub fn remember(&mut self, entry: &str) -> io::Result<()> {
+        if history::is_recordable(entry) {
+            self.context.history.push(entry.into())?;
+            self.with_file(|file| file.append(entry));
+        }
+        Ok(())
+    }
+
+    fn with_file<T>(&mut self, access: impl FnOnce(&HistoryFile) -> io::Result<T>) -> Option<T> {
+        let outcome = access(self.file.as_ref()?);
+        if let Err(error) = &outcome {
+            eprintln!("The history will not be saved: {error}");
+            self.file = None;
+        }
+        outcome.ok()
+    }
+}
+
+/// Asks on the controlling terminal, so that a script can still arrive on standard input.
+pub(crate) fn read_password() -> io::Result<String> {
+    let no_terminal =
+        |_| io::Error::other("there is no terminal to ask for the password; set TIDEWATER_PASSWORD");
+    let mut input = termion::get_tty().map_err(no_terminal)?;
+    let mut terminal = input.try_clone()?.into_raw_mode()?;
+    write!(terminal, "Password: ")?;
+    let password = input.read_line()?;
+    write!(terminal, "\r\n")?;
+    password.ok_or_else(|| io::ErrorKind::Interrupted.into())
+}
+
+struct Completion<F> {
+    complete: F,
+    before_cursor: String,
+}
+
+impl<F: FnMut(&str, &str) -> Vec<String>> Completer for Completion<F> {
+    fn completions(&mut self, word: &str) -> Vec<String> {
+        (self.complete)(self.before_cursor.trim_end_matches(is_word_character), word)
+    }
+
+    fn on_event<W: Write>(&mut self, event: liner::Event<'_, '_, W>) {
+        if let EventKind::BeforeComplete = event.kind {
+            self.before_cursor = event.editor.current_buffer().range(0, event.editor.cursor());
+        }
+    }
+}
+
+fn words(buffer: &Buffer) -> Vec<(usize, usize)> {
+    let mut words: Vec<(usize, usize)> = Vec::new();
+    for (index, _) in buffer.chars().enumerate().filter(|(_, character)| is_word_character(**character)) {
+        match words.last_mut() {
+            Some((_, end)) if *end == index => *end += 1,
+            _ => words.push((index, index + 1)),
+        }
+    }
+    words
+}

@@ -10,13 +10,14 @@ use anyhow::Context;
 use clap::Args;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
-use tidewater_daemon::{CommonOptions, reachable, set};
+use tidewater_daemon::{CommonOptions, TelemetryOptions, announce, reachable, set};
 use tidewater_pd::{FileStorage, Member, MemberError};
 use tidewater_raft::FileDevice;
 use tidewater_rpc::{
     ChannelOptions, GrpcPeerConnector, RpcServer, StatusPages, install_metrics, pd_leader_pages,
-    pd_member_routes, pd_peer_routes,
+    pd_member_routes, pd_peer_routes, sql_peer_routes,
 };
+use tidewater_telemetry::{LogService, profile_routes, start_sampling, watch_disk};
 use tidewater_types::clock::SystemClock;
 use tokio_util::sync::CancellationToken;
 
@@ -30,6 +31,8 @@ const ADVERTISED: &str = "--advertise-client-urls or --advertise-peer-urls";
 pub struct Options {
     #[command(flatten)]
     common: CommonOptions,
+    #[command(flatten)]
+    telemetry: TelemetryOptions,
     /// This member's name.
     #[arg(long)]
     name: Option<String>,
@@ -78,8 +81,9 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         set(&mut settings.initial_cluster_token, options.initial_cluster_token);
         set(&mut settings.join, options.join);
     };
-    tidewater_daemon::run(
+    tidewater_daemon::run_with(
         &common,
+        &options.telemetry,
         |settings| &mut settings.log,
         change,
         |settings, _, stop| serve(settings, stop),
@@ -90,6 +94,10 @@ pub fn run(options: Options) -> anyhow::Result<()> {
 pub fn serve(settings: Settings, stop: CancellationToken) -> BoxFuture<'static, anyhow::Result<()>> {
     Box::pin(async move {
         let metrics = install_metrics();
+        watch_disk(&settings.data_dir);
+        if let Some(metrics) = metrics.clone() {
+            start_sampling(&["pd", "raft"], move || metrics.render());
+        }
         let ports = Ports::bind(&settings).await?;
         let folder = settings.data_dir.clone();
         let left = || format!("cannot use the data in {}; it was left as it is", folder.display());
@@ -109,11 +117,14 @@ pub fn serve(settings: Settings, stop: CancellationToken) -> BoxFuture<'static, 
         let router = routes.axum_router_mut();
         let leading = member.clone();
         let placement = tidewater_pd_http::pages(move || leading.driver());
-        *router =
-            std::mem::take(router).merge(pages.router()).merge(pd_leader_pages(placement, member.clone()));
+        *router = std::mem::take(router)
+            .merge(pages.router())
+            .merge(profile_routes())
+            .merge(sql_peer_routes(Arc::new(LogService), LogService::NO_SECRET))
+            .merge(pd_leader_pages(placement, member.clone()));
         let told = async {
             member.ready().await?;
-            eprintln!("The placement driver {} is ready: {}", settings.name, ports.url);
+            announce(format!("The placement driver {} is ready: {}", settings.name, ports.url));
             tracing::info!(data = %folder.display(), "serving");
             stop.cancelled().await;
             // Clients need not wait for the others to miss this one.
@@ -142,7 +153,7 @@ pub fn serve(settings: Settings, stop: CancellationToken) -> BoxFuture<'static, 
         }
         member.stop().await;
         outcome?;
-        eprintln!("The placement driver {} has stopped.", settings.name);
+        announce(format!("The placement driver {} has stopped.", settings.name));
         Ok(())
     })
 }

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use tidewater_daemon::announce;
 use tidewater_session::{Database, NewDatabase};
 
 /// Length of a password that the server makes: 20 characters out of 64 are 120 random bits.
@@ -30,12 +31,12 @@ impl FirstStart {
     pub fn report(&self, database: &Database, address: IpAddr) {
         match &self.0.root_password {
             Some(password) if database.was_made() => {
-                eprintln!(
+                announce(format!(
                     "  password: {password} is the password of root. It is shown only now; change it with"
-                );
-                eprintln!("            ALTER USER 'root'@'%' IDENTIFIED BY '...';");
+                ));
+                announce("            ALTER USER 'root'@'%' IDENTIFIED BY '...';");
             }
-            Some(_) => eprintln!("  The data was there already: its defaults and accounts are as they were."),
+            Some(_) => announce("  The data was there already: its defaults and accounts are as they were."),
             None => {}
         }
         if address.is_loopback() {
@@ -43,7 +44,7 @@ impl FirstStart {
         }
         for statement in database.missing_passwords() {
             tracing::warn!(%statement, "an account without a password is open to other machines");
-            eprintln!("  WARNING:  others can log in without a password. Run: {statement};");
+            announce(format!("  WARNING:  others can log in without a password. Run: {statement};"));
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The SQL node's process: settings, wiring, start and stop. No logic.
 
 mod first_start;
+mod frontend;
 mod settings;
 mod version;
 
@@ -8,18 +9,18 @@ use std::sync::Arc;
 
 use clap::Args;
 use futures::future::BoxFuture;
-use tidewater_daemon::{CommonOptions, set};
-use tidewater_rpc::{
-    ChannelOptions, GrpcConnector, GrpcPd, Security, StatusPages, StatusServer, install_metrics,
-};
-use tidewater_server::{Server, ServerOptions, TlsSettings, status_report};
+use tidewater_daemon::{CommonOptions, TelemetryOptions, announce, set};
+use tidewater_rpc::{ChannelOptions, GrpcConnector, GrpcPd, StatusPages, install_metrics};
+use tidewater_server::status_report;
 use tidewater_session::{Database, DatabaseOptions, TableSplit};
+use tidewater_telemetry::{SQL_LAYERS, start_sampling};
 use tidewater_txn::{TxnClient, TxnConfig};
 use tidewater_types::clock::{SystemClock, WallClock};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 pub use first_start::FirstStart;
+pub use frontend::{Frontend, FrontendOptions};
 pub use settings::Settings;
 pub use version::parse_server_version;
 
@@ -31,6 +32,8 @@ const SERVER_VERSION: &str = concat!("8.0.11-Tidewater-v", env!("CARGO_PKG_VERSI
 pub struct Options {
     #[command(flatten)]
     common: CommonOptions,
+    #[command(flatten)]
+    telemetry: TelemetryOptions,
     /// Address to listen on.
     #[arg(long)]
     host: Option<String>,
@@ -49,6 +52,8 @@ pub struct Options {
     /// Give a cluster that is used for the first time MySQL's defaults, and `root` a password.
     #[arg(long)]
     mysql_defaults: bool,
+    #[command(flatten)]
+    frontend: FrontendOptions,
 }
 
 /// Runs the SQL node until Ctrl-C or SIGTERM.
@@ -62,7 +67,8 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         set(&mut settings.path, options.path);
         settings.mysql_defaults |= options.mysql_defaults;
     };
-    tidewater_daemon::run(&common, |settings| &mut settings.log, change, serve)
+    let serve = |settings, compute, stop| serve_with(settings, options.frontend, compute, stop);
+    tidewater_daemon::run_with(&common, &options.telemetry, |settings| &mut settings.log, change, serve)
 }
 
 /// Runs the SQL node within a runtime until it is told to stop.
@@ -71,12 +77,26 @@ pub fn serve(
     compute: Handle,
     stop: CancellationToken,
 ) -> BoxFuture<'static, anyhow::Result<()>> {
+    serve_with(settings, FrontendOptions::default(), compute, stop)
+}
+
+/// Like [`serve`], with the options that the settings file lacks.
+pub fn serve_with(
+    settings: Settings,
+    options: FrontendOptions,
+    compute: Handle,
+    stop: CancellationToken,
+) -> BoxFuture<'static, anyhow::Result<()>> {
     Box::pin(async move {
+        options.check(&settings).await?;
         let server_version = match settings.server_version.as_str() {
             "" => SERVER_VERSION.to_owned(),
             own => parse_server_version(own).map_err(anyhow::Error::msg)?,
         };
         let metrics = install_metrics();
+        if let Some(metrics) = metrics.clone() {
+            start_sampling(SQL_LAYERS, move || metrics.render());
+        }
         let channels = ChannelOptions { security: settings.security.cluster(), ..ChannelOptions::default() };
         let endpoints: Vec<String> = settings.path.split(',').map(|each| each.trim().to_owned()).collect();
         let Some(pd) = GrpcPd::wait_for(&endpoints, channels.clone(), &stop).await? else { return Ok(()) };
@@ -103,45 +123,19 @@ pub fn serve(
          // A store of the same process may have refused to start, and its reason is shown when all parts have ended.
          () = stop.cancelled() => return Ok(()),
         };
-        database.set_variable_default("secure_file_priv", &settings.secure_file_priv);
-        let tls = match settings.security.ssl_cert.as_os_str().is_empty() {
-            true => TlsSettings::SelfSigned,
-            false => TlsSettings::Files {
-                certificate: settings.security.ssl_cert.clone(),
-                key: settings.security.ssl_key.clone(),
-            },
-        };
-        let options = ServerOptions {
-            tls,
-            max_connections: settings.max_server_connections,
-            ..ServerOptions::new(database.clone(), tidewater_daemon::secret_seed()?)
-        };
-        let client_ca = Some(settings.security.ssl_ca.as_path()).filter(|path| !path.as_os_str().is_empty());
-        let address = format!("{}:{}", settings.host, settings.port);
-        let server = Server::bind_with_client_ca(&address, options, client_ca).await?;
-        let host = if settings.status.status_host.is_empty() {
-            &settings.host
-        } else {
-            &settings.status.status_host
-        };
-        let pages = StatusPages::new(status_report(database.clone()), metrics)
-            .with_health_check(txn, |txn| async move { txn.check_health().await });
-        let status_address = format!("{host}:{}", settings.status.status_port);
-        let status = StatusServer::bind(&status_address, Security::default(), pages).await?;
-        let (sql, http) = (server.local_addr()?, status.local_addr()?);
-        database.announce(&sql.to_string(), &http.to_string());
-        eprintln!(
+        let pages = StatusPages::new(status_report(database.clone()), metrics);
+        let frontend = Frontend::bind(&settings, &options, &database, &txn, pages, stop).await?;
+        let Frontend { sql, http, .. } = frontend;
+        announce(format!(
             "The SQL node is ready: mariadb -h {} -P {} -u root (status: http://{http}/status)",
             sql.ip(),
             sql.port()
-        );
+        ));
+        announce(format!("  dashboard: http://{http}/dashboard/"));
         first_start.report(&database, sql.ip());
-        let status = tokio::spawn(status.run(stop.clone()));
-        server.run(stop.clone()).await;
-        stop.cancel();
-        let _ = status.await;
+        frontend.run().await;
         database.close().await;
-        eprintln!("The SQL node has stopped.");
+        announce("The SQL node has stopped.");
         Ok(())
     })
 }

@@ -2,10 +2,11 @@
 
 use clap::Parser;
 use tidewater_sql_server::Options;
+use tidewater_telemetry::SamplingAllocator;
 
 /// Small, short-lived allocations on many threads are most of what a server asks for.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: SamplingAllocator<mimalloc::MiMalloc> = SamplingAllocator(mimalloc::MiMalloc);
 
 /// The SQL layer as a server: MySQL clients in front, a cluster of stores behind.
 #[derive(Parser)]

@@ -1,10 +1,11 @@
 //! The settings file of the SQL node; names are TiDB's where the meaning is.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use tidewater_daemon::LogSettings;
 use tidewater_rpc::Security;
+use tidewater_server::TlsSettings;
 
 /// All settings of the SQL node.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -87,7 +88,32 @@ impl Default for Status {
     }
 }
 
+impl Settings {
+    pub(crate) fn sql_address(&self) -> String {
+        format!("{}:{}", self.host, self.port)
+    }
+
+    pub(crate) fn status_host(&self) -> &str {
+        if self.status.status_host.is_empty() { &self.host } else { &self.status.status_host }
+    }
+
+    pub(crate) fn status_address(&self) -> String {
+        format!("{}:{}", self.status_host(), self.status.status_port)
+    }
+}
+
 impl SqlSecurity {
+    pub(crate) fn tls(&self) -> TlsSettings {
+        match self.ssl_cert.as_os_str().is_empty() {
+            true => TlsSettings::SelfSigned,
+            false => TlsSettings::Files { certificate: self.ssl_cert.clone(), key: self.ssl_key.clone() },
+        }
+    }
+
+    pub(crate) fn client_ca(&self) -> Option<&Path> {
+        Some(self.ssl_ca.as_path()).filter(|path| !path.as_os_str().is_empty())
+    }
+
     /// TLS between components.
     pub fn cluster(&self) -> Security {
         Security {

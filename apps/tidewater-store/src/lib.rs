@@ -13,14 +13,15 @@ use anyhow::{Context, anyhow, ensure};
 use clap::Args;
 use futures::future::BoxFuture;
 use serde_json::json;
-use tidewater_daemon::{CommonOptions, reachable, set};
+use tidewater_daemon::{CommonOptions, TelemetryOptions, announce, reachable, set};
 use tidewater_kv::{EngineError, Node, NodeError, RocksEngine, VerifiedEngine};
 use tidewater_proto::{PdError, PdService};
 use tidewater_raft::{DeviceError, RocksDevice, Spools};
 use tidewater_rpc::{
     ChannelOptions, GrpcConnector, GrpcPd, RpcServer, StatusPages, StatusServer, install_metrics,
-    store_routes,
+    sql_peer_routes, store_routes,
 };
+use tidewater_telemetry::{LogService, profile_routes, start_sampling, watch_disk};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -35,6 +36,8 @@ const HAND_OVER_PATIENCE: Duration = Duration::from_secs(5);
 pub struct Options {
     #[command(flatten)]
     common: CommonOptions,
+    #[command(flatten)]
+    telemetry: TelemetryOptions,
     /// Where to listen for clients; port 0 takes a free one.
     #[arg(long, short = 'A')]
     addr: Option<String>,
@@ -71,7 +74,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         set(&mut settings.pd.endpoints, options.pd_endpoints);
         settings.server.labels.extend(options.labels.unwrap_or_default());
     };
-    tidewater_daemon::run(&common, |settings| &mut settings.log, change, serve)
+    tidewater_daemon::run_with(&common, &options.telemetry, |settings| &mut settings.log, change, serve)
 }
 
 /// `openraft` makes room for a million bytes of messages per group and uses some thousand of them at a time. With huge
@@ -110,6 +113,10 @@ pub fn serve(
 ) -> BoxFuture<'static, anyhow::Result<()>> {
     Box::pin(async move {
         let metrics = install_metrics();
+        watch_disk(&settings.storage.data_dir);
+        if let Some(metrics) = metrics.clone() {
+            start_sampling(&["kv", "raft"], move || metrics.render());
+        }
         let server = RpcServer::bind(&settings.server.addr, settings.security.clone()).await?;
         let address = match settings.server.advertise_addr.is_empty() {
             true => reachable(server.local_addr()?, "--advertise-addr")?.to_string(),
@@ -174,14 +181,17 @@ pub fn serve(
         let node = Node::open_in_cluster(config, Arc::new(engine), pd, connector).await;
         let node = node.map_err(advise(TAKEN_AWAY, is_gone)).with_context(left)?;
         let _ = opened.set(Arc::downgrade(&node));
-        let status = status.beside(pages::pages(Arc::downgrade(&node)));
-        eprintln!("Store {} is ready: {address} (status: http://{http}/status)", node.store_id());
+        let status = status.beside(pages::pages(Arc::downgrade(&node))).beside(profile_routes());
+        announce(format!("Store {} is ready: {address} (status: http://{http}/status)", node.store_id()));
         tracing::info!(data = %folder.display(), "serving");
         let status = tokio::spawn(status.run(stop.clone()));
         let serving = CancellationToken::new();
         let leaving = tokio::spawn(leave(node.clone(), stop.clone(), serving.clone()));
+        let mut routes = store_routes(node.clone());
+        let router = routes.axum_router_mut();
+        *router = std::mem::take(router).merge(sql_peer_routes(Arc::new(LogService), LogService::NO_SECRET));
         let served = tokio::select! {
-            served = server.run(store_routes(node.clone()), serving) => served.map_err(anyhow::Error::from),
+            served = server.run(routes, serving) => served.map_err(anyhow::Error::from),
             // Others lead its regions as soon as it is gone.
             reason = node.failed() => Err(anyhow!("the store in {} cannot write any more: {reason}", folder.display())),
         };
@@ -193,7 +203,7 @@ pub fn serve(
         }
         node.close().await;
         let _ = status.await;
-        eprintln!("Store {} has stopped.", node.store_id());
+        announce(format!("Store {} has stopped.", node.store_id()));
         served
     })
 }

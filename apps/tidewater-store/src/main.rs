@@ -2,10 +2,11 @@
 
 use clap::Parser;
 use tidewater_store_server::Options;
+use tidewater_telemetry::SamplingAllocator;
 
 /// Small, short-lived allocations on many threads are most of what a server asks for.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: SamplingAllocator<mimalloc::MiMalloc> = SamplingAllocator(mimalloc::MiMalloc);
 
 /// The transactional key-value store as a server, in TiKV's protocol.
 #[derive(Parser)]

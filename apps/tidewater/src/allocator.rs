@@ -4,10 +4,11 @@ use std::alloc::{GlobalAlloc, Layout};
 use std::time::Duration;
 
 use mimalloc::MiMalloc;
+use tidewater_telemetry::SamplingAllocator;
 
 /// Small, short-lived allocations on many threads are most of what a server asks for; RocksDB's go here too.
 #[global_allocator]
-static ALLOCATOR: Allocator = Allocator;
+static ALLOCATOR: SamplingAllocator<Allocator> = SamplingAllocator(Allocator);
 
 /// Every block of mimalloc is aligned so.
 const ALIGNMENT: usize = size_of::<usize>();

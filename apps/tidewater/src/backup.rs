@@ -1,13 +1,14 @@
 //! `tidewater backup` and `tidewater restore`: a whole cluster, or a one-binary server, into a directory and back.
 
-use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::Args;
+use indicatif::{ProgressBar, ProgressStyle};
 use tidewater::{DataDirectory, KeyValueStore, OpenOptions};
-use tidewater_backup::{BackupOptions, Progress, RestoreOptions, backup, restore};
+use tidewater_backup::{BackupOptions, JobReporter, Progress, RestoreOptions, backup, restore};
 use tidewater_codec::StartTs;
 use tidewater_daemon::Size;
 use tidewater_kv::{DiskWatch, FolderDisk};
@@ -15,7 +16,6 @@ use tidewater_proto::PdService;
 use tidewater_rpc::{ChannelOptions, GrpcConnector, GrpcPd};
 use tidewater_txn::{TxnClient, TxnConfig};
 use tokio::runtime::Handle;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::control;
@@ -103,8 +103,11 @@ pub fn run_backup(options: Backup) -> anyhow::Result<()> {
         if let Some(folder) = options.place.data.as_ref().filter(|folder| !folder.is_dir()) {
             bail!("{} is not there", folder.display());
         }
-        let shown = Shown::new("backed up");
-        let show = |progress| shown.show(progress);
+        let (bar, job) = (progress_bar("Backing up")?, JobReporter::backup(&options.to));
+        let show = |progress: Progress| {
+            job.update(progress);
+            show_progress(&bar, progress.done as u64, progress.total as u64, progress.bytes);
+        };
         let made = async {
             // A server that runs has the folder to itself, and does it.
             if let Some(folder) = &options.place.data
@@ -120,13 +123,13 @@ pub fn run_backup(options: Backup) -> anyhow::Result<()> {
             let opened = options.place.open(compute, &stop).await?;
             let at = options.at.map(StartTs::new);
             let wanted = BackupOptions { at, ..BackupOptions::new(&options.to) };
-            anyhow::Ok(backup(&opened.client, &*opened.pd, &wanted, &show).await?)
+            anyhow::Ok(job.run(&*opened.pd, backup(&opened.client, &*opened.pd, &wanted, &show)).await?)
         };
         let manifest = tokio::select! {
             made = made => made?,
             () = stop.cancelled() => bail!("stopped; {} is no backup", options.to.display()),
         };
-        shown.end();
+        bar.finish_and_clear();
         println!(
             "{} pairs, {} as of {} are in {} ({} files).",
             manifest.pairs,
@@ -144,16 +147,19 @@ pub fn run_restore(options: Restore) -> anyhow::Result<()> {
     let log = options.place.log_level.clone();
     tidewater_daemon::serve(&log, |compute, stop| async move {
         // Before anything is made for it.
-        tidewater_backup::Manifest::load(&options.from)?;
+        let total_bytes = tidewater_backup::Manifest::load(&options.from)?.bytes;
         let opened = options.place.open(compute, &stop).await?;
-        let shown = Shown::new("restored");
+        let (bar, job) = (progress_bar("Restoring")?, JobReporter::restore(&options.from));
         let wanted = RestoreOptions { resume: options.resume, ..RestoreOptions::new(&options.from) };
-        let show = |progress| shown.show(progress);
+        let show = |progress: Progress| {
+            job.update(progress);
+            show_progress(&bar, progress.bytes, total_bytes, progress.bytes);
+        };
         let manifest = tokio::select! {
-            done = restore(&opened.client, &wanted, &show) => done?,
+            done = job.run(&*opened.pd, restore(&opened.client, &wanted, &show)) => done?,
             () = stop.cancelled() => bail!("stopped; go on with --resume"),
         };
-        shown.end();
+        bar.finish_and_clear();
         println!(
             "{} pairs, {} of {} are restored.",
             manifest.pairs,
@@ -164,31 +170,17 @@ pub fn run_restore(options: Restore) -> anyhow::Result<()> {
     })
 }
 
-/// A line that tells how far it is, where somebody looks.
-struct Shown {
-    what: &'static str,
-    begun: Instant,
-    is_seen: bool,
+/// A bar on standard error. It is hidden unless that is a terminal, and erased when dropped.
+fn progress_bar(action: &'static str) -> anyhow::Result<ProgressBar> {
+    let style = ProgressStyle::with_template("{prefix} [{wide_bar}] {percent:>3}% {msg} {elapsed_precise}")?;
+    let bar = ProgressBar::no_length().with_style(style.progress_chars("=> ")).with_prefix(action);
+    bar.enable_steady_tick(Duration::from_millis(100));
+    Ok(bar)
 }
 
-impl Shown {
-    fn new(what: &'static str) -> Self {
-        Self { what, begun: Instant::now(), is_seen: std::io::stderr().is_terminal() }
-    }
-
-    fn show(&self, progress: Progress) {
-        if self.is_seen {
-            let rate = progress.bytes as f64 / self.begun.elapsed().as_secs_f64().max(0.001);
-            let (bytes, rate) = (Size::b(progress.bytes), Size::b(rate as u64));
-            let Progress { done, total, pairs, .. } = progress;
-            eprint!("\r{}: {done} of {total} parts, {pairs} pairs, {bytes}, {rate}/s   ", self.what);
-            let _ = std::io::stderr().flush();
-        }
-    }
-
-    fn end(&self) {
-        if self.is_seen {
-            eprintln!();
-        }
-    }
+fn show_progress(bar: &ProgressBar, done: u64, total: u64, bytes: u64) {
+    let rate = bytes as f64 / bar.elapsed().as_secs_f64().max(0.001);
+    bar.set_length(total);
+    bar.set_position(done);
+    bar.set_message(format!("{}, {}/s", Size::b(bytes), Size::b(rate as u64)));
 }

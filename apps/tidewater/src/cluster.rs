@@ -6,9 +6,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use futures::future::{BoxFuture, FutureExt};
+use tidewater_daemon::{TelemetryOptions, announce};
 use tidewater_pd_server::Settings as PdSettings;
-use tidewater_rpc::Security;
-use tidewater_sql_server::{Settings as SqlSettings, parse_server_version};
+use tidewater_raft::{FileDevice, RocksDevice};
+use tidewater_rpc::{RpcServer, Security};
+use tidewater_sql_server::{FrontendOptions, Settings as SqlSettings, parse_server_version};
 use tidewater_store_server::parse_label;
 use tokio::net::UdpSocket;
 use tokio::runtime::Handle;
@@ -80,6 +82,10 @@ pub struct Join {
     /// What to log, such as `info` or `tidewater_kv=debug,info`.
     #[arg(long, default_value = "warn", env = "TIDEWATER_LOG")]
     log: String,
+    #[command(flatten)]
+    frontend: FrontendOptions,
+    #[command(flatten)]
+    telemetry: TelemetryOptions,
 }
 
 /// Settings of a server's SQL node.
@@ -102,6 +108,8 @@ pub struct SqlPlace {
     pub secure_file_priv: String,
     /// The version that clients are told, if not Tidewater's own.
     pub server_version: Option<String>,
+    /// Socket, log directory and dashboard.
+    pub frontend: FrontendOptions,
 }
 
 /// Runs `tidewater join` until Ctrl-C or SIGTERM.
@@ -110,8 +118,12 @@ pub fn run_join(options: Join) -> anyhow::Result<()> {
         options.sql_port.is_some() || options.sql_tls == SqlTls::default(),
         "--tls-cert, --tls-key and --tls-ca apply to MySQL clients and require --sql-port"
     );
-    let log = options.log.clone();
-    tidewater_daemon::serve(&log, |compute, stop| async move {
+    ensure!(
+        options.sql_port.is_some() || options.frontend == FrontendOptions::default(),
+        "--socket, --log-dir and --dashboard-host require --sql-port"
+    );
+    let (log, telemetry) = (options.log.clone(), options.telemetry.clone());
+    tidewater_daemon::serve_with(&log, &telemetry, |compute, stop| async move {
         let address = match options.addr {
             Some(address) => address,
             None => SocketAddr::new(own_address(&options.pd).await?, 0).to_string(),
@@ -123,7 +135,7 @@ pub fn run_join(options: Join) -> anyhow::Result<()> {
         store.server.addr.clone_from(&address);
         store.server.advertise_addr = options.advertise_addr.unwrap_or_default();
         store.server.labels.extend(options.labels);
-        store.storage.data_dir = options.data;
+        store.storage.data_dir.clone_from(&options.data);
         store.storage.reserve_space = options.reserve_space;
         store.pd.endpoints.clone_from(&options.pd);
         store.security = security.clone();
@@ -138,13 +150,19 @@ pub fn run_join(options: Join) -> anyhow::Result<()> {
                 mysql_defaults: false,
                 secure_file_priv: String::new(),
                 server_version: options.server_version,
+                frontend: options.frontend.with_data_directory(Some(options.data)),
             };
             sql_settings(place, &options.pd, &security)
         });
+        if let Some((sql, frontend)) = &sql {
+            frontend.check(sql).await?;
+        }
         let mut parts = Parts::new(stop);
         parts.add("store", |stop| tidewater_store_server::serve(store, compute.clone(), stop).boxed());
-        if let Some(sql) = sql {
-            parts.add("SQL node", |stop| tidewater_sql_server::serve(sql, compute, stop).boxed());
+        if let Some((sql, frontend)) = sql {
+            parts.add("SQL node", |stop| {
+                tidewater_sql_server::serve_with(sql, frontend, compute, stop).boxed()
+            });
         }
         parts.run().await
     })
@@ -180,7 +198,7 @@ pub async fn serve(
     compute: Handle,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
-    let host = &sql.host;
+    let host = sql.host.clone();
     let ip = host.parse::<IpAddr>().ok();
     if ip.is_some_and(|address| address.is_unspecified()) {
         bail!("--cluster needs an address that others can reach, not {host}: give --host");
@@ -191,8 +209,6 @@ pub async fn serve(
          stores are kept by `tidewater playground --replicas 1`, or by tidewater-pd and tidewater-store"
     );
     let security = Security::from(options.tls);
-    // The parts start concurrently, and none may write before it is known that the others can start.
-    tidewater::DataDirectory::verify(data).map_err(|error| crate::recovery::refusal(&error, data))?;
     let pd_address = format!("{host}:{}", options.pd_port);
     let mut pd = PdSettings {
         data_dir: data.join("pd"),
@@ -209,22 +225,41 @@ pub async fn serve(
     data.clone_into(&mut store.storage.data_dir);
     store.pd.endpoints = vec![pd_address.clone()];
     store.security = security.clone();
-    eprintln!("Others join with:  tidewater join --pd {pd_address}");
+    let (sql, frontend) = sql_settings(sql, &store.pd.endpoints, &security);
+    // The parts start concurrently, and none may write before it is known that the others can start.
+    verify_files(data)?;
+    security.acceptor_config()?;
+    for address in [&pd_address, &store.server.addr] {
+        RpcServer::bind(address, security.clone()).await?;
+    }
+    frontend.check(&sql).await?;
+    announce(format!("Others join with:  tidewater join --pd {pd_address}"));
     if ip.is_some_and(|address| address.is_loopback()) || host == "localhost" {
-        eprintln!(
-            "  from this machine only: for other machines, start this server with --host and an address that they reach"
+        announce(
+            "  from this machine only: for other machines, start this server with --host and an address that they reach",
         );
     }
-    let sql = sql_settings(sql, &store.pd.endpoints, &security);
     // In the order in which they are stopped, from the last to the first.
     let mut parts = Parts::new(stop);
     parts.add("placement driver", |stop| tidewater_pd_server::serve(pd, stop).boxed());
     parts.add("store", |stop| tidewater_store_server::serve(store, compute.clone(), stop).boxed());
-    parts.add("SQL node", |stop| tidewater_sql_server::serve(sql, compute, stop).boxed());
+    parts.add("SQL node", |stop| tidewater_sql_server::serve_with(sql, frontend, compute, stop).boxed());
     parts.run().await
 }
 
-fn sql_settings(place: SqlPlace, pd: &[String], security: &Security) -> SqlSettings {
+fn verify_files(data: &Path) -> anyhow::Result<()> {
+    let _locked =
+        tidewater::DataDirectory::verify(data).map_err(|error| crate::recovery::refusal(&error, data))?;
+    let refusal = || format!("cannot use the Raft logs in {}; the data was left as it is", data.display());
+    if RocksDevice::exists(data.join("raft")) {
+        RocksDevice::verify(data.join("raft")).with_context(refusal)?;
+    }
+    FileDevice::verify(data.join("pd/raft")).with_context(refusal)?;
+    Ok(())
+}
+
+/// Converts the options into a SQL node's settings.
+pub fn sql_settings(place: SqlPlace, pd: &[String], security: &Security) -> (SqlSettings, FrontendOptions) {
     let mut settings = SqlSettings {
         host: place.host,
         port: place.port,
@@ -243,7 +278,7 @@ fn sql_settings(place: SqlPlace, pd: &[String], security: &Security) -> SqlSetti
     tls.cluster_ssl_ca.clone_from(&security.ca_path);
     tls.cluster_ssl_cert.clone_from(&security.cert_path);
     tls.cluster_ssl_key.clone_from(&security.key_path);
-    settings
+    (settings, place.frontend)
 }
 
 /// Parts of a cluster in this process. If one of them ends, all do.

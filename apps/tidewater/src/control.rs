@@ -33,7 +33,7 @@ use hyper_util::rt::TokioIo;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tidewater::Database;
-use tidewater_backup::{BackupOptions, Manifest, Progress, backup};
+use tidewater_backup::{BackupOptions, JobReporter, Manifest, Progress, backup};
 use tidewater_codec::StartTs;
 use tidewater_pd::PlacementDriver;
 use tidewater_txn::TxnClient;
@@ -122,17 +122,21 @@ async fn back_up(State(served): State<Served>, Json(wanted): Json<Wanted>) -> Bo
 async fn carry_out(served: Served, wanted: Wanted, lines: mpsc::Sender<String>) {
     tracing::info!(to = %wanted.to.display(), "a backup begins");
     let options = BackupOptions { at: wanted.at.map(StartTs::new), ..BackupOptions::new(&wanted.to) };
-    let show = |Progress { pairs, bytes, done, total }| {
+    let job = JobReporter::backup(&wanted.to);
+    let show = |progress @ Progress { pairs, bytes, done, total }| {
+        job.update(progress);
         let progress = json!({ "pairs": pairs, "bytes": bytes, "done": done, "total": total });
         // Who reads slowly does not hold the backup up.
         let _ = lines.try_send(format!("{}\n", json!({ "progress": progress })));
     };
-    let made = tokio::select! {
-        made = backup(&served.client, &*served.pd, &options, &show) => made.map_err(|error| error.to_string()),
-        () = served.stop.cancelled() => Err("the server stops".to_owned()),
-        () = lines.closed() => Err("whoever wanted it is gone".to_owned()),
+    let made = async {
+        tokio::select! {
+            made = backup(&served.client, &*served.pd, &options, &show) => made.map_err(|error| error.to_string()),
+            () = served.stop.cancelled() => Err("the server is shutting down".to_owned()),
+            () = lines.closed() => Err("canceled by the client".to_owned()),
+        }
     };
-    let last = match made {
+    let last = match job.run(&*served.pd, made).await {
         Ok(manifest) => json!({ "manifest": manifest }),
         Err(error) => {
             tracing::warn!(to = %wanted.to.display(), %error, "there is no backup");

@@ -6,6 +6,7 @@ mod caches;
 mod cluster;
 mod control;
 mod ctl;
+mod demo;
 mod playground;
 mod recovery;
 mod serve;
@@ -25,11 +26,15 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     /// Serve MySQL clients from one process: SQL layer, store and placement driver.
-    Serve(serve::Options),
+    Serve(Box<serve::Options>),
+    /// Run SQL interactively or from a script.
+    Shell(tidewater_shell::Options),
+    /// Start a temporary server with sample data and a running workload.
+    Demo(demo::Options),
     /// Start a cluster of processes on this machine, and stop it with Ctrl-C.
     Playground(playground::Options),
     /// Add a store to a cluster, or to a server that was started with --cluster.
-    Join(cluster::Join),
+    Join(Box<cluster::Join>),
     /// Write everything that a cluster or a server holds into a directory.
     Backup(backup::Backup),
     /// Restore a backup into an empty database.
@@ -50,10 +55,17 @@ enum Command {
 
 fn main() -> std::process::ExitCode {
     allocator::give_memory_back();
-    let outcome = match Arguments::parse().command {
-        Command::Serve(options) => serve::run(options),
+    let arguments = tidewater_daemon::parse_with_option_file(std::env::args_os().collect(), "serve");
+    tidewater_daemon::exit("tidewater", arguments.and_then(run))
+}
+
+fn run(arguments: Arguments) -> anyhow::Result<()> {
+    match arguments.command {
+        Command::Serve(options) => serve::run(*options),
+        Command::Shell(options) => Ok(tidewater_shell::run(&options)?),
+        Command::Demo(options) => demo::run(&options),
         Command::Playground(options) => playground::run(&options),
-        Command::Join(options) => cluster::run_join(options),
+        Command::Join(options) => cluster::run_join(*options),
         Command::Backup(options) => backup::run_backup(options),
         Command::Restore(options) => backup::run_restore(options),
         Command::Check(source) => recovery::run_check(source),
@@ -62,6 +74,5 @@ fn main() -> std::process::ExitCode {
         Command::Pd(options) => tidewater_pd_server::run(options),
         Command::Store(options) => tidewater_store_server::run(options),
         Command::Sql(options) => tidewater_sql_server::run(options),
-    };
-    tidewater_daemon::exit("tidewater", outcome)
+    }
 }

@@ -5,7 +5,7 @@
 //! input.
 
 use std::io::{BufRead, BufReader};
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
@@ -50,6 +50,9 @@ pub struct Options {
     /// Port of the first SQL node; 0 takes free ports for everybody.
     #[arg(long, default_value_t = 4000)]
     port: u16,
+    /// Status port of the first SQL node; 0 takes free ports. The default is 10080.
+    #[arg(long)]
+    status_port: Option<u16>,
     /// Settings of the placement driver, in TOML.
     #[arg(long, value_name = "FILE")]
     pd_config: Option<PathBuf>,
@@ -81,13 +84,36 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     ensure!(options.replicas >= 1, "a region needs a copy");
     ensure!(options.pds >= 1, "a cluster needs a member of the placement driver");
     let stop = watch_for_the_end(options)?;
-    let mut members = Vec::new();
-    let outcome = start_all(options, &mut members).and_then(|()| {
-        tell(options, &members);
-        follow(&mut members, &stop)
-    });
-    stop_all(members);
-    outcome
+    follow(&mut Cluster::start(options)?.0, &stop)
+}
+
+/// The running processes. Dropping this stops them.
+pub struct Cluster(Vec<Member>);
+
+impl Cluster {
+    /// Starts all processes and prints their addresses.
+    pub fn start(options: &Options) -> anyhow::Result<Self> {
+        let mut cluster = Self(Vec::new());
+        start_all(options, &mut cluster.0)?;
+        tell(options, &cluster);
+        Ok(cluster)
+    }
+
+    /// The MySQL and HTTP addresses of the first SQL node.
+    pub fn sql_node(&self) -> Option<(SocketAddr, SocketAddr)> {
+        let ready = &self.0.iter().find(|member| member.name == "sql-0")?.ready;
+        let after = |marker| ready.split_once(marker)?.1.split([' ', '/']).next();
+        Some((
+            SocketAddr::new(after("-h ")?.parse().ok()?, after("-P ")?.parse().ok()?),
+            after("http://")?.parse().ok()?,
+        ))
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        stop_all(std::mem::take(&mut self.0));
+    }
 }
 
 fn start_all(options: &Options, members: &mut Vec<Member>) -> anyhow::Result<()> {
@@ -108,7 +134,12 @@ fn start_all(options: &Options, members: &mut Vec<Member>) -> anyhow::Result<()>
     }
     for index in 0..options.sqls {
         let sql = port(options, options.port, index).to_string();
-        let status = port(options, SQL_STATUS_PORT, index).to_string();
+        let status = match options.status_port {
+            None => port(options, SQL_STATUS_PORT, index),
+            Some(0) => 0,
+            Some(first) => first.saturating_add(index),
+        };
+        let status = status.to_string();
         let arguments = ["--path", &endpoint, "--port", &sql, "--status", &status];
         let config = options.sql_config.as_deref();
         members.push(Member::start(options, "sql", format!("sql-{index}"), config, &arguments)?);
@@ -155,17 +186,22 @@ fn start_pds(options: &Options, members: &mut Vec<Member>) -> anyhow::Result<Str
     Ok(urls.join(","))
 }
 
-/// The usual port if it is free, else any.
 fn port(options: &Options, first: u16, index: u16) -> u16 {
-    let usual = first.saturating_add(index);
-    let is_free = || TcpListener::bind(("127.0.0.1", usual)).is_ok();
-    if options.port != 0 && is_free() { usual } else { 0 }
+    if options.port == 0 { 0 } else { free_or_any(first.saturating_add(index)) }
 }
 
-fn tell(options: &Options, members: &[Member]) {
+/// The port if it is free, else 0.
+pub fn free_or_any(port: u16) -> u16 {
+    if TcpListener::bind(("127.0.0.1", port)).is_ok() { port } else { 0 }
+}
+
+fn tell(options: &Options, cluster @ Cluster(members): &Cluster) {
     eprintln!("\nThe cluster is ready.");
     for member in members {
         eprintln!("  {:<8} {}", member.name, member.ready);
+    }
+    if let Some((_, http)) = cluster.sql_node() {
+        eprintln!("  dashboard: http://{http}/dashboard/");
     }
     eprintln!("  data:    {}", options.dir.display());
     let replicas = options.replicas.min(options.stores);
@@ -242,9 +278,9 @@ impl Member {
         let program = std::env::current_exe().context("cannot find this program")?;
         let mut command = Command::new(program);
         command.arg(role).args(arguments).args(["--stop-with-stdin", "--log-level", &options.log_level]);
-        if role != "sql" {
-            command.arg("--data-dir").arg(options.dir.join(&name));
-        }
+        // The addresses are read from the text of the output.
+        command.args(["--log-format", "text"]);
+        command.arg(if role == "sql" { "--log-dir" } else { "--data-dir" }).arg(options.dir.join(&name));
         if let Some(config) = config {
             command.arg("--config").arg(config);
         }

@@ -1,25 +1,32 @@
 //! `tidewater serve`: start, say so, run, stop.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{bail, ensure};
 use clap::Args;
 use tidewater::{Database, OpenError, OpenOptions};
+use tidewater_daemon::{TelemetryOptions, announce};
 use tidewater_kv::{DiskWatch, FolderDisk, NodeConfig, NodeError};
 use tidewater_rpc::{Security, install_metrics};
-use tidewater_server::{Server, ServerOptions, TlsSettings};
-use tidewater_sql_server::{FirstStart, parse_server_version};
+use tidewater_sql_server::{FirstStart, Frontend, FrontendOptions, parse_server_version};
+use tidewater_telemetry::{SQL_LAYERS, start_sampling, watch_disk};
 use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use crate::caches::CacheOptions;
 use crate::cluster::{self, ClusterOptions, SqlPlace};
 use crate::control::ControlSocket;
+use crate::status;
 
 /// Options of the server.
 #[derive(Args)]
 pub struct Options {
+    /// TOML file whose keys are the names of these options, such as `port = 4000`. The command line overrides it.
+    #[arg(long, short = 'C', value_name = "FILE")]
+    config: Option<PathBuf>,
     /// Folder of the data; made when missing.
     #[arg(long, default_value = "./tidewater-data")]
     data: PathBuf,
@@ -49,9 +56,9 @@ pub struct Options {
     #[command(flatten)]
     tls: crate::tls::SqlTls,
     /// Make a new server as MySQL would: text is compared by utf8mb4_0900_ai_ci, passwords are kept for
-    /// caching_sha2_password, and root gets a random one, which is printed once.
+    /// caching_sha2_password, and root gets a random one, which is printed once. EXPLAIN has MySQL's columns.
     #[arg(long, env = "TIDEWATER_MYSQL_DEFAULTS")]
-    mysql_defaults: bool,
+    pub mysql_defaults: bool,
     /// The folder that statements may read files from and write them to (LOAD DATA, SELECT .. INTO OUTFILE). Without it
     /// that is any folder, with NULL none.
     #[arg(long, value_name = "FOLDER", default_value = "", hide_default_value = true)]
@@ -64,55 +71,59 @@ pub struct Options {
     /// What to log, such as `info` or `tidewater_kv=debug,info`.
     #[arg(long, default_value = "info", env = "TIDEWATER_LOG")]
     log: String,
+    #[command(flatten)]
+    frontend: FrontendOptions,
+    #[command(flatten)]
+    telemetry: TelemetryOptions,
 }
 
 /// Runs the server until Ctrl-C or SIGTERM.
 pub fn run(options: Options) -> anyhow::Result<()> {
-    let log = options.log.clone();
-    tidewater_daemon::serve(&log, |compute, stop| serve(options, compute, stop))
+    let (log, telemetry) = (options.log.clone(), options.telemetry.clone());
+    tidewater_daemon::serve_with(&log, &telemetry, |compute, stop| serve(options, compute, stop, None))
 }
 
-async fn serve(options: Options, compute: Handle, stop: CancellationToken) -> anyhow::Result<()> {
-    let tls = options.tls;
+/// Runs the server within a runtime. A standalone server sends its MySQL and HTTP addresses to `ready`.
+pub async fn serve(
+    options: Options,
+    compute: Handle,
+    stop: CancellationToken,
+    ready: Option<oneshot::Sender<(SocketAddr, SocketAddr)>>,
+) -> anyhow::Result<()> {
+    if let Some(file) = &options.config {
+        tracing::info!(file = %file.display(), "read the configuration file");
+    }
     let caches = options.caches.sized_for_machine();
+    let path = (!options.in_memory).then(|| options.data.clone());
+    let mut sql = SqlPlace {
+        host: options.host,
+        port: options.port,
+        status_port: options.status_port,
+        status_host: options.status_host,
+        max_connections: options.max_connections,
+        tls: options.tls,
+        mysql_defaults: options.mysql_defaults,
+        secure_file_priv: options.secure_file_priv,
+        server_version: options.server_version.clone(),
+        frontend: options.frontend.with_data_directory(path.clone()),
+    };
     if options.cluster.cluster {
-        let sql = SqlPlace {
-            host: options.host,
-            port: options.port,
-            status_port: options.status_port,
-            status_host: options.status_host,
-            max_connections: options.max_connections,
-            tls,
-            mysql_defaults: options.mysql_defaults,
-            secure_file_priv: options.secure_file_priv,
-            server_version: options.server_version,
-        };
-        return cluster::serve(
-            options.cluster,
-            &options.data,
-            options.reserve_space,
-            caches,
-            sql,
-            compute,
-            stop,
-        )
-        .await;
+        let reserve = options.reserve_space;
+        return cluster::serve(options.cluster, &options.data, reserve, caches, sql, compute, stop).await;
     }
     ensure!(
         !Security::from(options.cluster.tls).is_enabled(),
         "--cacert is for the parts of a cluster (--cluster); MySQL clients are shown --tls-cert"
     );
-    let sql_address = format!("{}:{}", options.host, options.port);
-    let status_address =
-        format!("{}:{}", options.status_host.as_deref().unwrap_or("127.0.0.1"), options.status_port);
-    // A port that is taken must refuse the start before recovery changes any file.
-    for address in [&sql_address, &status_address] {
-        tokio::net::TcpListener::bind(address)
-            .await
-            .with_context(|| format!("cannot listen on {address}"))?;
+    sql.status_host.get_or_insert_with(|| "127.0.0.1".to_owned());
+    let (settings, frontend) = cluster::sql_settings(sql, &[], &Security::default());
+    frontend.check(&settings).await?;
+    if let Some(path) = &path {
+        watch_disk(path);
     }
-    install_metrics();
-    let path = (!options.in_memory).then(|| options.data.clone());
+    if let Some(metrics) = install_metrics() {
+        start_sampling(&[SQL_LAYERS, &["kv", "pd"]].concat(), move || metrics.render());
+    }
     let reserve_bytes = options.reserve_space.as_u64();
     let disk = path.clone().map(|path| DiskWatch { disk: Arc::new(FolderDisk(path)), reserve_bytes });
     let mut store = NodeConfig { disk, ..NodeConfig::default() };
@@ -138,18 +149,10 @@ async fn serve(options: Options, compute: Handle, stop: CancellationToken) -> an
         }
         Err(error) => return Err(crate::recovery::refusal(&error, &options.data)),
     };
-    let client_ca = tls.tls_ca;
-    let tls = match tls.tls_cert.zip(tls.tls_key) {
-        Some((certificate, key)) => TlsSettings::Files { certificate, key },
-        None => TlsSettings::SelfSigned,
-    };
-    let server_options = ServerOptions {
-        tls,
-        max_connections: options.max_connections,
-        ..ServerOptions::new(database.sql().clone(), tidewater_daemon::secret_seed()?)
-    };
-    let server = Server::bind_with_client_ca(&sql_address, server_options, client_ca.as_deref()).await?;
-    let status = crate::status::bind(&status_address, &database).await?;
+    let pages = status::pages(&database);
+    let frontend =
+        Frontend::bind(&settings, &frontend, database.sql(), database.client(), pages, stop.clone()).await?;
+    let frontend = frontend.beside(status::placement_routes(&database));
     let control = match (!options.in_memory).then(|| ControlSocket::bind(&options.data)).transpose() {
         Ok(control) => control,
         Err(error) => {
@@ -157,35 +160,34 @@ async fn serve(options: Options, compute: Handle, stop: CancellationToken) -> an
             None
         }
     };
-    let (sql, http) = (server.local_addr()?, status.local_addr()?);
-    database.sql().set_variable_default("secure_file_priv", &options.secure_file_priv);
-    database.sql().announce(&sql.to_string(), &http.to_string());
-    eprintln!("Tidewater {} is ready.", env!("CARGO_PKG_VERSION"));
-    eprintln!("  connect:  mariadb -h {} -P {} -u root", sql.ip(), sql.port());
-    eprintln!("  status:   http://{http}/status and http://{http}/metrics");
-    if let Some(folder) = (!options.in_memory).then_some(&options.data) {
-        eprintln!("  data:     {}", folder.display());
+    print_addresses(&frontend, (!options.in_memory).then_some(&options.data));
+    first_start.report(database.sql(), frontend.sql.ip());
+    if let Some(ready) = ready {
+        let _ = ready.send((frontend.sql, frontend.http));
     }
-    eprintln!("  stop:     Ctrl-C");
-    first_start.report(database.sql(), sql.ip());
-
-    let status_task = tokio::spawn(status.run(stop.clone()));
     let controlled = async {
         if let Some(control) = control {
             control.run(&database, stop.clone()).await;
         }
     };
-    let served = async {
-        server.run(stop.clone()).await;
-        stop.cancel();
-    };
     tokio::select! {
-        _ = async { tokio::join!(served, controlled) } => {}
+        _ = async { tokio::join!(frontend.run(), controlled) } => {}
         // Only recovery can settle the failed write, and an orderly shutdown would need to write.
         reason = database.store().failed() => bail!("stopping after a storage failure: {reason}"),
     }
-    let _ = status_task.await;
     database.close().await;
-    eprintln!("Tidewater has stopped.");
+    announce("Tidewater has stopped.");
     Ok(())
+}
+
+fn print_addresses(Frontend { sql, http, .. }: &Frontend, data: Option<&PathBuf>) {
+    announce(format!("Tidewater {} is ready.", env!("CARGO_PKG_VERSION")));
+    announce(format!("  connect:  mariadb -h {} -P {} -u root", sql.ip(), sql.port()));
+    announce(format!("  shell:    tidewater shell --host {} --port {}", sql.ip(), sql.port()));
+    announce(format!("  status:   http://{http}/status and http://{http}/metrics"));
+    announce(format!("  dashboard: http://{http}/dashboard/"));
+    if let Some(folder) = data {
+        announce(format!("  data:     {}", folder.display()));
+    }
+    announce("  stop:     Ctrl-C");
 }

@@ -1,0 +1,119 @@
+//! The listeners in front of a database, the same for a SQL node and a standalone server.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context, ensure};
+use axum::Router;
+use clap::Args;
+use tidewater_rpc::{Security, StatusPages, StatusServer};
+use tidewater_server::{Server, ServerOptions, SocketFile};
+use tidewater_session::Database;
+use tidewater_txn::TxnClient;
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+
+use crate::Settings;
+
+/// Options of every process that serves MySQL clients.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
+pub struct FrontendOptions {
+    /// Also accept MySQL clients on this Unix socket.
+    #[arg(long, value_name = "FILE")]
+    socket: Option<PathBuf>,
+    /// Directory for the slow log, the general log and statement history. The default is `log` in the data directory;
+    /// a process without one writes no files.
+    #[arg(long, value_name = "DIR")]
+    log_dir: Option<PathBuf>,
+    /// Host names under which browsers may open the dashboard, besides localhost and IP addresses.
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    dashboard_host: Vec<String>,
+    #[arg(skip)]
+    data: Option<PathBuf>,
+}
+
+impl FrontendOptions {
+    /// Sets the data directory of the process.
+    pub fn with_data_directory(self, data: Option<PathBuf>) -> Self {
+        Self { data, ..self }
+    }
+
+    /// Checks certificates, ports and paths, so that a start is refused before recovery changes any file.
+    pub async fn check(&self, settings: &Settings) -> anyhow::Result<()> {
+        settings.security.tls().verify(settings.security.client_ca()).context("invalid TLS files")?;
+        let mut held = Vec::new();
+        for address in [settings.sql_address(), settings.status_address()] {
+            held.push(
+                TcpListener::bind(&address).await.with_context(|| format!("cannot listen on {address}"))?,
+            );
+        }
+        // The socket may be in the data directory that this start creates.
+        if let Some(path) = self.socket.as_ref().filter(|_| self.data.as_deref().is_none_or(Path::exists)) {
+            SocketFile::bind(path).await?;
+        }
+        if let Some(existing) =
+            self.log_dir.iter().flat_map(|path| path.ancestors()).find(|path| path.exists())
+        {
+            ensure!(existing.is_dir(), "invalid --log-dir: {} is not a directory", existing.display());
+        }
+        Ok(())
+    }
+}
+
+/// The MySQL port, the Unix socket and the status port.
+pub struct Frontend {
+    /// The address for MySQL clients.
+    pub sql: SocketAddr,
+    /// The address of the status port.
+    pub http: SocketAddr,
+    server: Server,
+    status: StatusServer,
+    stop: CancellationToken,
+}
+
+impl Frontend {
+    /// Starts recording, binds the listeners and announces them to the cluster.
+    pub async fn bind(
+        settings: &Settings,
+        options: &FrontendOptions,
+        database: &Arc<Database>,
+        txn: &TxnClient,
+        pages: StatusPages,
+        stop: CancellationToken,
+    ) -> anyhow::Result<Self> {
+        database.set_variable_default("secure_file_priv", &settings.secure_file_priv);
+        let server_options = ServerOptions {
+            tls: settings.security.tls(),
+            max_connections: settings.max_server_connections,
+            ..ServerOptions::new(database.clone(), tidewater_daemon::secret_seed()?)
+        };
+        let mut server = Server::bind_with_client_ca(
+            &settings.sql_address(),
+            server_options,
+            settings.security.client_ca(),
+        )
+        .await?;
+        if let Some(path) = &options.socket {
+            server = server.with_socket(SocketFile::bind(path).await?);
+        }
+        let pages = pages.with_health_check(txn.clone(), |txn| async move { txn.check_health().await });
+        let status = StatusServer::bind(&settings.status_address(), Security::default(), pages).await?;
+        let status = status.beside(tidewater_telemetry::profile_routes());
+        let (sql, http) = (server.local_addr()?, status.local_addr()?);
+        database.announce(&sql.to_string(), &http.to_string());
+        Ok(Self { sql, http, server, status, stop })
+    }
+
+    /// Adds routes to the status port.
+    pub fn beside(self, routes: Router) -> Self {
+        Self { status: self.status.beside(routes), ..self }
+    }
+
+    /// Serves until the process is told to stop.
+    pub async fn run(self) {
+        let status = tokio::spawn(self.status.run(self.stop.clone()));
+        self.server.run(self.stop).await;
+        let _ = status.await;
+    }
+}

@@ -33,6 +33,8 @@ use crate::{
 
 /// For entries to be answered, at least.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
+/// Each multiple of this adds a second. With a fixed timeout, a large entry could be resent forever.
+const APPEND_BYTES_PER_SECOND_MIN: usize = 1 << 20;
 /// For a heart beat to be answered, at least.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -216,18 +218,20 @@ impl RaftNetworkV2<Types> for Link {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
         let append = wire::append(&rpc);
+        let bytes = append.encoded_len();
         // Entries that nobody takes are not kept in memory: they are read again after a pause.
         let room = match append.entries.is_empty() {
             true => None,
             false => {
-                let room = self.sender.traffic.begin_append(self.to_store, append.encoded_len());
+                let room = self.sender.traffic.begin_append(self.to_store, bytes);
                 Some(room.ok_or_else(|| unreachable("the store has too many entries to answer"))?)
             }
         };
         let body = Body::Append(append);
         // A loaded follower is slow; to ask it again does not make it faster.
         let is_heartbeat = self.purpose == Purpose::Heartbeats;
-        let limit = option.hard_ttl().max(if is_heartbeat { HEARTBEAT_TIMEOUT } else { APPEND_TIMEOUT });
+        let limit = option.hard_ttl().max(if is_heartbeat { HEARTBEAT_TIMEOUT } else { APPEND_TIMEOUT })
+            + Duration::from_secs((bytes / APPEND_BYTES_PER_SECOND_MIN) as u64);
         let answer = self.ask(RPCTypes::AppendEntries, body, limit).await;
         drop(room);
         if is_heartbeat {

@@ -129,6 +129,7 @@ pub enum Fate {
     AnswerIsLost,
     /// It is neither answered nor lost, for as long as the sender waits.
     Hangs,
+    ArrivesAfter(Duration),
 }
 
 pub struct Wire(pub Arc<Network>);
@@ -141,6 +142,9 @@ impl Transport for Wire {
         if fate == Fate::Hangs {
             let _flight = Flight::begin(self.0.clone(), &request);
             return std::future::pending().await;
+        }
+        if let Fate::ArrivesAfter(delay) = fate {
+            tokio::time::sleep(delay).await;
         }
         let reachable = |way| !self.0.cut.lock().contains(&way);
         self.0.sent.fetch_add(1, std::sync::atomic::Ordering::Relaxed);

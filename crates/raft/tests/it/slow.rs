@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use prost::Message;
 use tidewater_proto::raftpb::request::Body;
 use tidewater_raft::RaftConfig;
 
@@ -83,4 +84,16 @@ async fn many_groups_together_keep_no_more_than_the_limit() {
         let is_followed = || (1..=3).all(|store| lead.is_caught_up(peer(store), 0)).then_some(());
         cluster.wait("a group stays behind", is_followed).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_entry_crosses_a_slow_link() {
+    let cluster = Cluster::start(3, restless()).await;
+    // 2 MB a second.
+    *cluster.network.tamper.lock() =
+        Some(Box::new(|request| Fate::ArrivesAfter(Duration::from_micros(request.encoded_len() as u64 / 2))));
+    let command = "x".repeat(8 << 20);
+    tokio::time::timeout(Duration::from_secs(10), cluster.put(&command))
+        .await
+        .expect("the entry is committed");
 }

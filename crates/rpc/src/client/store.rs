@@ -11,6 +11,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use async_trait::async_trait;
 use parking_lot::{Mutex, RwLock};
+use prost::Message;
 use tidewater_proto::tikvpb::BatchCommandsRequest;
 use tidewater_proto::tikvpb::BatchCommandsResponse;
 use tidewater_proto::tikvpb::batch_commands_request::Request as BatchedRequest;
@@ -31,6 +32,8 @@ use crate::metering::{charge_response, tag_request};
 
 /// Commands joined into one message.
 const COMMANDS_PER_MESSAGE_MAX: usize = 128;
+/// Raft messages of this size use the bulk lane.
+const BULK_BYTES_MIN: usize = 1 << 20;
 
 /// Reaches stores by their addresses; connections are kept and shared.
 pub struct GrpcConnector {
@@ -78,6 +81,8 @@ struct Links {
     /// For calls of their own.
     calls: TikvClient<Channel>,
     lanes: Vec<Lane>,
+    /// For large Raft messages. Heartbeats that queued behind them would cost the leader its lease.
+    bulk: Lane,
     next: AtomicUsize,
 }
 
@@ -127,18 +132,22 @@ impl Links {
         let lane = || Ok(Lane { client: client()?, stream: Mutex::default() });
         Ok(Self {
             calls: client()?,
+            bulk: lane()?,
             lanes: (0..options.connections_per_store.max(1)).map(|_| lane()).collect::<Result<_, _>>()?,
             next: AtomicUsize::new(0),
         })
     }
 
     fn is_owed(&self) -> bool {
-        self.lanes.iter().any(|lane| lane.stream.lock().as_ref().is_some_and(CommandStream::is_owed))
+        self.lanes
+            .iter()
+            .chain([&self.bulk])
+            .any(|lane| lane.stream.lock().as_ref().is_some_and(CommandStream::is_owed))
     }
 
     /// Hangs up on all who wait for a command's answer.
     fn hang_up(&self) {
-        for lane in &self.lanes {
+        for lane in self.lanes.iter().chain([&self.bulk]) {
             if let Some(stream) = lane.stream.lock().take() {
                 stream.shared.close();
             }
@@ -281,7 +290,10 @@ impl GrpcStore {
         }
         let links = self.links();
         let turn = links.next.fetch_add(1, Ordering::Relaxed);
-        let lane = &links.lanes[turn % links.lanes.len()];
+        let lane = match &command {
+            StoreRequest::Raft(message) if message.encoded_len() >= BULK_BYTES_MIN => &links.bulk,
+            _ => &links.lanes[turn % links.lanes.len()],
+        };
         let (caller, answer) = oneshot::channel();
         lane.enqueue(self, command, caller);
         // The stream's end hangs up on everybody who waits.

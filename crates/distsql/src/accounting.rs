@@ -1,7 +1,7 @@
 //! Attributes the rows of a fetch to its table and its plan nodes.
 
 use tidewater_meter::{ReadKind, TableRead, record_read};
-use tidewater_plan::{CopNode, IndexScan, KeyRange, Ranges, TableScan, TableSource};
+use tidewater_plan::{CopNode, IndexScan, TableScan, TableSource};
 
 use crate::context::{CopStats, ReadContext};
 use crate::dag::Summaries;
@@ -17,12 +17,14 @@ pub(crate) struct Accounting {
 
 impl Accounting {
     pub(crate) fn table(table: &TableSource, scan: &TableScan, steps: &[CopNode]) -> Self {
-        let read = TableRead::new(table.info.id.0, None, kind_of(&scan.ranges), 0, 0);
+        let kind = if scan.is_full { ReadKind::FullScan } else { ReadKind::Range };
+        let read = TableRead::new(table.info.id.0, None, kind, 0, 0);
         Self { read: Some(read), ..Self::nodes_only(scan.base.id, steps) }
     }
 
     pub(crate) fn index(table: &TableSource, scan: &IndexScan, steps: &[CopNode]) -> Self {
-        let read = TableRead::new(table.info.id.0, Some(scan.index.id.0), kind_of(&scan.ranges), 0, 0);
+        let kind = if scan.is_full { ReadKind::FullScan } else { ReadKind::Range };
+        let read = TableRead::new(table.info.id.0, Some(scan.index.id.0), kind, 0, 0);
         Self { read: Some(read), ..Self::nodes_only(scan.base.id, steps) }
     }
 
@@ -55,12 +57,5 @@ impl Accounting {
         if step.is_some() {
             rows.add(scan, scanned);
         }
-    }
-}
-
-fn kind_of(ranges: &Ranges) -> ReadKind {
-    match ranges {
-        Ranges::Static(ranges) if ranges.iter().any(KeyRange::is_full) => ReadKind::FullScan,
-        _ => ReadKind::Range,
     }
 }

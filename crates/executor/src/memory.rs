@@ -91,6 +91,11 @@ impl MemoryTracker {
         self.0.consumed_max.load(Ordering::Relaxed)
     }
 
+    /// Restarts [`Self::consumed_max`] from the bytes now in use.
+    pub fn reset_max(&self) {
+        self.0.consumed_max.store(self.consumed(), Ordering::Relaxed);
+    }
+
     /// Bytes that can be charged before a quota, this one's or an ancestor's, is passed.
     pub fn room(&self) -> u64 {
         let own = self.0.quota.load(Ordering::Relaxed).saturating_sub(self.consumed());

@@ -42,9 +42,12 @@ impl Latches {
         let mut guard =
             LatchGuard { table: Some(self.0.clone()), held: SmallVec::with_capacity(wanted.len()) };
         while let Some(turn) = self.take_free(&wanted[guard.held.len()..], &mut guard) {
+            let (_span, started) =
+                (tidewater_meter::Span::start("store.latch_wait"), tokio::time::Instant::now());
             // A holder drops no sender whose receiver waits.
             let mut passed = turn.await.expect("a latch is passed on");
             guard.held.append(&mut passed.held);
+            metrics::histogram!("tidewater_kv_latch_wait_duration_seconds").record(started.elapsed());
         }
         guard
     }

@@ -244,8 +244,11 @@ mod tests {
         let clock = ConcurrencyManager::new(TimeStamp::ZERO);
         let (locks, start_ts) = (SharedLocks::new(clock.clone()), StartTs::new(1));
         let [key, end] = [b"a", b"b"].map(|key| DataKey::from_raw(key));
-        let claims = [Claim { key: key.clone(), locked_ts: start_ts.0, tag: RequestTag::default() }];
-        locks.insert(key.clone(), Holder { start_ts, ttl_ms: 10, locked_ts: start_ts.0 });
+        let claims = [Claim { key: key.clone(), locked_ts: start_ts.0 }];
+        locks.insert(
+            key.clone(),
+            Holder { start_ts, ttl_ms: 10, locked_ts: start_ts.0, tag: RequestTag::default() },
+        );
         for (now_ms, is_held) in [(5, true), (14, true), (24, false)] {
             let now = TimeStamp::compose(now_ms, 0);
             clock.note_read(now);

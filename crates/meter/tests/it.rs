@@ -59,7 +59,7 @@ fn store_cpu_is_visible_during_a_poll_and_counted_once() {
 #[test]
 fn table_reads_are_merged_and_bounded() {
     let meter = Meter::default();
-    let read = |table| record_read(TableRead::new(table % 500, None, ReadKind::Range, 1, 3));
+    let read = |table: i64| record_read(TableRead::new(table % 500, None, ReadKind::Range, 1, 3));
     block_on(meter.run(async { (0..1_000).for_each(read) }));
     meter.read(|usage, reads| assert_eq!((usage.rows_examined, reads.len(), reads[0].rows), (3_000, 256, 6)));
 }

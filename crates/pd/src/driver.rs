@@ -1,6 +1,7 @@
 pub(crate) mod admin;
 pub(crate) mod checks;
 mod counters;
+mod gauges;
 mod gc;
 mod keyspaces;
 mod manual_operators;
@@ -36,6 +37,7 @@ pub struct PlacementDriver {
     clock: Clock,
     store: Store,
     oracle: Arc<Oracle>,
+    timestamps_issued: metrics::Counter,
     ids: Arc<IdAllocator>,
     cluster: Arc<RwLock<Cluster>>,
     /// Held from deciding on a change until it is durable and applied; readers only take `cluster`.

@@ -325,6 +325,9 @@ impl RaftLogStorage<Types> for GroupLog {
         let value = wire::vote(vote).encode_to_vec();
         self.write(vec![LogOp::Put(key(self.group_id, Kind::Vote), value)], Urgency::Now).await?;
         self.state.lock().vote = Some(*vote);
+        if vote.committed {
+            metrics::counter!("tidewater_raft_leader_changes_total").increment(1);
+        }
         Ok(())
     }
 

@@ -234,6 +234,9 @@ impl RaftNetworkV2<Types> for Link {
             + Duration::from_secs((bytes / APPEND_BYTES_PER_SECOND_MIN) as u64);
         let answer = self.ask(RPCTypes::AppendEntries, body, limit).await;
         drop(room);
+        if answer.is_err() {
+            metrics::counter!("tidewater_raft_append_failures_total").increment(1);
+        }
         if is_heartbeat {
             self.note_heard(answer.is_ok()).await;
         }

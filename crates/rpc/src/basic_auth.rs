@@ -22,7 +22,7 @@ pub struct Credentials {
 
 /// Serves GET and HEAD requests to anyone, and other requests only if `verify` accepts their credentials.
 ///
-/// The pages must be served by a [`StatusServer`](crate::StatusServer) without TLS; elsewhere all changes are refused.
+/// The pages must be served by a [`StatusServer`](crate::StatusServer); elsewhere all changes are refused.
 pub fn authenticate_changes<V, F>(pages: Router, verify: V) -> Router
 where
     V: Fn(Credentials) -> F + Clone + Send + Sync + 'static,
@@ -39,7 +39,7 @@ where
                 return (StatusCode::FORBIDDEN, Json("changes from web pages are not accepted"))
                     .into_response();
             }
-            let Some(credentials) = credentials(&request) else {
+            let Some(credentials) = Credentials::of(&request) else {
                 return unauthorized("this request needs the user name and password of an administrator");
             };
             match verify(credentials).await {
@@ -50,13 +50,17 @@ where
     }))
 }
 
-fn credentials(request: &Request) -> Option<Credentials> {
-    let client = crate::remote_address(request.extensions())?.ip().to_canonical();
-    let value = request.headers().get(header::AUTHORIZATION)?.to_str().ok()?;
-    let (_, encoded) = value.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("Basic"))?;
-    let decoded = String::from_utf8(BASE64_STANDARD.decode(encoded.trim()).ok()?).ok()?;
-    let (user, password) = decoded.split_once(':')?;
-    Some(Credentials { user: user.to_owned(), password: password.to_owned(), client })
+impl Credentials {
+    /// The HTTP Basic credentials of a request to a [`StatusServer`](crate::StatusServer), if it has any.
+    pub fn of(request: &Request) -> Option<Credentials> {
+        let client = crate::remote_address(request.extensions())?.ip().to_canonical();
+        let value = request.headers().get(header::AUTHORIZATION)?.to_str().ok()?;
+        let (_, encoded) =
+            value.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("Basic"))?;
+        let decoded = String::from_utf8(BASE64_STANDARD.decode(encoded.trim()).ok()?).ok()?;
+        let (user, password) = decoded.split_once(':')?;
+        Some(Credentials { user: user.to_owned(), password: password.to_owned(), client })
+    }
 }
 
 fn unauthorized(reason: &str) -> Response {

@@ -2,8 +2,9 @@ use std::sync::Arc;
 
 use prost::Message;
 use tidewater_distsql::{AnswerEncoding, CopReader, CopStats, DagBuilder, ReadContext, StoreProtocol};
-use tidewater_executor::HashAggregate;
+use tidewater_executor::{HashAggregate, OperatorRows};
 use tidewater_expr::{AggregateCall, AggregateFunction, Expr};
+use tidewater_meter::{Meter, ReadKind, TableRead};
 use tidewater_plan::{CopNode, CopOp, KeyRange, PushdownTarget, Ranges, SortItem, TableReader, TableScan};
 use tidewater_txn::{TxnClient, TxnConfig};
 use tidewater_types::Datum;
@@ -242,4 +243,24 @@ async fn nothing_of_our_own_goes_to_any_tikv() {
     let regexp = call("regexp", vec![column(&schema, 1), Expr::string("name")]);
     let plan = reader(&cluster, Ranges::full(), false, false, vec![CopOp::Selection(vec![regexp])]);
     assert!(CopReader::table(&ctx, &plan, None).is_err());
+}
+
+#[tokio::test]
+async fn rows_are_counted_by_table_and_plan_node() {
+    let cluster = TestCluster::start(200, 17).await;
+    let (schema, _) = scan_columns(&cluster, &[0, 1, 2]);
+    let below = |id: &i64| CopOp::Selection(vec![call("lt", vec![column(&schema, 0), Expr::int(*id)])]);
+    for expected in [&[200][..], &[200, 50], &[200, 50, 7]] {
+        let mut plan =
+            reader(&cluster, Ranges::full(), false, false, expected[1..].iter().map(below).collect());
+        plan.scan.is_full = true;
+        plan.cop.iter_mut().zip(2..).for_each(|(node, id)| node.base.id = id);
+        let (meter, counts) = (Meter::default(), OperatorRows::default());
+        let ctx =
+            ReadContext { cop_stats: Some(CopStats::counting(counts.clone())), ..cluster.context().await };
+        meter.run(read(&ctx, &plan)).await;
+        assert_eq!((1..).map_while(|id| Some(counts.get(id)? as i64)).collect::<Vec<_>>(), expected);
+        let scan = TableRead::new(cluster.table.id.0, None, ReadKind::FullScan, 1, 200);
+        meter.read(|usage, reads| assert_eq!((usage.keys_read, reads), (200, &[scan][..])));
+    }
 }

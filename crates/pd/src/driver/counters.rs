@@ -26,6 +26,7 @@ impl PlacementDriver {
                     if refill == Refill::Start {
                         self.refill_in_background().await;
                     }
+                    self.timestamps_issued.increment(count.into());
                     return Ok(pdpb::Timestamp { physical, logical, suffix_bits: 0 });
                 }
                 Taken::Exhausted => {

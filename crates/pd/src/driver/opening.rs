@@ -109,6 +109,7 @@ impl Opening {
             clock,
             store: self.store,
             oracle: Arc::new(self.oracle),
+            timestamps_issued: metrics::counter!("tidewater_pd_timestamps_total"),
             ids: Arc::new(self.ids),
             cluster: Arc::new(RwLock::new(self.cluster)),
             writer: Arc::default(),

@@ -225,6 +225,7 @@ impl PlacementDriver {
         let store_id = stats.store_id;
         self.note_store_alive(store_id, Some(stats))?;
         self.tick().await?;
+        super::gauges::publish(self, store_id);
         let ReportWishes { is_calm, is_evicted } = self.wishes_of(store_id);
         Ok(pdpb::StoreHeartbeatResponse {
             header: self.header(),

@@ -88,6 +88,12 @@ impl Operators {
     pub(crate) fn end(&mut self, region_id: u64, result: OperatorResult, now_micros: i64) -> bool {
         let Some(operator) = self.running.remove(&region_id) else { return false };
         tracing::info!(region = region_id, kind = ?operator.kind, ?result, "an operator has ended");
+        let outcome = match result {
+            OperatorResult::Success => "success",
+            OperatorResult::Timeout => "timeout",
+            _ => "canceled",
+        };
+        metrics::counter!("tidewater_pd_operators_total", "kind" => operator.kind.name(), "result" => outcome).increment(1);
         self.weigh(&operator, -1);
         self.deadlines.remove(&(operator.deadline_micros, region_id));
         if let Some(regions) = self.by_kind.get_mut(&operator.kind) {

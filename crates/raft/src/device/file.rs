@@ -222,7 +222,9 @@ impl Writer {
         let end = self.length + record.len() as u64;
         let seal = frame(end, &[]);
         let file = &mut self.file;
+        let started = tokio::time::Instant::now();
         let appended = file.write_all(&record).and_then(|()| file.sync_data());
+        metrics::histogram!("tidewater_raft_log_sync_duration_seconds").record(started.elapsed());
         match appended.and_then(|()| file.write_all(&seal)) {
             Ok(()) => {
                 self.length = end + seal.len() as u64;

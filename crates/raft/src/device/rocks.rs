@@ -173,7 +173,11 @@ fn write_jobs(db: &DB, watermark: &RocksWatermark, jobs: &Receiver<Job>) {
         if failure.is_none() {
             let mut options = WriteOptions::default();
             options.set_sync(urgency == Urgency::Now);
+            let started = tokio::time::Instant::now();
             failure = db.write_opt(batch, &options).map_err(failed("write")).err();
+            if urgency == Urgency::Now {
+                metrics::histogram!("tidewater_raft_log_sync_duration_seconds").record(started.elapsed());
+            }
             metrics::counter!("tidewater_raft_log_writes_total").increment(1);
             metrics::counter!("tidewater_raft_log_syncs_total").increment(u64::from(urgency == Urgency::Now));
             metrics::histogram!("tidewater_raft_log_jobs_per_write").record(waiting.len() as f64);

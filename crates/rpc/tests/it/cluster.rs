@@ -16,6 +16,8 @@ use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::transport::{Channel, Endpoint};
 
+use super::diagnostics::{lock_as, statements};
+
 /// Shows what is logged, as the environment's `RUST_LOG` asks.
 pub fn show_logs() {
     let filter = tracing_subscriber::EnvFilter::from_default_env();
@@ -225,17 +227,17 @@ async fn a_deadlock_over_two_stores_is_found_before_the_wait_ends() {
     assert!(apart, "the regions were not put on two stores");
     let begin = || client.begin(TxnOptions { kind: TxnKind::Pessimistic, ..TxnOptions::default() });
     let (mut first, mut second) = (begin().await.unwrap(), begin().await.unwrap());
-    first.lock_keys([one.clone()], LockOptions::default()).await.unwrap();
-    second.lock_keys([two.clone()], LockOptions::default()).await.unwrap();
+    lock_as(1, &mut first, &one).await.unwrap();
+    lock_as(2, &mut second, &two).await.unwrap();
     let crossing = async {
         tokio::join!(
             async {
-                let result = first.lock_keys([two.clone()], LockOptions::default()).await.map(drop);
+                let result = lock_as(3, &mut first, &two).await.map(drop);
                 first.rollback().await.unwrap();
                 result
             },
             async {
-                let result = second.lock_keys([one.clone()], LockOptions::default()).await.map(drop);
+                let result = lock_as(4, &mut second, &one).await.map(drop);
                 second.rollback().await.unwrap();
                 result
             },
@@ -247,4 +249,9 @@ async fn a_deadlock_over_two_stores_is_found_before_the_wait_ends() {
     let told = results.iter().filter(|result| matches!(result, Err(TxnError::Deadlock { .. }))).count();
     assert_eq!(told, 1, "{results:?}");
     assert_eq!(results.iter().filter(|result| result.is_ok()).count(), 1, "{results:?}");
+    let [(_, deadlock)] = &client.deadlocks().await.unwrap().items[..] else {
+        panic!("expected one deadlock")
+    };
+    let victim_last = if results[0].is_ok() { [(3, 2), (4, 1)] } else { [(4, 1), (3, 2)] };
+    assert_eq!(deadlock.cycle.iter().map(statements).collect::<Vec<_>>(), victim_last);
 }

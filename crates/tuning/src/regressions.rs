@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use quick_cache::unsync::Cache;
 use tidewater_codec::TableId;
 use tidewater_distsql::ReadWork;
+use tidewater_observe::{StatementObserver, StatementRecord};
 use tidewater_parser::{Normalized, ast, normalize};
 use tidewater_planner::{self as planner, Plan, PlanContext};
 use tidewater_statement::{Planned, Row, text};
@@ -211,6 +212,12 @@ impl History {
     }
 }
 
+impl StatementObserver for Watch {
+    fn finish(&self, record: &StatementRecord<'_>) {
+        self.judge(record.cost.rows_sent);
+    }
+}
+
 impl Watch {
     /// Returns the counter that the query's readers must update.
     pub fn work(&self) -> Arc<ReadWork> {
@@ -218,7 +225,7 @@ impl Watch {
     }
 
     /// A run that was ended early counts with what it had read: a bad plan often meets a time limit.
-    pub fn judge(&self, rows: u64) {
+    fn judge(&self, rows: u64) {
         let mut history = self.query.history.lock();
         let Some(keys) = self.work.keys().filter(|_| history.newest == self.versions) else { return };
         let cost = keys as f64 / rows.max(1) as f64;

@@ -1,0 +1,27 @@
+//! Advice on indexes and statistics: `RECOMMEND INDEX` and `RECOMMEND MAINTENANCE`.
+//!
+//! Sits above `tuning` and below `session`. [`recommend()`] runs the statements; [`advise`] is the search alone.
+//!
+//! # Invariants
+//! * **Advice changes nothing.** Hypothetical indexes exist only in a private copy of the schema, and statements are
+//!   planned but never executed.
+//! * **An index is proposed only if the planner chooses it.**
+//! * **An account gets advice only on tables that it may read**, derived from statements that it may see.
+//! * **The search has a deadline**, and checks for KILL before each plan.
+//!
+//! # Tour
+//! `workload` collects statements, `candidates` derives indexes from their plans, and `search` selects among them.
+//! `maintenance` finds unused indexes and stale statistics.
+
+mod candidates;
+mod maintenance;
+mod options;
+mod recommend;
+mod search;
+mod workload;
+
+pub use candidates::ProposedIndex;
+pub use options::Options;
+pub use recommend::recommend;
+pub use search::{Advice, Recommendation, advise};
+pub use workload::Query;

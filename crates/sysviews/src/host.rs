@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use tidewater_accounts::Accounts;
 use tidewater_codec::TableId;
 use tidewater_meter::Usage;
+use tidewater_observe::SessionRecorder;
 use tidewater_parser::Normalized;
 use tidewater_statement::Row;
 use tidewater_types::{SqlError, SqlMode};
@@ -73,6 +74,9 @@ pub struct SessionInfo {
     /// What the running or last statement has used.
     #[serde(skip)]
     pub usage: Usage,
+    /// The session's counters and profiles.
+    #[serde(skip)]
+    pub recorder: Option<Arc<SessionRecorder>>,
     /// The number of statements that the session has begun.
     pub statement_count: u64,
     /// The tracked memory.

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use tidewater_analyze::Statistics;
 use tidewater_ddl::DeleteRange;
 use tidewater_locks::NodeLocks;
+use tidewater_observe::Recorders;
 use tidewater_proto::{SqlPeerConnector, SqlPeerService};
 use tidewater_statement::Services;
 
@@ -22,6 +23,7 @@ pub struct Node {
     pub(crate) services: Arc<Services>,
     pub(crate) statistics: Arc<Statistics>,
     pub(crate) locks: Arc<NodeLocks>,
+    pub(crate) recorders: Arc<Recorders>,
     pub(crate) host: Box<dyn Host>,
     pub(crate) connector: OnceLock<Arc<dyn SqlPeerConnector>>,
     pub(crate) deleted_ranges: Mutex<VecDeque<DeleteRange>>,
@@ -34,10 +36,11 @@ impl Node {
         services: Arc<Services>,
         statistics: Arc<Statistics>,
         locks: Arc<NodeLocks>,
+        recorders: Arc<Recorders>,
         host: Box<dyn Host>,
     ) -> Arc<Self> {
         let (connector, deleted_ranges) = Default::default();
-        Arc::new(Self { registry, services, statistics, locks, host, connector, deleted_ranges })
+        Arc::new(Self { registry, services, statistics, locks, recorders, host, connector, deleted_ranges })
     }
 
     /// Returns the service for other SQL nodes. It trusts the account that a request names, so the transport must

@@ -158,7 +158,7 @@ fn local_digests(node: &Node, wanted: &BTreeSet<u64>) -> Digests {
     let sessions = node.host.sessions();
     let describe = |&fingerprint: &u64| {
         // A statement is recorded only when its first execution ends.
-        let normalized = None.or_else(|| {
+        let normalized = node.recorders.describe(fingerprint).or_else(|| {
             let mut running = sessions.iter().filter(|session| session.fingerprint == fingerprint);
             running.find_map(|session| Some(session.normalize(session.statement.as_ref()?)))
         })?;

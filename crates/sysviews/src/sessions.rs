@@ -93,6 +93,7 @@ fn threads(source: &Source) -> Vec<Row> {
             ("PROCESSLIST_TIME", Datum::UInt(source.micros_since(session.since_micros) / 1_000_000)),
             ("PROCESSLIST_STATE", text(&session.state)),
             ("PROCESSLIST_INFO", optional(session.statement.as_deref().map(shortened))),
+            ("INSTRUMENTED", text(if session.recorder.is_some() { "YES" } else { "NO" })),
             ("HISTORY", text("NO")),
             ("EXECUTION_ENGINE", text("PRIMARY")),
             ("CONTROLLED_MEMORY", Datum::UInt(session.memory_bytes)),

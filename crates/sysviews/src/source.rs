@@ -82,6 +82,11 @@ impl Source {
         });
     }
 
+    /// Returns the recorder of the reader's session.
+    pub(crate) fn recorder(&self) -> Option<Arc<tidewater_observe::SessionRecorder>> {
+        self.node.host.sessions().into_iter().find(|session| Some(session.id) == self.connection)?.recorder
+    }
+
     /// Returns the microseconds that have passed since a time.
     pub(crate) fn micros_since(&self, micros: i64) -> u64 {
         u64::try_from(self.now_micros.saturating_sub(micros)).unwrap_or(0)

@@ -73,7 +73,6 @@ pub(crate) fn tables() -> Vec<VirtualTable> {
         table("PLAN_HISTORY", PLAN_HISTORY, Rows::computed(server_tables::plan_history)),
         table("PLAN_REGRESSIONS", PLAN_REGRESSIONS, Rows::computed(server_tables::plan_regressions)),
         table("PLUGINS", PLUGINS, Rows::computed(|_| server_tables::plugins())),
-        table("PROFILING", PROFILING, Rows::Empty),
         table(
             "REFERENTIAL_CONSTRAINTS",
             REFERENTIAL_CONSTRAINTS,

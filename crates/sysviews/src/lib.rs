@@ -36,6 +36,7 @@ mod scan;
 mod sessions;
 mod show;
 mod source;
+mod statements;
 mod sys;
 mod table;
 mod transactions;
@@ -49,6 +50,7 @@ pub use registry::Registry;
 pub use scan::VirtualRows;
 pub use show::{ShowSession, show, where_query};
 pub use source::Source;
+pub use statements::{show_profile, show_profiles, show_slow, truncate_recorded};
 pub use table::{Batches, Column, Columns, Privilege, Rows, VirtualTable};
 use tidewater_statement::Row;
 

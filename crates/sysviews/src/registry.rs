@@ -12,6 +12,7 @@ use crate::{INFORMATION_SCHEMA, METRICS_SCHEMA, PERFORMANCE_SCHEMA, SYS, Virtual
 /// Every family of built-in tables.
 const FAMILIES: &[fn() -> Vec<VirtualTable>] = &[
     crate::infoschema::tables,
+    crate::statements::tables,
     crate::sessions::tables,
     crate::transactions::tables,
     crate::row_locks::tables,

@@ -14,6 +14,7 @@ use tidewater_accounts::like;
 use tidewater_catalog::{DbInfo, InfoSchema, InfoSchemaBuilder, ProgramKind, TableInfo, VirtualKind};
 use tidewater_codec::{DbId, TableId};
 use tidewater_parser::ast::{self, Expr, Show, ShowFilter, ShowKind, VariableScope};
+use tidewater_statement::error::unsupported;
 use tidewater_statement::{ResultTable as Table, StatementContext, text, text_type};
 use tidewater_sysvars::VariableId;
 use tidewater_types::{Datum, SqlError};
@@ -88,6 +89,7 @@ async fn compute(
     source: &Source,
     kind: &ShowKind,
 ) -> Result<Table, SqlError> {
+    let recorder = || source.recorder().ok_or_else(|| unsupported("profiles in an internal session"));
     match kind {
         ShowKind::Databases => Ok(catalog::databases(source)),
         ShowKind::Tables { full, schema } => catalog::tables(cx, source, schema.as_deref(), *full),
@@ -135,8 +137,8 @@ async fn compute(
         }
         ShowKind::ProcedureStatus => programs::list(cx, source, ProgramKind::Procedure, None).await,
         ShowKind::FunctionStatus => programs::list(cx, source, ProgramKind::Function, None).await,
-        ShowKind::Profiles => Ok(Table::empty(&["Query_ID", "Duration", "Query"])),
-        ShowKind::Profile => Ok(Table::empty(&["Status", "Duration"])),
+        ShowKind::Profiles => Ok(crate::show_profiles(&*recorder()?)),
+        ShowKind::Profile => Ok(crate::show_profile(&*recorder()?, &Default::default())),
         ShowKind::MasterStatus => {
             Ok(Table::empty(&["File", "Position", "Binlog_Do_DB", "Binlog_Ignore_DB", "Executed_Gtid_Set"]))
         }

@@ -1,6 +1,6 @@
 //! Tables beside the standard's: those of MySQL 8 that clients read, and TiDB's own.
 
-use super::Column::{DateTime, Double, Int, Json, Long, UInt};
+use super::Column::{DateTime, Int, Json, Long, UInt};
 use super::{Columns, NAME, vc};
 
 pub(crate) const COLUMN_STATISTICS: Columns =
@@ -14,27 +14,6 @@ pub(crate) const OPTIMIZER_TRACE: Columns = &[
     ("TRACE", Long),
     ("MISSING_BYTES_BEYOND_MAX_MEM_SIZE", Int),
     ("INSUFFICIENT_PRIVILEGES", Int),
-];
-
-pub(crate) const PROFILING: Columns = &[
-    ("QUERY_ID", Int),
-    ("SEQ", Int),
-    ("STATE", vc(30)),
-    ("DURATION", Double),
-    ("CPU_USER", Double),
-    ("CPU_SYSTEM", Double),
-    ("CONTEXT_VOLUNTARY", Int),
-    ("CONTEXT_INVOLUNTARY", Int),
-    ("BLOCK_OPS_IN", Int),
-    ("BLOCK_OPS_OUT", Int),
-    ("MESSAGES_SENT", Int),
-    ("MESSAGES_RECEIVED", Int),
-    ("PAGE_FAULTS_MAJOR", Int),
-    ("PAGE_FAULTS_MINOR", Int),
-    ("SWAPS", Int),
-    ("SOURCE_FUNCTION", vc(30)),
-    ("SOURCE_FILE", vc(20)),
-    ("SOURCE_LINE", Int),
 ];
 
 pub(crate) const RESOURCE_GROUPS: Columns = &[

@@ -19,6 +19,9 @@ mod mapping;
 mod outfile;
 mod reader;
 
+#[cfg(test)]
+mod tests;
+
 pub use files::statement_file;
 pub use mapping::{LineMapping, LineVariables};
 pub use outfile::Outfile;

@@ -22,6 +22,9 @@ mod snapshot;
 mod table_locks;
 mod waits;
 
+#[cfg(test)]
+mod tests;
+
 pub use cached_tables::{CachedTables, cached_tables};
 pub use node::NodeLocks;
 pub use plan_tables::{TableUse, tables_of, unclaimed_tables};

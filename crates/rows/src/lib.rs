@@ -37,6 +37,9 @@ mod view_checks;
 mod writer;
 mod written_rows;
 
+#[cfg(test)]
+mod tests;
+
 pub use calls::{Call, CallFunction, CallSender, Calls, Host};
 pub use contention::Contention;
 pub use counts::{Counts, RowChanges, TableChanges};

@@ -1,0 +1,88 @@
+use std::path::Path;
+
+use tidewater_catalog::TableInfo;
+use tidewater_chunk::ChunkBuilder;
+use tidewater_codec::TableId;
+use tidewater_parser::ast::Statement;
+use tidewater_parser::{ParserOptions, parse_one};
+use tidewater_statement::text;
+use tidewater_types::{Datum, FieldType, SqlError, Warnings};
+
+use crate::{LineReader, Outfile, statement_file};
+
+fn parse(sql: &str) -> Statement {
+    parse_one(sql, &ParserOptions::default()).unwrap().statement
+}
+
+fn read(clauses: &str, file: &[u8], piece_bytes: usize) -> Vec<Vec<Datum>> {
+    let Statement::LoadData(load) = parse(&format!("LOAD DATA INFILE 'f' INTO TABLE t {clauses} (@a, @b)"))
+    else {
+        unreachable!()
+    };
+    let mut reader = LineReader::new(&load, &TableInfo::new(TableId(1), "t"), "utf8mb4").unwrap();
+    let (mut lines, warnings) = (Vec::new(), Warnings::default());
+    for piece in file.chunks(piece_bytes) {
+        reader.push(piece, &warnings).unwrap();
+        lines.extend(std::iter::from_fn(|| reader.next_line()));
+    }
+    reader.finish(&warnings).unwrap();
+    lines.extend(std::iter::from_fn(|| reader.next_line()));
+    lines.into_iter().map(|(fields, _)| fields).collect()
+}
+
+fn write(kind: &str, path: &Path, clauses: &str, rows: &[Vec<Datum>]) -> Result<u64, SqlError> {
+    let Statement::Query(query) = parse(&format!("SELECT 1 INTO {kind} '{}' {clauses}", path.display()))
+    else {
+        unreachable!()
+    };
+    let types = [FieldType::string(), FieldType::string()];
+    let mut chunk = ChunkBuilder::new(&types, rows.len());
+    rows.iter().for_each(|row| chunk.push_row(row));
+    let mut file = Outfile::create(query.into.as_ref().unwrap(), "")?;
+    file.write(&chunk.finish(), &types)?;
+    file.finish()
+}
+
+#[test]
+fn written_rows_are_read_back_from_pieces_of_any_size() {
+    // More than the reader buffers before it returns the first line.
+    let row =
+        |n: usize| vec![text(format!("{n} a\tb,\"c\"\\\n\0 誠")), [Datum::Null, text("")][n % 2].clone()];
+    let rows: Vec<_> = (0..4_000).map(row).collect();
+    for clauses in ["", r#"FIELDS TERMINATED BY ',' ENCLOSED BY '"' LINES TERMINATED BY '\r\n'"#] {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("rows");
+        assert_eq!(write("OUTFILE", &path, clauses, &rows).unwrap(), 4_000);
+        let file = std::fs::read(path).unwrap();
+        for piece_bytes in [1, 7, file.len()] {
+            assert!(read(clauses, &file, piece_bytes) == rows, "{clauses}, pieces of {piece_bytes}");
+        }
+    }
+}
+
+#[test]
+fn ignored_lines_may_span_pieces_and_the_last_line_needs_no_terminator() {
+    let file = "a header\tline\n".repeat(10_000) + "1\t2";
+    assert_eq!(read("IGNORE 10000 LINES", file.as_bytes(), 100), [[text("1"), text("2")]]);
+}
+
+#[test]
+fn a_failure_leaves_no_file_and_overwrites_none() {
+    let folder = tempfile::tempdir().unwrap();
+    let (path, rows) = (folder.path().join("dump"), vec![vec![text("a"), text("b")]; 2]);
+    assert_eq!(write("DUMPFILE", &path, "", &rows).unwrap_err().code, 1172);
+    assert!(!path.exists());
+    write("DUMPFILE", &path, "", &rows[..1]).unwrap();
+    assert_eq!(write("OUTFILE", &path, "", &rows).unwrap_err().code, 1086);
+    assert_eq!(std::fs::read(path).unwrap(), b"ab");
+}
+
+#[test]
+fn secure_file_priv_confines_paths() {
+    let folder = tempfile::tempdir().unwrap();
+    let allowed = format!("{}/files", folder.path().display());
+    std::fs::create_dir(&allowed).unwrap();
+    assert!(statement_file(&allowed, &format!("{allowed}/new")).is_ok());
+    assert_eq!(statement_file(&allowed, &format!("{allowed}/../new")).unwrap_err().code, 1290);
+    assert_eq!(statement_file("NULL", &format!("{allowed}/new")).unwrap_err().code, 1290);
+}

@@ -1,0 +1,64 @@
+mod session;
+
+use tidewater_executor::KillFlag;
+
+use crate::Scope;
+use session::{TestSession, store};
+
+#[tokio::test]
+async fn a_failed_statement_undoes_only_its_own_rows_and_counts() {
+    let mut session = TestSession::begin(&*store().await).await;
+    session.run("INSERT INTO parent VALUES (1, 0)").await.unwrap();
+    let error = session.run("INSERT INTO parent VALUES (2, 0), (1, 0)").await.unwrap_err();
+    assert_eq!(error.message, "Duplicate entry '1' for key 'parent.PRIMARY'");
+    assert_eq!(session.changes(), [(1, [1, 0, 0])]);
+    assert_eq!(session.run("INSERT IGNORE INTO parent VALUES (2, 0), (1, 0)").await.unwrap(), 1);
+}
+
+#[tokio::test]
+async fn cascades_are_counted_and_ignored_rows_are_not() {
+    let mut session = TestSession::begin(&*store().await).await;
+    session.run("INSERT INTO parent VALUES (1, 0)").await.unwrap();
+    session.run("INSERT IGNORE INTO child VALUES (1, 1), (2, 9), (3, 1)").await.unwrap();
+    assert_eq!(session.changes(), [(1, [1, 0, 0]), (2, [2, 0, 0])]);
+    session.run("REPLACE INTO parent VALUES (1, 5)").await.unwrap();
+    assert_eq!(session.changes(), [(1, [1, 0, 1]), (2, [0, 0, 2])]);
+    session.run("INSERT INTO parent VALUES (1, 0), (1, 0) ON DUPLICATE KEY UPDATE n = 6").await.unwrap();
+    assert_eq!(session.changes(), [(1, [0, 1, 0])]);
+}
+
+#[tokio::test]
+async fn conversion_errors_name_their_column_and_row() {
+    let mut session = TestSession::begin(&*store().await).await;
+    for first in ["NULL", "1"] {
+        let error =
+            session.run(&format!("INSERT INTO parent VALUES (1, {first}), (2, 300)")).await.unwrap_err();
+        assert_eq!(error.message, "Out of range value for column 'n' at row 2");
+    }
+}
+
+#[tokio::test]
+async fn only_an_outermost_statement_is_repeated_after_a_conflict() {
+    let sql = "INSERT INTO parent VALUES (1, 0) ON DUPLICATE KEY UPDATE n = n + 1";
+    for (scope, affected, conflicts) in [(Scope::Transaction, Some(2), 1), (Scope::Nested, None, 0)] {
+        let client = store().await;
+        let (mut holder, mut waiter) = (TestSession::begin(&client).await, TestSession::begin(&client).await);
+        waiter.scope = scope;
+        holder.run(sql).await.unwrap();
+        let (result, committed) = futures::join!(waiter.run(sql), holder.open.txn.commit());
+        committed.unwrap();
+        assert_eq!((result.ok(), waiter.conflicts), (affected, conflicts));
+        assert_eq!(waiter.changes(), Vec::from_iter(affected.map(|_| (1, [0, 1, 0]))));
+    }
+}
+
+#[tokio::test]
+async fn kill_ends_a_lock_wait() {
+    let (client, sql) = (store().await, "INSERT INTO parent VALUES (1, 0)");
+    let (mut holder, mut waiter) = (TestSession::begin(&client).await, TestSession::begin(&client).await);
+    holder.run(sql).await.unwrap();
+    let interrupt = waiter.interrupt.clone();
+    let (result, ()) = futures::join!(waiter.run(sql), async { interrupt.raise(KillFlag::kill_query) });
+    assert_eq!(result.unwrap_err().code, 1317);
+    assert!(waiter.changes().is_empty());
+}

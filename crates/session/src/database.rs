@@ -1,35 +1,42 @@
 //! What all sessions of one SQL node share.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use tidewater_accounts::Accounts;
+use tidewater_analyze::Statistics;
 use tidewater_catalog::InfoSchema;
-use tidewater_ddl::{Ddl, Membership};
+use tidewater_ddl::{Ddl, Membership, NodeInfo};
 use tidewater_distsql::{ResultCache, StoreProtocol};
 use tidewater_executor::{MemoryTracker, SpillStore};
 use tidewater_expr::Sleeper;
 use tidewater_locks::NodeLocks;
+use tidewater_observe::Recorders;
+use tidewater_proto::{SqlPeerConnector, SqlPeerService};
 use tidewater_statement::Services;
+use tidewater_sysviews::{self as sysviews, Registry};
 use tidewater_table::AutoIds;
+use tidewater_tuning::NodePlans;
 use tidewater_txn::TxnClient;
 use tidewater_types::SqlError;
 use tidewater_types::clock::WallClock;
 use tokio::runtime::Handle;
 
-use crate::bindings::Bindings;
 use crate::bootstrap::NewDatabase;
 use crate::error::from_ddl;
+use crate::jobs::{self, Jobs};
 use crate::monitor::Cancelled;
-use crate::privileges::{AccountCache, Accounts};
+use crate::privileges::AccountCache;
 use crate::processes::ProcessList;
+use crate::query::result_fields;
+use crate::result::ResultField;
 use crate::session::{Session, SessionOptions};
 use crate::stack::on_growing_stack;
-use crate::statistics::StatsCache;
 use crate::variables::GlobalVariables;
+use crate::views::ViewsHost;
 
 /// How new tables are cut into regions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -82,16 +89,13 @@ pub struct Database {
     pub(crate) locks: Arc<NodeLocks>,
     /// Answers of stores that may be given again.
     pub(crate) results: Arc<ResultCache>,
-    pub(crate) shared_plans: crate::plan_cache::SharedPlans,
+    pub(crate) plans: Arc<NodePlans<Arc<[ResultField]>>>,
+    pub(crate) views: Arc<sysviews::Node>,
+    pub(crate) recorders: Arc<Recorders>,
+    pub(crate) jobs: Jobs,
     pub(crate) update_times: crate::update_times::UpdateTimes,
-    pub(crate) analyze_jobs: crate::analyze_jobs::AnalyzeJobs,
-    pub(crate) regressions: Arc<crate::regressions::Regressions>,
     pub(crate) account_cache: AccountCache,
-    /// Global plan bindings.
-    bindings: ArcSwap<Bindings>,
-    /// Tables and partitions whose statistics stay as they are; see [`Database::has_locked_stats`].
-    locked_stats: ArcSwap<BTreeSet<i64>>,
-    stats: Arc<StatsCache>,
+    pub(crate) stats: Arc<Statistics>,
     status: Mutex<BTreeMap<&'static str, u64>>,
     /// Statements so far; apart from the others, because every statement counts.
     questions: AtomicU64,
@@ -114,33 +118,48 @@ impl Database {
         crate::bootstrap::refuse_half_restored(&client).await?;
         let auto_ids = Arc::new(AutoIds::new(Arc::clone(&client)));
         let membership = if options.several_nodes { Membership::OneOfSeveral } else { Membership::Alone };
-        let ddl = Ddl::open(client, Arc::clone(&auto_ids), membership, crate::infoschema::add_to)
-            .await
-            .map_err(from_ddl)?;
+        let ddl = Ddl::open(client, Arc::clone(&auto_ids), membership, |schema| {
+            Registry::built_in().add_to(schema)
+        })
+        .await
+        .map_err(from_ddl)?;
         let locks = NodeLocks::new(&ddl);
-        let database = Arc::new_cyclic(|database| Self {
-            processes: ProcessList::new(ddl.number(), locks.metadata_waits().clone()),
-            memory: MemoryTracker::unlimited("server"),
-            disk: MemoryTracker::unlimited("disk"),
-            cancelled: Cancelled::default(),
-            locks,
-            results: options.result_cache.clone().unwrap_or_default(),
-            services: services(&options, ddl, auto_ids, database),
-            shared_plans: Default::default(),
-            update_times: Default::default(),
-            analyze_jobs: Default::default(),
-            regressions: Arc::default(),
-            account_cache: AccountCache::default(),
-            bindings: ArcSwap::default(),
-            locked_stats: ArcSwap::default(),
-            stats: Arc::default(),
-            status: Mutex::default(),
-            questions: AtomicU64::new(0),
-            seeds: AtomicU64::new(options.seed),
-            was_made: AtomicBool::new(false),
-            loading_variables: Default::default(),
-            started_micros: options.clock.now_micros(),
-            options,
+        let database = Arc::new_cyclic(|database| {
+            let (services, stats) =
+                (services(&options, ddl, auto_ids, database), Arc::<Statistics>::default());
+            let recorders = Recorders::new(Arc::clone(&services.variables), Arc::clone(&services.clock));
+            let host = Box::new(ViewsHost(Weak::clone(database)));
+            let views = sysviews::Node::new(
+                Registry::built_in(),
+                Arc::clone(&services),
+                Arc::clone(&stats),
+                Arc::clone(&locks),
+                Arc::clone(&recorders),
+                host,
+            );
+            Self {
+                processes: ProcessList::new(services.ddl.number(), locks.metadata_waits().clone()),
+                memory: MemoryTracker::unlimited("server"),
+                disk: MemoryTracker::unlimited("disk"),
+                cancelled: Cancelled::default(),
+                locks,
+                results: options.result_cache.clone().unwrap_or_default(),
+                services,
+                plans: Arc::new(NodePlans::new(result_fields)),
+                views,
+                recorders,
+                jobs: Jobs::default(),
+                update_times: Default::default(),
+                account_cache: AccountCache::default(),
+                stats,
+                status: Mutex::default(),
+                questions: AtomicU64::new(0),
+                seeds: AtomicU64::new(options.seed),
+                was_made: AtomicBool::new(false),
+                loading_variables: Default::default(),
+                started_micros: options.clock.now_micros(),
+                options,
+            }
         });
         database.guard_memory();
         database.set_variable_default("tmpdir", &std::env::temp_dir().to_string_lossy());
@@ -162,21 +181,11 @@ impl Database {
             self.services.ddl.acknowledge(Default::default()).await.map_err(from_ddl)?;
             crate::privileges::reload(self).await?;
             self.load_global_variables().await?;
-            self.reload_bindings().await?;
-            self.load_statistics().await?;
+            self.plans.bindings().reload(&self.services).await?;
+            self.stats.reload(&self.services).await?;
             self.services.ddl.set_lease_recovery(Arc::<Self>::downgrade(self));
             self.locks.start().await?;
-            crate::cache_reload::spawn(self);
-            crate::gc::spawn_claims(self);
-            crate::programs::spawn_scheduler(self);
-            crate::ttl::spawn(self);
-            crate::placement::spawn(self);
-            if let Some(compute) = &self.options.compute {
-                crate::auto_analyze::spawn(self, compute);
-            }
-            if self.options.gc {
-                crate::gc::spawn(self);
-            }
+            jobs::built_in::start(self);
             Ok(())
         })
     }
@@ -224,6 +233,31 @@ impl Database {
         let (folder, quota) = self.services.variables.spilling()?;
         self.disk.set_quota(quota);
         Some(SpillStore { folder, disk: self.disk.clone() })
+    }
+
+    /// Tells where this node is reached: `information_schema.cluster_info` shows it on all nodes.
+    pub fn announce(&self, address: &str, status_address: &str) {
+        self.ddl().announce(NodeInfo {
+            address: address.to_owned(),
+            status_address: status_address.to_owned(),
+            version: self.server_version().to_owned(),
+            started_micros: self.started_micros,
+        });
+    }
+
+    /// Returns the service through which other SQL nodes read this node's part of the `cluster_*` tables.
+    pub fn peer_service(&self) -> Arc<dyn SqlPeerService> {
+        self.views.peer_service()
+    }
+
+    /// Sets how this node reaches the [`Self::peer_service`] of the others.
+    pub fn connect_peers(&self, connector: Arc<dyn SqlPeerConnector>) {
+        self.views.connect_peers(connector);
+    }
+
+    /// Returns the newest schema, regardless of privileges.
+    pub fn info_schema(&self) -> Arc<InfoSchema> {
+        self.schema()
     }
 
     /// The running sessions.
@@ -286,10 +320,6 @@ impl Database {
         u64::try_from((self.options.clock.now_micros() - self.started_micros) / 1_000_000).unwrap_or(0)
     }
 
-    pub(crate) fn started_micros(&self) -> i64 {
-        self.started_micros
-    }
-
     /// Statements run so far.
     pub fn questions(&self) -> u64 {
         self.questions.load(Ordering::Relaxed)
@@ -302,12 +332,13 @@ impl Database {
     /// Stops the background workers and kills all sessions. The store is closed by who opened it.
     pub fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
+            self.jobs.stop();
             for process in self.processes.list() {
                 process.kill_connection();
             }
             self.services.ddl.stop();
             self.services.auto_ids.give_back().await;
-            self.disclaim_versions().await;
+            tidewater_schema::disclaim_versions(&self.services).await;
             self.services.ddl.leave().await;
         })
     }
@@ -328,29 +359,13 @@ impl Database {
         self.services.ddl.schema()
     }
 
-    pub(crate) fn stats(&self) -> Arc<StatsCache> {
+    pub(crate) fn stats(&self) -> Arc<Statistics> {
         Arc::clone(&self.stats)
     }
 
     /// Returns the accounts as this node last loaded them.
     pub fn accounts(&self) -> Arc<Accounts> {
         self.account_cache.current()
-    }
-
-    pub(crate) fn bindings(&self) -> Arc<Bindings> {
-        self.bindings.load_full()
-    }
-
-    pub(crate) fn set_bindings(&self, bindings: Bindings) {
-        self.bindings.store(Arc::new(bindings));
-    }
-
-    pub(crate) fn locked_stats(&self) -> Arc<BTreeSet<i64>> {
-        self.locked_stats.load_full()
-    }
-
-    pub(crate) fn set_locked_stats(&self, tables: BTreeSet<i64>) {
-        self.locked_stats.store(Arc::new(tables));
     }
 
     /// A seed that no other session has.
@@ -400,8 +415,8 @@ impl Database {
             lines.insert((*name).to_owned(), value.to_string());
         }
         lines.insert("Questions".to_owned(), self.questions().to_string());
-        for (name, count) in [("hits", &self.shared_plans.hits), ("misses", &self.shared_plans.misses)] {
-            lines.insert(format!("Plan_cache_{name}"), count.load(Ordering::Relaxed).to_string());
+        for (name, count) in [("hits", self.plans.cache_hits()), ("misses", self.plans.cache_misses())] {
+            lines.insert(format!("Plan_cache_{name}"), count.to_string());
         }
         lines.insert("Table_cache_hits".to_owned(), self.locks.cached_tables().hits().to_string());
         let sessions = self.processes.count().to_string();

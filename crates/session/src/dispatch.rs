@@ -7,17 +7,15 @@ use futures::future::BoxFuture;
 use tidewater_executor::begin_long_computation;
 use tidewater_parser::ast::{Statement, VariableScope};
 use tidewater_parser::{ParseError, ParsedStatement, StatementIter};
-use tidewater_types::{ErrorCode, SqlError, on_heap};
+use tidewater_statement::WarningList;
+use tidewater_types::{ErrorCode, SqlError};
 use tokio::time::Instant;
 
 use crate::batch::Batch;
 use crate::context::Arguments;
-use crate::error::{sql_error, unsupported};
-use crate::plan_cache::parametrize;
+use crate::error::sql_error;
 use crate::result::{OkResult, StatementResult};
 use crate::session::Session;
-use crate::statements::{accounts, run_show};
-use tidewater_statement::WarningList;
 
 /// Parsing a longer text takes longer than a connection may keep a thread.
 const LONG_TEXT_BYTES: usize = 32 * 1024;
@@ -73,7 +71,7 @@ impl Session {
         }
         let mut statements = StatementIter::from_bytes(rest);
         let mut next = statements.next_statement(&options);
-        if matches!(next, Some(Err(_))) && !crate::restrictions::apply(self) {
+        if matches!(next, Some(Err(_))) && !self.env.is_strict() {
             statements = StatementIter::from_bytes(rest).lenient();
             next = statements.next_statement(&options);
         }
@@ -124,20 +122,19 @@ impl Session {
                 self.begin_statement(if arguments.key.is_some() { "Execute" } else { "Query" }, Some(sql));
             }
             let mut arguments = arguments;
-            let mut rewritten = self.bound_statement(statement);
-            let hot = &self.env.vars.hot;
-            if rewritten.is_some() || (arguments.key.is_some() && !hot.caches_prepared_plans) {
-                // A cached plan is that without the hints of a binding.
-                self.plan_cache.miss =
-                    if rewritten.is_some() { "the statement has a binding" } else { "the cache is off" };
-                arguments.key = None;
-            } else if arguments.key.is_none()
-                && hot.caches_plain_plans
-                && let Some((shape, values)) = parametrize(statement, hot.collation_connection)
-            {
-                (rewritten, arguments) = (Some(shape), values);
+            let mut rewritten = self.plans.rewrite(
+                &self.env.vars,
+                self.env.current_db.as_deref(),
+                statement,
+                &mut arguments.key,
+            );
+            if let Some(values) = rewritten.as_mut().and_then(|rewritten| rewritten.parameters.take()) {
+                arguments.values = values
+                    .into_iter()
+                    .map(|(value, field_type)| crate::Parameter { value, field_type })
+                    .collect();
             }
-            let statement = rewritten.as_ref().unwrap_or(statement);
+            let statement = rewritten.as_ref().map_or(statement, |rewritten| &rewritten.statement);
             let deadline = self.deadline(statement);
             let limit = deadline.map(|deadline| self.env.process.time_limit(deadline));
             // The future of a whole statement is large: it lives on the heap, once.
@@ -189,8 +186,7 @@ impl Session {
         self.env.statement.warnings = WarningList::new(self.env.vars.hot.notes);
         self.env.statement.stale_read = None;
         self.transaction.metadata.staged = None;
-        self.last_plan_from_binding = std::mem::take(&mut self.plan_from_binding);
-        self.plan_cache.begin_statement();
+        self.plans.begin_statement();
         self.env.db.count_question();
         let now = self.env.db.options.clock.now_micros();
         self.env.process.set_busy_since(now);
@@ -218,120 +214,6 @@ impl Session {
             info.statement = None;
         });
         self.transaction.refresh_status(&self.env);
-    }
-
-    pub(crate) async fn dispatch(
-        &mut self,
-        statement: &Statement,
-        sql: &Arc<str>,
-        arguments: Arguments,
-    ) -> Result<StatementResult, SqlError> {
-        if !self.env.db.ddl().has_lease() {
-            Box::pin(crate::lost_locks::confirm(&self.env, &self.transaction.table_locks)).await?;
-        }
-        self.guard(statement).await?;
-        crate::restrictions::check(self, statement)?;
-        if statement.commits_implicitly() {
-            on_heap(|| self.transaction.commit(&self.env)).await?;
-        }
-        self.env.statement.arguments =
-            if statement.is_plannable() { Vec::new() } else { arguments.values.clone() };
-        let ok = match statement {
-            Statement::Query(_) => return on_heap(|| self.run_query(statement, Some(sql), arguments)).await,
-            Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
-                on_heap(|| crate::dml::run(self, statement, arguments)).await?
-            }
-            Statement::LoadData(load) => return on_heap(|| crate::load_data::run(self, load)).await,
-            Statement::Call(call) => {
-                return on_heap(|| crate::programs::run_call(self, call, &arguments)).await;
-            }
-            Statement::CreateProgram(_) | Statement::AlterProgram(_) | Statement::DropProgram(_) => {
-                on_heap(|| self.define_program(statement, sql)).await?
-            }
-            Statement::Signal(signal) => on_heap(|| crate::programs::run_signal(self, signal)).await?,
-            Statement::GetDiagnostics(get) => on_heap(|| crate::programs::get_diagnostics(self, get)).await?,
-            Statement::Do(exprs) => {
-                for expr in exprs {
-                    on_heap(|| self.evaluate(expr)).await?;
-                }
-                self.env.ok()
-            }
-            Statement::CreateDatabase(create) => on_heap(|| self.create_database(create, sql)).await?,
-            Statement::AlterDatabase(alter) => on_heap(|| self.alter_database(alter, sql)).await?,
-            Statement::DropDatabase(drop) => on_heap(|| self.drop_database(drop, sql)).await?,
-            Statement::CreateTable(create) => on_heap(|| self.create_table(create, sql)).await?,
-            Statement::AlterTable(alter) => match crate::statements::maintenance_of(alter) {
-                Some((maintain, names)) => {
-                    return on_heap(|| self.maintain_partitions(maintain, names)).await;
-                }
-                None => on_heap(|| self.alter_table(alter, sql)).await?,
-            },
-            Statement::DropTable(drop) => on_heap(|| self.drop_table(drop, sql)).await?,
-            Statement::TruncateTable(name) => on_heap(|| self.truncate_table(name, sql)).await?,
-            Statement::RenameTable(rename) => on_heap(|| self.rename_table(rename, sql)).await?,
-            Statement::CreateIndex(create) => on_heap(|| self.create_index(create, sql)).await?,
-            Statement::DropIndex(drop) => on_heap(|| self.drop_index(drop, sql)).await?,
-            Statement::CreateView(create) => on_heap(|| self.create_view(create, sql)).await?,
-            Statement::DropView(drop) => on_heap(|| self.drop_view(drop, sql)).await?,
-            Statement::CreateSequence(create) => on_heap(|| self.create_sequence(create, sql)).await?,
-            Statement::AlterSequence(alter) => on_heap(|| self.alter_sequence(alter, sql)).await?,
-            Statement::DropSequence(drop) => on_heap(|| self.drop_sequence(drop, sql)).await?,
-            Statement::CreateUser(_)
-            | Statement::AlterUser(_)
-            | Statement::DropUser(_)
-            | Statement::RenameUser(_)
-            | Statement::Grant(_)
-            | Statement::Revoke(_)
-            | Statement::SetPassword(_)
-            | Statement::CreateRole(_)
-            | Statement::GrantRole(_)
-            | Statement::RevokeRole(_)
-            | Statement::SetDefaultRole(_) => return on_heap(|| accounts::run(self, statement)).await,
-            Statement::SetRole(selection) => accounts::set_role(self, selection)?,
-            Statement::Set(items) => on_heap(|| self.run_set(items)).await?,
-            Statement::SetTransaction(set) => on_heap(|| self.run_set_transaction(set)).await?,
-            Statement::Show(show) => return on_heap(|| run_show(self, show)).await,
-            Statement::Use(name) => self.env.run_use(name)?,
-            Statement::Explain(explain) => return on_heap(|| self.run_explain(explain, arguments)).await,
-            Statement::DescribeTable(describe) => return on_heap(|| self.run_describe(describe)).await,
-            Statement::Help(_) => {
-                let table = crate::show::Table::empty(&["name", "description", "example"]);
-                return Ok(StatementResult::Rows(crate::statements::rows_of(self, table)));
-            }
-            Statement::Begin(begin) => on_heap(|| self.run_begin(begin)).await?,
-            Statement::Commit(completion) => on_heap(|| self.run_commit(*completion)).await?,
-            Statement::Rollback(completion) => on_heap(|| self.run_rollback(*completion)).await?,
-            Statement::Savepoint(name) => on_heap(|| self.run_savepoint(name)).await?,
-            Statement::RollbackToSavepoint(name) => self.run_rollback_to(name)?,
-            Statement::ReleaseSavepoint(name) => self.run_release(name)?,
-            Statement::LockTables(lock) => on_heap(|| crate::table_locks::lock_tables(self, lock)).await?,
-            Statement::UnlockTables => on_heap(|| self.transaction.unlock_tables(&self.env)).await?,
-            Statement::Prepare(prepare) => self.run_prepare(prepare)?,
-            Statement::Execute(_) => unreachable!("the statement that it names is run in its place"),
-            Statement::Deallocate(name) => self.run_deallocate(name)?,
-            Statement::Kill(kill) => on_heap(|| self.run_kill(kill)).await?,
-            Statement::Analyze(analyze) => return on_heap(|| self.run_analyze(analyze)).await,
-            Statement::Flush(flush) => on_heap(|| self.run_flush(flush)).await?,
-            Statement::MaintainTable(maintain) => return on_heap(|| self.run_maintain(maintain)).await,
-            Statement::Admin(admin) => return on_heap(|| self.run_admin(admin)).await,
-            Statement::SplitTable(split) => return on_heap(|| self.run_split(split)).await,
-            Statement::CreateBinding(create) => on_heap(|| self.create_binding(create)).await?,
-            Statement::DropBinding(drop) => on_heap(|| self.drop_binding(drop)).await?,
-            Statement::SetBinding(set) => on_heap(|| self.set_binding(set)).await?,
-            Statement::AlterStats(alter) => on_heap(|| self.alter_stats(alter)).await?,
-            Statement::LoadStats(file) => return self.ask_for_stats(file).map(StatementResult::LocalInfile),
-            Statement::Tuning(tuning) => return on_heap(|| self.run_tuning(tuning)).await,
-            Statement::Handler(handler) => return on_heap(|| self.run_handler(handler)).await,
-            Statement::ChangePolicy(change) => on_heap(|| self.change_policy(change, sql)).await?,
-            Statement::Shutdown => {
-                self.env.privileges().check_global(crate::privileges::Rights::SHUTDOWN, "SHUTDOWN")?;
-                return Err(unsupported("SHUTDOWN"));
-            }
-            // MySQL: a comment is a statement that does nothing.
-            Statement::Empty if sql.contains(['/', '#', '-']) => self.env.ok(),
-            Statement::Empty => return Err(sql_error(ErrorCode::EmptyQuery, "Query was empty")),
-        };
-        Ok(StatementResult::Ok(ok))
     }
 }
 

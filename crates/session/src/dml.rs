@@ -16,6 +16,7 @@ use crate::error::{from_exec, sql_error};
 use crate::metadata_locks::plan_and_lock;
 use crate::query::Planned;
 use crate::result::OkResult;
+use crate::statements::SessionState;
 use crate::transaction::{OpenTransaction, TransactionState};
 
 pub(crate) use queries::{read_calling, read_locking};
@@ -24,8 +25,7 @@ pub(crate) use queries::{read_calling, read_locking};
 const TRANSACTION_TRIES_MIN: u32 = 12;
 
 /// What a statement needs to be planned, and to begin and end its transaction.
-pub(crate) trait DmlSession: WriteSession {
-    fn state(&mut self) -> (&mut Environment, &mut TransactionState);
+pub(crate) trait DmlSession: WriteSession + SessionState {
     /// Returns a cached or new plan, after checking its privileges.
     fn plan_checked(&mut self, statement: &ast::Statement, context: &Statement) -> Result<Planned, SqlError>;
     /// Like [`Self::plan_checked`], but the plan is valid for all values of the parameters.

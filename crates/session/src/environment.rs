@@ -6,13 +6,12 @@ use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
 use tidewater_accounts::{AccountName, Privileges};
-use tidewater_catalog::Definer;
 use tidewater_executor::{ExecContext, Workers};
 use tidewater_expr::{EvalContext, RandomSource, SessionInfo};
 use tidewater_parser::ParserOptions;
 use tidewater_statement::{Names, StatementContext};
 use tidewater_sysvars::SessionVariables;
-use tidewater_types::{Datum, ErrorCode, FieldType, SqlError};
+use tidewater_types::{Datum, FieldType, SqlError};
 
 use crate::context::{Arguments, Statement};
 use crate::database::Database;
@@ -66,6 +65,10 @@ impl Environment {
     /// Takes the snapshot that a utility statement works with.
     pub(crate) fn context(&mut self, transaction: &TransactionState) -> StatementContext {
         let eval = self.statement(transaction, self.statement.arguments.clone()).eval;
+        self.context_with(eval)
+    }
+
+    pub(crate) fn context_with(&self, eval: EvalContext) -> StatementContext {
         let mut context = StatementContext::new(
             Arc::clone(&self.db.services),
             self.names(),
@@ -202,17 +205,6 @@ impl Environment {
         let shown = Some(database.name.as_str().to_owned());
         self.process.update(|info| info.db = shown);
         Ok(self.ok())
-    }
-
-    pub(crate) fn definer_account(&self, Definer { user, host }: &Definer) -> Result<AccountName, SqlError> {
-        let accounts = self.db.accounts();
-        // As in MySQL, the definer's host is matched like a client's.
-        let by_pattern = || accounts.matching(user, host).filter(|account| account.user == *user);
-        let account = accounts
-            .find(user, host)
-            .or_else(by_pattern)
-            .ok_or_else(|| SqlError::with(ErrorCode::NoSuchUser, &[user, host]))?;
-        Ok((account.user.clone(), account.host.clone()))
     }
 
     /// Whether statements that MySQL rejects, but earlier releases ran, are rejected.

@@ -1,7 +1,11 @@
 //! `LOAD DATA LOCAL INFILE`, `LOAD STATS` and `PLAN REPLAYER LOAD`: the file comes from the client, through the server,
 //! in pieces.
 
+use tidewater_types::{ErrorCode, SqlError};
+
+use crate::environment::Environment;
 use crate::load_data::Loader;
+use crate::result::StatementResult;
 
 /// A load that waits for the client's file. The server asks the client for [`LocalInfile::file_name`], hands every
 /// packet to [`Session::infile_data`](crate::Session::infile_data) and at the empty packet calls
@@ -28,6 +32,21 @@ impl std::fmt::Debug for LocalInfile {
 }
 
 impl LocalInfile {
+    /// Asks the client for a file, if both sides allow it.
+    pub(crate) fn request(
+        env: &Environment,
+        name: &str,
+        destination: Destination,
+    ) -> Result<StatementResult, SqlError> {
+        if env.db.global_variable("local_infile").as_deref() == Some("ON") && env.options.local_files {
+            return Ok(StatementResult::LocalInfile(Self { file_name: name.to_owned(), destination }));
+        }
+        Err(SqlError::new(
+            ErrorCode::NotAllowedCommand,
+            "Loading local data is disabled; this must be enabled on both the client and server sides",
+        ))
+    }
+
     /// The name as written in the statement.
     pub fn file_name(&self) -> &str {
         &self.file_name

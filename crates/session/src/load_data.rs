@@ -64,9 +64,7 @@ pub(crate) async fn run(session: &mut dyn DmlSession, load: &LoadData) -> Result
     let mut loader = Loader::new(session, load)?;
     let (env, _) = session.state();
     if load.local {
-        check_local_files(env)?;
-        let destination = Destination::Rows(Box::new(loader));
-        return Ok(StatementResult::LocalInfile(LocalInfile { file_name: load.path.clone(), destination }));
+        return LocalInfile::request(env, &load.path, Destination::Rows(Box::new(loader)));
     }
     env.privileges().check_global(Rights::FILE, "FILE")?;
     let unreadable = |error: std::io::Error| {
@@ -83,17 +81,6 @@ pub(crate) async fn run(session: &mut dyn DmlSession, load: &LoadData) -> Result
         loader.feed(session, &piece[..read]).await?;
     }
     Ok(StatementResult::Ok(loader.finish(session).await?))
-}
-
-/// Refuses to ask the client for a file, unless both sides allow it.
-pub(crate) fn check_local_files(env: &Environment) -> Result<(), SqlError> {
-    if env.db.global_variable("local_infile").as_deref() == Some("ON") && env.options.local_files {
-        return Ok(());
-    }
-    Err(sql_error(
-        ErrorCode::NotAllowedCommand,
-        "Loading local data is disabled; this must be enabled on both the client and server sides",
-    ))
 }
 
 impl Loader {

@@ -6,10 +6,8 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use tidewater_accounts::{FailedLogins, ResourceUsage};
+use tidewater_accounts::{Accounts, FailedLogins, ResourceUsage};
 use tidewater_types::SqlError;
-
-pub(crate) use tidewater_accounts::{AccountName, Accounts, PRIVILEGE_HELP, Privileges, Rights};
 
 use crate::database::Database;
 use crate::error::{from_ddl, from_exec};

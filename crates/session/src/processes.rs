@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use tidewater_ddl::{LockSet, NODE_NUMBERS};
 use tidewater_executor::{KillFlag, MemoryTracker};
 use tidewater_locks::MetadataWaits;
+use tidewater_statement::Interrupt;
 use tidewater_types::{ErrorCode, SqlError};
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
@@ -20,7 +21,6 @@ use tokio::time::Instant;
 
 use crate::error::from_exec;
 use crate::result::StatusFlags;
-use tidewater_statement::Interrupt;
 
 /// Connections are numbered in so many bits, beside those for the node.
 const LOCAL_BITS: u32 = 32 - NODE_NUMBERS.trailing_zeros();

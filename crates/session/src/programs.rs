@@ -31,23 +31,23 @@ use parking_lot::Mutex;
 use tidewater_catalog::{ProgramInfo, TableInfo};
 use tidewater_codec::TableId;
 use tidewater_ddl::define::build_field_type;
-use tidewater_parser::ast::{Expr, ProgramBody, ProgramVariable, Statement};
+use tidewater_parser::ast::{ProgramBody, ProgramVariable, Statement};
 use tidewater_parser::{ParserOptions, parse_stored_program};
-use tidewater_types::{Collation, Datum, ErrorCode, FieldType, SqlError};
+use tidewater_types::{Collation, ErrorCode, FieldType, SqlError};
 
 use crate::context::Arguments;
 use crate::environment::Environment;
 use crate::error::{from_ddl, unsupported};
 use crate::prepared::Parameter;
 use crate::result::{OkResult, RecordSet, StatementResult};
+use crate::statements::Evaluator;
 use crate::transaction::TransactionState;
 
 pub(crate) use conditions::{get_diagnostics, run_signal};
-pub(crate) use event::spawn_scheduler;
+pub(crate) use event::EventScheduler;
 pub(crate) use function::{called_function, run_function};
 pub(crate) use interpreter::buffered;
 pub(crate) use procedure::{called_procedure, run_call};
-pub(crate) use tidewater_ddl::no_such_program;
 pub(crate) use trigger::{row_column, run_triggers};
 
 /// A session that has compiled more programs forgets them.
@@ -69,7 +69,7 @@ pub(crate) struct Programs {
 }
 
 /// How a stored program runs SQL in its session.
-pub(crate) trait ProgramSession: Send + 'static {
+pub(crate) trait ProgramSession: Evaluator {
     fn program_state(&mut self) -> ProgramState<'_>;
     /// Runs a statement of a body.
     fn run_nested<'a>(
@@ -86,10 +86,6 @@ pub(crate) trait ProgramSession: Send + 'static {
     ) -> Running<'a, StatementResult>;
     /// Returns the one value of a query.
     fn select_value<'a>(&'a mut self, query: &'a Statement, arguments: Arguments) -> Running<'a, Parameter>;
-    /// Evaluates an expression with the current statement's parameters.
-    fn evaluate_expr<'a>(&'a mut self, expr: &'a Expr) -> Running<'a, (Datum, FieldType)>;
-    /// Restores the variables that hints of the last statement have set.
-    fn undo_hints(&mut self);
     /// Ends an outermost CALL that has result sets, and links them with its outcome.
     fn chain_results(
         &mut self,

@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use futures::FutureExt;
-use futures::future::ready;
 use tidewater_catalog::InfoSchema;
 use tidewater_chunk::Chunk;
 use tidewater_distsql::ReadContext;
@@ -11,17 +9,18 @@ use tidewater_executor::{BoxedOperator, ExecError, TimeSliced, Workers};
 
 use tidewater_expr::EvalContext;
 use tidewater_parser::ast::{self, SelectInto, Target};
-use tidewater_planner::{self as planner, PhysicalPlan, Plan};
+use tidewater_planner::{PhysicalPlan, Plan, PlanContext, PlanError};
 use tidewater_rows::{Hooks, LockList};
+use tidewater_sysviews::VirtualRows;
+use tidewater_tuning::{ChosenPlan, PlanInput};
 use tidewater_txn::Snapshot;
 use tidewater_types::{Datum, ErrorCode, Failure, FieldType, Remedy, SqlError, on_heap};
 use tokio::sync::mpsc;
 
 use crate::context::{Arguments, Statement};
 use crate::dml;
-use crate::error::{SCHEMA_CHANGED, from_exec, from_expr, from_plan, sql_error, tidb_error};
-use crate::infoschema::{self, Row, Source as VirtualSource};
-use crate::leaves::{Builder, StatementLeaves, VirtualRows};
+use crate::error::{SCHEMA_CHANGED, from_exec, from_expr, sql_error, tidb_error};
+use crate::leaves::{Builder, StatementLeaves};
 use crate::metadata_locks::plan_and_lock;
 use crate::prepared::Parameter;
 use crate::programs::ProgramSession;
@@ -40,16 +39,13 @@ const CHUNKS_AHEAD: usize = 4;
 pub(crate) struct Planned {
     pub(crate) base: tidewater_statement::Planned,
     pub(crate) fields: Arc<[ResultField]>,
-    pub(crate) watch: Option<Arc<crate::regressions::Watch>>,
+    pub(crate) fingerprint: u64,
+    pub(crate) watch: Option<Arc<tidewater_tuning::Watch>>,
 }
 
-impl Planned {
-    pub(crate) fn new(plan: Plan, schema: Arc<InfoSchema>) -> Self {
-        Self {
-            fields: result_fields(&plan),
-            base: tidewater_statement::Planned::new(plan, schema),
-            watch: None,
-        }
+impl From<ChosenPlan<Arc<[ResultField]>>> for Planned {
+    fn from(chosen: ChosenPlan<Arc<[ResultField]>>) -> Self {
+        Self { base: chosen.planned, fields: chosen.attachment, fingerprint: chosen.fingerprint, watch: None }
     }
 }
 
@@ -83,7 +79,7 @@ impl Session {
             return self.run_counted(query, &context).await.map(StatementResult::Rows);
         }
         let mut rows = self.begin_query(statement, sql, &context).await;
-        if rows.is_err() && self.choose_as_of(statement).await? {
+        if rows.is_err() && crate::stale_read::choose_as_of(self, statement).await? {
             rows = self.begin_query(statement, sql, &context).await;
         }
         let mut rows = rows?;
@@ -108,14 +104,8 @@ impl Session {
         context: &Statement,
     ) -> Result<RecordSet, SqlError> {
         let sql = sql.filter(|_| !self.programs.is_running());
-        self.run_by_newest_schema(context, |session, context| {
-            let planned = session.plan_statement(statement, context)?;
-            Ok(match sql {
-                Some(sql) => session.watched(planned, statement, sql, context),
-                None => planned,
-            })
-        })
-        .await
+        self.run_by_newest_schema(context, |session, context| session.plan_watched(statement, sql, context))
+            .await
     }
 
     /// Plans a query and begins to run it; again if a table changed between the plan and the time that it reads at.
@@ -177,25 +167,53 @@ impl Session {
         statement: &ast::Statement,
         context: &Statement,
     ) -> Result<Planned, SqlError> {
-        let cached =
-            context.key.as_ref().map_or(Ok(None), |key| self.cached_plan(key, statement, context))?;
-        let planned = match cached {
-            Some(planned) => planned,
-            None => {
-                let schema = self.transaction.schema(&self.env);
-                let plan = self.with_plan_context(&schema, context, false, |cx| planner::plan(statement, cx));
-                Planned::new(plan.map_err(|error| self.plan_error(statement, &error))?, schema)
+        self.plan_watched(statement, None, context)
+    }
+
+    /// The same; given its text, a query is also watched for plan regressions.
+    fn plan_watched(
+        &mut self,
+        statement: &ast::Statement,
+        sql: Option<&str>,
+        context: &Statement,
+    ) -> Result<Planned, SqlError> {
+        let input = PlanInput::new(self, &context.eval, &context.param_types);
+        let mut chosen = match self.plans.plan(&input, statement, context.key.as_ref()) {
+            Ok(chosen) => chosen,
+            Err(error) => {
+                // This spares all other statements the search for an AS OF TIMESTAMP.
+                self.env.statement.wants_as_of = matches!(error, PlanError::ReadsPast);
+                return Err(tidewater_checks::plan_error(self, statement, &error));
             }
         };
         // Rights may be gone since a plan was cached.
-        self.check_access(&planned.plan)?;
+        tidewater_checks::check_access(self, &chosen.planned.plan)?;
+        let watch = sql.filter(|_| !chosen.planned.plan.traits.scanned_tables.is_empty()).and_then(|sql| {
+            let fingerprint = tidewater_parser::fingerprint(sql, context.eval.sql_mode);
+            self.plans.watch(&input, &mut chosen, statement, sql, fingerprint)
+        });
+        let planned = Planned { watch, ..chosen.into() };
         // The plan of an INSERT holds all its values.
         let shown = Some(&planned.plan.root).filter(|root| !matches!(&***root, PhysicalPlan::Insert(_)));
         // EXPLAIN FOR CONNECTION must not show what EXPLAIN refuses.
         let is_hidden = planned.plan.tables.iter().any(|table| table.through.is_some())
-            && crate::access::check_explainable(&self.env.privileges(), &planned).is_err();
+            && tidewater_checks::check_explainable(&self.env.privileges(), &planned).is_err();
         *self.env.process.last_plan.lock() = shown.filter(|_| !is_hidden).cloned();
         Ok(planned)
+    }
+
+    /// Plans with the session's settings.
+    pub(crate) fn with_plan_context<T>(
+        &self,
+        schema: &InfoSchema,
+        statement: &Statement,
+        keep_parameters: bool,
+        plan: impl FnOnce(&PlanContext<'_>) -> T,
+    ) -> T {
+        PlanInput::new(self, &statement.eval, &statement.param_types).with_context(schema, |mut cx| {
+            cx.vars.keep_parameters = keep_parameters;
+            plan(&cx)
+        })
     }
 
     /// Runs a planned query. Locking reads run to their end here; all others stream.
@@ -234,7 +252,7 @@ impl Session {
         };
         let mut builder = self.builder(&plan, snapshot, &planned.schema, context);
         builder.leaves.read.cached = cached;
-        builder.leaves.read.work = planned.watch.as_ref().map(|watch| Arc::clone(&watch.work));
+        builder.leaves.read.work = planned.watch.as_ref().map(|watch| watch.work());
         let mut operator = builder.build(&plan.root).map_err(from_exec)?;
         if single_key && self.env.db.ddl().is_one_of_several() {
             // It may have waited for a leader while others changed the table, and reads what is newest.
@@ -310,76 +328,19 @@ impl Session {
             read.locker = Some(locker);
         }
         let virtual_rows = plan.traits.reads_virtual_tables.then(|| {
-            let source =
-                Arc::new(self.virtual_source_for(self.transaction.temporary.below(Arc::clone(schema))));
-            let db = Arc::clone(&self.env.db);
-            let provider: VirtualRows = Arc::new(move |table| {
-                let (source, db, table) = (Arc::clone(&source), Arc::clone(&db), Arc::clone(table));
-                async move { infoschema::ask_rows(&source, &db, &table).await }.boxed()
-            });
-            provider
+            let (cx, schema) =
+                (self.env.context_with(eval.clone()), self.transaction.temporary.below(Arc::clone(schema)));
+            VirtualRows::Registered(Arc::new(tidewater_sysviews::Source::new(
+                &self.env.db.views,
+                &cx,
+                schema,
+            )))
         });
         // Workers read ahead, which would reorder the calls.
         let workers = if plan.traits.calls_functions { Workers::ONE } else { self.env.workers() };
         let mut builder = Builder::new(StatementLeaves { read, virtual_rows, locks, calls }, workers);
         builder.apply_cache_bytes = self.env.vars.hot.apply_cache_bytes;
         builder
-    }
-
-    /// What virtual tables are computed from.
-    pub(crate) fn virtual_source(&self) -> VirtualSource {
-        self.virtual_source_for(self.env.db.schema())
-    }
-
-    fn virtual_source_for(&self, schema: Arc<InfoSchema>) -> VirtualSource {
-        let counts = Arc::clone(&self.env.db);
-        let partition_counts = Arc::clone(&self.env.db);
-        VirtualSource {
-            schema,
-            privileges: self.env.privileges(),
-            processes: self.env.db.processes.infos(),
-            session: self.env.vars.values().clone(),
-            global: self.env.db.services.variables.values(),
-            status: self.status_lines(),
-            now_micros: self.env.db.options.clock.now_micros(),
-            time_zone: self.env.vars.hot.time_zone.clone(),
-            stats: self.env.db.stats(),
-            row_counts: Box::new(move |table| counts.stats().row_count(table)),
-            partition_rows: Box::new(move |table, partition| {
-                partition_counts.stats().partition_rows(table, partition)
-            }),
-        }
-    }
-
-    /// The lines of SHOW STATUS, in order.
-    fn status_lines(&self) -> Vec<(String, String)> {
-        let (version, cipher) = self.env.options.tls.clone().unwrap_or_default();
-        let mut lines = self.env.db.status_lines();
-        lines.extend([("Ssl_cipher".to_owned(), cipher), ("Ssl_version".to_owned(), version)]);
-        lines.sort();
-        lines
-    }
-
-    /// Runs a query over a schema of computed tables (SHOW .. WHERE) whose rows are given.
-    pub(crate) async fn query_computed(
-        &mut self,
-        schema: Arc<InfoSchema>,
-        query: ast::Query,
-        rows: Vec<Row>,
-    ) -> Result<Vec<Row>, SqlError> {
-        let context = self.env.statement(&self.transaction, self.env.statement.arguments.clone());
-        let statement = ast::Statement::Query(Box::new(query));
-        let plan = self
-            .with_plan_context(&schema, &context, false, |cx| planner::plan(&statement, cx))
-            .map_err(|error| from_plan(&error))?;
-        let snapshot = self.env.db.client().snapshot(Snapshot::LATEST);
-        let mut builder = self.builder(&plan, snapshot, &schema, &context);
-        let rows = Arc::new(rows);
-        builder.leaves.virtual_rows = Some(Arc::new(move |_| ready(Ok(rows.as_ref().clone())).boxed()));
-        let mut operator = builder.build(&plan.root).map_err(from_exec)?;
-        let types = plan.root.field_types();
-        let chunks = tidewater_executor::collect(&mut *operator).await.map_err(from_exec)?;
-        Ok(chunks.iter().flat_map(|chunk| (0..chunk.num_rows()).map(|row| chunk.row(row, &types))).collect())
     }
 
     /// The value of an expression, as `SELECT expr` gives it.

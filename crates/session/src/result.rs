@@ -4,8 +4,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bitflags::bitflags;
+use futures::stream::BoxStream;
 use tidewater_chunk::Chunk;
 use tidewater_executor::{BoxedOperator, MemoryReservation};
+use tidewater_statement::ResultTable;
 use tidewater_types::{ErrorCode, FieldType, SqlError};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -174,6 +176,19 @@ impl RecordSet {
             status: None,
             following: Vec::new(),
         }
+    }
+
+    pub(crate) fn into_stream(self) -> BoxStream<'static, Result<Chunk, SqlError>> {
+        Box::pin(futures::stream::try_unfold(self, |mut rows| async move {
+            Ok(rows.next().await?.map(|chunk| (chunk, rows)))
+        }))
+    }
+
+    pub(crate) fn from_table(table: ResultTable) -> Self {
+        let chunks = table.chunks();
+        let fields =
+            table.columns.into_iter().map(|(name, field_type)| ResultField::computed(name, field_type));
+        Self::from_chunks(fields.collect(), chunks, None)
     }
 
     /// No rows, and no columns.

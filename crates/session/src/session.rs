@@ -1,6 +1,13 @@
 //! One session.
 
+pub(crate) mod analyze;
+mod dispatch;
+mod plans;
 mod programs;
+pub(crate) mod schema;
+mod show;
+pub(crate) mod ttl;
+mod view;
 mod writing;
 
 use std::sync::Arc;
@@ -9,22 +16,22 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidewater_chunk::Chunk;
 use tidewater_parser::ast::ObjectName;
+use tidewater_sysviews::ShowSession;
+use tidewater_tuning::PlanManager;
 use tidewater_types::{Charset, Collation, ErrorCode, SqlError};
 
 use crate::batch::Batch;
-use crate::bindings::Bindings;
 use crate::database::Database;
 use crate::environment::Environment;
 use crate::error::sql_error;
 use crate::infile::{Destination, LocalInfile};
-use crate::plan_cache::PlanCache;
 use crate::prepared::PreparedStatements;
-use crate::processes::{Process, ProcessInfo};
+use crate::processes::{KillTarget, Killed, Killer, Process, ProcessInfo};
 use crate::programs::{ProgramSession, Programs};
 use crate::result::{OkResult, ResultField, StatementResult, StatusFlags};
 use crate::statement_end::StatementEnd;
 use crate::transaction::TransactionState;
-use crate::variables::{self, SessionVariables, VariableId};
+use crate::variables::{self, SessionVariables};
 
 /// Who a session belongs to and what its client asked for.
 #[derive(Debug, Clone, Default)]
@@ -61,18 +68,11 @@ pub struct Session {
     pub(crate) env: Environment,
     pub(crate) transaction: TransactionState,
     pub(crate) prepared: PreparedStatements,
-    pub(crate) plan_cache: PlanCache,
-    /// The tables of HANDLER .. OPEN, by their names in lower case.
-    pub(crate) handlers: std::collections::BTreeMap<String, crate::statements::OpenHandler>,
+    pub(crate) plans: PlanManager<Arc<[ResultField]>>,
+    pub(crate) handlers: crate::statements::handler::Handlers,
     /// LASTVAL of each sequence.
     pub(crate) sequence_values: crate::sequences::SequenceValues,
     pub(crate) programs: Programs,
-    /// Plan bindings of this session.
-    pub(crate) bindings: Bindings,
-    /// Whether the statement has hints of a binding.
-    pub(crate) plan_from_binding: bool,
-    /// The same of the statement before.
-    pub(crate) last_plan_from_binding: bool,
     /// Counts this connection towards the resource limits of its account.
     pub(crate) permit: Option<tidewater_accounts::ConnectionPermit>,
 }
@@ -94,16 +94,13 @@ impl Session {
             &db.memory,
         );
         let mut session = Self {
+            plans: PlanManager::new(Arc::clone(&db.plans)),
             env: Environment::new(db, process, options),
             transaction: TransactionState::default(),
             prepared: PreparedStatements::default(),
-            plan_cache: PlanCache::default(),
             handlers: Default::default(),
             sequence_values: Default::default(),
             programs: Programs::default(),
-            bindings: Bindings::new(),
-            plan_from_binding: false,
-            last_plan_from_binding: false,
             permit: None,
         };
         session.apply_options()?;
@@ -199,7 +196,7 @@ impl Session {
     /// Forgets a prepared statement. Cursors are the server's: it holds their `RecordSet`.
     pub fn close_prepared(&mut self, id: u32) {
         self.prepared.close(id);
-        self.plan_cache.forget(id);
+        self.plans.forget(id);
     }
 
     /// Columns of a table, for `COM_FIELD_LIST`; `pattern` is a LIKE pattern or empty.
@@ -210,7 +207,7 @@ impl Session {
         Ok(table
             .public_columns()
             .filter(|column| !privileges.on_column_of(&database, &table, column).is_empty())
-            .filter(|column| pattern.is_empty() || crate::show::like(column.name.as_str(), pattern))
+            .filter(|column| pattern.is_empty() || tidewater_accounts::like(column.name.as_str(), pattern))
             .map(|column| ResultField {
                 db: database.clone(),
                 table: table.name.to_string(),
@@ -232,7 +229,7 @@ impl Session {
             match &mut infile.destination {
                 Destination::Rows(loader) => loader.feed(self, &data).await,
                 Destination::Statistics(json) | Destination::Replay(json) => {
-                    crate::statements::append_stats(json, &data)
+                    tidewater_analyze::append_file(json, &data)
                 }
             }
         })
@@ -243,12 +240,35 @@ impl Session {
         Box::pin(async move {
             let result = match infile.destination {
                 Destination::Rows(loader) => loader.finish(self).await,
-                Destination::Statistics(json) => self.load_stats(json).await,
-                Destination::Replay(json) => self.load_replay(json).await,
+                Destination::Statistics(json) => {
+                    let cx = self.env.context(&self.transaction);
+                    tidewater_analyze::load_stats(&cx, &self.env.db.stats, &json)
+                        .await
+                        .map(|()| self.env.ok())
+                }
+                Destination::Replay(json) => {
+                    let (cx, stats) = (self.env.context(&self.transaction), self.env.db.stats());
+                    let info = tidewater_tuning::load_replay(&cx, &stats, self, &json).await;
+                    info.map(|info| OkResult { info, ..self.env.ok() })
+                }
             };
             self.after_statement(result.as_ref().err());
             result
         })
+    }
+
+    /// KILL and COM_PROCESS_KILL, of connections to any SQL node.
+    pub async fn kill_process(&mut self, id: u64, target: KillTarget) -> Result<(), SqlError> {
+        let (is_admin, spares_system_users) =
+            (self.is_connection_administrator(), !self.env.privileges().is_system_user());
+        let killer = Killer { target, user: self.env.options.user.clone(), is_admin, spares_system_users };
+        match self.env.db.kill(id, killer).await? {
+            Killed::Done => Ok(()),
+            Killed::Unknown => Err(sql_error(ErrorCode::NoSuchThread, format!("Unknown thread id: {id}"))),
+            Killed::Denied => {
+                Err(sql_error(ErrorCode::KillDeniedError, format!("You are not owner of thread {id}")))
+            }
+        }
     }
 
     /// `COM_INIT_DB`.
@@ -277,14 +297,13 @@ impl Session {
         self.env.vars = SessionVariables::new(&self.env.db.services.variables);
         self.env.statement = Default::default();
         self.transaction = TransactionState::default();
-        self.bindings.clear();
         self.transaction.table_locks = Default::default();
-        self.handlers.clear();
+        self.handlers = Default::default();
         self.sequence_values = Default::default();
         self.env.user_vars = Arc::default();
         self.env.current_db = None;
         self.prepared = PreparedStatements::default();
-        self.plan_cache = PlanCache::default();
+        self.plans = PlanManager::new(Arc::clone(&self.env.db.plans));
         let (user, host) = (self.env.options.user.clone(), self.env.options.client_address.clone());
         self.env.process.update(|info| {
             info.user = user;
@@ -318,7 +337,7 @@ impl Session {
     /// A system variable as this session sees it, as text; for the server: `max_allowed_packet`, `wait_timeout`,
     /// `net_write_timeout`, `character_set_results`.
     pub fn variable(&self, name: &str) -> Option<String> {
-        variables::find(name).map(|id| self.variable_text(id))
+        variables::find(name).map(|id| ShowSession::variable_text(self, id))
     }
 
     /// `character_set_client`: in which statements and parameters come; cheap.
@@ -344,33 +363,6 @@ impl Session {
     /// How long the server waits for the next command, in seconds; cheap.
     pub fn wait_timeout_secs(&self) -> u64 {
         self.env.vars.hot.wait_timeout_secs
-    }
-
-    /// The value of a variable, computed ones included.
-    pub(crate) fn variable_text(&self, id: VariableId) -> String {
-        let definition = id.definition();
-        match definition.name {
-            "warning_count" => self.env.statement.warnings.count().to_string(),
-            "error_count" => self.env.statement.warnings.error_count().to_string(),
-            "last_insert_id" | "identity" => self.env.statement.last_insert_id.to_string(),
-            "last_plan_from_binding" => u8::from(self.last_plan_from_binding).to_string(),
-            "last_plan_from_cache" => u8::from(self.plan_cache.was_hit).to_string(),
-            "tidewater_last_plan_cache_miss" => self.plan_cache.last_miss.to_owned(),
-            "pseudo_thread_id" => self.id().to_string(),
-            "tidb_current_ts" => self
-                .transaction
-                .current
-                .as_ref()
-                .map_or(0, |open| open.txn.start_ts().into_inner())
-                .to_string(),
-            "timestamp" if self.env.vars.hot.timestamp_micros.is_none() => {
-                format!("{:.6}", self.env.db.options.clock.now_micros() as f64 / 1e6)
-            }
-            _ if definition.scope == variables::Scope::Global => {
-                self.env.db.services.variables.get(id).to_string()
-            }
-            _ => self.env.vars.get(id).to_string(),
-        }
     }
 
     pub(crate) fn statement_end(&self) -> StatementEnd {

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use tidewater_catalog::InfoSchema;
 use tidewater_codec::{StartTs, TimeStamp};
 use tidewater_parser::ast;
-use tidewater_planner::PlanError;
 use tidewater_txn::{ReplicaRead, Snapshot};
 use tidewater_types::{ErrorCode, SqlError, Time};
 
 use crate::database::Database;
 use crate::environment::Environment;
 use crate::error::{from_ddl, from_txn, sql_error};
+use crate::statements::Evaluator;
 use crate::transaction::TransactionState;
 
 /// The time in the past that a statement reads at.
@@ -122,49 +122,46 @@ impl TransactionState {
     }
 }
 
-impl crate::session::Session {
-    /// Notes that a statement cannot be planned before the time of its AS OF TIMESTAMP is chosen. So others need not be
-    /// looked through for one.
-    pub(crate) fn plan_error(&mut self, statement: &ast::Statement, error: &PlanError) -> SqlError {
-        self.env.statement.wants_as_of = matches!(error, PlanError::ReadsPast);
-        self.unless_told_too_much(statement, error)
+/// Chooses the time of AS OF TIMESTAMP, if planning has met one: then the query is to be planned again.
+pub(crate) async fn choose_as_of(
+    session: &mut dyn Evaluator,
+    statement: &ast::Statement,
+) -> Result<bool, SqlError> {
+    let ast::Statement::Query(query) = statement else { return Ok(false) };
+    let (env, transaction) = session.state();
+    if !std::mem::take(&mut env.statement.wants_as_of) {
+        return Ok(false);
     }
-
-    /// Chooses the time of AS OF TIMESTAMP, if planning has met one: then the query is to be planned again.
-    pub(crate) async fn choose_as_of(&mut self, statement: &ast::Statement) -> Result<bool, SqlError> {
-        let ast::Statement::Query(query) = statement else { return Ok(false) };
-        if !std::mem::take(&mut self.env.statement.wants_as_of) {
-            return Ok(false);
-        }
-        let refused = |reason: &str| SqlError::with(ErrorCode::AsOf, &[&reason]);
-        if self.transaction.explicit || self.transaction.named_snapshot.is_some() {
-            return Err(refused("as of timestamp can't be set in transaction."));
-        }
-        let (mut times, mut is_everywhere) = (Vec::new(), true);
-        let common = query.with.iter().flat_map(|with| &with.tables);
-        let common: Vec<String> = common.map(|table| table.name.lower()).collect();
-        query.visit_tables(&mut |name, time| match time {
-            Some(time) => times.push(time),
-            None => is_everywhere &= name.schema.is_none() && common.contains(&name.name.lower()),
-        });
-        let mut chosen: Option<StartTs> = None;
-        for time in times {
-            let (value, _) = Box::pin(self.evaluate(time)).await?;
-            if value.is_null() {
-                return Err(refused("as of timestamp cannot be NULL"));
-            }
-            let ts = self.transaction.past_named(&self.env, &tidewater_statement::datum_text(&value))?;
-            if !is_everywhere || chosen.is_some_and(|other| other != ts) {
-                return Err(refused("can not set different time in the as of"));
-            }
-            chosen = Some(ts);
-        }
-        let Some(ts) = chosen else { return Ok(false) };
-        let snapshot = self.transaction.stale_snapshot(&self.env, ts).await?;
-        let schema = self.env.db.ddl().schema_at(ts).await.map_err(from_ddl)?;
-        self.env.statement.stale_read = Some(StaleRead { snapshot, schema, is_as_of: true });
-        Ok(true)
+    let refused = |reason: &str| SqlError::with(ErrorCode::AsOf, &[&reason]);
+    if transaction.explicit || transaction.named_snapshot.is_some() {
+        return Err(refused("as of timestamp can't be set in transaction."));
     }
+    let (mut times, mut is_everywhere) = (Vec::new(), true);
+    let common = query.with.iter().flat_map(|with| &with.tables);
+    let common: Vec<String> = common.map(|table| table.name.lower()).collect();
+    query.visit_tables(&mut |name, time| match time {
+        Some(time) => times.push(time),
+        None => is_everywhere &= name.schema.is_none() && common.contains(&name.name.lower()),
+    });
+    let mut chosen: Option<StartTs> = None;
+    for time in times {
+        let (value, _) = session.evaluate_expr(time).await?;
+        if value.is_null() {
+            return Err(refused("as of timestamp cannot be NULL"));
+        }
+        let (env, transaction) = session.state();
+        let ts = transaction.past_named(env, &tidewater_statement::datum_text(&value))?;
+        if !is_everywhere || chosen.is_some_and(|other| other != ts) {
+            return Err(refused("can not set different time in the as of"));
+        }
+        chosen = Some(ts);
+    }
+    let Some(ts) = chosen else { return Ok(false) };
+    let (env, transaction) = session.state();
+    let snapshot = transaction.stale_snapshot(env, ts).await?;
+    let schema = env.db.ddl().schema_at(ts).await.map_err(from_ddl)?;
+    env.statement.stale_read = Some(StaleRead { snapshot, schema, is_as_of: true });
+    Ok(true)
 }
 
 impl Database {
@@ -173,7 +170,7 @@ impl Database {
     async fn past_snapshot(&self, ts: StartTs) -> Result<Snapshot, SqlError> {
         let snapshot = self.client().snapshot(ts);
         if !snapshot.is_claimed() {
-            self.claim_versions().await.map_err(|error| from_txn(&error))?;
+            tidewater_schema::claim_versions(&self.services).await.map_err(|error| from_txn(&error))?;
             snapshot.check_kept().await.map_err(|error| from_txn(&error))?;
         }
         Ok(snapshot)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tidewater_expr::SessionInfo;
 use tidewater_rows::{Host, RowChanges, TableChanges};
 use tidewater_statement::WarningList;
-use tidewater_sysvars::VariableId;
+use tidewater_tuning::HintedVariables;
 
 use crate::prepared::Parameter;
 use crate::stale_read::StaleRead;
@@ -17,7 +17,7 @@ pub(crate) struct StatementState {
     /// The values of `?` in a statement that has no plan of its own, such as SET or CREATE TABLE .. AS SELECT.
     pub(crate) arguments: Vec<Parameter>,
     /// The values that hints replaced.
-    pub(crate) hinted: Vec<(VariableId, Arc<str>)>,
+    pub(crate) hinted: HintedVariables,
     /// The time that the statement reads at, if it does not read the present.
     pub(crate) stale_read: Option<StaleRead>,
     /// Planning has met an AS OF TIMESTAMP whose time is not chosen yet.
@@ -39,7 +39,7 @@ impl Default for StatementState {
         Self {
             warnings: WarningList::default(),
             arguments: Vec::new(),
-            hinted: Vec::new(),
+            hinted: HintedVariables::default(),
             stale_read: None,
             wants_as_of: false,
             last_insert_id: 0,

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use tidewater_statement::WarningList;
 use tidewater_types::SqlError;
 
 use crate::processes::Process;
 use crate::result::StatusFlags;
-use tidewater_statement::WarningList;
 
 /// Travels with a [`RecordSet`](crate::RecordSet) and closes the statement's books once, also when it is dropped.
 pub(crate) struct StatementEnd {
@@ -19,7 +19,7 @@ pub(crate) struct StatementEnd {
     finished: bool,
     /// The statement is one of a stored program, with which the session stays busy.
     pub(crate) is_inner: bool,
-    pub(crate) watch: Option<Arc<crate::regressions::Watch>>,
+    pub(crate) watch: Option<Arc<tidewater_tuning::Watch>>,
 }
 
 impl StatementEnd {
@@ -50,7 +50,9 @@ impl StatementEnd {
         }
         self.process.release_query_locks();
         if let Some(watch) = self.watch.take() {
-            watch.finish(self.rows);
+            let mut record = tidewater_observe::StatementRecord::default();
+            record.cost.rows_sent = self.rows;
+            tidewater_observe::StatementObserver::finish(&*watch, &record);
         }
         let found = if self.rows == 0 { 0 } else { self.rows.saturating_add(self.offset) };
         if self.is_inner {

@@ -1,28 +1,27 @@
-//! Statements that need no plan, one family per file.
+//! Statements that change the state of the session itself, one family per file.
 
 pub(crate) mod accounts;
-mod admin;
-mod analyze;
-mod charsets;
-mod check;
-mod explain;
-mod extended_stats;
-mod handler;
-mod kill;
-mod load_stats;
+pub(crate) mod handler;
 mod prepare;
-mod regions;
-mod repair_index;
-mod scatter;
-mod schema;
-mod set;
-mod show;
-mod stats_locks;
-mod transactions;
-mod tuning;
+pub(crate) mod set;
+pub(crate) mod transactions;
 
-pub(crate) use crate::system_sql::{hex_literal, quoted};
-pub(crate) use admin::maintenance_of;
-pub(crate) use handler::OpenHandler;
-pub(crate) use load_stats::append_stats;
-pub(crate) use show::{rows_of, run_show};
+use futures::future::BoxFuture;
+use tidewater_checks::SessionView;
+use tidewater_parser::ast::Expr;
+use tidewater_types::{Datum, FieldType, SqlError};
+
+use crate::environment::Environment;
+use crate::transaction::TransactionState;
+
+/// Lends the state that nested statements also change, so that it cannot be held while they run.
+pub(crate) trait SessionState: Send + 'static {
+    fn state(&mut self) -> (&mut Environment, &mut TransactionState);
+}
+
+/// What a statement needs whose operands are expressions, which may contain queries and stored functions.
+pub(crate) trait Evaluator: SessionState + SessionView {
+    /// Evaluates an expression with the current statement's parameters.
+    fn evaluate_expr<'a>(&'a mut self, expr: &'a Expr)
+    -> BoxFuture<'a, Result<(Datum, FieldType), SqlError>>;
+}

@@ -6,10 +6,10 @@ use async_trait::async_trait;
 use tidewater_accounts::SystemSql;
 use tidewater_ddl::Meta;
 use tidewater_statement::SystemSessions;
+use tidewater_statement::optional;
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError};
 
 use crate::database::Database;
-use crate::infoschema::optional;
 use crate::session::Session;
 
 /// Opens the internal sessions of a database, which owns this value.
@@ -90,14 +90,4 @@ pub(crate) async fn read_rows(session: &mut Session, sql: &str) -> Result<Vec<Ve
         }
     }
     Ok(rows)
-}
-
-/// A string literal.
-pub(crate) fn quoted(text: &str) -> String {
-    format!("'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
-}
-
-/// Bytes as a literal.
-pub(crate) fn hex_literal(bytes: &[u8]) -> String {
-    if bytes.is_empty() { "''".to_owned() } else { format!("x'{}'", hex::encode(bytes)) }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tidewater_accounts::Rights;
+use tidewater_checks::planned_parts;
 use tidewater_codec::{Key, StartTs};
 use tidewater_locks::{
     Admission, Claim, LockRequest, LockWaiter, Tables, check_locked_tables, unclaimed_tables,
@@ -14,7 +15,6 @@ use tidewater_types::{ErrorCode, SqlError, Warning, on_heap};
 
 use crate::dml::DmlSession;
 use crate::environment::Environment;
-use crate::restrictions::expressions::planned_parts;
 use crate::result::OkResult;
 use crate::transaction::TransactionState;
 

@@ -15,14 +15,12 @@ use parking_lot::Mutex;
 use tidewater_catalog::{DbInfo, InfoSchema, InfoSchemaBuilder, TableInfo};
 use tidewater_codec::{DbId, Key, TableId, physical_key};
 use tidewater_distsql::DirtyRows;
-use tidewater_parser::ast::{self, ObjectName, TableOption};
 use tidewater_rows::WrittenRows;
+use tidewater_schema::TemporaryChange;
 use tidewater_table::{AutoId, AutoIdKind};
 use tidewater_txn::OwnRows;
-use tidewater_types::{ErrorCode, SqlError};
 
 use crate::environment::Environment;
-use crate::error::{sql_error, tidb_error};
 use crate::transaction::TransactionState;
 
 /// The temporary tables of a session.
@@ -147,7 +145,7 @@ impl TransactionState {
         if !table.id.is_temporary() {
             let counter = ids.counter(database, table.id, kind);
             if kind != AutoIdKind::RowId {
-                crate::auto_increment::configure(&env.db, table, &counter);
+                tidewater_schema::configure_auto_increment(&env.db.services, table, &counter);
             }
             return counter;
         }
@@ -192,107 +190,15 @@ impl TransactionState {
         }
     }
 
-    /// Makes a table of the session itself.
-    pub(crate) fn add_temporary_table(
-        &mut self,
-        database: &DbInfo,
-        table: TableInfo,
-    ) -> Result<(), SqlError> {
-        if !table.foreign_keys.is_empty() {
-            return Err(sql_error(ErrorCode::CannotAddForeign, "Cannot add foreign key constraint"));
+    pub(crate) fn change_temporary(&mut self, change: TemporaryChange<'_>) {
+        if let TemporaryChange::Truncate(id) | TemporaryChange::Drop(id) = change {
+            self.forget_own_rows(&physical_key::table_range(id.unpartitioned()));
         }
-        self.temporary.add(database, table);
-        Ok(())
-    }
-
-    /// Drops a table of the session itself. Gives whether there was one.
-    pub(crate) fn drop_temporary_table(
-        &mut self,
-        env: &Environment,
-        name: &ObjectName,
-    ) -> Result<bool, SqlError> {
-        let database = env.names().database_name(name.schema.as_deref())?;
-        let Some(id) = self.temporary.find(&database, &name.name).map(|table| table.id) else {
-            return Ok(false);
-        };
-        self.forget_own_rows(&physical_key::table_range(id.unpartitioned()));
-        self.temporary.remove(id);
-        Ok(true)
-    }
-
-    /// Empties a table of the session itself. Gives whether there is one.
-    pub(crate) fn truncate_temporary_table(
-        &mut self,
-        env: &Environment,
-        name: &ObjectName,
-    ) -> Result<bool, SqlError> {
-        let database = env.names().database_name(name.schema.as_deref())?;
-        let Some(id) = self.temporary.find(&database, &name.name).map(|table| table.id) else {
-            return Ok(false);
-        };
-        self.forget_own_rows(&physical_key::table_range(id.unpartitioned()));
-        self.temporary.forget_counters(|table| table == id);
-        Ok(true)
-    }
-
-    /// Error 8200 for RENAME TABLE of a table of the session itself.
-    pub(crate) fn refuse_temporary_rename(
-        &self,
-        env: &Environment,
-        name: &ObjectName,
-    ) -> Result<(), SqlError> {
-        let Ok(database) = env.names().database_name(name.schema.as_deref()) else { return Ok(()) };
-        match self.temporary.find(&database, &name.name) {
-            None => Ok(()),
-            Some(_) => Err(tidb_error(8200, "TiDB doesn't support RENAME TABLE for local temporary table")),
+        match change {
+            TemporaryChange::Add(database, table) => self.temporary.add(database, table.clone()),
+            TemporaryChange::Replace(database, table) => self.temporary.describe(database, table.clone()),
+            TemporaryChange::Truncate(id) => self.temporary.forget_counters(|table| table == id),
+            TemporaryChange::Drop(id) => self.temporary.remove(id),
         }
     }
-}
-
-/// Error 8006.
-pub(crate) fn unsupported_on_temporary(what: &str) -> SqlError {
-    tidb_error(8006, format!("`{what}` is unsupported on temporary tables."))
-}
-
-/// Refuses a change that would give a table of a session what temporary tables cannot have.
-pub(crate) fn check_action(action: &ast::AlterAction) -> Result<(), SqlError> {
-    match action {
-        ast::AlterAction::PartitionBy(_) => Err(no_partitions()),
-        ast::AlterAction::Options(options) => check_options(options),
-        ast::AlterAction::Cache(_) => Err(unsupported_on_temporary("alter temporary table cache")),
-        _ => Ok(()),
-    }
-}
-
-fn no_partitions() -> SqlError {
-    sql_error(ErrorCode::PartitionNoTemporary, "Cannot create temporary table with partitions")
-}
-
-/// Refuses what temporary tables cannot have.
-pub(crate) fn check_definition(create: &ast::CreateTable) -> Result<(), SqlError> {
-    if create.scope() == ast::Temporary::No {
-        return Ok(());
-    }
-    if create.partition.is_some() {
-        return Err(no_partitions());
-    }
-    check_options(&create.options)
-}
-
-fn check_options(options: &[TableOption]) -> Result<(), SqlError> {
-    for option in options {
-        match option {
-            TableOption::PlacementPolicy(_) => return Err(unsupported_on_temporary("PLACEMENT")),
-            TableOption::ShardRowIdBits(_) => return Err(unsupported_on_temporary("shard_row_id_bits")),
-            TableOption::PreSplitRegions(_) => return Err(unsupported_on_temporary("pre split regions")),
-            TableOption::Other { name, .. } if name == "ttl" => {
-                return Err(tidb_error(8151, "Set TTL for temporary table is not allowed"));
-            }
-            TableOption::Other { name, .. } if name == "affinity" => {
-                return Err(tidb_error(8266, "Can not set AFFINITY on a temporary table."));
-            }
-            _ => {}
-        }
-    }
-    Ok(())
 }

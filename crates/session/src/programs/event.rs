@@ -14,7 +14,7 @@ use super::ProgramSession;
 use super::interpreter::run_program;
 use crate::database::Database;
 use crate::error::from_ddl;
-use crate::session::{Session, SessionOptions};
+use crate::session::{Session, SessionOptions, schema};
 
 /// Times of schedules are whole seconds.
 const SECOND: i64 = 1_000_000;
@@ -42,23 +42,6 @@ impl EventScheduler {
             self.runs = start_due(database, std::mem::take(&mut self.runs));
         }
     }
-}
-
-/// Starts the scheduler; it ends with the database.
-pub(crate) fn spawn_scheduler(database: &Arc<Database>) {
-    let database = Arc::downgrade(database);
-    tokio::spawn(async move {
-        let mut scheduler = EventScheduler::default();
-        loop {
-            tokio::time::sleep(EventScheduler::INTERVAL).await;
-            let Some(database) = database.upgrade().filter(|database| !database.ddl().is_stopped()) else {
-                return;
-            };
-            if database.ddl().is_owner() {
-                scheduler.run_round(&database);
-            }
-        }
-    });
 }
 
 fn start_due(database: &Arc<Database>, mut before: BTreeMap<i64, Run>) -> BTreeMap<i64, Run> {
@@ -112,7 +95,8 @@ async fn run(
             schedule: Some(Schedule { disabled: true, ..schedule }),
             ..ProgramInfo::clone(event)
         });
-        session.change_program(home, None, Some(event), disabled, "/* the event has ended */").await?;
+        let cx = state.env.context(state.transaction);
+        tidewater_schema::end_event(&cx, &mut schema::Host(&mut session), home, event, disabled).await?;
     }
     outcome
 }

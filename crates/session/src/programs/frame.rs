@@ -73,9 +73,10 @@ impl ProgramState<'_> {
         let (account, roles) = if info.invoker && invoker.is_none() {
             (self.env.options.account.clone(), self.env.active_roles.clone())
         } else {
-            let account = invoker
-                .filter(|_| info.invoker)
-                .map_or_else(|| self.env.definer_account(&info.definer), Ok)?;
+            let account = invoker.filter(|_| info.invoker).map_or_else(
+                || tidewater_checks::definer_account(&self.env.db.accounts(), &info.definer),
+                Ok,
+            )?;
             let roles = self.env.db.accounts().default_roles_of(&account);
             (Some(account), roles)
         };

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use tidewater_accounts::AccountName;
 use tidewater_catalog::{InfoSchema, ProgramInfo, ProgramKind};
 use tidewater_codec::TableId;
+use tidewater_ddl::no_such_program;
 use tidewater_expr::StoredFunction;
 use tidewater_rows::{Call, DmlError, Host};
 use tidewater_types::{Datum, SqlError};
 
+use super::ProgramSession;
 use super::interpreter::run_hosted;
-use super::{ProgramSession, no_such_program};
 use crate::prepared::Parameter;
 
 pub(crate) fn called_function(schema: &InfoSchema, call: &Call) -> Result<Arc<ProgramInfo>, SqlError> {

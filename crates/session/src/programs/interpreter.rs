@@ -9,6 +9,7 @@ use tidewater_executor::{ExecContext, RunWriter};
 use tidewater_parser::ast::{self, Instruction, Statement, Target};
 use tidewater_rows::DmlError;
 use tidewater_statement::WarningList;
+use tidewater_tuning::StatementKey;
 use tidewater_types::{Datum, ErrorCode, SqlError};
 
 use super::frame::Invocation;
@@ -16,7 +17,6 @@ use super::{Compiled, ProgramSession, ProgramState};
 use crate::context::Arguments;
 use crate::dispatch::keeps_diagnostics;
 use crate::error::{from_exec, unsupported};
-use crate::plan_cache::StatementKey;
 use crate::prepared::Parameter;
 use crate::result::{RecordSet, Source, StatementResult};
 use crate::stack::on_growing_stack;
@@ -80,8 +80,8 @@ pub(super) async fn run_hosted(
     let outer = state.env.statement.nest();
     state.programs.used.extend(used);
     let mut finished = run_program(session, invocation).await;
-    session.undo_hints();
     let state = session.program_state();
+    state.env.statement.hinted.restore(&mut state.env.vars);
     // Cascades of foreign keys reach tables that no statement names.
     if let Some((table, _)) =
         used.iter().zip(before).find(|(table, before)| changes(&state, table) != *before)

@@ -4,17 +4,18 @@ use std::sync::Arc;
 
 use tidewater_accounts::Rights;
 use tidewater_catalog::{ProgramInfo, ProgramKind};
+use tidewater_ddl::no_such_program;
 use tidewater_parser::ast::{Call, Expr, ProgramVariable, Target};
 use tidewater_statement::ResultTable;
+use tidewater_tuning::StatementKey;
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError};
 
 use super::interpreter::run_program;
-use super::{ProgramSession, Programs, no_such_program};
+use super::{ProgramSession, Programs};
 use crate::context::Arguments;
 use crate::environment::Environment;
-use crate::plan_cache::StatementKey;
 use crate::prepared::Parameter;
-use crate::result::{OkResult, RecordSet, ResultField, StatementResult, StatusFlags};
+use crate::result::{OkResult, RecordSet, StatementResult, StatusFlags};
 
 pub(crate) async fn run_call(
     session: &mut dyn ProgramSession,
@@ -79,9 +80,7 @@ async fn call_procedure(
         }
     }
     if !row.is_empty() {
-        let table = ResultTable::new(&columns, vec![row]);
-        let fields = columns.into_iter().map(|(name, field_type)| ResultField::computed(name, field_type));
-        let rows = RecordSet::from_chunks(fields.collect(), table.chunks(), None);
+        let rows = RecordSet::from_table(ResultTable::new(&columns, vec![row]));
         state.programs.results.get_mut().push(rows.with_status(StatusFlags::PS_OUT_PARAMS));
     }
     Ok(())
@@ -112,6 +111,6 @@ pub(crate) fn called_procedure(
             &[&kind, &format_args!("{database}.{}", info.name), &info.parameters.len(), &call.args.len()],
         ));
     }
-    call.args.iter().try_for_each(crate::restrictions::expressions::check_scalar)?;
+    call.args.iter().try_for_each(tidewater_checks::check_scalar)?;
     Ok((database, Arc::clone(info)))
 }

@@ -1,4 +1,4 @@
-//! What stored programs may ask of their session.
+//! What stored programs, and statements such as SET, may ask of their session.
 
 use std::vec::IntoIter;
 
@@ -7,9 +7,12 @@ use tidewater_types::{Datum, FieldType, SqlError, on_heap};
 
 use super::Session;
 use crate::context::Arguments;
+use crate::environment::Environment;
 use crate::prepared::Parameter;
 use crate::programs::{ProgramSession, ProgramState, Running};
 use crate::result::{OkResult, RecordSet, StatementResult};
+use crate::statements::{Evaluator, SessionState};
+use crate::transaction::TransactionState;
 
 impl ProgramSession for Session {
     fn program_state(&mut self) -> ProgramState<'_> {
@@ -53,14 +56,6 @@ impl ProgramSession for Session {
         on_heap(|| self.value_of(query, arguments))
     }
 
-    fn evaluate_expr<'a>(&'a mut self, expr: &'a Expr) -> Running<'a, (Datum, FieldType)> {
-        on_heap(|| self.evaluate(expr))
-    }
-
-    fn undo_hints(&mut self) {
-        self.follow_hints(&Statement::Empty);
-    }
-
     fn chain_results(
         &mut self,
         first: RecordSet,
@@ -69,5 +64,17 @@ impl ProgramSession for Session {
     ) -> RecordSet {
         self.after_statement(outcome.as_ref().err());
         first.followed_by(rest, outcome, self.status_flags())
+    }
+}
+
+impl SessionState for Session {
+    fn state(&mut self) -> (&mut Environment, &mut TransactionState) {
+        (&mut self.env, &mut self.transaction)
+    }
+}
+
+impl Evaluator for Session {
+    fn evaluate_expr<'a>(&'a mut self, expr: &'a Expr) -> Running<'a, (Datum, FieldType)> {
+        on_heap(|| self.evaluate(expr))
     }
 }

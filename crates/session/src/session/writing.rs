@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use tidewater_accounts::Rights;
 use tidewater_catalog::{InfoSchema, TableInfo};
+use tidewater_checks::{check_access, check_within, check_writable, view_definer};
 use tidewater_codec::TableId;
 use tidewater_expr::{Expr, SequenceCall};
 use tidewater_parser::ast;
@@ -13,22 +14,17 @@ use tidewater_rows::{Call, DmlError, Hooks, Host, Operators, WriteContext, Write
 use tidewater_statement::{Interrupt, Planned};
 use tidewater_sysvars::SessionVariables;
 use tidewater_table::{AutoId, AutoIdKind};
+use tidewater_tuning::PlanInput;
 use tidewater_txn::Snapshot;
 use tidewater_types::{Datum, FieldType, SqlError, on_heap};
 
 use super::Session;
 use crate::context::Statement;
 use crate::dml::DmlSession;
-use crate::environment::Environment;
 use crate::error::{from_plan, no_such_table, unknown_database};
-use crate::transaction::TransactionState;
 use crate::{programs, query};
 
 impl DmlSession for Session {
-    fn state(&mut self) -> (&mut Environment, &mut TransactionState) {
-        (&mut self.env, &mut self.transaction)
-    }
-
     fn plan_checked(
         &mut self,
         statement: &ast::Statement,
@@ -46,8 +42,8 @@ impl DmlSession for Session {
         let plan = self
             .with_plan_context(&schema, context, true, |cx| planner::plan(statement, cx))
             .map_err(|error| from_plan(&error))?;
-        self.check_access(&plan)?;
-        Ok(query::Planned::new(plan, schema))
+        check_access(self, &plan)?;
+        Ok(self.env.db.plans.adopt(plan, schema).into())
     }
 }
 
@@ -109,14 +105,8 @@ impl WriteSession for Session {
         context: &WriteContext<'_>,
     ) -> Result<Option<(Planned, u64)>, SqlError> {
         let schema = self.transaction.schema(&self.env);
-        let statement = Statement {
-            eval: context.eval.clone(),
-            param_types: context.param_types.into(),
-            uses_result_cache: context.uses_result_cache,
-            key: None,
-        };
-        let query =
-            self.with_plan_context(&schema, &statement, false, |cx| planner::view_check(condition, cx));
+        let input = PlanInput::new(self, context.eval, context.param_types);
+        let query = input.with_context(&schema, |cx| planner::view_check(condition, &cx));
         Ok(query
             .map_err(|error| from_plan(&error))?
             .map(|query| (Planned::new(query.plan, schema), query.row)))
@@ -141,8 +131,10 @@ impl WriteSession for Session {
         Box::pin(async move {
             let info = programs::called_function(&self.transaction.schema(&self.env), &call)?;
             let (database, view) = (&call.function.database, call.function.through.map(TableId));
-            self.check_within(view, |privileges| privileges.check_routine(database, &info, Rights::EXECUTE))?;
-            let invoker = view.map(|view| self.view_definer(view)).transpose()?;
+            check_within(self, view, |privileges| {
+                privileges.check_routine(database, &info, Rights::EXECUTE)
+            })?;
+            let invoker = view.map(|view| view_definer(self, view)).transpose()?;
             programs::run_function(self, &info, call, invoker, host, used).await
         })
     }
@@ -161,9 +153,9 @@ impl WriteSession for Session {
             let found = found.ok_or_else(|| no_such_table(database, table))?;
             let writes = matches!(call, SequenceCall::Next | SequenceCall::Set);
             let (right, verb) = if writes { (Rights::INSERT, "INSERT") } else { (Rights::SELECT, "SELECT") };
-            self.check_within(view, |privileges| privileges.check_table(database, table, right, verb))?;
+            check_within(self, view, |privileges| privileges.check_table(database, table, right, verb))?;
             if writes {
-                self.check_writable()?;
+                check_writable(self)?;
             }
             self.sequence_values.call(&self.env.db.services.sequences, name, found, call, arguments).await
         })

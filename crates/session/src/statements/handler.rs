@@ -1,22 +1,25 @@
 //! HANDLER: each READ is a query for the rows behind the last one that was read, in the order of an index and of the
 //! rows' own keys. So it sees what its transaction sees, and holds nothing between two statements.
 
-use tidewater_catalog::{TableInfo, quote_identifier};
+use std::collections::BTreeMap;
+
+use tidewater_accounts::Rights;
+use tidewater_catalog::{InfoSchema, TableInfo, quote_identifier};
+use tidewater_checks::{SessionView, calls_stored_function, check_scalar, is_strict};
 use tidewater_codec::TableId;
-use tidewater_parser::ast::{BinaryOp, Expr, HandlerPosition, HandlerRead, HandlerStatement, ObjectName};
+use tidewater_executor::MemoryReservation;
+use tidewater_parser::ast::{BinaryOp, Expr, HandlerPosition, HandlerRead, Ident, ObjectName, Statement};
 use tidewater_parser::parse_one;
+use tidewater_statement::Names;
 use tidewater_types::{ErrorCode, SqlError};
 
-use crate::dispatch::from_parse;
+use super::Evaluator;
 use crate::error::{from_exec, unsupported, wrong_object};
 use crate::prepared::Parameter;
-use crate::privileges::Rights;
-use crate::restrictions::expressions::{calls_stored_function, check_scalar};
-use crate::result::{RecordSet, Source, StatementResult};
-use crate::session::Session;
+use crate::result::{RecordSet, Source};
 
 /// A table that is open, and where reading stands.
-pub(crate) struct OpenHandler {
+struct OpenHandler {
     table: ObjectName,
     /// The table's id and the time of its last schema change. A later change closes the handler.
     version: (TableId, u64),
@@ -35,51 +38,71 @@ enum Place {
     At(Vec<Parameter>),
 }
 
-impl Session {
-    pub(crate) async fn run_handler(
-        &mut self,
-        handler: &HandlerStatement,
-    ) -> Result<StatementResult, SqlError> {
-        let schema = self.transaction.newest_schema(&self.env);
-        self.handlers.retain(|_, open| {
+/// The tables of HANDLER .. OPEN, by their names in lower case.
+#[derive(Default)]
+pub(crate) struct Handlers(BTreeMap<String, OpenHandler>);
+
+/// One HANDLER .. READ.
+pub(crate) struct Reading<'s> {
+    read: &'s HandlerRead,
+    /// The query up to the condition on the position.
+    head: String,
+    order: Vec<String>,
+    /// How many columns of the order belong to the index.
+    key_parts: usize,
+    place: Place,
+    is_backward: bool,
+}
+
+impl Handlers {
+    /// Closes the handlers whose tables have changed.
+    pub(crate) fn close_outdated(&mut self, schema: &InfoSchema) {
+        self.0.retain(|_, open| {
             let table =
                 open.table.schema.as_ref().and_then(|database| schema.table(database, &open.table.name));
             table.is_some_and(|table| (table.id, table.update_ts) == open.version)
         });
-        match handler {
-            HandlerStatement::Open(name, alias) => {
-                let (database, table) = self.env.names().known_table(&schema, name)?;
-                self.env.privileges().check_table(&database, table.name.lower(), Rights::SELECT, "SELECT")?;
-                if table.is_virtual() {
-                    return Err(SqlError::with(ErrorCode::WrongUsage, &[&"HANDLER OPEN", &database]));
-                }
-                if !table.is_base_table() {
-                    return Err(wrong_object(format!("'{database}.{}' is not BASE TABLE", table.name)));
-                }
-                let alias = alias.as_ref().unwrap_or(&name.name);
-                if self.handlers.contains_key(&alias.lower()) {
-                    return Err(SqlError::with(ErrorCode::NonuniqTable, &[&alias.as_str()]));
-                }
-                let version = (table.id, table.update_ts);
-                let table = ObjectName { schema: Some(database.as_str().into()), name: name.name.clone() };
-                self.handlers.insert(
-                    alias.lower(),
-                    OpenHandler { table, version, order: Vec::new(), place: Place::Nowhere },
-                );
-            }
-            HandlerStatement::Close(name) => {
-                drop(self.handlers.remove(&name.lower()).ok_or_else(|| not_open(name))?)
-            }
-            HandlerStatement::Read(read) => return self.read_handler(read).await.map(StatementResult::Rows),
-        }
-        Ok(StatementResult::Ok(self.env.ok()))
     }
 
-    async fn read_handler(&mut self, read: &HandlerRead) -> Result<RecordSet, SqlError> {
-        let open = self.handlers.get(&read.name.lower()).ok_or_else(|| not_open(&read.name))?;
-        let (_, table) = self.env.names().known_table(&self.transaction.schema(&self.env), &open.table)?;
+    pub(crate) fn open(
+        &mut self,
+        names: &Names,
+        schema: &InfoSchema,
+        name: &ObjectName,
+        alias: Option<&Ident>,
+    ) -> Result<(), SqlError> {
+        let (database, table) = names.known_table(schema, name)?;
+        names.privileges.check_table(&database, table.name.lower(), Rights::SELECT, "SELECT")?;
+        if table.is_virtual() {
+            return Err(SqlError::with(ErrorCode::WrongUsage, &[&"HANDLER OPEN", &database]));
+        }
+        if !table.is_base_table() {
+            return Err(wrong_object(format!("'{database}.{}' is not BASE TABLE", table.name)));
+        }
+        let alias = alias.unwrap_or(&name.name);
+        if self.0.contains_key(&alias.lower()) {
+            return Err(SqlError::with(ErrorCode::NonuniqTable, &[&alias.as_str()]));
+        }
+        let version = (table.id, table.update_ts);
+        let table = ObjectName { schema: Some(database.as_str().into()), name: name.name.clone() };
+        self.0
+            .insert(alias.lower(), OpenHandler { table, version, order: Vec::new(), place: Place::Nowhere });
+        Ok(())
+    }
+
+    pub(crate) fn close(&mut self, name: &Ident) -> Result<(), SqlError> {
+        self.0.remove(&name.lower()).map(drop).ok_or_else(|| not_open(name))
+    }
+
+    pub(crate) fn begin_read<'s>(
+        &self,
+        session: &dyn SessionView,
+        read: &'s HandlerRead,
+    ) -> Result<Reading<'s>, SqlError> {
+        let open = self.0.get(&read.name.lower()).ok_or_else(|| not_open(&read.name))?;
+        let (_, table) = session.names().known_table(&session.schema(), &open.table)?;
         let (order, key_parts) = order_of(&table, read)?;
-        check_expressions(self, &table, read)?;
+        check_expressions(session, &table, read)?;
         let place = if order == open.order { open.place.clone() } else { Place::Nowhere };
         let is_backward = matches!(
             read.from,
@@ -92,7 +115,45 @@ impl Session {
             " WHERE ({}) AND ",
             read.selection.as_ref().map_or("TRUE".to_owned(), ToString::to_string)
         );
-        let mut values = self.env.statement.arguments.clone();
+        Ok(Reading { read, head, order, key_parts, place, is_backward })
+    }
+
+    /// Returns the rows of the query without the columns of the order, and moves the handler to the last of them.
+    pub(crate) async fn finish_read(
+        &mut self,
+        reading: Reading<'_>,
+        mut rows: RecordSet,
+        mut memory: MemoryReservation,
+    ) -> Result<RecordSet, SqlError> {
+        let Reading { read, order, is_backward, .. } = reading;
+        let fields = rows.fields().clone();
+        let shown: Vec<usize> = (0..fields.len() - order.len()).collect();
+        let (mut chunks, mut last) = (Vec::new(), None);
+        while let Some(chunk) = rows.next().await? {
+            memory.grow(chunk.memory_size()).map_err(from_exec)?;
+            let value = |column: usize| {
+                let field_type = fields[column].field_type.clone();
+                Parameter { value: chunk.datum(chunk.num_rows() - 1, column, &field_type), field_type }
+            };
+            last = Some((shown.len()..fields.len()).map(value).collect());
+            chunks.push(chunk.project(&shown));
+        }
+        if let Some(open) = self.0.get_mut(&read.name.lower()) {
+            (open.order, open.place) = (order, last.map_or(Place::Beyond(is_backward), Place::At));
+        }
+        let source = Source::Held { chunks: chunks.into(), _memory: memory };
+        Ok(RecordSet::new(fields[..shown.len()].into(), source, None))
+    }
+}
+
+impl Reading<'_> {
+    /// Returns the query for the rows, and its parameters.
+    pub(crate) async fn query(
+        &self,
+        session: &mut dyn Evaluator,
+    ) -> Result<(Statement, Vec<Parameter>), SqlError> {
+        let Self { read, ref head, ref order, key_parts, ref place, is_backward } = *self;
+        let mut values = session.state().0.statement.arguments.clone();
         let start = match (&read.from, place) {
             (HandlerPosition::Key(_, key), _) if key.len() > key_parts => {
                 return Err(SqlError::with(ErrorCode::TooManyKeyParts, &[&key_parts]));
@@ -100,17 +161,17 @@ impl Session {
             (HandlerPosition::Key(op, key), _) => {
                 let mut found = Vec::new();
                 for value in key {
-                    let (value, field_type) = self.evaluate(value).await?;
+                    let (value, field_type) = session.evaluate_expr(value).await?;
                     found.push(Parameter { value, field_type });
                 }
                 // The parameters of the key's expressions come before those of WHERE.
-                values.drain(..values.len() - parameters_of(&head));
-                compared(&order, *op, &found, &mut values)
+                values.drain(..values.len() - parameters_of(head));
+                compared(order, *op, &found, &mut values)
             }
             (HandlerPosition::Next | HandlerPosition::Prev, Place::At(row)) => {
-                compared(&order, if is_backward { BinaryOp::Lt } else { BinaryOp::Gt }, &row, &mut values)
+                compared(order, if is_backward { BinaryOp::Lt } else { BinaryOp::Gt }, row, &mut values)
             }
-            (HandlerPosition::Next | HandlerPosition::Prev, Place::Beyond(end)) if end == is_backward => {
+            (HandlerPosition::Next | HandlerPosition::Prev, Place::Beyond(end)) if *end == is_backward => {
                 "FALSE".to_owned()
             }
             _ => "TRUE".to_owned(),
@@ -121,46 +182,18 @@ impl Session {
             .collect();
         let sql =
             format!("{head}({start}) ORDER BY {} LIMIT {}, {}", by.join(", "), read.limit.0, read.limit.1);
-        let (rows, last) = self.read_with_position(&sql, values, order.len()).await?;
-        if let Some(open) = self.handlers.get_mut(&read.name.lower()) {
-            (open.order, open.place) = (order, last.map_or(Place::Beyond(is_backward), Place::At));
-        }
-        Ok(rows)
-    }
-
-    /// The rows of a query without its last columns, and what these hold in its last row.
-    async fn read_with_position(
-        &mut self,
-        sql: &str,
-        values: Vec<Parameter>,
-        hidden: usize,
-    ) -> Result<(RecordSet, Option<Vec<Parameter>>), SqlError> {
-        let query = parse_one(sql, &Default::default()).map_err(|error| from_parse(&error))?.statement;
-        let context = self.env.statement(&self.transaction, values);
-        let mut rows = self
-            .run_by_newest_schema(&context, |session, context| session.plan_statement(&query, context))
-            .await?;
-        let fields = rows.fields().clone();
-        let shown: Vec<usize> = (0..fields.len() - hidden).collect();
-        let (mut chunks, mut last, mut memory) =
-            (Vec::new(), None, self.env.process.statement_memory.reservation());
-        while let Some(chunk) = rows.next().await? {
-            memory.grow(chunk.memory_size()).map_err(from_exec)?;
-            let value = |column: usize| {
-                let field_type = fields[column].field_type.clone();
-                Parameter { value: chunk.datum(chunk.num_rows() - 1, column, &field_type), field_type }
-            };
-            last = Some((shown.len()..fields.len()).map(value).collect());
-            chunks.push(chunk.project(&shown));
-        }
-        let source = Source::Held { chunks: chunks.into(), _memory: memory };
-        Ok((RecordSet::new(fields[..shown.len()].into(), source, Some(self.statement_end())), last))
+        let parsed = parse_one(&sql, &Default::default()).map_err(|error| error.to_sql_error())?;
+        Ok((parsed.statement, values))
     }
 }
 
-fn check_expressions(session: &Session, table: &TableInfo, read: &HandlerRead) -> Result<(), SqlError> {
+fn check_expressions(
+    session: &dyn SessionView,
+    table: &TableInfo,
+    read: &HandlerRead,
+) -> Result<(), SqlError> {
     let key = if let HandlerPosition::Key(_, key) = &read.from { &key[..] } else { &[] };
-    if crate::restrictions::apply(session)
+    if is_strict(session)
         && key.iter().chain(&read.selection).any(|expr| calls_stored_function(session, expr))
     {
         return Err(unsupported("stored functions in HANDLER ... READ"));

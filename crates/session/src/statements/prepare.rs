@@ -2,21 +2,21 @@
 
 use std::sync::Arc;
 
+use tidewater_checks::planned_parts;
 use tidewater_parser::ast::{self, PrepareSource, Statement};
 use tidewater_parser::{parse_one, parse_stored_program};
 use tidewater_planner as planner;
+use tidewater_statement::WarningList;
+use tidewater_tuning::StatementKey;
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, TypeFlags};
 
 use crate::context::Arguments;
 use crate::dispatch::from_parse;
 use crate::error::{from_plan, sql_error};
-use crate::plan_cache::StatementKey;
 use crate::prepared::{Parameter, Prepared, PreparedInfo};
 use crate::query::result_fields;
-use crate::restrictions::expressions::planned_parts;
 use crate::result::{OkResult, ResultField, StatementResult};
 use crate::session::Session;
-use tidewater_statement::WarningList;
 
 /// Most `?` of a statement.
 const PARAMETERS_MAX: usize = 65_535;
@@ -32,7 +32,7 @@ impl Session {
     fn prepare_text(&mut self, sql: &str) -> Result<PreparedInfo, SqlError> {
         let options = self.env.parser_options();
         let parsed = match parse_one(sql, &options) {
-            Err(_) if !crate::restrictions::apply(self) => parse_stored_program(sql, &options),
+            Err(_) if !self.env.is_strict() => parse_stored_program(sql, &options),
             parsed => parsed,
         };
         let parsed = parsed.map_err(|error| from_parse(&error))?;
@@ -86,7 +86,7 @@ impl Session {
             };
             let plan =
                 self.with_plan_context(&schema, &context, true, shape).map_err(|error| from_plan(&error))?;
-            self.check_access(&plan)?;
+            tidewater_checks::check_access(self, &plan)?;
             return Ok(result_fields(&plan));
         }
         if matches!(statement, Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_)) {
@@ -94,7 +94,7 @@ impl Session {
             let plan = self
                 .with_plan_context(&schema, &context, true, |cx| planner::plan(statement, cx))
                 .map_err(|error| from_plan(&error))?;
-            self.check_access(&plan)?;
+            tidewater_checks::check_access(self, &plan)?;
         }
         Ok(Arc::from([]))
     }
@@ -153,10 +153,13 @@ impl Session {
 
     /// Applies the rules of PREPARE, and resolves the queries inside statements such as SET and CREATE VIEW.
     fn check_named(&mut self, id: u32) -> Result<(), SqlError> {
-        let Some(prepared) = self.prepared.by_id(id).filter(|_| crate::restrictions::apply(self)) else {
+        let Some(prepared) = self.prepared.by_id(id).filter(|_| self.env.is_strict()) else {
             return Ok(());
         };
-        crate::restrictions::prepare::check(self, &prepared.statement)?;
+        tidewater_checks::check_preparable(&prepared.statement)?;
+        if let Statement::Call(call) = &*prepared.statement {
+            crate::programs::called_procedure(&self.env, call)?;
+        }
         if prepared.statement.is_plannable() {
             return Ok(());
         }

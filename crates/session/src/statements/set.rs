@@ -1,14 +1,17 @@
 //! SET of variables, NAMES, CHARACTER SET and TRANSACTION.
 
+use tidewater_checks::{check_set_item, check_set_value};
 use tidewater_parser::ast::{
     Expr, IsolationLevel, Literal, SetItem, SetTransaction, SetValue, VariableScope,
 };
+use tidewater_schema::note_replaced_collations;
 use tidewater_types::{Charset, Collation, Datum, ErrorCode, FieldType, SqlError, Warning, WarningLevel};
 
+use super::Evaluator;
+use crate::environment::Environment;
 use crate::error::sql_error;
-use crate::restrictions::assignments;
 use crate::result::OkResult;
-use crate::session::Session;
+use crate::transaction::TransactionState;
 use crate::variables::{self, Definition, Effect, Scope, VariableId};
 
 /// TiDB's warning about a variable that changes nothing.
@@ -51,294 +54,307 @@ impl Change {
     }
 }
 
-impl Session {
-    /// SET: all values are computed and checked before the first is stored, so that it changes all or nothing, and an
-    /// expression sees the variables as they were before.
-    pub(crate) async fn run_set(&mut self, items: &[SetItem]) -> Result<OkResult, SqlError> {
-        let mut changes = Vec::with_capacity(items.len());
-        for item in items {
-            changes.push(self.checked(item).await?);
-        }
-        let mut globals = Vec::new();
-        for change in &changes {
-            if let Change::System { id, target: Target::Global, value } = change {
-                globals.push((*id, value.as_str()));
-            }
-        }
-        if !globals.is_empty() {
-            self.store_globals(&globals).await?;
-        }
-        // What may fail goes first. The sort is stable: of two values for one variable, the later one stays.
-        changes.sort_by_key(|change| !change.may_fail());
-        for change in changes {
-            self.apply(change).await?;
-        }
-        Ok(self.env.ok())
+/// SET: all values are computed and checked before the first is stored, so that it changes all or nothing, and an
+/// expression sees the variables as they were before.
+pub(crate) async fn run_set(session: &mut dyn Evaluator, items: &[SetItem]) -> Result<OkResult, SqlError> {
+    let mut changes = Vec::with_capacity(items.len());
+    for item in items {
+        changes.push(checked(session, item).await?);
     }
-
-    async fn checked(&mut self, item: &SetItem) -> Result<Change, SqlError> {
-        assignments::check_item(self, item)?;
-        match item {
-            SetItem::System { scope, name, value } => self.checked_system(*scope, name, value).await,
-            SetItem::User { name, value } => {
-                let (value, field_type) = self.evaluate(value).await?;
-                Ok(Change::User { name: name.to_lowercase(), value, field_type })
-            }
-            SetItem::Names { charset, collation } => {
-                self.note_replaced_collations(collation.as_deref());
-                self.named_collation(charset.as_deref(), collation.as_deref()).map(Change::Names)
-            }
-            SetItem::Charset(charset) => {
-                charset.as_deref().map_or(Ok(Charset::Utf8mb4), charset_named).map(Change::Charset)
-            }
+    let (env, transaction) = session.state();
+    let mut globals = Vec::new();
+    for change in &changes {
+        if let Change::System { id, target: Target::Global, value } = change {
+            globals.push((*id, value.as_str()));
         }
     }
-
-    async fn checked_system(
-        &mut self,
-        scope: Option<VariableScope>,
-        name: &str,
-        value: &SetValue,
-    ) -> Result<Change, SqlError> {
-        let id = variables::find(name).ok_or_else(|| variables::unknown(name))?;
-        let definition = id.definition();
-        let target = target(definition, scope)?;
-        match target {
-            Target::Global => self.env.names().require_admin("SUPER or SYSTEM_VARIABLES_ADMIN")?,
-            Target::NextTransaction if self.transaction.is_active(&self.env) => {
-                return Err(transaction_in_progress());
-            }
-            Target::Session if definition.name == "sql_require_primary_key" => {
-                self.env
-                    .names()
-                    .require_admin("SUPER or SYSTEM_VARIABLES_ADMIN or SESSION_VARIABLES_ADMIN")?;
-            }
-            Target::NextTransaction | Target::Session => {}
-        }
-        let value = match value {
-            SetValue::Default if target == Target::Global => {
-                self.env.db.services.variables.default_of(id).to_string()
-            }
-            SetValue::Default => self.env.db.services.variables.get(id).to_string(),
-            SetValue::Expr(expr) => {
-                let datum = self.variable_value(expr).await?;
-                let text = tidewater_statement::datum_text(&datum);
-                assignments::check_value(self, definition, &datum, &text)?;
-                let checked = variables::check(definition, &datum, &text)?;
-                self.note_replaced_collations(definition.name.contains("collation").then_some(&*text));
-                if let Some(message) = checked.truncated {
-                    self.warn(ErrorCode::TruncatedWrongValue.number(), message);
-                }
-                checked.value
-            }
-        };
-        self.check_meaning(definition, &value)?;
-        let value = if definition.name == "tidb_session_alias" { self.alias(value) } else { value };
-        if definition.effect == Effect::None
-            && value != self.env.db.services.variables.default_of(id).as_ref()
-        {
-            self.warn(
-                SETTING_HAS_NO_EFFECT,
-                format!("setting {} has no effect in Tidewater", definition.name),
-            );
-        }
-        if definition.name == "sql_mode" && value.contains("PAD_CHAR_TO_FULL_LENGTH") {
-            self.warn(SETTING_HAS_NO_EFFECT, "PAD_CHAR_TO_FULL_LENGTH has no effect in Tidewater".to_owned());
-        }
-        Ok(Change::System { id, target, value })
+    if !globals.is_empty() {
+        store_globals(env, &globals).await?;
     }
+    // What may fail goes first. The sort is stable: of two values for one variable, the later one stays.
+    changes.sort_by_key(|change| !change.may_fail());
+    for change in changes {
+        apply(env, transaction, change).await?;
+    }
+    Ok(env.ok())
+}
 
-    /// Rules of single variables.
-    fn check_meaning(&self, definition: &Definition, value: &str) -> Result<(), SqlError> {
-        match definition.name {
-            "autocommit" if self.env.statement.host.is_some() => {
-                Err(SqlError::with(ErrorCode::SpCantSetAutocommit, &[]))
-            }
-            name @ ("character_set_client" | "character_set_results")
-                if Charset::from_name(value).is_some_and(Charset::is_wide) =>
-            {
-                Err(too_wide(name, value))
-            }
-            "default_collation_for_utf8mb4"
-                if Collation::from_name(value)
-                    .is_none_or(|collation| collation.charset() != Charset::Utf8mb4) =>
-            {
-                Err(sql_error(
-                    ErrorCode::CollationCharsetMismatch,
-                    format!("COLLATION '{value}' is not valid for CHARACTER SET 'utf8mb4'"),
-                ))
-            }
-            // A warning is not enough where the setting promises protection.
-            name @ ("default_table_encryption"
-            | "binlog_encryption"
-            | "innodb_redo_log_encrypt"
-            | "innodb_undo_log_encrypt"
-            | "tls_ciphersuites")
-                if value != definition.default =>
-            {
-                Err(crate::error::unsupported(name))
-            }
-            "require_secure_transport"
-                if value == "ON" && !self.env.internal && self.env.options.tls.is_none() =>
-            {
-                // Whoever says it over a plain connection could not come back to take it back.
-                Err(sql_error(
-                    ErrorCode::UnknownError,
-                    "require_secure_transport can only be set to ON over an encrypted connection",
-                ))
-            }
-            "tidb_super_read_only"
-                if value == "OFF" && self.env.db.services.variables.is_on("tidb_restricted_read_only") =>
-            {
-                Err(sql_error(
-                    ErrorCode::UnknownError,
-                    "can't turn off tidb_super_read_only when tidb_restricted_read_only is on",
-                ))
-            }
-            _ => Ok(()),
+async fn checked(session: &mut dyn Evaluator, item: &SetItem) -> Result<Change, SqlError> {
+    check_set_item(session, item)?;
+    match item {
+        SetItem::System { scope, name, value } => checked_system(session, *scope, name, value).await,
+        SetItem::User { name, value } => {
+            let (value, field_type) = session.evaluate_expr(value).await?;
+            Ok(Change::User { name: name.to_lowercase(), value, field_type })
+        }
+        SetItem::Names { charset, collation } => {
+            let (env, _) = session.state();
+            note_replaced_collations(&env.statement.warnings, collation.as_deref());
+            named_collation(env, charset.as_deref(), collation.as_deref()).map(Change::Names)
+        }
+        SetItem::Charset(charset) => {
+            charset.as_deref().map_or(Ok(Charset::Utf8mb4), charset_named).map(Change::Charset)
         }
     }
+}
 
-    /// A session's alias has 64 characters at most, and no blanks at its end.
-    fn alias(&self, value: String) -> String {
-        let alias: String = value.chars().take(64).collect();
-        let alias = alias.trim_end();
-        if alias != value {
-            self.warn(
-                ErrorCode::TruncatedWrongValue.number(),
-                format!("Truncated incorrect tidb_session_alias value: '{value}'"),
-            );
-        }
-        alias.to_owned()
-    }
-
-    fn warn(&self, code: u16, message: String) {
-        self.env.statement.warnings.push(Warning { level: WarningLevel::Warning, code, message });
-    }
-
-    /// Values of variables may be bare words, which the parser gives as strings or as column names.
-    async fn variable_value(&mut self, expr: &Expr) -> Result<Datum, SqlError> {
-        match expr {
-            Expr::Literal(Literal::String(text)) => Ok(Datum::Bytes(text.value.clone())),
-            Expr::Literal(Literal::Int(value)) => Ok(Datum::Int(*value)),
-            Expr::Literal(Literal::Bool(value)) => Ok(Datum::Int(i64::from(*value))),
-            Expr::Literal(Literal::Null) => Ok(Datum::Null),
-            Expr::Column(column) if column.table.is_none() => {
-                Ok(Datum::Bytes(column.name.as_str().as_bytes().to_vec()))
-            }
-            Expr::Default(None) => Ok(Datum::Bytes(b"DEFAULT".to_vec())),
-            expr => Ok(self.evaluate(expr).await?.0),
-        }
-    }
-
-    async fn apply(&mut self, change: Change) -> Result<(), SqlError> {
-        match change {
-            // Stored together, before the other changes.
-            Change::System { target: Target::Global, .. } => Ok(()),
-            Change::System { id, target: Target::Session, value } => self.store_session(id, &value).await,
-            Change::System { id, target: Target::NextTransaction, value } => {
-                self.transaction.next.set(id.definition().name, &value);
-                Ok(())
-            }
-            Change::User { name, value, field_type } => {
-                self.env.user_vars.lock().insert(name, (value, field_type));
-                Ok(())
-            }
-            Change::Names(collation) => {
-                self.speak(collation.charset());
-                self.env.vars.set_known("collation_connection", collation.name());
-                Ok(())
-            }
-            Change::Charset(charset) => {
-                self.speak(charset);
-                let collation = self.env.vars.by_name("collation_database").to_owned();
-                self.env.vars.set_known("collation_connection", &collation);
-                Ok(())
-            }
-        }
-    }
-
-    fn speak(&mut self, charset: Charset) {
-        self.env.vars.set_known("character_set_client", charset.name());
-        self.env.vars.set_known("character_set_results", charset.name());
-    }
-
-    async fn store_globals(&self, assignments: &[(VariableId, &str)]) -> Result<(), SqlError> {
-        let mut values = Vec::new();
-        for (id, value) in assignments {
-            let assignment = (id.definition().name, *value);
-            values.push(assignment);
-            // Read-only for all means read-only for the others, and the reverse of it.
-            values.extend(match assignment {
-                ("super_read_only", "ON") => Some(("read_only", "ON")),
-                ("read_only", "OFF") => Some(("super_read_only", "OFF")),
-                ("tidb_restricted_read_only", "ON") => Some(("tidb_super_read_only", "ON")),
-                _ => None,
-            });
-        }
-        self.env.db.set_global_variables(&values).await?;
-        crate::cache_reload::wait_for_other_nodes(self).await;
-        Ok(())
-    }
-
-    async fn store_session(&mut self, id: VariableId, value: &str) -> Result<(), SqlError> {
-        match id.definition().name {
-            // MySQL: switching autocommit on commits what is open.
-            "autocommit" if value == "ON" && !self.env.vars.hot.autocommit => {
-                self.transaction.commit(&self.env).await?
-            }
-            "tidb_snapshot" => self.transaction.name_snapshot(&self.env, value).await?,
-            "last_insert_id" => self.env.statement.last_insert_id = value.parse().unwrap_or(0),
-            "rand_seed1" => self.env.random.choose_seeds(value.parse().ok(), None),
-            "rand_seed2" => self.env.random.choose_seeds(None, value.parse().ok()),
-            _ => {}
-        }
-        self.env.vars.set(id, value);
-        self.transaction.refresh_status(&self.env);
-        Ok(())
-    }
-
-    /// The collation that SET NAMES asks for; its character set is the one that was named.
-    fn named_collation(&self, charset: Option<&str>, collation: Option<&str>) -> Result<Collation, SqlError> {
-        let charset = charset.map_or(Ok(Charset::Utf8mb4), charset_named)?;
-        let Some(name) = collation else { return Ok(self.env.vars.values().default_collation(charset)) };
-        let collation = Collation::from_name(name)
-            .ok_or_else(|| sql_error(ErrorCode::UnknownCollation, format!("Unknown collation: '{name}'")))?;
-        if collation.charset() != charset {
-            return Err(sql_error(
-                ErrorCode::CollationCharsetMismatch,
-                format!("COLLATION '{name}' is not valid for CHARACTER SET '{}'", charset.name()),
-            ));
-        }
-        Ok(collation)
-    }
-
-    /// SET TRANSACTION: without a scope only the next transaction is meant.
-    pub(crate) async fn run_set_transaction(&mut self, set: &SetTransaction) -> Result<OkResult, SqlError> {
-        if set.scope.is_none() && self.transaction.is_active(&self.env) {
+async fn checked_system(
+    session: &mut dyn Evaluator,
+    scope: Option<VariableScope>,
+    name: &str,
+    value: &SetValue,
+) -> Result<Change, SqlError> {
+    let id = variables::find(name).ok_or_else(|| variables::unknown(name))?;
+    let definition = id.definition();
+    let target = target(definition, scope)?;
+    let (env, transaction) = session.state();
+    match target {
+        Target::Global => env.names().require_admin("SUPER or SYSTEM_VARIABLES_ADMIN")?,
+        Target::NextTransaction if transaction.is_active(env) => {
             return Err(transaction_in_progress());
         }
-        let isolation = set.isolation.map(|level| match level {
-            IsolationLevel::ReadUncommitted => "READ-UNCOMMITTED",
-            IsolationLevel::ReadCommitted => "READ-COMMITTED",
-            IsolationLevel::RepeatableRead => "REPEATABLE-READ",
-            IsolationLevel::Serializable => "SERIALIZABLE",
+        Target::Session if definition.name == "sql_require_primary_key" => {
+            env.names().require_admin("SUPER or SYSTEM_VARIABLES_ADMIN or SESSION_VARIABLES_ADMIN")?;
+        }
+        Target::NextTransaction | Target::Session => {}
+    }
+    let value = match value {
+        SetValue::Default if target == Target::Global => env.db.services.variables.default_of(id).to_string(),
+        SetValue::Default => env.db.services.variables.get(id).to_string(),
+        SetValue::Expr(expr) => {
+            let datum = variable_value(session, expr).await?;
+            let text = tidewater_statement::datum_text(&datum);
+            check_set_value(session, definition, &datum, &text)?;
+            let checked = variables::check(definition, &datum, &text)?;
+            let (env, _) = session.state();
+            note_replaced_collations(
+                &env.statement.warnings,
+                definition.name.contains("collation").then_some(&*text),
+            );
+            if let Some(message) = checked.truncated {
+                warn(env, ErrorCode::TruncatedWrongValue.number(), message);
+            }
+            checked.value
+        }
+    };
+    let (env, _) = session.state();
+    check_meaning(env, definition, &value)?;
+    let value = if definition.name == "tidb_session_alias" { alias(env, value) } else { value };
+    if definition.effect == Effect::None && value != env.db.services.variables.default_of(id).as_ref() {
+        warn(env, SETTING_HAS_NO_EFFECT, format!("setting {} has no effect in Tidewater", definition.name));
+    }
+    if definition.name == "sql_mode" && value.contains("PAD_CHAR_TO_FULL_LENGTH") {
+        warn(env, SETTING_HAS_NO_EFFECT, "PAD_CHAR_TO_FULL_LENGTH has no effect in Tidewater".to_owned());
+    }
+    Ok(Change::System { id, target, value })
+}
+
+/// Rules of single variables.
+fn check_meaning(env: &Environment, definition: &Definition, value: &str) -> Result<(), SqlError> {
+    match definition.name {
+        "autocommit" if env.statement.host.is_some() => {
+            Err(SqlError::with(ErrorCode::SpCantSetAutocommit, &[]))
+        }
+        name @ ("character_set_client" | "character_set_results")
+            if Charset::from_name(value).is_some_and(Charset::is_wide) =>
+        {
+            Err(too_wide(name, value))
+        }
+        "default_collation_for_utf8mb4"
+            if Collation::from_name(value)
+                .is_none_or(|collation| collation.charset() != Charset::Utf8mb4) =>
+        {
+            Err(sql_error(
+                ErrorCode::CollationCharsetMismatch,
+                format!("COLLATION '{value}' is not valid for CHARACTER SET 'utf8mb4'"),
+            ))
+        }
+        // A warning is not enough where the setting promises protection.
+        name @ ("default_table_encryption"
+        | "binlog_encryption"
+        | "innodb_redo_log_encrypt"
+        | "innodb_undo_log_encrypt"
+        | "tls_ciphersuites")
+            if value != definition.default =>
+        {
+            Err(crate::error::unsupported(name))
+        }
+        "require_secure_transport" if value == "ON" && !env.internal && env.options.tls.is_none() => {
+            // Whoever says it over a plain connection could not come back to take it back.
+            Err(sql_error(
+                ErrorCode::UnknownError,
+                "require_secure_transport can only be set to ON over an encrypted connection",
+            ))
+        }
+        "tidb_super_read_only"
+            if value == "OFF" && env.db.services.variables.is_on("tidb_restricted_read_only") =>
+        {
+            Err(sql_error(
+                ErrorCode::UnknownError,
+                "can't turn off tidb_super_read_only when tidb_restricted_read_only is on",
+            ))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// A session's alias has 64 characters at most, and no blanks at its end.
+fn alias(env: &Environment, value: String) -> String {
+    let alias: String = value.chars().take(64).collect();
+    let alias = alias.trim_end();
+    if alias != value {
+        warn(
+            env,
+            ErrorCode::TruncatedWrongValue.number(),
+            format!("Truncated incorrect tidb_session_alias value: '{value}'"),
+        );
+    }
+    alias.to_owned()
+}
+
+fn warn(env: &Environment, code: u16, message: String) {
+    env.statement.warnings.push(Warning { level: WarningLevel::Warning, code, message });
+}
+
+/// Values of variables may be bare words, which the parser gives as strings or as column names.
+async fn variable_value(session: &mut dyn Evaluator, expr: &Expr) -> Result<Datum, SqlError> {
+    match expr {
+        Expr::Literal(Literal::String(text)) => Ok(Datum::Bytes(text.value.clone())),
+        Expr::Literal(Literal::Int(value)) => Ok(Datum::Int(*value)),
+        Expr::Literal(Literal::Bool(value)) => Ok(Datum::Int(i64::from(*value))),
+        Expr::Literal(Literal::Null) => Ok(Datum::Null),
+        Expr::Column(column) if column.table.is_none() => {
+            Ok(Datum::Bytes(column.name.as_str().as_bytes().to_vec()))
+        }
+        Expr::Default(None) => Ok(Datum::Bytes(b"DEFAULT".to_vec())),
+        expr => Ok(session.evaluate_expr(expr).await?.0),
+    }
+}
+
+async fn apply(
+    env: &mut Environment,
+    transaction: &mut TransactionState,
+    change: Change,
+) -> Result<(), SqlError> {
+    match change {
+        // Stored together, before the other changes.
+        Change::System { target: Target::Global, .. } => Ok(()),
+        Change::System { id, target: Target::Session, value } => {
+            store_session(env, transaction, id, &value).await
+        }
+        Change::System { id, target: Target::NextTransaction, value } => {
+            transaction.next.set(id.definition().name, &value);
+            Ok(())
+        }
+        Change::User { name, value, field_type } => {
+            env.user_vars.lock().insert(name, (value, field_type));
+            Ok(())
+        }
+        Change::Names(collation) => {
+            speak(env, collation.charset());
+            env.vars.set_known("collation_connection", collation.name());
+            Ok(())
+        }
+        Change::Charset(charset) => {
+            speak(env, charset);
+            let collation = env.vars.by_name("collation_database").to_owned();
+            env.vars.set_known("collation_connection", &collation);
+            Ok(())
+        }
+    }
+}
+
+fn speak(env: &mut Environment, charset: Charset) {
+    env.vars.set_known("character_set_client", charset.name());
+    env.vars.set_known("character_set_results", charset.name());
+}
+
+async fn store_globals(env: &Environment, assignments: &[(VariableId, &str)]) -> Result<(), SqlError> {
+    let mut values = Vec::new();
+    for (id, value) in assignments {
+        let assignment = (id.definition().name, *value);
+        values.push(assignment);
+        // Read-only for all means read-only for the others, and the reverse of it.
+        values.extend(match assignment {
+            ("super_read_only", "ON") => Some(("read_only", "ON")),
+            ("read_only", "OFF") => Some(("super_read_only", "OFF")),
+            ("tidb_restricted_read_only", "ON") => Some(("tidb_super_read_only", "ON")),
+            _ => None,
         });
-        let read_only = set.read_only.map(|read_only| if read_only { "ON" } else { "OFF" });
-        let settings = [("transaction_isolation", isolation), ("transaction_read_only", read_only)];
-        for (name, value) in settings {
-            let (Some(value), Some(id)) = (value, variables::find(name)) else { continue };
-            match set.scope {
-                None => self.transaction.next.set(name, value),
-                Some(VariableScope::Session) => self.env.vars.set(id, value),
-                Some(_) => {
-                    self.env.names().require_admin("SUPER or SYSTEM_VARIABLES_ADMIN")?;
-                    self.store_globals(&[(id, value)]).await?;
-                }
+    }
+    env.db.set_global_variables(&values).await?;
+    crate::cache_reload::wait_for_other_nodes(env).await;
+    Ok(())
+}
+
+async fn store_session(
+    env: &mut Environment,
+    transaction: &mut TransactionState,
+    id: VariableId,
+    value: &str,
+) -> Result<(), SqlError> {
+    match id.definition().name {
+        // MySQL: switching autocommit on commits what is open.
+        "autocommit" if value == "ON" && !env.vars.hot.autocommit => transaction.commit(env).await?,
+        "tidb_snapshot" => transaction.name_snapshot(env, value).await?,
+        "last_insert_id" => env.statement.last_insert_id = value.parse().unwrap_or(0),
+        "rand_seed1" => env.random.choose_seeds(value.parse().ok(), None),
+        "rand_seed2" => env.random.choose_seeds(None, value.parse().ok()),
+        _ => {}
+    }
+    env.vars.set(id, value);
+    transaction.refresh_status(env);
+    Ok(())
+}
+
+/// The collation that SET NAMES asks for; its character set is the one that was named.
+fn named_collation(
+    env: &Environment,
+    charset: Option<&str>,
+    collation: Option<&str>,
+) -> Result<Collation, SqlError> {
+    let charset = charset.map_or(Ok(Charset::Utf8mb4), charset_named)?;
+    let Some(name) = collation else { return Ok(env.vars.values().default_collation(charset)) };
+    let collation = Collation::from_name(name)
+        .ok_or_else(|| sql_error(ErrorCode::UnknownCollation, format!("Unknown collation: '{name}'")))?;
+    if collation.charset() != charset {
+        return Err(sql_error(
+            ErrorCode::CollationCharsetMismatch,
+            format!("COLLATION '{name}' is not valid for CHARACTER SET '{}'", charset.name()),
+        ));
+    }
+    Ok(collation)
+}
+
+/// SET TRANSACTION: without a scope only the next transaction is meant.
+pub(crate) async fn run_set_transaction(
+    env: &mut Environment,
+    transaction: &mut TransactionState,
+    set: &SetTransaction,
+) -> Result<OkResult, SqlError> {
+    if set.scope.is_none() && transaction.is_active(env) {
+        return Err(transaction_in_progress());
+    }
+    let isolation = set.isolation.map(|level| match level {
+        IsolationLevel::ReadUncommitted => "READ-UNCOMMITTED",
+        IsolationLevel::ReadCommitted => "READ-COMMITTED",
+        IsolationLevel::RepeatableRead => "REPEATABLE-READ",
+        IsolationLevel::Serializable => "SERIALIZABLE",
+    });
+    let read_only = set.read_only.map(|read_only| if read_only { "ON" } else { "OFF" });
+    let settings = [("transaction_isolation", isolation), ("transaction_read_only", read_only)];
+    for (name, value) in settings {
+        let (Some(value), Some(id)) = (value, variables::find(name)) else { continue };
+        match set.scope {
+            None => transaction.next.set(name, value),
+            Some(VariableScope::Session) => env.vars.set(id, value),
+            Some(_) => {
+                env.names().require_admin("SUPER or SYSTEM_VARIABLES_ADMIN")?;
+                store_globals(env, &[(id, value)]).await?;
             }
         }
-        Ok(self.env.ok())
     }
+    Ok(env.ok())
 }
 
 /// What an assignment changes, or why it may not.

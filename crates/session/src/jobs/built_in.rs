@@ -1,0 +1,107 @@
+//! The background jobs of a SQL node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{FutureExt, TryFutureExt};
+use tidewater_analyze::AutoAnalyzer;
+use tidewater_schema::{PlacementSync, TtlScheduler};
+use tokio::runtime::Handle;
+
+use super::Scope::{EveryNode, Owner};
+use super::{Job, Schedule};
+use crate::cache_reload;
+use crate::database::Database;
+use crate::error::{from_ddl, from_txn};
+use crate::programs::EventScheduler;
+use crate::session::{analyze, ttl};
+
+pub(crate) fn start(database: &Arc<Database>) {
+    let here = &Handle::current();
+    // Two jobs, so that loading statistics does not delay the statements that wait for this node.
+    if let Some(notices) = database.ddl().notices() {
+        let on_notice = || Schedule::OnNotice { notices: notices.clone(), retry: cache_reload::RETRY_PAUSE };
+        Job {
+            name: "reload_settings",
+            schedule: on_notice(),
+            scope: EveryNode,
+            run: |db, loaded| cache_reload::settings(db, loaded).boxed(),
+        }
+        .start(database, here);
+        Job {
+            name: "reload_statistics",
+            schedule: on_notice(),
+            scope: EveryNode,
+            run: |db, loaded| cache_reload::statistics_and_requests(db, loaded).boxed(),
+        }
+        .start(database, here);
+    }
+    Job::<()> {
+        name: "gc_safe_point",
+        schedule: Schedule::Renewal { interval: Duration::from_secs(60), retry: Duration::from_secs(5) },
+        scope: EveryNode,
+        run: |db, _| tidewater_schema::claim_versions(&db.services).map_err(|error| from_txn(&error)).boxed(),
+    }
+    .start(database, here);
+    Job::<EventScheduler> {
+        name: "event_scheduler",
+        schedule: Schedule::Every(EventScheduler::INTERVAL),
+        scope: Owner,
+        run: |db, events| async { events.run_round(db) }.map(Ok).boxed(),
+    }
+    .start(database, here);
+    Job::<TtlScheduler> {
+        name: "ttl",
+        schedule: Schedule::Every(TtlScheduler::INTERVAL),
+        scope: Owner,
+        run: |db, tables| async { tables.round(&db.services, &mut ttl::Host::new(db)).await }.boxed(),
+    }
+    .start(database, here);
+    // Only the owner sends rules, but a node must notice that it has ceased to be the owner.
+    Job::<PlacementSync> {
+        name: "placement_rules",
+        schedule: Schedule::Every(PlacementSync::INTERVAL),
+        scope: EveryNode,
+        run: |db, rules| rules.round(&db.services).map(Ok).boxed(),
+    }
+    .start(database, here);
+    Job::<()> {
+        name: "recorders",
+        schedule: Schedule::Every(tidewater_observe::TICK_INTERVAL),
+        scope: EveryNode,
+        run: |db, _| {
+            async {
+                db.recorders.tick();
+                db.plans.publish_metrics();
+            }
+            .map(Ok)
+            .boxed()
+        },
+    }
+    .start(database, here);
+    if let Some(compute) = &database.services.compute {
+        Job {
+            name: "auto_analyze",
+            schedule: Schedule::Every(AutoAnalyzer::INTERVAL),
+            scope: EveryNode,
+            run: |db, analyzer| analyze::round(analyzer, db).map(Ok).boxed(),
+        }
+        .start(database, compute);
+        Job::<()> {
+            name: "update_times",
+            schedule: Schedule::Every(AutoAnalyzer::INTERVAL),
+            scope: EveryNode,
+            run: |db, _| db.update_times.publish(db.ddl()).map_err(from_ddl).boxed(),
+        }
+        .start(database, here);
+    }
+    if database.options.gc {
+        Job::<()> {
+            name: "gc",
+            schedule: Schedule::Configured(tidewater_schema::gc_interval),
+            scope: Owner,
+            run: |db, _| tidewater_schema::collect_garbage(&db.services).map_ok(drop).boxed(),
+        }
+        .start(database, here);
+    }
+}

@@ -1,0 +1,77 @@
+//! The session's part in ANALYZE.
+
+use std::ops::DerefMut;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use futures::stream::BoxStream;
+use tidewater_analyze::{AnalyzeHost, AutoAnalyzer};
+use tidewater_chunk::Chunk;
+use tidewater_executor::MemoryTracker;
+use tidewater_parser::ast::{AnalyzeTable, Statement};
+use tidewater_statement::{Planned, ResultTable, StatementContext};
+use tidewater_types::SqlError;
+
+use crate::database::Database;
+use crate::session::Session;
+
+/// A client's session, or an internal one that automatic ANALYZE owns.
+pub(crate) struct Host<S>(pub(crate) S);
+
+impl Host<&mut Session> {
+    /// Returns the report if the client gets one.
+    pub(crate) async fn analyze(
+        mut self,
+        cx: &StatementContext,
+        analyze: &AnalyzeTable,
+    ) -> Result<Option<ResultTable>, SqlError> {
+        let statistics = self.0.env.db.stats();
+        let report = tidewater_analyze::analyze_tables(cx, &statistics, &mut self, analyze).await?;
+        // The result rows are all that mysqlcheck prints, so it gets them whatever the setting.
+        let is_check_tool = self.0.env.options.attributes.iter().any(|(name, value)| {
+            name == "program_name" && matches!(value.as_str(), "mysqlcheck" | "mariadb-check")
+        });
+        Ok((is_check_tool || cx.services.variables.is_on("tidewater_analyze_rows")).then_some(report))
+    }
+}
+
+#[async_trait]
+impl<S: DerefMut<Target = Session> + Send> AnalyzeHost for Host<S> {
+    fn plan(&mut self, query: &Statement) -> Result<Planned, SqlError> {
+        let session = &mut *self.0;
+        let context = session.env.statement(&session.transaction, Vec::new());
+        Ok(session.plan_statement(query, &context)?.base)
+    }
+
+    async fn run(
+        &mut self,
+        planned: Planned,
+    ) -> Result<BoxStream<'static, Result<Chunk, SqlError>>, SqlError> {
+        let session = &mut *self.0;
+        let context = session.env.statement(&session.transaction, Vec::new());
+        let planned = session.env.db.plans.adopt(Arc::unwrap_or_clone(planned.plan), planned.schema).into();
+        Ok(session.run_planned(&planned, &context).await?.into_stream())
+    }
+
+    fn memory(&self) -> MemoryTracker {
+        self.0.env.process.statement_memory.clone()
+    }
+
+    fn next_seed(&self) -> u64 {
+        self.0.env.db.next_seed()
+    }
+}
+
+/// Runs one round of automatic ANALYZE.
+pub(crate) async fn round(analyzer: &mut AutoAnalyzer, database: &Arc<Database>) {
+    let threads = database.services.compute.as_ref().map_or(1, |compute| compute.metrics().num_workers());
+    let mut running = 0;
+    database.processes.for_each(|process| running += usize::from(process.busy_since().is_some()));
+    let open = |sql: &str| {
+        let mut session = Box::new(database.listed_internal_session()?);
+        session.env.vars.set_known("tidb_distsql_scan_concurrency", "1");
+        session.begin_statement("Query", Some(&sql.into()));
+        Ok((session.env.context(&session.transaction), Box::new(Host(session)) as Box<dyn AnalyzeHost>))
+    };
+    analyzer.round(&database.services, &database.stats(), running >= threads, &open).await;
+}

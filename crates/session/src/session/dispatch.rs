@@ -1,0 +1,246 @@
+//! From a statement to the code that runs it.
+
+use std::sync::Arc;
+
+use tidewater_accounts::{Rights, StatementKind};
+use tidewater_checks as checks;
+use tidewater_parser::ast::{
+    Flush, FlushTarget, HandlerStatement, Kill, Show, ShowFilter, ShowKind, Statement, Tuning,
+};
+use tidewater_statement::ResultTable;
+use tidewater_types::{Datum, ErrorCode, SqlError, on_heap};
+
+use super::{Session, analyze, schema};
+use crate::context::Arguments;
+use crate::error::{sql_error, unsupported};
+use crate::infile::{Destination, LocalInfile};
+use crate::processes::KillTarget;
+use crate::result::{OkResult, RecordSet, StatementResult};
+use crate::statements::{accounts, set, transactions};
+use crate::{dml, load_data, lost_locks, programs, table_locks};
+
+impl Session {
+    pub(crate) async fn dispatch(
+        &mut self,
+        statement: &Statement,
+        sql: &Arc<str>,
+        arguments: Arguments,
+    ) -> Result<StatementResult, SqlError> {
+        if !self.env.db.ddl().has_lease() {
+            Box::pin(lost_locks::confirm(&self.env, &self.transaction.table_locks)).await?;
+        }
+        self.env.statement.hinted.follow(&mut self.env.vars, &self.env.statement.warnings, statement);
+        if !self.env.internal {
+            self.guard(statement).await?;
+        }
+        let Self { env, transaction, .. } = self;
+        if statement.commits_implicitly() {
+            on_heap(|| transaction.commit(env)).await?;
+        }
+        env.statement.arguments =
+            if statement.is_plannable() { Vec::new() } else { arguments.values.clone() };
+        let ok = match statement {
+            Statement::Query(_) => return on_heap(|| self.run_query(statement, Some(sql), arguments)).await,
+            Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
+                on_heap(|| dml::run(self, statement, arguments)).await
+            }
+            Statement::LoadData(load) => return on_heap(|| load_data::run(self, load)).await,
+            Statement::Handler(handler) => return on_heap(|| self.run_handler(handler)).await,
+            Statement::Call(call) => return on_heap(|| programs::run_call(self, call, &arguments)).await,
+            Statement::Signal(signal) => on_heap(|| programs::run_signal(self, signal)).await,
+            Statement::GetDiagnostics(get) => on_heap(|| programs::get_diagnostics(self, get)).await,
+            Statement::Do(exprs) => {
+                for expr in exprs {
+                    on_heap(|| self.evaluate(expr)).await?;
+                }
+                Ok(self.env.ok())
+            }
+            Statement::SetRole(selection) => accounts::set_role(env, selection),
+            Statement::Set(items) => on_heap(|| set::run_set(self, items)).await,
+            Statement::SetTransaction(set) => {
+                on_heap(|| set::run_set_transaction(env, transaction, set)).await
+            }
+            Statement::Use(name) => env.run_use(name),
+            Statement::Begin(begin) => on_heap(|| transactions::run_begin(self, begin)).await,
+            Statement::Commit(completion) => on_heap(|| transactions::run_commit(self, *completion)).await,
+            Statement::Rollback(completion) => {
+                on_heap(|| transactions::run_rollback(self, *completion)).await
+            }
+            Statement::Savepoint(name) => {
+                on_heap(|| transactions::run_savepoint(env, transaction, name)).await
+            }
+            Statement::RollbackToSavepoint(name) => transactions::run_rollback_to(env, transaction, name),
+            Statement::ReleaseSavepoint(name) => transactions::run_release(env, transaction, name),
+            Statement::LockTables(lock) => on_heap(|| table_locks::lock_tables(self, lock)).await,
+            Statement::UnlockTables => on_heap(|| transaction.unlock_tables(env)).await,
+            Statement::Prepare(prepare) => self.run_prepare(prepare),
+            Statement::Execute(_) => unreachable!("the statement that it names is run in its place"),
+            Statement::Deallocate(name) => self.run_deallocate(name),
+            Statement::Kill(kill) => on_heap(|| self.run_kill(kill)).await,
+            Statement::Flush(flush) => on_heap(|| self.run_flush(flush)).await,
+            Statement::Shutdown => {
+                env.privileges().check_global(Rights::SHUTDOWN, "SHUTDOWN").and(Err(unsupported("SHUTDOWN")))
+            }
+            // MySQL: a comment is a statement that does nothing.
+            Statement::Empty if sql.contains(['/', '#', '-']) => Ok(env.ok()),
+            Statement::Empty => Err(sql_error(ErrorCode::EmptyQuery, "Query was empty")),
+            _ => return on_heap(|| self.delegate(statement, sql, arguments)).await,
+        };
+        ok.map(StatementResult::Ok)
+    }
+
+    /// Runs a statement that another crate implements.
+    async fn delegate(
+        &mut self,
+        statement: &Statement,
+        sql: &str,
+        arguments: Arguments,
+    ) -> Result<StatementResult, SqlError> {
+        let cx = &self.env.context(&self.transaction);
+        let no_rows = |()| None;
+        let table = match statement {
+            Statement::CreateUser(_)
+            | Statement::AlterUser(_)
+            | Statement::DropUser(_)
+            | Statement::RenameUser(_)
+            | Statement::Grant(_)
+            | Statement::Revoke(_)
+            | Statement::SetPassword(_)
+            | Statement::CreateRole(_)
+            | Statement::GrantRole(_)
+            | Statement::RevokeRole(_)
+            | Statement::SetDefaultRole(_) => on_heap(|| accounts::run(&mut self.env, statement)).await,
+            Statement::Show(show) => on_heap(|| self.show(cx, show)).await.map(Some),
+            Statement::DescribeTable(describe) => {
+                let kind = ShowKind::Columns { full: false, extended: false, table: describe.table.clone() };
+                let show = Show { kind, filter: describe.column.clone().map(ShowFilter::Like) };
+                on_heap(|| self.show(cx, &show)).await.map(Some)
+            }
+            Statement::Help(_) => Ok(Some(ResultTable::empty(&["name", "description", "example"]))),
+            Statement::Explain(explain) => on_heap(|| self.run_explain(explain, arguments)).await.map(Some),
+            Statement::CreateBinding(create) => {
+                on_heap(|| self.create_binding(cx, create)).await.map(no_rows)
+            }
+            Statement::DropBinding(drop) => {
+                on_heap(|| self.plans.bindings_mut().remove(cx, drop)).await.map(no_rows)
+            }
+            Statement::SetBinding(set) => {
+                on_heap(|| self.plans.bindings().set_status(cx, set)).await.map(no_rows)
+            }
+            Statement::Tuning(tuning) => match tuning {
+                Tuning::LoadReplay(file) => {
+                    return LocalInfile::request(&self.env, file, Destination::Replay(Vec::new()));
+                }
+                tuning => on_heap(|| self.tune(cx, tuning)).await,
+            },
+            Statement::Analyze(tables) => on_heap(|| analyze::Host(&mut *self).analyze(cx, tables)).await,
+            Statement::AlterStats(alter) => {
+                on_heap(|| tidewater_analyze::alter_stats(cx, &self.env.db.stats, alter)).await.map(no_rows)
+            }
+            Statement::LoadStats(file) => {
+                return LocalInfile::request(&self.env, file, Destination::Statistics(Vec::new()));
+            }
+            Statement::Admin(admin) => on_heap(|| self.admin(cx, admin)).await,
+            Statement::MaintainTable(maintain) => {
+                on_heap(|| tidewater_schema::maintain_tables(cx, maintain)).await.map(Some)
+            }
+            Statement::SplitTable(split) => {
+                let host = &mut schema::Host(self);
+                on_heap(|| tidewater_schema::split_table(cx, host, split)).await.map(Some)
+            }
+            _ => {
+                let alter = if let Statement::AlterTable(alter) = statement { Some(&**alter) } else { None };
+                if let Some((maintain, names)) = alter.and_then(tidewater_schema::maintenance_of) {
+                    on_heap(|| tidewater_schema::maintain_partitions(cx, maintain, names)).await.map(Some)
+                } else if let Some(tables) = alter.and_then(tidewater_analyze::analysis_of) {
+                    on_heap(|| analyze::Host(&mut *self).analyze(cx, &tables)).await.map(|_| None)
+                } else {
+                    return on_heap(|| schema::Host(self).define(cx, statement, sql))
+                        .await
+                        .map(StatementResult::Ok);
+                }
+            }
+        };
+        Ok(match table? {
+            Some(table) => StatementResult::Rows(RecordSet::from_table(table).ending(self.statement_end())),
+            None => StatementResult::Ok(self.env.ok()),
+        })
+    }
+
+    /// Refuses a statement that the account's limits, a setting or the session's state forbid.
+    async fn guard(&mut self, statement: &Statement) -> Result<(), SqlError> {
+        // As in MySQL, a call of a stored program counts as one statement.
+        if let Some(permit) = &self.permit
+            && permit.limits_statements()
+            && !self.programs.is_running()
+        {
+            let kind = if checks::writes(statement) { StatementKind::Write } else { StatementKind::Read };
+            permit.count_statement(kind, self.env.db.options.clock.now_micros())?;
+        }
+        if self.env.is_password_expired && !checks::is_allowed_when_expired(&self.env.privileges(), statement)
+        {
+            return Err(SqlError::with(ErrorCode::MustChangePassword, &[]));
+        }
+        checks::check_settings(self, statement)?;
+        // A transaction that wrote before the server became read-only does not become durable after it.
+        if matches!(statement, Statement::Commit(_))
+            && self.transaction.current.as_ref().is_some_and(|open| !open.txn.is_readonly())
+            && let Err(error) = checks::check_writable(self)
+        {
+            on_heap(|| self.transaction.rollback(&self.env)).await;
+            return Err(error);
+        }
+        checks::check_state(self, statement)?;
+        self.transaction.check_locked_tables(&self.env, statement)
+    }
+
+    async fn run_handler(&mut self, handler: &HandlerStatement) -> Result<StatementResult, SqlError> {
+        let schema = self.transaction.newest_schema(&self.env);
+        self.handlers.close_outdated(&schema);
+        match handler {
+            HandlerStatement::Open(name, alias) => {
+                self.handlers.open(&self.env.names(), &schema, name, alias.as_ref())?
+            }
+            HandlerStatement::Close(name) => self.handlers.close(name)?,
+            HandlerStatement::Read(read) => {
+                let reading = self.handlers.begin_read(self, read)?;
+                let (query, values) = reading.query(self).await?;
+                let context = self.env.statement(&self.transaction, values);
+                let rows = self
+                    .run_by_newest_schema(&context, |session, context| {
+                        session.plan_statement(&query, context)
+                    })
+                    .await?;
+                let memory = self.env.process.statement_memory.reservation();
+                let rows = self.handlers.finish_read(reading, rows, memory).await?;
+                return Ok(StatementResult::Rows(rows.ending(self.statement_end())));
+            }
+        }
+        Ok(StatementResult::Ok(self.env.ok()))
+    }
+
+    async fn run_kill(&mut self, kill: &Kill) -> Result<OkResult, SqlError> {
+        let (value, _) = self.evaluate(&kill.id).await?;
+        let id = match value {
+            Datum::Int(id) => u64::try_from(id).unwrap_or(0),
+            Datum::UInt(id) => id,
+            value => tidewater_statement::datum_text(&value).parse().unwrap_or(0),
+        };
+        let target = if kill.query { KillTarget::Query } else { KillTarget::Connection };
+        self.kill_process(id, target).await?;
+        Ok(self.env.ok())
+    }
+
+    async fn run_flush(&mut self, flush: &Flush) -> Result<OkResult, SqlError> {
+        for what in &flush.what {
+            match what {
+                FlushTarget::Other(option) => accounts::flush(&self.env, option).await?,
+                FlushTarget::Tables { tables, read_lock: true } => {
+                    table_locks::take_read_lock(self, tables).await?
+                }
+                FlushTarget::Tables { .. } => {}
+            }
+        }
+        Ok(self.env.ok())
+    }
+}

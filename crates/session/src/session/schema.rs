@@ -1,0 +1,178 @@
+//! The session's part in schema statements.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use tidewater_catalog::{Definer, InfoSchema, Job, ProgramInfo, TableInfo};
+use tidewater_codec::StartTs;
+use tidewater_ddl::JobOptions;
+use tidewater_locks::{Mode, Tables};
+use tidewater_parser::ast::{Expr, Statement};
+use tidewater_schema::{Fill, Outcome, SchemaHost, TableLock, TableRegions, TemporaryChange};
+use tidewater_statement::error::{from_exec, from_plan};
+use tidewater_statement::{Planned, StatementContext};
+use tidewater_types::{Datum, FieldType, SqlError, SqlMode, on_heap};
+
+use crate::context::Arguments;
+use crate::database::TableSplit;
+use crate::programs::row_column;
+use crate::result::OkResult;
+use crate::session::Session;
+use crate::table_locks::lock_waiter;
+
+pub(crate) struct Host<'a>(pub(crate) &'a mut Session);
+
+impl Host<'_> {
+    pub(crate) async fn define(
+        mut self,
+        cx: &StatementContext,
+        statement: &Statement,
+        sql: &str,
+    ) -> Result<OkResult, SqlError> {
+        match statement {
+            Statement::CreateTable(_) => self.0.transaction.refuse_writes_in_stale_read()?,
+            Statement::CreateProgram(program) | Statement::AlterProgram(program) => {
+                tidewater_checks::check_program(self.0, program)?
+            }
+            _ => {}
+        }
+        let Outcome { affected_rows, last_insert_id, info, dropped_current_database, .. } =
+            tidewater_schema::define(cx, &mut self, statement, sql).await?;
+        let env = &mut self.0.env;
+        if dropped_current_database {
+            env.current_db = None;
+            env.process.update(|info| info.db = None);
+        }
+        Ok(OkResult { affected_rows, last_insert_id, info, ..env.ok() })
+    }
+}
+
+#[async_trait]
+impl SchemaHost for Host<'_> {
+    fn schema(&self) -> Arc<InfoSchema> {
+        self.0.transaction.newest_schema(&self.0.env)
+    }
+
+    fn temporary_table(&self, database: &str, table: &str) -> Option<Arc<TableInfo>> {
+        self.0.transaction.temporary.find(database, table).cloned()
+    }
+
+    fn change_temporary(&mut self, change: TemporaryChange<'_>) {
+        self.0.transaction.change_temporary(change);
+    }
+
+    async fn run_job(&mut self, job: Job, options: JobOptions<'_>) -> Result<Job, SqlError> {
+        let session = &mut *self.0;
+        if session.transaction.metadata_locks().is_some() {
+            // The job would wait for this session's own transaction.
+            on_heap(|| session.transaction.commit(&session.env)).await?;
+        }
+        let mut tables = Tables::new();
+        if !job.table_name.is_empty() {
+            tables.insert((job.schema_name.as_str().into(), job.table_name.as_str().into()), Mode::Write);
+        }
+        let _claim = session.transaction.enter_tables(&session.env, &tables).await?;
+        session.env.process.release_query_locks();
+        lock_waiter(&session.env).run_job(job, options).await
+    }
+
+    async fn wait_for_background_job(&self, table: &TableInfo) -> Result<(), SqlError> {
+        lock_waiter(&self.0.env).for_background_job(table).await
+    }
+
+    async fn lock_table(&mut self, database: &str, table: &str) -> Result<TableLock, SqlError> {
+        let name = (Arc::from(database), Arc::from(table));
+        let locks = &mut self.0.transaction.table_locks;
+        Ok(match locks.locked_tables() {
+            Some(own) if own.get(&name) == Some(&Mode::Write) => TableLock::AlreadyHeld,
+            Some(_) => TableLock::Unavailable,
+            None => {
+                locks
+                    .lock_tables(&lock_waiter(&self.0.env), Tables::from([(name, Mode::Write)]).into())
+                    .await?;
+                TableLock::Acquired
+            }
+        })
+    }
+
+    fn unlock_table(&mut self) {
+        self.0.transaction.table_locks.unlock_tables();
+    }
+
+    fn plan(&mut self, query: &Statement, mode: SqlMode) -> Result<Planned, SqlError> {
+        let arguments = self.0.env.statement.arguments.clone();
+        let mut context = self.0.env.statement(&self.0.transaction, arguments);
+        context.eval.sql_mode = mode;
+        Ok(self.0.plan_statement(query, &context)?.base)
+    }
+
+    async fn fill(&mut self, insert: &Statement, target: Fill) -> Result<Outcome, SqlError> {
+        let session = &mut *self.0;
+        let (commits, mut saved_mode) = (!matches!(target, Fill::Temporary), None);
+        match target {
+            Fill::Staged(database, table) => session.transaction.metadata.staged = Some((database, table)),
+            Fill::Copy { keeps_zeros: true } => {
+                let mode = saved_mode.insert(session.env.vars.by_name("sql_mode").to_owned());
+                session
+                    .env
+                    .vars
+                    .set_known("sql_mode", format!("{mode},NO_AUTO_VALUE_ON_ZERO").trim_start_matches(','));
+            }
+            Fill::Copy { keeps_zeros: false } | Fill::Temporary => {}
+        }
+        let arguments = Arguments { values: session.env.statement.arguments.clone(), ..Arguments::default() };
+        let mut filled = on_heap(|| crate::dml::run(session, insert, arguments)).await;
+        if commits && filled.is_ok() {
+            filled = on_heap(|| session.transaction.commit(&session.env)).await.and(filled);
+        }
+        session.transaction.metadata.staged = None;
+        if let Some(mode) = saved_mode {
+            session.env.vars.set_known("sql_mode", &mode);
+        }
+        if commits && filled.is_err() {
+            session.transaction.rollback(&session.env).await;
+        }
+        filled.map(|ok| Outcome::new(ok.affected_rows, ok.last_insert_id, ok.info))
+    }
+
+    async fn evaluate(&mut self, expr: &Expr) -> Result<(Datum, FieldType), SqlError> {
+        self.0.evaluate(expr).await
+    }
+
+    async fn first_value(&mut self, schema: &Arc<InfoSchema>, query: &Statement) -> Result<Datum, SqlError> {
+        let session = &mut *self.0;
+        let context = session.env.statement(&session.transaction, Vec::new());
+        let plan = session
+            .with_plan_context(schema, &context, false, |cx| tidewater_planner::plan(query, cx))
+            .map_err(|error| from_plan(&error))?;
+        let services = &session.env.db.services;
+        let snapshot = services.client.snapshot(StartTs(services.current_ts().await?));
+        let builder = session.builder(&plan, snapshot, schema, &context);
+        let mut operator = builder.build(&plan.root).map_err(from_exec)?;
+        let found = tidewater_executor::collect(&mut *operator).await.map_err(from_exec)?;
+        let first = found.iter().find(|chunk| chunk.num_rows() > 0);
+        Ok(first.map_or(Datum::Null, |chunk| chunk.datum(0, 0, &plan.root.field_types()[0])))
+    }
+
+    fn check_program(&mut self, program: &ProgramInfo, table: Option<&TableInfo>) -> Result<(), SqlError> {
+        let compiled = self.0.programs.compile(&Arc::new(program.clone()))?;
+        let Some(table) = table else { return Ok(()) };
+        compiled.body.variables.iter().try_for_each(|variable| row_column(table, variable).map(drop))
+    }
+
+    fn check_definer(&self, definer: &Definer) -> Result<(), SqlError> {
+        tidewater_checks::definer_account(&self.0.env.db.accounts(), definer).map(drop)
+    }
+
+    async fn forget_routine_grants(&self, path: &[&str]) -> Result<(), SqlError> {
+        crate::statements::accounts::forget_routines(&self.0.env, path).await
+    }
+
+    fn table_regions(&self) -> TableRegions {
+        match self.0.env.db.options.split_tables {
+            TableSplit::Never => TableRegions::Shared,
+            TableSplit::Apart => TableRegions::Separate,
+            TableSplit::Tiny => TableRegions::Tiny,
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! The sessions of TTL jobs.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
+use tidewater_chunk::Chunk;
+use tidewater_schema::{TtlHost, TypedValues};
+use tidewater_types::SqlError;
+
+use crate::context::Arguments;
+use crate::database::Database;
+use crate::prepared::Parameter;
+use crate::result::StatementResult;
+use crate::session::{Session, SessionOptions};
+
+pub(crate) struct Host {
+    database: Arc<Database>,
+    /// The reader and the writer of the current job.
+    sessions: Option<Box<[Session; 2]>>,
+}
+
+impl Host {
+    pub(crate) fn new(database: &Arc<Database>) -> Self {
+        Self { database: Arc::clone(database), sessions: None }
+    }
+}
+
+#[async_trait]
+impl TtlHost for Host {
+    async fn scan(
+        &mut self,
+        sql: &str,
+    ) -> Result<BoxStream<'static, Result<Vec<TypedValues>, SqlError>>, SqlError> {
+        let sessions = Box::new([
+            self.database.listed_internal_session()?,
+            self.database.session(SessionOptions::default())?,
+        ]);
+        let [reader, writer] = &mut **self.sessions.insert(sessions);
+        reader.env.vars.set_known("tidb_distsql_scan_concurrency", "1");
+        writer.env.vars.set_known("autocommit", "ON");
+        let StatementResult::Rows(rows) = reader.execute(sql).await? else {
+            return Ok(stream::empty().boxed());
+        };
+        let types: Vec<_> = rows.fields().iter().map(|field| field.field_type.clone()).collect();
+        let typed_rows = move |chunk: Chunk| -> Vec<TypedValues> {
+            (0..chunk.num_rows())
+                .map(|row| chunk.row(row, &types).into_iter().zip(types.clone()).collect())
+                .collect()
+        };
+        Ok(rows.into_stream().map_ok(typed_rows).boxed())
+    }
+
+    async fn delete(&mut self, sql: &str, parameters: TypedValues) -> Result<u64, SqlError> {
+        let [_, writer] = self.sessions.as_deref_mut().expect("a job scans before it deletes");
+        let delete =
+            tidewater_parser::parse_one(sql, &Default::default()).map_err(|error| error.to_sql_error())?;
+        let values =
+            parameters.into_iter().map(|(value, field_type)| Parameter { value, field_type }).collect();
+        match writer
+            .run_statement(&delete.statement, &sql.into(), Arguments { values, ..Arguments::default() })
+            .await?
+        {
+            StatementResult::Ok(ok) => Ok(ok.affected_rows),
+            _ => Ok(0),
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! What checks, planning and SHOW may read of a session.
+
+use std::sync::Arc;
+
+use tidewater_accounts::{Accounts, Privileges};
+use tidewater_analyze::Statistics;
+use tidewater_catalog::InfoSchema;
+use tidewater_checks::SessionView;
+use tidewater_codec::TableId;
+use tidewater_parser::ast;
+use tidewater_planner::{PlannerVars, VariableScope};
+use tidewater_statement::{Names, ResultTable};
+use tidewater_sysvars::{self as variables, GlobalVariables, Scope, SessionVariables, VariableId};
+use tidewater_sysviews::ShowSession;
+use tidewater_tuning::PlanView;
+use tidewater_types::{Datum, FieldType};
+
+use super::Session;
+use crate::stale_read::StaleRead;
+
+impl SessionView for Session {
+    fn vars(&self) -> &SessionVariables {
+        &self.env.vars
+    }
+
+    fn globals(&self) -> &GlobalVariables {
+        &self.env.db.services.variables
+    }
+
+    fn is_internal(&self) -> bool {
+        self.env.internal
+    }
+
+    fn names(&self) -> Names {
+        self.env.names()
+    }
+
+    fn privileges(&self) -> Privileges {
+        self.env.privileges()
+    }
+
+    fn accounts(&self) -> Arc<Accounts> {
+        self.env.db.accounts()
+    }
+
+    fn schema(&self) -> Arc<InfoSchema> {
+        self.transaction.schema(&self.env)
+    }
+
+    fn stored_schema(&self) -> Arc<InfoSchema> {
+        self.env.db.schema()
+    }
+
+    fn has_temporary_table(&self, database: &str, table: &str) -> bool {
+        self.transaction.temporary.find(database, table).is_some()
+    }
+
+    fn in_transaction(&self) -> bool {
+        self.transaction.is_active(&self.env)
+    }
+
+    fn in_read_only_transaction(&self) -> bool {
+        self.transaction.in_read_only_transaction(&self.env)
+    }
+}
+
+impl PlanView for Session {
+    fn current_db(&self) -> Option<&Arc<str>> {
+        self.env.current_db.as_ref()
+    }
+
+    fn statistics(&self) -> &Statistics {
+        &self.env.db.stats
+    }
+
+    fn has_own_rows(&self, table: TableId) -> bool {
+        self.transaction.has_own_rows(table)
+    }
+
+    fn prepared_text(&self, id: u32) -> Option<&str> {
+        self.prepared.by_id(id).map(|prepared| &*prepared.text)
+    }
+
+    fn planner_vars(&self) -> PlannerVars {
+        PlannerVars {
+            ignore_locks: !self.transaction.locks_reads(&self.env) && self.env.statement.stale_read.is_some(),
+            share_reads: self.transaction.shares_reads(&self.env),
+            reads_past: self.env.statement.stale_read.as_ref().is_some_and(StaleRead::is_as_of),
+            select_limit: if self.programs.is_running() { u64::MAX } else { self.env.vars.hot.select_limit },
+            pushdown: self.env.db.options.protocol.target,
+            ..self.env.vars.hot.planner.clone()
+        }
+    }
+
+    fn system_variable(&self, scope: Option<VariableScope>, name: &str) -> Option<(Datum, FieldType)> {
+        let id = variables::find(name)?;
+        let definition = id.definition();
+        let text = match (scope, definition.scope) {
+            // MySQL has a read-only session value of this one.
+            _ if definition.name == "max_user_connections" => self.variable_text(id),
+            (Some(VariableScope::Global), Scope::Session) | (Some(VariableScope::Session), Scope::Global)
+                if self.env.is_strict() =>
+            {
+                return None;
+            }
+            (Some(VariableScope::Global), own) if own != Scope::Session => {
+                self.env.db.services.variables.get(id).to_string()
+            }
+            _ => self.variable_text(id),
+        };
+        Some(variables::datum(definition, &text))
+    }
+}
+
+impl ShowSession for Session {
+    fn schema(&self) -> Arc<InfoSchema> {
+        self.transaction.newest_schema(&self.env)
+    }
+
+    fn bindings(&self, scope: Option<ast::VariableScope>) -> ResultTable {
+        self.plans.bindings().show(&self.env.privileges(), scope)
+    }
+
+    fn variable_text(&self, id: VariableId) -> String {
+        let definition = id.definition();
+        match definition.name {
+            "warning_count" => self.env.statement.warnings.count().to_string(),
+            "error_count" => self.env.statement.warnings.error_count().to_string(),
+            "last_insert_id" | "identity" => self.env.statement.last_insert_id.to_string(),
+            "last_plan_from_binding" => u8::from(self.plans.last_origin().from_binding).to_string(),
+            "last_plan_from_cache" => u8::from(self.plans.last_origin().from_cache).to_string(),
+            "tidewater_last_plan_cache_miss" => self.plans.last_origin().cache_miss.to_owned(),
+            "pseudo_thread_id" => self.id().to_string(),
+            "tidb_current_ts" => self
+                .transaction
+                .current
+                .as_ref()
+                .map_or(0, |open| open.txn.start_ts().into_inner())
+                .to_string(),
+            "timestamp" if self.env.vars.hot.timestamp_micros.is_none() => {
+                format!("{:.6}", self.env.db.options.clock.now_micros() as f64 / 1e6)
+            }
+            _ if definition.scope == variables::Scope::Global => {
+                self.env.db.services.variables.get(id).to_string()
+            }
+            _ => self.env.vars.get(id).to_string(),
+        }
+    }
+}

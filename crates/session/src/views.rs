@@ -1,0 +1,69 @@
+//! What the system views read from a node's sessions and jobs.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use async_trait::async_trait;
+use tidewater_accounts::Accounts;
+use tidewater_codec::TableId;
+use tidewater_statement::Row;
+use tidewater_sysviews::{BackgroundJob, Host, SessionInfo};
+use tidewater_types::SqlError;
+
+use crate::database::Database;
+use crate::error::from_ddl;
+
+/// Weak, because the database owns the views.
+pub(crate) struct ViewsHost(pub(crate) Weak<Database>);
+
+impl ViewsHost {
+    fn read<T: Default>(&self, read: impl FnOnce(&Database) -> T) -> T {
+        self.0.upgrade().map(|db| read(&db)).unwrap_or_default()
+    }
+}
+
+#[async_trait]
+impl Host for ViewsHost {
+    fn sessions(&self) -> Vec<SessionInfo> {
+        let infos = self.read(|db| db.processes.infos()).into_iter();
+        infos
+            .map(|(id, info)| {
+                let mut s = SessionInfo::default();
+                (s.id, s.user, s.host, s.db, s.statement) =
+                    (id, info.user, info.host, info.db, info.statement);
+                (s.command, s.state, s.since_micros) =
+                    (info.command.into(), info.state.into(), info.since_micros);
+                s
+            })
+            .collect()
+    }
+
+    fn node_number(&self, connection: u64) -> Option<u16> {
+        self.read(|db| db.processes.node_of(connection))
+    }
+
+    fn plan_history(&self) -> Vec<Row> {
+        self.read(|db| db.plans.regressions().history_rows())
+    }
+
+    fn plan_regressions(&self) -> Vec<Row> {
+        self.read(|db| db.plans.regressions().rows())
+    }
+
+    fn status(&self, _connection: Option<u64>) -> Vec<(String, String)> {
+        self.read(Database::status_lines)
+    }
+
+    fn jobs(&self) -> Vec<BackgroundJob> {
+        self.read(|db| db.jobs.status())
+    }
+
+    fn accounts(&self) -> Arc<Accounts> {
+        self.read(Database::accounts)
+    }
+
+    async fn update_times(&self) -> Result<BTreeMap<TableId, i64>, SqlError> {
+        let Some(db) = self.0.upgrade() else { return Ok(BTreeMap::new()) };
+        db.update_times.of_all_nodes(db.ddl()).await.map_err(from_ddl)
+    }
+}

@@ -149,7 +149,7 @@ impl Session {
                 on_heap(|| tidewater_schema::split_table(cx, host, split)).await.map(Some)
             }
             _ => {
-                let alter = if let Statement::AlterTable(alter) = statement { Some(&**alter) } else { None };
+                let alter = if let Statement::AlterTable(alter) = statement { Some(alter) } else { None };
                 if let Some((maintain, names)) = alter.and_then(tidewater_schema::maintenance_of) {
                     on_heap(|| tidewater_schema::maintain_partitions(cx, maintain, names)).await.map(Some)
                 } else if let Some(tables) = alter.and_then(tidewater_analyze::analysis_of) {

@@ -18,6 +18,9 @@ const RANGES_MAX: usize = 4096;
 /// The same for single keys: each is worth a look, where a scan would read everything between them.
 const POINTS_MAX: usize = 1 << 17;
 
+/// A comparison of rows that is written with OR has one operand per column, and a key has at most 16 columns.
+const NARROWING_OPERANDS_MAX: usize = 16;
+
 fn ranges_max(are_points: bool) -> usize {
     if are_points { POINTS_MAX } else { RANGES_MAX }
 }
@@ -46,7 +49,7 @@ impl Derived {
 pub fn derive(columns: &[RangeColumn], conditions: &[Expr], ctx: &EvalContext) -> Derived {
     let derived = derive_conjunction(columns, conditions, ctx);
     if !derived.is_full() {
-        return derived;
+        return narrow_by_alternatives(derived, columns, conditions, ctx);
     }
     for (position, condition) in conditions.iter().enumerate() {
         if let Some((ranges, is_exact)) = derive_alternatives(columns, condition, ctx) {
@@ -58,6 +61,61 @@ pub fn derive(columns: &[RangeColumn], conditions: &[Expr], ctx: &EvalContext) -
         }
     }
     derived
+}
+
+/// `a > 1 OR (a = 1 AND b >= 5)` is how keyset pagination and chunking tools resume a scan. Column by column it only
+/// yields `a >= 1`; its alternatives also restrict `b`. The condition remains a filter.
+fn narrow_by_alternatives(
+    mut derived: Derived,
+    columns: &[RangeColumn],
+    conditions: &[Expr],
+    ctx: &EvalContext,
+) -> Derived {
+    let width = |ranges: &[KeyRange]| {
+        ranges.iter().map(|range| range.low.len().max(range.high.len())).max().unwrap_or(0)
+    };
+    let known_width = width(&derived.ranges);
+    if known_width == columns.len() || derived.ranges.len() > NARROWING_OPERANDS_MAX {
+        return derived;
+    }
+    for (position, condition) in conditions.iter().enumerate() {
+        if condition.as_call("or").is_some()
+            && !derived.exact[position]
+            && condition.operands("or").len() <= NARROWING_OPERANDS_MAX
+            && let Some((ranges, _)) = derive_alternatives(columns, condition, ctx)
+            && width(&ranges) > known_width
+            && ranges.len() * derived.ranges.len() <= RANGES_MAX
+            && let Some(narrowed) = intersection(&derived.ranges, &ranges, columns)
+        {
+            (derived.ranges, derived.used[position]) = (narrowed, true);
+        }
+    }
+    derived
+}
+
+/// The keys in both lists of sorted, disjoint ranges; `None` if a bound cannot be encoded.
+fn intersection(left: &[KeyRange], right: &[KeyRange], columns: &[RangeColumn]) -> Option<Vec<KeyRange>> {
+    let types: Vec<FieldType> = columns.iter().map(|column| column.field_type.clone()).collect();
+    let encode = |ranges: &[KeyRange]| {
+        ranges.iter().map(|range| range.encode(&types).ok()).collect::<Option<Vec<KeyBytes>>>()
+    };
+    let (left_bytes, right_bytes, mut both) = (encode(left)?, encode(right)?, Vec::new());
+    let is_before = |key: &Vec<u8>, end: &Option<Vec<u8>>| end.as_ref().is_none_or(|end| key < end);
+    for (range, (start, end)) in left.iter().zip(&left_bytes) {
+        for (other, (other_start, other_end)) in right.iter().zip(&right_bytes) {
+            if is_before(start, other_end) && is_before(other_start, end) {
+                let low = if other_start > start { other } else { range };
+                let high =
+                    if other_end.as_ref().is_some_and(|key| is_before(key, end)) { other } else { range };
+                both.push(KeyRange {
+                    high: high.high.clone(),
+                    high_inclusive: high.high_inclusive,
+                    ..low.clone()
+                });
+            }
+        }
+    }
+    Some(both)
 }
 
 fn derive_conjunction(columns: &[RangeColumn], conditions: &[Expr], ctx: &EvalContext) -> Derived {

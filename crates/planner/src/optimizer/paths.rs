@@ -272,7 +272,11 @@ impl Optimizer<'_> {
         if unique && ranges.iter().all(|range| range.is_point() && range.low.len() == width) {
             return (ranges.len() as f64).min(stats.row_count.max(1.0));
         }
-        if let Some(index) = index
+        // The statistics of single columns cannot combine alternatives that span several columns of a clustered key.
+        let has_alternatives =
+            || source.conditions.iter().zip(used).any(|(own, used)| *used && own.as_call("or").is_some());
+        let clustered = || source.table.info.primary_index().filter(|_| width > 1 && has_alternatives());
+        if let Some(index) = index.or_else(clustered)
             && stats.indices.contains_key(&index.id)
         {
             return stats.index_rows(index.id, ranges, types, unique);

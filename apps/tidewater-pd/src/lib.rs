@@ -17,7 +17,7 @@ use tidewater_rpc::{
     ChannelOptions, GrpcPeerConnector, RpcServer, StatusPages, install_metrics, pd_leader_pages,
     pd_member_routes, pd_peer_routes, sql_peer_routes,
 };
-use tidewater_telemetry::{LogService, profile_routes, start_sampling, watch_disk};
+use tidewater_telemetry::{TelemetryService, profile_routes, start_sampling, watch_disk};
 use tidewater_types::clock::SystemClock;
 use tokio_util::sync::CancellationToken;
 
@@ -120,7 +120,7 @@ pub fn serve(settings: Settings, stop: CancellationToken) -> BoxFuture<'static, 
         *router = std::mem::take(router)
             .merge(pages.router())
             .merge(profile_routes())
-            .merge(sql_peer_routes(Arc::new(LogService), LogService::NO_SECRET))
+            .merge(sql_peer_routes(Arc::new(TelemetryService), TelemetryService::NO_SECRET))
             .merge(pd_leader_pages(placement, member.clone()));
         let told = async {
             member.ready().await?;

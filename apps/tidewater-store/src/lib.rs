@@ -21,7 +21,7 @@ use tidewater_rpc::{
     ChannelOptions, GrpcConnector, GrpcPd, RpcServer, StatusPages, StatusServer, install_metrics,
     sql_peer_routes, store_routes,
 };
-use tidewater_telemetry::{LogService, profile_routes, start_sampling, watch_disk};
+use tidewater_telemetry::{TelemetryService, profile_routes, start_sampling, watch_disk};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -189,7 +189,8 @@ pub fn serve(
         let leaving = tokio::spawn(leave(node.clone(), stop.clone(), serving.clone()));
         let mut routes = store_routes(node.clone());
         let router = routes.axum_router_mut();
-        *router = std::mem::take(router).merge(sql_peer_routes(Arc::new(LogService), LogService::NO_SECRET));
+        *router = std::mem::take(router)
+            .merge(sql_peer_routes(Arc::new(TelemetryService), TelemetryService::NO_SECRET));
         let served = tokio::select! {
             served = server.run(routes, serving) => served.map_err(anyhow::Error::from),
             // Others lead its regions as soon as it is gone.

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use regex::Regex;
 use tidewater_sysvars::{Effect, Kind, Scope};
+use tidewater_telemetry::METRICS;
 use tidewater_types::ErrorCode;
 
 const UPDATE: &str = "UPDATE_GOLDEN=1 cargo test -p tidewater --test system reference::";
@@ -28,7 +29,7 @@ fn cell(text: &str) -> String {
     if text.is_empty() { text } else { format!("`{text}`") }
 }
 
-/// The source code of all libraries. Metrics are declared where they are used, without a registry.
+/// The source code of all libraries.
 fn sources() -> String {
     let entries = |folder: &Path| std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     let mut pending: Vec<_> = entries(&workspace().join("crates")).map(|folder| folder.join("src")).collect();
@@ -46,8 +47,9 @@ fn sources() -> String {
 #[test]
 fn options() {
     let help = |command: &[&str]| {
+        let flag = if command == ["shell"] { "--help" } else { "-h" };
         let output =
-            Command::new(env!("CARGO_BIN_EXE_tidewater")).env_clear().args(command).arg("-h").output();
+            Command::new(env!("CARGO_BIN_EXE_tidewater")).env_clear().args(command).arg(flag).output();
         let text = String::from_utf8(output.unwrap().stdout).unwrap();
         text.lines().map(str::trim_end).collect::<Vec<_>>().join("\n")
     };
@@ -87,20 +89,39 @@ fn variables() {
 
 #[test]
 fn metrics() {
+    let mut body = String::from(
+        "Most metrics appear at `/metrics` once the process has used them.\n\
+         See [Monitoring](../operations/monitoring.md) for alert rules and dashboards.\n",
+    );
+    for layer in METRICS.chunk_by(|left, right| left.layer() == right.layer()) {
+        body += &format!(
+            "\n## {}\n\n| Name | Type | Labels | Description |\n| --- | --- | --- | --- |\n",
+            layer[0].layer()
+        );
+        for metric in layer {
+            let labels = cell(&metric.labels.join(", "));
+            body += &format!("| `{}` | {} | {labels} | {} |\n", metric.name, metric.kind.name(), metric.help);
+        }
+    }
+    check("metrics", "Metrics", &body);
+}
+
+#[test]
+fn emitted_and_alerted_metrics_are_described() {
     let sources = sources();
-    let pattern = Regex::new(r#"(counter|gauge|histogram)!\(\s*"(tidewater_\w+)"(?:,\s*"(\w+)")?"#).unwrap();
-    let row = |found: regex::Captures<'_>| {
-        format!(
-            "| `{}` | {} | {} |\n",
-            &found[2],
-            &found[1],
-            cell(found.get(3).map_or("", |label| label.as_str()))
-        )
-    };
-    let rows: BTreeSet<_> = pattern.captures_iter(&sources).map(row).collect();
-    let header = "A metric appears at `/metrics` once the process has used it.\n\
-        See [Monitoring](../operations/monitoring.md) for those to watch.\n\n| Name | Type | Label |\n| --- | --- | --- |\n";
-    check("metrics", "Metrics", &format!("{header}{}", String::from_iter(rows)));
+    let call = Regex::new(r#"(counter|gauge|histogram)!\(\s*"(tidewater_\w+)""#).unwrap();
+    let emitted: BTreeSet<[&str; 2]> = call.captures_iter(&sources).map(|found| found.extract().1).collect();
+    let described = METRICS.iter().map(|metric| [metric.kind.name(), metric.name]).collect();
+    assert_eq!(&emitted ^ &described, BTreeSet::new(), "update crates/telemetry/src/catalog.rs");
+
+    let alerts = std::fs::read_to_string(workspace().join("monitoring/alerts.yml")).unwrap();
+    for found in Regex::new(r"(tidewater_\w+?)(_bucket|_count)?\b").unwrap().captures_iter(&alerts) {
+        assert!(
+            METRICS.iter().any(|metric| metric.name == &found[1]),
+            "an alert uses the unknown {}",
+            &found[1]
+        );
+    }
 }
 
 #[test]

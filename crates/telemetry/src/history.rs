@@ -18,6 +18,9 @@ const SCRAPES_PER_SERIES_POINT: u64 = 3;
 const SERIES_POINTS: usize = 240;
 const SERIES_MAX: usize = 1024;
 
+/// The peer method that returns [`History::overview`] of a store or PD member. Argument and result are JSON.
+pub const LOAD_METHOD: &str = "component_load";
+
 /// Returns the history of this process.
 pub fn history() -> &'static History {
     static HISTORY: LazyLock<History> = LazyLock::new(|| History(Mutex::default()));

@@ -11,7 +11,7 @@
 //! # Tour
 //! [`METRICS`] describes every metric. [`start_sampling`] copies them into the [`History`]. [`recent_logs`] returns
 //! what [`record_log`] was given. The feature `profile` adds `cpu_profile`, `heap_profile` and `profile_routes`.
-//! The feature `export` adds `OtlpExporter` and `LogService`.
+//! The feature `export` adds `OtlpExporter` and `TelemetryService`.
 //!
 //! ```
 //! tidewater_telemetry::record_log("WARN", "example", "disk almost full");
@@ -20,8 +20,6 @@
 
 mod catalog;
 mod history;
-#[cfg(feature = "export")]
-mod log_service;
 mod logs;
 #[cfg(feature = "export")]
 mod otlp;
@@ -29,14 +27,16 @@ mod otlp;
 mod profile;
 mod sampler;
 mod scrape;
+#[cfg(feature = "export")]
+mod service;
 
 pub use catalog::{METRICS, Metric, MetricKind, SQL_LAYERS};
-pub use history::{History, MetricPoint, Overview, history};
-#[cfg(feature = "export")]
-pub use log_service::LogService;
+pub use history::{History, LOAD_METHOD, MetricPoint, Overview, history};
 pub use logs::{LOG_METHOD, LogLine, recent_logs, record_log};
 #[cfg(feature = "export")]
 pub use otlp::{OtlpEndpoint, OtlpExporter};
 #[cfg(feature = "profile")]
 pub use profile::{Profile, ProfileError, SamplingAllocator, cpu_profile, heap_profile, profile_routes};
 pub use sampler::{start_sampling, watch_disk};
+#[cfg(feature = "export")]
+pub use service::TelemetryService;

@@ -1,4 +1,4 @@
-//! Carries the log lines of stores and PD members to SQL nodes.
+//! Carries the log lines and load history of stores and PD members to SQL nodes.
 
 use std::sync::Arc;
 
@@ -6,16 +6,16 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use tidewater_proto::{PeerError, PeerStream, SqlPeerConnector, SqlPeerService, TransportError};
 
-use crate::{LOG_METHOD, recent_logs};
+use crate::{LOAD_METHOD, LOG_METHOD, history, recent_logs};
 
-/// Serves [`LOG_METHOD`] on the gRPC port of a store or PD member.
-pub struct LogService;
+/// Serves [`LOG_METHOD`] and [`LOAD_METHOD`] on the gRPC port of a store or PD member.
+pub struct TelemetryService;
 
-impl LogService {
+impl TelemetryService {
     /// These ports already serve all data to their clients. Cluster TLS protects them, not a secret.
     pub const NO_SECRET: [u8; 32] = [0; 32];
 
-    /// Returns a connector that sends [`LOG_METHOD`] through `components` and all other calls through `sql_nodes`.
+    /// Returns a connector that sends these methods through `components` and all other calls through `sql_nodes`.
     pub fn connector(
         sql_nodes: Arc<dyn SqlPeerConnector>,
         components: Arc<dyn SqlPeerConnector>,
@@ -25,13 +25,16 @@ impl LogService {
 }
 
 #[async_trait]
-impl SqlPeerService for LogService {
-    async fn call(&self, method: &str, _: Bytes) -> Result<PeerStream, PeerError> {
-        if method != LOG_METHOD {
-            return Err(PeerError::Unsupported);
-        }
-        let lines = serde_json::to_vec(&recent_logs()).map_err(|error| PeerError::Failed(error.to_string()));
-        Ok(Box::pin(futures::stream::iter([lines.map(Bytes::from)])))
+impl SqlPeerService for TelemetryService {
+    async fn call(&self, method: &str, payload: Bytes) -> Result<PeerStream, PeerError> {
+        let json = match method {
+            LOG_METHOD => serde_json::to_vec(&recent_logs()),
+            LOAD_METHOD => serde_json::from_slice(&payload)
+                .and_then(|since| serde_json::to_vec(&history().overview(since))),
+            _ => return Err(PeerError::Unsupported),
+        };
+        let json = json.map_err(|error| PeerError::Failed(error.to_string()))?;
+        Ok(Box::pin(futures::stream::iter([Ok(Bytes::from(json))])))
     }
 }
 
@@ -55,8 +58,11 @@ struct Peer {
 #[async_trait]
 impl SqlPeerService for Peer {
     async fn call(&self, method: &str, payload: Bytes) -> Result<PeerStream, PeerError> {
-        let connector =
-            if method == LOG_METHOD { &self.connectors.components } else { &self.connectors.sql_nodes };
+        let connector = if matches!(method, LOG_METHOD | LOAD_METHOD) {
+            &self.connectors.components
+        } else {
+            &self.connectors.sql_nodes
+        };
         connector.connect(&self.address).map_err(PeerError::Transport)?.call(method, payload).await
     }
 }

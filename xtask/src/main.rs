@@ -7,6 +7,7 @@ mod api;
 mod ci;
 mod measure;
 mod metrics;
+mod monitoring;
 mod run;
 mod sim;
 mod sources;
@@ -37,6 +38,8 @@ enum Task {
     Tidy,
     /// Print the size and test figures of this code base, or of another one.
     Metrics(metrics::Options),
+    /// Run Prometheus, the MySQL exporter, Percona Toolkit, mytop, mycli and pprof against a server.
+    Monitoring(monitoring::Options),
     /// Play seeds of the simulated cluster, and check what its clients saw.
     Sim(sim::Options),
     /// Install real applications, and run each against a fresh server.
@@ -67,6 +70,7 @@ fn main() -> anyhow::Result<()> {
         Task::Rocksdb => rocksdb::build(None).map(|folder| println!("{}", folder.display())),
         Task::Tidy => tidy::run(),
         Task::Metrics(options) => metrics::run(&options),
+        Task::Monitoring(options) => monitoring::run(&options),
         Task::Sim(options) => sim::run(&options),
         Task::Applications(options) => measure::run("applications", &options),
         Task::Clients(options) => measure::run("clients", &options),

@@ -60,6 +60,42 @@ pub fn ensure_browser_packages() -> anyhow::Result<()> {
     ])
 }
 
+/// Makes sure that Percona Toolkit, mytop, mycli and Go are installed.
+pub fn ensure_monitoring_tools() -> anyhow::Result<()> {
+    ensure(&[
+        Package { name: "percona-toolkit", present: || command::exists("pt-query-digest") },
+        Package { name: "mariadb-client", present: || command::exists("mytop") },
+        Package { name: "mycli", present: || command::exists("mycli") },
+        Package { name: "golang-go", present: || command::exists("go") },
+    ])
+}
+
+/// Returns a program from the path, or else from a Debian package unpacked into the target directory. Installing the
+/// package would start its service.
+pub fn unpacked(package: &str, program: &str) -> anyhow::Result<PathBuf> {
+    if command::exists(program) {
+        return Ok(program.into());
+    }
+    let folder = std::path::absolute(command::target_dir().join("debian").join(package))?;
+    if !folder.exists() {
+        let partial = folder.with_extension("partial");
+        std::fs::create_dir_all(&partial)?;
+        let download =
+            || command::run(Command::new("apt-get").args(["download", "-qq", package]).current_dir(&partial));
+        if let Err(error) = download() {
+            command::run(privileged(privileged_prefix().ok_or(error)?).args(["apt-get", "update", "-qq"]))?;
+            download()?;
+        }
+        for archive in partial.read_dir()?.flatten().map(|entry| entry.path()).filter(|path| path.is_file()) {
+            command::run(Command::new("dpkg-deb").arg("--extract").arg(archive).arg(&partial))?;
+        }
+        std::fs::rename(partial, &folder)?;
+    }
+    let path = folder.join("usr/bin").join(program);
+    anyhow::ensure!(path.exists(), "the package {package} does not contain {program}");
+    Ok(path)
+}
+
 /// Returns the path of MySQL's server: `$MYSQLD`, or version 8.4 from conda-forge, since Debian does not package it.
 pub fn ensure_mysql() -> anyhow::Result<PathBuf> {
     if let Some(program) = std::env::var_os("MYSQLD") {

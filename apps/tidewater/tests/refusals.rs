@@ -26,7 +26,7 @@ pub fn refused(data: &Path, port: u16) -> String {
 }
 
 /// Runs the program, which cannot start; what it said on its way out.
-fn refused_with(arguments: &[&str]) -> String {
+pub fn refused_with(arguments: &[&str]) -> String {
     let output = Command::new(env!("CARGO_BIN_EXE_tidewater"))
         .args(arguments)
         .output()
@@ -136,4 +136,28 @@ fn parts_that_would_not_find_each_other_are_refused_with_the_option_that_helps()
         assert!(said.contains(words), "{words}: {said}");
     }
     assert!(!folder.path().join("store").exists(), "nothing was begun");
+}
+
+#[test]
+fn bad_certificates_and_a_damaged_raft_log_change_no_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let serve = ["serve", "--port=0", "--status-port=0", "--data", folder.path().to_str().unwrap()];
+    let assert_refused = |mode: &[&str], options: &[&str], reason: &str| {
+        let before = contents(folder.path());
+        let said = refused_with(&[&serve, mode, options].concat());
+        assert!(said.contains(reason), "{said}");
+        assert!(before == contents(folder.path()), "files changed: {said}");
+    };
+    let cluster = ["--cluster", "--store-port=0", "--pd-port", &free_port().to_string()];
+    for mode in [&[][..], &cluster] {
+        assert!(ServerProcess::start_with(folder.path(), mode).stop());
+        assert_refused(mode, &["--tls-cert=absent.pem", "--tls-key=absent.key"], "absent.pem");
+    }
+    assert_refused(
+        &cluster,
+        &["--cacert=absent.pem", "--cert=absent.pem", "--cert-key=absent.pem"],
+        "absent.pem",
+    );
+    std::fs::write(folder.path().join("raft/CURRENT"), "damaged\n").unwrap();
+    assert_refused(&cluster, &[], "Raft log");
 }

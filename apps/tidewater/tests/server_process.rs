@@ -23,7 +23,11 @@ impl ServerProcess {
     pub fn start_with(data: &Path, options: &[&str]) -> Self {
         let mut command = Command::new(env!("CARGO_BIN_EXE_tidewater"));
         command.args(["serve", "--port", "0", "--status-port", "0", "--log", "warn", "--data"]).arg(data);
-        command.args(options);
+        Self::spawn(command.args(options))
+    }
+
+    /// Runs any command that prints the address of a server.
+    pub fn spawn(command: &mut Command) -> Self {
         let mut child = command.stderr(Stdio::piped()).spawn().expect("the built program starts");
         let stderr = child.stderr.take().expect("stderr is piped");
         let mut lines = BufReader::new(stderr).lines();

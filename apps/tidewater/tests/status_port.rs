@@ -11,12 +11,12 @@ use mysql_async::prelude::Queryable;
 use crate::cluster_process::{ClusterProcess, accepted};
 use crate::server_process::ServerProcess;
 
-async fn status_address(conn: &mut Conn, kind: &str) -> String {
+pub async fn status_address(conn: &mut Conn, kind: &str) -> String {
     let query = "SELECT status_address FROM information_schema.cluster_info WHERE type = ?";
     conn.exec_first(query, (kind,)).await.unwrap().unwrap()
 }
 
-fn request(address: &str, line: &str, headers: &str) -> String {
+pub fn request(address: &str, line: &str, headers: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
     write!(stream, "{line} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n{headers}\r\n").unwrap();
     let mut response = String::new();

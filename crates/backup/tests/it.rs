@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use tidewater_backup::{BackupError, BackupOptions, Manifest, RestoreOptions, backup, restore};
+use tidewater_backup::{
+    BackupError, BackupOptions, JobReporter, Manifest, Progress, RestoreOptions, backup, jobs, restore,
+};
 use tidewater_codec::{Key, StartTs, meta_key};
 use tidewater_kv::{MemoryEngine, Node, NodeConfig};
 use tidewater_pd::{MemoryStorage, PdConfig, PlacementDriver};
@@ -296,4 +298,25 @@ async fn the_future_cannot_be_backed_up() {
         let result = backup(&client, &*pd, &options, &|_| ()).await;
         assert!(matches!(result, Err(BackupError::NoSuchTime { .. })), "{at}: {result:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn jobs_report_progress_failure_and_abandonment() {
+    let clock = Arc::new(ManualClock::new(START_MICROS));
+    let (_client, pd) = cluster_by(clock.clone()).await;
+    for _ in 0..40 {
+        JobReporter::restore(Path::new("old"))
+            .run(&*pd, async { Err::<(), _>("disk full") })
+            .await
+            .unwrap_err();
+    }
+    let job = JobReporter::backup(Path::new("new"));
+    job.update(Progress { done: 1, total: 4, ..Progress::default() });
+    let endless = job.run(&*pd, std::future::pending::<Result<(), &str>>());
+    tokio::time::timeout(Duration::from_secs(1), endless).await.unwrap_err();
+    let listed = jobs(&*pd).await.unwrap();
+    assert_eq!((listed.len(), &*listed[0].state, listed[0].done), (32, "running", 1));
+    assert_eq!(listed[1].error.as_deref(), Some("disk full"));
+    clock.set_micros(START_MICROS + HOUR_MICROS);
+    assert_eq!(jobs(&*pd).await.unwrap()[0].state, "failed");
 }

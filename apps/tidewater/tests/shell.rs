@@ -1,0 +1,106 @@
+//! `tidewater shell`, `serve --socket`, `serve --config` and `tidewater demo`.
+
+use std::io::Write;
+use std::process::{Command, Stdio};
+
+use crate::refusals::refused_with;
+use crate::server_process::ServerProcess;
+
+/// Pipes a script into the shell. Returns its output, or its output and errors if it failed.
+fn shell(arguments: &[&str], script: impl AsRef<[u8]>) -> Result<String, String> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_tidewater"));
+    command
+        .args(["shell", "-N"])
+        .args(arguments)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    let mut child = command.spawn().unwrap();
+    // A shell that cannot connect does not read.
+    let _ = child.stdin.take().unwrap().write_all(script.as_ref());
+    let output = child.wait_with_output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    if output.status.success() { Ok(text) } else { Err(text) }
+}
+
+#[test]
+fn scripts_run_until_the_first_error() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = ServerProcess::start(folder.path());
+    let login = ["-P", &server.port.to_string(), "test"];
+    let script = "\u{feff}DELIMITER //\r\nCREATE PROCEDURE p() BEGIN SELECT 'a;', NULL; SELECT 2; SELECT * FROM absent; END//\n\
+                  DELIMITER ;\nCALL p();\nSELECT 3";
+    let output = shell(&login, script).unwrap_err();
+    assert!(output.starts_with("a;\tNULL\n2\ntidewater: line 4: ERROR 1146"), "{output}");
+    assert!(
+        shell(&[&login[..], &["--force"]].concat(), "nonsense; SELECT 3").unwrap_err().starts_with("3\n")
+    );
+    assert_eq!(shell(&login, b"SELECT HEX(_binary '\xff;\\'')").unwrap(), "FF3B27\n");
+    assert_eq!(
+        shell(&login, "SET sql_mode = NO_BACKSLASH_ESCAPES; SELECT HEX('\\'); SELECT 1").unwrap(),
+        "5C\n1\n"
+    );
+    assert!(shell(&login, "SHOW STATUS LIKE 'Ssl_version'").unwrap().contains("TLS"));
+    assert!(
+        shell(&[&login[..], &["--ssl-mode=verify-identity"]].concat(), "")
+            .unwrap_err()
+            .contains("certificate")
+    );
+
+    let file = folder.path().join("numbers");
+    std::fs::write(&file, "1\n2\n").unwrap();
+    let load = format!(
+        "SET GLOBAL local_infile = ON; CREATE TABLE t (n INT); LOAD DATA LOCAL INFILE {file:?} INTO TABLE t; SELECT SUM(n) FROM t"
+    );
+    assert_eq!(shell(&login, load).unwrap(), "3\n");
+}
+
+#[test]
+fn a_configured_socket_is_secure_and_survives_a_crash() {
+    let folder = tempfile::tempdir().unwrap();
+    let [socket, config] =
+        ["mysql.sock", "server.toml"].map(|name| format!("{}/{name}", folder.path().display()));
+    std::fs::write(&config, format!("socket = '{socket}'\nmax-connections = 7\nserver-version = '8.4.1'"))
+        .unwrap();
+    let start = || {
+        ServerProcess::start_with(&folder.path().join("data"), &["--config", &config, "--max-connections=9"])
+    };
+    start().kill();
+    let mut server = start();
+    let other =
+        |path| refused_with(&["serve", "--in-memory", "--port=0", "--status-port=0", "--socket", path]);
+    assert!(other(&socket).contains("in use") && other(&config).contains("not a socket"));
+
+    let setup = "CREATE USER u@localhost IDENTIFIED WITH caching_sha2_password BY 'secret'; SET GLOBAL require_secure_transport = ON";
+    shell(&["-P", &server.port.to_string()], setup).unwrap();
+    let query = |password| {
+        shell(
+            &["-S", &socket, "-uu", password],
+            "SELECT USER(), @@socket, @@max_connections, LEFT(@@version, 5)",
+        )
+    };
+    assert!(query("--password=wrong").unwrap_err().contains("1045"));
+    assert_eq!(query("--password=secret").unwrap(), format!("u@localhost\t{socket}\t9\t8.4.1\n"));
+    assert!(server.stop());
+    assert!(!std::fs::exists(socket).unwrap());
+}
+
+#[tokio::test]
+async fn the_demo_takes_orders_and_removes_its_data() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_tidewater"));
+    let mut demo = ServerProcess::spawn(command.env("TMPDIR", folder.path()).args([
+        "demo",
+        "--orders=100",
+        "--port=0",
+        "--status-port=0",
+    ]));
+    let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(90);
+    let query = "SELECT COUNT(*) > 100 FROM orders JOIN order_items ON id = order_id";
+    while shell(&["-P", &demo.port.to_string(), "shop"], query).as_deref() != Ok("1\n") {
+        assert!(tokio::time::Instant::now() < deadline, "no order arrived");
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
+    assert!(demo.stop());
+    assert_eq!(folder.path().read_dir().unwrap().count(), 0);
+}

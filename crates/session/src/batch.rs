@@ -2,8 +2,14 @@
 
 use std::sync::Arc;
 
-use tidewater_parser::{sent_position, transcode};
-use tidewater_types::{Charset, SqlMode};
+use tidewater_executor::begin_long_computation;
+use tidewater_parser::{ParsedCommand, ParserOptions, StatementIter, sent_position, transcode};
+use tidewater_types::{Charset, ErrorCode, SqlError, SqlMode};
+
+use crate::error::sql_error;
+
+/// Parsing a longer text takes longer than a connection may keep a thread.
+const LONG_TEXT_BYTES: usize = 32 * 1024;
 
 /// A text of one or more statements and the position in it. Each statement is parsed when its turn comes, under the
 /// SQL mode of that moment.
@@ -72,10 +78,58 @@ impl Batch {
         self.origin = (!self.charset.is_utf8()).then_some(Origin { sent, charset: self.charset, sql_mode });
     }
 
+    /// Parses the next statement and steps past it. The text of an invalid statement is the rest of the batch.
+    pub(crate) fn parse_next(
+        &mut self,
+        options: &ParserOptions,
+        is_strict: impl FnOnce() -> bool,
+    ) -> Option<(Arc<str>, Result<ParsedCommand, SqlError>)> {
+        self.transcode(options.sql_mode);
+        let rest = &self.text[self.position..];
+        if rest.len() > LONG_TEXT_BYTES {
+            begin_long_computation();
+        }
+        let mut statements = StatementIter::from_bytes(rest);
+        let mut next = statements.next_command(options);
+        if matches!(next, Some(Err(_))) && !is_strict() {
+            statements = StatementIter::from_bytes(rest).lenient();
+            next = statements.next_command(options);
+        }
+        let parsed = match next {
+            None => {
+                self.position = self.text.len();
+                return None;
+            }
+            Some(Err(error)) => {
+                return Some((String::from_utf8_lossy(rest).into(), Err(error.to_sql_error())));
+            }
+            Some(Ok(parsed)) => parsed,
+        };
+        let sql = String::from_utf8_lossy(&rest[parsed.text.clone()]).into();
+        self.position += statements.position();
+        if self.single && self.has_more() {
+            let near = String::from_utf8_lossy(&self.text[self.position..]);
+            let near: String = near.trim_start_matches([';', ' ', '\n']).chars().take(80).collect();
+            return Some((sql, Err(wrong_near(&near))));
+        }
+        Some((sql, if parsed.parameters > 0 { Err(wrong_near("?")) } else { Ok(parsed) }))
+    }
+
     /// Whether another statement follows: the server then sets `MORE_RESULTS_EXISTS`.
     pub fn has_more(&self) -> bool {
         has_statement(&self.text[self.position..])
     }
+}
+
+/// 1064 at a place that the parser itself would let pass.
+fn wrong_near(near: &str) -> SqlError {
+    sql_error(
+        ErrorCode::ParseError,
+        format!(
+            "You have an error in your SQL syntax; check the manual that corresponds to your Tidewater version for the \
+             right syntax to use near '{near}' at line 1"
+        ),
+    )
 }
 
 /// Whether something but blanks, semicolons and comments is left.

@@ -57,6 +57,7 @@ impl NewDatabase {
             ("collation_connection", "utf8mb4_0900_ai_ci"),
             ("collation_database", "utf8mb4_0900_ai_ci"),
             ("collation_server", "utf8mb4_0900_ai_ci"),
+            ("explain_format", "TRADITIONAL"),
             ("tidewater_analyze_rows", "ON"),
             ("tidewater_ordered_auto_increment", "ON"),
         ]

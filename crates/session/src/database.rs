@@ -1,11 +1,9 @@
 //! What all sessions of one SQL node share.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
 use tidewater_accounts::Accounts;
 use tidewater_analyze::Statistics;
 use tidewater_catalog::InfoSchema;
@@ -96,9 +94,6 @@ pub struct Database {
     pub(crate) update_times: crate::update_times::UpdateTimes,
     pub(crate) account_cache: AccountCache,
     pub(crate) stats: Arc<Statistics>,
-    status: Mutex<BTreeMap<&'static str, u64>>,
-    /// Statements so far; apart from the others, because every statement counts.
-    questions: AtomicU64,
     seeds: AtomicU64,
     was_made: AtomicBool,
     /// Held while global variables are loaded, so that older values never replace newer ones.
@@ -152,8 +147,6 @@ impl Database {
                 update_times: Default::default(),
                 account_cache: AccountCache::default(),
                 stats,
-                status: Mutex::default(),
-                questions: AtomicU64::new(0),
                 seeds: AtomicU64::new(options.seed),
                 was_made: AtomicBool::new(false),
                 loading_variables: Default::default(),
@@ -192,7 +185,9 @@ impl Database {
 
     /// A session for a client that has proved who it is.
     pub fn session(self: &Arc<Self>, options: SessionOptions) -> Result<Session, SqlError> {
-        Session::new(self.clone(), options)
+        let session = Session::new(self.clone(), options, Some(self.recorders.session()))?;
+        self.recorders.note_connections(self.processes.count() as u64);
+        Ok(session)
     }
 
     /// A session of the system itself: nobody's rights, everything allowed.
@@ -204,9 +199,11 @@ impl Database {
 
     /// The same in the process list, where KILL and the end of the database reach it.
     pub(crate) fn listed_internal_session(self: &Arc<Self>) -> Result<Session, SqlError> {
-        let mut session =
-            self.session(SessionOptions { user: "system".to_owned(), ..SessionOptions::default() })?;
-        session.env.internal = true;
+        let mut session = Session::new(
+            self.clone(),
+            SessionOptions { user: "system".to_owned(), ..SessionOptions::default() },
+            None,
+        )?;
         // Its statements are written for these, whatever new sessions of clients begin with.
         for (name, value) in [("autocommit", "ON"), ("sql_select_limit", "18446744073709551615")] {
             session.env.vars.set_known(name, value);
@@ -258,6 +255,16 @@ impl Database {
     /// Returns the newest schema, regardless of privileges.
     pub fn info_schema(&self) -> Arc<InfoSchema> {
         self.schema()
+    }
+
+    /// Returns the slow log, statement summaries and status counters of this node.
+    pub fn recorders(&self) -> &Arc<Recorders> {
+        &self.recorders
+    }
+
+    /// Keeps the logs and the history of statement summaries in a directory, instead of only in memory.
+    pub fn record_to(&self, directory: &std::path::Path) -> std::io::Result<()> {
+        self.recorders.record_to(directory)
     }
 
     /// The running sessions.
@@ -312,7 +319,7 @@ impl Database {
 
     /// Adds to a counter that `SHOW STATUS` lists, such as `Bytes_sent` or `Aborted_clients`; the server counts these.
     pub fn count_status(&self, name: &'static str, by: u64) {
-        *self.status.lock().entry(name).or_default() += by;
+        self.recorders.count_named(name, by);
     }
 
     /// How long the database has been open.
@@ -322,11 +329,8 @@ impl Database {
 
     /// Statements run so far.
     pub fn questions(&self) -> u64 {
-        self.questions.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn count_question(&self) {
-        self.questions.fetch_add(1, Ordering::Relaxed);
+        let questions = self.recorders.status(None).into_iter().find(|(name, _)| name == "Questions");
+        questions.and_then(|(_, count)| count.parse().ok()).unwrap_or(0)
     }
 
     /// Stops the background workers and kills all sessions. The store is closed by who opened it.
@@ -340,6 +344,7 @@ impl Database {
             self.services.auto_ids.give_back().await;
             tidewater_schema::disclaim_versions(&self.services).await;
             self.services.ddl.leave().await;
+            self.recorders.close();
         })
     }
 
@@ -390,41 +395,6 @@ impl Database {
             }
         }
         Ok(())
-    }
-
-    /// The lines of SHOW STATUS that are the same for all sessions.
-    pub(crate) fn status_lines(&self) -> Vec<(String, String)> {
-        let mut lines: BTreeMap<String, String> = [
-            ("Aborted_clients", 0),
-            ("Aborted_connects", 0),
-            ("Bytes_received", 0),
-            ("Bytes_sent", 0),
-            ("Com_select", 0),
-            ("Connections", 0),
-            ("Max_used_connections", 0),
-            ("Open_tables", 0),
-            ("Questions", 0),
-            ("Slow_queries", 0),
-            ("Threads_cached", 0),
-            ("Threads_created", 0),
-        ]
-        .into_iter()
-        .map(|(name, value)| (name.to_owned(), value.to_string()))
-        .collect();
-        for (name, value) in self.status.lock().iter() {
-            lines.insert((*name).to_owned(), value.to_string());
-        }
-        lines.insert("Questions".to_owned(), self.questions().to_string());
-        for (name, count) in [("hits", self.plans.cache_hits()), ("misses", self.plans.cache_misses())] {
-            lines.insert(format!("Plan_cache_{name}"), count.to_string());
-        }
-        lines.insert("Table_cache_hits".to_owned(), self.locks.cached_tables().hits().to_string());
-        let sessions = self.processes.count().to_string();
-        lines.insert("Threads_connected".to_owned(), sessions.clone());
-        lines.insert("Threads_running".to_owned(), sessions);
-        lines.insert("Uptime".to_owned(), self.uptime_secs().to_string());
-        lines.insert("ddl_schema_version".to_owned(), self.schema().version().to_string());
-        lines.into_iter().collect()
     }
 }
 

@@ -148,6 +148,7 @@ impl Write<'_> {
         }
         reported.map_or(Ok(()), Err)?;
         self.retries += 1;
+        env.statement.execution.cost.retries += 1;
         env.process.interrupt.check().map_err(from_exec)?;
         Ok(None)
     }

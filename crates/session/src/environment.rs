@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use tidewater_accounts::{AccountName, Privileges};
 use tidewater_executor::{ExecContext, Workers};
 use tidewater_expr::{EvalContext, RandomSource, SessionInfo};
+use tidewater_meter::{Meter, RequestTag};
 use tidewater_parser::ParserOptions;
 use tidewater_statement::{Names, StatementContext};
 use tidewater_sysvars::SessionVariables;
@@ -20,7 +21,7 @@ use crate::prepared::Parameter;
 use crate::processes::Process;
 use crate::result::OkResult;
 use crate::session::SessionOptions;
-use crate::statement::StatementState;
+use crate::statement::{Observers, StatementState};
 use crate::transaction::TransactionState;
 
 /// The identity and settings of a connection, and the state of its innermost statement.
@@ -39,6 +40,7 @@ pub(crate) struct Environment {
     /// The server itself uses the session, so privileges are not checked.
     pub(crate) internal: bool,
     pub(crate) statement: StatementState,
+    pub(crate) observers: Arc<Observers>,
 }
 
 impl Environment {
@@ -46,6 +48,14 @@ impl Environment {
         Self {
             vars: SessionVariables::new(&db.services.variables),
             random: RandomSource::new(db.next_seed()),
+            observers: Arc::new(Observers {
+                process: Arc::clone(&process),
+                user: options.user.clone(),
+                host: options.client_host.clone(),
+                is_recorded: true,
+                others: Vec::new(),
+            }),
+            internal: process.recorder.is_none(),
             db,
             process,
             options,
@@ -53,9 +63,16 @@ impl Environment {
             current_db: None,
             active_roles: Vec::new(),
             is_password_expired: false,
-            internal: false,
             statement: StatementState::default(),
         }
+    }
+
+    /// Prepares to measure a top-level statement, and returns the meter unless recording is off.
+    pub(crate) fn reset_meter(&mut self) -> Option<Meter> {
+        self.process.meter.begin(RequestTag::default());
+        self.process.statement_memory.reset_max();
+        self.statement.is_metered = self.db.recorders.is_enabled();
+        self.statement.is_metered.then(|| self.process.meter.clone())
     }
 
     pub(crate) fn names(&self) -> Names {
@@ -192,7 +209,14 @@ impl Environment {
             types.push(parameter.field_type);
         }
         eval.params = values.into();
-        Statement { eval, param_types: types.into(), key: arguments.key, uses_result_cache: true }
+        let param_types: Arc<[FieldType]> = types.into();
+        if !param_types.is_empty() {
+            self.statement
+                .execution
+                .parameters
+                .get_or_insert_with(|| (Arc::clone(&eval.params), Arc::clone(&param_types)));
+        }
+        Statement { eval, param_types, key: arguments.key, uses_result_cache: true }
     }
 
     pub(crate) fn run_use(&mut self, name: &str) -> Result<OkResult, SqlError> {

@@ -25,7 +25,7 @@ impl Environment {
             db: Arc::clone(&self.db),
             values: self.vars.values().clone(),
             sql_mode: self.vars.hot.sql_mode,
-            start_ts: transaction.current.as_ref().map_or(0, |open| open.txn.start_ts().into_inner()),
+            start_ts: transaction.start_ts(),
         })
     }
 }

@@ -14,6 +14,8 @@ use crate::result::StatementResult;
 pub struct LocalInfile {
     pub(crate) file_name: String,
     pub(crate) destination: Destination,
+    /// The statement that ends with the file.
+    pub(crate) running: Option<Box<crate::statement::RunningStatement>>,
 }
 
 /// What takes the pieces of a file.
@@ -39,7 +41,11 @@ impl LocalInfile {
         destination: Destination,
     ) -> Result<StatementResult, SqlError> {
         if env.db.global_variable("local_infile").as_deref() == Some("ON") && env.options.local_files {
-            return Ok(StatementResult::LocalInfile(Self { file_name: name.to_owned(), destination }));
+            return Ok(StatementResult::LocalInfile(Self {
+                file_name: name.to_owned(),
+                destination,
+                running: None,
+            }));
         }
         Err(SqlError::new(
             ErrorCode::NotAllowedCommand,

@@ -1,5 +1,6 @@
 //! What happens between a client's password and its first statement.
 
+use tidewater_accounts::Rights;
 use tidewater_types::{ErrorCode, SqlError};
 
 use crate::batch::Batch;
@@ -15,6 +16,12 @@ impl Session {
     /// Whether the account has SUPER or CONNECTION_ADMIN: such a client gets in when all connections are taken.
     pub fn is_connection_administrator(&self) -> bool {
         self.env.names().require_admin("SUPER or CONNECTION_ADMIN").is_ok()
+    }
+
+    /// Fails with error 1227 unless the account has a global privilege such as `PROCESS`. SUPER stands in for a
+    /// dynamic privilege.
+    pub fn require_privilege(&self, name: &str) -> Result<(), SqlError> {
+        self.env.privileges().check_global(Rights::named(name).unwrap_or(Rights::SUPER), name)
     }
 
     /// Counts the session towards the resource limits of its account. A server calls this after each authentication.

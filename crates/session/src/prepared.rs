@@ -1,12 +1,14 @@
 //! Prepared statements: what the server learns of them.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use tidewater_parser::ast::{Expr, Statement};
+use tidewater_parser::ast::{Command, Execute, Expr, Statement};
+use tidewater_tuning::StatementKey;
+use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, TypeCode};
 
-use tidewater_types::{Datum, FieldType, TypeCode};
-
+use crate::context::Arguments;
+use crate::error::sql_error;
 use crate::result::ResultField;
 
 /// The answer to `COM_STMT_PREPARE`.
@@ -55,7 +57,8 @@ impl From<Datum> for Parameter {
 #[derive(Clone)]
 pub(crate) struct Prepared {
     pub(crate) text: Arc<str>,
-    pub(crate) statement: Arc<Statement>,
+    pub(crate) command: Arc<Command>,
+    pub(crate) fingerprint: u64,
     /// Number of `?`.
     pub(crate) parameters: usize,
     /// The default database when it was prepared, which applies to every execution.
@@ -65,7 +68,7 @@ pub(crate) struct Prepared {
 impl Prepared {
     /// Switches to the statement's database for one execution.
     pub(crate) fn enter_database(&self, current: &mut Option<Arc<str>>) -> OuterDatabase {
-        if *current == self.database || matches!(*self.statement, Statement::Use(_)) {
+        if *current == self.database || matches!(*self.command, Command::Statement(Statement::Use(_))) {
             return OuterDatabase::Unchanged;
         }
         OuterDatabase::Replaced(std::mem::replace(current, self.database.clone()))
@@ -73,14 +76,14 @@ impl Prepared {
 
     /// Passes the variables of `EXECUTE .. USING` to a procedure by name, so that it can assign OUT parameters.
     pub(crate) fn pass_variables(&mut self, using: &[String]) {
-        let Statement::Call(call) = &*self.statement else { return };
+        let Command::Statement(Statement::Call(call)) = &*self.command else { return };
         let mut call = call.clone();
         for arg in &mut call.args {
             if let Expr::Parameter(index) = arg {
                 *arg = Expr::UserVariable(using[*index].clone());
             }
         }
-        self.statement = Arc::new(Statement::Call(call));
+        self.command = Arc::new(Command::Statement(Statement::Call(call)));
     }
 }
 
@@ -123,6 +126,44 @@ impl PreparedStatements {
         self.by_id.get(&id)
     }
 
+    /// A prepared statement, and what to run it with.
+    pub(crate) fn bind(&self, id: u32, params: Vec<Parameter>) -> Result<(Prepared, Arguments), SqlError> {
+        let Some(prepared) = self.by_id(id) else { return Err(unknown_handler(&id.to_string())) };
+        if prepared.parameters != params.len() {
+            return Err(sql_error(ErrorCode::WrongArguments, "Incorrect arguments to mysqld_stmt_execute"));
+        }
+        Ok((prepared.clone(), Arguments { values: params, key: Some(StatementKey::Prepared(id)) }))
+    }
+
+    /// The statement that an EXECUTE names, and its arguments.
+    pub(crate) fn bind_named(
+        &self,
+        execute: &Execute,
+        vars: &BTreeMap<String, (Datum, FieldType)>,
+    ) -> Result<(Prepared, Arguments), SqlError> {
+        let id = self.named(&execute.name).ok_or_else(|| unknown_handler(&execute.name))?;
+        let params: Vec<Parameter> = execute
+            .using
+            .iter()
+            .map(|name| match vars.get(&name.to_lowercase()) {
+                Some((value, field_type)) => {
+                    Parameter { value: value.clone(), field_type: field_type.clone() }
+                }
+                None => Parameter { value: Datum::Null, field_type: FieldType::null() },
+            })
+            .collect();
+        if self.by_id(id).map(|prepared| prepared.parameters) != Some(params.len()) {
+            return Err(sql_error(ErrorCode::WrongArguments, "Incorrect arguments to EXECUTE"));
+        }
+        let (mut prepared, arguments) = self.bind(id, params)?;
+        prepared.pass_variables(&execute.using);
+        Ok((prepared, arguments))
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.by_id.len()
+    }
+
     pub(crate) fn close(&mut self, id: u32) {
         self.by_id.remove(&id);
         self.names.retain(|_, named| *named != id);
@@ -135,4 +176,11 @@ impl PreparedStatements {
     pub(crate) fn named(&self, name: &str) -> Option<u32> {
         self.names.get(&name.to_lowercase()).copied()
     }
+}
+
+pub(crate) fn unknown_handler(name: &str) -> SqlError {
+    sql_error(
+        ErrorCode::UnknownStmtHandler,
+        format!("Unknown prepared statement handler ({name}) given to EXECUTE"),
+    )
 }

@@ -3,6 +3,8 @@
 //! A connection id is unique over all SQL nodes, for a client may send its KILL through a load balancer: the upper bits
 //! are the node's number. All have 32 bits, as many as the handshake has room for.
 
+mod activity;
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU16, AtomicU32, AtomicU64, Ordering};
@@ -13,14 +15,21 @@ use serde::{Deserialize, Serialize};
 use tidewater_ddl::{LockSet, NODE_NUMBERS};
 use tidewater_executor::{KillFlag, MemoryTracker};
 use tidewater_locks::MetadataWaits;
+use tidewater_meter::Meter;
+use tidewater_observe::{Counter, Origin, SessionRecorder};
 use tidewater_statement::Interrupt;
-use tidewater_types::{ErrorCode, SqlError};
+use tidewater_types::{ErrorCode, SqlError, SqlMode};
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use crate::error::from_exec;
 use crate::result::StatusFlags;
+use crate::session::SessionOptions;
+use crate::statement::Request;
+use activity::Activity;
+
+pub(crate) use activity::{ListedTransaction, session_info};
 
 /// Connections are numbered in so many bits, beside those for the node.
 const LOCAL_BITS: u32 = 32 - NODE_NUMBERS.trailing_zeros();
@@ -44,7 +53,13 @@ pub struct Process {
     client: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
     pub(crate) status: AtomicU16,
     pub(crate) found_rows: AtomicU64,
-    info: Mutex<ProcessInfo>,
+    activity: Mutex<Activity>,
+    statement_count: AtomicU64,
+    pub(crate) meter: Meter,
+    /// `None` for a session of the server itself.
+    pub(crate) recorder: Option<Arc<SessionRecorder>>,
+    /// For `tidb_last_txn_info`.
+    pub(crate) last_commit: Mutex<Option<crate::transaction::LastCommit>>,
     /// Of the running statement or the last one, for EXPLAIN FOR CONNECTION.
     pub(crate) last_plan: Mutex<Option<Arc<tidewater_planner::PhysicalPlan>>>,
     /// The metadata locks of a query that runs outside a transaction.
@@ -124,9 +139,43 @@ impl Process {
         Some(self.busy_since.load(Ordering::Relaxed)).filter(|since| *since != 0)
     }
 
-    /// Notes that a statement begins, or with 0 that it has ended.
-    pub(crate) fn set_busy_since(&self, micros: i64) {
-        self.busy_since.store(micros, Ordering::Relaxed);
+    /// Lists a top-level statement and returns its number.
+    pub(crate) fn begin_statement(&self, request: &Request, sql_mode: SqlMode, now_micros: i64) -> u64 {
+        self.busy_since.store(now_micros, Ordering::Relaxed);
+        let activity = &mut *self.activity.lock();
+        activity.info.command = if request.origin == Origin::Query { "Query" } else { "Execute" }.into();
+        activity.info.since_micros = now_micros;
+        activity.info.statement = Some(Arc::clone(&request.sql));
+        (activity.fingerprint, activity.sql_mode) = (request.fingerprint, sql_mode);
+        self.statement_count.fetch_add(1, Ordering::Relaxed) + 1
+    }
+
+    pub(crate) fn end_statement(&self, now_micros: i64) {
+        self.release_query_locks();
+        self.busy_since.store(0, Ordering::Relaxed);
+        self.activity.lock().end_statement(now_micros);
+    }
+
+    pub(crate) fn statement_count(&self) -> u64 {
+        self.statement_count.load(Ordering::Relaxed)
+    }
+
+    /// Increments a status counter.
+    pub(crate) fn count(&self, counter: Counter) {
+        if let Some(recorder) = &self.recorder {
+            recorder.count(counter, 1);
+        }
+    }
+
+    pub(crate) fn describe_client(&self, options: &SessionOptions) {
+        let activity = &mut *self.activity.lock();
+        activity.attributes.clone_from(&options.attributes);
+        activity.tls.clone_from(&options.tls);
+    }
+
+    /// The TLS protocol and cipher of the connection.
+    pub(crate) fn tls(&self) -> Option<(String, String)> {
+        self.activity.lock().tls.clone()
     }
 
     /// Functions and the planner only know that they were interrupted: gives the reason.
@@ -155,7 +204,10 @@ impl Process {
 
     /// A copy of what the process list shows.
     pub fn info(&self) -> ProcessInfo {
-        let mut info = self.info.lock().clone();
+        let mut info = self.activity.lock().info.clone();
+        if self.status().contains(StatusFlags::IN_TRANS) {
+            info.state = "in transaction".into();
+        }
         if self.waits.is_waiting(self.id) {
             info.state = "Waiting for table metadata lock".into();
         }
@@ -169,7 +221,7 @@ impl Process {
     }
 
     pub(crate) fn update(&self, change: impl FnOnce(&mut ProcessInfo)) {
-        change(&mut self.info.lock());
+        change(&mut self.activity.lock().info);
     }
 
     pub(crate) fn status(&self) -> StatusFlags {
@@ -259,7 +311,13 @@ impl ProcessList {
     }
 
     /// Adds a session, whose memory is a part of the server's.
-    pub(crate) fn register(&self, id: u64, info: ProcessInfo, server: &MemoryTracker) -> Arc<Process> {
+    pub(crate) fn register(
+        &self,
+        id: u64,
+        info: ProcessInfo,
+        recorder: Option<Arc<SessionRecorder>>,
+        server: &MemoryTracker,
+    ) -> Arc<Process> {
         let memory = server.child("session");
         // The label stands in the text of errors.
         let statement_memory = memory.child(id.to_string());
@@ -287,7 +345,11 @@ impl ProcessList {
             client: OnceLock::new(),
             status: AtomicU16::new(StatusFlags::AUTOCOMMIT.bits()),
             found_rows: AtomicU64::new(0),
-            info: Mutex::new(info),
+            activity: Mutex::new(Activity::new(info)),
+            statement_count: AtomicU64::new(0),
+            meter: Meter::default(),
+            recorder,
+            last_commit: Mutex::default(),
             last_plan: Mutex::default(),
             query_locks: Mutex::default(),
             waits: self.waits.clone(),
@@ -313,11 +375,6 @@ impl ProcessList {
     /// All processes in order of their ids.
     pub fn list(&self) -> Vec<Arc<Process>> {
         self.processes.lock().values().cloned().collect()
-    }
-
-    /// Copies of what the list shows, each with its connection id.
-    pub(crate) fn infos(&self) -> Vec<(u64, ProcessInfo)> {
-        self.list().iter().map(|process| (process.id, process.info())).collect()
     }
 
     /// Number of sessions.

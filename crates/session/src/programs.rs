@@ -112,6 +112,10 @@ pub(crate) struct Compiled {
 }
 
 impl Programs {
+    pub(crate) fn depth(&self) -> u32 {
+        self.stack.len() as u32
+    }
+
     pub(crate) fn is_running(&self) -> bool {
         !self.stack.is_empty()
     }

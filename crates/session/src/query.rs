@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use tidewater_catalog::InfoSchema;
 use tidewater_chunk::Chunk;
-use tidewater_distsql::ReadContext;
+use tidewater_distsql::{CopStats, ReadContext};
 use tidewater_executor::{BoxedOperator, ExecError, TimeSliced, Workers};
 
 use tidewater_expr::EvalContext;
+use tidewater_meter::Span;
 use tidewater_parser::ast::{self, SelectInto, Target};
 use tidewater_planner::{PhysicalPlan, Plan, PlanContext, PlanError};
 use tidewater_rows::{Hooks, LockList};
@@ -16,6 +17,7 @@ use tidewater_tuning::{ChosenPlan, PlanInput};
 use tidewater_txn::Snapshot;
 use tidewater_types::{Datum, ErrorCode, Failure, FieldType, Remedy, SqlError, on_heap};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 use crate::context::{Arguments, Statement};
 use crate::dml;
@@ -24,6 +26,7 @@ use crate::leaves::{Builder, StatementLeaves};
 use crate::metadata_locks::plan_and_lock;
 use crate::prepared::Parameter;
 use crate::programs::ProgramSession;
+use crate::query_end::QueryEnd;
 use crate::result::{RecordSet, ResultField, Source, StatementResult};
 use crate::session::Session;
 use crate::transaction::Reads;
@@ -177,6 +180,7 @@ impl Session {
         sql: Option<&str>,
         context: &Statement,
     ) -> Result<Planned, SqlError> {
+        let (started, _span) = (self.env.statement.is_metered.then(Instant::now), Span::start("sql.plan"));
         let input = PlanInput::new(self, &context.eval, &context.param_types);
         let mut chosen = match self.plans.plan(&input, statement, context.key.as_ref()) {
             Ok(chosen) => chosen,
@@ -189,7 +193,7 @@ impl Session {
         // Rights may be gone since a plan was cached.
         tidewater_checks::check_access(self, &chosen.planned.plan)?;
         let watch = sql.filter(|_| !chosen.planned.plan.traits.scanned_tables.is_empty()).and_then(|sql| {
-            let fingerprint = tidewater_parser::fingerprint(sql, context.eval.sql_mode);
+            let fingerprint = self.env.statement.execution.fingerprint;
             self.plans.watch(&input, &mut chosen, statement, sql, fingerprint)
         });
         let planned = Planned { watch, ..chosen.into() };
@@ -199,6 +203,14 @@ impl Session {
         let is_hidden = planned.plan.tables.iter().any(|table| table.through.is_some())
             && tidewater_checks::check_explainable(&self.env.privileges(), &planned).is_err();
         *self.env.process.last_plan.lock() = shown.filter(|_| !is_hidden).cloned();
+        let execution = &mut self.env.statement.execution;
+        execution.plan = Some(Arc::clone(&planned.plan.root));
+        execution.plan_fingerprint = planned.fingerprint;
+        execution.plan_is_hidden = is_hidden;
+        if let Some(started) = started {
+            execution.cost.plan_nanos += started.elapsed().as_nanos() as u64;
+            execution.operator_rows = (!planned.plan.traits.scanned_tables.is_empty()).then(Default::default);
+        }
         Ok(planned)
     }
 
@@ -227,14 +239,14 @@ impl Session {
             self.transaction.refuse_writes_in_stale_read()?;
             let rows = on_heap(|| dml::read_locking(self, planned, context)).await?;
             let source = Source::Held { chunks: rows.chunks.into(), _memory: rows.memory };
-            return Ok(RecordSet::new(Arc::clone(&planned.fields), source, Some(self.statement_end())));
+            return Ok(RecordSet::new(Arc::clone(&planned.fields), source, Some(QueryEnd::new(&self.env))));
         }
         if self.env.db.locks.has_table_locks() {
             on_heap(|| self.transaction.enter_tables_of(&self.env, &plan)).await?;
         }
         if plan.traits.calls_functions {
             let rows = on_heap(|| dml::read_calling(self, planned, context)).await?;
-            return Ok(rows.ending(self.statement_end()));
+            return Ok(rows.ending(QueryEnd::new(&self.env)));
         }
         let single_key = plan.traits.reads_one_key;
         self.transaction.use_up_settings(&self.env, &plan);
@@ -264,7 +276,7 @@ impl Session {
                 return Err(tidb_error(8028, SCHEMA_CHANGED));
             }
             let source = Source::Chunks(chunks.into());
-            return Ok(RecordSet::new(Arc::clone(&planned.fields), source, Some(self.statement_end())));
+            return Ok(RecordSet::new(Arc::clone(&planned.fields), source, Some(QueryEnd::new(&self.env))));
         }
         // One row that waits may take for ever, and the connection's task has to see whether its client is there.
         let heavy = !single_key && (plan.traits.rows_max > INLINE_ROWS_MAX || plan.traits.may_wait);
@@ -275,7 +287,7 @@ impl Session {
                 // What a range of parameters holds was a guess, and mostly it is so little that one turn will do.
                 let is_guess = !context.eval.params.is_empty() && !plan.traits.may_wait;
                 if !is_guess || futures::poll!(&mut rows).is_pending() {
-                    compute.spawn(TimeSliced::new(rows));
+                    compute.spawn(tidewater_meter::inherit(TimeSliced::new(rows)));
                 }
                 Source::Task(receiver)
             }
@@ -284,9 +296,8 @@ impl Session {
                 Source::Inline(operator)
             }
         };
-        let mut end = self.statement_end();
-        end.watch.clone_from(&planned.watch);
-        Ok(RecordSet::new(Arc::clone(&planned.fields), source, Some(end)))
+        self.env.statement.execution.watch = planned.watch.clone().map(|watch| watch as _);
+        Ok(RecordSet::new(Arc::clone(&planned.fields), source, Some(QueryEnd::new(&self.env))))
     }
 
     /// The builder of a statement's operators.
@@ -340,6 +351,16 @@ impl Session {
         let workers = if plan.traits.calls_functions { Workers::ONE } else { self.env.workers() };
         let mut builder = Builder::new(StatementLeaves { read, virtual_rows, locks, calls }, workers);
         builder.apply_cache_bytes = self.env.vars.hot.apply_cache_bytes;
+        let execution = &self.env.statement.execution;
+        if execution.plan.as_ref().is_some_and(|own| Arc::ptr_eq(own, &plan.root)) {
+            if let Some(analysis) = &execution.analysis {
+                builder.stats = Some(Arc::clone(&analysis.operators));
+                builder.leaves.read.cop_stats = Some(analysis.stores.clone());
+            } else if let Some(rows) = &execution.operator_rows {
+                builder.count_rows(rows.clone());
+                builder.leaves.read.cop_stats = Some(CopStats::counting(rows.clone()));
+            }
+        }
         builder
     }
 

@@ -14,7 +14,8 @@ use tokio::time::Instant;
 
 use crate::error::{from_exec, sql_error};
 use crate::infile::LocalInfile;
-use crate::statement_end::StatementEnd;
+use crate::query_end::QueryEnd;
+use crate::statement::{RunningStatement, metered};
 
 /// What one statement answered.
 #[derive(Debug)]
@@ -111,7 +112,9 @@ impl ResultField {
 pub struct RecordSet {
     fields: Arc<[ResultField]>,
     source: Source,
-    end: Option<StatementEnd>,
+    end: Option<QueryEnd>,
+    /// The statement that ends with the last of these rows.
+    running: Option<Box<RunningStatement>>,
     /// What is left of a chunk that [`RecordSet::fetch`] cut.
     rest: Option<Chunk>,
     /// Where `max_execution_time` ends.
@@ -165,11 +168,12 @@ pub(crate) enum Source {
 }
 
 impl RecordSet {
-    pub(crate) fn new(fields: Arc<[ResultField]>, source: Source, end: Option<StatementEnd>) -> Self {
+    pub(crate) fn new(fields: Arc<[ResultField]>, source: Source, end: Option<QueryEnd>) -> Self {
         Self {
             fields,
             source,
             end,
+            running: None,
             rest: None,
             deadline: None,
             window: None,
@@ -196,11 +200,7 @@ impl RecordSet {
         Self::from_chunks(Vec::new(), Vec::new(), None)
     }
 
-    pub(crate) fn from_chunks(
-        fields: Vec<ResultField>,
-        chunks: Vec<Chunk>,
-        end: Option<StatementEnd>,
-    ) -> Self {
+    pub(crate) fn from_chunks(fields: Vec<ResultField>, chunks: Vec<Chunk>, end: Option<QueryEnd>) -> Self {
         Self::new(fields.into(), Source::Chunks(chunks.into()), end)
     }
 
@@ -221,8 +221,20 @@ impl RecordSet {
         }
     }
 
-    pub(crate) fn ending(self, end: StatementEnd) -> Self {
+    pub(crate) fn ending(self, end: QueryEnd) -> Self {
         Self { end: Some(end), ..self }
+    }
+
+    /// Makes these rows the result of a statement.
+    pub(crate) fn complete_with(&mut self, mut running: Box<RunningStatement>) {
+        match self.following.last() {
+            // A CALL has already run to its end.
+            Some(outcome) => running.finish(outcome.as_ref().err()),
+            None => {
+                running.succeed_by_default();
+                self.running = Some(running);
+            }
+        }
     }
 
     pub(crate) fn with_status(self, status: StatusFlags) -> Self {
@@ -270,13 +282,20 @@ impl RecordSet {
                 (Some(chunk), Some(window)) => {
                     let shown = window.cut(&chunk);
                     if shown.num_rows() > 0 {
-                        return Ok(Some(shown));
+                        return Ok(Some(self.count_sent(shown)));
                     }
                 }
                 (None, _) => return self.following.pop_if(|last| last.is_err()).transpose().map(|_| None),
-                (next, _) => return Ok(next),
+                (Some(chunk), None) => return Ok(Some(self.count_sent(chunk))),
             }
         }
+    }
+
+    fn count_sent(&mut self, chunk: Chunk) -> Chunk {
+        if let Some(running) = &mut self.running {
+            running.execution.cost.rows_sent += chunk.num_rows() as u64;
+        }
+        chunk
     }
 
     async fn next_counted(&mut self) -> Result<Option<Chunk>, SqlError> {
@@ -300,7 +319,7 @@ impl RecordSet {
                 }
             }
             Ok(None) => self.finish(None),
-            Err(error) => self.finish(Some(error.clone())),
+            Err(error) => self.finish(Some(error)),
         }
         next
     }
@@ -310,7 +329,10 @@ impl RecordSet {
             let chunk = match &mut self.source {
                 Source::Done => None,
                 Source::Chunks(chunks) | Source::Held { chunks, .. } => chunks.pop_front(),
-                Source::Inline(operator) => operator.next().await.map_err(from_exec)?,
+                Source::Inline(operator) => {
+                    let meter = self.running.as_ref().and_then(|running| running.meter());
+                    metered(meter, operator.next()).await.map_err(from_exec)?
+                }
                 Source::Task(receiver) => match receiver.recv().await {
                     Some(next) => next?,
                     None => {
@@ -357,18 +379,21 @@ impl RecordSet {
 
     /// Warnings of the statement so far; complete after the last chunk.
     pub fn warnings(&self) -> u16 {
-        self.end.as_ref().map_or(0, StatementEnd::warnings)
+        self.end.as_ref().map_or(0, QueryEnd::warnings)
     }
 
     /// Server status for the packet that ends the rows.
     pub fn status(&self) -> StatusFlags {
-        self.status.or(self.end.as_ref().map(StatementEnd::status)).unwrap_or(StatusFlags::AUTOCOMMIT)
+        self.status.or(self.end.as_ref().map(QueryEnd::status)).unwrap_or(StatusFlags::AUTOCOMMIT)
     }
 
-    fn finish(&mut self, error: Option<SqlError>) {
+    fn finish(&mut self, error: Option<&SqlError>) {
         self.source = Source::Done;
         if let Some(end) = &mut self.end {
             end.finish(error);
+        }
+        if let Some(running) = self.running.take() {
+            running.finish(error);
         }
     }
 }

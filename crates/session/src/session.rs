@@ -2,6 +2,7 @@
 
 pub(crate) mod analyze;
 mod dispatch;
+mod lifecycle;
 mod plans;
 mod programs;
 pub(crate) mod schema;
@@ -15,6 +16,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidewater_chunk::Chunk;
+use tidewater_observe::{SessionRecorder, StatementObserver};
 use tidewater_parser::ast::ObjectName;
 use tidewater_sysviews::ShowSession;
 use tidewater_tuning::PlanManager;
@@ -29,7 +31,7 @@ use crate::prepared::PreparedStatements;
 use crate::processes::{KillTarget, Killed, Killer, Process, ProcessInfo};
 use crate::programs::{ProgramSession, Programs};
 use crate::result::{OkResult, ResultField, StatementResult, StatusFlags};
-use crate::statement_end::StatementEnd;
+use crate::statement::metered;
 use crate::transaction::TransactionState;
 use crate::variables::{self, SessionVariables};
 
@@ -78,7 +80,11 @@ pub struct Session {
 }
 
 impl Session {
-    pub(crate) fn new(db: Arc<Database>, options: SessionOptions) -> Result<Self, SqlError> {
+    pub(crate) fn new(
+        db: Arc<Database>,
+        options: SessionOptions,
+        recorder: Option<Arc<SessionRecorder>>,
+    ) -> Result<Self, SqlError> {
         let id = options.connection_id.unwrap_or_else(|| db.processes.next_connection_id());
         let process = db.processes.register(
             id,
@@ -91,6 +97,7 @@ impl Session {
                 state: "autocommit".into(),
                 statement: None,
             },
+            recorder,
             &db.memory,
         );
         let mut session = Self {
@@ -109,6 +116,7 @@ impl Session {
 
     /// What the handshake asked for.
     fn apply_options(&mut self) -> Result<(), SqlError> {
+        self.env.process.describe_client(&self.env.options);
         let asked = Collation::from_id(self.env.options.collation_id).map(Collation::current);
         if let Some(collation) = asked.filter(|collation| !collation.charset().is_wide()) {
             let charset = collation.charset().name();
@@ -141,6 +149,7 @@ impl Session {
     pub(crate) fn begin_command(&mut self) {
         self.env.process.interrupt.flag().reset_statement();
         self.program_state().unwind();
+        self.env.statement.hinted.restore(&mut self.env.vars);
         std::mem::take(&mut self.prepared.outer_database).restore(&mut self.env.current_db);
     }
 
@@ -196,6 +205,7 @@ impl Session {
     /// Forgets a prepared statement. Cursors are the server's: it holds their `RecordSet`.
     pub fn close_prepared(&mut self, id: u32) {
         self.prepared.close(id);
+        self.recorder().inspect(|recorder| recorder.set_prepared_statements(self.prepared.count()));
         self.plans.forget(id);
     }
 
@@ -226,12 +236,19 @@ impl Session {
         data: Bytes,
     ) -> BoxFuture<'a, Result<(), SqlError>> {
         Box::pin(async move {
-            match &mut infile.destination {
-                Destination::Rows(loader) => loader.feed(self, &data).await,
+            let meter = infile.running.as_ref().and_then(|running| running.meter());
+            let result = match &mut infile.destination {
+                Destination::Rows(loader) => metered(meter, loader.feed(self, &data)).await,
                 Destination::Statistics(json) | Destination::Replay(json) => {
                     tidewater_analyze::append_file(json, &data)
                 }
+            };
+            if let Err(error) = &result
+                && let Some(running) = infile.running.take()
+            {
+                self.conclude(running, &mut Err(error.clone()));
             }
+            result
         })
     }
 
@@ -239,7 +256,10 @@ impl Session {
     pub fn infile_finish(&mut self, infile: LocalInfile) -> BoxFuture<'_, Result<OkResult, SqlError>> {
         Box::pin(async move {
             let result = match infile.destination {
-                Destination::Rows(loader) => loader.finish(self).await,
+                Destination::Rows(loader) => {
+                    metered(infile.running.as_ref().and_then(|running| running.meter()), loader.finish(self))
+                        .await
+                }
                 Destination::Statistics(json) => {
                     let cx = self.env.context(&self.transaction);
                     tidewater_analyze::load_stats(&cx, &self.env.db.stats, &json)
@@ -252,7 +272,9 @@ impl Session {
                     info.map(|info| OkResult { info, ..self.env.ok() })
                 }
             };
-            self.after_statement(result.as_ref().err());
+            if let Some(running) = infile.running {
+                self.conclude(running, &mut result.clone().map(StatementResult::Ok));
+            }
             result
         })
     }
@@ -293,6 +315,10 @@ impl Session {
         self.begin_command();
         self.transaction.rollback(&self.env).await;
         self.env.db.locks.named().release_all(self.env.process.id);
+        let observers = Arc::make_mut(&mut self.env.observers);
+        (observers.user, observers.host) = (options.user.clone(), options.client_host.clone());
+        self.recorder().inspect(|recorder| recorder.reset());
+        *self.env.process.last_commit.lock() = None;
         self.env.options = options;
         self.env.vars = SessionVariables::new(&self.env.db.services.variables);
         self.env.statement = Default::default();
@@ -322,6 +348,26 @@ impl Session {
     /// Rolls back the open transaction without waiting: its locks are released in the background.
     pub fn abandon_transaction(&mut self) {
         self.transaction.abandon(&self.env);
+    }
+
+    /// Adds an observer of this session's statements.
+    pub fn add_observer(&mut self, observer: Arc<dyn StatementObserver>) {
+        Arc::make_mut(&mut self.env.observers).others.push(observer);
+    }
+
+    /// Sets whether the session's statements appear in logs, summaries and status counters. By default they do.
+    pub fn set_recorded(&mut self, is_recorded: bool) {
+        Arc::make_mut(&mut self.env.observers).is_recorded = is_recorded;
+    }
+
+    /// Returns the session's status counters, to which a server adds those of its protocol.
+    pub fn recorder(&self) -> Option<&Arc<SessionRecorder>> {
+        self.env.process.recorder.as_ref()
+    }
+
+    /// Returns the session's settings for the logs.
+    pub fn recording(&self) -> tidewater_sysvars::Recording {
+        self.env.vars.hot.recording
     }
 
     /// Warnings of the last statement.
@@ -363,12 +409,6 @@ impl Session {
     /// How long the server waits for the next command, in seconds; cheap.
     pub fn wait_timeout_secs(&self) -> u64 {
         self.env.vars.hot.wait_timeout_secs
-    }
-
-    pub(crate) fn statement_end(&self) -> StatementEnd {
-        let mut end = StatementEnd::new(self.env.process.clone(), self.env.statement.warnings.clone());
-        end.is_inner = self.programs.is_running();
-        end
     }
 }
 

@@ -1,14 +1,20 @@
 //! The state of one statement.
 
+mod running;
+
 use std::sync::Arc;
 
 use tidewater_expr::SessionInfo;
+use tidewater_observe::TableWrites;
+use tidewater_parser::ast::{Expr, QueryBody, SelectItem, ShowKind, Statement, VariableScope};
 use tidewater_rows::{Host, RowChanges, TableChanges};
 use tidewater_statement::WarningList;
 use tidewater_tuning::HintedVariables;
 
 use crate::prepared::Parameter;
 use crate::stale_read::StaleRead;
+
+pub(crate) use running::{Execution, Observers, Request, RunningStatement, metered};
 
 /// What belongs to the running statement, and what the next statement can ask about it. A function or trigger runs on
 /// a state of its own, so that it leaves that of its host unchanged.
@@ -30,8 +36,9 @@ pub(crate) struct StatementState {
     pub(crate) session_info: Option<Arc<SessionInfo>>,
     /// The kind of statement that called the function or trigger to which this one belongs.
     pub(crate) host: Option<Host>,
-    /// The rows that the statement has changed, without those of attempts that were undone.
-    pub(crate) writes: Vec<TableChanges>,
+    /// Whether CPU time and store requests are measured.
+    pub(crate) is_metered: bool,
+    pub(crate) execution: Execution,
 }
 
 impl Default for StatementState {
@@ -46,7 +53,8 @@ impl Default for StatementState {
             row_count: -1,
             session_info: None,
             host: None,
-            writes: Vec::new(),
+            is_metered: false,
+            execution: Execution::default(),
         }
     }
 }
@@ -61,19 +69,50 @@ impl StatementState {
     }
 
     pub(crate) fn count_writes(&mut self, changes: &RowChanges) {
-        for change in changes.tables() {
-            match self.writes.iter_mut().find(|known| known.table == change.table) {
+        let writes = &mut self.execution.writes;
+        for &TableChanges { table, inserted, updated, deleted, .. } in changes.tables() {
+            match writes.iter_mut().find(|known| known.table == table) {
                 Some(known) => {
-                    known.inserted += change.inserted;
-                    known.updated += change.updated;
-                    known.deleted += change.deleted;
+                    known.inserted += inserted;
+                    known.updated += updated;
+                    known.deleted += deleted;
                 }
-                None => self.writes.push(*change),
+                None => writes.push(TableWrites { table, inserted, updated, deleted }),
             }
         }
     }
 
     pub(crate) fn is_within_writer(&self) -> bool {
         self.host == Some(Host::Writer)
+    }
+}
+
+/// Statements that ask about the warnings of the one before, and must not sweep them away.
+pub(crate) fn keeps_diagnostics(statement: &Statement) -> bool {
+    fn counts(expr: &Expr) -> bool {
+        match expr {
+            Expr::SystemVariable(variable) => {
+                matches!(variable.name.as_str(), "warning_count" | "error_count")
+                    && variable.scope != Some(VariableScope::Global)
+            }
+            _ => expr.children().into_iter().any(|child| tidewater_types::deeper(|| counts(child))),
+        }
+    }
+    match statement {
+        Statement::GetDiagnostics(_) => true,
+        Statement::Show(show) => matches!(
+            show.kind,
+            ShowKind::Warnings { .. }
+                | ShowKind::Errors { .. }
+                | ShowKind::WarningCount
+                | ShowKind::ErrorCount
+        ),
+        Statement::Query(query) => match &query.body {
+            QueryBody::Select(select) if select.from.is_empty() => {
+                select.items.iter().any(|item| matches!(item, SelectItem::Expr { expr, .. } if counts(expr)))
+            }
+            _ => false,
+        },
+        _ => false,
     }
 }

@@ -6,6 +6,8 @@
 //! waited for a lock, or wrote, afterwards sees what it waited for. An optimistic transaction has its view from the
 //! start: it is what its commit checks.
 
+mod last_commit;
+
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::Ordering;
@@ -18,6 +20,7 @@ use tidewater_codec::{CommitTs, StartTs, TableId, TimeStamp};
 use tidewater_ddl::{LockScope, LockSet};
 use tidewater_executor::{ExecError, begin_long_computation};
 use tidewater_locks::{Claim, SessionLocks};
+use tidewater_observe::Counter;
 use tidewater_planner::Plan;
 use tidewater_rows::{Contention, DmlError, WriteTransaction};
 use tidewater_txn::{
@@ -29,10 +32,12 @@ use tidewater_types::{SqlError, SqlMode, Warning, WarningLevel};
 use crate::database::Database;
 use crate::environment::Environment;
 use crate::error::{SCHEMA_CHANGED, SCHEMA_OUT_OF_DATE, from_ddl, from_exec, from_txn, tidb_error};
-use crate::processes::Process;
+use crate::processes::{ListedTransaction, Process};
 use crate::query::{Planned, reads};
 use crate::result::StatusFlags;
 use crate::variables::{Hot, Isolation};
+
+pub(crate) use last_commit::LastCommit;
 
 /// MySQL's number of the warning about an ignored snapshot: one of its storage engines' own.
 const SNAPSHOT_IGNORED: u16 = 138;
@@ -87,6 +92,7 @@ struct View {
 /// A transaction under way.
 pub(crate) struct OpenTransaction {
     rows: WriteTransaction,
+    listed: ListedTransaction,
     /// `None` until something is read without a lock, and where each statement has a snapshot of its own.
     view: Option<View>,
     /// Its metadata locks.
@@ -125,6 +131,7 @@ impl OpenTransaction {
         db: &Arc<Database>,
         process: &Arc<Process>,
     ) -> Result<(), TxnError> {
+        process.count(Counter::HandlerCommit);
         if self.txn.is_readonly() {
             self.txn.keep_own_rows();
             return self.txn.rollback().await;
@@ -148,13 +155,15 @@ impl OpenTransaction {
         if self.txn.buffer().len() > LONG_COMMIT_KEYS {
             begin_long_computation();
         }
-        self.txn.commit().await?;
+        let committed = self.txn.commit().await?;
+        *self.listed.process().last_commit.lock() = LastCommit::of(&self.txn, committed);
         db.stats().count_modified(&self.modified);
         db.update_times.record(self.modified.keys().map(|scope| scope.table), db.options.clock.now_micros());
         Ok(())
     }
 
     pub(crate) async fn rollback(&mut self) {
+        self.listed.process().count(Counter::HandlerRollback);
         if let Err(error) = self.txn.rollback().await {
             // Locks that cannot be given back lapse.
             tracing::debug!(%error, "rollback");
@@ -250,6 +259,21 @@ pub(crate) struct TransactionState {
 }
 
 impl TransactionState {
+    /// The start timestamp of the open transaction, or zero.
+    pub(crate) fn start_ts(&self) -> u64 {
+        self.current.as_ref().map_or(0, |open| open.txn.start_ts().into_inner())
+    }
+
+    /// Ends the session's part in a top-level statement, whose rows may still be on their way.
+    pub(crate) fn conclude_statement(&mut self, env: &Environment) {
+        if !self.locks_reads(env) {
+            self.metadata.early_locks = None;
+        }
+        if let Some(open) = &self.current {
+            open.listed.update(open);
+        }
+    }
+
     /// Recomputes the status flags.
     pub(crate) fn refresh_status(&mut self, env: &Environment) {
         let mut status = StatusFlags::empty();
@@ -492,8 +516,14 @@ impl TransactionState {
             };
             let view =
                 is_view.then(|| View { snapshot: txn.snapshot().clone(), schema: Arc::clone(&schema) });
+            let rows = write_transaction(env, txn, isolation, read_only);
             self.current = Some(OpenTransaction {
-                rows: write_transaction(env, txn, isolation, read_only),
+                listed: ListedTransaction::new(
+                    &env.process,
+                    &rows,
+                    !self.explicit && env.vars.hot.autocommit,
+                ),
+                rows,
                 view,
                 locks: self.take_early_locks(env),
                 writer_schema: schema,
@@ -574,8 +604,10 @@ impl TransactionState {
         txn.borrow_rows(Arc::clone(&self.temporary.rows));
         self.next = NextTransaction::default();
         self.explicit = true;
+        let rows = write_transaction(env, txn, Isolation::RepeatableRead, true);
         self.current = Some(OpenTransaction {
-            rows: write_transaction(env, txn, Isolation::RepeatableRead, true),
+            listed: ListedTransaction::new(&env.process, &rows, !self.explicit && env.vars.hot.autocommit),
+            rows,
             locks: self.take_early_locks(env),
             writer_schema: Arc::clone(&schema),
             is_stale: true,

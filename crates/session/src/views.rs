@@ -25,17 +25,15 @@ impl ViewsHost {
 #[async_trait]
 impl Host for ViewsHost {
     fn sessions(&self) -> Vec<SessionInfo> {
-        let infos = self.read(|db| db.processes.infos()).into_iter();
-        infos
-            .map(|(id, info)| {
-                let mut s = SessionInfo::default();
-                (s.id, s.user, s.host, s.db, s.statement) =
-                    (id, info.user, info.host, info.db, info.statement);
-                (s.command, s.state, s.since_micros) =
-                    (info.command.into(), info.state.into(), info.since_micros);
-                s
-            })
-            .collect()
+        self.read(|db| {
+            db.processes.list().iter().map(|process| crate::processes::session_info(process)).collect()
+        })
+    }
+
+    fn status(&self, connection: Option<u64>) -> Vec<(String, String)> {
+        self.read(|db| {
+            crate::status::variables(db, connection.and_then(|id| db.processes.get(id)).as_deref())
+        })
     }
 
     fn node_number(&self, connection: u64) -> Option<u16> {
@@ -48,10 +46,6 @@ impl Host for ViewsHost {
 
     fn plan_regressions(&self) -> Vec<Row> {
         self.read(|db| db.plans.regressions().rows())
-    }
-
-    fn status(&self, _connection: Option<u64>) -> Vec<(String, String)> {
-        self.read(Database::status_lines)
     }
 
     fn jobs(&self) -> Vec<BackgroundJob> {

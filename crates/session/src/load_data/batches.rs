@@ -68,7 +68,7 @@ impl Loader {
             return self.write_to_the_end(session, &batch).await;
         };
         let (db, process) = (Arc::clone(&env.db), Arc::clone(&env.process));
-        let commit = compute.spawn(async move { open.commit(&db, &process).await });
+        let commit = compute.spawn(tidewater_meter::inherit(async move { open.commit(&db, &process).await }));
         self.committing = Some(Committing { batch, counts, warned, commit });
         Ok(())
     }

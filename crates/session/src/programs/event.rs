@@ -14,7 +14,8 @@ use super::ProgramSession;
 use super::interpreter::run_program;
 use crate::database::Database;
 use crate::error::from_ddl;
-use crate::session::{Session, SessionOptions, schema};
+use crate::session::{SessionOptions, schema};
+use crate::statement::{Request, RunningStatement, metered};
 
 /// Times of schedules are whole seconds.
 const SECOND: i64 = 1_000_000;
@@ -101,8 +102,24 @@ async fn run(
     outcome
 }
 
-async fn run_event(session: &mut Session, home: &DbInfo, event: &Arc<ProgramInfo>) -> Result<(), SqlError> {
-    session.begin_statement("Query", Some(&event.body.as_str().into()));
-    let invocation = session.program_state().invocation(home.name.as_str(), event, &[], None)?;
-    run_program(session, invocation).await.map(drop)
+/// Observers see a run as the call of a procedure, with the event's body as its text.
+async fn run_event(
+    session: &mut dyn ProgramSession,
+    home: &DbInfo,
+    event: &Arc<ProgramInfo>,
+) -> Result<(), SqlError> {
+    let mut state = session.program_state();
+    let invocation = state.invocation(home.name.as_str(), event, &[], None)?;
+    state.env.current_db = Some(home.name.as_str().into());
+    let meter = state.env.reset_meter();
+    let mut request =
+        Request::new(event.body.as_str().into(), tidewater_observe::StatementKind::CallProcedure);
+    request.fingerprint = tidewater_parser::fingerprint(&request.sql, state.env.vars.hot.sql_mode);
+    let running = RunningStatement::begin(state.env, request);
+    let mut result = running.admit(&[]).await;
+    if result.is_ok() {
+        result = metered(meter.as_ref(), run_program(session, invocation)).await.map(drop);
+    }
+    running.finish(result.as_ref().err());
+    result
 }

@@ -15,11 +15,11 @@ use tidewater_types::{Datum, ErrorCode, SqlError};
 use super::frame::Invocation;
 use super::{Compiled, ProgramSession, ProgramState};
 use crate::context::Arguments;
-use crate::dispatch::keeps_diagnostics;
 use crate::error::{from_exec, unsupported};
 use crate::prepared::Parameter;
 use crate::result::{RecordSet, Source, StatementResult};
 use crate::stack::on_growing_stack;
+use crate::statement::keeps_diagnostics;
 
 /// After so many instructions the connection's task looks whether its client is still there.
 const STEPS_PER_TURN: u64 = 256;

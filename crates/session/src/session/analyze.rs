@@ -70,7 +70,13 @@ pub(crate) async fn round(analyzer: &mut AutoAnalyzer, database: &Arc<Database>)
     let open = |sql: &str| {
         let mut session = Box::new(database.listed_internal_session()?);
         session.env.vars.set_known("tidb_distsql_scan_concurrency", "1");
-        session.begin_statement("Query", Some(&sql.into()));
+        // The session ends with this statement, and has no observers.
+        let request = crate::statement::Request::new(sql.into(), tidewater_observe::StatementKind::Analyze);
+        session.env.process.begin_statement(
+            &request,
+            session.env.vars.hot.sql_mode,
+            database.services.clock.now_micros(),
+        );
         Ok((session.env.context(&session.transaction), Box::new(Host(session)) as Box<dyn AnalyzeHost>))
     };
     analyzer.round(&database.services, &database.stats(), running >= threads, &open).await;

@@ -5,9 +5,11 @@ use std::sync::Arc;
 use tidewater_accounts::{Rights, StatementKind};
 use tidewater_checks as checks;
 use tidewater_parser::ast::{
-    Flush, FlushTarget, HandlerStatement, Kill, Show, ShowFilter, ShowKind, Statement, Tuning,
+    Command, Flush, FlushTarget, HandlerStatement, Kill, Show, ShowFilter, ShowKind, Statement, Tuning,
 };
 use tidewater_statement::ResultTable;
+use tidewater_sysviews as sysviews;
+use tidewater_tuning::{PlanInput, TraceFormat};
 use tidewater_types::{Datum, ErrorCode, SqlError, on_heap};
 
 use super::{Session, analyze, schema};
@@ -15,6 +17,7 @@ use crate::context::Arguments;
 use crate::error::{sql_error, unsupported};
 use crate::infile::{Destination, LocalInfile};
 use crate::processes::KillTarget;
+use crate::query_end::QueryEnd;
 use crate::result::{OkResult, RecordSet, StatementResult};
 use crate::statements::{accounts, set, transactions};
 use crate::{dml, load_data, lost_locks, programs, table_locks};
@@ -29,7 +32,6 @@ impl Session {
         if !self.env.db.ddl().has_lease() {
             Box::pin(lost_locks::confirm(&self.env, &self.transaction.table_locks)).await?;
         }
-        self.env.statement.hinted.follow(&mut self.env.vars, &self.env.statement.warnings, statement);
         if !self.env.internal {
             self.guard(statement).await?;
         }
@@ -97,6 +99,16 @@ impl Session {
         arguments: Arguments,
     ) -> Result<StatementResult, SqlError> {
         let cx = &self.env.context(&self.transaction);
+        if let Statement::TruncateTable(table) = statement
+            && let Some(done) = sysviews::truncate_recorded(
+                &self.env.db.recorders,
+                &cx.privileges,
+                &cx.database_name(table.schema.as_deref())?,
+                &table.name,
+            )
+        {
+            return done.map(|()| StatementResult::Ok(self.env.ok()));
+        }
         let no_rows = |()| None;
         let table = match statement {
             Statement::CreateUser(_)
@@ -162,9 +174,41 @@ impl Session {
             }
         };
         Ok(match table? {
-            Some(table) => StatementResult::Rows(RecordSet::from_table(table).ending(self.statement_end())),
+            Some(table) => {
+                StatementResult::Rows(RecordSet::from_table(table).ending(QueryEnd::new(&self.env)))
+            }
             None => StatementResult::Ok(self.env.ok()),
         })
+    }
+
+    /// Runs a command that is not a [`Statement`].
+    pub(super) async fn run_diagnostic(
+        &mut self,
+        command: &Command,
+        sql: &str,
+        arguments: Arguments,
+    ) -> Result<StatementResult, SqlError> {
+        // The same limits apply as to any statement that uses no table.
+        self.guard(&Statement::Do(Vec::new())).await?;
+        let cx = &self.env.context_with(self.env.eval_context(&self.transaction));
+        let table = match (command, self.recorder()) {
+            (Command::Trace { format, statement, text }, _) => {
+                let (format, sql) =
+                    (TraceFormat::named(format.as_deref())?, sql.get(text.clone()).unwrap_or(sql));
+                on_heap(|| self.trace(format, statement, sql, arguments)).await?
+            }
+            (Command::Recommend(request), _) => {
+                let input = PlanInput::new(self, &cx.eval, &[]);
+                on_heap(|| tidewater_advisor::recommend(cx, &input, request)).await?
+            }
+            (Command::ShowSlow(show), _) => {
+                let source = sysviews::Source::new(&self.env.db.views, cx, self.env.db.schema());
+                on_heap(|| sysviews::show_slow(&source, show)).await?
+            }
+            (Command::ShowProfile(show), Some(recorder)) => sysviews::show_profile(recorder, show),
+            _ => return Err(unsupported("this command")),
+        };
+        Ok(StatementResult::Rows(RecordSet::from_table(table).ending(QueryEnd::new(&self.env))))
     }
 
     /// Refuses a statement that the account's limits, a setting or the session's state forbid.
@@ -213,7 +257,7 @@ impl Session {
                     .await?;
                 let memory = self.env.process.statement_memory.reservation();
                 let rows = self.handlers.finish_read(reading, rows, memory).await?;
-                return Ok(StatementResult::Rows(rows.ending(self.statement_end())));
+                return Ok(StatementResult::Rows(rows.ending(QueryEnd::new(&self.env))));
             }
         }
         Ok(StatementResult::Ok(self.env.ok()))
@@ -234,7 +278,15 @@ impl Session {
     async fn run_flush(&mut self, flush: &Flush) -> Result<OkResult, SqlError> {
         for what in &flush.what {
             match what {
-                FlushTarget::Other(option) => accounts::flush(&self.env, option).await?,
+                FlushTarget::Other(option) => {
+                    accounts::flush(&self.env, option).await?;
+                    let db = &self.env.db;
+                    match option.as_str() {
+                        "STATUS" => db.recorders.flush_status(db.processes.count() as u64),
+                        "LOGS" | "SLOW LOGS" | "GENERAL LOGS" => db.recorders.flush_logs().await,
+                        _ => {}
+                    }
+                }
                 FlushTarget::Tables { tables, read_lock: true } => {
                     table_locks::take_read_lock(self, tables).await?
                 }

@@ -1,11 +1,9 @@
 //! The session's part in EXPLAIN and in the statements that tune plans.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use tidewater_accounts::Rights;
-use tidewater_distsql::CopStats;
 use tidewater_executor::ExecError;
 use tidewater_parser::ast::{CreateBinding, Explain, ExplainTarget, Statement, Tuning};
 use tidewater_planner::PhysicalPlan;
@@ -75,8 +73,7 @@ impl Session {
         format: ExplainFormat,
     ) -> Result<ResultTable, SqlError> {
         let plan: Arc<PhysicalPlan> = Arc::clone(&planned.plan.root);
-        let mut stats = BTreeMap::new();
-        let cop = CopStats::default();
+        let analysis = self.env.statement.execution.analysis.insert(Default::default()).clone();
         if !matches!(statement, Statement::Query(_)) {
             let values = self.env.statement.arguments.clone();
             Box::pin(crate::dml::run(self, statement, Arguments { values, key: None })).await?;
@@ -85,10 +82,7 @@ impl Session {
             let snapshot =
                 self.transaction.read_snapshot(&self.env, crate::query::reads(&planned.plan)).await?;
             self.transaction.check_schema(&self.env, &planned, snapshot.ts()).await?;
-            let mut builder = self.builder(&planned.plan, snapshot, &planned.schema, context);
-            builder.stats = Some(Arc::default());
-
-            builder.leaves.read.cop_stats = Some(cop.clone());
+            let builder = self.builder(&planned.plan, snapshot, &planned.schema, context);
             let mut operator = builder.build(&plan).map_err(from_exec)?;
             let run = async {
                 operator.open().await?;
@@ -97,11 +91,8 @@ impl Session {
                 Ok::<(), ExecError>(())
             };
             self.env.process.interrupt.interruptible(run).await.and_then(|done| done).map_err(from_exec)?;
-            if let Some(collected) = &builder.stats {
-                stats = collected.lock().clone();
-            }
         }
-        Ok(format.analyzed(&*self.env.db.stats, &plan, &stats, &cop))
+        Ok(format.analyzed(&*self.env.db.stats, &plan, &analysis.operators.lock(), &analysis.stores))
     }
 
     pub(super) async fn create_binding(

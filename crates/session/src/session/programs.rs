@@ -2,15 +2,18 @@
 
 use std::vec::IntoIter;
 
+use tidewater_observe::StatementKind;
 use tidewater_parser::ast::{Expr, Statement};
 use tidewater_types::{Datum, FieldType, SqlError, on_heap};
 
 use super::Session;
+use super::lifecycle::Work;
 use crate::context::Arguments;
 use crate::environment::Environment;
 use crate::prepared::Parameter;
 use crate::programs::{ProgramSession, ProgramState, Running};
 use crate::result::{OkResult, RecordSet, StatementResult};
+use crate::statement::Request;
 use crate::statements::{Evaluator, SessionState};
 use crate::transaction::TransactionState;
 
@@ -25,23 +28,12 @@ impl ProgramSession for Session {
         text: &'a str,
         arguments: Arguments,
     ) -> Running<'a, StatementResult> {
-        Box::pin(async move {
-            let result = match statement {
-                Statement::Execute(execute) => {
-                    let (prepared, arguments) = self.named_statement(execute)?;
-                    let outer = prepared.enter_database(&mut self.env.current_db);
-                    let result =
-                        Box::pin(self.dispatch(&prepared.statement, &prepared.text, arguments)).await;
-                    outer.restore(&mut self.env.current_db);
-                    result
-                }
-                _ => Box::pin(self.dispatch(statement, &text.into(), arguments)).await,
-            };
-            if !matches!(statement, Statement::GetDiagnostics(_)) {
-                self.count_rows(&result);
-            }
-            result
-        })
+        let request = Request::new(text.into(), StatementKind::of(statement));
+        self.run(
+            Request { nesting_level: self.programs.depth(), ..request },
+            Work::Statement(statement),
+            arguments,
+        )
     }
 
     fn open_cursor<'a>(
@@ -62,7 +54,6 @@ impl ProgramSession for Session {
         rest: IntoIter<RecordSet>,
         outcome: Result<OkResult, SqlError>,
     ) -> RecordSet {
-        self.after_statement(outcome.as_ref().err());
         first.followed_by(rest, outcome, self.status_flags())
     }
 }

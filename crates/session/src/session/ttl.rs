@@ -9,7 +9,6 @@ use tidewater_chunk::Chunk;
 use tidewater_schema::{TtlHost, TypedValues};
 use tidewater_types::SqlError;
 
-use crate::context::Arguments;
 use crate::database::Database;
 use crate::prepared::Parameter;
 use crate::result::StatementResult;
@@ -39,6 +38,7 @@ impl TtlHost for Host {
         ]);
         let [reader, writer] = &mut **self.sessions.insert(sessions);
         reader.env.vars.set_known("tidb_distsql_scan_concurrency", "1");
+        writer.set_recorded(false);
         writer.env.vars.set_known("autocommit", "ON");
         let StatementResult::Rows(rows) = reader.execute(sql).await? else {
             return Ok(stream::empty().boxed());
@@ -54,14 +54,12 @@ impl TtlHost for Host {
 
     async fn delete(&mut self, sql: &str, parameters: TypedValues) -> Result<u64, SqlError> {
         let [_, writer] = self.sessions.as_deref_mut().expect("a job scans before it deletes");
-        let delete =
-            tidewater_parser::parse_one(sql, &Default::default()).map_err(|error| error.to_sql_error())?;
+        let id = writer.prepare(sql).await?.id;
         let values =
             parameters.into_iter().map(|(value, field_type)| Parameter { value, field_type }).collect();
-        match writer
-            .run_statement(&delete.statement, &sql.into(), Arguments { values, ..Arguments::default() })
-            .await?
-        {
+        let result = writer.execute_prepared(id, values).await;
+        writer.close_prepared(id);
+        match result? {
             StatementResult::Ok(ok) => Ok(ok.affected_rows),
             _ => Ok(0),
         }

@@ -130,13 +130,11 @@ impl ShowSession for Session {
             "last_plan_from_binding" => u8::from(self.plans.last_origin().from_binding).to_string(),
             "last_plan_from_cache" => u8::from(self.plans.last_origin().from_cache).to_string(),
             "tidewater_last_plan_cache_miss" => self.plans.last_origin().cache_miss.to_owned(),
+            "tidb_last_txn_info" => {
+                self.env.process.last_commit.lock().map(|commit| commit.to_json()).unwrap_or_default()
+            }
             "pseudo_thread_id" => self.id().to_string(),
-            "tidb_current_ts" => self
-                .transaction
-                .current
-                .as_ref()
-                .map_or(0, |open| open.txn.start_ts().into_inner())
-                .to_string(),
+            "tidb_current_ts" => self.transaction.start_ts().to_string(),
             "timestamp" if self.env.vars.hot.timestamp_micros.is_none() => {
                 format!("{:.6}", self.env.db.options.clock.now_micros() as f64 / 1e6)
             }

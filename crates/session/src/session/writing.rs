@@ -73,6 +73,7 @@ impl WriteSession for Session {
     }
 
     fn note_conflict(&mut self) {
+        self.env.statement.execution.cost.retries += 1;
         self.transaction.contention.note_conflict();
     }
 

@@ -3,19 +3,16 @@
 use std::sync::Arc;
 
 use tidewater_checks::planned_parts;
-use tidewater_parser::ast::{self, PrepareSource, Statement};
-use tidewater_parser::{parse_one, parse_stored_program};
+use tidewater_parser::ast::{self, Command, PrepareSource, Statement};
+use tidewater_parser::{fingerprint, parse_command, parse_stored_program};
 use tidewater_planner as planner;
 use tidewater_statement::WarningList;
-use tidewater_tuning::StatementKey;
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, TypeFlags};
 
-use crate::context::Arguments;
-use crate::dispatch::from_parse;
 use crate::error::{from_plan, sql_error};
-use crate::prepared::{Parameter, Prepared, PreparedInfo};
+use crate::prepared::{Parameter, Prepared, PreparedInfo, unknown_handler};
 use crate::query::result_fields;
-use crate::result::{OkResult, ResultField, StatementResult};
+use crate::result::{OkResult, ResultField};
 use crate::session::Session;
 
 /// Most `?` of a statement.
@@ -31,37 +28,45 @@ impl Session {
 
     fn prepare_text(&mut self, sql: &str) -> Result<PreparedInfo, SqlError> {
         let options = self.env.parser_options();
-        let parsed = match parse_one(sql, &options) {
-            Err(_) if !self.env.is_strict() => parse_stored_program(sql, &options),
-            parsed => parsed,
+        let parsed = match parse_command(sql, &options) {
+            Ok(parsed) => Ok((parsed.command, parsed.parameters, parsed.fingerprint)),
+            Err(error) if self.env.is_strict() => Err(error),
+            Err(_) => parse_stored_program(sql, &options).map(|parsed| {
+                (Command::Statement(parsed.statement), parsed.parameters, fingerprint(sql, options.sql_mode))
+            }),
         };
-        let parsed = parsed.map_err(|error| from_parse(&error))?;
-        if parsed.parameters > PARAMETERS_MAX {
+        let (command, parameters, fingerprint) = parsed.map_err(|error| error.to_sql_error())?;
+        if parameters > PARAMETERS_MAX {
             return Err(sql_error(
                 ErrorCode::PsManyParam,
                 "Prepared statement contains too many placeholders",
             ));
         }
         if matches!(
-            parsed.statement,
-            Statement::Prepare(_) | Statement::Execute(_) | Statement::Deallocate(_)
+            command,
+            Command::Statement(Statement::Prepare(_) | Statement::Execute(_) | Statement::Deallocate(_))
         ) {
             return Err(sql_error(
                 ErrorCode::UnsupportedPs,
                 "This command is not supported in the prepared statement protocol yet",
             ));
         }
-        let columns = self.columns_of(&parsed.statement, parsed.parameters)?;
+        let columns = match &command {
+            Command::Statement(statement) => self.columns_of(statement, parameters)?,
+            _ => Arc::from([]),
+        };
         let id = self.prepared.add(Prepared {
             text: sql.into(),
-            statement: Arc::new(parsed.statement),
-            parameters: parsed.parameters,
+            command: Arc::new(command),
+            fingerprint,
+            parameters,
             database: self.env.current_db.clone(),
         });
+        self.recorder().inspect(|recorder| recorder.set_prepared_statements(self.prepared.count()));
         let mut unknown = FieldType::binary_string();
         unknown.length = 0;
         unknown.flags = TypeFlags::BINARY;
-        let params = (0..parsed.parameters).map(|_| ResultField::computed("?", unknown.clone())).collect();
+        let params = (0..parameters).map(|_| ResultField::computed("?", unknown.clone())).collect();
         Ok(PreparedInfo { id, params, columns, warnings: self.env.statement.warnings.count() })
     }
 
@@ -99,37 +104,6 @@ impl Session {
         Ok(Arc::from([]))
     }
 
-    /// Runs a prepared statement.
-    pub async fn execute_prepared(
-        &mut self,
-        id: u32,
-        params: Vec<Parameter>,
-    ) -> Result<StatementResult, SqlError> {
-        self.begin_command();
-        let (prepared, arguments) = self.bind_prepared(id, params)?;
-        self.run_prepared(&prepared, arguments).await
-    }
-
-    pub(crate) async fn run_prepared(
-        &mut self,
-        prepared: &Prepared,
-        arguments: Arguments,
-    ) -> Result<StatementResult, SqlError> {
-        self.prepared.outer_database = prepared.enter_database(&mut self.env.current_db);
-        let result = self.run_statement(&prepared.statement, &prepared.text, arguments).await;
-        std::mem::take(&mut self.prepared.outer_database).restore(&mut self.env.current_db);
-        result
-    }
-
-    /// A prepared statement, and what to run it with.
-    fn bind_prepared(&self, id: u32, params: Vec<Parameter>) -> Result<(Prepared, Arguments), SqlError> {
-        let Some(prepared) = self.prepared.by_id(id) else { return Err(unknown_handler(&id.to_string())) };
-        if prepared.parameters != params.len() {
-            return Err(sql_error(ErrorCode::WrongArguments, "Incorrect arguments to mysqld_stmt_execute"));
-        }
-        Ok((prepared.clone(), Arguments { values: params, key: Some(StatementKey::Prepared(id)) }))
-    }
-
     pub(crate) fn run_prepare(&mut self, prepare: &ast::Prepare) -> Result<OkResult, SqlError> {
         let text = match &prepare.source {
             PrepareSource::Text(text) => text.clone(),
@@ -156,39 +130,16 @@ impl Session {
         let Some(prepared) = self.prepared.by_id(id).filter(|_| self.env.is_strict()) else {
             return Ok(());
         };
-        tidewater_checks::check_preparable(&prepared.statement)?;
-        if let Statement::Call(call) = &*prepared.statement {
+        let Command::Statement(statement) = &*prepared.command else { return Ok(()) };
+        tidewater_checks::check_preparable(statement)?;
+        if let Statement::Call(call) = statement {
             crate::programs::called_procedure(&self.env, call)?;
         }
-        if prepared.statement.is_plannable() {
+        if statement.is_plannable() {
             return Ok(());
         }
-        let (parts, parameters) = (planned_parts(&prepared.statement), prepared.parameters);
+        let (parts, parameters) = (planned_parts(statement), prepared.parameters);
         parts.iter().try_for_each(|part| self.columns_of(part, parameters).map(drop))
-    }
-
-    /// The statement that an EXECUTE names, and its arguments.
-    pub(crate) fn named_statement(&self, execute: &ast::Execute) -> Result<(Prepared, Arguments), SqlError> {
-        let id = self.prepared.named(&execute.name).ok_or_else(|| unknown_handler(&execute.name))?;
-        let params: Vec<Parameter> = {
-            let vars = self.env.user_vars.lock();
-            execute
-                .using
-                .iter()
-                .map(|name| match vars.get(&name.to_lowercase()) {
-                    Some((value, field_type)) => {
-                        Parameter { value: value.clone(), field_type: field_type.clone() }
-                    }
-                    None => Parameter { value: Datum::Null, field_type: FieldType::null() },
-                })
-                .collect()
-        };
-        if self.prepared_param_count(id) != Some(params.len()) {
-            return Err(sql_error(ErrorCode::WrongArguments, "Incorrect arguments to EXECUTE"));
-        }
-        let (mut prepared, arguments) = self.bind_prepared(id, params)?;
-        prepared.pass_variables(&execute.using);
-        Ok((prepared, arguments))
     }
 
     pub(crate) fn run_deallocate(&mut self, name: &str) -> Result<OkResult, SqlError> {
@@ -196,11 +147,4 @@ impl Session {
         self.close_prepared(id);
         Ok(self.env.ok())
     }
-}
-
-fn unknown_handler(name: &str) -> SqlError {
-    sql_error(
-        ErrorCode::UnknownStmtHandler,
-        format!("Unknown prepared statement handler ({name}) given to EXECUTE"),
-    )
 }

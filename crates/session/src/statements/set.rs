@@ -151,6 +151,7 @@ async fn checked_system(
 
 /// Rules of single variables.
 fn check_meaning(env: &Environment, definition: &Definition, value: &str) -> Result<(), SqlError> {
+    env.db.recorders.check_variable(definition.name, value)?;
     match definition.name {
         "autocommit" if env.statement.host.is_some() => {
             Err(SqlError::with(ErrorCode::SpCantSetAutocommit, &[]))

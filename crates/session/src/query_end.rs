@@ -1,0 +1,67 @@
+//! What is due when the last row of a query is out. The query may be a statement or only a part of one.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use tidewater_statement::WarningList;
+
+use crate::environment::Environment;
+use crate::processes::Process;
+use crate::result::StatusFlags;
+
+/// Travels with a [`RecordSet`](crate::RecordSet). It sets `FOUND_ROWS()` and releases the query's metadata locks once,
+/// also when it is dropped.
+pub(crate) struct QueryEnd {
+    process: Arc<Process>,
+    warnings: WarningList,
+    rows: u64,
+    /// The rows that LIMIT skipped, provided that any row was returned.
+    pub(crate) offset: u64,
+    finished: bool,
+}
+
+impl QueryEnd {
+    pub(crate) fn new(env: &Environment) -> Self {
+        Self {
+            process: Arc::clone(&env.process),
+            warnings: env.statement.warnings.clone(),
+            rows: 0,
+            offset: 0,
+            finished: false,
+        }
+    }
+
+    pub(crate) fn count_rows(&mut self, rows: u64) {
+        self.rows += rows;
+    }
+
+    pub(crate) fn warnings(&self) -> u16 {
+        self.warnings.count()
+    }
+
+    pub(crate) fn status(&self) -> StatusFlags {
+        self.process.status()
+    }
+
+    /// The session's process.
+    pub(crate) fn process(&self) -> &Arc<Process> {
+        &self.process
+    }
+
+    pub(crate) fn finish(&mut self, error: Option<&tidewater_types::SqlError>) {
+        if std::mem::replace(&mut self.finished, true) {
+            return;
+        }
+        self.process.release_query_locks();
+        if error.is_none() {
+            let found = if self.rows == 0 { 0 } else { self.rows.saturating_add(self.offset) };
+            self.process.found_rows.store(found, Ordering::Relaxed);
+        }
+    }
+}
+
+impl Drop for QueryEnd {
+    fn drop(&mut self) {
+        self.finish(None);
+    }
+}

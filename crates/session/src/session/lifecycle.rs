@@ -1,0 +1,288 @@
+//! The path that every statement takes, whether it is sent as text, prepared, or part of a stored program.
+//!
+//! ```text
+//! parse ─► begin ─► admit ─► bindings, hints ─► dispatch ─► conclude ─┬─ OK or error ─────────► finish
+//!                  (observers)                                        ├─ rows ─► the last row ─► finish
+//!                                                                     └─ file ─► its last part ► finish
+//! ```
+//!
+//! A [`RunningStatement`] travels along this path. Dropping it anywhere also finishes the statement.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tidewater_meter::{Destination, Trace};
+use tidewater_observe::{Origin, StatementKind};
+use tidewater_parser::ast::{Command, Statement};
+use tidewater_statement::{ResultTable, WarningList};
+use tidewater_tuning::TraceFormat;
+use tidewater_types::{ErrorCode, SqlError, on_heap};
+use tokio::time::Instant;
+
+use super::Session;
+use crate::batch::Batch;
+use crate::context::Arguments;
+use crate::error::sql_error;
+use crate::prepared::{Parameter, Prepared};
+use crate::result::StatementResult;
+use crate::statement::keeps_diagnostics;
+use crate::statement::{Execution, Request, RunningStatement, metered};
+
+/// What a request asks for.
+#[derive(Clone, Copy)]
+pub(crate) enum Work<'a> {
+    Statement(&'a Statement),
+    /// Any command but [`Command::Statement`].
+    Diagnostic(&'a Command),
+    /// The request is invalid, but observers still see it.
+    Refused(&'a SqlError),
+}
+
+impl<'a> From<&'a Command> for Work<'a> {
+    fn from(command: &'a Command) -> Self {
+        match command {
+            Command::Statement(statement) => Self::Statement(statement),
+            _ => Self::Diagnostic(command),
+        }
+    }
+}
+
+impl Session {
+    /// Runs the next statement of a batch; `None` when the batch is at its end. An error ends the batch.
+    pub async fn next_result(&mut self, batch: &mut Batch) -> Option<Result<StatementResult, SqlError>> {
+        // A KILL counts from here on: parsing a long text is a part of the statement.
+        self.begin_command();
+        if batch.position >= batch.text.len() {
+            return None;
+        }
+        let meter = self.env.reset_meter();
+        let run = async {
+            let received = Instant::now();
+            let (sql, parsed) = batch.parse_next(&self.env.parser_options(), || self.env.is_strict())?;
+            let mut request = Request::received_at(received, sql, StatementKind::Invalid);
+            request.parse_time = received.elapsed();
+            if let Ok(parsed) = &parsed {
+                (request.kind, request.fingerprint) =
+                    (StatementKind::of_command(&parsed.command), parsed.fingerprint);
+            }
+            let work = parsed.as_ref().map_or_else(Work::Refused, |parsed| (&parsed.command).into());
+            let result = self.run(request, work, Arguments::default()).await;
+            if result.is_err() {
+                batch.end();
+            }
+            Some(result)
+        };
+        metered(meter.as_ref(), std::pin::pin!(run)).await
+    }
+
+    /// Runs a prepared statement.
+    pub async fn execute_prepared(
+        &mut self,
+        id: u32,
+        params: Vec<Parameter>,
+    ) -> Result<StatementResult, SqlError> {
+        self.begin_command();
+        let (prepared, arguments) = self.prepared.bind(id, params)?;
+        let meter = self.env.reset_meter();
+        let run = self.run_prepared(&prepared, Origin::Prepared, 0, arguments);
+        metered(meter.as_ref(), std::pin::pin!(run)).await
+    }
+
+    async fn run_prepared(
+        &mut self,
+        prepared: &Prepared,
+        origin: Origin,
+        nesting_level: u32,
+        arguments: Arguments,
+    ) -> Result<StatementResult, SqlError> {
+        let request = Request::new(Arc::clone(&prepared.text), StatementKind::of_command(&prepared.command));
+        let request = Request { fingerprint: prepared.fingerprint, origin, nesting_level, ..request };
+        let mut outer = prepared.enter_database(&mut self.env.current_db);
+        // If this future is dropped, the next command restores the client's database.
+        if nesting_level == 0 {
+            self.prepared.outer_database = std::mem::take(&mut outer);
+        }
+        let result = self.run(request, (&*prepared.command).into(), arguments).await;
+        if nesting_level == 0 {
+            outer = std::mem::take(&mut self.prepared.outer_database);
+        }
+        outer.restore(&mut self.env.current_db);
+        result
+    }
+
+    pub(crate) fn run<'a>(
+        &'a mut self,
+        request: Request,
+        work: Work<'a>,
+        arguments: Arguments,
+    ) -> BoxFuture<'a, Result<StatementResult, SqlError>> {
+        Box::pin(async move {
+            if let Work::Statement(Statement::Execute(execute)) = work {
+                // It is the statement that it names, which begins and ends once.
+                let named = self.prepared.bind_named(execute, &self.env.user_vars.lock());
+                return match named {
+                    Ok((prepared, arguments)) => {
+                        on_heap(|| {
+                            self.run_prepared(&prepared, Origin::ExecuteSql, request.nesting_level, arguments)
+                        })
+                        .await
+                    }
+                    Err(error) => self.run(request, Work::Refused(&error), arguments).await,
+                };
+            }
+            let statement = if let Work::Statement(statement) = work { Some(statement) } else { None };
+            if request.nesting_level == 0 {
+                if self.env.process.is_connection_killed() {
+                    // A server has closed the socket by now; a program still holds its session.
+                    return Err(sql_error(ErrorCode::ServerShutdown, "The session was ended"));
+                }
+                if !statement.is_some_and(keeps_diagnostics) {
+                    self.env.statement.warnings = WarningList::new(self.env.vars.hot.notes);
+                    self.env.statement.stale_read = None;
+                    self.transaction.metadata.staged = None;
+                    self.plans.begin_statement();
+                }
+            }
+            let own = Execution {
+                fingerprint: request.fingerprint,
+                start_ts: self.transaction.start_ts(),
+                in_transaction: self.transaction.is_active(&self.env),
+                ..Execution::default()
+            };
+            let mut running = RunningStatement::begin(&self.env, request);
+            let outer = std::mem::replace(&mut self.env.statement.execution, own);
+            let outer = running.is_nested().then(|| Box::new(outer));
+            let admitted = running.admit(&arguments.values).await;
+            let mut result = match (admitted, work) {
+                (Err(error), _) => Err(error),
+                (_, Work::Refused(error)) => Err(error.clone()),
+                (_, Work::Diagnostic(command)) => {
+                    on_heap(|| self.run_diagnostic(command, running.sql(), arguments)).await
+                }
+                (_, Work::Statement(statement)) => {
+                    self.execute_statement(statement, running.sql(), arguments).await
+                }
+            };
+            if !statement.is_some_and(Statement::is_plannable) {
+                // Any plan is that of an expression or a query within the statement.
+                (self.env.statement.execution.plan, self.env.statement.execution.plan_fingerprint) =
+                    (None, 0);
+            }
+            if !(running.is_nested() && matches!(statement, Some(Statement::GetDiagnostics(_)))) {
+                self.env.statement.row_count = match &result {
+                    Ok(StatementResult::Ok(ok)) => i64::try_from(ok.affected_rows).unwrap_or(i64::MAX),
+                    _ => -1,
+                };
+            }
+            running.warnings = Some(self.env.statement.warnings.clone());
+            self.conclude(running, &mut result);
+            if let Some(outer) = outer {
+                self.env.statement.execution = *outer;
+            }
+            result
+        })
+    }
+
+    /// Applies bindings, hints and the time limit, and dispatches the statement.
+    async fn execute_statement(
+        &mut self,
+        statement: &Statement,
+        sql: &Arc<str>,
+        mut arguments: Arguments,
+    ) -> Result<StatementResult, SqlError> {
+        let (env, is_top_level) = (&mut self.env, !self.programs.is_running());
+        let mut rewritten = None;
+        if is_top_level
+            && let Some(new) =
+                self.plans.rewrite(&env.vars, env.current_db.as_deref(), statement, &mut arguments.key)
+        {
+            if let Some(values) = new.parameters {
+                arguments.values =
+                    values.into_iter().map(|(value, field_type)| Parameter { value, field_type }).collect();
+            }
+            rewritten = Some(new.statement);
+        }
+        let statement = rewritten.as_ref().unwrap_or(statement);
+        env.statement.hinted.follow(&mut env.vars, &env.statement.warnings, statement);
+        // As in MySQL, only queries have a limit: what writes is not given up half-way.
+        let limit_ms = env.vars.hot.max_execution_time_ms;
+        let is_limited = limit_ms > 0 && is_top_level && matches!(statement, Statement::Query(_));
+        let deadline = is_limited.then(|| Instant::now() + Duration::from_millis(limit_ms));
+        let _limit = deadline.map(|deadline| env.process.time_limit(deadline));
+        let mut result = on_heap(|| self.dispatch(statement, sql, arguments)).await;
+        if let (Ok(StatementResult::Rows(rows)), Some(deadline)) = (&mut result, deadline) {
+            rows.set_deadline(deadline);
+        }
+        result
+    }
+
+    /// Finishes the statement, or hands it to the result that will.
+    pub(super) fn conclude(
+        &mut self,
+        mut running: Box<RunningStatement>,
+        result: &mut Result<StatementResult, SqlError>,
+    ) {
+        self.transaction.refresh_status(&self.env);
+        if let Ok(StatementResult::LocalInfile(infile)) = result {
+            infile.running = Some(running);
+            return;
+        }
+        running.execution = std::mem::take(&mut self.env.statement.execution);
+        running.execution.start_ts = running.execution.start_ts.max(self.transaction.start_ts());
+        running.execution.plan_origin = self.plans.origin();
+        if !running.is_nested() {
+            self.transaction.conclude_statement(&self.env);
+        }
+        match result {
+            Ok(StatementResult::Rows(rows)) => rows.complete_with(running),
+            Ok(StatementResult::Ok(ok)) => {
+                (ok.status, ok.warnings) = (self.status_flags(), self.warnings_count());
+                running.execution.cost.rows_affected = ok.affected_rows;
+                running.finish(None);
+            }
+            Ok(StatementResult::LocalInfile(_)) => {}
+            Err(error) => {
+                *error = self.env.process.why_interrupted(error.clone());
+                running.finish(Some(error));
+            }
+        }
+    }
+
+    /// `TRACE`: runs a statement, discards its rows and returns its spans.
+    pub(crate) async fn trace(
+        &mut self,
+        format: TraceFormat,
+        statement: &Statement,
+        sql: &str,
+        mut arguments: Arguments,
+    ) -> Result<ResultTable, SqlError> {
+        if self.programs.is_running() || matches!(statement, Statement::Execute(_) | Statement::LoadData(_)) {
+            return Err(crate::error::unsupported("TRACE of this statement"));
+        }
+        let (meter, services) = (self.env.process.meter.clone(), Arc::clone(&self.env.db.services));
+        let now_nanos = services.clock.now_micros() as u64 * 1000;
+        let id = (u128::from(self.env.db.next_seed()) << 64) | u128::from(now_nanos);
+        meter.start_trace(Trace::new(id, 0, now_nanos, Destination::Caller));
+        arguments.key = None;
+        let run = async {
+            let _root = meter.span("trace");
+            if let StatementResult::Rows(mut rows) =
+                self.execute_statement(statement, &sql.into(), arguments).await?
+            {
+                let drain = async {
+                    while rows.next().await?.is_some() {}
+                    Ok::<_, SqlError>(())
+                };
+                tidewater_meter::in_span("sql.rows", drain).await?;
+            }
+            Ok::<_, SqlError>(())
+        };
+        let outcome = meter.run(run).await;
+        let mut spans = meter.finish_trace();
+        outcome?;
+        self.env.statement.execution.watch = None;
+        spans.extend(services.client.store_spans(id).await);
+        Ok(format.table(&self.env.vars.hot.time_zone, &spans))
+    }
+}

@@ -1,0 +1,170 @@
+-- The SQL of the pages; web/src/api/rows.ts has the matching types. A question mark is always a parameter.
+-- Times are Unix seconds and durations are seconds. 64-bit IDs are cast to text, which JavaScript keeps exact.
+
+-- name: server
+SELECT CURRENT_USER() AS account, VERSION() AS version, UNIX_TIMESTAMP(NOW(3)) AS now,
+       @@global.tidewater_recording AS recording, @@global.slow_query_log AS slowLog,
+       @@global.max_connections AS maxConnections,
+       -- Of the two thresholds, one that is at its default yields to the other.
+       CASE WHEN @@global.long_query_time = 10 THEN NULLIF(@@global.tidb_slow_log_threshold, -1) / 1000
+            WHEN @@global.tidb_slow_log_threshold IN (300, -1) THEN @@global.long_query_time
+            ELSE LEAST(@@global.long_query_time, @@global.tidb_slow_log_threshold / 1000) END AS slowThreshold;
+
+-- name: load
+SELECT instance AS instance, UNIX_TIMESTAMP(time) AS time, interval_seconds AS seconds,
+       statements_per_second AS statements, errors_per_second AS errors, latency_p50_seconds AS p50,
+       latency_p99_seconds AS p99, connections AS connections, cpu_cores_used AS cpu, cpu_cores AS cores,
+       memory_bytes AS memory, memory_limit_bytes AS memoryLimit, disk_used_bytes AS diskUsed,
+       disk_available_bytes AS diskFree
+FROM information_schema.cluster_load_history
+WHERE time >= NOW() - INTERVAL ? SECOND
+ORDER BY 2;
+
+-- name: statements
+SELECT digest AS digest, schema_name AS db, LEFT(MIN(digest_text), 400) AS text, SUM(exec_count) AS executions,
+       SUM(sum_latency) / 1e9 AS total, SUM(sum_latency) / 1e9 / SUM(exec_count) AS mean,
+       MAX(max_latency) / 1e9 AS longest, SUM(sum_errors) AS errors,
+       SUM(1e0 * avg_processed_keys * exec_count) / SUM(exec_count) AS rowsRead,
+       SUM(1e0 * avg_result_rows * exec_count) / SUM(exec_count) AS rowsReturned
+FROM information_schema.cluster_statements_summary_history
+WHERE last_seen >= NOW() - INTERVAL ? SECOND
+  AND LOCATE(LOWER(?), LOWER(REPLACE(CONCAT_WS(' ', schema_name, digest_text), '`', ''))) > 0
+GROUP BY digest, schema_name
+ORDER BY total DESC
+LIMIT 3000;
+
+-- name: statementPlans
+SELECT plan_digest AS planDigest, schema_name AS db, MIN(digest_text) AS text, MAX(query_sample_text) AS sample,
+       MAX(plan) AS plan, SUM(exec_count) AS executions, SUM(sum_errors) AS errors,
+       SUM(sum_latency) / 1e9 AS total, MAX(max_latency) / 1e9 AS longest, MAX(max_mem) AS memory,
+       SUM(1e0 * avg_processed_keys * exec_count) AS rowsRead,
+       SUM(avg_parse_latency / 1e9 * exec_count) AS parsing, SUM(avg_compile_latency / 1e9 * exec_count) AS planning,
+       SUM(avg_lock_wait_time / 1e9 * exec_count) AS lockWait, SUM(avg_commit_time / 1e9 * exec_count) AS committing,
+       UNIX_TIMESTAMP(MIN(first_seen)) AS firstSeen, UNIX_TIMESTAMP(MAX(last_seen)) AS lastSeen
+FROM information_schema.cluster_statements_summary_history
+WHERE last_seen >= NOW() - INTERVAL ? SECOND AND digest = ?
+GROUP BY plan_digest, schema_name
+ORDER BY lastSeen DESC, firstSeen DESC;
+
+-- name: slowQueries
+SELECT instance AS instance, CAST(time AS CHAR) AS id, UNIX_TIMESTAMP(time) AS time, CAST(conn_id AS CHAR) AS session,
+       user AS user, db AS db, LEFT(query, 400) AS text, query_time AS total, lockkeys_time AS lockWait,
+       process_keys AS rowsRead, error_code AS error
+FROM information_schema.cluster_slow_query AS slow
+WHERE time >= NOW() - INTERVAL ? SECOND AND LOCATE(LOWER(?), LOWER(CONCAT_WS(' ', user, db, digest, query))) > 0
+ORDER BY IF(? = 'slowest', query_time, 0) DESC, slow.time DESC
+LIMIT 1000;
+
+-- name: slowQuery
+SELECT instance AS instance, UNIX_TIMESTAMP(time) AS time, user AS user, host AS host, db AS db, digest AS digest,
+       query AS text, plan AS plan, query_time AS total, parse_time AS parsing, compile_time AS planning,
+       lockkeys_time AS lockWait, commit_time AS committing, process_keys AS rowsRead, result_rows AS rowsReturned,
+       mem_max AS memory, disk_max AS spilled, tidb_cpu_time + tikv_cpu_time AS cpu, error_code AS error
+FROM information_schema.cluster_slow_query
+WHERE time = CAST(? AS DATETIME(6)) AND conn_id = CAST(? AS UNSIGNED)
+LIMIT 1;
+
+-- name: topSql
+SELECT digest AS digest, LEFT(MIN(digest_text), 400) AS text, SUM(exec_count) AS executions,
+       SUM(sql_cpu_time) AS sqlCpu, SUM(store_cpu_time) AS storeCpu
+FROM information_schema.cluster_top_sql
+WHERE begin_time >= NOW() - INTERVAL ? SECOND
+GROUP BY digest;
+
+-- name: topSqlHistory
+SELECT UNIX_TIMESTAMP(begin_time) AS time, interval_seconds AS seconds, IFNULL(FIND_IN_SET(digest, ?), 0) AS place,
+       SUM(sql_cpu_time) AS sqlCpu, SUM(store_cpu_time) AS storeCpu
+FROM information_schema.cluster_top_sql
+WHERE begin_time >= NOW() - INTERVAL ? SECOND
+GROUP BY 1, 2, 3;
+
+-- name: keyTraffic
+SELECT UNIX_TIMESTAMP(start_time) AS time, TIMESTAMPDIFF(SECOND, start_time, end_time) AS seconds,
+       start_key AS startKey, end_key AS endKey, db_name AS db, table_name AS `table`, index_name AS `index`,
+       read_keys AS readKeys, read_bytes AS readBytes, written_keys AS writtenKeys, written_bytes AS writtenBytes
+FROM information_schema.key_traffic
+WHERE start_time >= NOW() - INTERVAL ? SECOND;
+
+-- name: sessions
+SELECT instance AS instance, CAST(id AS CHAR) AS id, user AS user, host AS host, db AS db, command AS command,
+       time AS seconds, state AS state, LEFT(info, 1000) AS text
+FROM information_schema.cluster_processlist
+WHERE host NOT LIKE '%:0';
+
+-- name: ownSessions
+SELECT '' AS instance, CAST(id AS CHAR) AS id, user AS user, host AS host, db AS db, command AS command,
+       time AS seconds, state AS state, LEFT(info, 1000) AS text
+FROM information_schema.processlist
+WHERE host NOT LIKE '%:0';
+
+-- name: lockWaits
+SELECT CAST(session_id AS CHAR) AS waiter, CAST(holding_session_id AS CHAR) AS holder, key_info AS keyInfo,
+       waiting_time AS seconds, holding_sql_digest_text AS holderText
+FROM information_schema.data_lock_waits;
+
+-- name: ddlWaits
+SELECT job_id AS job, db_name AS db, table_name AS `table`, query AS text, CAST(session_id AS CHAR) AS holder
+FROM mysql.tidb_mdl_view;
+
+-- name: deadlocks
+SELECT CAST(deadlock_id AS CHAR) AS id, UNIX_TIMESTAMP(occur_time) AS time, CAST(session_id AS CHAR) AS session,
+       current_sql_digest_text AS text, holding_sql_digest_text AS holderText, key_info AS keyInfo
+FROM information_schema.cluster_deadlocks
+ORDER BY occur_time DESC;
+
+-- name: jobs
+SELECT kind AS kind, CAST(job_id AS CHAR) AS id, db_name AS db, table_name AS `table`,
+       LEFT(description, 400) AS description, LOWER(state) AS state, UNIX_TIMESTAMP(start_time) AS started,
+       UNIX_TIMESTAMP(end_time) AS ended, processed AS processed, unit AS unit, progress AS progress, error AS error
+FROM information_schema.tidewater_jobs
+ORDER BY end_time IS NULL DESC, start_time DESC, job_id DESC
+LIMIT 1000;
+
+-- name: backgroundJobs
+SELECT instance AS instance, name AS name, interval_seconds AS period, LOWER(state) AS state, runs AS runs,
+       failures AS failures, UNIX_TIMESTAMP(last_start_time) AS started, last_duration_seconds AS seconds,
+       last_error AS error
+FROM information_schema.cluster_background_jobs;
+
+-- name: nodes
+SELECT type AS type, instance AS instance, status_address AS statusAddress, version AS version,
+       UNIX_TIMESTAMP(start_time) AS started
+FROM information_schema.cluster_info;
+
+-- name: stores
+SELECT store_id AS id, address AS address, store_state_name AS state, label AS labels, capacity AS capacity,
+       available AS available, leader_count AS leaders, region_count AS regions,
+       UNIX_TIMESTAMP(last_heartbeat_ts) AS heartbeat
+FROM information_schema.tikv_store_status;
+
+-- name: regions
+SELECT id, name, tableCount, size, readBytes, writtenBytes, leader, stores, down, pending
+FROM (SELECT region_id AS id, MIN(CONCAT(db_name, '.', table_name)) AS name, COUNT(DISTINCT table_id) AS tableCount,
+             MAX(approximate_size) * 1048576 AS size, MAX(read_bytes) AS readBytes, MAX(written_bytes) AS writtenBytes
+      FROM information_schema.tikv_region_status
+      WHERE LOCATE(LOWER(?), LOWER(CONCAT_WS('.', region_id, db_name, table_name))) > 0
+      GROUP BY region_id) AS regions
+JOIN (SELECT region_id AS id, MAX(IF(is_leader, store_id, NULL)) AS leader,
+             GROUP_CONCAT(store_id ORDER BY store_id SEPARATOR ', ') AS stores,
+             SUM(status = 'DOWN') AS down, SUM(status = 'PENDING') AS pending
+      FROM information_schema.tikv_region_peers
+      GROUP BY region_id) AS peers USING (id)
+ORDER BY id;
+
+-- name: databases
+SELECT schema_name AS name FROM information_schema.schemata ORDER BY LOWER(schema_name);
+
+-- name: tables
+SELECT table_name AS name, table_type AS type FROM information_schema.tables WHERE table_schema = ? ORDER BY 1;
+
+-- name: columns
+SELECT column_name AS name, column_type AS type, column_key AS `key`
+FROM information_schema.columns
+WHERE table_schema = ? AND table_name = ?
+ORDER BY ordinal_position;
+
+-- name: indexAdvice
+RECOMMEND INDEX RUN;
+
+-- name: maintenanceAdvice
+RECOMMEND MAINTENANCE;

@@ -1,0 +1,87 @@
+// The parameters and rows of the server's queries.sql.
+
+type Text<Names extends string> = Record<Names, string>;
+type Numbers<Names extends string> = Record<Names, number>;
+type NullableText<Names extends string> = Record<Names, string | null>;
+type NullableNumbers<Names extends string> = Record<Names, number | null>;
+
+export type Phases = Numbers<"total" | "parsing" | "planning" | "lockWait" | "committing">;
+export type CpuTime = Numbers<"sqlCpu" | "storeCpu">;
+
+export interface Rows {
+  server: Text<"account" | "version"> & Numbers<"now" | "recording" | "slowLog" | "maxConnections"> & NullableNumbers<"slowThreshold">;
+  load: Text<"instance"> &
+    Numbers<"time" | "seconds" | "statements" | "errors" | "connections"> &
+    NullableNumbers<"p50" | "p99" | "cpu" | "cores" | "memory" | "memoryLimit" | "diskUsed" | "diskFree">;
+  statements: NullableText<"digest" | "db" | "text"> &
+    Numbers<"executions" | "total" | "mean" | "longest" | "errors" | "rowsRead" | "rowsReturned">;
+  statementPlans: Phases &
+    Text<"text"> &
+    NullableText<"planDigest" | "db" | "sample" | "plan"> &
+    Numbers<"executions" | "errors" | "longest" | "memory" | "rowsRead" | "firstSeen" | "lastSeen">;
+  slowQueries: Text<"instance" | "id" | "session" | "user" | "db" | "text"> &
+    Numbers<"time" | "total" | "lockWait" | "rowsRead" | "error">;
+  slowQuery: Phases &
+    Text<"instance" | "user" | "host" | "db" | "digest" | "text" | "plan"> &
+    Numbers<"time" | "rowsRead" | "rowsReturned" | "memory" | "spilled" | "cpu" | "error">;
+  topSql: CpuTime & NullableText<"digest" | "text"> & Numbers<"executions">;
+  topSqlHistory: CpuTime & Numbers<"time" | "seconds" | "place">;
+  keyTraffic: Text<"startKey" | "endKey"> &
+    NullableText<"db" | "table" | "index"> &
+    Numbers<"time" | "seconds" | "readKeys" | "readBytes" | "writtenKeys" | "writtenBytes">;
+  sessions: Text<"instance" | "id" | "user" | "host" | "command"> &
+    NullableText<"db" | "state" | "text"> &
+    Numbers<"seconds">;
+  ownSessions: Rows["sessions"];
+  lockWaits: NullableText<"waiter" | "holder" | "keyInfo" | "holderText"> & NullableNumbers<"seconds">;
+  ddlWaits: Numbers<"job"> & Text<"text" | "holder"> & NullableText<"db" | "table">;
+  deadlocks: Text<"id"> & NullableText<"session" | "text" | "holderText" | "keyInfo"> & Numbers<"time">;
+  jobs: Text<"kind" | "description" | "state"> &
+    NullableText<"id" | "db" | "table" | "unit" | "error"> &
+    NullableNumbers<"started" | "ended" | "processed" | "progress">;
+  backgroundJobs: Text<"instance" | "name" | "state"> &
+    NullableText<"error"> &
+    Numbers<"period" | "runs" | "failures"> &
+    NullableNumbers<"started" | "seconds">;
+  nodes: Text<"type" | "instance" | "statusAddress" | "version"> & NullableNumbers<"started">;
+  stores: Text<"address" | "state" | "labels" | "capacity" | "available"> &
+    Numbers<"id" | "leaders" | "regions"> &
+    NullableNumbers<"heartbeat">;
+  regions: NullableText<"name"> &
+    Text<"stores"> &
+    NullableNumbers<"leader"> &
+    Numbers<"id" | "tableCount" | "size" | "readBytes" | "writtenBytes" | "down" | "pending">;
+  databases: Text<"name">;
+  tables: Text<"name" | "type">;
+  columns: Text<"name" | "type" | "key">;
+  indexAdvice: Text<
+    "database" | "table" | "index_columns" | "reason" | "top_impacted_query" | "create_index_statement"
+  > &
+    Numbers<"est_index_size" | "est_improvement" | "est_seconds_saved">;
+  maintenanceAdvice: Text<"kind" | "database" | "table" | "reason" | "est_gain" | "statement"> &
+    NullableText<"index_name">;
+}
+
+interface ParameterLists {
+  load: [seconds: number];
+  statements: [seconds: number, search: string];
+  statementPlans: [seconds: number, digest: string];
+  slowQueries: [seconds: number, search: string, order: "latest" | "slowest"];
+  slowQuery: [id: string, session: string];
+  topSql: [seconds: number];
+  topSqlHistory: [digests: string, seconds: number];
+  keyTraffic: [seconds: number];
+  regions: [search: string];
+  tables: [database: string];
+  columns: [database: string, table: string];
+}
+
+export type ParametersOf<Name> = Name extends keyof ParameterLists ? ParameterLists[Name] : [];
+
+/** The result of any statement, with values as text. */
+export interface Output {
+  columns: { name: string; numeric: boolean }[];
+  rows: (string | null)[][];
+  truncated: boolean;
+  affectedRows: number;
+}

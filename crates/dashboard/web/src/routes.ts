@@ -1,0 +1,51 @@
+import {
+  Cpu,
+  Flame,
+  Gauge,
+  Grid3x3,
+  Lightbulb,
+  ListChecks,
+  ListOrdered,
+  LockKeyhole,
+  Server,
+  SquareTerminal,
+  Timer,
+  type LucideIcon,
+} from "lucide-react";
+import type { ComponentType } from "react";
+import { Advice } from "./pages/advice/Advice";
+import { Cluster } from "./pages/cluster/Cluster";
+import { HeatMap } from "./pages/heatmap/HeatMap";
+import { Jobs } from "./pages/Jobs";
+import { Overview } from "./pages/overview/Overview";
+import { Profile } from "./pages/profile/Profile";
+import { Sessions } from "./pages/sessions/Sessions";
+import { SqlPage } from "./pages/sql/SqlPage";
+import { SlowQueries } from "./pages/statements/SlowQueries";
+import { Statements } from "./pages/statements/Statements";
+import { TopSql } from "./pages/TopSql";
+
+interface Route {
+  path: string;
+  title: string;
+  icon: LucideIcon;
+  view: ComponentType;
+  /** Starts a section of the navigation. */
+  section?: string;
+  /** Stays mounted after the user leaves, so that its work continues. */
+  persistent?: true;
+}
+
+export const ROUTES: Route[] = [
+  { path: "overview", title: "Overview", icon: Gauge, view: Overview },
+  { path: "statements", title: "Statements", icon: ListOrdered, view: Statements, section: "Workload" },
+  { path: "slow-queries", title: "Slow queries", icon: Timer, view: SlowQueries },
+  { path: "top-sql", title: "Top SQL", icon: Cpu, view: TopSql },
+  { path: "heat-map", title: "Key heat map", icon: Grid3x3, view: HeatMap },
+  { path: "advice", title: "Advice", icon: Lightbulb, view: Advice },
+  { path: "sessions", title: "Sessions and locks", icon: LockKeyhole, view: Sessions, section: "Operations" },
+  { path: "jobs", title: "Jobs", icon: ListChecks, view: Jobs },
+  { path: "cluster", title: "Cluster", icon: Server, view: Cluster },
+  { path: "sql", title: "SQL", icon: SquareTerminal, view: SqlPage, section: "Tools", persistent: true },
+  { path: "profile", title: "Profile", icon: Flame, view: Profile, persistent: true },
+];

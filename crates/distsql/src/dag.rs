@@ -349,7 +349,7 @@ impl<'a> DagBuilder<'a> {
         pushdown::to_tipb_in(&bound, self.protocol.target.dialect()).ok_or_else(|| not_pushable(expr))
     }
 
-    /// The request, with the summaries that the statement needs. Cached summaries have valid row counts but stale times.
+    /// The request, with the summaries that are needed. Cached summaries have valid row counts but stale times.
     pub(crate) fn encode_for(self, ctx: &ReadContext, accounting: &Accounting) -> Fragment {
         let is_worth_keeping = self.is_worth_keeping()
             && ctx.cop_stats.as_ref().is_none_or(|stats| stats.row_counts().is_some());

@@ -1,6 +1,6 @@
 //! Reads and writes by key range over time, independent of regions.
 //!
-//! Each step starts by recording every access. After every [`SAMPLES_PER_THRESHOLD`] samples a weight threshold doubles.
+//! A step starts by recording every access. After every [`SAMPLES_PER_THRESHOLD`] samples a weight threshold doubles.
 //! A lighter access is recorded with a probability proportional to its weight and scaled up accordingly. Sums are thus
 //! unbiased, and the number of samples grows with the logarithm of the load.
 //!

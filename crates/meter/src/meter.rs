@@ -80,7 +80,7 @@ impl Meter {
         self.0.is_traced.load(Ordering::Relaxed)
     }
 
-    /// Starts a span whether or not the meter is current. The first span of a trace is the default parent of the others.
+    /// Starts a span even if the meter is not current. The first span of a trace is the default parent of the others.
     pub fn span(&self, name: &'static str) -> Span {
         if self.is_traced() { Span::open(&Scope::new(self.clone()), name) } else { Span::default() }
     }

@@ -17,9 +17,11 @@ use tonic::service::Routes;
 
 use crate::{RpcServer, Security, ServeError};
 
-/// Upper bounds of the buckets of durations, from the time of a cached point read to that of a report.
-const SECONDS: [f64; 15] =
-    [2e-5, 5e-5, 1e-4, 2.5e-4, 5e-4, 1e-3, 2.5e-3, 5e-3, 1e-2, 2.5e-2, 5e-2, 0.1, 0.5, 2.5, 10.0];
+/// Upper bounds of the buckets of durations, from the time of a cached point read to that of a schema change.
+const SECONDS: [f64; 22] = [
+    2e-5, 5e-5, 1e-4, 2.5e-4, 5e-4, 1e-3, 2.5e-3, 5e-3, 1e-2, 2.5e-2, 5e-2, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0,
+    10.0, 30.0, 120.0, 600.0, 3600.0,
+];
 /// Upper bounds of the buckets of group sizes.
 const BATCHES: [f64; 9] = [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 256.0, 1024.0];
 /// How often recorded samples are put into their buckets. Until then each takes memory.

@@ -93,7 +93,8 @@ impl Operators {
             OperatorResult::Timeout => "timeout",
             _ => "canceled",
         };
-        metrics::counter!("tidewater_pd_operators_total", "kind" => operator.kind.name(), "result" => outcome).increment(1);
+        let kind = operator.kind.name();
+        metrics::counter!("tidewater_pd_operators_total", "kind" => kind, "result" => outcome).increment(1);
         self.weigh(&operator, -1);
         self.deadlines.remove(&(operator.deadline_micros, region_id));
         if let Some(regions) = self.by_kind.get_mut(&operator.kind) {

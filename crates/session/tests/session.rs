@@ -2,6 +2,8 @@
 
 #[path = "session/accounts.rs"]
 mod accounts;
+#[path = "session/advisor.rs"]
+mod advisor;
 #[path = "session/auto_increment.rs"]
 mod auto_increment;
 #[path = "session/cached_tables.rs"]
@@ -30,6 +32,8 @@ mod interleavings;
 mod isolation;
 #[path = "session/kill.rs"]
 mod kill;
+#[path = "session/lifecycle.rs"]
+mod lifecycle;
 #[path = "session/load_data.rs"]
 mod load_data;
 #[path = "session/long_statements.rs"]
@@ -54,6 +58,8 @@ mod pushdown;
 mod random;
 #[path = "session/rebuilds.rs"]
 mod rebuilds;
+#[path = "session/recorded_privileges.rs"]
+mod recorded_privileges;
 #[path = "session/row_locks.rs"]
 mod row_locks;
 #[path = "session/rules.rs"]
@@ -68,6 +74,8 @@ mod slt;
 mod statistics;
 #[path = "session/steps.rs"]
 mod steps;
+#[path = "session/system_tables.rs"]
+mod system_tables;
 #[path = "session/table_locks.rs"]
 mod table_locks;
 #[path = "session/tables.rs"]

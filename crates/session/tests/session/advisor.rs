@@ -59,7 +59,7 @@ async fn advice_requires_access_to_the_statement_and_its_tables() {
     let session = &mut root(&database);
     create_orders(session).await;
     let script = "SELECT * FROM `order` WHERE customer = 7; CREATE USER reader, watcher;
-        GRANT SELECT ON test.* TO reader; GRANT PROCESS ON *.* TO watcher";
+        GRANT SELECT ON test.* TO reader; GRANT PROCESS, INSERT ON *.* TO watcher";
     run_all(session, script).await;
     let (reader, watcher) = (&mut account(&database, "reader"), &mut account(&database, "watcher"));
     must(reader, "SELECT * FROM test.`order` WHERE day = 7").await;

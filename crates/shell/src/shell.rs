@@ -56,8 +56,6 @@ pub fn run(options: &Options) -> Result<(), ShellError> {
     };
     runtime.block_on(shell.client.close());
     match (outcome, shell.ignored_failures) {
-        // As under `| head`.
-        (Err(ShellError::Io(error)), _) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
         (Ok(()), Some(count @ 1..)) => Err(ShellError::Failures(count)),
         (outcome, _) => outcome,
     }

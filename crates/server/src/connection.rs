@@ -2,6 +2,7 @@
 
 mod infile;
 mod prepared;
+mod recording;
 mod results;
 
 use std::borrow::Cow;
@@ -13,6 +14,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use mysql_common::constants::CapabilityFlags;
 use tidewater_executor::TimeSliced;
+use tidewater_observe::Counter;
 use tidewater_session::password::NONCE_LEN;
 use tidewater_session::{Batch, OkResult, Process, Session, SessionOptions, StatementResult, StatusFlags};
 use tidewater_types::{Charset, ErrorCode, SqlError};
@@ -50,19 +52,19 @@ pub async fn serve(
     let greeted = handshake::welcome(&mut stream, &shared, connection_id, &peer);
     let welcome = match tokio::time::timeout(shared.login_timeout(), greeted).await {
         Ok(Ok(welcome)) if place.is_extra && !welcome.session.is_connection_administrator() => {
-            end(&mut stream, &ConnectionError::Refused(too_many_connections())).await;
+            end(&mut stream, &ConnectionError::Refused(too_many_connections(&shared.db))).await;
             return;
         }
         Ok(Ok(welcome)) => welcome,
         Ok(Err(error)) => {
             tracing::debug!(connection_id, peer = peer.address, %error, "login failed");
-            shared.db.count_status("Aborted_connects", 1);
+            recording::count_failed_login(&shared.db, &mut stream);
             end(&mut stream, &error).await;
             return;
         }
         Err(_) => {
             tracing::debug!(connection_id, peer = peer.address, "login took too long");
-            shared.db.count_status("Aborted_connects", 1);
+            recording::count_failed_login(&shared.db, &mut stream);
             stream.shutdown().await;
             return;
         }
@@ -81,14 +83,18 @@ pub async fn serve(
         payload: Vec::new(),
         times: CommandTimes::default(),
     };
+    connection.log_login("Connect");
     let outcome = connection.run().await;
+    if !matches!(outcome, Ok(End::Quit)) {
+        connection.shared.db.recorders().count(Counter::AbortedClients, 1);
+    }
     if let Err(error) = &outcome {
         tracing::debug!(connection_id, peer = peer.address, %error, "connection ended");
-        connection.shared.db.count_status("Aborted_clients", 1);
         end(&mut connection.stream, error).await;
     } else {
         connection.stream.shutdown().await;
     }
+    connection.count_traffic();
     connection.session.close().await;
 }
 
@@ -117,6 +123,13 @@ async fn end(stream: &mut PacketStream, error: &ConnectionError) {
 enum Next {
     Command,
     Goodbye,
+}
+
+/// How a connection ended without an error.
+enum End {
+    Quit,
+    /// Killed, timed out, or closed without `COM_QUIT`.
+    Aborted,
 }
 
 /// What wakes a connection that waits for its client.
@@ -158,7 +171,7 @@ impl CommandTimes {
 }
 
 impl Connection {
-    async fn run(&mut self) -> Result<(), ConnectionError> {
+    async fn run(&mut self) -> Result<End, ConnectionError> {
         self.send_ok(&OkResult { status: self.session.status_flags(), ..OkResult::default() })?;
         self.stream.flush().await?;
         if self.capabilities.contains(CapabilityFlags::CLIENT_COMPRESS) {
@@ -167,8 +180,8 @@ impl Connection {
         loop {
             let packet = match self.wait().await? {
                 Wake::Packet(packet) => packet,
-                Wake::Killed | Wake::Stopping => return self.shutdown_notice().await,
-                Wake::Idle => return Ok(()),
+                Wake::Killed | Wake::Stopping => return self.shutdown_notice().await.map(|()| End::Aborted),
+                Wake::Idle => return Ok(End::Aborted),
             };
             let outcome = {
                 let command = std::pin::pin!(self.command(&packet));
@@ -179,12 +192,13 @@ impl Connection {
                 // What the statement has left of the session is not to be relied on.
                 Err(_) => return Err(ConnectionError::Refused(internal_error())),
             };
+            self.count_traffic();
             self.stream.flush().await?;
             self.stream.recycle(packet);
             match next {
-                Next::Command if self.session.process().is_connection_killed() => return Ok(()),
+                Next::Command if self.session.process().is_connection_killed() => return Ok(End::Aborted),
                 Next::Command => {}
-                Next::Goodbye => return Ok(()),
+                Next::Goodbye => return Ok(End::Quit),
             }
         }
     }
@@ -229,6 +243,7 @@ impl Connection {
         };
         let started = tokio::time::Instant::now();
         let name = command.name();
+        self.record_command(command);
         let next = self.execute(command).await?;
         self.times.record(name, started.elapsed());
         Ok(next)
@@ -258,7 +273,7 @@ impl Connection {
                 self.send_ok(&OkResult { status: self.session.status_flags(), ..OkResult::default() })?;
             }
             Command::Refresh(flags) => self.query(flush_statement(flags).as_bytes()).await?,
-            Command::Statistics => self.statistics()?,
+            Command::Statistics => self.stream.queue(recording::statistics(&self.shared.db).as_bytes())?,
             Command::ProcessInfo => self.query(b"SHOW PROCESSLIST").await?,
             Command::ProcessKill(id) => self.query(format!("KILL {id}").as_bytes()).await?,
             Command::ResetConnection => {
@@ -369,20 +384,6 @@ impl Connection {
         }
     }
 
-    /// One line in the words of `mysqladmin status`.
-    fn statistics(&mut self) -> Result<(), ConnectionError> {
-        // Clients cut the line at its double blanks: the numbers and their order are MySQL's.
-        let db = &self.shared.db;
-        let (uptime, questions) = (db.uptime_secs(), db.questions());
-        let line = format!(
-            "Uptime: {uptime}  Threads: {}  Questions: {questions}  Slow queries: 0  Opens: 0  Flush tables: 0  Open \
-             tables: 0  Queries per second avg: {:.3}",
-            db.processes().count(),
-            questions as f64 / uptime.max(1) as f64
-        );
-        Ok(self.stream.queue(line.as_bytes())?)
-    }
-
     fn set_option(&mut self, option: u16) -> Result<(), ConnectionError> {
         match option {
             0 => self.multi_statements = true,
@@ -420,6 +421,7 @@ impl Connection {
         self.options.database = None;
         self.options.collation_id = parsed.collation_id.unwrap_or(self.options.collation_id);
         let mut result = self.session.change_user(self.options.clone()).await;
+        self.log_login("Change user");
         self.session.enforce_account_limits().map_err(ConnectionError::Refused)?;
         if let (Ok(_), Some(database)) = (&result, parsed.database) {
             result = self.session.use_database(&database).await;

@@ -13,7 +13,8 @@
 //! # Tour
 //! [`Server`] accepts; `handshake` and `auth` let a client in; `connection` runs its commands (`command` reads them,
 //! `parameters` decodes bound values, `rows` encodes chunks, `packets` everything else); `packet` is the framing below
-//! all of these. [`status_report`] is what it says of itself over HTTP.
+//! all of these. [`status_report`] is what it says of itself over HTTP; [`schema_routes()`] and [`login()`] serve
+//! other HTTP clients.
 //!
 //! # Use
 //! ```no_run
@@ -40,6 +41,7 @@ mod packets;
 mod parameters;
 mod presence;
 mod rows;
+mod schema_routes;
 mod server;
 mod socket;
 mod status;
@@ -48,6 +50,7 @@ mod tls;
 pub use login::{authenticate_administrator, login};
 pub use packet::{FLUSH_BYTES, LOGIN_PACKET_BYTES};
 pub use rows::{RowError, RowFormat, encode_chunk};
+pub use schema_routes::schema_routes;
 pub use server::{Server, ServerError, ServerOptions};
 pub use socket::SocketFile;
 pub use status::status_report;

@@ -114,6 +114,14 @@ pub struct PacketStream {
     /// `packet` holds a packet that the caller has seen, not the first part of one that is still coming.
     delivered: bool,
     tls: Option<ClientTls>,
+    traffic: Traffic,
+}
+
+/// Bytes with packet headers, after compression and before encryption, as MySQL counts them.
+#[derive(Default)]
+pub struct Traffic {
+    pub received: u64,
+    pub sent: u64,
 }
 
 impl PacketStream {
@@ -129,6 +137,7 @@ impl PacketStream {
             packet: Vec::new(),
             delivered: false,
             tls: None,
+            traffic: Traffic::default(),
         }
     }
 
@@ -181,6 +190,11 @@ impl PacketStream {
         self.tls.as_ref()
     }
 
+    /// Returns the bytes read and queued since the last call.
+    pub fn take_traffic(&mut self) -> Traffic {
+        std::mem::take(&mut self.traffic)
+    }
+
     /// Reads one packet. The slice is good until the next call. Cancel safe.
     pub async fn read(&mut self) -> Result<&[u8], PacketError> {
         if std::mem::take(&mut self.delivered) {
@@ -191,6 +205,7 @@ impl PacketStream {
         }
         loop {
             let limit = self.codec.max_allowed_packet;
+            let buffered = self.input.len();
             let complete = match self.codec.decode(&mut self.input, &mut self.packet) {
                 Ok(complete) => complete,
                 Err(error) => {
@@ -198,6 +213,7 @@ impl PacketStream {
                     return Err(stream_error(&error, limit));
                 }
             };
+            self.traffic.received += (buffered - self.input.len()) as u64;
             if complete {
                 self.delivered = true;
                 return Ok(&self.packet);
@@ -250,7 +266,9 @@ impl PacketStream {
         self.codec.max_allowed_packet = usize::MAX;
         // Bytes that cannot be compressed grow a little; the codec cuts them off when there is no room behind them.
         self.output.reserve(payload.len() + payload.len() / 512 + COMPRESSED_EXTRA_BYTES);
+        let queued = self.output.len();
         let done = self.codec.encode(&mut &payload[..], &mut self.output);
+        self.traffic.sent += (self.output.len() - queued) as u64;
         self.codec.max_allowed_packet = limit;
         done.map_err(|error| stream_error(&error, limit))
     }

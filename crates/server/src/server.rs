@@ -10,6 +10,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
+use tidewater_observe::Counter;
 use tidewater_session::Database;
 use tidewater_session::password::NONCE_LEN;
 use tidewater_types::{ErrorCode, SqlError};
@@ -238,10 +239,11 @@ impl Server {
 
 /// Serves one connection if there is room for it.
 async fn serve(shared: Arc<Shared>, transport: Box<dyn Transport>, peer: Peer, presence: Presence) {
+    shared.db.recorders().count(Counter::Connections, 1);
     let Some(place) = Place::take(&shared) else {
         let mut stream = PacketStream::new(transport);
         let mut payload = Vec::new();
-        packets::error_before_greeting(&mut payload, &too_many_connections());
+        packets::error_before_greeting(&mut payload, &too_many_connections(&shared.db));
         let _ = stream.queue(&payload);
         stream.shutdown().await;
         return;
@@ -249,8 +251,10 @@ async fn serve(shared: Arc<Shared>, transport: Box<dyn Transport>, peer: Peer, p
     connection::serve(shared, transport, peer, presence, place).await;
 }
 
-/// 1040.
-pub fn too_many_connections() -> SqlError {
+/// Counts a connection over the limit and returns error 1040.
+pub fn too_many_connections(db: &Database) -> SqlError {
+    db.recorders().count(Counter::ConnectionErrorsMaxConnections, 1);
+    metrics::counter!("tidewater_server_refused_connections_total").increment(1);
     SqlError::with(ErrorCode::ConCountError, &[])
 }
 

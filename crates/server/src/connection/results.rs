@@ -64,6 +64,10 @@ impl Connection {
                         // A client that does not read its rows would hold the statement for ever.
                         () = process.connection_killed() => Err(PacketError::Closed.into()),
                     };
+                    if chunk.num_rows() > 1 {
+                        // Long results show in the counters while they stream.
+                        self.count_traffic();
+                    }
                     if let Err(error) = sent {
                         rows.close().await;
                         return self.row_error(error);

@@ -5,6 +5,7 @@
 
 mod api;
 mod ci;
+mod dashboard;
 mod measure;
 mod metrics;
 mod monitoring;
@@ -38,6 +39,8 @@ enum Task {
     Tidy,
     /// Print the size and test figures of this code base, or of another one.
     Metrics(metrics::Options),
+    /// Build, check or test the dashboard's web pages.
+    Dashboard(dashboard::Options),
     /// Run Prometheus, the MySQL exporter, Percona Toolkit, mytop, mycli and pprof against a server.
     Monitoring(monitoring::Options),
     /// Play seeds of the simulated cluster, and check what its clients saw.
@@ -70,6 +73,7 @@ fn main() -> anyhow::Result<()> {
         Task::Rocksdb => rocksdb::build(None).map(|folder| println!("{}", folder.display())),
         Task::Tidy => tidy::run(),
         Task::Metrics(options) => metrics::run(&options),
+        Task::Dashboard(options) => dashboard::run(&options),
         Task::Monitoring(options) => monitoring::run(&options),
         Task::Sim(options) => sim::run(&options),
         Task::Applications(options) => measure::run("applications", &options),

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use anyhow::{Context, ensure};
 use axum::Router;
 use clap::Args;
+use tidewater_dashboard::Dashboard;
 use tidewater_rpc::{Security, StatusPages, StatusServer};
-use tidewater_server::{Server, ServerOptions, SocketFile};
+use tidewater_server::{Server, ServerOptions, SocketFile, schema_routes};
 use tidewater_session::Database;
 use tidewater_txn::TxnClient;
 use tokio::net::TcpListener;
@@ -59,6 +60,17 @@ impl FrontendOptions {
         }
         Ok(())
     }
+
+    fn start_recording(&self, database: &Database) {
+        let Some(directory) = self.log_dir.clone().or_else(|| Some(self.data.as_ref()?.join("log"))) else {
+            return;
+        };
+        // A full log disk must not keep the database from starting.
+        if let Err(error) = database.record_to(&directory) {
+            let directory = directory.display();
+            tracing::error!(%directory, %error, "cannot use the log directory; recording in memory only");
+        }
+    }
 }
 
 /// The MySQL port, the Unix socket and the status port.
@@ -82,6 +94,7 @@ impl Frontend {
         pages: StatusPages,
         stop: CancellationToken,
     ) -> anyhow::Result<Self> {
+        options.start_recording(database);
         database.set_variable_default("secure_file_priv", &settings.secure_file_priv);
         let server_options = ServerOptions {
             tls: settings.security.tls(),
@@ -99,7 +112,12 @@ impl Frontend {
         }
         let pages = pages.with_health_check(txn.clone(), |txn| async move { txn.check_health().await });
         let status = StatusServer::bind(&settings.status_address(), Security::default(), pages).await?;
-        let status = status.beside(tidewater_telemetry::profile_routes());
+        let hosts = options.dashboard_host.iter().cloned().chain([settings.status_host().to_owned()]);
+        let dashboard = Dashboard::new(database.clone(), txn.pd().clone()).allow_hosts(hosts);
+        let status = status
+            .beside(tidewater_telemetry::profile_routes())
+            .beside(dashboard.guard(schema_routes(database.clone())))
+            .beside(dashboard.router(stop.clone()));
         let (sql, http) = (server.local_addr()?, status.local_addr()?);
         database.announce(&sql.to_string(), &http.to_string());
         Ok(Self { sql, http, server, status, stop })

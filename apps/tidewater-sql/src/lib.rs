@@ -10,10 +10,13 @@ use std::sync::Arc;
 use clap::Args;
 use futures::future::BoxFuture;
 use tidewater_daemon::{CommonOptions, TelemetryOptions, announce, set};
-use tidewater_rpc::{ChannelOptions, GrpcConnector, GrpcPd, StatusPages, install_metrics};
+use tidewater_rpc::{
+    ChannelOptions, GrpcConnector, GrpcPd, GrpcSqlPeerConnector, StatusPages, install_metrics,
+    sql_peer_routes,
+};
 use tidewater_server::status_report;
 use tidewater_session::{Database, DatabaseOptions, TableSplit};
-use tidewater_telemetry::{SQL_LAYERS, start_sampling};
+use tidewater_telemetry::{SQL_LAYERS, TelemetryService, start_sampling};
 use tidewater_txn::{TxnClient, TxnConfig};
 use tidewater_types::clock::{SystemClock, WallClock};
 use tokio::runtime::Handle;
@@ -102,7 +105,7 @@ pub fn serve_with(
         let Some(pd) = GrpcPd::wait_for(&endpoints, channels.clone(), &stop).await? else { return Ok(()) };
         let clock: Arc<dyn WallClock> = Arc::new(SystemClock);
         let seed = clock.now_micros().unsigned_abs();
-        let connector = Arc::new(GrpcConnector::new(channels));
+        let connector = Arc::new(GrpcConnector::new(channels.clone()));
         let txn = TxnClient::new(pd, connector, TxnConfig { seed, ..TxnConfig::default() });
         let first_start = FirstStart::new(settings.mysql_defaults)?;
         let database_options = DatabaseOptions {
@@ -123,8 +126,10 @@ pub fn serve_with(
          // A store of the same process may have refused to start, and its reason is shown when all parts have ended.
          () = stop.cancelled() => return Ok(()),
         };
+        let peer_routes = connect_peers(&database, &txn, channels).await?;
         let pages = StatusPages::new(status_report(database.clone()), metrics);
-        let frontend = Frontend::bind(&settings, &options, &database, &txn, pages, stop).await?;
+        let frontend =
+            Frontend::bind(&settings, &options, &database, &txn, pages, stop).await?.beside(peer_routes);
         let Frontend { sql, http, .. } = frontend;
         announce(format!(
             "The SQL node is ready: mariadb -h {} -P {} -u root (status: http://{http}/status)",
@@ -138,4 +143,18 @@ pub fn serve_with(
         announce("The SQL node has stopped.");
         Ok(())
     })
+}
+
+/// Lets the `cluster_*` tables reach the other processes, and returns the routes by which theirs reach this one.
+async fn connect_peers(
+    database: &Arc<Database>,
+    txn: &TxnClient,
+    cluster: ChannelOptions,
+) -> anyhow::Result<axum::Router> {
+    let secret = txn.peer_secret(tidewater_daemon::secret_seed()?).await?;
+    // The status port of a SQL node has no TLS.
+    let sql_nodes = GrpcSqlPeerConnector::new(ChannelOptions::default(), secret);
+    let components = GrpcSqlPeerConnector::new(cluster, TelemetryService::NO_SECRET);
+    database.connect_peers(TelemetryService::connector(Arc::new(sql_nodes), Arc::new(components)));
+    Ok(sql_peer_routes(database.peer_service(), secret))
 }

@@ -1,6 +1,6 @@
 //! `tidewater shell`, `serve --socket`, `serve --config` and `tidewater demo`.
 
-use std::io::Write;
+use std::io::{BufReader, Read, Write};
 use std::process::{Command, Stdio};
 
 use crate::refusals::refused_with;
@@ -103,4 +103,39 @@ async fn the_demo_takes_orders_and_removes_its_data() {
     }
     assert!(demo.stop());
     assert_eq!(folder.path().read_dir().unwrap().count(), 0);
+}
+
+#[test]
+fn a_terminal_has_completion_cancellation_and_a_history_without_passwords() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = ServerProcess::start(folder.path());
+    let (port, history) = (server.port.to_string(), folder.path().join("history"));
+    shell(&["-P", &port], "CREATE TABLE test.harbors (n INT); INSERT INTO test.harbors VALUES (42)").unwrap();
+    // util-linux's `script` provides the terminal.
+    let program = format!("exec '{}' shell -P {port} test", env!("CARGO_BIN_EXE_tidewater"));
+    let mut command = Command::new("timeout");
+    command.args(["90", "script", "-qec", &program, "/dev/null"]).env("TIDEWATER_HISTORY", &history);
+    let mut terminal = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut screen = BufReader::new(terminal.stdout.take().unwrap()).bytes();
+    let mut type_until = |keys: &str, texts: &[&str]| {
+        terminal.stdin.as_ref().unwrap().write_all(keys.as_bytes()).unwrap();
+        let mut seen = String::new();
+        for text in texts {
+            while !seen.ends_with(text) {
+                seen.push(screen.next().unwrap_or_else(|| panic!("no {text:?} in {seen:?}")).unwrap().into());
+            }
+        }
+    };
+    type_until("", &["test> "]);
+    type_until("SEL\t * FROM harb\t;\r", &["| 42 |", "test> "]);
+    type_until("CREATE USER u IDENTIFIED BY\r", &["-> "]);
+    type_until("'secret';\r", &["Query OK", "test> "]);
+    type_until("DO SLEEP(600);\r", &["\n"]);
+    let running = "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'DO SLEEP%'";
+    assert!((0..1000).any(|_| shell(&["-P", &port], running).unwrap() == "1\n"));
+    type_until("\x03", &["Canceling", "test> "]);
+    type_until("\x04", &[]);
+    assert!(terminal.wait().unwrap().success());
+    let entries = std::fs::read_to_string(history).unwrap();
+    assert_eq!(entries.split_once('\n').unwrap().1, "\"SELECT * FROM harbors;\"\n\"DO SLEEP(600);\"\n");
 }

@@ -13,6 +13,7 @@ use tidewater_types::{ErrorCode, SqlError};
 use crate::database::Database;
 use crate::error::{from_ddl, from_txn, sql_error};
 use crate::privileges;
+use crate::statements::SessionState;
 
 /// The version of the system tables below.
 const VERSION: i64 = 6;
@@ -155,13 +156,14 @@ const OFF_AFTER_UPGRADE: &[(&str, &str)] =
 
 /// What a new database has beside its system tables.
 async fn begin(database: &Arc<Database>, new: &NewDatabase) -> Result<(), SqlError> {
-    let session = database.internal_session()?;
+    let mut session = database.internal_session()?;
     let plugin = if new.mysql_defaults { "caching_sha2_password" } else { "mysql_native_password" };
     let clear = new.root_password.as_deref().unwrap_or_default();
-    let hash = password::hash(plugin, clear.as_bytes(), || session.env.random.next_u64());
+    let (env, _) = session.state();
+    let hash = password::hash(plugin, clear.as_bytes(), || env.random.next_u64());
     let now = database.options.clock.now_micros();
     // An interrupted start may have created root with a password that was never printed.
-    privileges::change(database, &session.env.process, |stored| {
+    privileges::change(database, &env.process, |stored| {
         Ok((stored.with_root(plugin, hash.clone(), now), ()))
     })
     .await?;

@@ -27,9 +27,9 @@ use crate::bootstrap::NewDatabase;
 use crate::error::from_ddl;
 use crate::jobs::{self, Jobs};
 use crate::monitor::Cancelled;
+use crate::planned::result_fields;
 use crate::privileges::AccountCache;
 use crate::processes::ProcessList;
-use crate::query::result_fields;
 use crate::result::ResultField;
 use crate::session::{Session, SessionOptions};
 use crate::stack::on_growing_stack;
@@ -187,31 +187,6 @@ impl Database {
     pub fn session(self: &Arc<Self>, options: SessionOptions) -> Result<Session, SqlError> {
         let session = Session::new(self.clone(), options, Some(self.recorders.session()))?;
         self.recorders.note_connections(self.processes.count() as u64);
-        Ok(session)
-    }
-
-    /// A session of the system itself: nobody's rights, everything allowed.
-    pub(crate) fn internal_session(self: &Arc<Self>) -> Result<Session, SqlError> {
-        let session = self.listed_internal_session()?;
-        self.processes.remove(session.id());
-        Ok(session)
-    }
-
-    /// The same in the process list, where KILL and the end of the database reach it.
-    pub(crate) fn listed_internal_session(self: &Arc<Self>) -> Result<Session, SqlError> {
-        let mut session = Session::new(
-            self.clone(),
-            SessionOptions { user: "system".to_owned(), ..SessionOptions::default() },
-            None,
-        )?;
-        // Its statements are written for these, whatever new sessions of clients begin with.
-        for (name, value) in [("autocommit", "ON"), ("sql_select_limit", "18446744073709551615")] {
-            session.env.vars.set_known(name, value);
-        }
-        // `quoted` escapes backslashes.
-        let mode = self.global_variable("sql_mode").unwrap_or_default();
-        let mode: Vec<_> = mode.split(',').filter(|part| *part != "NO_BACKSLASH_ESCAPES").collect();
-        session.env.vars.set_known("sql_mode", &mode.join(","));
         Ok(session)
     }
 
@@ -405,7 +380,7 @@ fn services(
     database: &Weak<Database>,
 ) -> Arc<Services> {
     let variables = Arc::new(GlobalVariables::new(&options.server_version));
-    let sessions = Box::new(crate::system_sql::InternalSessions(Weak::clone(database)));
+    let sessions = Box::new(crate::session::system_sql::InternalSessions(Weak::clone(database)));
     let mut services = Services::new(
         Arc::clone(&options.txn),
         ddl,

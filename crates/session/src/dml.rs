@@ -14,7 +14,7 @@ use crate::context::{Arguments, Statement};
 use crate::environment::Environment;
 use crate::error::{from_exec, sql_error};
 use crate::metadata_locks::plan_and_lock;
-use crate::query::Planned;
+use crate::planned::Planned;
 use crate::result::OkResult;
 use crate::statements::SessionState;
 use crate::transaction::{OpenTransaction, TransactionState};

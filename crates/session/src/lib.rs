@@ -7,14 +7,16 @@
 //! # Invariants
 //! * **No network protocol here**: the face speaks in [`Chunk`](tidewater_chunk::Chunk)s and
 //!   [`SqlError`](tidewater_types::SqlError)s.
-//! * **MySQL's error numbers are given in one place** (`error`), by exhaustive matches.
+//! * **Every statement finishes exactly once**, also if its future or its result is dropped.
 //! * **A statement that fails undoes only itself**; the open transaction goes on, but for a deadlock.
 //! * **Nothing here reads a clock or a random source of its own**: both come in with [`DatabaseOptions`].
 //!
 //! # Tour
-//! [`Database`] is what sessions share. [`Session`] runs statements: `dispatch` chooses between `statements/*`
-//! (utility statements), `query` (plan, build operators, stream) and `dml` (writers). `variables` is the table of
-//! system variables, `show` and `infoschema` answer questions about the catalog, `privileges` says who may do what.
+//! [`Database`] is what sessions share, and `jobs` is its background work. A [`Session`] consists of an `environment`
+//! (account, settings and the current `statement`), a `transaction` and its prepared statements, plans and programs.
+//! Every statement passes through `session::lifecycle` to `session::dispatch`, which calls `session::query`, `dml`,
+//! `programs`, `statements` or another crate. Only the module `session` sees the fields of a session; all other code
+//! receives parts of it, or a trait.
 //!
 //! # Several nodes
 //! With [`DatabaseOptions::several_nodes`] a change of schema that was acknowledged by one node is visible on all
@@ -36,17 +38,16 @@ mod infile;
 mod jobs;
 mod leaves;
 mod load_data;
-mod login;
 mod lost_locks;
 mod metadata_locks;
 mod monitor;
 mod outfile;
 pub mod password;
+mod planned;
 mod prepared;
 mod privileges;
 mod processes;
 mod programs;
-mod query;
 mod query_end;
 mod remote_sessions;
 mod result;
@@ -58,7 +59,6 @@ mod stale_read;
 mod statement;
 mod statements;
 mod status;
-mod system_sql;
 mod table_locks;
 mod temporary;
 mod transaction;

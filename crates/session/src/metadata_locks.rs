@@ -22,7 +22,7 @@ use crate::context::Statement;
 use crate::dml::DmlSession;
 use crate::environment::Environment;
 use crate::error::SCHEMA_CHANGED;
-use crate::query::Planned;
+use crate::planned::Planned;
 use crate::table_locks::lock_waiter;
 use crate::transaction::TransactionState;
 

@@ -12,8 +12,8 @@ use tidewater_types::SqlError;
 use crate::database::Database;
 use crate::error::{from_ddl, from_exec};
 use crate::processes::Process;
-use crate::system_sql::SystemSession;
-pub(crate) use crate::system_sql::read_rows;
+use crate::session::system_sql::SystemSession;
+pub(crate) use crate::session::system_sql::read_rows;
 
 /// Errors after which nothing was committed: deadlock, lost locks, schema change and write conflict.
 const RETRYABLE: [u16; 4] = [1213, 8022, 8028, 9007];

@@ -3,10 +3,14 @@
 pub(crate) mod analyze;
 mod dispatch;
 mod lifecycle;
+mod login;
 mod plans;
+mod prepare;
 mod programs;
+mod query;
 pub(crate) mod schema;
 mod show;
+pub(crate) mod system_sql;
 pub(crate) mod ttl;
 mod view;
 mod writing;
@@ -67,16 +71,16 @@ pub struct SessionOptions {
 
 /// A session: one client's state, one statement at a time.
 pub struct Session {
-    pub(crate) env: Environment,
-    pub(crate) transaction: TransactionState,
-    pub(crate) prepared: PreparedStatements,
-    pub(crate) plans: PlanManager<Arc<[ResultField]>>,
-    pub(crate) handlers: crate::statements::handler::Handlers,
+    env: Environment,
+    transaction: TransactionState,
+    prepared: PreparedStatements,
+    plans: PlanManager<Arc<[ResultField]>>,
+    handlers: crate::statements::handler::Handlers,
     /// LASTVAL of each sequence.
-    pub(crate) sequence_values: crate::sequences::SequenceValues,
-    pub(crate) programs: Programs,
+    sequence_values: crate::sequences::SequenceValues,
+    programs: Programs,
     /// Counts this connection towards the resource limits of its account.
-    pub(crate) permit: Option<tidewater_accounts::ConnectionPermit>,
+    permit: Option<tidewater_accounts::ConnectionPermit>,
 }
 
 impl Session {
@@ -146,7 +150,7 @@ impl Session {
     }
 
     /// Begins a command of the client. A library's user may have dropped the future of the last one.
-    pub(crate) fn begin_command(&mut self) {
+    fn begin_command(&mut self) {
         self.env.process.interrupt.flag().reset_statement();
         self.program_state().unwind();
         self.env.statement.hinted.restore(&mut self.env.vars);

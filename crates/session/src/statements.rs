@@ -2,7 +2,6 @@
 
 pub(crate) mod accounts;
 pub(crate) mod handler;
-mod prepare;
 pub(crate) mod set;
 pub(crate) mod transactions;
 

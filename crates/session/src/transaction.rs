@@ -32,8 +32,8 @@ use tidewater_types::{SqlError, SqlMode, Warning, WarningLevel};
 use crate::database::Database;
 use crate::environment::Environment;
 use crate::error::{SCHEMA_CHANGED, SCHEMA_OUT_OF_DATE, from_ddl, from_exec, from_txn, tidb_error};
+use crate::planned::{Planned, reads};
 use crate::processes::{ListedTransaction, Process};
-use crate::query::{Planned, reads};
 use crate::result::StatusFlags;
 use crate::variables::{Hot, Isolation};
 

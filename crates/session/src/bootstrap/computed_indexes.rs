@@ -9,7 +9,7 @@ use tidewater_catalog::{IndexInfo, quote_identifier};
 use tidewater_types::SqlError;
 
 use crate::database::Database;
-use crate::system_sql::read_rows;
+use crate::session::system_sql::read_rows;
 
 /// The system tables version from which function results are the current ones.
 pub(super) const CURRENT_SINCE: i64 = 6;

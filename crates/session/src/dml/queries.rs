@@ -7,8 +7,8 @@ use tidewater_types::SqlError;
 
 use super::{DmlSession, write_context};
 use crate::context::Statement;
+use crate::planned::Planned;
 use crate::programs::buffered;
-use crate::query::Planned;
 use crate::result::{RecordSet, Source};
 use crate::transaction::Reads;
 

@@ -23,7 +23,7 @@ use crate::statements::{accounts, set, transactions};
 use crate::{dml, load_data, lost_locks, programs, table_locks};
 
 impl Session {
-    pub(crate) async fn dispatch(
+    pub(super) async fn dispatch(
         &mut self,
         statement: &Statement,
         sql: &Arc<str>,

@@ -111,7 +111,7 @@ impl Session {
         result
     }
 
-    pub(crate) fn run<'a>(
+    pub(super) fn run<'a>(
         &'a mut self,
         request: Request,
         work: Work<'a>,
@@ -250,7 +250,7 @@ impl Session {
     }
 
     /// `TRACE`: runs a statement, discards its rows and returns its spans.
-    pub(crate) async fn trace(
+    pub(super) async fn trace(
         &mut self,
         format: TraceFormat,
         statement: &Statement,

@@ -68,7 +68,7 @@ impl Session {
     async fn explain_analyze(
         &mut self,
         statement: &Statement,
-        planned: crate::query::Planned,
+        planned: crate::planned::Planned,
         context: &crate::context::Statement,
         format: ExplainFormat,
     ) -> Result<ResultTable, SqlError> {
@@ -80,7 +80,7 @@ impl Session {
         } else {
             self.transaction.use_up_settings(&self.env, &planned.plan);
             let snapshot =
-                self.transaction.read_snapshot(&self.env, crate::query::reads(&planned.plan)).await?;
+                self.transaction.read_snapshot(&self.env, crate::planned::reads(&planned.plan)).await?;
             self.transaction.check_schema(&self.env, &planned, snapshot.ts()).await?;
             let builder = self.builder(&planned.plan, snapshot, &planned.schema, context);
             let mut operator = builder.build(&plan).map_err(from_exec)?;

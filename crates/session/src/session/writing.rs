@@ -22,14 +22,14 @@ use super::Session;
 use crate::context::Statement;
 use crate::dml::DmlSession;
 use crate::error::{from_plan, no_such_table, unknown_database};
-use crate::{programs, query};
+use crate::{planned, programs};
 
 impl DmlSession for Session {
     fn plan_checked(
         &mut self,
         statement: &ast::Statement,
         context: &Statement,
-    ) -> Result<query::Planned, SqlError> {
+    ) -> Result<planned::Planned, SqlError> {
         self.plan_statement(statement, context)
     }
 
@@ -37,7 +37,7 @@ impl DmlSession for Session {
         &self,
         statement: &ast::Statement,
         context: &Statement,
-    ) -> Result<query::Planned, SqlError> {
+    ) -> Result<planned::Planned, SqlError> {
         let schema = self.transaction.schema(&self.env);
         let plan = self
             .with_plan_context(&schema, context, true, |cx| planner::plan(statement, cx))

@@ -10,8 +10,8 @@ use tidewater_statement::WarningList;
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, TypeFlags};
 
 use crate::error::{from_plan, sql_error};
+use crate::planned::result_fields;
 use crate::prepared::{Parameter, Prepared, PreparedInfo, unknown_handler};
-use crate::query::result_fields;
 use crate::result::{OkResult, ResultField};
 use crate::session::Session;
 
@@ -104,7 +104,7 @@ impl Session {
         Ok(Arc::from([]))
     }
 
-    pub(crate) fn run_prepare(&mut self, prepare: &ast::Prepare) -> Result<OkResult, SqlError> {
+    pub(super) fn run_prepare(&mut self, prepare: &ast::Prepare) -> Result<OkResult, SqlError> {
         let text = match &prepare.source {
             PrepareSource::Text(text) => text.clone(),
             PrepareSource::Variable(name) => {
@@ -142,7 +142,7 @@ impl Session {
         parts.iter().try_for_each(|part| self.columns_of(part, parameters).map(drop))
     }
 
-    pub(crate) fn run_deallocate(&mut self, name: &str) -> Result<OkResult, SqlError> {
+    pub(super) fn run_deallocate(&mut self, name: &str) -> Result<OkResult, SqlError> {
         let id = self.prepared.named(name).ok_or_else(|| unknown_handler(name))?;
         self.close_prepared(id);
         Ok(self.env.ok())

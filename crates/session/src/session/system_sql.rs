@@ -10,7 +10,34 @@ use tidewater_statement::optional;
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError};
 
 use crate::database::Database;
-use crate::session::Session;
+use crate::session::{Session, SessionOptions};
+
+impl Database {
+    /// A session of the system itself: nobody's rights, everything allowed.
+    pub(crate) fn internal_session(self: &Arc<Self>) -> Result<Session, SqlError> {
+        let session = self.listed_internal_session()?;
+        self.processes.remove(session.id());
+        Ok(session)
+    }
+
+    /// The same in the process list, where KILL and the end of the database reach it.
+    pub(crate) fn listed_internal_session(self: &Arc<Self>) -> Result<Session, SqlError> {
+        let mut session = Session::new(
+            self.clone(),
+            SessionOptions { user: "system".to_owned(), ..SessionOptions::default() },
+            None,
+        )?;
+        // Its statements are written for these, whatever new sessions of clients begin with.
+        for (name, value) in [("autocommit", "ON"), ("sql_select_limit", "18446744073709551615")] {
+            session.env.vars.set_known(name, value);
+        }
+        // String literals in these statements escape their backslashes.
+        let mode = self.global_variable("sql_mode").unwrap_or_default();
+        let mode: Vec<_> = mode.split(',').filter(|part| *part != "NO_BACKSLASH_ESCAPES").collect();
+        session.env.vars.set_known("sql_mode", &mode.join(","));
+        Ok(session)
+    }
+}
 
 /// Opens the internal sessions of a database, which owns this value.
 pub(crate) struct InternalSessions(pub(crate) Weak<Database>);

@@ -6,14 +6,13 @@ use tidewater_catalog::InfoSchema;
 use tidewater_chunk::Chunk;
 use tidewater_distsql::{CopStats, ReadContext};
 use tidewater_executor::{BoxedOperator, ExecError, TimeSliced, Workers};
-
 use tidewater_expr::EvalContext;
 use tidewater_meter::Span;
 use tidewater_parser::ast::{self, SelectInto, Target};
 use tidewater_planner::{PhysicalPlan, Plan, PlanContext, PlanError};
 use tidewater_rows::{Hooks, LockList};
 use tidewater_sysviews::VirtualRows;
-use tidewater_tuning::{ChosenPlan, PlanInput};
+use tidewater_tuning::PlanInput;
 use tidewater_txn::Snapshot;
 use tidewater_types::{Datum, ErrorCode, Failure, FieldType, Remedy, SqlError, on_heap};
 use tokio::sync::mpsc;
@@ -24,10 +23,11 @@ use crate::dml;
 use crate::error::{SCHEMA_CHANGED, from_exec, from_expr, sql_error, tidb_error};
 use crate::leaves::{Builder, StatementLeaves};
 use crate::metadata_locks::plan_and_lock;
+use crate::planned::{Planned, reads};
 use crate::prepared::Parameter;
 use crate::programs::ProgramSession;
 use crate::query_end::QueryEnd;
-use crate::result::{RecordSet, ResultField, Source, StatementResult};
+use crate::result::{RecordSet, Source, StatementResult};
 use crate::session::Session;
 use crate::transaction::Reads;
 
@@ -38,31 +38,9 @@ const PLANS_MAX: u32 = 32;
 /// Chunks that wait for a slow client.
 const CHUNKS_AHEAD: usize = 4;
 
-/// A planned query and what it needs to run.
-pub(crate) struct Planned {
-    pub(crate) base: tidewater_statement::Planned,
-    pub(crate) fields: Arc<[ResultField]>,
-    pub(crate) fingerprint: u64,
-    pub(crate) watch: Option<Arc<tidewater_tuning::Watch>>,
-}
-
-impl From<ChosenPlan<Arc<[ResultField]>>> for Planned {
-    fn from(chosen: ChosenPlan<Arc<[ResultField]>>) -> Self {
-        Self { base: chosen.planned, fields: chosen.attachment, fingerprint: chosen.fingerprint, watch: None }
-    }
-}
-
-impl std::ops::Deref for Planned {
-    type Target = tidewater_statement::Planned;
-
-    fn deref(&self) -> &Self::Target {
-        &self.base
-    }
-}
-
 impl Session {
     /// SELECT and its relatives.
-    pub(crate) async fn run_query(
+    pub(super) async fn run_query(
         &mut self,
         statement: &ast::Statement,
         sql: Option<&str>,
@@ -112,7 +90,7 @@ impl Session {
     }
 
     /// Plans a query and begins to run it; again if a table changed between the plan and the time that it reads at.
-    pub(crate) async fn run_by_newest_schema(
+    pub(super) async fn run_by_newest_schema(
         &mut self,
         context: &Statement,
         mut plan: impl FnMut(&mut Self, &Statement) -> Result<Planned, SqlError>,
@@ -165,7 +143,7 @@ impl Session {
     }
 
     /// The plan of a statement that reads or writes rows: one from the cache, or a new one.
-    pub(crate) fn plan_statement(
+    pub(super) fn plan_statement(
         &mut self,
         statement: &ast::Statement,
         context: &Statement,
@@ -215,7 +193,7 @@ impl Session {
     }
 
     /// Plans with the session's settings.
-    pub(crate) fn with_plan_context<T>(
+    pub(super) fn with_plan_context<T>(
         &self,
         schema: &InfoSchema,
         statement: &Statement,
@@ -229,7 +207,7 @@ impl Session {
     }
 
     /// Runs a planned query. Locking reads run to their end here; all others stream.
-    pub(crate) async fn run_planned(
+    pub(super) async fn run_planned(
         &mut self,
         planned: &Planned,
         context: &Statement,
@@ -301,7 +279,7 @@ impl Session {
     }
 
     /// The builder of a statement's operators.
-    pub(crate) fn builder(
+    pub(super) fn builder(
         &self,
         plan: &Plan,
         snapshot: Snapshot,
@@ -311,7 +289,7 @@ impl Session {
         self.builder_with(plan, snapshot, schema, &context.eval, context.uses_result_cache, Hooks::default())
     }
 
-    pub(crate) fn builder_with(
+    pub(super) fn builder_with(
         &self,
         plan: &Plan,
         snapshot: Snapshot,
@@ -365,7 +343,7 @@ impl Session {
     }
 
     /// The value of an expression, as `SELECT expr` gives it.
-    pub(crate) async fn evaluate(&mut self, expr: &ast::Expr) -> Result<(Datum, FieldType), SqlError> {
+    pub(super) async fn evaluate(&mut self, expr: &ast::Expr) -> Result<(Datum, FieldType), SqlError> {
         // A constant is what it is, also where the time that was asked for is gone.
         if !matches!(expr, ast::Expr::Literal(_)) {
             self.transaction.choose_stale_read(&mut self.env).await?;
@@ -377,7 +355,7 @@ impl Session {
     }
 
     /// The one value of `SELECT expr`.
-    pub(crate) async fn value_of(
+    pub(super) async fn value_of(
         &mut self,
         statement: &ast::Statement,
         arguments: Arguments,
@@ -464,29 +442,6 @@ async fn drive(mut operator: BoxedOperator, sender: mpsc::Sender<Result<Option<C
     let _ = sender.send(result.map(|()| None).map_err(from_exec)).await;
 }
 
-pub(crate) fn result_fields(plan: &Plan) -> Arc<[ResultField]> {
-    plan.output
-        .iter()
-        .map(|column| ResultField {
-            db: column.db.to_string(),
-            table: column.table.to_string(),
-            org_table: column.org_table.to_string(),
-            name: column.name.to_string(),
-            org_name: column.org_name.to_string(),
-            field_type: column.field_type.clone(),
-        })
-        .collect()
-}
-
-/// What a plan reads of stored tables.
-pub(crate) fn reads(plan: &Plan) -> Reads {
-    match plan.traits.stored_tables.as_slice() {
-        [] => Reads::Nothing,
-        _ if plan.traits.reads_one_key => Reads::OneKey,
-        _ => Reads::Rows,
-    }
-}
-
 /// Whether a query asks when the transaction began, which it then has to do.
 fn asks_for_start(statement: &ast::Statement) -> bool {
     let ast::Statement::Query(query) = statement else { return false };
@@ -498,7 +453,7 @@ fn asks_for_start(statement: &ast::Statement) -> bool {
 }
 
 /// Whether FOUND_ROWS() is to tell how many rows there were without LIMIT.
-pub(crate) fn counts_found_rows(query: &ast::Query) -> bool {
+fn counts_found_rows(query: &ast::Query) -> bool {
     if query.into.is_some() || query.limit.is_none() {
         return false;
     }

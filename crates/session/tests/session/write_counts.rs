@@ -1,0 +1,51 @@
+//! Each changed row is counted once, whichever statement, trigger or function changes it.
+
+use tidewater_session::Session;
+
+use crate::harness::{Answer, Regions, open, root, run};
+
+const TABLES: &str = "CREATE DATABASE counts; USE counts;
+    CREATE TABLE t (id INT PRIMARY KEY, n INT);
+    CREATE TABLE log (id INT);
+    CREATE TRIGGER audit AFTER UPDATE ON t FOR EACH ROW INSERT INTO log VALUES (NEW.id);
+    CREATE FUNCTION logged(id INT) RETURNS INT BEGIN INSERT INTO log VALUES (id); RETURN id; END";
+
+/// The rows inserted, updated and deleted in `log` and in `t`.
+async fn counts(session: &mut Session) -> Vec<String> {
+    let sql = "SELECT count_insert, count_update, count_delete
+               FROM performance_schema.table_io_waits_summary_by_table
+               WHERE object_schema = 'counts' ORDER BY object_name";
+    let Answer::Rows(rows) = run(session, sql).await.unwrap() else { panic!("expected rows") };
+    rows.iter().map(|row| row.join(" ")).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn nested_writes_count_once() {
+    let mut session = root(&open(Regions::One).await);
+    run(&mut session, TABLES).await.unwrap();
+    for (sql, expected) in [
+        ("INSERT INTO t VALUES (1, 0), (2, 0)", ["0 0 0", "2 0 0"]),
+        ("UPDATE t SET n = 1", ["2 0 0", "2 2 0"]),
+        ("SELECT logged(id) FROM t", ["4 0 0", "2 2 0"]),
+        ("SELECT logged(id) FROM t FOR UPDATE", ["6 0 0", "2 2 0"]),
+        ("BEGIN; REPLACE INTO t VALUES (1, logged(7)); COMMIT", ["7 0 0", "3 2 1"]),
+    ] {
+        run(&mut session, sql).await.unwrap();
+        assert_eq!(counts(&mut session).await, expected, "{sql}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_statement_counts_once() {
+    let database = open(Regions::One).await;
+    let (mut holder, mut waiter) = (root(&database), root(&database));
+    run(&mut holder, TABLES).await.unwrap();
+    run(&mut holder, "INSERT INTO t VALUES (1, 0); BEGIN; UPDATE t SET n = 1").await.unwrap();
+    let update = run(&mut waiter, "UPDATE counts.t SET n = n + 1");
+    let commit = async {
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        run(&mut holder, "COMMIT").await
+    };
+    tokio::try_join!(update, commit).unwrap();
+    assert_eq!(counts(&mut holder).await, ["2 0 0", "1 2 0"]);
+}

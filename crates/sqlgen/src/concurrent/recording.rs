@@ -215,11 +215,18 @@ impl<C: Connection> Recorder<'_, C> {
             && !self.monitor.run(WEIGHTED_WAITS).await.map_err(Stop::MonitorFailed)?.is_empty();
         // A timeout means that `performance_schema` did not attribute a wait to its client.
         let has_failed = event.has_error(TABLE_DEFINITION_CHANGED) || event.has_error(LOCK_WAIT_TIMEOUT);
-        if modes.iter().any(is_gap) || may_overtake || has_failed {
+        let has_gap_deadlock = event.has_error(DEADLOCK) && self.last_deadlock_involved_gap().await?;
+        if modes.iter().any(is_gap) || has_gap_deadlock || may_overtake || has_failed {
             return Err(Stop::IntendedDifference);
         }
         self.events.push(event);
         Ok(modes)
+    }
+
+    /// A wait that closes a cycle ends at once, so only InnoDB's report of the deadlock shows it.
+    async fn last_deadlock_involved_gap(&mut self) -> Result<bool, Stop> {
+        let status = self.monitor.run("SHOW ENGINE INNODB STATUS").await.map_err(Stop::MonitorFailed)?;
+        Ok(status.iter().flatten().flatten().any(|text| reports_gap_wait(text, &self.ids)))
     }
 
     async fn requested_modes(&mut self) -> Result<Vec<String>, Stop> {
@@ -231,6 +238,13 @@ impl<C: Connection> Recorder<'_, C> {
         let mode = |client: usize| waits.iter().find(|row| row[0] == self.ids[client])?[1].clone();
         Ok(busy.into_iter().filter_map(mode).collect())
     }
+}
+
+/// The report outlives its schedule, so it counts only if it names one of these connections.
+fn reports_gap_wait(status: &str, connections: &[Option<String>]) -> bool {
+    let Some((report, _)) = status.split_once("WE ROLL BACK TRANSACTION") else { return false };
+    report.contains("insert intention waiting")
+        && connections.iter().flatten().any(|id| report.contains(&format!("MySQL thread id {id},")))
 }
 
 #[cfg(test)]
@@ -250,6 +264,19 @@ mod tests {
         async fn run_prepared(&mut self, sql: &str, _: &[Value]) -> Outcome {
             self.run(sql).await
         }
+    }
+
+    #[test]
+    fn only_gap_deadlocks_of_the_schedule_are_excluded() {
+        let is_excluded = |id, lock| {
+            let status = format!(
+                "MySQL thread id {id}, ...\nlock_mode X {lock} waiting\n*** WE ROLL BACK TRANSACTION (2)"
+            );
+            reports_gap_wait(&status, &[Some("12".to_owned())])
+        };
+        assert!(is_excluded(12, "insert intention"));
+        assert!(!is_excluded(12, "locks rec but not gap"));
+        assert!(!is_excluded(120, "insert intention"));
     }
 
     #[tokio::test(start_paused = true)]

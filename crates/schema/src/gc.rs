@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use tidewater_codec::{Key, StartTs, TimeStamp};
+use tidewater_ddl::{DeleteRange, StagedTable};
 use tidewater_statement::Services;
 use tidewater_statement::error::{from_ddl, from_txn};
 use tidewater_sysvars::duration_secs;
@@ -45,31 +46,33 @@ pub fn gc_interval(services: &Services) -> Duration {
 }
 
 /// Runs one round unless `tidb_gc_enable` is off. One node of a cluster is enough.
-pub async fn collect_garbage(services: &Services) -> Result<(), SqlError> {
+///
+/// Returns the ranges of dropped tables and indexes that were removed.
+pub async fn collect_garbage(services: &Services) -> Result<Vec<DeleteRange>, SqlError> {
     if !services.variables.is_on("tidb_gc_enable") {
-        return Ok(());
+        return Ok(Vec::new());
     }
     let started = Instant::now();
     let collected = round(services).await;
     metrics::histogram!("tidewater_gc_round_seconds").record(started.elapsed());
     let result = if collected.is_ok() { "ok" } else { "error" };
     metrics::counter!("tidewater_gc_rounds_total", "result" => result).increment(1);
-    let safe_point_secs = collected?.0.physical_ms() as f64 / 1e3;
-    metrics::gauge!("tidewater_gc_safe_point_timestamp_seconds").set(safe_point_secs);
-    Ok(())
+    collected
 }
 
 /// One round: everything older than `tidb_gc_life_time` that no running transaction on any node needs.
-async fn round(services: &Services) -> Result<StartTs, SqlError> {
+async fn round(services: &Services) -> Result<Vec<DeleteRange>, SqlError> {
     let life_secs =
         services.global_variable("tidb_gc_life_time").and_then(|text| duration_secs(&text)).unwrap_or(600);
     let now = services.client.current_timestamp().await.map_err(|error| from_txn(&error))?;
     let wanted = StartTs(TimeStamp::compose(now.physical_ms().saturating_sub(life_secs * 1000), 0));
     let safe_point = services.client.collect_garbage(wanted).await.map_err(|error| from_txn(&error))?;
-    tidewater_ddl::StagedTable::discard_abandoned(&services.ddl).await.map_err(from_ddl)?;
+    metrics::gauge!("tidewater_gc_safe_point_timestamp_seconds").set(safe_point.0.physical_ms() as f64 / 1e3);
+    StagedTable::discard_abandoned(&services.ddl).await.map_err(from_ddl)?;
+    let mut destroyed = Vec::new();
     // What was dropped as of the safe point: nobody reads as of then any more.
     for (key, range) in services.ddl.dropped_at(safe_point).await.map_err(from_ddl)? {
-        let doomed = Key::new(range.start)..Key::new(range.end);
+        let doomed = Key::new(range.start.clone())..Key::new(range.end.clone());
         services.client.destroy_range(doomed).await.map_err(|error| from_txn(&error))?;
         services
             .ddl
@@ -80,6 +83,7 @@ async fn round(services: &Services) -> Result<StartTs, SqlError> {
             .await
             .map_err(from_ddl)?;
         metrics::counter!("tidewater_gc_ranges_destroyed_total").increment(1);
+        destroyed.push(range);
     }
-    Ok(safe_point)
+    Ok(destroyed)
 }

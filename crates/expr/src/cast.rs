@@ -160,7 +160,8 @@ pub fn to_f64(value: &Datum, from: &FieldType, ctx: &EvalContext) -> Result<f64,
         Datum::Decimal(v) => v.to_f64(),
         Datum::Bytes(v) => {
             let read = number::parse_f64(v);
-            if read.truncated || read.overflow {
+            // Unlike other numeric types, DOUBLE accepts a blank string as zero.
+            if (read.truncated && !v.trim_ascii().is_empty()) || read.overflow {
                 ctx.truncated("DOUBLE", v)?;
             }
             read.value

@@ -269,11 +269,20 @@ fn convert_generally(
     }
     if let Some(problem) = stored.problem {
         if ctx.strict {
-            return Err(problem);
+            return Err(as_error(problem, &source, to));
         }
         ctx.warnings.push(as_warning(problem, to).to_sql_error(&ctx.column, ctx.row).into());
     }
     Ok(stored.value)
+}
+
+/// A strict statement reports some problems as incorrect values.
+fn as_error(problem: ConvertError, source: &Source<'_>, to: &FieldType) -> ConvertError {
+    match (problem, to.code) {
+        (ConvertError::Truncated, TypeCode::NewDecimal) => source.incorrect(ValueKind::Decimal),
+        (ConvertError::OutOfRange, TypeCode::Duration) => source.incorrect(ValueKind::Time),
+        (other, _) => other,
+    }
 }
 
 /// What is an error "too long" for a strict statement is a warning "truncated" (or out of range) for others.

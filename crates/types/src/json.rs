@@ -362,6 +362,12 @@ impl<'a> JsonRef<'a> {
         self.depth_below(0)
     }
 
+    /// Whether arrays and objects are nested more than `levels` deep. Scalars do not count.
+    pub fn is_nested_beyond(self, levels: usize) -> bool {
+        self.is_container()
+            && (levels == 0 || self.children().any(|child| child.is_nested_beyond(levels - 1)))
+    }
+
     fn depth_below(self, above: usize) -> usize {
         if above > JSON_DEPTH_MAX {
             return 1;

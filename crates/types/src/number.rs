@@ -177,8 +177,21 @@ pub(crate) fn fitted_f64(value: f64, width: usize) -> Option<String> {
     let roundings = (0..=f64::DIGITS as usize)
         .rev()
         .filter_map(|digits| format!("{value:.digits$e}").parse::<f64>().ok());
-    let notations = |rounded: f64| [rounded.to_string(), format!("{rounded:e}")];
-    roundings.filter(|rounded| rounded.is_finite()).flat_map(notations).find(|text| text.len() <= width)
+    let fits = |rounded: f64| {
+        // MySQL reserves room for the point of a mantissa even if rounding removes its fraction.
+        let reserved = usize::from(rounded != value && !format!("{rounded:e}").contains('.'));
+        [(rounded.to_string(), 0), (format!("{rounded:e}"), reserved)]
+            .into_iter()
+            .find_map(|(text, reserved)| (text.len() + reserved <= width).then_some(text))
+    };
+    roundings.filter(|rounded| rounded.is_finite()).find_map(fits).or_else(|| {
+        // Where no exponent fits, a fraction may lose all of its digits.
+        let decimals = width.checked_sub(2 + usize::from(value < 0.0)).filter(|decimals| *decimals < 2)?;
+        let rounded: f64 = format!("{value:.decimals$}").parse().ok()?;
+        (0.001..1.0)
+            .contains(&value.abs())
+            .then(|| if rounded == 0.0 { "0".to_owned() } else { rounded.to_string() })
+    })
 }
 
 /// Appends a FLOAT as MySQL prints it: six digits, as `FLT_DIG` promises.

@@ -308,7 +308,7 @@ fn array(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
 
 /// A document put together of others may be nested too deep.
 fn made(json: Json) -> Result<Datum, ExprError> {
-    if json.as_ref().depth() > JSON_DEPTH_MAX {
+    if json.as_ref().is_nested_beyond(JSON_DEPTH_MAX) {
         Err(JsonError::TooDeep.into())
     } else {
         Ok(Datum::Json(json))

@@ -299,7 +299,9 @@ fn addtime(call: &CallContext<'_>, args: &[Datum], sign: i64) -> Result<Datum, E
     Ok(match moment(call, &args[0], 0)? {
         None => Datum::Null,
         Some(Moment::Time(time)) => {
-            let Some(sum) = time.add_duration(Duration::from_micros_clamped(by)) else {
+            let Some(sum) =
+                normalized(time).and_then(|time| time.add_duration(Duration::from_micros_clamped(by)))
+            else {
                 return overflow(call);
             };
             if text {
@@ -321,6 +323,17 @@ fn addtime(call: &CallContext<'_>, args: &[Datum], sign: i64) -> Result<Datum, E
             }
         }
     })
+}
+
+/// ADDTIME() reads month 0 as the December before, and day 0 as the last day of the month before.
+fn normalized(time: Time) -> Option<Time> {
+    if time.month() > 0 && time.day() > 0 {
+        return Some(time);
+    }
+    let (year, month) =
+        if time.month() == 0 { (time.year().checked_sub(1)?, 12) } else { (time.year(), time.month()) };
+    let days = Time::from_date(year, month, 1)?.day_number() + i64::from(time.day()) - 1;
+    Time::from_day_number(days)?.with_time_of_day(time.time_of_day())
 }
 
 fn infer_maketime(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {

@@ -92,6 +92,9 @@ pub(super) fn to_bit(source: &Source<'_>, to: &FieldType) -> Stored {
     };
     match value {
         Some(value) if value <= max => Stored::exact(Datum::UInt(value)),
+        None if matches!(source.value, Datum::Decimal(_)) => {
+            Stored::wrong(Datum::UInt(max), ConvertError::OutOfRange)
+        }
         _ => Stored::wrong(Datum::UInt(max), ConvertError::DataTooLong),
     }
 }

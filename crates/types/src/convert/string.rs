@@ -59,7 +59,7 @@ fn in_charset(source: &Source<'_>, to: Charset) -> (Vec<u8>, Option<String>) {
     }
     let Err(valid) = to.accepts(&bytes) else { return (bytes, None) };
     let wrong = shown_bytes(&bytes[valid..]);
-    if std::str::from_utf8(&bytes).is_ok() {
+    if from != Some(Charset::Binary) && std::str::from_utf8(&bytes).is_ok() {
         return (to.without_unknown(&bytes).into_owned(), Some(wrong));
     }
     bytes.truncate(valid);

@@ -101,7 +101,7 @@ fn decimals() {
     check("12.345", &price, "12.35", "12.35");
     check("1000", &price, OUT_OF_RANGE, "999.99");
     check("-1000", &price, OUT_OF_RANGE, "-999.99");
-    check("12x", &price, TRUNCATED, "12.00");
+    check("12x", &price, "Incorrect decimal value: '12x' for column 'c' at row 1", "12.00");
     check("x", &price, "Incorrect decimal value: 'x' for column 'c' at row 1", "0.00");
     check(0.125, &price, "0.13", "0.13");
     check(f64::INFINITY, &price, OUT_OF_RANGE, "999.99");
@@ -247,11 +247,11 @@ fn timestamps() {
 fn durations() {
     let clock = FieldType::duration(0);
     check("10:11:12.6", &clock, "10:11:13", "10:11:13");
-    check("900:00:00", &clock, OUT_OF_RANGE, "838:59:59");
+    check("900:00:00", &clock, "Incorrect time value: '900:00:00' for column 'c' at row 1", "838:59:59");
     check("x", &clock, "Incorrect time value: 'x' for column 'c' at row 1", "00:00:00");
     check("10:11:12x", &clock, TRUNCATED, "10:11:12");
     check(101_112, &clock, "10:11:12", "10:11:12");
-    check(-9_000_000, &clock, OUT_OF_RANGE, "-838:59:59");
+    check(-9_000_000, &clock, "Incorrect time value: '-9000000' for column 'c' at row 1", "-838:59:59");
     check(99, &clock, "Incorrect time value: '99' for column 'c' at row 1", "00:00:00");
     check(time("2020-01-02 03:04:05"), &clock, "03:04:05", "03:04:05");
 }

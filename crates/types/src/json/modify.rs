@@ -162,7 +162,16 @@ impl JsonValue {
     }
 
     fn check_depth(&self) -> Result<(), JsonError> {
-        if self.depth() > super::JSON_DEPTH_MAX { Err(JsonError::TooDeep) } else { Ok(()) }
+        if self.nesting() > super::JSON_DEPTH_MAX { Err(JsonError::TooDeep) } else { Ok(()) }
+    }
+
+    /// The depth without scalars, which do not count towards the limit.
+    fn nesting(&self) -> usize {
+        match self {
+            Self::Array(elements) => 1 + elements.iter().map(Self::nesting).max().unwrap_or(0),
+            Self::Object(members) => 1 + members.values().map(Self::nesting).max().unwrap_or(0),
+            _ => 0,
+        }
     }
 }
 

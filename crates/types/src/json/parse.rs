@@ -28,7 +28,7 @@ struct Parser<'a> {
 
 impl Parser<'_> {
     fn value(&mut self, depth: usize) -> Result<JsonValue, JsonError> {
-        if depth > JSON_DEPTH_MAX {
+        if depth > JSON_DEPTH_MAX && matches!(self.peek(), Some(b'{' | b'[')) {
             return Err(JsonError::TooDeep);
         }
         match self.peek() {

@@ -111,7 +111,8 @@ impl<'s> Owner<'s> {
 
     /// Returns TiDB's `KEY_INFO` of a raw key.
     pub(crate) fn key_info(&self, key: &[u8]) -> String {
-        let mut info = json!({ "db_name": self.database, "table_id": self.table.id.0, "table_name": self.table.name.as_str() });
+        let (id, name) = (self.table.id.0, self.table.name.as_str());
+        let mut info = json!({ "db_name": self.database, "table_id": id, "table_name": name });
         if let Some(partition) = self.partition() {
             info["partition_id"] = json!(partition.id.0);
             info["partition_name"] = json!(partition.name.as_str());

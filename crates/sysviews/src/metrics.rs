@@ -1,21 +1,14 @@
-//! The recent metrics and load of the processes that run SQL nodes.
+//! The recent metrics of the processes that run SQL nodes.
 
 use futures::{StreamExt, stream};
-use tidewater_telemetry::{METRICS, Metric, MetricKind, Overview, history};
+use tidewater_telemetry::{METRICS, Metric, MetricKind, history};
 use tidewater_types::Datum;
 
-use crate::cells::{double, text, unsigned};
+use crate::cells::{double, text};
 use crate::table::columns;
 use crate::view::View;
 use crate::{
     Batches, Column, Columns, INFORMATION_SCHEMA, METRICS_SCHEMA, Privilege, Row, Rows, Source, VirtualTable,
-};
-
-const LOAD_HISTORY: Columns = columns! {
-    TIME: DateTime,
-    INTERVAL_SECONDS STATEMENTS_PER_SECOND ERRORS_PER_SECOND LATENCY_P50_SECONDS LATENCY_P99_SECONDS: Double,
-    CONNECTIONS: UInt, CPU_CORES_USED CPU_CORES: Double,
-    MEMORY_BYTES MEMORY_LIMIT_BYTES DISK_USED_BYTES DISK_AVAILABLE_BYTES: UInt,
 };
 
 const METRICS_HISTORY: Columns = columns! {
@@ -31,7 +24,6 @@ pub(crate) fn tables() -> Vec<VirtualTable> {
         VirtualTable::new(INFORMATION_SCHEMA, name, columns, rows).requiring(Privilege::Process)
     };
     vec![
-        table("LOAD_HISTORY", LOAD_HISTORY, Rows::computed(load)).with_cluster_form(),
         table("METRICS_HISTORY", METRICS_HISTORY, Rows::streamed(points)).across_nodes(),
         table("METRICS_TABLES", METRICS_TABLES, Rows::computed(definitions)).requiring(Privilege::None),
     ]
@@ -57,25 +49,9 @@ pub(crate) fn views() -> impl Iterator<Item = View> {
     })
 }
 
-fn since(source: &Source) -> i64 {
+/// Returns the lower bound of the column `TIME`.
+pub(crate) fn since(source: &Source) -> i64 {
     (*source.filter.time_range("TIME").start()).max(0)
-}
-
-fn load(source: &Source) -> Vec<Row> {
-    let row = |load: Overview| {
-        let mut row = vec![source.time(load.time_micros)];
-        row.extend(
-            [load.interval_seconds, load.statements_per_second, load.errors_per_second].map(Datum::Double),
-        );
-        row.extend([load.latency_p50_seconds, load.latency_p99_seconds].map(double));
-        row.extend([Datum::UInt(load.connections), double(load.cpu_cores_used), double(load.cpu_cores)]);
-        row.extend(
-            [load.memory_bytes, load.memory_limit_bytes, load.disk_used_bytes, load.disk_available_bytes]
-                .map(unsigned),
-        );
-        row
-    };
-    history().overview(since(source)).into_iter().map(row).collect()
 }
 
 fn points(source: Source) -> Batches {

@@ -36,6 +36,7 @@ pub(crate) enum Request {
     Processes,
     MetadataLocks,
     Log,
+    Load { since_micros: i64 },
     Digests(BTreeSet<u64>),
     Rows(Box<RowsRequest>),
 }
@@ -182,6 +183,7 @@ impl SqlPeerService for Handler {
             return Err(PeerError::Unsupported);
         }
         let response = match request {
+            Request::Load { since_micros } => encode(&tidewater_telemetry::history().overview(since_micros)),
             Request::Log => encode(&tidewater_telemetry::recent_logs()),
             Request::Processes => encode_sessions(&node, STATEMENT_CHARS),
             Request::MetadataLocks => encode(&node.locks.report()),
@@ -196,7 +198,7 @@ pub(crate) fn respond_through_store(node: &Node, request: &str) -> Option<String
     match decode(request.as_bytes()).ok()? {
         Request::Processes => Some(encode_sessions(node, STORED_STATEMENT_CHARS)),
         Request::MetadataLocks => Some(encode(&node.locks.report())),
-        Request::Log | Request::Digests(_) | Request::Rows(_) => None,
+        Request::Log | Request::Load { .. } | Request::Digests(_) | Request::Rows(_) => None,
     }
 }
 

@@ -20,7 +20,7 @@ const FAMILIES: &[fn() -> Vec<VirtualTable>] = &[
     crate::jobs::tables,
     crate::metrics::tables,
     crate::key_traffic::tables,
-    crate::log::tables,
+    crate::processes::tables,
     crate::mysql::tables,
     crate::empty::tables,
 ];

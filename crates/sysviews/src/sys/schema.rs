@@ -76,8 +76,8 @@ pub(super) const VIEWS: &[Definition] = &[
             (
                 "sql_drop_index",
                 Text,
-                "CONCAT('ALTER TABLE `', REPLACE(r.table_schema, '`', '``'), '`.`', REPLACE(r.table_name, \
-                     '`', '``'), '` DROP INDEX `', REPLACE(r.index_name, '`', '``'), '`')",
+                "CONCAT('ALTER TABLE `', REPLACE(r.table_schema, '`', '``'), '`.`', \
+                   REPLACE(r.table_name, '`', '``'), '` DROP INDEX `', REPLACE(r.index_name, '`', '``'), '`')",
             ),
         ]],
         from: &[
@@ -106,10 +106,11 @@ pub(super) const VIEWS: &[Definition] = &[
             ("auto_increment_ratio", Ratio, "t.auto_increment / (c.unsigned_max >> c.is_signed)"),
         ]],
         from: &[
-            "(SELECT table_schema, table_name, column_name, data_type, column_type, column_type NOT LIKE \
-             '%unsigned%' AS is_signed, ~0 >> CASE data_type WHEN 'tinyint' THEN 56 WHEN 'smallint' THEN 48 WHEN \
-             'mediumint' THEN 40 WHEN 'int' THEN 32 WHEN 'bigint' THEN 0 END AS unsigned_max FROM \
-             information_schema.columns WHERE extra LIKE 'auto_increment%') c",
+            "(SELECT table_schema, table_name, column_name, data_type, column_type, column_type NOT LIKE '%unsigned%' AS is_signed, \
+               ~0 >> CASE data_type WHEN 'tinyint' THEN 56 WHEN 'smallint' THEN 48 \
+               WHEN 'mediumint' THEN 40 WHEN 'int' THEN 32 WHEN 'bigint' THEN 0 END AS unsigned_max \
+             FROM information_schema.columns \
+             WHERE extra LIKE 'auto_increment%') c",
             "JOIN information_schema.tables t USING (table_schema, table_name)",
             "WHERE t.table_type = 'BASE TABLE' AND c.table_schema <> 'mysql'",
             "ORDER BY auto_increment_ratio DESC, max_value",
@@ -120,8 +121,9 @@ pub(super) const VIEWS: &[Definition] = &[
         columns: &[&[("db", Text, "o.db"), ("object_type", Text, "o.kind"), ("count", Count, "COUNT(*)")]],
         from: &[
             "(SELECT table_schema AS db, table_type AS kind FROM information_schema.tables",
-            "UNION ALL SELECT table_schema, CONCAT('INDEX (', index_type, ')') FROM \
-             information_schema.statistics WHERE seq_in_index = 1",
+            "UNION ALL SELECT table_schema, CONCAT('INDEX (', index_type, ')') \
+             FROM information_schema.statistics \
+             WHERE seq_in_index = 1",
             "UNION ALL SELECT routine_schema, routine_type FROM information_schema.routines",
             "UNION ALL SELECT trigger_schema, 'TRIGGER' FROM information_schema.triggers",
             "UNION ALL SELECT event_schema, 'EVENT' FROM information_schema.events) o",
@@ -147,10 +149,13 @@ const INDEX_USAGE: &str = "performance_schema.table_io_waits_summary_by_index_us
 
 /// The ordinary indexes. Partial, expression, spatial and full-text indexes cannot be compared by their columns.
 const INDEXES: &str = "\
-     (SELECT table_schema, table_name, index_name, MAX(non_unique) AS non_unique, MAX(sub_part IS NOT NULL) AS \
-     has_prefix, MAX(is_visible) AS is_visible, GROUP_CONCAT(column_name ORDER BY seq_in_index) AS names, \
-     GROUP_CONCAT(QUOTE(column_name), `collation` ORDER BY seq_in_index) AS parts FROM \
-     information_schema.statistics WHERE index_type = 'BTREE' AND table_schema <> 'mysql' AND (table_schema, \
-     table_name, index_name) NOT IN (SELECT table_schema, table_name, key_name FROM \
-     information_schema.tidb_indexes WHERE `predicate` IS NOT NULL) GROUP BY table_schema, table_name, \
-     index_name HAVING COUNT(column_name) = COUNT(*))";
+    (SELECT table_schema, table_name, index_name, MAX(non_unique) AS non_unique, \
+      MAX(sub_part IS NOT NULL) AS has_prefix, MAX(is_visible) AS is_visible, GROUP_CONCAT(column_name \
+    ORDER BY seq_in_index) AS names, GROUP_CONCAT(QUOTE(column_name), `collation` \
+    ORDER BY seq_in_index) AS parts \
+    FROM information_schema.statistics \
+    WHERE index_type = 'BTREE' AND table_schema <> 'mysql' \
+    AND (table_schema, table_name, index_name) NOT IN (SELECT table_schema, table_name, key_name \
+    FROM information_schema.tidb_indexes \
+    WHERE `predicate` IS NOT NULL) \
+    GROUP BY table_schema, table_name, index_name HAVING COUNT(column_name) = COUNT(*))";

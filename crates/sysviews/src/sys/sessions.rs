@@ -15,8 +15,7 @@ pub(super) const VIEWS: &[Definition] = &[
             (
                 "locked_table",
                 Text,
-                "CONCAT('`', REPLACE(l.object_schema, '`', '``'), '`.`', REPLACE(l.object_name, '`', '``'), \
-                     '`')",
+                "CONCAT('`', REPLACE(l.object_schema, '`', '``'), '`.`', REPLACE(l.object_name, '`', '``'), '`')",
             ),
             ("locked_table_schema", Text, "l.object_schema"),
             ("locked_table_name", Text, "l.object_name"),
@@ -218,16 +217,22 @@ const STATEMENTS: Items = &[
 ];
 
 const PROCESSES: &str = "\
-     performance_schema.threads t LEFT JOIN performance_schema.events_statements_current s ON s.thread_id = \
-     t.thread_id LEFT JOIN performance_schema.events_transactions_current x ON x.thread_id = t.thread_id LEFT \
-     JOIN (SELECT processlist_id, MAX(IF(attr_name = '_pid', attr_value, NULL)) AS pid, MAX(IF(attr_name = \
-     'program_name', attr_value, NULL)) AS program FROM performance_schema.session_connect_attrs GROUP BY \
-     processlist_id) a ON a.processlist_id = t.thread_id ORDER BY t.processlist_time DESC";
+    performance_schema.threads t \
+    LEFT JOIN performance_schema.events_statements_current s ON s.thread_id = t.thread_id \
+    LEFT JOIN performance_schema.events_transactions_current x ON x.thread_id = t.thread_id \
+    LEFT JOIN (SELECT processlist_id, MAX(IF(attr_name = '_pid', attr_value, NULL)) AS pid, \
+      MAX(IF(attr_name = 'program_name', attr_value, NULL)) AS program \
+    FROM performance_schema.session_connect_attrs \
+    GROUP BY processlist_id) a ON a.processlist_id = t.thread_id \
+    ORDER BY t.processlist_time DESC";
 
 const BY_ACCOUNT: &str = "\
-     performance_schema.events_statements_summary_by_account_by_event_name s WHERE s.count_star > 0";
+    performance_schema.events_statements_summary_by_account_by_event_name s \
+    WHERE s.count_star > 0";
 
 const ACCOUNTS: &str = "\
-     (SELECT `user`, `host`, count_star AS total, sum_timer_wait AS latency, sum_no_index_used AS scans, 0 AS \
-     connections FROM performance_schema.events_statements_summary_by_account_by_event_name UNION ALL SELECT \
-     `user`, `host`, 0, 0, 0, current_connections FROM performance_schema.accounts) s";
+    (SELECT `user`, `host`, count_star AS total, sum_timer_wait AS latency, sum_no_index_used AS scans, \
+      0 AS connections \
+    FROM performance_schema.events_statements_summary_by_account_by_event_name \
+    UNION ALL SELECT `user`, `host`, 0, 0, 0, current_connections \
+    FROM performance_schema.accounts) s";

@@ -274,7 +274,8 @@ impl Written<'_> {
         names: &[CiName],
     ) -> Option<Vec<(&'r Datum, &'r FieldType)>> {
         let (row, columns) = (row?, offsets(self.table, names)?);
-        let stays = matches!((&self.before, &self.after), (Some(old), Some(new)) if columns.iter().all(|at| old[*at] == new[*at]));
+        let both = self.before.as_ref().zip(self.after.as_ref());
+        let stays = both.is_some_and(|(old, new)| columns.iter().all(|at| old[*at] == new[*at]));
         let value = |at: usize| {
             (!stays && !row[at].is_null()).then(|| (&row[at], &self.table.columns[at].field_type))
         };

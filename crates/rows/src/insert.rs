@@ -26,7 +26,8 @@ use crate::writer::{Change, RowWriter};
 
 /// Rows whose keys are looked up together.
 const LOOKUP_ROWS: usize = 1024;
-const NOT_EXPLICITLY: &str = "Explicit insertion on auto_random column is disabled. Try to set @@allow_auto_random_explicit_insert = true.";
+const NOT_EXPLICITLY: &str = "Explicit insertion on auto_random column is disabled. \
+                              Try to set @@allow_auto_random_explicit_insert = true.";
 
 /// Everything that inserting into one table needs for one statement.
 pub struct InsertTarget {

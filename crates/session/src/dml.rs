@@ -229,9 +229,9 @@ fn result_of(env: &mut Environment, statement: &ast::Statement, counts: &Counts)
     if env.options.found_rows {
         ok.affected_rows += counts.untouched;
     }
+    let is_single_row = |source: &_| matches!(source, ast::InsertSource::Values(rows) if rows.len() <= 1);
     ok.info = match statement {
-        ast::Statement::Insert(insert) if !matches!(&insert.source, ast::InsertSource::Values(rows) if rows.len() <= 1) =>
-        {
+        ast::Statement::Insert(insert) if !is_single_row(&insert.source) => {
             format!("Records: {}  Duplicates: {}  Warnings: {warnings}", counts.found, counts.duplicates)
         }
         ast::Statement::Update(_) => {

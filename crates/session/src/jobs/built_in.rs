@@ -100,7 +100,13 @@ pub(crate) fn start(database: &Arc<Database>) {
             name: "gc",
             schedule: Schedule::Configured(tidewater_schema::gc_interval),
             scope: Owner,
-            run: |db, _| tidewater_schema::collect_garbage(&db.services).map_ok(drop).boxed(),
+            run: |db, _| {
+                tidewater_schema::collect_garbage(&db.services)
+                    .map_ok(|ranges| {
+                        ranges.into_iter().for_each(|range| db.views.record_deleted_range(range))
+                    })
+                    .boxed()
+            },
         }
         .start(database, here);
     }

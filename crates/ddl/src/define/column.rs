@@ -97,6 +97,7 @@ pub fn build_column(
             }
             ColumnOption::Generated { expr, stored, .. } => {
                 check_generated_options(&definition.options)?;
+                super::generated::check_date_literals(ctx.convert.sql_mode, expr)?;
                 // Not as it was written: that may mean something else in another SQL mode.
                 column.generated_expr = default_text(expr);
                 column.generated_stored = *stored;

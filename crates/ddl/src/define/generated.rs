@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 use tidewater_catalog::TableInfo;
-use tidewater_parser::ast::{ColumnDef, ColumnOption, Expr};
-use tidewater_types::ErrorCode;
+use tidewater_expr::{EvalContext, date_literal, timestamp_literal};
+use tidewater_parser::ast::{ColumnDef, ColumnOption, Expr, Literal};
+use tidewater_types::{ErrorCode, SqlMode, deeper};
 
 use super::check::{is_disallowed, refuse};
 use crate::codes;
@@ -81,6 +82,22 @@ fn check(table: &TableInfo, own: &str, expr: &Expr) -> Result<(), DdlError> {
         _ => {}
     }
     expr.children().into_iter().try_for_each(|child| check(table, own, child))
+}
+
+/// Date literals must be valid in the SQL mode of the defining session. The stored expression is read in any mode.
+pub(super) fn check_date_literals(sql_mode: SqlMode, expr: &Expr) -> Result<(), DdlError> {
+    let eval = || EvalContext { sql_mode, ..EvalContext::default() };
+    let parsed = match expr {
+        Expr::Literal(Literal::Date(text)) => date_literal(text, &eval()),
+        Expr::Literal(Literal::Timestamp(text)) => timestamp_literal(text, &eval()),
+        _ => {
+            return expr
+                .children()
+                .into_iter()
+                .try_for_each(|child| deeper(|| check_date_literals(sql_mode, child)));
+        }
+    };
+    parsed.map(drop).map_err(|error| DdlError::Rejected(error.to_sql_error()))
 }
 
 /// Rejects a node that needs more than one row: an aggregate or a window function.

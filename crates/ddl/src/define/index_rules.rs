@@ -26,6 +26,11 @@ pub(crate) fn fit_index(
     table: &TableInfo,
     definition: &IndexDef,
 ) -> Result<IndexDef, DdlError> {
+    for part in &definition.parts {
+        if let IndexPartKey::Expr(expr) = &part.key {
+            super::generated::check_date_literals(ctx.convert.sql_mode, expr)?;
+        }
+    }
     let mut fitted = definition.clone();
     if let Some(comment) = &mut fitted.options.comment {
         *comment = fit_comment(

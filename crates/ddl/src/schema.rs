@@ -160,11 +160,11 @@ async fn read_all(
     Ok(Arc::new(builder.build(version)))
 }
 
-/// Returns the table or view that occupies a name. Built-in views, such as those of `sys`, yield to stored objects.
+/// Returns the table or view that occupies a name. The built-in ones of `sys` and `mysql` yield to stored objects.
 pub fn user_table<'s>(
     schema: &'s InfoSchema,
     database: &str,
     table: &str,
 ) -> Option<&'s Arc<tidewater_catalog::TableInfo>> {
-    schema.table(database, table).filter(|table| !(table.is_virtual() && table.is_view()))
+    schema.table(database, table).filter(|table| !table.is_virtual())
 }

@@ -9,8 +9,8 @@ use tidewater_types::{ErrorCode, SqlError};
 use crate::maintain::check_indexes;
 use crate::repair_index::{Repair, repair_index};
 
-/// Runs an ADMIN statement, and returns its rows if it has any. ADMIN SHOW DDL and ADMIN SHOW DDL JOBS are system views,
-/// which the caller lists after [`check_admin`].
+/// Runs an ADMIN statement, and returns its rows if it has any. ADMIN SHOW DDL and ADMIN SHOW DDL JOBS are system
+/// views, which the caller lists after [`check_admin`].
 pub async fn run_admin(cx: &StatementContext, admin: &Admin) -> Result<Option<ResultTable>, SqlError> {
     check_admin(&cx.privileges)?;
     match admin {

@@ -4,7 +4,7 @@
 //! database with such a name: its first object creates a stored database, which replaces the built-in one.
 
 use tidewater_accounts::{Rights, is_virtual_database};
-use tidewater_catalog::{DbInfo, TableInfo};
+use tidewater_catalog::DbInfo;
 use tidewater_parser::ast::{self, ObjectName, Statement};
 use tidewater_statement::StatementContext;
 use tidewater_types::{ErrorCode, SqlError, Warning, on_heap};
@@ -16,10 +16,6 @@ use crate::lookup::check_right;
 /// Whether a stored database may replace this one.
 pub(crate) fn is_replaceable(database: &DbInfo) -> bool {
     database.is_virtual && !is_virtual_database(database.name.lower())
-}
-
-pub(crate) fn is_built_in_view(table: &TableInfo) -> bool {
-    table.is_virtual() && table.is_view()
 }
 
 pub(crate) fn warn_kept(cx: &StatementContext, name: &str) {
@@ -63,7 +59,7 @@ pub(crate) async fn prepare_databases(
 
 fn new_names(statement: &Statement) -> Vec<&ObjectName> {
     match statement {
-        Statement::CreateTable(create) => vec![&create.name],
+        Statement::CreateTable(create) if create.scope() != ast::Temporary::Local => vec![&create.name],
         Statement::CreateView(create) if !create.alter => vec![&create.name],
         Statement::CreateSequence(create) => vec![&create.name],
         Statement::CreateProgram(create) => vec![&create.name],

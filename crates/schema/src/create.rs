@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tidewater_accounts::Rights;
 use tidewater_catalog::{ColumnInfo, DbInfo, JobKind, TableInfo};
 use tidewater_ddl::define::{build_table_like, build_table_with};
-use tidewater_ddl::{JobOptions, StagedTable, foreign_keys, user_table};
+use tidewater_ddl::{JobOptions, StagedTable, foreign_keys};
 use tidewater_parser::ast::{self, ObjectName, Temporary};
 use tidewater_statement::error::{from_ddl, sql_error, wrong_object};
 use tidewater_statement::{Planned, StatementContext};
@@ -45,7 +45,9 @@ pub(crate) async fn create_table(
         host.temporary_table(database.name.lower(), &create.name.name).is_some()
     } else {
         check_right(cx, &database, &create.name.name, Rights::CREATE, "CREATE")?;
-        user_table(&schema, database.name.lower(), &create.name.name).is_some()
+        // Dumps create `mysql.slow_log` with IF NOT EXISTS, which must not hide the built-in table.
+        let old = schema.table(database.name.lower(), &create.name.name);
+        old.is_some_and(|old| !old.is_virtual() || (create.if_not_exists && !old.is_view()))
     };
     if exists {
         let message = format!("Table '{}.{}' already exists", database.name, create.name.name.as_str());

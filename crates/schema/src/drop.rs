@@ -11,7 +11,7 @@ use tidewater_statement::StatementContext;
 use tidewater_statement::error::{from_ddl, no_such_table, sql_error, tidb_error, wrong_object};
 use tidewater_types::{ErrorCode, SqlError};
 
-use crate::built_in::{is_built_in_view, warn_kept};
+use crate::built_in::warn_kept;
 use crate::define::{Outcome, Plans};
 use crate::host::SchemaHost;
 use crate::jobs::{new_table_id, run_job_with, run_planned_job};
@@ -115,10 +115,13 @@ fn check_references(cx: &StatementContext, names: &[ObjectName]) -> Result<(), S
     Ok(())
 }
 
-/// Warns if a name is that of a built-in view.
-fn keeps_built_in_view(cx: &StatementContext, host: &dyn SchemaHost, name: &ObjectName) -> bool {
-    let found = cx.known_table(&host.schema(), name).ok().filter(|(_, table)| is_built_in_view(table));
-    found.inspect(|(database, view)| warn_kept(cx, &format!("{database}.{}", view.name))).is_some()
+/// Warns if a name is that of a built-in table or view that a dump may contain.
+fn keeps_built_in(cx: &StatementContext, host: &dyn SchemaHost, name: &ObjectName) -> bool {
+    let found = cx
+        .known_table(&host.schema(), name)
+        .ok()
+        .filter(|(database, table)| table.is_virtual() && !is_virtual_database(database));
+    found.inspect(|(database, table)| warn_kept(cx, &format!("{database}.{}", table.name))).is_some()
 }
 
 /// Finds a table or view and checks that the user may drop it.
@@ -152,7 +155,7 @@ async fn drop_objects(
     sql: &str,
 ) -> Result<Outcome, SqlError> {
     let mut names = names.to_vec();
-    names.retain(|name| !(if_exists && keeps_built_in_view(cx, host, name)));
+    names.retain(|name| !(if_exists && keeps_built_in(cx, host, name)));
     let names = &names[..];
     if cx.vars.hot.foreign_key_checks && !views {
         check_references(cx, names)?;

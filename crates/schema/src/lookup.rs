@@ -10,8 +10,6 @@ use tidewater_statement::error::{no_such_table, unknown_database, wrong_object};
 use tidewater_statement::{StatementContext, convert_context};
 use tidewater_types::{ErrorCode, SqlError};
 
-use crate::built_in::is_built_in_view;
-
 /// Where the server keeps what it needs itself.
 pub(crate) const SYSTEM_DATABASE: &str = "mysql";
 
@@ -76,7 +74,7 @@ pub(crate) fn check_not_system(
     database: &DbInfo,
     table: &TableInfo,
 ) -> Result<(), SqlError> {
-    if is_built_in_view(table) {
+    if table.is_virtual() && table.is_view() {
         return Err(cx.privileges.database_denied(database.name.as_str()));
     }
     if cx.internal || !database.name.matches(SYSTEM_DATABASE) || !is_system_table(table.name.lower()) {

@@ -28,14 +28,28 @@ pin_project_lite::pin_project! {
         future: F,
         // Holds the outer scope during a poll.
         scope: Option<Scope>,
-        is_transparent: bool,
+        mode: Mode,
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Scoped,
+    Transparent,
+    /// The first poll takes the scope, so that it includes the spans that callers wrap around the future.
+    Store,
+}
+
+impl Mode {
+    fn of(scope: Option<&Scope>) -> Self {
+        if scope.is_some() { Self::Scoped } else { Self::Transparent }
     }
 }
 
 impl<F> Metered<F> {
     /// Without a scope, the future runs in that of its caller.
     pub(crate) fn new(future: F, scope: Option<Scope>) -> Self {
-        Self { future, is_transparent: scope.is_none(), scope }
+        Self { future, mode: Mode::of(scope.as_ref()), scope }
     }
 }
 
@@ -44,7 +58,11 @@ impl<F: Future> Future for Metered<F> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         let this = self.project();
-        let _entered = (!*this.is_transparent).then(|| Entered::new(this.scope));
+        if *this.mode == Mode::Store {
+            *this.scope = with_scope(|scope| Scope { is_store: true, ..scope.for_task() });
+            *this.mode = Mode::of(this.scope.as_ref());
+        }
+        let _entered = (*this.mode == Mode::Scoped).then(|| Entered::new(this.scope));
         this.future.poll(cx)
     }
 }
@@ -54,14 +72,14 @@ pub fn inherit<F>(future: F) -> Metered<F> {
     Metered::new(future, with_scope(Scope::for_task))
 }
 
-/// As [`inherit`], but the CPU time is that of a store.
+/// Counts the CPU time of a future as store time of the statement that first polls it.
 pub fn as_store<F>(future: F) -> Metered<F> {
-    Metered::new(future, with_scope(|scope| Scope { is_store: true, ..scope.for_task() }))
+    Metered { future, scope: None, mode: Mode::Store }
 }
 
 /// Runs a future without a current meter.
 pub fn unmetered<F>(future: F) -> Metered<F> {
-    Metered { future, scope: None, is_transparent: false }
+    Metered { future, scope: None, mode: Mode::Scoped }
 }
 
 /// A cheaper [`as_store`] for synchronous work that has just ended and that the caller has timed anyway.

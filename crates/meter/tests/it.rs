@@ -69,7 +69,8 @@ fn spans_form_a_bounded_tree() {
     let meter = Meter::default();
     meter.start_trace(Trace::new(7, 0, 1_000, Destination::Caller));
     let root = meter.span("root");
-    block_on(meter.run(in_span("child", async { (0..20_000).for_each(|_| drop(Span::start("leaf"))) })));
+    let leaves = async { (0..20_000).for_each(|_| drop(Span::start("leaf"))) };
+    block_on(meter.run(async { in_span("child", as_store(leaves)).await }));
     drop(root);
     let spans = meter.finish_trace();
     let [.., leaf, child, root] = &spans[..] else { panic!("{spans:?}") };

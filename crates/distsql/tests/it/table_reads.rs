@@ -74,7 +74,9 @@ async fn a_limit_per_region_is_a_hint_and_top_n_is_merged_above() {
     let cluster = TestCluster::start(100, 10).await;
     let ctx = cluster.context().await;
     let limited = reader(&cluster, Ranges::full(), true, false, vec![CopOp::Limit(3)]);
-    let given = read(&ctx, &limited).await;
+    let meter = Meter::default();
+    let given = meter.run(read(&ctx, &limited)).await;
+    assert_eq!(meter.usage().rows_examined, given.len() as u64);
     assert_eq!(given[..3], rows(0..3));
     assert!(given.len() < 100);
     let (schema, _) = scan_columns(&cluster, &[0, 1, 2]);

@@ -121,7 +121,8 @@ impl Layout {
         let picked = dag.executors.get(1).filter(|_| is_index).map(picked_columns).transpose()?.flatten();
         let skip = if picked.is_some_and(|picked| outputs.pick(picked)) { 2 } else { 1 };
         let positions = is_index.then(|| outputs.ordered_positions());
-        let scan: BoxedOperator = Box::new(Scan::new(ctx, Arc::clone(&source), outputs));
+        let limit = dag.executors.get(skip).and_then(|above| Some(above.limit.as_ref()?.limit));
+        let scan: BoxedOperator = Box::new(Scan::new(ctx, Arc::clone(&source), outputs, limit));
         let mut pipeline = Pipeline {
             root: scan,
             ctx: ctx.clone(),

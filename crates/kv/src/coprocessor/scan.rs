@@ -46,10 +46,12 @@ pub(super) struct Scan {
     schema: Vec<FieldType>,
     sizer: ChunkSizer,
     chunks: u32,
+    /// The limit directly above the scan, if any.
+    limit: Option<u64>,
 }
 
 impl Scan {
-    pub(super) fn new(ctx: &ExecContext, source: SharedSource, outputs: Outputs) -> Scan {
+    pub(super) fn new(ctx: &ExecContext, source: SharedSource, outputs: Outputs, limit: Option<u64>) -> Scan {
         let all = 0..outputs.count();
         let schema = all.clone().map(|output| outputs.field_type(output).clone()).collect();
         let decoder = outputs.decoder(all);
@@ -57,11 +59,23 @@ impl Scan {
             source.lock().leave_keys_out();
         }
         let segments = source.lock().view().cached.clone().map(|cached| SegmentReader::new(cached, outputs));
-        Scan { ctx: ctx.clone(), source, decoder, segments, schema, sizer: ctx.chunk_sizer(), chunks: 0 }
+        Scan {
+            ctx: ctx.clone(),
+            source,
+            decoder,
+            segments,
+            schema,
+            sizer: ctx.chunk_sizer(),
+            chunks: 0,
+            limit,
+        }
     }
 
     fn read(&mut self, rows: usize) -> Result<Option<Chunk>, ScanError> {
         let mut source = self.source.lock();
+        let rows = self
+            .limit
+            .map_or(rows, |limit| limit.saturating_sub(source.given()).clamp(1, rows as u64) as usize);
         source.note_held(self.ctx.memory.consumed());
         let Some(segments) = self.segments.as_mut().filter(|_| source.is_plain()) else {
             return decode(&mut source, &mut self.decoder, &self.schema, rows);

@@ -96,6 +96,7 @@ impl CachedTables {
 }
 
 /// The cached tables that a plan reads.
+#[inline]
 pub fn cached_tables(planned: &Planned) -> impl Iterator<Item = &Arc<TableInfo>> {
     let stored = planned.plan.traits.stored_tables.iter().filter_map(|id| planned.schema.table_by_id(*id));
     stored.filter(|table| table.caching == Caching::On)

@@ -43,6 +43,7 @@ impl SessionLocks {
     }
 
     /// Returns the tables of the LOCK TABLES that is in effect.
+    #[inline]
     pub fn locked_tables(&self) -> Option<&Tables> {
         self.locked.as_ref().map(|locked| &locked.request.tables)
     }

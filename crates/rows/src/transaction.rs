@@ -68,6 +68,7 @@ impl WriteTransaction {
     }
 
     /// Returns the row changes since the last call, without those that were undone.
+    #[inline]
     pub fn take_changes(&mut self) -> RowChanges {
         std::mem::take(&mut self.changes)
     }
@@ -133,6 +134,7 @@ impl WriteTransaction {
     }
 
     /// Whether statements lock rows before the commit.
+    #[inline]
     pub fn is_pessimistic(&self) -> bool {
         self.txn.is_pessimistic()
     }

@@ -217,6 +217,7 @@ pub(crate) fn write_context<'s>(
 }
 
 fn result_of(env: &mut Environment, statement: &ast::Statement, counts: &Counts) -> OkResult {
+    env.statement.execution.rows_matched = Some(counts.found);
     let mut ok = env.ok();
     let warnings = ok.warnings;
     ok.affected_rows = counts.affected;

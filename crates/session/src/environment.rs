@@ -18,6 +18,7 @@ use crate::context::{Arguments, Statement};
 use crate::database::Database;
 use crate::error::unknown_database;
 use crate::prepared::Parameter;
+use crate::privileges::CachedAccess;
 use crate::processes::Process;
 use crate::result::OkResult;
 use crate::session::SessionOptions;
@@ -41,6 +42,9 @@ pub(crate) struct Environment {
     pub(crate) internal: bool,
     pub(crate) statement: StatementState,
     pub(crate) observers: Arc<Observers>,
+    access: Option<CachedAccess>,
+    /// An empty list. That of `Arc::default` would share its reference count with all other sessions.
+    no_values: Arc<[Datum]>,
 }
 
 impl Environment {
@@ -63,6 +67,8 @@ impl Environment {
             current_db: None,
             active_roles: Vec::new(),
             is_password_expired: false,
+            access: None,
+            no_values: Arc::from([]),
             statement: StatementState::default(),
         }
     }
@@ -111,6 +117,14 @@ impl Environment {
     pub(crate) fn privileges(&self) -> Privileges {
         let account = if self.internal { None } else { self.options.account.clone() };
         Privileges::new(self.db.accounts(), account, &self.active_roles)
+    }
+
+    /// The same as `self.privileges().is_unlimited()`, but normally without allocations or lookups.
+    pub(crate) fn is_unlimited(&mut self) -> bool {
+        let account = self.options.account.as_ref().filter(|_| !self.internal);
+        account.is_none_or(|account| {
+            self.db.account_cache.is_unlimited(&mut self.access, account, &self.active_roles)
+        })
     }
 
     fn information(&self) -> Arc<SessionInfo> {
@@ -175,8 +189,8 @@ impl Environment {
             default_week_format: hot.default_week_format,
             session: self.information(),
             user_vars: Arc::clone(&self.user_vars),
-            params: Arc::from([]),
-            correlated: Arc::from([]),
+            params: Arc::clone(&self.no_values),
+            correlated: Arc::clone(&self.no_values),
             kill: self.process.interrupt.flag().expression_flag(),
             random: self.random.clone(),
             sleeper: self.db.options.sleeper.clone(),
@@ -194,22 +208,29 @@ impl Environment {
     pub(crate) fn statement_with(
         &mut self,
         transaction: &TransactionState,
-        arguments: Arguments,
+        mut arguments: Arguments,
     ) -> Statement {
         // A query before this one has called LAST_INSERT_ID(n).
         let told =
             self.statement.session_info.as_ref().and_then(|info| info.next_last_insert_id.lock().take());
         self.statement.last_insert_id = told.unwrap_or(self.statement.last_insert_id);
+        // Most statements change only these numbers. Active roles are looked up again, because they can be revoked.
+        if self.active_roles.is_empty()
+            && let Some(info) = self.statement.session_info.as_mut().and_then(Arc::get_mut)
+        {
+            info.last_insert_id = self.statement.last_insert_id;
+            info.row_count = self.statement.row_count;
+            info.found_rows = self.process.found_rows.load(Ordering::Relaxed);
+        }
         let mut eval = self.eval_context(transaction);
         self.statement.session_info = Some(Arc::clone(&eval.session));
-        let mut values = Vec::with_capacity(arguments.values.len());
-        let mut types = Vec::with_capacity(arguments.values.len());
-        for parameter in arguments.values {
-            values.push(parameter.value);
-            types.push(parameter.field_type);
+        if !arguments.values.is_empty() {
+            let values = arguments.values.iter_mut();
+            eval.params =
+                values.map(|parameter| std::mem::replace(&mut parameter.value, Datum::Null)).collect();
         }
-        eval.params = values.into();
-        let param_types: Arc<[FieldType]> = types.into();
+        let param_types: Arc<[_]> =
+            arguments.values.into_iter().map(|parameter| parameter.field_type).collect();
         if !param_types.is_empty() {
             self.statement
                 .execution

@@ -3,10 +3,10 @@
 //! A change locks one key that stands for all grant tables, because a statement also depends on rows that do not exist.
 //! It then reads the stored rows, never the copy, and commits its writes together with the notice to other nodes.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
-use tidewater_accounts::{Accounts, FailedLogins, ResourceUsage};
+use tidewater_accounts::{AccountName, Accounts, FailedLogins, Privileges, ResourceUsage};
 use tidewater_types::SqlError;
 
 use crate::database::Database;
@@ -29,7 +29,39 @@ pub(crate) struct AccountCache {
     pub(crate) usage: ResourceUsage,
 }
 
+/// Whether an account with some roles may do everything, according to one version of the accounts.
+pub(crate) struct CachedAccess {
+    /// Weak, so that an idle session keeps no outdated accounts. Their address cannot be reused meanwhile.
+    accounts: Weak<Accounts>,
+    account: AccountName,
+    roles: Vec<AccountName>,
+    is_unlimited: bool,
+}
+
 impl AccountCache {
+    /// Returns [`Privileges::is_unlimited`], from `cached` if none of its inputs has changed.
+    pub(crate) fn is_unlimited(
+        &self,
+        cached: &mut Option<CachedAccess>,
+        account: &AccountName,
+        roles: &[AccountName],
+    ) -> bool {
+        let accounts = self.current.load();
+        cached.take_if(|known| {
+            known.accounts.as_ptr() != Arc::as_ptr(&*accounts)
+                || known.account != *account
+                || known.roles != roles
+        });
+        let access = cached.get_or_insert_with(|| CachedAccess {
+            accounts: Arc::downgrade(&*accounts),
+            account: account.clone(),
+            roles: roles.to_vec(),
+            is_unlimited: Privileges::new(Arc::clone(&*accounts), Some(account.clone()), roles)
+                .is_unlimited(),
+        });
+        access.is_unlimited
+    }
+
     pub(crate) fn current(&self) -> Arc<Accounts> {
         self.current.load_full()
     }

@@ -83,6 +83,9 @@ impl TemporaryTables {
 
     /// What [`over`](Self::over) made a schema of.
     pub(crate) fn below(&self, schema: Arc<InfoSchema>) -> Arc<InfoSchema> {
+        if self.tables.is_empty() {
+            return schema;
+        }
         match &*self.schema.lock() {
             Some((base, all)) if Arc::ptr_eq(all, &schema) => Arc::clone(base),
             _ => schema,

@@ -8,7 +8,6 @@
 
 mod last_commit;
 
-use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -148,7 +147,7 @@ impl OpenTransaction {
                 latest = Box::pin(db.locks.cached_tables().outlast_readers(db.client(), &cached)) => latest?,
             };
         }
-        let (touched, process) = (self.touched.clone(), Arc::clone(process));
+        let (touched, process) = (self.touched.values().cloned().collect(), Arc::clone(process));
         let gate =
             SchemaGate { db: Arc::clone(db), touched, locks: Arc::downgrade(&self.locks), process, latest };
         self.txn.set_commit_gate(Arc::new(gate));
@@ -157,7 +156,7 @@ impl OpenTransaction {
         }
         let committed = self.txn.commit().await?;
         *self.listed.process().last_commit.lock() = LastCommit::of(&self.txn, committed);
-        db.stats().count_modified(&self.modified);
+        db.stats.count_modified(&self.modified);
         db.update_times.record(self.modified.keys().map(|scope| scope.table), db.options.clock.now_micros());
         Ok(())
     }
@@ -180,7 +179,7 @@ impl OpenTransaction {
 /// through.
 struct SchemaGate {
     db: Arc<Database>,
-    touched: BTreeMap<TableId, Arc<TableInfo>>,
+    touched: Vec<Arc<TableInfo>>,
     /// Weak, because the gate outlives the commit while secondary keys are committed.
     locks: Weak<LockSet>,
     /// Whose KILL ends a wait for the lease.
@@ -203,7 +202,7 @@ impl CommitGate for SchemaGate {
         if self.process.is_connection_killed() {
             return Err(Refusal::Interrupted);
         }
-        if !are_unchanged(&self.touched, &locks.schema(self.db.schema())) {
+        if !are_unchanged(self.touched.iter(), &locks.schema(self.db.schema())) {
             return Err(Refusal::Changed(SCHEMA_CHANGED.to_owned()));
         }
         if commit > self.latest {
@@ -232,11 +231,11 @@ fn write_transaction(
     rows
 }
 
-fn are_unchanged(touched: &BTreeMap<TableId, Arc<TableInfo>>, schema: &InfoSchema) -> bool {
+fn are_unchanged<'t>(touched: impl Iterator<Item = &'t Arc<TableInfo>>, schema: &InfoSchema) -> bool {
     // Nobody else changes a table of the session.
-    touched.iter().filter(|(id, _)| !id.is_of_session()).all(|(id, seen)| {
+    touched.filter(|seen| !seen.id.is_of_session()).all(|seen| {
         schema
-            .table_by_id(*id)
+            .table_by_id(seen.id)
             .is_some_and(|current| Arc::ptr_eq(current, seen) || current.update_ts == seen.update_ts)
     })
 }
@@ -392,7 +391,7 @@ impl TransactionState {
         // Others read their snapshot, by the schema of that.
         let Some(open) = self.current.as_ref().filter(|open| open.is_pessimistic()) else { return Ok(()) };
         let current = open.locks.schema(env.db.schema());
-        if are_unchanged(&open.touched, &current) && planned.fits(&current) {
+        if are_unchanged(open.touched.values(), &current) && planned.fits(&current) {
             return Ok(());
         }
         Err(DmlError::Txn(TxnError::CommitRefused { reason: SCHEMA_CHANGED.to_owned() }))

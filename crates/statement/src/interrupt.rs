@@ -19,6 +19,7 @@ impl Interrupt {
     }
 
     /// Returns the flag that operators poll.
+    #[inline]
     pub fn flag(&self) -> &KillFlag {
         &self.flag
     }
@@ -30,6 +31,7 @@ impl Interrupt {
     }
 
     /// Fails with the reason if the statement must stop.
+    #[inline]
     pub fn check(&self) -> Result<(), ExecError> {
         self.flag.check()
     }

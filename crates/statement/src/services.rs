@@ -59,6 +59,7 @@ impl Services {
     }
 
     /// Returns the newest schema, without any session's temporary tables.
+    #[inline]
     pub fn schema(&self) -> Arc<InfoSchema> {
         self.ddl.schema()
     }

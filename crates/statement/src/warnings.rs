@@ -12,11 +12,13 @@ pub struct WarningList {
 
 impl WarningList {
     /// An empty list, in which notes are left out unless `sql_notes` is on.
+    #[inline]
     pub fn new(sql_notes: bool) -> Self {
         Self { warnings: Warnings::default(), without_notes: !sql_notes }
     }
 
     /// The form expressions push to.
+    #[inline]
     pub fn shared(&self) -> Warnings {
         self.warnings.clone()
     }
@@ -37,6 +39,7 @@ impl WarningList {
     }
 
     /// Returns `@@warning_count`.
+    #[inline]
     pub fn count(&self) -> u16 {
         let count = if self.without_notes { self.list().len() } else { self.warnings.count() };
         u16::try_from(count).unwrap_or(u16::MAX)

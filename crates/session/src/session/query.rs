@@ -133,7 +133,12 @@ impl Session {
         let limit = unlimited.limit.take();
         let unlimited = ast::Statement::Query(Box::new(unlimited));
         let mut rows = self
-            .run_by_newest_schema(context, |session, context| session.plan_statement(&unlimited, context))
+            .run_by_newest_schema(context, |session, context| {
+                let planned = session.plan_statement(&unlimited, context);
+                // The rows that are sent do not show how many a point read has found.
+                session.env.statement.execution.operator_rows.get_or_insert_default();
+                planned
+            })
             .await?;
         if let Some(limit) = limit {
             let skip = limit.offset.as_ref().map_or(Ok(0), |offset| limit_number(offset, context))?;
@@ -159,6 +164,7 @@ impl Session {
         context: &Statement,
     ) -> Result<Planned, SqlError> {
         let (started, _span) = (self.env.statement.is_metered.then(Instant::now), Span::start("sql.plan"));
+        let is_unlimited = self.env.is_unlimited();
         let input = PlanInput::new(self, &context.eval, &context.param_types);
         let mut chosen = match self.plans.plan(&input, statement, context.key.as_ref()) {
             Ok(chosen) => chosen,
@@ -168,8 +174,10 @@ impl Session {
                 return Err(tidewater_checks::plan_error(self, statement, &error));
             }
         };
-        // Rights may be gone since a plan was cached.
-        tidewater_checks::check_access(self, &chosen.planned.plan)?;
+        // Rights may be gone since a plan was cached. Within a view, those of its definer count.
+        if !is_unlimited || chosen.planned.plan.tables.iter().any(|table| table.through.is_some()) {
+            tidewater_checks::check_access(self, &chosen.planned.plan)?;
+        }
         let watch = sql.filter(|_| !chosen.planned.plan.traits.scanned_tables.is_empty()).and_then(|sql| {
             let fingerprint = self.env.statement.execution.fingerprint;
             self.plans.watch(&input, &mut chosen, statement, sql, fingerprint)
@@ -212,7 +220,7 @@ impl Session {
         planned: &Planned,
         context: &Statement,
     ) -> Result<RecordSet, SqlError> {
-        let plan = Arc::clone(&planned.plan);
+        let plan = &*planned.plan;
         if plan.traits.takes_locks {
             self.transaction.refuse_writes_in_stale_read()?;
             let rows = on_heap(|| dml::read_locking(self, planned, context)).await?;
@@ -220,19 +228,19 @@ impl Session {
             return Ok(RecordSet::new(Arc::clone(&planned.fields), source, Some(QueryEnd::new(&self.env))));
         }
         if self.env.db.locks.has_table_locks() {
-            on_heap(|| self.transaction.enter_tables_of(&self.env, &plan)).await?;
+            on_heap(|| self.transaction.enter_tables_of(&self.env, plan)).await?;
         }
         if plan.traits.calls_functions {
             let rows = on_heap(|| dml::read_calling(self, planned, context)).await?;
             return Ok(rows.ending(QueryEnd::new(&self.env)));
         }
         let single_key = plan.traits.reads_one_key;
-        self.transaction.use_up_settings(&self.env, &plan);
+        self.transaction.use_up_settings(&self.env, plan);
         // A lease covers timestamps, so even a read of one key takes one.
         let is_cached = context.uses_result_cache && tidewater_locks::cached_tables(planned).next().is_some();
         let snapshot = self
             .transaction
-            .read_snapshot(&self.env, if is_cached { Reads::Rows } else { reads(&plan) })
+            .read_snapshot(&self.env, if is_cached { Reads::Rows } else { reads(plan) })
             .await?;
         self.transaction.check_schema(&self.env, planned, snapshot.ts()).await?;
         let cached = if is_cached {
@@ -240,7 +248,7 @@ impl Session {
         } else {
             None
         };
-        let mut builder = self.builder(&plan, snapshot, &planned.schema, context);
+        let mut builder = self.builder(plan, snapshot, &planned.schema, context);
         builder.leaves.read.cached = cached;
         builder.leaves.read.work = planned.watch.as_ref().map(|watch| watch.work());
         let mut operator = builder.build(&plan.root).map_err(from_exec)?;

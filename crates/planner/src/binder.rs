@@ -122,6 +122,8 @@ pub(crate) struct Binder<'a> {
     last_ungrouped_scope: Option<Rc<Scope>>,
     /// The query that checks a row for WITH CHECK OPTION is being bound.
     checks_view: bool,
+    /// An expression from a table definition is being bound.
+    in_stored_expr: bool,
     /// The column of the last call of a stored function; 0 before the first.
     newest_call: u64,
     grouped_calls: Vec<stored_function::GroupedCall>,
@@ -195,6 +197,7 @@ impl<'a> Binder<'a> {
             subquery_reads: None,
             last_ungrouped_scope: None,
             checks_view: false,
+            in_stored_expr: false,
             newest_call: 0,
             grouped_calls: Vec::new(),
             subquery_hint: None,

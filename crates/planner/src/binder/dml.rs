@@ -498,6 +498,7 @@ impl Binder<'_> {
         let mut env = Env { scope: Rc::clone(scope), ..Env::empty("field list") };
         // What the table's own expressions read, the statement needs no right for.
         let noted = std::mem::take(&mut self.columns);
+        let was_stored = std::mem::replace(&mut self.in_stored_expr, true);
         let bound = match expr {
             // The index takes the array apart.
             ast::Expr::Cast { expr, array: true, .. } => self
@@ -505,7 +506,7 @@ impl Binder<'_> {
                 .map(|array| tidewater_expr::build_cast(array, FieldType::json())),
             expr => self.bind_expr(&mut env, expr),
         };
-        self.columns = noted;
+        (self.columns, self.in_stored_expr) = (noted, was_stored);
         let bound = bound?;
         // Neither a subquery nor a stored function has a plan to join here.
         if matches!(env.plan, Logical::Dual { .. }) { Ok(bound) } else { Err(damaged()) }

@@ -1,8 +1,10 @@
 //! Constants.
 
-use tidewater_expr::{Expr, ExprError, date_literal, time_literal, timestamp_literal};
+use std::borrow::Cow;
+
+use tidewater_expr::{EvalContext, Expr, ExprError, date_literal, time_literal, timestamp_literal};
 use tidewater_parser::ast;
-use tidewater_types::{Charset, Collation, Datum, Decimal, ErrorCode, FieldType, TypeFlags};
+use tidewater_types::{Charset, Collation, Datum, Decimal, ErrorCode, FieldType, SqlMode, TypeFlags};
 
 use super::Binder;
 use crate::PlanError;
@@ -50,11 +52,20 @@ impl Binder<'_> {
                 let length = value.len();
                 (Datum::Bytes(value), sized(field_type, length))
             }
-            ast::Literal::Date(text) => date_literal(text, self.cx.eval)?,
-            ast::Literal::Timestamp(text) => timestamp_literal(text, self.cx.eval)?,
+            ast::Literal::Date(text) => date_literal(text, &self.date_context())?,
+            ast::Literal::Timestamp(text) => timestamp_literal(text, &self.date_context())?,
             ast::Literal::Time(text) => time_literal(text)?,
         };
         Ok(Expr::Literal { value, field_type: field_type.with_flags(TypeFlags::NOT_NULL) })
+    }
+
+    /// A table stays usable with the zero dates that the SQL mode of its definition allowed.
+    fn date_context(&self) -> Cow<'_, EvalContext> {
+        let mut eval = Cow::Borrowed(self.cx.eval);
+        if self.in_stored_expr {
+            eval.to_mut().sql_mode.remove(SqlMode::NO_ZERO_DATE | SqlMode::NO_ZERO_IN_DATE);
+        }
+        eval
     }
 
     /// The text that bytes are in the charset of an introducer.

@@ -7,8 +7,8 @@ use tidewater_catalog::HandleKind;
 use tidewater_expr::{AggregateCall, ColumnRef, EvalContext, Expr};
 use tidewater_planner::ranges::{derive, integer_below_cast, is_open_like, shape};
 use tidewater_planner::{
-    CopNode, CopOp, JoinKey, KeyRange, PhysicalPlan, PlanBase, RangeColumn, Ranges, ReadKeys, Reader,
-    ScanColumn, SortItem, TableSource,
+    CopNode, CopOp, JoinKey, JoinKind, KeyRange, PhysicalPlan, PlanBase, RangeColumn, Ranges, ReadKeys,
+    Reader, ScanColumn, SortItem, TableSource,
 };
 use tidewater_types::deeper;
 
@@ -124,8 +124,10 @@ impl Uses {
             PhysicalPlan::HashAgg(node) | PhysicalPlan::StreamAgg(node) => {
                 self.add_grouping(&node.group_by, &node.aggregates)
             }
-            PhysicalPlan::HashJoin(join) | PhysicalPlan::MergeJoin(join) => self.add_join(&join.keys),
-            PhysicalPlan::IndexJoin(join) => self.add_join(&join.keys),
+            PhysicalPlan::HashJoin(join) | PhysicalPlan::MergeJoin(join) => {
+                self.add_join(join.kind, &join.keys)
+            }
+            PhysicalPlan::IndexJoin(join) => self.add_join(join.kind, &join.keys),
             PhysicalPlan::UnionAll(union) => {
                 for child in &union.children {
                     let columns: Vec<_> = child.schema().iter().cloned().map(Expr::Column).collect();
@@ -200,8 +202,20 @@ impl Uses {
         }
     }
 
-    fn add_join(&mut self, keys: &[JoinKey]) {
-        for side in keys.iter().flat_map(|key| [&key.left, &key.right]) {
+    fn add_join(&mut self, kind: JoinKind, keys: &[JoinKey]) {
+        // All rows of a preserved side are read, whatever the other side holds.
+        let sides = match kind {
+            JoinKind::Inner | JoinKind::Semi => 0..2,
+            JoinKind::RightOuter => 0..1,
+            _ => 1..2,
+        };
+        // An index intersection joins a table's handle with itself.
+        let is_join = |key: &&JoinKey| !matches!((&key.left, &key.right), (Expr::Column(left), Expr::Column(right)) if left.unique_id == right.unique_id);
+        for side in keys
+            .iter()
+            .filter(is_join)
+            .flat_map(|key| sides.clone().map(move |at| [&key.left, &key.right][at]))
+        {
             for (table, offset) in self.origins_of(integer_below_cast(side).unwrap_or(side)) {
                 self.tables[table].joined.insert(offset);
             }

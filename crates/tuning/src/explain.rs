@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidewater_analyze::Statistics;
 use tidewater_checks::{check_explainable, plan_error};
 use tidewater_distsql::CopStats;
 use tidewater_executor::RuntimeStats;
 use tidewater_parser::ast::{Explain, ExplainTarget, Statement, Tuning};
 use tidewater_planner::{self as planner, ExplainOptions, PhysicalPlan, PlanContext};
 use tidewater_statement::{ResultTable, WarningList, text};
-use tidewater_stats::StatsProvider;
 use tidewater_sysvars::SessionVariables;
 use tidewater_types::{ErrorCode, SqlError, Warning};
 
@@ -57,8 +57,8 @@ impl ExplainFormat {
     }
 
     /// Returns the result of EXPLAIN. A connection that has not run a statement has no plan.
-    pub fn estimated(self, stats: &dyn StatsProvider, plan: Option<&PhysicalPlan>) -> ResultTable {
-        let Layout::Operators(format) = self.0 else { return traditional::table(plan) };
+    pub fn estimated(self, stats: &Statistics, plan: Option<&PhysicalPlan>) -> ResultTable {
+        let Layout::Operators(format) = self.0 else { return traditional::table(stats, plan) };
         let options = ExplainOptions::with_stats(stats);
         let (names, rows): (&[&str], _) = match format {
             Format::Hint => (&["hint"], plan.map(|plan| vec![planner::hints_of(plan)]).into_iter().collect()),
@@ -85,7 +85,7 @@ impl ExplainFormat {
     /// Returns the result of EXPLAIN ANALYZE, given the measurements by operator number.
     pub fn analyzed(
         self,
-        stats: &dyn StatsProvider,
+        stats: &Statistics,
         plan: &PhysicalPlan,
         measured: &BTreeMap<u32, Arc<RuntimeStats>>,
         cop: &CopStats,

@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tidewater_expr::{ColumnRef, Expr};
-use tidewater_plan::{PhysicalPlan, UnionAll};
+use tidewater_plan::{PhysicalPlan, Ranges, UnionAll};
 
+use super::paths::Path;
 use super::reader::Task;
 use super::{Optimizer, Required, base};
 use crate::PlanError;
@@ -39,6 +40,10 @@ impl Optimizer<'_> {
             .enumerate()
             .filter_map(|(position, condition)| Some((position, parts(condition)?)));
         for (position, parts) in candidates.take(CANDIDATES_MAX) {
+            if source.hints.merge.is_none() && self.paths(source).iter().any(|path| serves_all(path, &parts))
+            {
+                continue;
+            }
             if let Some(merged) = self.index_merge(source, position, parts)? {
                 let merged = self.enforce(merged, required)?;
                 if merged.cost < best.cost_at_root() || source.hints.merge == Some(true) {
@@ -79,6 +84,16 @@ impl Optimizer<'_> {
             cost * self.factor(crate::cost_factors::Priced::IndexMerge),
         )))
     }
+}
+
+/// Whether the ranges of one key already express every part, as for `a > 1 OR (a = 1 AND b > 5)` on `(a, b)`.
+fn serves_all(path: &Path, parts: &[Vec<&Expr>]) -> bool {
+    let Ranges::Static(ranges) = &path.ranges else { return false };
+    let width = ranges.iter().map(|range| range.low.len().max(range.high.len())).max().unwrap_or(0);
+    parts.iter().map(|part| column_ids(part[0])).all(|columns| {
+        let leading = path.key.get(..columns.len()).filter(|_| columns.len() <= width);
+        leading.is_some_and(|key| key.iter().all(|(_, column)| columns.contains(&column.unique_id)))
+    })
 }
 
 /// The table with only the paths that `USE_INDEX_MERGE` lists.

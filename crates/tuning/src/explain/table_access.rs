@@ -23,6 +23,8 @@ pub(super) struct Access {
     pub(super) refs: Vec<String>,
     /// For each execution or lookup.
     pub(super) rows: Option<f64>,
+    /// The limit at which the read stops.
+    pub(super) rows_max: Option<f64>,
     /// The share of `rows` that passes the conditions.
     pub(super) filtered: f64,
     pub(super) extra: BTreeSet<Extra>,
@@ -80,6 +82,13 @@ impl Access {
         let (key, info) = (KeyUse::of(&reader), &reader.table.info);
         let lookups = join.map_or(1.0, |join| join.outer.rows().max(1.0));
         let mut access = Self::scan(&reader.table.alias, Some(reader.scan.rows / lookups));
+        // As in MySQL, LIMIT shortens the scan of a whole index in order.
+        if reader.is_full()
+            && reader.keep_order
+            && let Some(CopNode { op: CopOp::Limit(count), .. }) = reader.steps.first()
+        {
+            access.rows_max = Some(*count as f64);
+        }
         access.partitions = partitions(reader.table);
         access.possible_keys = possible_keys(uses, &reader);
         access.set_kind(uses, &reader, &key, join);
@@ -129,7 +138,7 @@ impl Access {
             false => "ref",
         });
         if matches!(self.kind, Some("const" | "eq_ref")) {
-            self.rows = Some(1.0);
+            self.rows_max = Some(1.0);
         }
     }
 
@@ -151,7 +160,16 @@ impl Access {
     pub(super) fn merged(parts: Vec<Self>, method: &str) -> Option<Self> {
         let mut merged = parts.into_iter().reduce(|mut all, part| {
             all.rows = all.rows.zip(part.rows).map(|(one, other)| one + other);
-            add_missing(&mut all.keys, part.keys);
+            all.rows_max = None;
+            for (name, bytes) in part.keys {
+                match all.keys.iter_mut().find(|(known, _)| *known == name) {
+                    Some((_, longest)) => *longest = bytes.max(*longest),
+                    None => all.keys.push((name, bytes)),
+                }
+            }
+            if all.partitions == part.partitions {
+                (all.kind, all.refs) = (Some("range"), Vec::new());
+            }
             add_missing(&mut all.partitions, part.partitions);
             all.extra.extend(part.extra);
             all

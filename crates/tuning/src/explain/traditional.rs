@@ -5,17 +5,19 @@
 
 use std::collections::BTreeMap;
 
+use tidewater_analyze::Statistics;
 use tidewater_expr::TableFunction;
 use tidewater_planner::{
     BuildSide, HashJoin, IndexJoin, InsertSource, JoinKind, PhysicalPlan, Reader, TableSource,
 };
 use tidewater_statement::{ResultTable, Row, optional, text, text_type};
+use tidewater_stats::StatsProvider;
 use tidewater_types::{Datum, FieldType, deeper};
 
 use super::table_access::{Access, Extra, partitions};
 use crate::column_use::{Uses, is_same_reference};
 
-pub(super) fn table(plan: Option<&PhysicalPlan>) -> ResultTable {
+pub(super) fn table(statistics: &Statistics, plan: Option<&PhysicalPlan>) -> ResultTable {
     let columns = [
         ("id", FieldType::uint()),
         ("select_type", text_type()),
@@ -30,11 +32,12 @@ pub(super) fn table(plan: Option<&PhysicalPlan>) -> ResultTable {
         ("filtered", FieldType { length: 5, decimals: 2, ..FieldType::double() }),
         ("Extra", text_type()),
     ];
-    ResultTable::new(&columns, plan.map(rows).unwrap_or_default())
+    ResultTable::new(&columns, plan.map(|plan| rows(statistics, plan)).unwrap_or_default())
 }
 
-fn rows(plan: &PhysicalPlan) -> Vec<Row> {
+fn rows(statistics: &Statistics, plan: &PhysicalPlan) -> Vec<Row> {
     let mut walk = Walk {
+        statistics,
         uses: Uses::of(plan),
         lines: Vec::new(),
         blocks: 0,
@@ -62,7 +65,9 @@ fn rows(plan: &PhysicalPlan) -> Vec<Row> {
             list(keys, ","),
             list(lengths, ","),
             list(access.refs, ","),
-            access.rows.map_or(Datum::Null, |rows| Datum::UInt(rows.round().max(1.0) as u64)),
+            access.rows.map_or(Datum::Null, |rows| {
+                Datum::UInt(rows.min(access.rows_max.unwrap_or(rows)).round().max(1.0) as u64)
+            }),
             access.rows.map_or(Datum::Null, |_| Datum::Double((access.filtered * 1e4).round() / 100.0)),
             list(access.extra.iter().map(Extra::to_string).collect(), "; "),
         ]
@@ -71,6 +76,7 @@ fn rows(plan: &PhysicalPlan) -> Vec<Row> {
 }
 
 struct Walk<'p> {
+    statistics: &'p Statistics,
     uses: Uses,
     lines: Vec<(Block, Access)>,
     blocks: u64,
@@ -127,9 +133,16 @@ impl<'p> Walk<'p> {
     }
 
     fn visit(&mut self, plan: &'p PhysicalPlan, block: Block) -> Output {
-        let Some((table, access)) = self.table_read(plan) else {
+        let Some((table, mut access)) = self.table_read(plan) else {
             return deeper(|| self.operator(plan, block));
         };
+        // Tools would cut an empty table into chunks if they saw the planner's default size. The rows written to a
+        // table without statistics are a better estimate.
+        let (id, stats) = (table.info.id, self.statistics.table_stats(table.info.id));
+        if stats.pseudo && !id.is_temporary() && !matches!(plan, PhysicalPlan::BatchPointGet(_)) {
+            let scale = self.statistics.modified_rows(id.into()) as f64 / stats.row_count;
+            access.rows = access.rows.map(|rows| rows * scale);
+        }
         let written = self.written.iter().find(|(written, _)| is_same_reference(written, table));
         self.push(Block { select_type: written.map_or(block.select_type, |(_, verb)| verb), ..block }, access)
     }
@@ -147,6 +160,7 @@ impl<'p> Walk<'p> {
                 Some(reader) if is_same_reference(table.get_or_insert(reader.table), reader.table) => {
                     readers.push(node)
                 }
+                None if matches!(node, PhysicalPlan::TableDual(dual) if dual.count == 0) => {}
                 _ if node.children().is_empty() => return None,
                 _ => pending.extend(node.children().into_iter().rev().map(|child| &**child)),
             }

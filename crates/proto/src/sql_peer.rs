@@ -29,13 +29,13 @@ pub trait SqlPeerConnector: Send + Sync {
 #[non_exhaustive]
 pub enum PeerError {
     /// No response arrived.
-    #[error("the SQL node is unreachable: {}", reason(.0))]
+    #[error("the node is unreachable: {}", reason(.0))]
     Transport(#[from] TransportError),
     /// The caller did not present the cluster's secret.
     #[error("the caller is not a SQL node of the same cluster")]
     Unauthenticated,
     /// The node does not know the service or method.
-    #[error("the SQL node does not support this request; it may run an older release")]
+    #[error("the node does not support this request; it may run an older release")]
     Unsupported,
     /// The method failed.
     #[error("{0}")]

@@ -14,6 +14,7 @@ use subtle::ConstantTimeEq;
 use tidewater_proto::sqlpeerpb::sql_peer_server::{SqlPeer, SqlPeerServer};
 use tidewater_proto::sqlpeerpb::{self, sql_peer_client::SqlPeerClient};
 use tidewater_proto::{PeerError, PeerStream, SqlPeerConnector, SqlPeerService, TransportError};
+use tokio::runtime::Handle;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
@@ -58,18 +59,20 @@ impl SqlPeer for PeerServer {
 /// Connects to the status ports of SQL nodes. A connection lasts as long as its service or a response stream.
 pub struct GrpcSqlPeerConnector {
     options: ChannelOptions,
+    network: Handle,
     secret: [u8; 32],
 }
 
 impl GrpcSqlPeerConnector {
-    /// Creates a connector that presents `secret`.
+    /// Creates a connector that presents `secret`. The current runtime drives its connections, wherever callers run.
     pub fn new(options: ChannelOptions, secret: [u8; 32]) -> Self {
-        Self { options, secret }
+        Self { options, network: Handle::current(), secret }
     }
 }
 
 impl SqlPeerConnector for GrpcSqlPeerConnector {
     fn connect(&self, address: &str) -> Result<Arc<dyn SqlPeerService>, TransportError> {
+        let _network = self.network.enter();
         let client =
             SqlPeerClient::new(self.options.lazy(address)?).max_decoding_message_size(MESSAGE_BYTES_MAX);
         Ok(Arc::new(PeerClient { address: address.to_owned(), client, secret: self.secret }))

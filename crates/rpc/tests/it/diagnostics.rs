@@ -113,7 +113,11 @@ async fn sql_peers_need_the_secret_of_the_cluster() {
     let address = server.local_addr().unwrap().to_string();
     tokio::spawn(server.beside(sql_peer_routes(Arc::new(Echo), first)).run(CancellationToken::new()));
     let call = async |address: &str, secret| {
-        let peer = GrpcSqlPeerConnector::new(Default::default(), secret).connect(address).unwrap();
+        let connector = GrpcSqlPeerConnector::new(Default::default(), secret);
+        // Queries connect from threads that cannot drive sockets.
+        let peer = std::thread::scope(|threads| threads.spawn(|| connector.connect(address)).join())
+            .unwrap()
+            .unwrap();
         peer.call("echo", "text".into()).await
     };
     let messages: Vec<_> = call(&address, second).await.unwrap().collect().await;

@@ -119,6 +119,7 @@ impl Write<'_> {
         if !self.autocommit {
             return transaction.end_statement(env, result).await.map(Some);
         }
+        env.statement.execution.start_ts = transaction.start_ts();
         let mut open = transaction.current.take();
         let error = match (result, &mut open) {
             (Ok(counts), None) => return Ok(Some(counts)),
@@ -161,6 +162,7 @@ impl TransactionState {
         env: &mut Environment,
         result: Result<T, DmlError>,
     ) -> Result<T, SqlError> {
+        env.statement.execution.start_ts = env.statement.execution.start_ts.max(self.start_ts());
         let value = match result {
             Ok(value) => value,
             Err(error) => return Err(self.fail_statement(env, error).await),
@@ -217,7 +219,6 @@ pub(crate) fn write_context<'s>(
 }
 
 fn result_of(env: &mut Environment, statement: &ast::Statement, counts: &Counts) -> OkResult {
-    env.statement.execution.rows_matched = Some(counts.found);
     let mut ok = env.ok();
     let warnings = ok.warnings;
     ok.affected_rows = counts.affected;

@@ -17,6 +17,8 @@ impl Sleeper for ThreadSleeper {
     }
 }
 
+// Not `park_timeout`, which returns early if the thread has been unparked for another reason.
+#[expect(clippy::disallowed_methods, reason = "a simulation injects another sleeper")]
 fn block(slice: Duration) {
-    std::thread::park_timeout(slice);
+    std::thread::sleep(slice);
 }

@@ -59,7 +59,18 @@ impl Session {
         let meter = self.env.reset_meter();
         let run = async {
             let received = Instant::now();
-            let (sql, parsed) = batch.parse_next(&self.env.parser_options(), || self.env.is_strict())?;
+            let is_first = batch.position == 0;
+            let Some((sql, parsed)) = batch.parse_next(&self.env.parser_options(), || self.env.is_strict())
+            else {
+                // As in MySQL, a query that consists of comments counts as an empty one.
+                if is_first
+                    && batch.text.iter().any(|byte| b"/#-".contains(byte))
+                    && let Some(recorder) = &self.env.process.recorder
+                {
+                    recorder.count_command(StatementKind::EmptyQuery);
+                }
+                return None;
+            };
             let mut request = Request::received_at(received, sql, StatementKind::Invalid);
             request.parse_time = received.elapsed();
             if let Ok(parsed) = &parsed {

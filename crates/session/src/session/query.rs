@@ -133,12 +133,7 @@ impl Session {
         let limit = unlimited.limit.take();
         let unlimited = ast::Statement::Query(Box::new(unlimited));
         let mut rows = self
-            .run_by_newest_schema(context, |session, context| {
-                let planned = session.plan_statement(&unlimited, context);
-                // The rows that are sent do not show how many a point read has found.
-                session.env.statement.execution.operator_rows.get_or_insert_default();
-                planned
-            })
+            .run_by_newest_schema(context, |session, context| session.plan_statement(&unlimited, context))
             .await?;
         if let Some(limit) = limit {
             let skip = limit.offset.as_ref().map_or(Ok(0), |offset| limit_number(offset, context))?;
@@ -243,6 +238,9 @@ impl Session {
             .read_snapshot(&self.env, if is_cached { Reads::Rows } else { reads(plan) })
             .await?;
         self.transaction.check_schema(&self.env, planned, snapshot.ts()).await?;
+        if self.transaction.current.is_none() && snapshot.ts() != Snapshot::LATEST {
+            self.env.statement.execution.start_ts = snapshot.ts().into_inner();
+        }
         let cached = if is_cached {
             self.env.db.locks.cached_tables().reads(&self.env.db.services, planned, snapshot.ts())
         } else {

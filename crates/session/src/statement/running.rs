@@ -89,8 +89,6 @@ pub(crate) struct Execution {
     pub(crate) plan_is_hidden: bool,
     pub(crate) plan_origin: PlanOrigin,
     pub(crate) operator_rows: Option<OperatorRows>,
-    /// The rows that an UPDATE or DELETE has found.
-    pub(crate) rows_matched: Option<u64>,
     pub(crate) analysis: Option<Analysis>,
     pub(crate) parameters: Option<BoundParameters>,
     /// An observer of this statement alone, which judges its plan.
@@ -118,29 +116,7 @@ impl StatementDetails for Execution {
     }
 
     fn operator_rows(&self, plan_id: u32) -> Option<u64> {
-        if let Some(counted) = &self.operator_rows {
-            return counted.get(plan_id);
-        }
-        // Plans without scans do not pay for counters. A point read with only projections above it has as many rows as
-        // the statement. SELECT .. INTO reports these as affected.
-        let (mut node, rows) = match self.plan.as_deref()? {
-            PhysicalPlan::Insert(_) => return None,
-            PhysicalPlan::Update(update) if update.targets.len() == 1 => (&*update.child, self.rows_matched?),
-            PhysicalPlan::Delete(delete) if delete.targets.len() == 1 => (&*delete.child, self.rows_matched?),
-            PhysicalPlan::Update(_) | PhysicalPlan::Delete(_) => return None,
-            query => (query, self.cost.rows_sent + self.cost.rows_affected),
-        };
-        let mut is_on_path = false;
-        while let PhysicalPlan::Projection(projection) = node {
-            is_on_path |= projection.base.id == plan_id;
-            node = &projection.child;
-        }
-        let id = match node {
-            PhysicalPlan::PointGet(get) => get.base.id,
-            PhysicalPlan::BatchPointGet(get) => get.base.id,
-            _ => return None,
-        };
-        (is_on_path || id == plan_id).then_some(rows)
+        self.operator_rows.as_ref()?.get(plan_id)
     }
 }
 

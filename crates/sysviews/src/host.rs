@@ -121,8 +121,6 @@ pub struct TransactionInfo {
     pub buffered_keys: u64,
     /// Their size with the values.
     pub buffered_bytes: u64,
-    /// The keys that were locked when the last statement ended.
-    pub locked_keys: Option<u64>,
     /// The rows that its completed statements changed.
     pub modified_rows: Option<u64>,
     /// Its first statements.

@@ -148,7 +148,9 @@ pub(crate) async fn digests(source: &Source, mut wanted: BTreeSet<u64>) -> Resul
         let mut peers = Peer::all(source).await?;
         peers.retain(|peer| !peer.is_local);
         let asked = peers.into_iter().map(|peer| async move {
-            decode::<Digests>(&peer.call(&source.node, request).await.ok()?.0).ok()
+            let response =
+                peer.call(&source.node, request).await.and_then(|(first, _)| decode::<Digests>(&first));
+            response.inspect_err(|error| peer.warn(source, error)).ok()
         });
         found.extend(join_all(asked).await.into_iter().flatten().flatten());
     }

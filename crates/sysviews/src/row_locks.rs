@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use tidewater_proto::diagnosticspb::{LockOwner, LockWait, WaitOutcome};
+use tidewater_proto::diagnosticspb::{HeldLock, LockOwner, LockWait, WaitOutcome};
 use tidewater_types::{Datum, SqlError};
 
 use crate::cells::{optional, sparse, text, unsigned};
@@ -192,18 +192,23 @@ async fn contended_locks(source: &Source) -> Result<BTreeMap<String, Lock>, SqlE
     Ok(locks)
 }
 
+/// Returns the granted locks, with a warning if there are too many.
+pub(crate) async fn held_locks(source: &Source) -> Result<Vec<HeldLock>, SqlError> {
+    let held = cluster::reported(source, source.node.services.client.held_locks(LOCKS_PER_STORE_MAX).await)?;
+    let mut counts = BTreeMap::<u64, u32>::new();
+    held.iter().for_each(|(store, _)| *counts.entry(*store).or_default() += 1);
+    for (store, _) in counts.into_iter().filter(|(_, count)| *count >= LOCKS_PER_STORE_MAX) {
+        source.warn(format!("Only the first {LOCKS_PER_STORE_MAX} locks of store {store} are included"));
+    }
+    Ok(held.into_iter().map(|(_, lock)| lock).collect())
+}
+
 async fn data_locks(source: Source) -> Result<Vec<Row>, SqlError> {
     let mut locks = contended_locks(&source).await?;
     if source.filter.admits_text("LOCK_STATUS", "GRANTED") {
-        let held = source.node.services.client.held_locks(LOCKS_PER_STORE_MAX).await;
-        let mut counts = BTreeMap::<u64, u32>::new();
-        for (store, lock) in cluster::reported(&source, held)? {
-            *counts.entry(store).or_default() += 1;
+        for lock in held_locks(&source).await? {
             let owner = lock.owner.unwrap_or_default();
             locks.insert(lock_id(&lock.key, owner), Lock { key: lock.key, owner, status: "GRANTED" });
-        }
-        for (store, _) in counts.into_iter().filter(|(_, count)| *count >= LOCKS_PER_STORE_MAX) {
-            source.warn(format!("Only the first {LOCKS_PER_STORE_MAX} locks of store {store} are listed"));
         }
     }
     let owners = Owners::new(&source.schema);

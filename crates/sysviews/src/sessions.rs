@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use futures::{StreamExt, stream};
 use tidewater_locks::Mode;
+use tidewater_observe::StatementKind;
+use tidewater_parser::{ParserOptions, parse_command};
 use tidewater_types::Datum;
 
 use crate::cells::{optional, sparse, text, unsigned};
@@ -12,6 +14,9 @@ use crate::{Batches, Columns, PERFORMANCE_SCHEMA, Privilege, Row, Rows, SessionI
 
 /// MySQL's default for `performance_schema_max_sql_text_length`.
 const SQL_TEXT_CHARS: usize = 1024;
+
+/// The longest statement that is parsed again to find its kind.
+const PARSED_BYTES_MAX: usize = 16 << 10;
 
 const THREADS: Columns = columns! {
     THREAD_ID: UInt, NAME: Text(128), TYPE: Text(10), PROCESSLIST_ID: UInt, PROCESSLIST_USER: Text(32),
@@ -116,7 +121,7 @@ fn statements(source: &Source) -> Vec<Row> {
             ("THREAD_ID", Datum::UInt(session.id)),
             ("EVENT_ID", Datum::UInt(session.statement_count)),
             ("END_EVENT_ID", unsigned((!is_running).then_some(session.statement_count))),
-            ("EVENT_NAME", text("statement/abstract/Query")),
+            ("EVENT_NAME", optional(source.filter.reads("EVENT_NAME").then(|| event_name(session, sql)))),
             ("TIMER_WAIT", unsigned(is_running.then_some(elapsed_picos))),
             ("LOCK_TIME", picos(usage.lock_wait_ns)),
             ("SQL_TEXT", text(shortened(sql))),
@@ -132,6 +137,15 @@ fn statements(source: &Source) -> Vec<Row> {
         Some(sparse(STATEMENT_EVENTS, values))
     };
     source.node.sessions().iter().filter_map(row).collect()
+}
+
+/// A long statement, or one whose password was masked, keeps MySQL's name for a statement that is not yet parsed.
+fn event_name(session: &SessionInfo, sql: &str) -> String {
+    let options = ParserOptions { sql_mode: session.sql_mode };
+    match (sql.len() <= PARSED_BYTES_MAX).then(|| parse_command(sql, &options)) {
+        Some(Ok(parsed)) => format!("statement/sql/{}", StatementKind::of_command(&parsed.command).name()),
+        _ => "statement/abstract/Query".to_owned(),
+    }
 }
 
 fn attributes(session: &SessionInfo) -> impl Iterator<Item = Row> {

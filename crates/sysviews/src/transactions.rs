@@ -122,6 +122,12 @@ async fn tidb_trx(source: Source) -> Result<Vec<Row>, SqlError> {
 }
 
 async fn innodb_trx(source: Source) -> Result<Vec<Row>, SqlError> {
+    let (open, mut locked) = (open(&source, source.node.sessions()).await?, BTreeMap::<u64, u64>::new());
+    if !open.is_empty() && source.filter.reads("trx_rows_locked") {
+        for owner in row_locks::held_locks(&source).await?.into_iter().filter_map(|lock| lock.owner) {
+            *locked.entry(owner.start_ts).or_default() += 1;
+        }
+    }
     let row = |Open { session, transaction, wait }| {
         let values = [
             ("trx_id", Datum::UInt(transaction.start_ts)),
@@ -134,7 +140,7 @@ async fn innodb_trx(source: Source) -> Result<Vec<Row>, SqlError> {
             ("trx_wait_started", source.time(wait.map_or(0, |wait| wait.start_unix_us))),
             ("trx_mysql_thread_id", Datum::UInt(session.id)),
             ("trx_query", optional(session.statement.as_deref().map(crate::sessions::shortened))),
-            ("trx_rows_locked", unsigned(transaction.locked_keys)),
+            ("trx_rows_locked", Datum::UInt(locked.get(&transaction.start_ts).copied().unwrap_or(0))),
             ("trx_rows_modified", unsigned(transaction.modified_rows)),
             ("trx_isolation_level", text(transaction.isolation.replace('-', " "))),
             ("trx_is_read_only", Datum::Int(transaction.is_read_only.into())),
@@ -143,7 +149,7 @@ async fn innodb_trx(source: Source) -> Result<Vec<Row>, SqlError> {
         ];
         sparse(INNODB_TRX, values)
     };
-    Ok(open(&source, source.node.sessions()).await?.into_iter().map(row).collect())
+    Ok(open.into_iter().map(row).collect())
 }
 
 fn events(source: &Source) -> Vec<Row> {

@@ -66,8 +66,8 @@ fn a_blocker_on_another_node_can_be_found() {
         run(&mut holder, "BEGIN; UPDATE t SET v = v + 1 WHERE id = 1").await.unwrap();
         let (waiter, task) = waiter(a).await;
         let waits = "SELECT waiting_pid, waiting_query, locked_table, blocking_trx_rows_modified,
-            sql_kill_blocking_connection FROM sys.innodb_lock_waits";
-        let expected = format!("{waiter} DELETE FROM t WHERE id = 1 `test`.`t` 1 KILL {}", holder.id());
+            blocking_trx_rows_locked, sql_kill_blocking_connection FROM sys.innodb_lock_waits";
+        let expected = format!("{waiter} DELETE FROM t WHERE id = 1 `test`.`t` 1 1 KILL {}", holder.id());
         assert_eq!(values(&mut admin, waits).await, expected);
         let holders = "SELECT instance, state, key_info->>'$.handle_value', LEFT(holding_sql_digest_text, 6)
             FROM information_schema.data_lock_waits

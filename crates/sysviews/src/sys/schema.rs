@@ -150,12 +150,11 @@ const INDEX_USAGE: &str = "performance_schema.table_io_waits_summary_by_index_us
 /// The ordinary indexes. Partial, expression, spatial and full-text indexes cannot be compared by their columns.
 const INDEXES: &str = "\
     (SELECT table_schema, table_name, index_name, MAX(non_unique) AS non_unique, \
-      MAX(sub_part IS NOT NULL) AS has_prefix, MAX(is_visible) AS is_visible, GROUP_CONCAT(column_name \
-    ORDER BY seq_in_index) AS names, GROUP_CONCAT(QUOTE(column_name), `collation` \
-    ORDER BY seq_in_index) AS parts \
+      MAX(sub_part IS NOT NULL) AS has_prefix, MAX(is_visible) AS is_visible, \
+      GROUP_CONCAT(column_name ORDER BY seq_in_index) AS names, \
+      GROUP_CONCAT(QUOTE(column_name), `collation` ORDER BY seq_in_index) AS parts \
     FROM information_schema.statistics \
     WHERE index_type = 'BTREE' AND table_schema <> 'mysql' \
-    AND (table_schema, table_name, index_name) NOT IN (SELECT table_schema, table_name, key_name \
-    FROM information_schema.tidb_indexes \
-    WHERE `predicate` IS NOT NULL) \
+      AND (table_schema, table_name, index_name) NOT IN (SELECT table_schema, table_name, key_name \
+        FROM information_schema.tidb_indexes WHERE `predicate` IS NOT NULL) \
     GROUP BY table_schema, table_name, index_name HAVING COUNT(column_name) = COUNT(*))";

@@ -222,8 +222,7 @@ const PROCESSES: &str = "\
     LEFT JOIN performance_schema.events_transactions_current x ON x.thread_id = t.thread_id \
     LEFT JOIN (SELECT processlist_id, MAX(IF(attr_name = '_pid', attr_value, NULL)) AS pid, \
       MAX(IF(attr_name = 'program_name', attr_value, NULL)) AS program \
-    FROM performance_schema.session_connect_attrs \
-    GROUP BY processlist_id) a ON a.processlist_id = t.thread_id \
+      FROM performance_schema.session_connect_attrs GROUP BY processlist_id) a ON a.processlist_id = t.thread_id \
     ORDER BY t.processlist_time DESC";
 
 const BY_ACCOUNT: &str = "\

@@ -170,7 +170,7 @@ impl Summaries {
                 self.evictions[period] += u64::from(totals.count > 0);
             }
         }
-        metrics::counter!("tidewater_statement_summary_evictions_total")
+        metrics::counter!("tidewater_statement_evicted_summaries_total")
             .increment((before - self.entries.len()) as u64);
     }
 

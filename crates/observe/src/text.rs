@@ -91,10 +91,18 @@ pub(crate) fn sample(record: &StatementRecord<'_>, global: &GlobalRecording, byt
     let Some(plan) = record.plan.filter(|_| !record.plan_is_hidden) else { return sample };
     let mut options = ExplainOptions::default();
     options.redact = !shows_literals;
-    let actual = |id| Some((statement.details?.operator_rows(id)?, String::new()));
+    let reads = PlanFacts::of(plan).reads;
+    let actual = |id| {
+        let counted = statement.details.and_then(|details| details.operator_rows(id));
+        // The operators of a point read are not instrumented, but the meter has its rows.
+        let metered = match (&reads[..], record.reads) {
+            ([planned], [read]) if planned.scan_id == id => Some(read.rows),
+            _ => None,
+        };
+        Some((counted.or(metered)?, String::new()))
+    };
     sample.plan = prefix(&tidewater_planner::plan_text(plan, &options, &actual), PLAN_BYTES_MAX).to_owned();
     sample.plan_hints = tidewater_planner::hints_of(plan);
-    let reads = PlanFacts::of(plan).reads;
     let target = match plan {
         tidewater_plan::PhysicalPlan::Insert(insert) => {
             Some((&insert.table.source.database, &insert.table.source.info))

@@ -38,7 +38,7 @@ kinds! {
     ShowCreateEvent, ShowCreateFunc, ShowCreateProc, ShowCreateTable, ShowCreateTrigger, ShowCreateUser,
     ShowDatabases, ShowEngineLogs, ShowEngineMutex, ShowEngineStatus, ShowErrors, ShowEvents, ShowFields,
     ShowFunctionStatus, ShowGrants, ShowKeys, ShowOpenTables, ShowOther, ShowPlugins, ShowPrivileges,
-    ShowProcedureStatus, ShowProcesslist, ShowProfile, ShowProfiles, ShowReplicaStatus, ShowStatus,
+    ShowProcedureStatus, ShowProcesslist, ShowProfile, ShowProfiles, ShowReplicaStatus, ShowReplicas, ShowStatus,
     ShowStorageEngines, ShowTableStatus, ShowTables, ShowTriggers, ShowVariables, ShowWarnings, Shutdown, Signal,
     Truncate, UnlockTables, Update, UpdateMulti,
 }
@@ -64,6 +64,7 @@ impl StatementKind {
         match command {
             Command::Statement(statement) => Self::of(statement),
             Command::ShowProfile(_) => Self::ShowProfile,
+            Command::ShowReplicas => Self::ShowReplicas,
             _ => Self::AdminCommands,
         }
     }

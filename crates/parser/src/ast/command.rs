@@ -26,6 +26,8 @@ pub enum Command {
     ShowSlow(ShowSlow),
     /// `SHOW PROFILE ...`.
     ShowProfile(ShowProfile),
+    /// `SHOW REPLICAS` or `SHOW SLAVE HOSTS`.
+    ShowReplicas,
 }
 
 /// A request for advice.

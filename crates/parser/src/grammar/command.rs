@@ -1,4 +1,4 @@
-//! TRACE, RECOMMEND, ADMIN SHOW SLOW and SHOW PROFILE.
+//! TRACE, RECOMMEND, ADMIN SHOW SLOW, SHOW PROFILE and SHOW REPLICAS.
 
 use crate::ast::{Command, Recommend, ShowProfile, ShowSlow, Statement};
 use crate::cursor::{Cursor, Result};
@@ -34,6 +34,10 @@ impl Cursor<'_> {
             Command::ShowSlow(self.show_slow()?)
         } else if is("SHOW") && self.eat_words(&["SHOW", "PROFILE"]) {
             Command::ShowProfile(self.show_profile()?)
+        } else if is("SHOW")
+            && (self.eat_words(&["SHOW", "REPLICAS"]) || self.eat_words(&["SHOW", "SLAVE", "HOSTS"]))
+        {
+            Command::ShowReplicas
         } else {
             return self.whole_statement().map(Command::Statement);
         };

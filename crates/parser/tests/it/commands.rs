@@ -27,6 +27,7 @@ fn diagnostic_commands_parse() {
     };
     assert_eq!(show.types, ["CPU", "BLOCK IO"]);
     assert_eq!((show.query, show.offset, show.limit), (Some(7), 1, Some(2)));
+    assert_eq!(command("show slave hosts"), Ok(Command::ShowReplicas));
     for sql in ["admin show slow next_row_id", "trace plan select 1", "show profiles"] {
         assert!(matches!(command(sql), Ok(Command::Statement(_))), "{sql}");
     }

@@ -1,6 +1,7 @@
 //! Reads lines and passwords from the terminal.
 
 use std::io::{self, Stdin, Write};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use liner::{Buffer, Completer, Context, Emacs, EventKind, KeyMap, Prompt};
 use termion::event::{Event, Key};
@@ -41,7 +42,12 @@ impl Editor {
     ) -> io::Result<String> {
         let mut terminal = io::stdout().into_raw_mode()?;
         terminal.write_all(BRACKETED_PASTE_ON)?;
-        let line = self.edit(prompt, &mut Completion { complete, before_cursor: String::new() });
+        // `liner` can panic while highlighting a history match inside a multibyte character. That may cost the line,
+        // but not the session and its transaction.
+        let edit = AssertUnwindSafe(|| {
+            self.edit(prompt, &mut Completion { complete, before_cursor: String::new() })
+        });
+        let line = catch_unwind(edit).unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into()));
         terminal.write_all(BRACKETED_PASTE_OFF)?;
         terminal.flush()?;
         line
@@ -51,7 +57,11 @@ impl Editor {
         let mut line = liner::Editor::new(io::stdout(), Prompt::from(prompt), None, &mut self.context)?;
         let (mut keys, mut pasted) = (Emacs::new(), None::<String>);
         for event in &mut self.events {
-            match (event?, &mut pasted) {
+            let event = event?;
+            if event == Event::Key(Key::Ctrl('c')) {
+                line.skip_completions_hint();
+            }
+            match (event, &mut pasted) {
                 (Event::Unsupported(code), _) if code == PASTE_START => pasted = Some(String::new()),
                 (Event::Unsupported(code), _) if code == PASTE_END => {
                     line.insert_str_after_cursor(&pasted.take().unwrap_or_default())?;
@@ -65,7 +75,8 @@ impl Editor {
     }
 
     pub fn remember(&mut self, entry: &str) -> io::Result<()> {
-        if history::is_recordable(entry) {
+        let is_repeated = self.context.history.buffers.back().is_some_and(|last| last.to_string() == entry);
+        if !is_repeated && history::is_recordable(entry) {
             self.context.history.push(entry.into())?;
             self.with_file(|file| file.append(entry));
         }

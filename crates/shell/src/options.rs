@@ -31,7 +31,7 @@ pub struct Options {
     /// User name.
     #[arg(long, short = 'u', default_value = "root")]
     user: String,
-    /// Ask for the password, or use the given one. TIDEWATER_PASSWORD also sets it.
+    /// Ask for the password. --password=TEXT or TIDEWATER_PASSWORD sets it without asking.
     #[arg(long, short = 'p', require_equals = true)]
     pub(crate) password: Option<Option<String>>,
     /// Run these statements and exit.

@@ -11,8 +11,8 @@ use super::process::{Scratch, Server, free_address, get, retry};
 use crate::{command, system};
 
 const EXPORTER: &str = "prometheus-mysqld-exporter";
-/// The exporter's optional collectors, except those for TokuDB, Aurora and pt-heartbeat.
-const COLLECTORS: &str = "auto_increment.columns binlog_size engine_innodb_status mysql.user slave_hosts \
+/// The exporter's optional collectors, except those for TokuDB, Aurora, replicas and pt-heartbeat.
+const COLLECTORS: &str = "auto_increment.columns binlog_size engine_innodb_status mysql.user \
     info_schema.clientstats info_schema.innodb_metrics info_schema.innodb_tablespaces info_schema.processlist \
     info_schema.schemastats info_schema.tables info_schema.tablestats info_schema.userstats \
     perf_schema.eventsstatements perf_schema.eventsstatementssum perf_schema.eventswaits perf_schema.file_events \
@@ -97,7 +97,7 @@ fn returns_number(prometheus: &str, query: &str) -> anyhow::Result<bool> {
 
 /// Scrapes with the privileges that the exporter's manual recommends.
 pub fn check_exporter(scratch: &Scratch, server: &Server) -> anyhow::Result<()> {
-    server.sql("CREATE USER exporter IDENTIFIED BY 'exporter'; GRANT PROCESS, REPLICATION CLIENT, REPLICATION SLAVE, SELECT ON *.* TO exporter")?;
+    server.sql("CREATE USER exporter IDENTIFIED BY 'exporter'; GRANT PROCESS, REPLICATION CLIENT, SELECT ON *.* TO exporter")?;
     let login = format!("[client]\nuser=exporter\npassword=exporter\nhost=127.0.0.1\nport={}\n", server.port);
     fs::write(scratch.0.join("exporter.cnf"), login)?;
     let address = free_address()?;

@@ -40,7 +40,7 @@ pub fn check(program: &Path) -> anyhow::Result<()> {
         ),
         ("pt-online-schema-change", schema_change(tool("pt-online-schema-change"), &server)),
         ("pt-table-checksum", checksum(tool("pt-table-checksum"), &server)),
-        ("mytop", expect(tool("mytop").args(["--db=test", "--batch", "--nocolor"]), &["Queries:", "root"])),
+        ("mytop", expect(tool("mytop").args(["--db=test", "--batch", "--nocolor"]), &["Queries:", "Bps in"])),
         (
             "mycli",
             expect(tool("mycli").args(["-e", "status; SELECT SUM(n) FROM test.t"]), &["Uptime", "2001000"]),

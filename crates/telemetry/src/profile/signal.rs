@@ -13,7 +13,7 @@ use framehop::UnwindRegsNative;
 /// CPU time between samples.
 pub(super) const PERIOD: Duration = Duration::from_millis(10);
 /// Frames beyond this depth are lost. Unoptimized frames are much larger.
-const STACK_BYTES: usize = if cfg!(debug_assertions) { 512 << 10 } else { 128 << 10 };
+const STACK_BYTES: usize = if cfg!(debug_assertions) { 1 << 20 } else { 256 << 10 };
 /// Leaf functions and epilogues use memory just below the stack pointer.
 const RED_ZONE_BYTES: u64 = 128;
 /// Samples that can wait to be unwound; further ones are dropped.

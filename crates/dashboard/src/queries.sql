@@ -17,7 +17,7 @@ SELECT instance AS instance, UNIX_TIMESTAMP(time) AS time, interval_seconds AS s
        memory_bytes AS memory, memory_limit_bytes AS memoryLimit, disk_used_bytes AS diskUsed,
        disk_available_bytes AS diskFree
 FROM information_schema.cluster_load_history
-WHERE time >= NOW() - INTERVAL ? SECOND
+WHERE time >= NOW() - INTERVAL ? SECOND AND type <> 'pd'
 ORDER BY 2;
 
 -- name: statements
@@ -28,7 +28,7 @@ SELECT digest AS digest, schema_name AS db, LEFT(MIN(digest_text), 400) AS text,
        SUM(1e0 * avg_result_rows * exec_count) / SUM(exec_count) AS rowsReturned
 FROM information_schema.cluster_statements_summary_history
 WHERE last_seen >= NOW() - INTERVAL ? SECOND
-  AND LOCATE(LOWER(?), LOWER(REPLACE(CONCAT_WS(' ', schema_name, digest_text), '`', ''))) > 0
+  AND LOCATE(LOWER(?), LOWER(REPLACE(REPLACE(CONCAT_WS(';', schema_name, digest_text), '`', ''), ' ', ''))) > 0
 GROUP BY digest, schema_name
 ORDER BY total DESC
 LIMIT 3000;
@@ -102,6 +102,14 @@ SELECT CAST(session_id AS CHAR) AS waiter, CAST(holding_session_id AS CHAR) AS h
        waiting_time AS seconds, holding_sql_digest_text AS holderText
 FROM information_schema.data_lock_waits;
 
+-- name: lockWaitHistory
+SELECT UNIX_TIMESTAMP(waiting_start_time) AS time, CAST(session_id AS CHAR) AS session, waiting_time AS seconds,
+       LEFT(sql_digest_text, 400) AS text, LEFT(holding_sql_digest_text, 400) AS holderText, key_info AS keyInfo,
+       LOWER(outcome) AS outcome
+FROM information_schema.lock_wait_history
+ORDER BY waiting_start_time DESC
+LIMIT 1000;
+
 -- name: ddlWaits
 SELECT job_id AS job, db_name AS db, table_name AS `table`, query AS text, CAST(session_id AS CHAR) AS holder
 FROM mysql.tidb_mdl_view;
@@ -139,7 +147,8 @@ FROM information_schema.tikv_store_status;
 
 -- name: regions
 SELECT id, name, tableCount, size, readBytes, writtenBytes, leader, stores, down, pending
-FROM (SELECT region_id AS id, MIN(CONCAT(db_name, '.', table_name)) AS name, COUNT(DISTINCT table_id) AS tableCount,
+FROM (SELECT region_id AS id, COUNT(DISTINCT table_id) AS tableCount,
+             IFNULL(MIN(CONCAT(NULLIF(db_name, 'mysql'), '.', table_name)), CONCAT('mysql.', MIN(table_name))) AS name,
              MAX(approximate_size) * 1048576 AS size, MAX(read_bytes) AS readBytes, MAX(written_bytes) AS writtenBytes
       FROM information_schema.tikv_region_status
       WHERE LOCATE(LOWER(?), LOWER(CONCAT_WS('.', region_id, db_name, table_name))) > 0

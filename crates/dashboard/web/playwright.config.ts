@@ -6,6 +6,7 @@ export default defineConfig({
   reporter: "list",
   forbidOnly: true,
   workers: 1,
+  maxFailures: 2,
   // Generous, because the server may be an unoptimized build on a busy machine. Passing tests do not wait.
   timeout: 300_000,
   expect: { timeout: 90_000 },

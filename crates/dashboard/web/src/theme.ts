@@ -36,6 +36,10 @@ export const theme = createTheme({
     Button: { defaultProps: { size: "xs", fw: 550 } },
     // The scroll lock would add a style element without the nonce.
     Modal: { defaultProps: { lockScroll: false, centered: true, closeButtonProps: { "aria-label": "Close" } } },
-    SegmentedControl: { defaultProps: { size: "xs", withItemsBorders: false } },
+    SegmentedControl: {
+      defaultProps: { size: "xs", withItemsBorders: false },
+      styles: { label: { padding: "3px 10px" } },
+    },
+    Skeleton: { defaultProps: { animate: false, opacity: 0.5 } },
   },
 });

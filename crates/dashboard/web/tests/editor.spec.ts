@@ -5,7 +5,7 @@ import { test } from "./support/fixtures";
 test("the editor completes, sorts, charts and explains", async ({ page, server }) => {
   await logIn(page, `${server.url}/dashboard/#/sql?use=shop`);
   await page.getByLabel("SQL editor").pressSequentially("SELECT id FROM orders o WHERE o.amo");
-  await page.getByRole("option", { name: /amo ?unt/ }).click();
+  await page.getByRole("option", { name: /amount/ }).click();
   await page.keyboard.insertText(" = 9 ORDER BY id");
   await page.keyboard.press("ControlOrMeta+Enter");
   const result = card(page, "Result");

@@ -5,9 +5,9 @@ import { test } from "./support/fixtures";
 
 const CONTENT = {
   Overview: /Statements per second\s*[1-9]/,
-  Statements: /update `stock`/i,
+  Statements: /update `?stock/i,
   "Slow queries": /longer than \d/,
-  "Top SQL": /update `stock`/i,
+  "Top SQL": /update `?stock/i,
   "Key heat map": /shop\.stock/,
   Advice: /Proposed indexes/,
   "Sessions and locks": /Kill session/,

@@ -6,10 +6,13 @@ type NullableText<Names extends string> = Record<Names, string | null>;
 type NullableNumbers<Names extends string> = Record<Names, number | null>;
 
 export type Phases = Numbers<"total" | "parsing" | "planning" | "lockWait" | "committing">;
+export type PastWait = NullableText<"session" | "text" | "holderText" | "keyInfo"> & Numbers<"time">;
 export type CpuTime = Numbers<"sqlCpu" | "storeCpu">;
 
 export interface Rows {
-  server: Text<"account" | "version"> & Numbers<"now" | "recording" | "slowLog" | "maxConnections"> & NullableNumbers<"slowThreshold">;
+  server: Text<"account" | "version"> &
+    Numbers<"now" | "recording" | "slowLog" | "maxConnections"> &
+    NullableNumbers<"slowThreshold">;
   load: Text<"instance"> &
     Numbers<"time" | "seconds" | "statements" | "errors" | "connections"> &
     NullableNumbers<"p50" | "p99" | "cpu" | "cores" | "memory" | "memoryLimit" | "diskUsed" | "diskFree">;
@@ -22,7 +25,8 @@ export interface Rows {
   slowQueries: Text<"instance" | "id" | "session" | "user" | "db" | "text"> &
     Numbers<"time" | "total" | "lockWait" | "rowsRead" | "error">;
   slowQuery: Phases &
-    Text<"instance" | "user" | "host" | "db" | "digest" | "text" | "plan"> &
+    Text<"instance" | "user" | "host" | "text"> &
+    NullableText<"db" | "digest" | "plan"> &
     Numbers<"time" | "rowsRead" | "rowsReturned" | "memory" | "spilled" | "cpu" | "error">;
   topSql: CpuTime & NullableText<"digest" | "text"> & Numbers<"executions">;
   topSqlHistory: CpuTime & Numbers<"time" | "seconds" | "place">;
@@ -35,7 +39,8 @@ export interface Rows {
   ownSessions: Rows["sessions"];
   lockWaits: NullableText<"waiter" | "holder" | "keyInfo" | "holderText"> & NullableNumbers<"seconds">;
   ddlWaits: Numbers<"job"> & Text<"text" | "holder"> & NullableText<"db" | "table">;
-  deadlocks: Text<"id"> & NullableText<"session" | "text" | "holderText" | "keyInfo"> & Numbers<"time">;
+  deadlocks: PastWait & Text<"id">;
+  lockWaitHistory: PastWait & Text<"outcome"> & Numbers<"seconds">;
   jobs: Text<"kind" | "description" | "state"> &
     NullableText<"id" | "db" | "table" | "unit" | "error"> &
     NullableNumbers<"started" | "ended" | "processed" | "progress">;

@@ -1,10 +1,10 @@
 import { Badge } from "@mantine/core";
 
 const STATES_BY_COLOR = {
-  teal: ["up", "healthy", "finished", "done", "synced"],
+  teal: ["up", "healthy", "finished", "done"],
   blue: ["running"],
   orange: ["draining", "waiting", "catching up", "idle in transaction", "cancelling", "rollingback", "paused"],
-  red: ["down", "disconnected", "failed", "replica down", "no leader", "rollback done"],
+  red: ["down", "disconnected", "failed", "deadlock", "replica down", "no leader", "rollback done"],
 };
 
 /** The state of a session, job, store or region. */

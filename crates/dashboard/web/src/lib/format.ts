@@ -47,3 +47,6 @@ export const qualified = (...names: (string | null | undefined)[]) => names.filt
 export function parseBytes(text: string): number {
   return parseFloat(text) * (BYTES.find(([name]) => text.endsWith(name))?.[1] ?? NaN);
 }
+
+/** Removes the spaces that normalization puts around punctuation, except in quoted names. */
+export const digestText = (text: string | null) => (text ?? "").replace(/(`[^`]*`)| (?=[,)])|(\() /g, "$1$2");

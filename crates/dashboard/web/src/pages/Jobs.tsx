@@ -31,7 +31,11 @@ const BACKGROUND_COLUMNS: Column<Rows["backgroundJobs"]>[] = [
     ),
   },
   { title: "Node", value: (job) => job.instance },
-  { title: "State", value: (job) => job.state, render: (job) => <StateBadge state={job.state} /> },
+  {
+    title: "State",
+    value: (job) => job.state,
+    render: (job) => <StateBadge state={job.state === "waiting" ? "idle" : job.state} />,
+  },
   numberColumn("Interval", (job) => job.period, duration),
   numberColumn("Runs", (job) => job.runs, count),
   numberColumn("Failures", (job) => job.failures, count),
@@ -60,7 +64,11 @@ export function Jobs() {
       ),
     },
     { title: "Object", value: (job) => qualified(job.db, job.table) },
-    { title: "State", value: (job) => job.state, render: (job) => <StateBadge state={job.state} /> },
+    {
+      title: "State",
+      value: (job) => job.state,
+      render: (job) => <StateBadge state={job.state === "synced" ? "finished" : job.state} />,
+    },
     {
       title: "Progress",
       numeric: true,

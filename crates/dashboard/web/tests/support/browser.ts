@@ -32,6 +32,8 @@ export async function confirm(page: Page, name: string) {
 
 export async function runSql(page: Page, sql: string) {
   await page.getByLabel("SQL editor").press("ControlOrMeta+a");
+  // Typing over a selection makes Chromium add an inline style, which the policy blocks and reports.
+  await page.keyboard.press("Backspace");
   await page.keyboard.insertText(sql);
   await page.getByRole("button", { name: "Run", exact: true }).click();
 }

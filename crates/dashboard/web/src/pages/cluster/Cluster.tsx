@@ -3,10 +3,11 @@ import { useLiveRows } from "../../api/queries";
 import type { Rows } from "../../api/rows";
 import { PauseButton, SearchBox, useSearch } from "../../components/controls";
 import { DataTable, numberColumn, type Column } from "../../components/DataTable";
-import { Card, Page } from "../../components/layout";
+import { Card, Figures, Page } from "../../components/layout";
 import { StateBadge } from "../../components/StateBadge";
 import { Empty, Loaded, RequireProcess, Warnings } from "../../components/states";
-import { bytes, dateTime, plural } from "../../lib/format";
+import { sum } from "../../lib/collections";
+import { bytes, count, dateTime, plural } from "../../lib/format";
 import { storeProblems } from "../overview/problems";
 import { isStoreDown } from "./stores";
 import { StoreTable } from "./StoreTable";
@@ -31,6 +32,16 @@ export function Cluster() {
     <Page title="Cluster" description="Where the data is, and which processes serve it." actions={<PauseButton />}>
       <RequireProcess>
         <Warnings messages={[...storeProblems(known).map((problem) => problem.text), ...unreachable]} />
+        {stores.data && (
+          <Figures
+            values={{
+              "Stores up": `${known.filter((store) => store.state === "Up").length} of ${known.length}`,
+              "SQL nodes": count(nodes.data?.rows.filter((node) => node.type === "tidb").length),
+              "Region leaders": count(sum(known, (store) => store.leaders)),
+              Replicas: count(sum(known, (store) => store.regions)),
+            }}
+          />
+        )}
         <Card title="Stores">
           <Loaded query={stores} empty={<Empty icon={Server} title="No store has joined" />}>
             {(rows) => <StoreTable stores={rows} />}

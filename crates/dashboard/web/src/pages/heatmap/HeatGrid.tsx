@@ -47,7 +47,7 @@ export function HeatGrid({ grid, format }: { grid: Grid; format: Format }) {
 /** One canvas pixel is one cell. */
 function BandCanvas({ grid, band, scale, format }: { grid: Grid; band: Band; scale: string[]; format: Format }) {
   const canvas = useRef<HTMLCanvasElement>(null);
-  const [tooltip, setTooltip] = useState("");
+  const [tooltip, setTooltip] = useState(band.name);
 
   useEffect(() => {
     const context = canvas.current?.getContext("2d");

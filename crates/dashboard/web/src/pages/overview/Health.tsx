@@ -40,7 +40,7 @@ export function Health() {
   if ([load, stores, waits, health].some((query) => query.isPending)) return <Skeleton height={42} aria-busy />;
   return (
     <Alert color="teal" py="xs" role="status" icon={<CircleCheck size={17} />}>
-      No problems found. All stores are up, and no session is stuck on a row lock.
+      No problems found. All nodes respond, and no session is stuck on a row lock.
     </Alert>
   );
 }

@@ -2,7 +2,7 @@ import { useState } from "react";
 import { max } from "../../lib/collections";
 import { percent } from "../../lib/format";
 import { OTHER_COLOR, seriesColor } from "../../theme";
-import type { Frame } from "./frames";
+import { shortName, type Frame } from "./frames";
 
 const ROW_HEIGHT = 20;
 const VISIBLE_SHARE_MIN = 0.003;
@@ -45,7 +45,7 @@ export function FlameGraph({
           const title = `${name}\n${format(frame.value ?? 0)} (${percent(frame.x1 - frame.x0)})`;
           return (
             <button key={`${frame.depth} ${frame.x0}`} style={style} title={title} onClick={() => setFocus(frame)}>
-              {name.replace(/\b(?:[a-z_\d]+::)+(?=\w+::\w|[A-Z])/g, "")}
+              {shortName(name)}
             </button>
           );
         })}

@@ -30,7 +30,18 @@ export function parseFolded(text: string): Frame {
 /** Removes the frames of the standard library and the async runtime, except where the time is spent in them. */
 export function withoutRuntime(folded: string): string {
   return folded.replace(
-    /;[<&]*(?:std|core|alloc|tokio\w*|futures\w*|stacker|psm|__rust\w*|[A-Z] as)\b(?:[^;\n]|; )*(?=;(?! ))/g,
+    /;(?:<|&mut |&)*(?:std|core|alloc|tokio\w*|futures\w*|stacker|psm|__rust\w*|[A-Z] as)\b(?:[^;\n]|; )*(?=;(?! ))/g,
     "",
   );
+}
+
+/** Reduces a symbol to its type or module and its function, such as "Session::execute". */
+export function shortName(symbol: string): string {
+  const withoutArguments = symbol.replace(/(\w)(?:::)?<[^<>]*>/g, "$1");
+  if (withoutArguments !== symbol) return shortName(withoutArguments);
+  return symbol
+    .replace(/ as [^>]*|::\{[^}]*\}+|[<>]/g, "")
+    .split("::")
+    .slice(-2)
+    .join("::");
 }

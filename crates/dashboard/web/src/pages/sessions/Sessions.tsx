@@ -1,5 +1,5 @@
-import { Box, Group } from "@mantine/core";
-import { CircleCheck, LockKeyholeOpen, Users } from "lucide-react";
+import { Group } from "@mantine/core";
+import { LockKeyholeOpen, Users } from "lucide-react";
 import { useLiveRows, usePrivileges } from "../../api/queries";
 import type { Rows } from "../../api/rows";
 import { PauseButton, SearchBox, useSearch } from "../../components/controls";
@@ -8,10 +8,11 @@ import { Card, Page } from "../../components/layout";
 import { SqlLine } from "../../components/Sql";
 import { StateBadge } from "../../components/StateBadge";
 import { Empty, Loaded, Warnings } from "../../components/states";
-import { dateTime, duration } from "../../lib/format";
+import { duration } from "../../lib/format";
 import { KillButton } from "./KillButton";
 import { WaitGraph } from "./WaitGraph";
-import { collectWaits, describeKey } from "./waits";
+import { WaitHistory } from "./WaitHistory";
+import { collectWaits } from "./waits";
 
 type Session = Rows["sessions"];
 
@@ -48,23 +49,6 @@ const SESSION_COLUMNS: Column<Session>[] = [
   },
 ];
 
-const DEADLOCK_COLUMNS: Column<Rows["deadlocks"]>[] = [
-  { title: "Deadlock", value: (wait) => wait.id },
-  { title: "Time", value: (wait) => wait.time, render: (wait) => dateTime(wait.time) },
-  { title: "Session", value: (wait) => wait.session },
-  { title: "Statement", wide: true, value: (wait) => wait.text, render: (wait) => <SqlLine sql={wait.text ?? ""} /> },
-  { title: "Key", value: (wait) => describeKey(wait.keyInfo) },
-  {
-    title: "Locked by",
-    value: (wait) => wait.holderText,
-    render: (wait) => (
-      <Box w={300}>
-        <SqlLine sql={wait.holderText ?? ""} />
-      </Box>
-    ),
-  },
-];
-
 export function Sessions() {
   const seesAll = usePrivileges()?.process !== false;
   const query = useLiveRows(seesAll ? "sessions" : "ownSessions", []);
@@ -85,7 +69,7 @@ export function Sessions() {
           {() => <DataTable rows={shown} columns={SESSION_COLUMNS} noun="session" pageSize={15} />}
         </Loaded>
       </Card>
-      {seesAll && <Deadlocks />}
+      {seesAll && <WaitHistory />}
     </Page>
   );
 }
@@ -107,19 +91,6 @@ function LockWaits({ sessions }: { sessions: Session[] }) {
       {ddlWaits.error && <Warnings messages={[`Metadata locks are not shown: ${ddlWaits.error.message}`]} />}
       <Loaded query={rowWaits} empty={content}>
         {() => content}
-      </Loaded>
-    </Card>
-  );
-}
-
-function Deadlocks() {
-  return (
-    <Card title="Recent deadlocks">
-      <Loaded
-        query={useLiveRows("deadlocks", [])}
-        empty={<Empty icon={CircleCheck} title="No deadlocks were recorded" />}
-      >
-        {(rows) => <DataTable rows={rows} columns={DEADLOCK_COLUMNS} noun="wait" pageSize={10} />}
       </Loaded>
     </Card>
   );

@@ -14,7 +14,15 @@ const appearance = EditorView.theme({
   ".cm-scroller": { fontFamily: "var(--mantine-font-family-monospace)", lineHeight: 1.6 },
   ".cm-content": { caretColor: "currentColor", padding: "10px 0" },
   ".cm-gutters": { background: "var(--surface)", color: "var(--muted)", border: "none", padding: "0 6px" },
-  ".cm-tooltip": { background: "var(--surface)", border: "var(--border)", boxShadow: "var(--mantine-shadow-md)" },
+  ".cm-tooltip.cm-tooltip-autocomplete > ul": { fontFamily: "var(--mantine-font-family-monospace)", maxHeight: "16em" },
+  ".cm-tooltip.cm-tooltip-autocomplete > ul > li": { padding: "4px 10px" },
+  ".cm-tooltip": {
+    borderRadius: "6px",
+    overflow: "hidden",
+    background: "var(--surface)",
+    border: "var(--border)",
+    boxShadow: "var(--mantine-shadow-md)",
+  },
 });
 
 /** Creates a CodeMirror editor in the element that is given `parent` as its ref. */

@@ -57,7 +57,7 @@ export function SlowQueryDetail({ id, session }: { id: string; session: string }
             <Card title="Plan">
               <PlanTree operators={parsePlan(entry.plan)} />
             </Card>
-            <StatementAdvice digest={entry.digest} />
+            {entry.digest && <StatementAdvice digest={entry.digest} />}
           </>
         )}
       </Loaded>

@@ -9,7 +9,7 @@ import { PlanTree } from "../../components/PlanTree";
 import { SqlBlock } from "../../components/Sql";
 import { Empty, Loaded } from "../../components/states";
 import { max, sum } from "../../lib/collections";
-import { bytes, count, dateTime, duration } from "../../lib/format";
+import { bytes, count, dateTime, digestText, duration } from "../../lib/format";
 import { link, useParameter, useRange } from "../../lib/location";
 import { parsePlan } from "../../lib/plan";
 import { StatementAdvice } from "../advice/IndexAdvice";
@@ -89,7 +89,7 @@ function Plans({ digest, plans }: { digest: string; plans: Plan[] }) {
   ];
   return (
     <>
-      <SqlBlock sql={shown.text} />
+      <SqlBlock sql={digestText(shown.text)} />
       <Figures
         values={{
           Executions: count(executions),

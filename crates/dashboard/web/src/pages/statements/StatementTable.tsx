@@ -7,7 +7,7 @@ import { ShareBar } from "../../components/layout";
 import { SqlLine } from "../../components/Sql";
 import { Empty, Loaded } from "../../components/states";
 import { sum } from "../../lib/collections";
-import { count, duration } from "../../lib/format";
+import { count, digestText, duration } from "../../lib/format";
 import { link, useRange } from "../../lib/location";
 
 /** A row without a digest sums the statements that the server no longer keeps apart. */
@@ -21,7 +21,7 @@ export function StatementLink({
   db?: string | null;
 }) {
   return digest ? (
-    <SqlLine sql={text ?? digest} href={link("statements", { digest, db })} />
+    <SqlLine sql={digestText(text ?? digest)} href={link("statements", { digest, db })} />
   ) : (
     <Text size="sm" c="dimmed">
       Other statements
@@ -30,7 +30,7 @@ export function StatementLink({
 }
 
 export function StatementTable({ search, top }: { search: string; top?: number }) {
-  const query = useLiveRows("statements", [useRange(), search.replaceAll("`", "")]);
+  const query = useLiveRows("statements", [useRange(), search.replace(/[`\s]/g, "")]);
   const all = sum(query.data?.rows ?? [], (row) => row.total);
   const columns: Column<Rows["statements"]>[] = [
     { title: "Statement", wide: true, value: (row) => row.text, render: (row) => <StatementLink {...row} /> },

@@ -172,6 +172,9 @@ impl Status {
             // Each connection gets a new task, and none is kept for reuse.
             ("Threads_created", global[Counter::Connections as usize]),
             ("Threads_cached", 0),
+            // mytop requires these. They are also 0 on a MySQL server without MyISAM tables.
+            ("Key_read_requests", 0),
+            ("Key_reads", 0),
             ("Uptime_since_flush_status", (now_micros - self.flushed_micros).max(0) as u64 / 1_000_000),
         ];
         for (name, value) in derived.into_iter().chain(self.custom.clone()) {

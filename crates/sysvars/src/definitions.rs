@@ -61,8 +61,10 @@ pub(super) const ALIASES: &[(&str, &str)] = &[
     ("identity", "last_insert_id"),
 ];
 
-/// Variables that SHOW VARIABLES does not list, as TiDB has it.
+/// Variables that SHOW VARIABLES does not list.
 pub(super) const HIDDEN: &[&str] = &[
+    // Tools that find it expect InnoDB's status variables too.
+    "innodb_version",
     "tidb_enable_extended_stats",
     "tidb_enable_index_merge_join",
     "tidb_enable_local_txn",

@@ -33,6 +33,7 @@ mod log_file;
 mod logs;
 mod measure;
 mod metrics;
+mod plan_traits;
 mod record;
 mod recorders;
 mod session;

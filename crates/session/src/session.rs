@@ -327,7 +327,6 @@ impl Session {
         self.env.vars = SessionVariables::new(&self.env.db.services.variables);
         self.env.statement = Default::default();
         self.transaction = TransactionState::default();
-        self.transaction.table_locks = Default::default();
         self.handlers = Default::default();
         self.sequence_values = Default::default();
         self.env.user_vars = Arc::default();

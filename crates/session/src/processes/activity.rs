@@ -48,7 +48,7 @@ impl Activity {
         self.info.since_micros = now_micros;
         self.last_statement = self.info.statement.take().map(|sql| match sql.len() {
             ..=KEPT_TEXT_BYTES => sql,
-            _ => sql[..sql.floor_char_boundary(KEPT_TEXT_BYTES)].into(),
+            _ => sql[..(0..=KEPT_TEXT_BYTES).rfind(|&end| sql.is_char_boundary(end)).unwrap_or(0)].into(),
         });
         if self.transaction.is_some() && self.transaction_statements.len() < TRANSACTION_STATEMENTS_MAX {
             self.transaction_statements.extend(self.last_statement.clone());

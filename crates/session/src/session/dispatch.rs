@@ -206,6 +206,10 @@ impl Session {
                 on_heap(|| sysviews::show_slow(&source, show)).await?
             }
             (Command::ShowProfile(show), Some(recorder)) => sysviews::show_profile(recorder, show),
+            (Command::ShowReplicas, _) => {
+                cx.privileges.check_global(Rights::REPLICATION_SLAVE, "REPLICATION SLAVE")?;
+                ResultTable::empty(&["Server_Id", "Host", "Port", "Source_Id", "Replica_UUID"])
+            }
             _ => return Err(unsupported("this command")),
         };
         Ok(StatementResult::Rows(RecordSet::from_table(table).ending(QueryEnd::new(&self.env))))

@@ -38,8 +38,8 @@ struct Usage {
 
 #[derive(Default)]
 struct TableUsage {
-    executions: u64,
-    last_seen_secs: f64,
+    /// The count of each summary, after the Unix time of its first execution.
+    executions: Vec<(f64, u64)>,
     /// As `table:index`.
     used_indexes: BTreeSet<String>,
 }
@@ -93,8 +93,8 @@ impl Usage {
     async fn read(cx: &StatementContext) -> Result<Self, SqlError> {
         const COUNTERS: &str = "SELECT DISTINCT table_schema, table_name, index_name \
             FROM information_schema.cluster_tidb_index_usage WHERE query_total > 0";
-        const SUMMARIES: &str = "SELECT table_names, index_names, SUM(exec_count), UNIX_TIMESTAMP(MAX(last_seen)) \
-            FROM information_schema.cluster_statements_summary_history GROUP BY table_names, index_names";
+        const SUMMARIES: &str = "SELECT table_names, index_names, SUM(exec_count), UNIX_TIMESTAMP(first_seen) \
+            FROM information_schema.cluster_statements_summary_history GROUP BY table_names, index_names, first_seen";
         let mut usage = Self::default();
         let (counters, has_counters) = read_cluster(cx, COUNTERS).await?;
         let (summaries, has_summaries) =
@@ -112,11 +112,10 @@ impl Usage {
                 .used_indexes
                 .insert(format!("{table}:{index}").to_lowercase());
         }
-        for [tables, indexes, executions, last_seen] in summaries {
+        for [tables, indexes, executions, first_seen] in summaries {
             for table in tables.split(',') {
                 let table = usage.entry(table);
-                table.executions += executions.parse().unwrap_or(0);
-                table.last_seen_secs = table.last_seen_secs.max(last_seen.parse().unwrap_or(0.0));
+                table.executions.push((first_seen.parse().unwrap_or(0.0), executions.parse().unwrap_or(0)));
                 table.used_indexes.extend(indexes.split(',').map(str::to_lowercase));
             }
         }
@@ -127,11 +126,8 @@ impl Usage {
         self.tables.entry(table.to_lowercase()).or_default()
     }
 
-    /// Returns `None` unless the table has been in use, also since its last change, which may have added an index.
     fn of(&self, database: &CiName, table: &TableInfo) -> Option<&TableUsage> {
-        let usage = self.tables.get(&format!("{}.{}", database.lower(), table.name.lower()))?;
-        let changed_secs = (TimeStamp::new(table.update_ts).physical_ms() / 1000) as f64;
-        (usage.executions >= EXECUTIONS_MIN && usage.last_seen_secs >= changed_secs).then_some(usage)
+        self.tables.get(&format!("{}.{}", database.lower(), table.name.lower()))
     }
 }
 
@@ -154,7 +150,13 @@ fn unused_index<'t>(
     table: &TableInfo,
     index: &'t IndexInfo,
 ) -> Option<Finding<'t>> {
-    if usage.used_indexes.contains(&format!("{}:{}", table.name.lower(), index.name.lower())) {
+    // The last schema change may have added the index.
+    let changed_secs = (TimeStamp::new(table.update_ts).physical_ms() / 1000) as f64;
+    let executions: u64 =
+        usage.executions.iter().filter(|(secs, _)| *secs >= changed_secs).map(|(_, count)| count).sum();
+    if executions < EXECUTIONS_MIN
+        || usage.used_indexes.contains(&format!("{}:{}", table.name.lower(), index.name.lower()))
+    {
         return None;
     }
     let keys_per_row = 1 + table.public_indices().count() - usize::from(table.is_common_handle);
@@ -166,8 +168,7 @@ fn unused_index<'t>(
         kind: "unused index",
         index: Some(index.name.as_str()),
         reason: format!(
-            "None of the {} recorded executions on this table read the index. Check infrequent jobs first.",
-            usage.executions
+            "None of {executions} recorded executions on this table read the index. Check infrequent jobs first."
         ),
         gain: format!("{:.0}% fewer keys written per row{}", ratio * 100.0, size.unwrap_or_default()),
         ratio,

@@ -40,7 +40,6 @@ async fn indexes(
         None => workload::recorded(cx, input, &options).await?,
     };
     options.timeout = options.timeout.saturating_sub(elapsed(cx, start_micros));
-    tidewater_executor::begin_long_computation();
     let advice = input.with_context(&cx.services.schema(), |context| advise(&context, &queries, &options));
     cx.interrupt.check().map_err(from_exec)?;
     let advice = advice.map_err(|error| from_plan(&error))?;

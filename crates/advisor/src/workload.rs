@@ -7,6 +7,7 @@ use tidewater_accounts::Rights;
 use tidewater_catalog::InfoSchema;
 use tidewater_checks::{check_explainable, plan_error};
 use tidewater_codec::TableId;
+use tidewater_executor::begin_long_computation;
 use tidewater_parser::ast::Statement;
 use tidewater_parser::{ParsedStatement, ParserOptions, StatementIter, normalize, parse_one};
 use tidewater_planner::{self as planner, Plan, PlanContext, PlanError, PlannerVars};
@@ -101,6 +102,7 @@ pub(crate) fn given(
     };
     let (sql_mode, mut statements, mut queries) =
         (cx.vars.hot.sql_mode, StatementIter::from_bytes(sql.as_bytes()), Vec::new());
+    begin_long_computation();
     let start_micros = cx.services.clock.now_micros();
     while let Some(parsed) = statements.next_statement(&ParserOptions { sql_mode }) {
         let parsed = parsed.map_err(|error| error.to_sql_error())?;
@@ -148,6 +150,7 @@ pub(crate) async fn recorded(
         statistics.row_count(*table).is_none()
             && (1..ROWS_MIN).contains(&statistics.modified_rows((*table).into()))
     };
+    begin_long_computation();
     let start_micros = cx.services.clock.now_micros();
     for [database, digest, digest_text, sample, seconds] in rows {
         if is_late(cx, start_micros, options)? {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tidewater_planner::{self as planner, Plan};
 use tidewater_statement::{Row, optional, text};
+use tidewater_sysvars::Redaction;
 use tidewater_types::{Datum, FieldType};
 
 use super::{Query, Regressions, Watch, shape};
@@ -36,7 +37,9 @@ impl Watch {
     pub(crate) fn note_plan(&self, input: &PlanInput<'_>, plan: &Plan, fingerprint: u64, sql: &str) {
         let bytes =
             |value: &Datum| if let Datum::Bytes(bytes) = value { bytes.len() } else { size_of::<Datum>() };
-        if sql.len() + input.eval.params.iter().map(bytes).sum::<usize>() > SAMPLE_BYTES_MAX {
+        if input.session.vars().hot.recording.redaction != Redaction::Off
+            || sql.len() + input.eval.params.iter().map(bytes).sum::<usize>() > SAMPLE_BYTES_MAX
+        {
             return;
         }
         let plans = &mut self.query.history.lock().plans;

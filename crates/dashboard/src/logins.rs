@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -19,6 +19,7 @@ const LOGINS_MAX: usize = 1024;
 const LOGINS_PER_ACCOUNT_MAX: usize = 16;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 const LIFETIME: Duration = Duration::from_secs(12 * 60 * 60);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Password hashes are expensive by design, and anyone can request one.
 const CONCURRENT_PASSWORD_CHECKS: usize = 2;
 const CONCURRENT_PAGE_QUERIES: usize = 6;
@@ -76,7 +77,7 @@ impl Logins {
 
     /// Checks the password and returns a new token.
     pub(crate) async fn log_in(
-        &self,
+        self: &Arc<Self>,
         user: &str,
         password: &str,
         client: SocketAddr,
@@ -98,7 +99,7 @@ impl Logins {
         })
     }
 
-    fn insert(&self, login: Login) -> Result<String, ApiError> {
+    fn insert(self: &Arc<Self>, login: Login) -> Result<String, ApiError> {
         let (token, now) = (random_token()?, Instant::now());
         let mut entries = self.by_token.lock();
         entries.retain(|_, entry| entry.is_valid(now));
@@ -115,6 +116,7 @@ impl Logins {
         }
         let end = login.ended.clone().drop_guard();
         entries.insert(token.clone(), Entry { login: Arc::new(login), started: now, used: now, _end: end });
+        tokio::spawn(remove_when_invalid(Arc::downgrade(self), token.clone()));
         Ok(token)
     }
 
@@ -127,6 +129,19 @@ impl Logins {
         }
         entries.remove(token);
         Err(ApiError::NotLoggedIn)
+    }
+}
+
+/// Ends a login's statements and transactions even if its browser sends no further request.
+async fn remove_when_invalid(logins: Weak<Logins>, token: String) {
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let Some(logins) = logins.upgrade() else { return };
+        let mut entries = logins.by_token.lock();
+        if !entries.get(&token).is_some_and(|entry| entry.is_valid(Instant::now())) {
+            entries.remove(&token);
+            return;
+        }
     }
 }
 

@@ -6,6 +6,8 @@ use tidewater_types::{Datum, ErrorCode, EvalType, FieldType, SqlError, TypeCode}
 
 /// The memory that the values of one response may take.
 const RESPONSE_BYTES_MAX: usize = 32 << 20;
+/// Procedures can return many result sets, so their headers need a limit too.
+const RESPONSE_COLUMNS_MAX: usize = 50_000;
 const WARNINGS_MAX: usize = 64;
 
 /// The result of one statement. It has no columns if the statement returns no rows.
@@ -29,11 +31,12 @@ struct Column {
 pub(crate) struct Collector {
     rows_max: usize,
     bytes: usize,
+    columns: usize,
 }
 
 impl Collector {
     pub(crate) fn new(rows_max: usize) -> Self {
-        Self { rows_max, bytes: 0 }
+        Self { rows_max, bytes: 0, columns: 0 }
     }
 
     pub(crate) async fn collect(&mut self, result: StatementResult) -> Result<Output, SqlError> {
@@ -49,6 +52,12 @@ impl Collector {
     async fn read(&mut self, mut records: RecordSet) -> Result<Output, SqlError> {
         let mut output = Output::default();
         let fields = records.fields().clone();
+        self.columns += fields.len();
+        if self.columns > RESPONSE_COLUMNS_MAX {
+            records.close().await;
+            let message = format!("The results have more than {RESPONSE_COLUMNS_MAX} columns in total");
+            return Err(SqlError::new(ErrorCode::UnknownError, message));
+        }
         for field in fields.iter() {
             output.columns.push(Column { name: field.name.clone(), numeric: is_numeric(&field.field_type) });
         }

@@ -83,7 +83,8 @@ SELECT UNIX_TIMESTAMP(start_time) AS time, TIMESTAMPDIFF(SECOND, start_time, end
        start_key AS startKey, end_key AS endKey, db_name AS db, table_name AS `table`, index_name AS `index`,
        read_keys AS readKeys, read_bytes AS readBytes, written_keys AS writtenKeys, written_bytes AS writtenBytes
 FROM information_schema.key_traffic
-WHERE start_time >= NOW() - INTERVAL ? SECOND;
+-- The period selects the resolution. The margin keeps a delay from selecting the next coarser one.
+WHERE start_time >= NOW() + INTERVAL 5 SECOND - INTERVAL ? SECOND;
 
 -- name: sessions
 SELECT instance AS instance, CAST(id AS CHAR) AS id, user AS user, host AS host, db AS db, command AS command,

@@ -278,7 +278,7 @@ async fn cancelled_and_abandoned_scripts_stop() {
 }
 
 #[tokio::test]
-async fn kill_and_logout_roll_back_the_editor() {
+async fn kill_logout_and_drop_user_roll_back_the_editor() {
     let (_database, root) = start().await;
     root.sql("CREATE TABLE test.t (id INT PRIMARY KEY, v INT); INSERT INTO test.t VALUES (1, 0)").await;
     let (update, read) = ("BEGIN; UPDATE test.t SET v = 1", "SELECT v FROM test.t FOR UPDATE");
@@ -291,4 +291,9 @@ async fn kill_and_logout_roll_back_the_editor() {
     other.run(&other.editor().await, update).await;
     other.ok("logout", Value::Null).await;
     assert_eq!(root.sql(read).await["rows"], json!([["0"]]));
+
+    root.sql("CREATE USER u; GRANT ALL ON test.* TO u").await;
+    let user = root.log_in("u", "").await;
+    assert_eq!(user.run(&user.editor().await, update).await["error"], Value::Null);
+    assert_eq!(root.sql(&format!("DROP USER u; {read}")).await["rows"], json!([["0"]]));
 }

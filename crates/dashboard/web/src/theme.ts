@@ -3,7 +3,7 @@ import { createTheme } from "@mantine/core";
 /** The content security policy admits only style elements with this nonce. */
 export const styleNonce = document.querySelector<HTMLElement>("link[nonce]")?.nonce ?? "";
 
-const SERIES_COLORS = ["#2b8fe0", "#f09a2b", "#1db394", "#9370ef", "#e8609c", "#a3ad2b"];
+const SERIES_COLORS = ["#2b8fe0", "#f09a2b", "#1db394", "#9370ef", "#e8609c", "#4cc3e0"];
 export const OTHER_COLOR = "#8b97a8";
 export const ERROR_COLOR = "#e5484d";
 

@@ -3,11 +3,11 @@
 import { expect, test } from "@playwright/test";
 import type { Rows } from "../src/api/rows";
 import { toCsv } from "../src/lib/export";
-import { bytes, duration, parseBytes } from "../src/lib/format";
-import { buildGrid } from "../src/pages/heatmap/grid";
+import { bytes, digestText, duration, parseBytes } from "../src/lib/format";
+import { buildGrid, keyLabel } from "../src/pages/heatmap/grid";
 import { loadProblems } from "../src/pages/overview/problems";
 import { timeline } from "../src/pages/overview/timeline";
-import { parseFolded, withoutRuntime } from "../src/pages/profile/frames";
+import { parseFolded, shortName, withoutRuntime } from "../src/pages/profile/frames";
 
 const SAMPLE: Rows["load"] = {
   instance: "a",
@@ -76,4 +76,11 @@ test("hiding runtime frames keeps all samples", () => {
     "f<[u8; 4]> 4",
     "core::copy 3",
   ]);
+});
+
+test("labels", () => {
+  expect(digestText("select `a , b` , f ( ? )")).toBe("select `a , b`, f (?)");
+  expect(keyLabel("7480000000000000255F7280000000000001F200")).toBe("row 499");
+  expect(shortName("<a::Timed<Pin<<b::Session>::run::{closure#0}>> as core::Future>::poll")).toBe("Timed::poll");
+  expect(shortName("a::b::run::<u8>::{closure#0}")).toBe("b::run");
 });

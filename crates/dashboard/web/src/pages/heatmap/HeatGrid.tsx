@@ -2,7 +2,7 @@ import { Anchor, Group, Tooltip, useComputedColorScheme } from "@mantine/core";
 import { Fragment, useEffect, useRef, useState, type MouseEvent } from "react";
 import { clock, dateTime, duration, type Format } from "../../lib/format";
 import { setParameter } from "../../lib/location";
-import type { Band, Grid } from "./grid";
+import { keyLabel, type Band, type Grid } from "./grid";
 
 const HEIGHT = 440;
 const SCALES = {
@@ -67,7 +67,7 @@ function BandCanvas({ grid, band, scale, format }: { grid: Grid; band: Band; sca
     const row = band.rows[Math.floor((nativeEvent.offsetY / currentTarget.clientHeight) * band.rows.length)];
     if (row)
       setTooltip(
-        `${dateTime(grid.times[column])}: about ${format(row.values[column])}\nFrom ${row.startKey}\nTo ${row.endKey}`,
+        `${dateTime(grid.times[column])}: about ${format(row.values[column])}\nFrom ${keyLabel(row.startKey)}\nBefore ${keyLabel(row.endKey)}`,
       );
   }
 

@@ -84,3 +84,9 @@ export function buildGrid(traffic: Traffic[], measure: Measure): Grid {
     ),
   };
 }
+
+/** Shows the key of a row with an integer handle as that number, and other keys in hexadecimal. */
+export function keyLabel(key: string): string {
+  const [, handle, successor] = /^74.{16}5F72([78].{15})(00)?$/.exec(key) ?? [];
+  return handle ? `row ${String(BigInt(`0x${handle}`) - 2n ** 63n + (successor ? 1n : 0n))}` : key;
+}

@@ -37,10 +37,12 @@ export function withoutRuntime(folded: string): string {
 
 /** Reduces a symbol to its type or module and its function, such as "Session::execute". */
 export function shortName(symbol: string): string {
-  const withoutArguments = symbol.replace(/(\w)(?:::)?<[^<>]*>/g, "$1");
-  if (withoutArguments !== symbol) return shortName(withoutArguments);
-  return symbol
-    .replace(/ as [^>]*|::\{[^}]*\}+|[<>]/g, "")
+  // A leading bracket encloses the type of a method. All others enclose generic arguments.
+  const rest = symbol.replace(/^<+/, "");
+  const reduced = rest.replace(/(?:::)?<[^<>]*>/g, "");
+  if (reduced !== rest) return shortName(reduced);
+  return rest
+    .replace(/ as [^>]*|::\{[^}]*\}+|>/g, "")
     .split("::")
     .slice(-2)
     .join("::");

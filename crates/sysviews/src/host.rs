@@ -99,8 +99,9 @@ impl SessionInfo {
         self.host.rsplit_once(':').map_or(&self.host, |(host, _)| host.trim_matches(['[', ']']))
     }
 
+    /// Masks first, because normalization keeps unquoted words.
     pub(crate) fn normalize(&self, sql: &str) -> Normalized {
-        tidewater_parser::normalize(sql, self.sql_mode)
+        tidewater_parser::normalize(&tidewater_parser::mask_passwords(sql, self.sql_mode), self.sql_mode)
     }
 }
 

@@ -68,11 +68,12 @@ async fn blockers(source: Source) -> Result<Vec<Row>, SqlError> {
     let reports = peers::metadata_locks(&source).await?;
     let mut rows = Vec::new();
     for job in source.node.services.ddl.jobs(0).await.map_err(from_ddl)? {
+        let query = text(tidewater_parser::mask_passwords(&job.query, Default::default()));
         let held = reports.iter().flat_map(|report| &report.held);
         for lock in held.filter(|lock| lock.blocked_jobs.contains(&job.id)) {
             let [schema, name] = names(&source, lock.table);
             let (session, since) = (Datum::UInt(lock.connection), source.time(lock.since_micros));
-            rows.push(vec![Datum::Int(job.id), schema, name, text(&job.query), session, since, Datum::Null]);
+            rows.push(vec![Datum::Int(job.id), schema, name, query.clone(), session, since, Datum::Null]);
         }
     }
     Ok(rows)

@@ -159,6 +159,14 @@ mod tests {
     }
 
     #[test]
+    fn a_large_scan_does_not_coarsen_other_tables() {
+        let traffic = KeyTraffic::new(0);
+        traffic.record(Access::Read, [&row(1, 0), &row(1, 999_999)], 1_000_000, 0);
+        (0..50).for_each(|handle| traffic.record_key(Access::Read, &row(2, handle), 0));
+        assert_eq!(traffic.recent(1, 60)[0].ranges.len(), 51);
+    }
+
+    #[test]
     fn a_hot_key_stands_out_among_ten_thousand_tables() {
         let (traffic, hot) = (KeyTraffic::new(0), row(77, 7));
         for number in 0..100_000 {

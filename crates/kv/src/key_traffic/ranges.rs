@@ -7,6 +7,7 @@ use tidewater_proto::diagnosticspb::RangeTraffic;
 /// A range holds at most this fraction of the traffic, unless all of it starts at one key. This makes at most twice as
 /// many ranges.
 const SHARES: u64 = 96;
+const SHARE_REFINEMENTS: usize = 8;
 /// This many of the busiest tables and indexes share no range with others. Each adds at most two ranges.
 const SEPARATE_OBJECTS_MAX: usize = 64;
 
@@ -27,9 +28,14 @@ fn boundaries(samples: &[RangeTraffic]) -> Vec<RangeTraffic> {
     busiest.truncate(SEPARATE_OBJECTS_MAX);
     let is_separate = |range: &RangeTraffic| busiest.iter().any(|(_, object)| *object == object_of(range));
 
-    let share = weight(samples).div_ceil(SHARES);
+    let groups = samples.chunk_by(|left, right| left.start_key == right.start_key);
+    let weights: Vec<u64> = groups.clone().map(weight).collect();
+    // A large scan or a hot key needs only one range, so its excess must not coarsen the others.
+    let refine =
+        |share: u64, _| weights.iter().map(|weight| share.min(*weight)).sum::<u64>().div_ceil(SHARES);
+    let share = (0..SHARE_REFINEMENTS).fold(u64::MAX, refine);
     let (mut ranges, mut filled) = (Vec::<RangeTraffic>::new(), 0);
-    for group in samples.chunk_by(|left, right| left.start_key == right.start_key) {
+    for group in groups {
         let first = &group[0];
         let ends = group.iter().chain(ranges.last()).map(|range| &range.end_key);
         let end_key = ends.max().unwrap_or(&first.end_key).clone();

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 
 use crate::totals::Totals;
-use crate::{command, rocksdb, system, tidy};
+use crate::{command, dashboard, monitoring, rocksdb, system, tidy};
 
 /// What to run.
 #[derive(Args)]
@@ -29,6 +29,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     steps.time("packages", system::ensure_build_packages)?;
     steps.time("format", || command::run(command::cargo().args(["fmt", "--all", "--check"])))?;
     steps.time("tidy", tidy::run)?;
+    steps.time("dashboard sources", dashboard::check)?;
     let library = if options.unity_rocksdb {
         steps.time("RocksDB", || rocksdb::environment(None))
     } else {
@@ -55,6 +56,9 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     steps.time("build", || command::run(tests("--tests").args(examples).arg("--no-run")))?;
     let mut totals = steps.time("tests", || Totals::of(&mut tests("--tests")))?;
     totals += steps.time("documentation tests", || Totals::of(&mut tests("--doc")))?;
+    let program = command::target_dir().join("debug/tidewater");
+    steps.time("browser tests", || dashboard::test(&program))?;
+    steps.time("monitoring", || monitoring::check(&program))?;
     if !options.no_docs {
         let mut docs = cargo();
         docs.args(["doc", "--workspace", "--no-deps"]).env("RUSTDOCFLAGS", "--deny warnings");

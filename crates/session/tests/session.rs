@@ -86,5 +86,7 @@ mod tuning;
 mod views;
 #[path = "session/workers.rs"]
 mod workers;
+#[path = "session/write_counts.rs"]
+mod write_counts;
 #[path = "session/written_rows.rs"]
 mod written_rows;

@@ -168,9 +168,9 @@ impl Process {
     }
 
     pub(crate) fn describe_client(&self, options: &SessionOptions) {
-        let activity = &mut *self.activity.lock();
-        activity.attributes.clone_from(&options.attributes);
-        activity.tls.clone_from(&options.tls);
+        self.activity.lock().change_client(options);
+        *self.last_plan.lock() = None;
+        *self.last_commit.lock() = None;
     }
 
     /// The TLS protocol and cipher of the connection.

@@ -322,7 +322,6 @@ impl Session {
         let observers = Arc::make_mut(&mut self.env.observers);
         (observers.user, observers.host) = (options.user.clone(), options.client_host.clone());
         self.recorder().inspect(|recorder| recorder.reset());
-        *self.env.process.last_commit.lock() = None;
         self.env.options = options;
         self.env.vars = SessionVariables::new(&self.env.db.services.variables);
         self.env.statement = Default::default();

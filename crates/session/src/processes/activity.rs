@@ -17,7 +17,7 @@ const KEPT_TEXT_BYTES: usize = 4096;
 #[derive(Default)]
 pub(super) struct Activity {
     pub(super) info: ProcessInfo,
-    pub(super) attributes: Vec<(String, String)>,
+    attributes: Vec<(String, String)>,
     pub(super) tls: Option<(String, String)>,
     pub(super) fingerprint: u64,
     pub(super) sql_mode: SqlMode,
@@ -41,6 +41,13 @@ struct TransactionProgress {
 impl Activity {
     pub(super) fn new(info: ProcessInfo) -> Self {
         Self { info, ..Self::default() }
+    }
+
+    /// Forgets the previous client's last statement, which the next one must not see.
+    pub(super) fn change_client(&mut self, options: &crate::SessionOptions) {
+        self.attributes.clone_from(&options.attributes);
+        self.tls.clone_from(&options.tls);
+        self.last_statement = None;
     }
 
     pub(super) fn end_statement(&mut self, now_micros: i64) {

@@ -188,8 +188,10 @@ impl Session {
         sql: &str,
         arguments: Arguments,
     ) -> Result<StatementResult, SqlError> {
-        // The same limits apply as to any statement that uses no table.
-        self.guard(&Statement::Do(Vec::new())).await?;
+        // The same limits apply as to any statement that uses no table. TRACE is checked as its statement.
+        if !matches!(command, Command::Trace { .. }) {
+            self.guard(&Statement::Do(Vec::new())).await?;
+        }
         let cx = &self.env.context_with(self.env.eval_context(&self.transaction));
         let table = match (command, self.recorder()) {
             (Command::Trace { format, statement, text }, _) => {

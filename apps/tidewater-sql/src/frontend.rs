@@ -1,6 +1,6 @@
 //! The listeners in front of a database, the same for a SQL node and a standalone server.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use tidewater_txn::TxnClient;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use crate::Settings;
+use crate::{Settings, own_address};
 
 /// Options of every process that serves MySQL clients.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
@@ -30,6 +30,10 @@ pub struct FrontendOptions {
     /// Host names under which browsers may open the dashboard, besides localhost and IP addresses.
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     dashboard_host: Vec<String>,
+    /// Address at which other SQL nodes reach this one. If it listens on all addresses, the default is the one from
+    /// which it reaches the placement driver.
+    #[arg(long, value_name = "IP")]
+    advertise_address: Option<IpAddr>,
     #[arg(skip)]
     data: Option<PathBuf>,
 }
@@ -59,6 +63,20 @@ impl FrontendOptions {
             ensure!(existing.is_dir(), "invalid --log-dir: {} is not a directory", existing.display());
         }
         Ok(())
+    }
+
+    /// A peer that dialed 0.0.0.0 would reach itself.
+    async fn advertised(&self, settings: &Settings, bound: SocketAddr) -> anyhow::Result<String> {
+        let ip = match self.advertise_address {
+            Some(ip) => ip,
+            None if bound.ip().is_unspecified() && !settings.path.is_empty() => {
+                own_address(&settings.pd_endpoints())
+                    .await
+                    .context("cannot choose an address; set --advertise-address")?
+            }
+            None => bound.ip(),
+        };
+        Ok(SocketAddr::new(ip, bound.port()).to_string())
     }
 
     fn start_recording(&self, database: &Database) {
@@ -119,7 +137,8 @@ impl Frontend {
             .beside(dashboard.guard(schema_routes(database.clone())))
             .beside(dashboard.router(stop.clone()));
         let (sql, http) = (server.local_addr()?, status.local_addr()?);
-        database.announce(&sql.to_string(), &http.to_string());
+        database
+            .announce(&options.advertised(settings, sql).await?, &options.advertised(settings, http).await?);
         Ok(Self { sql, http, server, status, stop })
     }
 

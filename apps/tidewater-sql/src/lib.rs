@@ -1,5 +1,6 @@
 //! The SQL node's process: settings, wiring, start and stop. No logic.
 
+mod address;
 mod first_start;
 mod frontend;
 mod settings;
@@ -22,6 +23,7 @@ use tidewater_types::clock::{SystemClock, WallClock};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
+pub use address::own_address;
 pub use first_start::FirstStart;
 pub use frontend::{Frontend, FrontendOptions};
 pub use settings::Settings;
@@ -101,8 +103,9 @@ pub fn serve_with(
             start_sampling(SQL_LAYERS, move || metrics.render());
         }
         let channels = ChannelOptions { security: settings.security.cluster(), ..ChannelOptions::default() };
-        let endpoints: Vec<String> = settings.path.split(',').map(|each| each.trim().to_owned()).collect();
-        let Some(pd) = GrpcPd::wait_for(&endpoints, channels.clone(), &stop).await? else { return Ok(()) };
+        let Some(pd) = GrpcPd::wait_for(&settings.pd_endpoints(), channels.clone(), &stop).await? else {
+            return Ok(());
+        };
         let clock: Arc<dyn WallClock> = Arc::new(SystemClock);
         let seed = clock.now_micros().unsigned_abs();
         let connector = Arc::new(GrpcConnector::new(channels.clone()));
@@ -126,10 +129,20 @@ pub fn serve_with(
          // A store of the same process may have refused to start, and its reason is shown when all parts have ended.
          () = stop.cancelled() => return Ok(()),
         };
-        let peer_routes = connect_peers(&database, &txn, channels).await?;
-        let pages = StatusPages::new(status_report(database.clone()), metrics);
-        let frontend =
-            Frontend::bind(&settings, &options, &database, &txn, pages, stop).await?.beside(peer_routes);
+        let bind = async {
+            let peer_routes = connect_peers(&database, &txn, channels).await?;
+            let pages = StatusPages::new(status_report(database.clone()), metrics);
+            let frontend = Frontend::bind(&settings, &options, &database, &txn, pages, stop.clone()).await?;
+            anyhow::Ok(frontend.beside(peer_routes))
+        };
+        let frontend = match stop.run_until_cancelled(bind).await {
+            Some(Ok(frontend)) => frontend,
+            Some(Err(error)) => {
+                database.close().await;
+                return Err(error);
+            }
+            None => return Ok(()),
+        };
         let Frontend { sql, http, .. } = frontend;
         announce(format!(
             "The SQL node is ready: mariadb -h {} -P {} -u root (status: http://{http}/status)",

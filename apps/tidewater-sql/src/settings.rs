@@ -89,6 +89,10 @@ impl Default for Status {
 }
 
 impl Settings {
+    pub(crate) fn pd_endpoints(&self) -> Vec<String> {
+        self.path.split(',').map(|each| each.trim().to_owned()).collect()
+    }
+
     pub(crate) fn sql_address(&self) -> String {
         format!("{}:{}", self.host, self.port)
     }

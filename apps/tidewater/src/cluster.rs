@@ -10,9 +10,8 @@ use tidewater_daemon::{TelemetryOptions, announce};
 use tidewater_pd_server::Settings as PdSettings;
 use tidewater_raft::{FileDevice, RocksDevice};
 use tidewater_rpc::{RpcServer, Security};
-use tidewater_sql_server::{FrontendOptions, Settings as SqlSettings, parse_server_version};
+use tidewater_sql_server::{FrontendOptions, Settings as SqlSettings, own_address, parse_server_version};
 use tidewater_store_server::parse_label;
-use tokio::net::UdpSocket;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -120,13 +119,17 @@ pub fn run_join(options: Join) -> anyhow::Result<()> {
     );
     ensure!(
         options.sql_port.is_some() || options.frontend == FrontendOptions::default(),
-        "--socket, --log-dir and --dashboard-host require --sql-port"
+        "--socket, --log-dir, --dashboard-host and --advertise-address require --sql-port"
     );
     let (log, telemetry) = (options.log.clone(), options.telemetry.clone());
     tidewater_daemon::serve_with(&log, &telemetry, |compute, stop| async move {
         let address = match options.addr {
             Some(address) => address,
-            None => SocketAddr::new(own_address(&options.pd).await?, 0).to_string(),
+            None => SocketAddr::new(
+                own_address(&options.pd).await.context("cannot choose an address; set --addr")?,
+                0,
+            )
+            .to_string(),
         };
         let (host, _) = address.rsplit_once(':').with_context(|| format!("{address} has no port"))?;
         let security = Security::from(options.tls);
@@ -166,26 +169,6 @@ pub fn run_join(options: Join) -> anyhow::Result<()> {
         }
         parts.run().await
     })
-}
-
-/// The address that this machine has on its way to the placement driver. Nothing is sent.
-async fn own_address(pd: &[String]) -> anyhow::Result<IpAddr> {
-    let mut failure = None;
-    for endpoint in pd {
-        let host =
-            endpoint.trim_start_matches("http://").trim_start_matches("https://").trim_end_matches('/');
-        for any in ["0.0.0.0:0", "[::]:0"] {
-            let socket = UdpSocket::bind(any).await?;
-            match socket.connect(host).await {
-                Ok(()) => return Ok(socket.local_addr()?.ip()),
-                Err(error) => failure = failure.or(Some((host, error))),
-            }
-        }
-    }
-    match failure {
-        Some((host, error)) => Err(error).with_context(|| format!("there is no way to {host}; give --addr")),
-        None => bail!("--pd names no address"),
-    }
 }
 
 /// Runs a server that others can join, on the folder of a one-binary server or a new one.
@@ -341,6 +324,6 @@ mod tests {
     async fn the_own_address_is_that_of_the_way_to_the_placement_driver() {
         let found = own_address(&["no host at all".to_owned(), "http://127.0.0.1:2379".to_owned()]).await;
         assert_eq!(found.unwrap(), IpAddr::from([127, 0, 0, 1]));
-        assert!(own_address(&["nowhere".to_owned()]).await.unwrap_err().to_string().contains("--addr"));
+        assert!(own_address(&["nowhere".to_owned()]).await.unwrap_err().to_string().contains("nowhere"));
     }
 }

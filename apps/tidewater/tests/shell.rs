@@ -28,7 +28,8 @@ fn scripts_run_until_the_first_error() {
     let folder = tempfile::tempdir().unwrap();
     let server = ServerProcess::start(folder.path());
     let login = ["-P", &server.port.to_string(), "test"];
-    let script = "\u{feff}DELIMITER //\r\nCREATE PROCEDURE p() BEGIN SELECT 'a;', NULL; SELECT 2; SELECT * FROM absent; END//\n\
+    let script = "\u{feff}DELIMITER //\r\n\
+        CREATE PROCEDURE p() BEGIN SELECT 'a;', NULL; SELECT 2; SELECT * FROM absent; END//\n\
                   DELIMITER ;\nCALL p();\nSELECT 3";
     let output = shell(&login, script).unwrap_err();
     assert!(output.starts_with("a;\tNULL\n2\ntidewater: line 4: ERROR 1146"), "{output}");
@@ -50,7 +51,8 @@ fn scripts_run_until_the_first_error() {
     let file = folder.path().join("numbers");
     std::fs::write(&file, "1\n2\n").unwrap();
     let load = format!(
-        "SET GLOBAL local_infile = ON; CREATE TABLE t (n INT); LOAD DATA LOCAL INFILE {file:?} INTO TABLE t; SELECT SUM(n) FROM t"
+        "SET GLOBAL local_infile = ON; CREATE TABLE t (n INT); \
+         LOAD DATA LOCAL INFILE {file:?} INTO TABLE t; SELECT SUM(n) FROM t"
     );
     assert_eq!(shell(&login, load).unwrap(), "3\n");
 }
@@ -71,7 +73,8 @@ fn a_configured_socket_is_secure_and_survives_a_crash() {
         |path| refused_with(&["serve", "--in-memory", "--port=0", "--status-port=0", "--socket", path]);
     assert!(other(&socket).contains("in use") && other(&config).contains("not a socket"));
 
-    let setup = "CREATE USER u@localhost IDENTIFIED WITH caching_sha2_password BY 'secret'; SET GLOBAL require_secure_transport = ON";
+    let setup = "CREATE USER u@localhost IDENTIFIED WITH caching_sha2_password BY 'secret'; \
+        SET GLOBAL require_secure_transport = ON";
     shell(&["-P", &server.port.to_string()], setup).unwrap();
     let query = |password| {
         shell(

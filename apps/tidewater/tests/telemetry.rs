@@ -54,7 +54,8 @@ async fn routes_with_user_data_require_privileges() {
     let folder = tempfile::tempdir().unwrap();
     let server = ServerProcess::start(folder.path());
     let mut conn = server.connect().await;
-    let setup = "USE test; CREATE TABLE `a``b` (n INT); INSERT INTO `a``b` VALUES (1); ANALYZE TABLE `a``b`; CREATE USER plain";
+    let setup = "USE test; CREATE TABLE `a``b` (n INT); INSERT INTO `a``b` VALUES (1); \
+        ANALYZE TABLE `a``b`; CREATE USER plain";
     conn.query_drop(setup).await.unwrap();
     let address = status_address(&mut conn, "tidb").await;
     let login = |user| format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode(user));

@@ -90,8 +90,9 @@ impl Fields {
     fn to_json(&self, level: Level, target: &str) -> String {
         let mut time = String::new();
         let _ = SystemTime.format_time(&mut Writer::new(&mut time));
-        let level = level.as_str();
-        json!({ "time": time, "level": level, "target": target, "message": self.message, "fields": self.others }).to_string()
+        let (level, Self { message, others }) = (level.as_str(), self);
+        json!({ "time": time, "level": level, "target": target, "message": message, "fields": others })
+            .to_string()
     }
 
     fn set(&mut self, field: &Field, value: impl Into<Value>) {

@@ -100,7 +100,8 @@ async fn perform(shop: &Shop, sql: &mut Conn, random: &mut StdRng, activity: Act
             sql.query_drop("COMMIT").await
         }
         Activity::ListOrders => {
-            let orders = "SELECT id, status, total, placed_at FROM orders WHERE customer_id = ? ORDER BY placed_at DESC";
+            let orders = "SELECT id, status, total, placed_at FROM orders \
+                WHERE customer_id = ? ORDER BY placed_at DESC";
             sql.exec_drop(orders, (customer,)).await
         }
         Activity::SignUp => {

@@ -26,7 +26,8 @@ pub struct Options {
     #[arg(long, short = 'P', default_value_t = 4000)]
     port: u16,
     /// Connect through this Unix socket.
-    #[arg(long, short = 'S', value_name = "FILE", conflicts_with_all = ["host", "port", "ssl_mode", "ssl_ca", "ssl_cert"])]
+    #[arg(long, short = 'S', value_name = "FILE")]
+    #[arg(conflicts_with_all = ["host", "port", "ssl_mode", "ssl_ca", "ssl_cert"])]
     socket: Option<String>,
     /// User name.
     #[arg(long, short = 'u', default_value = "root")]

@@ -54,10 +54,11 @@ impl OtlpExporter {
     pub fn new(endpoint: OtlpEndpoint, service: &str, sample_ratio: f64) -> Self {
         let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         let instance = format!("{}/{}", host.trim(), std::process::id());
+        let attributes = [attribute("service.name", service), attribute("service.instance.id", &instance)];
         Self {
             endpoint,
             sample_ratio,
-            resource: json!({ "attributes": [attribute("service.name", service), attribute("service.instance.id", &instance)] }),
+            resource: json!({ "attributes": attributes }),
             client: Client::builder(TokioExecutor::new()).build_http(),
             queue: Mutex::default(),
             is_failing: tokio::sync::Mutex::new(false),

@@ -97,7 +97,8 @@ fn returns_number(prometheus: &str, query: &str) -> anyhow::Result<bool> {
 
 /// Scrapes with the privileges that the exporter's manual recommends.
 pub fn check_exporter(scratch: &Scratch, server: &Server) -> anyhow::Result<()> {
-    server.sql("CREATE USER exporter IDENTIFIED BY 'exporter'; GRANT PROCESS, REPLICATION CLIENT, SELECT ON *.* TO exporter")?;
+    server.sql("CREATE USER exporter IDENTIFIED BY 'exporter'")?;
+    server.sql("GRANT PROCESS, REPLICATION CLIENT, SELECT ON *.* TO exporter")?;
     let login = format!("[client]\nuser=exporter\npassword=exporter\nhost=127.0.0.1\nport={}\n", server.port);
     fs::write(scratch.0.join("exporter.cnf"), login)?;
     let address = free_address()?;

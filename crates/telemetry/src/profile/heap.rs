@@ -1,4 +1,4 @@
-//! Heap sampling. Hot path: an allocation decrements a thread-local counter, and a free reads one byte of a 4 KiB table.
+//! Heap sampling. Hot path: an allocation decrements a thread-local counter, and a free reads one byte of a table.
 //!
 //! As in tcmalloc, the distance between sampled bytes is exponentially distributed, and a sample is weighted by the
 //! inverse of its probability. Each thread adapts the mean distance to take about one sample per [`SAMPLE_SPACING`],

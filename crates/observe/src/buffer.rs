@@ -9,9 +9,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use foldhash::fast::FixedState;
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::plan_traits::PlanTraits;
 use crate::summary::SummaryKey;
 use crate::table_usage::UsageByPath;
-use crate::{Client, ClientKey, PlanCounts, StatementRecord, Totals};
+use crate::{Client, ClientKey, StatementRecord, Totals};
 
 /// Further threads share buffers.
 const BUFFERS: usize = 16;
@@ -69,8 +70,7 @@ impl BufferKey {
 
 pub(crate) struct Executions {
     pub client: ClientKey,
-    /// Of one execution.
-    pub plan: PlanCounts,
+    pub plan: PlanTraits,
     pub totals: Totals,
 }
 
@@ -79,16 +79,13 @@ impl Executions {
         let Client { user, host, .. } = record.statement.client;
         Box::new(Self {
             client: (Some((user.to_owned(), host.to_owned())), record.statement.kind),
-            plan: record
-                .plan
-                .map(|plan| PlanCounts::of(&tidewater_planner::PlanFacts::of(plan)))
-                .unwrap_or_default(),
+            plan: record.plan.map(PlanTraits::of).unwrap_or_default(),
             totals: Totals::default(),
         })
     }
 
-    pub fn record(&mut self, record: &StatementRecord<'_>) -> PlanCounts {
-        self.totals.record(record, &self.plan);
+    pub fn record(&mut self, record: &StatementRecord<'_>) -> PlanTraits {
+        self.totals.record(record, &self.plan.counts);
         self.plan
     }
 }

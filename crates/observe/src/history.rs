@@ -18,7 +18,7 @@ use crate::aggregates::window_micros;
 
 const HEADER: &[u8] = b"Tidewater statement summary, format 1\n";
 const EXTENSION: &str = "summary";
-const MEMORY_BYTES_MAX: u64 = 3 << 20;
+const MEMORY_BYTES_MAX: u64 = 2 << 20;
 const DISK_BYTES_MAX: u64 = 128 << 20;
 const FILES_MAX: usize = 1024;
 /// Reached only while the writer thread is blocked.

@@ -19,7 +19,7 @@ pub(crate) struct Logs {
     history: Arc<History>,
     writer: Mutex<WriterState>,
     pub dropped: Arc<Dropped>,
-    pub slow: Mutex<Ring<Arc<str>, { 2 << 20 }>>,
+    pub slow: Mutex<Ring<Arc<str>, { 1 << 20 }>>,
     pub general: Mutex<Ring<GeneralLogEntry, { 1 << 20 }>>,
 }
 

@@ -23,14 +23,15 @@ use crate::history::History;
 use crate::log_file::Log;
 use crate::logs::Logs;
 use crate::metrics::Durations;
+use crate::plan_traits::PlanTraits;
 use crate::status::Status;
 use crate::summary::{Period, Summaries, SummaryKey};
 use crate::text::{self, StatementText};
 use crate::writer::Request;
 use crate::{
-    AccessPath, Client, ClientKey, Counter, ErrorTotals, GeneralLogEntry, PlanCounts, RunningStatement,
-    SessionRecorder, SlowLogReader, SlowQuery, StatementInfo, StatementKind, StatementRecord, TableUsage,
-    TopStatement, Totals, Window, table_usage,
+    AccessPath, Client, ClientKey, Counter, ErrorTotals, GeneralLogEntry, RunningStatement, SessionRecorder,
+    SlowLogReader, SlowQuery, StatementInfo, StatementKind, StatementRecord, TableUsage, TopStatement,
+    Totals, Window, table_usage,
 };
 
 /// How often [`Recorders::tick`] must be called.
@@ -261,7 +262,7 @@ impl Recorders {
     }
 
     /// Records a top-level statement and returns the properties of its plan.
-    pub(crate) fn record(&self, record: &StatementRecord<'_>, global: &GlobalRecording) -> PlanCounts {
+    pub(crate) fn record(&self, record: &StatementRecord<'_>, global: &GlobalRecording) -> PlanTraits {
         if self.switches.load(Relaxed) != switches(global) {
             drop(self.collect());
         }
@@ -271,7 +272,7 @@ impl Recorders {
             metrics::counter!("tidewater_statement_errors_total", "code" => code.to_string()).increment(1);
         }
         if !global.enabled {
-            return PlanCounts::default();
+            return PlanTraits::default();
         }
         let key = BufferKey::of(record);
         let mut buffer = self.buffers.of_thread();
@@ -289,7 +290,7 @@ impl Recorders {
         key: BufferKey,
         record: &StatementRecord<'_>,
         global: &GlobalRecording,
-    ) -> PlanCounts {
+    ) -> PlanTraits {
         if key.summary.statement != 0 && (global.summaries || global.top_sql) {
             self.refresh_sample(key.summary, record, global);
         }

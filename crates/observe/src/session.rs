@@ -8,11 +8,12 @@ use tidewater_meter::ReadKind;
 use tidewater_sysvars::GlobalRecording;
 use tidewater_types::ErrorCode;
 
+use crate::plan_traits::PlanTraits;
 use crate::status::Counters;
 use crate::text::StatementText;
 use crate::{
-    Admission, Counter, Measures, Origin, PlanCounts, Recorders, StatementInfo, StatementKind,
-    StatementObserver, StatementRecord,
+    Admission, Counter, Measures, Origin, Recorders, StatementInfo, StatementKind, StatementObserver,
+    StatementRecord,
 };
 
 /// As in MySQL.
@@ -77,26 +78,28 @@ impl SessionRecorder {
         self.profiles.lock().iter().cloned().collect()
     }
 
-    fn count_work(&self, record: &StatementRecord<'_>, plan: &PlanCounts) {
+    fn count_work(&self, record: &StatementRecord<'_>, plan: &PlanTraits) {
         let (counters, usage) = (&*self.counters, &record.usage);
         for read in record.reads {
             let is_full = read.kind == ReadKind::FullScan;
             counters
                 .add(if is_full { Counter::HandlerReadFirst } else { Counter::HandlerReadKey }, read.seeks);
-            if is_full && read.index_id.is_none() {
+            if read.kind != ReadKind::Point && plan.is_descending(read) {
+                counters.add(Counter::HandlerReadPrev, read.rows);
+            } else if is_full && read.index_id.is_none() {
                 counters.add(Counter::HandlerReadRndNext, read.rows);
             } else if read.kind != ReadKind::Point {
                 counters.add(Counter::HandlerReadNext, read.rows);
             }
         }
-        counters.add(Counter::SelectScan, plan.select_scan);
-        counters.add(Counter::SelectRange, plan.select_range);
-        counters.add(Counter::SelectFullJoin, plan.select_full_join);
-        counters.add(Counter::SelectFullRangeJoin, plan.select_full_range_join);
-        counters.add(Counter::SortScan, plan.sort_scan);
-        counters.add(Counter::SortRange, plan.sort_range);
+        counters.add(Counter::SelectScan, plan.counts.select_scan);
+        counters.add(Counter::SelectRange, plan.counts.select_range);
+        counters.add(Counter::SelectFullJoin, plan.counts.select_full_join);
+        counters.add(Counter::SelectFullRangeJoin, plan.counts.select_full_range_join);
+        counters.add(Counter::SortScan, plan.counts.sort_scan);
+        counters.add(Counter::SortRange, plan.counts.sort_range);
         counters.add(Counter::SortRows, usage.sorted_rows);
-        counters.add(Counter::CreatedTmpTables, plan.temporary_tables);
+        counters.add(Counter::CreatedTmpTables, plan.counts.temporary_tables);
         if usage.spill_files > 0 {
             counters.add(Counter::CreatedTmpFiles, usage.spill_files);
             counters.add(Counter::CreatedTmpDiskTables, 1);
@@ -159,7 +162,7 @@ impl StatementObserver for SessionRecorder {
         let plan = self.node.record(record, &global);
         self.count_work(record, &plan);
         let is_slow = record.cost.total_nanos >= global.slow_nanos(settings);
-        if (is_slow || (global.logs_full_scans && plan.no_index_used > 0))
+        if (is_slow || (global.logs_full_scans && plan.counts.no_index_used > 0))
             && record.usage.rows_examined >= settings.examined_rows_min
             && (global.logs_admin_statements || !record.statement.kind.is_maintenance())
         {

@@ -42,6 +42,7 @@ counters! {
     HandlerReadFirst "Handler_read_first",
     HandlerReadKey "Handler_read_key",
     HandlerReadNext "Handler_read_next",
+    HandlerReadPrev "Handler_read_prev",
     HandlerReadRndNext "Handler_read_rnd_next",
     HandlerRollback "Handler_rollback",
     HandlerUpdate "Handler_update",
@@ -175,6 +176,8 @@ impl Status {
             // mytop requires these. They are also 0 on a MySQL server without MyISAM tables.
             ("Key_read_requests", 0),
             ("Key_reads", 0),
+            // Sorts carry whole rows, so none is read again by its position.
+            ("Handler_read_rnd", 0),
             ("Uptime_since_flush_status", (now_micros - self.flushed_micros).max(0) as u64 / 1_000_000),
         ];
         for (name, value) in derived.into_iter().chain(self.custom.clone()) {

@@ -9,7 +9,7 @@ use tidewater_meter::{ReadKind, TableRead};
 use crate::StatementRecord;
 
 /// Beyond this, the least recently used are forgotten. That is also how dropped tables leave.
-const PATHS_MAX: usize = 40_000;
+const PATHS_MAX: usize = 32_000;
 
 /// How rows of a table were reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -67,10 +67,10 @@ pub struct RunningStatement {
 
 impl RunningStatement {
     /// Describes a statement by its text, its start and its CPU time so far.
-    pub fn new(sql: &str, start_micros: i64, sql_nanos: u64, store_nanos: u64) -> Self {
+    pub fn new(sql: &str, sql_mode: SqlMode, start_micros: i64, sql_nanos: u64, store_nanos: u64) -> Self {
         Self {
-            fingerprint: tidewater_parser::fingerprint(sql, SqlMode::DEFAULT),
-            label: text::digest(sql, SqlMode::DEFAULT),
+            fingerprint: tidewater_parser::fingerprint(sql, sql_mode),
+            label: text::digest(sql, sql_mode),
             start_micros,
             usage: CpuUsage { count: 0, sql_nanos, store_nanos },
         }

@@ -109,7 +109,10 @@ fn top_sql_spreads_cpu_time_and_keeps_its_total() {
     };
     node.run("do slow", 24 * SECOND);
     assert_eq!(rows(&[]), [(10, 0, 5000), (10, 0, 5000), (10, 1, 2000)]);
-    assert_eq!(rows(&[RunningStatement::new("do slow", START_MICROS, 24 * SECOND, 0)])[0], (10, 0, 15_000));
+    assert_eq!(
+        rows(&[RunningStatement::new("do slow", Default::default(), START_MICROS, 24 * SECOND, 0)])[0],
+        (10, 0, 15_000)
+    );
     (0..100).for_each(|number| node.run(&format!("do c{number}"), 2 * MILLISECOND));
     node.wait(2 * 3600);
     let aged = rows(&[]);

@@ -6,7 +6,9 @@ use crate::harness::{Regions, account, code, open, root};
 async fn the_statements_of_other_users_require_process() {
     let database = open(Regions::One).await;
     let mut root = root(&database);
-    root.query("CREATE USER ann; SET GLOBAL tidb_slow_log_threshold = 0").await.unwrap();
+    root.query("CREATE USER ann; GRANT SELECT ON test.* TO ann; SET GLOBAL tidb_slow_log_threshold = 0")
+        .await
+        .unwrap();
     let mut ann = account(&database, "ann");
     ann.query("DO 'own'").await.unwrap();
     root.query("DO 'private'; DO 1 + 'private'").await.unwrap();

@@ -28,7 +28,7 @@ fn running(source: &Source) -> Vec<RunningStatement> {
     let statements = source.node.host.sessions().into_iter().filter_map(|session| {
         let (sql_nanos, store_nanos) = (session.usage.sql_cpu_ns, session.usage.store_cpu_ns);
         let sql = session.statement.filter(|_| sql_nanos + store_nanos >= RUNNING_CPU_NANOS_MIN)?;
-        Some(RunningStatement::new(&sql, session.since_micros, sql_nanos, store_nanos))
+        Some(RunningStatement::new(&sql, session.sql_mode, session.since_micros, sql_nanos, store_nanos))
     });
     statements.collect()
 }

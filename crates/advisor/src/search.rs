@@ -142,7 +142,11 @@ impl<'a> Search<'a> {
     /// Adds a statement to the workload and returns its nominations.
     fn add_query(&mut self, position: usize, query: &'a Query) -> Result<Vec<Vec<ProposedIndex>>, PlanError> {
         let Some(plan) = self.plan(query, self.cx.info_schema)? else { return Ok(Vec::new()) };
-        let (original_cost, uses) = (cost(&plan), column_uses(&plan.root));
+        let (original_cost, mut uses) = (cost(&plan), column_uses(&plan.root));
+        // Writing a row costs far more than a covering index saves in reading it.
+        if matches!(*plan.root, PhysicalPlan::Update(_) | PhysicalPlan::Delete(_)) {
+            uses.iter_mut().for_each(|used| used.read.clear());
+        }
         let (mut nominations, mut all) = (Vec::new(), Vec::new());
         for used in uses
             .iter()

@@ -59,7 +59,8 @@ fn redacted_text_has_no_literals() {
 
 #[test]
 fn text_is_escaped_and_bounded_and_marks_missing_statistics() {
-    let fixture = Fixture::new();
+    let mut fixture = Fixture::new();
+    fixture.stats.values_mut().for_each(|stats| std::sync::Arc::make_mut(stats).pseudo = false);
     let of = |sql: &str| {
         let root = fixture.plan("test", sql).unwrap().root;
         plan_text(&root, &ExplainOptions::with_stats(&fixture.stats), &|_| Some((7, String::new())))

@@ -1,9 +1,19 @@
 //! Advice for the recorded workload.
 
-use tidewater_session::Session;
+use std::sync::Arc;
 
-use crate::harness::{Answer, Regions, account, code, open, root, run};
+use tidewater_session::{Database, Session, SessionOptions};
+
+use crate::harness::{Answer, Regions, code, open, root, run};
 use crate::nodes::{must, values};
+
+/// Statements are recorded under the login name.
+fn login(database: &Arc<Database>, user: &str) -> Session {
+    let account = Some((user.into(), "%".into()));
+    database
+        .session(SessionOptions { user: user.into(), account, database: None, ..Default::default() })
+        .unwrap()
+}
 
 async fn run_all(session: &mut Session, script: &str) {
     for sql in script.split(';') {
@@ -61,7 +71,7 @@ async fn advice_requires_access_to_the_statement_and_its_tables() {
     let script = "SELECT * FROM `order` WHERE customer = 7; CREATE USER reader, watcher;
         GRANT SELECT ON test.* TO reader; GRANT PROCESS, INSERT ON *.* TO watcher";
     run_all(session, script).await;
-    let (reader, watcher) = (&mut account(&database, "reader"), &mut account(&database, "watcher"));
+    let (reader, watcher) = (&mut login(&database, "reader"), &mut login(&database, "watcher"));
     must(reader, "SELECT * FROM test.`order` WHERE day = 7").await;
     assert_eq!(
         advice(reader, "RECOMMEND INDEX RUN").await,
@@ -87,7 +97,7 @@ async fn maintenance_spares_used_unique_and_foreign_key_indexes() {
     must(session, "UPDATE `order` SET day = -1 WHERE id <= 300").await;
     let statements = advice(session, "RECOMMEND MAINTENANCE").await;
     assert_eq!(statements, ["ANALYZE TABLE `test`.`order`", "DROP INDEX `idle` ON `test`.`order`"]);
-    assert!(advice(&mut account(&database, "other"), "RECOMMEND MAINTENANCE").await.is_empty());
+    assert!(advice(&mut login(&database, "other"), "RECOMMEND MAINTENANCE").await.is_empty());
     run_all(session, &statements.join(";")).await;
     assert!(advice(session, "RECOMMEND MAINTENANCE").await.is_empty());
 }

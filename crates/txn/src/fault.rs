@@ -146,7 +146,7 @@ impl StoreService for FaultyStore {
         let timeout = self.network.faults.timeout;
         let inner = self.inner.clone();
         // What is on the wire arrives, whether or not the sender still waits.
-        let delivery = tokio::spawn(async move {
+        let delivery = tokio::spawn(tidewater_meter::inherit(async move {
             tokio::time::sleep(fate.there).await;
             match fate.mishap {
                 Mishap::RequestLost => {
@@ -179,7 +179,7 @@ impl StoreService for FaultyStore {
             }
             tokio::time::sleep(fate.back).await;
             response
-        });
+        }));
         let result = delivery.await.unwrap_or(Err(TransportError::Closed));
         trace.record("receive", if result.is_ok() { "ok" } else { "error" });
         result

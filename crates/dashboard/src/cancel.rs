@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidewater_executor::TimeSliced;
 use tidewater_session::{Process, on_growing_stack};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -24,7 +25,8 @@ pub(crate) async fn cancellable<T>(
             tokio::time::sleep(KILL_INTERVAL).await;
         }
     }));
-    let result = on_growing_stack(Box::pin(work)).await;
+    // Time slicing lets that task and other connections continue on another thread.
+    let result = TimeSliced::new(on_growing_stack(Box::pin(work))).await;
     // Waiting keeps a late kill from hitting the session's next statement.
     killer.abort();
     let _ = killer.await;

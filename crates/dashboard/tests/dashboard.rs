@@ -256,13 +256,14 @@ async fn large_results_are_truncated() {
     }
 }
 
-#[tokio::test]
+// SLEEP() blocks its thread, which would stall a single-threaded runtime.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancelled_and_abandoned_scripts_stop() {
     let (_database, root) = start().await;
     let editor = root.editor().await;
     let sleep = || {
         let (root, editor) = (root.clone(), editor.clone());
-        tokio::spawn(async move { root.run(&editor, "SELECT SLEEP(600); SET @ran = 1").await })
+        tokio::spawn(async move { root.run(&editor, "SELECT SLEEP(90); SET @ran = 1").await })
     };
     let running = sleep();
     root.wait_for_sleepers("1").await;

@@ -99,13 +99,16 @@ impl Session {
         arguments: Arguments,
     ) -> Result<StatementResult, SqlError> {
         let cx = &self.env.context(&self.transaction);
+        // A stored or temporary table can have the name of a log table.
         if let Statement::TruncateTable(table) = statement
-            && let Some(done) = sysviews::truncate_recorded(
-                &self.env.db.recorders,
-                &cx.privileges,
-                &cx.database_name(table.schema.as_deref())?,
-                &table.name,
-            )
+            && let database = cx.database_name(table.schema.as_deref())?
+            && self
+                .transaction
+                .newest_schema(&self.env)
+                .table(&database, &table.name)
+                .is_some_and(|found| found.is_virtual())
+            && let Some(done) =
+                sysviews::truncate_recorded(&self.env.db.recorders, &cx.privileges, &database, &table.name)
         {
             return done.map(|()| StatementResult::Ok(self.env.ok()));
         }

@@ -3,7 +3,7 @@
 import { expect, test } from "@playwright/test";
 import type { Rows } from "../src/api/rows";
 import { toCsv } from "../src/lib/export";
-import { bytes, digestText, duration, parseBytes } from "../src/lib/format";
+import { bytes, digestText, duration, parseBytes, plainWarning } from "../src/lib/format";
 import { buildGrid, keyLabel } from "../src/pages/heatmap/grid";
 import { loadProblems } from "../src/pages/overview/problems";
 import { timeline } from "../src/pages/overview/timeline";
@@ -79,6 +79,9 @@ test("hiding runtime frames keeps all samples", () => {
 });
 
 test("labels", () => {
+  expect(plainWarning("Store 4 is unavailable: store db1:20160 is unreachable: tcp connect error")).toBe(
+    "The node at db1:20160 is unreachable, so its data is not shown.",
+  );
   expect(digestText("select `a , b` , f ( ? )")).toBe("select `a , b`, f (?)");
   expect(keyLabel("7480000000000000255F7280000000000001F200")).toBe("row 499");
   expect(shortName("<a::Timed<Pin<<b::Session>::run::{closure#0}>> as core::Future>::poll")).toBe("Timed::poll");

@@ -1,6 +1,7 @@
 // Reads the server's named queries and keeps them up to date.
 
 import { keepPreviousData, queryOptions, useQuery, type UseQueryResult } from "@tanstack/react-query";
+import { plainWarning } from "../lib/format";
 import { useParameter } from "../lib/location";
 import { post } from "./client";
 import type { Output, ParametersOf, Rows } from "./rows";
@@ -31,7 +32,11 @@ export function rowsQuery<Name extends keyof Rows>(name: Name, parameters: Param
         return row as Rows[Name];
       });
       if (output.truncated) output.warnings.push(`The result is too large. Only ${rows.length} rows are shown.`);
-      return { rows, warnings: [...new Set(output.warnings)], elapsedMs: performance.now() - started };
+      return {
+        rows,
+        warnings: [...new Set(output.warnings.map(plainWarning))],
+        elapsedMs: performance.now() - started,
+      };
     },
   });
 }

@@ -15,6 +15,8 @@ export interface Action {
   destructive?: boolean;
 }
 
+const SUCCESS_MS = 5000;
+
 const Propose = createContext<(action: Action) => void>(() => undefined);
 
 export function ActionButton({ label, action }: { label: string; action: Action }) {
@@ -40,6 +42,7 @@ export function ConfirmProvider({ children }: { children: ReactNode }) {
     onSettled: (_, error, settled) => {
       setOutcome({ action: settled, error });
       if (!error) setAction((open) => (open === settled ? undefined : open));
+      if (!error) setTimeout(() => setOutcome((shown) => (shown?.action === settled ? undefined : shown)), SUCCESS_MS);
       void cache.invalidateQueries();
     },
   });

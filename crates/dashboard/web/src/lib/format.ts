@@ -50,3 +50,9 @@ export function parseBytes(text: string): number {
 
 /** Removes the spaces that normalization puts around punctuation, except in quoted names. */
 export const digestText = (text: string | null) => (text ?? "").replace(/(`[^`]*`)| (?=[,)])|(\() /g, "$1$2");
+
+/** Replaces a chain of transport errors by one sentence, which is the same for every table that reports the node. */
+export function plainWarning(warning: string): string {
+  const address = /(\S+:\d+) .*is unreachable/.exec(warning)?.[1];
+  return address ? `The node at ${address} is unreachable, so its data is not shown.` : warning;
+}

@@ -290,6 +290,8 @@ impl Waiting {
             return Err(TxnError::Interrupted);
         }
         if now - asked >= STORE_WAITED_MIN {
+            // A slow request to a store in this process may never have yielded to the task that commits the holder.
+            tokio::task::yield_now().await;
             return Ok(());
         }
         let longest = remaining.min(deadline - now).max(Duration::from_millis(1));

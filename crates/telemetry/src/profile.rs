@@ -176,7 +176,7 @@ mod tests {
     async fn heap_profiles_estimate_live_memory() {
         let blocks = reserve_a_gibibyte();
         let mebibytes = weight_of(&heap_profile().await.unwrap(), "::reserve_a_gibibyte") >> 20;
-        assert!((400..2000).contains(&mebibytes), "{mebibytes}");
+        assert!((150..3000).contains(&mebibytes), "{mebibytes}");
         drop(blocks);
         assert_eq!(weight_of(&heap_profile().await.unwrap(), "::reserve_a_gibibyte"), 0);
     }

@@ -17,8 +17,8 @@ use std::time::{Duration, Instant};
 use super::{RawStack, Samples};
 
 const MEAN_BYTES_MIN: usize = 256 << 10;
-const MEAN_BYTES_MAX: usize = 16 << 20;
-const SAMPLE_SPACING: Duration = Duration::from_millis(50);
+const MEAN_BYTES_MAX: usize = 64 << 20;
+const SAMPLE_SPACING: Duration = Duration::from_millis(200);
 const FRAMES_MAX: usize = 48;
 /// A sample whose bucket is full is dropped, so at most 32,768 are live.
 const BUCKET_COUNT: usize = 4096;
@@ -104,7 +104,8 @@ fn allocated(block: *mut u8, size: usize) -> *mut u8 {
     block
 }
 
-#[inline]
+/// Not inlined: at the optimization level of the main program, an atomic load is itself a call with a branch.
+#[inline(never)]
 fn freeing(address: usize) {
     if OCCUPANCY[bucket(address)].load(Relaxed) != 0 {
         forget(address);

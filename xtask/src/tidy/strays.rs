@@ -6,9 +6,15 @@ use std::process::Command;
 /// How much of a file tells whether it is text.
 const LOOK_BYTES: usize = 8192;
 
-/// Folders whose files are data by right: what released versions stored, and tables made from Unicode's.
-const DATA: &[&str] =
-    &["apps/tidewater/tests/released/", "crates/types/src/charset/data/", "crates/types/src/collation/data/"];
+/// Folders whose files are data by right: what released versions stored, tables made from Unicode's, and the output of
+/// `cargo xtask dashboard`, which ships so that the Rust build needs no Node.
+const DATA: &[&str] = &[
+    "apps/tidewater/tests/released/",
+    "crates/types/src/charset/data/",
+    "crates/types/src/collation/data/",
+    "crates/dashboard/assets/",
+    "docs/images/",
+];
 
 /// Reports committed files that are not text. A tree without git has none to report.
 pub fn check(root: &Path) -> Vec<String> {

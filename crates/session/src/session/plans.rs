@@ -28,7 +28,7 @@ impl Session {
             ExplainTarget::Connection(id) => {
                 let plan = plan_of_connection(&self.env, *id)?;
                 let format = ExplainFormat::of(&self.env.vars, &self.env.statement.warnings, explain);
-                return Ok(format.estimated(&*self.env.db.stats, plan.as_deref()));
+                return Ok(format.estimated(&self.env.db.stats, plan.as_deref()));
             }
         };
         let mut context = self.env.statement(&self.transaction, arguments.values);
@@ -62,7 +62,7 @@ impl Session {
         if explain.analyze && format.shows_execution() {
             return self.explain_analyze(statement, planned, &context, format).await;
         }
-        Ok(format.estimated(&*self.env.db.stats, Some(&planned.plan.root)))
+        Ok(format.estimated(&self.env.db.stats, Some(&planned.plan.root)))
     }
 
     async fn explain_analyze(
@@ -92,7 +92,7 @@ impl Session {
             };
             self.env.process.interrupt.interruptible(run).await.and_then(|done| done).map_err(from_exec)?;
         }
-        Ok(format.analyzed(&*self.env.db.stats, &plan, &analysis.operators.lock(), &analysis.stores))
+        Ok(format.analyzed(&self.env.db.stats, &plan, &analysis.operators.lock(), &analysis.stores))
     }
 
     pub(super) async fn create_binding(

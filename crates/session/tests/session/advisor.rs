@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tidewater_session::{Database, Session, SessionOptions};
 
 use crate::harness::{Answer, Regions, code, open, root, run};
-use crate::nodes::{must, values};
+use crate::nodes::{Cluster, calm, must, values};
 
 /// Statements are recorded under the login name.
 fn login(database: &Arc<Database>, user: &str) -> Session {
@@ -84,9 +84,11 @@ async fn advice_requires_access_to_the_statement_and_its_tables() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn maintenance_spares_used_unique_and_foreign_key_indexes() {
-    let database = open(Regions::One).await;
+    // Executions count only after the last schema change, so the clock must keep up with timestamps.
+    let cluster = Cluster::new(1, calm()).await;
+    let database = cluster.sql(1).await.database;
     let session = &mut root(&database);
     create_orders(session).await;
     let script = "ALTER TABLE `order` ADD KEY used (customer), ADD KEY idle (day), ADD UNIQUE (code);

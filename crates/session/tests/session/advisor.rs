@@ -1,19 +1,9 @@
 //! Advice for the recorded workload.
 
-use std::sync::Arc;
+use tidewater_session::Session;
 
-use tidewater_session::{Database, Session, SessionOptions};
-
-use crate::harness::{Answer, Regions, code, open, root, run};
+use crate::harness::{Answer, Regions, code, login, open, root, run};
 use crate::nodes::{Cluster, calm, must, values};
-
-/// Statements are recorded under the login name.
-fn login(database: &Arc<Database>, user: &str) -> Session {
-    let account = Some((user.into(), "%".into()));
-    database
-        .session(SessionOptions { user: user.into(), account, database: None, ..Default::default() })
-        .unwrap()
-}
 
 async fn run_all(session: &mut Session, script: &str) {
     for sql in script.split(';') {

@@ -242,3 +242,11 @@ pub fn text(value: &Datum, field_type: &FieldType) -> String {
         }
     }
 }
+
+/// A session with a login name, under which its statements are recorded, and no default database.
+pub fn login(database: &Arc<Database>, user: &str) -> Session {
+    let account = Some((user.into(), "%".into()));
+    database
+        .session(SessionOptions { user: user.into(), account, database: None, ..Default::default() })
+        .unwrap()
+}

@@ -1,6 +1,6 @@
 //! Who may read and reset recorded statements.
 
-use crate::harness::{Regions, account, code, open, root};
+use crate::harness::{Regions, code, login, open, root};
 
 #[tokio::test(start_paused = true)]
 async fn the_statements_of_other_users_require_process() {
@@ -9,8 +9,8 @@ async fn the_statements_of_other_users_require_process() {
     root.query("CREATE USER ann; GRANT SELECT ON test.* TO ann; SET GLOBAL tidb_slow_log_threshold = 0")
         .await
         .unwrap();
-    let mut ann = account(&database, "ann");
-    ann.query("DO 'own'").await.unwrap();
+    let mut ann = login(&database, "ann");
+    ann.query("USE test; DO 'own'").await.unwrap();
     root.query("DO 'private'; DO 1 + 'private'").await.unwrap();
     for (sql, expected) in [
         ("SELECT * FROM information_schema.top_sql", 1227),

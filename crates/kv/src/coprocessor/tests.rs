@@ -348,8 +348,8 @@ async fn aggregation_top_n_and_limit_run_here() {
     let summaries = select(&response).execution_summaries;
     let produced: Vec<(String, u64)> =
         summaries.into_iter().map(|summary| (summary.executor_id, summary.num_produced_rows)).collect();
-    // A limit reads one chunk of the first size.
-    assert_eq!(produced, [("scan".to_owned(), 32), ("limit".to_owned(), 2)]);
+    // The scan stops at the limit, so that the count of rows examined is exact.
+    assert_eq!(produced, [("scan".to_owned(), 2), ("limit".to_owned(), 2)]);
 }
 
 #[tokio::test]

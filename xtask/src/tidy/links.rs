@@ -29,7 +29,9 @@ fn markdown_files(root: &Path) -> anyhow::Result<Vec<PathBuf>> {
             let path = entry?.path();
             let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
             if path.is_dir() {
-                if !name.starts_with('.') && name != "target" && name != "tidewater-data" {
+                if !name.starts_with('.')
+                    && !["target", "tidewater-data", "node_modules"].contains(&name.as_str())
+                {
                     folders.push(path);
                 }
             } else if name.ends_with(".md") {

@@ -1,6 +1,6 @@
 //! How SLEEP() waits in a real process.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tidewater_expr::Sleeper;
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -17,8 +17,11 @@ impl Sleeper for ThreadSleeper {
     }
 }
 
-// Not `park_timeout`, which returns early if the thread has been unparked for another reason.
 #[expect(clippy::disallowed_methods, reason = "a simulation injects another sleeper")]
 fn block(slice: Duration) {
-    std::thread::sleep(slice);
+    let started = Instant::now();
+    // Parking ends early if the thread has been unparked for another reason.
+    while let Some(remaining) = slice.checked_sub(started.elapsed()) {
+        std::thread::park_timeout(remaining);
+    }
 }

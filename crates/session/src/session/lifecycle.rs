@@ -216,7 +216,7 @@ impl Session {
         }
         let statement = rewritten.as_ref().unwrap_or(statement);
         env.statement.hinted.follow(&mut env.vars, &env.statement.warnings, statement);
-        // As in MySQL, only queries have a limit: what writes is not given up half-way.
+        // As in MySQL, only queries have a limit: a write is never abandoned because of it.
         let limit_ms = env.vars.hot.max_execution_time_ms;
         let is_limited = limit_ms > 0 && is_top_level && matches!(statement, Statement::Query(_));
         let deadline = is_limited.then(|| Instant::now() + Duration::from_millis(limit_ms));

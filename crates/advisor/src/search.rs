@@ -14,7 +14,7 @@ use tidewater_tuning::{ColumnUse, column_uses};
 use crate::candidates::{TABLE_INDEXES_MAX, candidates, key_columns};
 use crate::{Options, ProposedIndex, Query};
 
-/// A statement benefits if its cost falls by this share, and by about the cost of scanning so many rows.
+/// A statement benefits if its cost falls by this share, and by about the cost of scanning this many rows.
 const IMPROVEMENT_MIN: f64 = 0.2;
 const SAVING_MIN: f64 = 300.0;
 /// The factor by which one more key column must reduce the cost.

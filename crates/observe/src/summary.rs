@@ -70,7 +70,7 @@ pub struct Sample {
     pub latency_nanos: u64,
 }
 
-/// The user is part of the key so that nobody without PROCESS sees another user's literals.
+/// The user is part of the key so that no account without PROCESS sees another user's literals.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct SummaryKey {
     pub statement: u64,

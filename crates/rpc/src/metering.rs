@@ -13,7 +13,7 @@ use tidewater_meter::{Destination, Meter, RequestTag, SpanRecord, Trace, current
 use tidewater_proto::diagnosticspb::{self, Tag, TraceContext, request::Subject, span::Attribute};
 use tidewater_proto::{RequestCost, StoreRequest, StoreResponse, StoreService, TransportError, context_of};
 
-/// Beyond this, the oldest spans that nobody has fetched are dropped.
+/// Beyond this, the oldest unfetched spans are dropped.
 const RETAINED_SPANS_MAX: usize = 10_000;
 
 /// Adds the current statement's tag to a request that has none.

@@ -1,6 +1,5 @@
 //! All of Tidewater in one program: the one-binary server, the parts of a cluster, and a cluster to play with.
 
-mod allocator;
 mod backup;
 mod caches;
 mod cluster;
@@ -14,6 +13,12 @@ mod status;
 mod tls;
 
 use clap::{Parser, Subcommand};
+use tidewater_daemon::Allocator;
+use tidewater_telemetry::SamplingAllocator;
+
+/// Small, short-lived allocations on many threads are most of what a server asks for.
+#[global_allocator]
+static ALLOCATOR: SamplingAllocator<Allocator> = SamplingAllocator(Allocator);
 
 /// Tidewater, a distributed SQL database that MySQL clients use unchanged.
 #[derive(Parser)]
@@ -54,7 +59,7 @@ enum Command {
 }
 
 fn main() -> std::process::ExitCode {
-    allocator::give_memory_back();
+    tidewater_daemon::give_memory_back();
     let arguments = tidewater_daemon::parse_with_option_file(std::env::args_os().collect(), "serve");
     tidewater_daemon::exit("tidewater", arguments.and_then(run))
 }

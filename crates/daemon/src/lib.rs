@@ -7,6 +7,8 @@
 //! * **Two runtimes**: work that takes long must never keep a packet waiting.
 //! * Ctrl-C and SIGTERM stop in order; nothing else ends a process on purpose.
 
+#[cfg(feature = "allocator")]
+mod allocator;
 mod logs;
 mod option_file;
 mod telemetry;
@@ -25,6 +27,8 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
+#[cfg(feature = "allocator")]
+pub use allocator::{Allocator, give_memory_back};
 pub use bytesize::ByteSize as Size;
 pub use logs::announce;
 pub use option_file::parse_with_option_file;

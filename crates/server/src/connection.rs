@@ -1,5 +1,6 @@
 //! One connection from greeting to goodbye: reads commands, runs them on the session, sends what comes of it.
 
+mod alarms;
 mod infile;
 mod prepared;
 mod recording;
@@ -8,6 +9,7 @@ mod results;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +21,7 @@ use tidewater_session::password::NONCE_LEN;
 use tidewater_session::{Batch, OkResult, Process, Session, SessionOptions, StatementResult, StatusFlags};
 use tidewater_types::{Charset, ErrorCode, SqlError};
 
+use self::alarms::{Alarm, Alarms};
 use crate::auth::{self, AuthError, Claim};
 use crate::command::{Command, flush_statement};
 use crate::error::ConnectionError;
@@ -74,6 +77,7 @@ pub async fn serve(
         multi_statements: welcome.capabilities.contains(CapabilityFlags::CLIENT_MULTI_STATEMENTS),
         stream,
         shared,
+        process: Arc::clone(welcome.session.process()),
         session: welcome.session,
         capabilities: welcome.capabilities,
         nonce: welcome.nonce,
@@ -132,18 +136,12 @@ enum End {
     Aborted,
 }
 
-/// What wakes a connection that waits for its client.
-enum Wake {
-    Packet(Vec<u8>),
-    Killed,
-    Idle,
-    Stopping,
-}
-
 pub(crate) struct Connection {
     stream: PacketStream,
     shared: Arc<Shared>,
     session: Session,
+    /// That of the session, for use while the session is borrowed.
+    process: Arc<Process>,
     capabilities: CapabilityFlags,
     nonce: [u8; NONCE_LEN],
     options: SessionOptions,
@@ -177,14 +175,28 @@ impl Connection {
         if self.capabilities.contains(CapabilityFlags::CLIENT_COMPRESS) {
             self.stream.compress();
         }
+        let mut alarms = Alarms::new(Arc::clone(&self.process), self.shared.stopping.clone());
         loop {
-            let packet = match self.wait().await? {
-                Wake::Packet(packet) => packet,
-                Wake::Killed | Wake::Stopping => return self.shutdown_notice().await.map(|()| End::Aborted),
-                Wake::Idle => return Ok(End::Aborted),
+            self.stream.reset_sequence();
+            self.stream.set_limit(usize::try_from(self.session.max_allowed_packet()).unwrap_or(usize::MAX));
+            let timeout = Duration::from_secs(self.session.wait_timeout_secs());
+            let in_transaction = self.session.status_flags().contains(StatusFlags::IN_TRANS);
+            let packet = tokio::select! {
+                biased;
+                packet = self.stream.read_owned() => match packet {
+                    // Leaving without COM_QUIT is not polite, but usual.
+                    Err(PacketError::Closed) => return Ok(End::Aborted),
+                    packet => packet?,
+                },
+                alarm = alarms.next(timeout, in_transaction) => {
+                    if alarm != Alarm::Idle {
+                        self.shutdown_notice().await?;
+                    }
+                    return Ok(End::Aborted);
+                }
             };
             let outcome = {
-                let command = std::pin::pin!(self.command(&packet));
+                let command = pin!(self.command(&packet));
                 AssertUnwindSafe(TimeSliced::new(command)).catch_unwind().await
             };
             let next = match outcome {
@@ -196,34 +208,10 @@ impl Connection {
             self.stream.flush().await?;
             self.stream.recycle(packet);
             match next {
-                Next::Command if self.session.process().is_connection_killed() => return Ok(End::Aborted),
+                Next::Command if self.process.is_connection_killed() => return Ok(End::Aborted),
                 Next::Command => {}
                 Next::Goodbye => return Ok(End::Quit),
             }
-        }
-    }
-
-    /// Waits for the next command, but not for ever.
-    async fn wait(&mut self) -> Result<Wake, ConnectionError> {
-        self.stream.reset_sequence();
-        let limit = usize::try_from(self.session.max_allowed_packet()).unwrap_or(usize::MAX);
-        self.stream.set_limit(limit);
-        let idle = Duration::from_secs(self.session.wait_timeout_secs());
-        let process = self.session.process().clone();
-        // A stopping server lets open transactions finish; it kills those that take too long.
-        let in_transaction = self.session.status_flags().contains(StatusFlags::IN_TRANS);
-        let stream = &mut self.stream;
-        tokio::select! {
-            biased;
-            packet = stream.read_owned() => match packet {
-                Ok(packet) => Ok(Wake::Packet(packet)),
-                // Leaving without COM_QUIT is not polite, but usual.
-                Err(PacketError::Closed) => Ok(Wake::Idle),
-                Err(error) => Err(error.into()),
-            },
-            () = process.connection_killed() => Ok(Wake::Killed),
-            () = self.shared.stopping.cancelled(), if !in_transaction => Ok(Wake::Stopping),
-            () = tokio::time::sleep(idle) => Ok(Wake::Idle),
         }
     }
 
@@ -291,11 +279,11 @@ impl Connection {
     async fn query(&mut self, text: &[u8]) -> Result<(), ConnectionError> {
         let mut batch = if self.multi_statements { Batch::new(text) } else { Batch::single(text) };
         let mut answered = false;
-        let process = self.session.process().clone();
         loop {
             // A statement of the batch may have been SET NAMES.
             batch.read_as(self.session.client_charset());
-            let next = attended(&mut self.stream, &process, self.session.next_result(&mut batch)).await;
+            let next =
+                attended(&mut self.stream, &self.process, pin!(self.session.next_result(&mut batch))).await;
             let Some(result) = next else { break };
             answered = true;
             let result = match result {
@@ -436,8 +424,11 @@ impl Connection {
 
 /// Does a piece of a session's work while watching whether its client is still there: the work of one that left is
 /// killed, and awaited all the same, so that it cleans up behind itself.
-async fn attended<T>(stream: &mut PacketStream, process: &Process, work: impl Future<Output = T>) -> T {
-    let mut work = Box::pin(work);
+async fn attended<T>(
+    stream: &mut PacketStream,
+    process: &Process,
+    mut work: Pin<&mut impl Future<Output = T>>,
+) -> T {
     tokio::select! {
         biased;
         done = &mut work => return done,

@@ -32,8 +32,12 @@ impl Connection {
         let result = match fault {
             Some(error) => Err(error),
             None => {
-                let process = self.session.process().clone();
-                attended(&mut self.stream, &process, self.session.infile_finish(infile)).await
+                attended(
+                    &mut self.stream,
+                    &self.process,
+                    Box::pin(self.session.infile_finish(infile)).as_mut(),
+                )
+                .await
             }
         };
         match result {

@@ -1,6 +1,7 @@
 //! Prepared statements of the binary protocol, and their cursors.
 
 use std::borrow::Cow;
+use std::pin::pin;
 
 use tidewater_session::{Parameter, RecordSet, StatementResult, StatusFlags};
 use tidewater_types::{Charset, Collation, Datum, ErrorCode, SqlError};
@@ -61,8 +62,8 @@ impl Connection {
         let result = match statement.bindings.bind(parameters, statement.parameter_count) {
             Ok(mut values) => {
                 values.iter_mut().for_each(|value| read_as(value, self.session.client_charset()));
-                let process = self.session.process().clone();
-                attended(&mut self.stream, &process, self.session.execute_prepared(id, values)).await
+                attended(&mut self.stream, &self.process, pin!(self.session.execute_prepared(id, values)))
+                    .await
             }
             Err(error) => Err(error),
         };
@@ -89,9 +90,9 @@ impl Connection {
         let Some(mut cursor) = cursor else {
             return self.send_error(&unknown_statement(id, "mysqld_stmt_fetch"));
         };
-        let process = self.session.process().clone();
         let fetching = cursor.fetch(usize::try_from(wanted).unwrap_or(usize::MAX));
-        let (chunks, last) = match attended(&mut self.stream, &process, fetching).await {
+        let fetched = attended(&mut self.stream, &self.process, pin!(fetching)).await;
+        let (chunks, last) = match fetched {
             Ok(fetched) => fetched,
             Err(error) => {
                 cursor.close().await;

@@ -1,5 +1,7 @@
 //! Sending results: column definitions, rows, and what ends them.
 
+use std::pin::pin;
+
 use arrow::array::{Array, BinaryArray};
 use tidewater_chunk::Chunk;
 use tidewater_executor::begin_long_computation;
@@ -42,10 +44,10 @@ impl Connection {
             packets::eof(&mut self.payload, 0, status);
             self.stream.queue(&self.payload)?;
         }
-        let process = self.session.process().clone();
         let results = self.session.results_charset();
         loop {
-            match attended(&mut self.stream, &process, rows.next()).await {
+            let next = attended(&mut self.stream, &self.process, pin!(rows.next())).await;
+            match next {
                 Ok(Some(chunk)) => {
                     if text_bytes(&chunk) > LONG_ENCODING_BYTES {
                         begin_long_computation();
@@ -62,7 +64,7 @@ impl Connection {
                         biased;
                         sent = sending => sent,
                         // A client that does not read its rows would hold the statement for ever.
-                        () = process.connection_killed() => Err(PacketError::Closed.into()),
+                        () = self.process.connection_killed() => Err(PacketError::Closed.into()),
                     };
                     if chunk.num_rows() > 1 {
                         // Long results show in the counters while they stream.

@@ -17,6 +17,7 @@ use tidewater_types::{Datum, FieldType, SqlError};
 use crate::context::{Arguments, Statement};
 use crate::database::Database;
 use crate::error::unknown_database;
+use crate::function_services::Handles;
 use crate::prepared::Parameter;
 use crate::privileges::CachedAccess;
 use crate::processes::Process;
@@ -43,8 +44,7 @@ pub(crate) struct Environment {
     pub(crate) statement: StatementState,
     pub(crate) observers: Arc<Observers>,
     access: Option<CachedAccess>,
-    /// An empty list. That of `Arc::default` would share its reference count with all other sessions.
-    no_values: Arc<[Datum]>,
+    handles: Handles,
 }
 
 impl Environment {
@@ -59,6 +59,7 @@ impl Environment {
                 is_recorded: true,
                 others: Vec::new(),
             }),
+            handles: Handles::new(&db),
             internal: process.recorder.is_none(),
             db,
             process,
@@ -68,7 +69,6 @@ impl Environment {
             active_roles: Vec::new(),
             is_password_expired: false,
             access: None,
-            no_values: Arc::from([]),
             statement: StatementState::default(),
         }
     }
@@ -157,20 +157,26 @@ impl Environment {
 
     /// The context of a statement's operators.
     pub(crate) fn exec_context(&self, eval: EvalContext) -> ExecContext {
+        let mut exec = self.exec_context_in_memory(eval);
+        exec.spill = self.db.spill_store();
+        exec
+    }
+
+    /// The context of operators that never spill.
+    pub(crate) fn exec_context_in_memory(&self, eval: EvalContext) -> ExecContext {
         let hot = &self.vars.hot;
         let memory = self.process.statement_memory.clone();
         memory.set_quota(hot.memory_quota.unwrap_or(u64::MAX));
         let mut exec = ExecContext::new(eval, memory, self.process.interrupt.flag().clone());
         exec.initial_chunk_rows = hot.init_chunk_rows;
         exec.max_chunk_rows = hot.max_chunk_rows;
-        exec.spill = self.db.spill_store();
         exec
     }
 
     /// For expressions.
     pub(crate) fn eval_context(&self, transaction: &TransactionState) -> EvalContext {
         let hot = &self.vars.hot;
-        let clock = self.db.options.clock.clone();
+        let clock = Arc::clone(&self.handles.clock);
         let now_micros = hot.timestamp_micros.unwrap_or_else(|| clock.now_micros());
         EvalContext {
             time_zone: hot.time_zone.clone(),
@@ -189,13 +195,13 @@ impl Environment {
             default_week_format: hot.default_week_format,
             session: self.information(),
             user_vars: Arc::clone(&self.user_vars),
-            params: Arc::clone(&self.no_values),
-            correlated: Arc::clone(&self.no_values),
+            params: Arc::clone(&self.handles.no_values),
+            correlated: Arc::clone(&self.handles.no_values),
             kill: self.process.interrupt.flag().expression_flag(),
             random: self.random.clone(),
-            sleeper: self.db.options.sleeper.clone(),
+            sleeper: self.handles.sleeper.clone(),
             locks: Arc::clone(self.db.locks.named()),
-            services: Some(self.function_services(transaction)),
+            services: Some(self.handles.function_services(&self.vars, transaction)),
         }
     }
 

@@ -1,40 +1,83 @@
 //! What built-in functions ask of their session.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use tidewater_expr::FunctionServices;
-use tidewater_types::SqlMode;
+use tidewater_expr::{FunctionServices, Sleeper};
+use tidewater_sysvars::SessionVariables;
+use tidewater_types::clock::WallClock;
+use tidewater_types::{Datum, SqlMode};
 
 use crate::database::Database;
-use crate::environment::Environment;
 use crate::transaction::TransactionState;
 use crate::variables::{self, Scope, Values};
 
-/// The session as it was when the statement began.
-struct StatementServices {
-    db: Arc<Database>,
-    values: Values,
-    sql_mode: SqlMode,
-    start_ts: u64,
+/// The services that every evaluation context refers to. Contexts are cloned several times per statement, so each
+/// session has reference counts of its own, for which processors do not contend.
+pub(crate) struct Handles {
+    pub(crate) clock: Arc<dyn WallClock>,
+    pub(crate) sleeper: Option<Arc<dyn Sleeper>>,
+    pub(crate) no_values: Arc<[Datum]>,
+    db: Arc<Local<Database>>,
 }
 
-impl Environment {
+impl Handles {
+    pub(crate) fn new(db: &Arc<Database>) -> Self {
+        Self {
+            clock: Arc::new(Local(Arc::clone(&db.options.clock))),
+            sleeper: db.options.sleeper.clone().map(|sleeper| Arc::new(Local(sleeper)) as _),
+            no_values: Arc::from([]),
+            db: Arc::new(Local(Arc::clone(db))),
+        }
+    }
+
     /// For the functions of a statement.
-    pub(crate) fn function_services(&self, transaction: &TransactionState) -> Arc<dyn FunctionServices> {
+    pub(crate) fn function_services(
+        &self,
+        vars: &SessionVariables,
+        transaction: &TransactionState,
+    ) -> Arc<dyn FunctionServices> {
         Arc::new(StatementServices {
             db: Arc::clone(&self.db),
-            values: self.vars.values().clone(),
-            sql_mode: self.vars.hot.sql_mode,
+            values: vars.values().clone(),
+            sql_mode: vars.hot.sql_mode,
             start_ts: transaction.start_ts(),
         })
     }
+}
+
+/// A session's single reference to a service of the node.
+struct Local<T: ?Sized>(Arc<T>);
+
+impl WallClock for Local<dyn WallClock> {
+    fn now_micros(&self) -> i64 {
+        self.0.now_micros()
+    }
+
+    fn steady_micros(&self) -> i64 {
+        self.0.steady_micros()
+    }
+}
+
+impl Sleeper for Local<dyn Sleeper> {
+    fn sleep(&self, slice: Duration) {
+        self.0.sleep(slice);
+    }
+}
+
+/// The session as it was when the statement began.
+struct StatementServices {
+    db: Arc<Local<Database>>,
+    values: Values,
+    sql_mode: SqlMode,
+    start_ts: u64,
 }
 
 impl FunctionServices for StatementServices {
     fn variable(&self, name: &str) -> Option<Arc<str>> {
         let id = variables::find(name)?;
         Some(match id.definition().scope {
-            Scope::Global => Arc::clone(self.db.services.variables.values().get(id)),
+            Scope::Global => Arc::clone(self.db.0.services.variables.values().get(id)),
             _ => Arc::clone(self.values.get(id)),
         })
     }
@@ -49,10 +92,10 @@ impl FunctionServices for StatementServices {
     }
 
     fn node_number(&self) -> u16 {
-        self.db.ddl().number()
+        self.db.0.ddl().number()
     }
 
     fn runs_schema_changes(&self) -> bool {
-        self.db.ddl().is_owner()
+        self.db.0.ddl().is_owner()
     }
 }

@@ -107,7 +107,7 @@ impl OuterDatabase {
 /// The prepared statements of a session: by id for the protocol, by name for SQL.
 #[derive(Default)]
 pub(crate) struct PreparedStatements {
-    by_id: HashMap<u32, Prepared>,
+    by_id: BTreeMap<u32, Arc<Prepared>>,
     names: HashMap<String, u32>,
     last_id: u32,
     /// Kept here so that the next command restores it if the future of an execution is dropped.
@@ -118,21 +118,25 @@ impl PreparedStatements {
     pub(crate) fn add(&mut self, prepared: Prepared) -> u32 {
         self.last_id = self.last_id.wrapping_add(1).max(1);
         let id = self.last_id;
-        self.by_id.insert(id, prepared);
+        self.by_id.insert(id, Arc::new(prepared));
         id
     }
 
-    pub(crate) fn by_id(&self, id: u32) -> Option<&Prepared> {
+    pub(crate) fn by_id(&self, id: u32) -> Option<&Arc<Prepared>> {
         self.by_id.get(&id)
     }
 
     /// A prepared statement, and what to run it with.
-    pub(crate) fn bind(&self, id: u32, params: Vec<Parameter>) -> Result<(Prepared, Arguments), SqlError> {
+    pub(crate) fn bind(
+        &self,
+        id: u32,
+        params: Vec<Parameter>,
+    ) -> Result<(Arc<Prepared>, Arguments), SqlError> {
         let Some(prepared) = self.by_id(id) else { return Err(unknown_handler(&id.to_string())) };
         if prepared.parameters != params.len() {
             return Err(sql_error(ErrorCode::WrongArguments, "Incorrect arguments to mysqld_stmt_execute"));
         }
-        Ok((prepared.clone(), Arguments { values: params, key: Some(StatementKey::Prepared(id)) }))
+        Ok((Arc::clone(prepared), Arguments { values: params, key: Some(StatementKey::Prepared(id)) }))
     }
 
     /// The statement that an EXECUTE names, and its arguments.
@@ -140,7 +144,7 @@ impl PreparedStatements {
         &self,
         execute: &Execute,
         vars: &BTreeMap<String, (Datum, FieldType)>,
-    ) -> Result<(Prepared, Arguments), SqlError> {
+    ) -> Result<(Arc<Prepared>, Arguments), SqlError> {
         let id = self.named(&execute.name).ok_or_else(|| unknown_handler(&execute.name))?;
         let params: Vec<Parameter> = execute
             .using
@@ -156,7 +160,7 @@ impl PreparedStatements {
             return Err(sql_error(ErrorCode::WrongArguments, "Incorrect arguments to EXECUTE"));
         }
         let (mut prepared, arguments) = self.bind(id, params)?;
-        prepared.pass_variables(&execute.using);
+        Arc::make_mut(&mut prepared).pass_variables(&execute.using);
         Ok((prepared, arguments))
     }
 

@@ -299,7 +299,8 @@ impl RecordSet {
     }
 
     async fn next_counted(&mut self) -> Result<Option<Chunk>, SqlError> {
-        let next = match self.end.as_ref().map(|end| Arc::clone(end.process())) {
+        let may_wait = matches!(self.source, Source::Inline(_) | Source::Task(_));
+        let next = match self.end.as_ref().filter(|_| may_wait).map(|end| Arc::clone(end.process())) {
             None => self.pull().await,
             Some(process) => {
                 // Between two chunks of a cursor other statements run: the limit is not one for them.

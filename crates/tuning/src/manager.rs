@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 use tidewater_catalog::InfoSchema;
 use tidewater_parser::ast::Statement;
@@ -9,6 +10,7 @@ use tidewater_planner::{self as planner, Plan, PlanError};
 use tidewater_statement::Planned;
 use tidewater_sysvars::SessionVariables;
 use tidewater_types::{Datum, FieldType};
+use tokio::time::Instant;
 
 use crate::plan_cache::{PlanCache, SharedPlans, parametrize};
 use crate::{GlobalBindings, PlanInput, Regressions, SessionBindings, StatementKey, Watch};
@@ -43,6 +45,8 @@ pub struct ChosenPlan<A> {
     pub fingerprint: u64,
     /// The caller's value.
     pub attachment: A,
+    /// How long [`PlanManager::plan`] planned; zero for a cached plan.
+    pub planning_time: Duration,
 }
 
 /// Where the plan of a statement came from.
@@ -128,9 +132,9 @@ impl<A: Clone> PlanManager<A> {
         {
             return Ok(cached);
         }
-        let schema = input.session.schema();
+        let (started, schema) = (Instant::now(), input.session.schema());
         let plan = input.with_context(&schema, |cx| planner::plan(statement, &cx))?;
-        Ok(self.node.adopt(plan, schema))
+        Ok(ChosenPlan { planning_time: started.elapsed(), ..self.node.adopt(plan, schema) })
     }
 
     /// Starts to watch a top-level query for a plan regression, and replaces its plan if one was found earlier.
@@ -188,6 +192,7 @@ impl<A: Clone> NodePlans<A> {
             fingerprint: planner::fingerprint(&plan.root),
             attachment: (self.attach)(&plan),
             planned: Planned::new(plan, schema),
+            planning_time: Duration::ZERO,
         }
     }
 

@@ -11,14 +11,18 @@ mod parametrize;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
+use foldhash::fast::FixedState;
 use parking_lot::Mutex;
+use quick_cache::UnitWeighter;
 use quick_cache::unsync::Cache;
 use tidewater_catalog::InfoSchema;
 use tidewater_parser::ast;
 use tidewater_planner::{self as planner, Plan, PlanContext, PlanError, PlannerSettings, PlannerVars};
 use tidewater_statement::Planned;
 use tidewater_types::FieldType;
+use tokio::time::Instant;
 
 use crate::{ChosenPlan, NodePlans, PlanInput, PlanOrigin, PlanView};
 pub(crate) use parametrize::parametrize;
@@ -75,9 +79,11 @@ struct CachedPlan<A> {
 /// The lock is never contended: it lets a session lend itself to the cache that it owns. It is not held while planning.
 pub(crate) struct PlanCache<A>(Mutex<State<A>>);
 
+type Entries<A> = Cache<Key, Entry<A>, UnitWeighter, FixedState>;
+
 struct State<A> {
     /// With its capacity; made when the first plan comes.
-    entries: Option<(usize, Cache<Key, Entry<A>>)>,
+    entries: Option<(usize, Entries<A>)>,
     origin: PlanOrigin,
 }
 
@@ -150,12 +156,13 @@ impl<A: Clone> PlanCache<A> {
         state.count(&node.shared, None);
         drop(state);
         // A plan would not repeat the warnings of its planning: such a statement is planned with its values.
-        let quiet = input.quiet_eval();
+        let (started, quiet) = (Instant::now(), input.quiet_eval());
         let plan = input.with_context(&schema, |cx| {
             planner::plan(statement, &PlanContext { eval: &quiet, vars: vars(), ..cx })
         })?;
-        let chosen = (plan.cacheable && quiet.warnings.count() == 0).then(|| node.adopt(plan, schema));
-        let plan = chosen.clone().map(|ChosenPlan { planned, fingerprint, attachment }| {
+        let chosen = (plan.cacheable && quiet.warnings.count() == 0)
+            .then(|| ChosenPlan { planning_time: started.elapsed(), ..node.adopt(plan, schema) });
+        let plan = chosen.clone().map(|ChosenPlan { planned, fingerprint, attachment, .. }| {
             let written = written(session, &planned.plan).collect();
             CachedPlan { plan: planned.plan, fingerprint, attachment, written }
         });
@@ -175,7 +182,10 @@ impl<A: Clone> PlanCache<A> {
 impl<A> State<A> {
     fn insert(&mut self, capacity: usize, key: Key, entry: Entry<A>) {
         self.entries.take_if(|(before, _)| *before != capacity);
-        self.entries.get_or_insert_with(|| (capacity, Cache::new(capacity))).1.insert(key, entry);
+        let empty = || {
+            Cache::with(capacity, capacity as u64, UnitWeighter, FixedState::default(), Default::default())
+        };
+        self.entries.get_or_insert_with(|| (capacity, empty())).1.insert(key, entry);
     }
 
     fn count(&mut self, shared: &SharedPlans<A>, found: Option<ChosenPlan<A>>) -> Option<ChosenPlan<A>> {
@@ -210,6 +220,7 @@ fn reuse<A: Clone>(
             planned: Planned::new(Arc::clone(&cached.plan), Arc::clone(schema)),
             fingerprint: cached.fingerprint,
             attachment: cached.attachment.clone(),
+            planning_time: Duration::ZERO,
         })),
     }
 }

@@ -16,7 +16,6 @@ use tidewater_tuning::PlanInput;
 use tidewater_txn::Snapshot;
 use tidewater_types::{Datum, ErrorCode, Failure, FieldType, Remedy, SqlError, on_heap};
 use tokio::sync::mpsc;
-use tokio::time::Instant;
 
 use crate::context::{Arguments, Statement};
 use crate::dml;
@@ -158,7 +157,7 @@ impl Session {
         sql: Option<&str>,
         context: &Statement,
     ) -> Result<Planned, SqlError> {
-        let (started, _span) = (self.env.statement.is_metered.then(Instant::now), Span::start("sql.plan"));
+        let _span = Span::start("sql.plan");
         let is_unlimited = self.env.is_unlimited();
         let input = PlanInput::new(self, &context.eval, &context.param_types);
         let mut chosen = match self.plans.plan(&input, statement, context.key.as_ref()) {
@@ -173,6 +172,7 @@ impl Session {
         if !is_unlimited || chosen.planned.plan.tables.iter().any(|table| table.through.is_some()) {
             tidewater_checks::check_access(self, &chosen.planned.plan)?;
         }
+        let planning_time = chosen.planning_time;
         let watch = sql.filter(|_| !chosen.planned.plan.traits.scanned_tables.is_empty()).and_then(|sql| {
             let fingerprint = self.env.statement.execution.fingerprint;
             self.plans.watch(&input, &mut chosen, statement, sql, fingerprint)
@@ -188,8 +188,8 @@ impl Session {
         execution.plan = Some(Arc::clone(&planned.plan.root));
         execution.plan_fingerprint = planned.fingerprint;
         execution.plan_is_hidden = is_hidden;
-        if let Some(started) = started {
-            execution.cost.plan_nanos += started.elapsed().as_nanos() as u64;
+        execution.cost.plan_nanos += planning_time.as_nanos() as u64;
+        if self.env.statement.is_metered {
             execution.operator_rows = (!planned.plan.traits.scanned_tables.is_empty()).then(Default::default);
         }
         Ok(planned)
@@ -250,10 +250,13 @@ impl Session {
         builder.leaves.read.cached = cached;
         builder.leaves.read.work = planned.watch.as_ref().map(|watch| watch.work());
         let mut operator = builder.build(&plan.root).map_err(from_exec)?;
-        if single_key && self.env.db.ddl().is_one_of_several() {
-            // It may have waited for a leader while others changed the table, and reads what is newest.
+        let is_cluster = self.env.db.ddl().is_one_of_several();
+        // A single row gains nothing from streaming.
+        if single_key && (is_cluster || !plan.traits.may_wait) {
             let chunks = tidewater_executor::collect(&mut *operator).await.map_err(from_exec)?;
-            if self.env.statement.stale_read.is_none()
+            // It may have waited for a leader while others changed the table, and reads what is newest.
+            if is_cluster
+                && self.env.statement.stale_read.is_none()
                 && !self.transaction.is_active(&self.env)
                 && !planned.fits(&self.env.db.schema())
             {
@@ -304,10 +307,14 @@ impl Session {
         uses_result_cache: bool,
         hooks: Hooks,
     ) -> Builder {
-        let exec = self.env.exec_context(eval.clone());
+        let mut exec = self.env.exec_context_in_memory(eval.clone());
+        if !plan.traits.reads_one_key {
+            exec.spill = self.env.db.spill_store();
+        }
         let mut read = ReadContext::new(exec, self.env.db.client().clone(), snapshot);
         read.protocol = self.env.db.options.protocol;
-        read.result_cache = uses_result_cache.then(|| Arc::clone(&self.env.db.results));
+        read.result_cache = (uses_result_cache && !plan.traits.scanned_tables.is_empty())
+            .then(|| Arc::clone(&self.env.db.results));
         read.scan_concurrency = self.env.vars.hot.scan_concurrency;
         let Hooks { locks, lock_points, calls, .. } = hooks;
         read.lock_points = lock_points;

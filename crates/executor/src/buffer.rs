@@ -3,10 +3,12 @@
 //! Chunks that come in are gathered into *segments* of a few hundred chunks. One column of a segment stays far below
 //! the 2 GiB that Arrow's offsets reach, and gathering needs no more memory beside the rows than one segment.
 
-use arrow::array::{Array, ArrayRef, BinaryArray, UInt32Array, new_empty_array};
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, BinaryArray, NullArray, UInt32Array, new_empty_array};
 use arrow::compute::interleave;
 use arrow::datatypes::DataType;
-use tidewater_chunk::{Chunk, concat_arrays};
+use tidewater_chunk::{Chunk, concat_arrays, take_array};
 
 use crate::context::{ChunkSizer, ExecContext};
 use crate::error::ExecError;
@@ -113,6 +115,11 @@ impl ChunkBuffer {
         self.memory.grow(bytes)
     }
 
+    /// Hands the charge to the new owner of the rows.
+    pub(crate) fn take_charge(&mut self) -> MemoryReservation {
+        self.memory.take()
+    }
+
     /// Takes back a part of what was charged.
     pub(crate) fn refund(&mut self, bytes: usize) {
         self.memory.shrink(bytes);
@@ -186,18 +193,33 @@ impl HeldRows {
 
     /// The rows at these positions, in this order.
     pub(crate) fn take(&self, positions: &UInt32Array) -> Chunk {
+        self.take_columns(positions, &[])
+    }
+
+    /// Like [`take_columns`].
+    pub(crate) fn take_columns(&self, positions: &UInt32Array, unread: &[bool]) -> Chunk {
         if let [only] = self.segments.as_slice() {
-            return only.take(positions);
+            return take_columns(only, positions, unread);
+        }
+        let Some(first) = positions.values().first() else {
+            return self.segments.first().map_or_else(|| Chunk::rows_only(0), |segment| segment.slice(0, 0));
+        };
+        let (segment, row) = self.locate(*first as usize);
+        let within: UInt32Array = positions.unary(|position| position.wrapping_sub(first - row as u32));
+        if within.values().iter().all(|row| (*row as usize) < segment.num_rows()) {
+            return take_columns(segment, &within, unread);
         }
         let places: Vec<(usize, usize)> =
             positions.values().iter().map(|position| self.place(*position as usize)).collect();
-        let columns = self.segments.first().map_or(0, Chunk::num_columns);
-        let column = |index: usize| -> ArrayRef {
+        gather(segment.num_columns(), places.len(), unread, &|index| {
             let arrays: Vec<&dyn Array> =
                 self.segments.iter().map(|segment| segment.column(index).as_ref()).collect();
             interleave(&arrays, &places).expect("segments have one type, and outputs are small")
-        };
-        Chunk::new((0..columns).map(column).collect(), places.len())
+        })
+    }
+
+    pub(crate) fn segments(&self) -> &[Chunk] {
+        &self.segments
     }
 
     /// The segment that has a row, and the row's place in it.
@@ -228,6 +250,19 @@ impl HeldRows {
     }
 }
 
+/// Returns the rows at these positions. Columns marked in `unread` are replaced by placeholders without a type.
+pub(crate) fn take_columns(chunk: &Chunk, positions: &UInt32Array, unread: &[bool]) -> Chunk {
+    gather(chunk.num_columns(), positions.len(), unread, &|index| take_array(chunk.column(index), positions))
+}
+
+fn gather(width: usize, rows: usize, unread: &[bool], take: &dyn Fn(usize) -> ArrayRef) -> Chunk {
+    let column = |index: usize| match unread.get(index) {
+        Some(true) => Arc::new(NullArray::new(rows)) as ArrayRef,
+        _ => take(index),
+    };
+    Chunk::new((0..width).map(column).collect(), rows)
+}
+
 /// How many rows may stand in one chunk when none holds more than `row_bytes_max`.
 pub(crate) fn rows_per_chunk(rows: usize, row_bytes_max: usize) -> usize {
     rows.min(OUTPUT_BYTES_MAX / row_bytes_max.max(1)).max(1)
@@ -237,8 +272,8 @@ pub(crate) fn rows_per_chunk(rows: usize, row_bytes_max: usize) -> usize {
 pub(crate) fn row_bytes_max(chunk: &Chunk) -> usize {
     let longest = |array: &ArrayRef| match array.as_any().downcast_ref::<BinaryArray>() {
         Some(array) => {
-            let lengths = array.value_offsets().windows(2).map(|ends| (ends[1] - ends[0]) as usize);
-            lengths.max().unwrap_or(0)
+            let lengths = array.value_offsets().windows(2).map(|ends| ends[1] - ends[0]);
+            lengths.fold(0, i32::max) as usize
         }
         None => size_of::<u64>(),
     };

@@ -1,5 +1,6 @@
 //! Plans to operators, for SQL nodes ([`Builder`]) and for the fragments that stores run ([`build_step`]).
 
+mod join;
 mod stage;
 
 use std::collections::BTreeMap;
@@ -8,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use tidewater_chunk::ChunkBuilder;
-use tidewater_expr::{StoredFunction, TableFunction};
+use tidewater_expr::{AggregateFunction, StoredFunction, TableFunction};
 use tidewater_plan::{self as plan, CopOp, PhysicalPlan};
 use tidewater_types::{Datum, deeper};
 
@@ -17,10 +18,10 @@ use crate::sample::Sample;
 use crate::with_ties::WithTies;
 use crate::{
     ApplySpec, BoxedOperator, BuildSide, Correlation, Deep, ExecContext, ExecError, Expand, Generate,
-    HashAggregate, HashJoin, HashJoinSpec, IndexJoin, IndexJoinSpec, JoinKey, KeyNulls, Limit, MaxOneRow,
-    MergeJoin, NestedLoopApply, Projection, RecursionSpec, RecursiveUnion, Run, RuntimeStats, Selection,
-    SharedScan, SharedTable, Sort, SortKey, SortOrder, StreamAggregate, TopN, UnionAll, Values, Window,
-    WindowSpec, instrument,
+    HashAggregate, HashJoinSpec, IndexJoin, IndexJoinSpec, JoinKey, KeyNulls, Limit, MaxOneRow, MergeJoin,
+    NestedLoopApply, Projection, RecursionSpec, RecursiveUnion, Run, RuntimeStats, Selection, SharedScan,
+    SharedTable, Sort, SortKey, SortOrder, StreamAggregate, TopN, UnionAll, Values, Window, WindowSpec,
+    instrument,
 };
 
 /// Run-time statistics by plan node.
@@ -198,16 +199,11 @@ impl<L: Leaves> Builder<L> {
                         let rows = self.build(&lock.child)?;
                         self.measured(&node.child, self.leaves.select_lock(lock, rows, wanted))
                     }
-                    child => self.build(child)?,
+                    child => self.limited(child, node.offset.saturating_add(node.count))?,
                 };
                 Box::new(Limit::new(ctx, child, node.offset, node.count))
             }
-            PhysicalPlan::HashJoin(node) => Box::new(HashJoin::new(
-                ctx,
-                self.build(&node.left)?,
-                self.build(&node.right)?,
-                hash_join_spec(node),
-            )?),
+            PhysicalPlan::HashJoin(node) => Box::new(self.hash_join(ctx, node)?),
             PhysicalPlan::IndexJoin(node) => self.index_join(node)?,
             PhysicalPlan::MergeJoin(node) => Box::new(MergeJoin::new(
                 ctx,
@@ -271,6 +267,32 @@ impl<L: Leaves> Builder<L> {
                 });
             }
         })
+    }
+
+    /// Builds a plan of which only `wanted` rows are read. A DISTINCT then runs in one task and stops early.
+    fn limited(&self, plan: &PhysicalPlan, wanted: u64) -> Result<BoxedOperator, ExecError> {
+        let is_distinct = |plan: &PhysicalPlan| {
+            matches!(plan, PhysicalPlan::HashAgg(node) if wanted <= plan::FEW_ROWS as u64
+                && node.aggregates.iter().all(|call| call.function == AggregateFunction::FirstRow))
+        };
+        let operator = match plan {
+            PhysicalPlan::Projection(node) if is_distinct(&node.child) => {
+                over(self.ctx(), plan, self.limited(&node.child, wanted)?)?
+            }
+            PhysicalPlan::HashAgg(node) if is_distinct(plan) => {
+                let ctx =
+                    self.stats_of(plan).map_or_else(|| self.ctx().clone(), |stats| stats.context(self.ctx()));
+                let groups = HashAggregate::new(
+                    &ctx,
+                    self.build(&node.child)?,
+                    node.group_by.clone(),
+                    node.aggregates.clone(),
+                )?;
+                Box::new(groups.limited_to(wanted))
+            }
+            _ => return self.build(plan),
+        };
+        Ok(self.measured(plan, operator))
     }
 
     fn apply(&self, node: &plan::Apply) -> Result<BoxedOperator, ExecError> {

@@ -13,6 +13,7 @@ use tidewater_types::{FieldType, deeper};
 
 use crate::error::ExecError;
 use crate::operator::{BoxedOperator, Operator};
+use crate::runtime_filter::RuntimeFilter;
 
 /// See the module documentation.
 pub struct Deep(Option<BoxedOperator>);
@@ -38,8 +39,17 @@ impl Operator for Deep {
         self.0.as_ref().expect("it is taken out by drop alone").schema()
     }
 
+    fn push_filter(&mut self, column: usize, filter: &RuntimeFilter) {
+        deeper(|| self.operator().push_filter(column, filter));
+    }
+
     async fn open(&mut self) -> Result<(), ExecError> {
         run(self.operator().open()).await
+    }
+
+    async fn share(&mut self, workers: usize) -> Result<Vec<BoxedOperator>, ExecError> {
+        let parts = run(self.operator().share(workers)).await?;
+        Ok(parts.into_iter().map(|part| Box::new(Deep::new(part)) as BoxedOperator).collect())
     }
 
     async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {

@@ -11,12 +11,14 @@
 //! input that go to the same worker keep their order.
 //!
 //! Distributing by keys copies every row, so the workers take whole chunks in turn where the operator allows it: for
-//! filters; for sorts, whose rows are merged; for partial aggregations; and for joins with a small build side, which is
-//! broadcast.
+//! filters; for sorts, whose rows are merged; for partial aggregations; and for joins, which share one table.
+//! Such an exchange starts no tasks if another one reads it: it hands over its operators ([`Operator::share`]), so
+//! that a chunk passes through a chain of joins and an aggregation on one core.
 //!
 //! The first rows are only collected. If the inputs end there, the operator runs on the caller's task as it would
 //! without an exchange: a statement with little to do pays for no task.
 
+mod ends;
 mod turns;
 
 use std::sync::Arc;
@@ -27,24 +29,24 @@ use parking_lot::Mutex;
 use tidewater_chunk::Chunk;
 use tidewater_expr::Expr;
 use tidewater_meter::inherit;
-use tidewater_plan::{BROADCAST_ROWS_MAX, FEW_ROWS};
+use tidewater_plan::FEW_ROWS;
 use tidewater_types::FieldType;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
+use self::ends::{Opened, Reached, Tracer};
+pub(crate) use self::turns::divide;
 use crate::context::ExecContext;
 use crate::error::ExecError;
-use crate::join_spec::{BuildSide, HashJoinSpec, JoinKey, JoinKind, SideKeys, compile_keys};
-use crate::memory::MemoryReservation;
+use crate::join_spec::{HashJoinSpec, JoinKey, SideKeys, compile_keys};
 use crate::merge::Merge;
 use crate::operator::{BoxedOperator, Operator};
+use crate::read_ahead::ReadAhead;
+use crate::runtime_filter::RuntimeFilter;
 use crate::runtime_stats::RuntimeStats;
 use crate::sort_key::SortKey;
 use crate::time_slice::TimeSliced;
-use crate::values::Values;
 
-/// The first rows cannot spill, so they are no more than about this part of what the quota has left.
-const FIRST_ROWS_SHARE: u64 = 16;
 /// Chunks that wait for a busy worker, from each input.
 const CHUNKS_AHEAD: usize = 16;
 
@@ -70,8 +72,11 @@ pub struct Exchange {
     workers: usize,
     /// The order of each worker's rows, if it is wanted of all.
     order: Vec<SortKey>,
-    /// The input that every worker may get all of, if it turns out small.
-    broadcast: Option<usize>,
+    /// A worker's operator over [`Tracer`]s. It never runs.
+    model: BoxedOperator,
+    reached: Reached,
+    /// The filters that each worker's operator receives.
+    filters: Vec<(usize, RuntimeFilter)>,
     /// Of the operators that each worker runs, from the top down.
     stats: Vec<Arc<RuntimeStats>>,
     schema: Vec<FieldType>,
@@ -90,10 +95,6 @@ enum State {
 struct Input {
     operator: BoxedOperator,
     distribution: Distribution,
-    /// What was read before the work was distributed.
-    first: Vec<Chunk>,
-    memory: MemoryReservation,
-    is_finished: bool,
 }
 
 enum Distribution {
@@ -103,8 +104,8 @@ enum Distribution {
     InTurn,
     /// A chunk to each in turn; this is whose turn it is.
     Dealt(usize),
-    /// Every chunk to all.
-    Broadcast,
+    /// The input divides itself, and decides how many workers it needs.
+    Shared,
 }
 
 /// The running tasks; they end when this is dropped.
@@ -141,7 +142,16 @@ impl Exchange {
     ) -> Result<Exchange, ExecError> {
         let keys: Vec<JoinKey> =
             group_by.iter().map(|key| JoinKey::equal(key.clone(), key.clone())).collect();
-        let (keys, _) = compile_keys(&keys)?;
+        Self::by_keys(ctx, child, compile_keys(&keys)?.0, workers, worker)
+    }
+
+    pub(crate) fn by_keys(
+        ctx: &ExecContext,
+        child: BoxedOperator,
+        keys: SideKeys,
+        workers: usize,
+        worker: impl Fn(&ExecContext, [BoxedOperator; 1]) -> Result<BoxedOperator, ExecError> + Send + 'static,
+    ) -> Result<Exchange, ExecError> {
         Self::new(ctx, vec![(child, Distribution::ByKeys(keys))], workers, factory(worker))
     }
 
@@ -153,6 +163,16 @@ impl Exchange {
         worker: impl Fn(&ExecContext, [BoxedOperator; 1]) -> Result<BoxedOperator, ExecError> + Send + 'static,
     ) -> Result<Exchange, ExecError> {
         Self::new(ctx, vec![(child, Distribution::InTurn)], workers, factory(worker))
+    }
+
+    /// Runs a worker over each part into which `child` divides itself.
+    pub(crate) fn over_parts(
+        ctx: &ExecContext,
+        child: BoxedOperator,
+        workers: usize,
+        worker: impl Fn(&ExecContext, [BoxedOperator; 1]) -> Result<BoxedOperator, ExecError> + Send + 'static,
+    ) -> Result<Exchange, ExecError> {
+        Self::new(ctx, vec![(child, Distribution::Shared)], workers, factory(worker))
     }
 
     /// Whether rows that several workers have sorted by these keys can be merged.
@@ -175,9 +195,9 @@ impl Exchange {
         Exchange { order, ..self }
     }
 
-    /// Divides both sides of a join by their keys, however small one is.
+    /// Divides both sides of a join by their keys, however small one is. [`Self::by_join_keys`] always does.
     pub fn without_broadcast(self) -> Exchange {
-        Exchange { broadcast: None, ..self }
+        self
     }
 
     /// Tells these how many workers there were. All but the first are measured in each worker.
@@ -200,12 +220,8 @@ impl Exchange {
         );
         let (left_keys, right_keys) = compile_keys(&spec.keys)?;
         let (left_keys, right_keys) = (Distribution::ByKeys(left_keys), Distribution::ByKeys(right_keys));
-        let builds_left =
-            spec.build == BuildSide::Left && matches!(spec.kind, JoinKind::Inner | JoinKind::RightOuter);
-        let broadcast = tidewater_plan::HashJoin::can_broadcast(spec.kind, spec.build)
-            .then_some(usize::from(!builds_left));
         let inputs = vec![(left, left_keys), (right, right_keys)];
-        Ok(Exchange { broadcast, ..Self::new(ctx, inputs, workers, factory(worker))? })
+        Self::new(ctx, inputs, workers, factory(worker))
     }
 
     fn new(
@@ -214,64 +230,84 @@ impl Exchange {
         workers: usize,
         factory: WorkerFactory,
     ) -> Result<Exchange, ExecError> {
-        let empty = inputs.iter().map(|(operator, _)| values(ctx, operator.schema(), Vec::new())).collect();
-        let schema = factory(ctx, empty)?.schema().to_vec();
-        let input = |(operator, distribution)| Input {
-            operator,
-            distribution,
-            first: Vec::new(),
-            memory: ctx.memory.child("Exchange").reservation(),
-            is_finished: false,
-        };
-        let inputs = inputs.into_iter().map(input).collect();
-        let (order, broadcast) = (Vec::new(), None);
+        let inputs: Vec<_> =
+            inputs.into_iter().map(|(operator, distribution)| Input { operator, distribution }).collect();
+        let reached = Reached::default();
+        let tracers = inputs.iter().enumerate().map(|(input, Input { operator, .. })| {
+            Box::new(Tracer { schema: operator.schema().to_vec(), input, reached: Arc::clone(&reached) })
+                as BoxedOperator
+        });
+        let model = factory(ctx, tracers.collect())?;
+        let schema = model.schema().to_vec();
         Ok(Exchange {
             ctx: ctx.clone(),
             inputs,
             factory,
             workers,
-            order,
-            broadcast,
+            order: Vec::new(),
+            model,
+            reached,
+            filters: Vec::new(),
             stats: Vec::new(),
             schema,
             state: State::Collecting,
         })
     }
 
-    /// Reads the first rows, and decides by them.
-    async fn start(&mut self) -> Result<State, ExecError> {
-        for (position, input) in self.inputs.iter_mut().enumerate() {
-            input
-                .collect(if self.broadcast == Some(position) { BROADCAST_ROWS_MAX } else { FEW_ROWS })
-                .await?;
-        }
-        let mut inputs = std::mem::take(&mut self.inputs);
-        if let Some(small) = self.broadcast.filter(|position| inputs[*position].is_finished) {
-            inputs[small].distribution = Distribution::Broadcast;
-            inputs[1 - small].distribution = Distribution::InTurn;
-        }
-        if inputs.iter().all(|input| input.is_finished) {
-            let known = inputs.iter_mut().map(|input| {
-                let first = input.take_first();
-                values(&self.ctx, input.operator.schema(), first)
-            });
-            let known = known.collect();
-            let mut operator = (self.factory)(&self.ctx, known)?;
-            operator.open().await?;
-            return Ok(State::Alone(operator));
-        }
-        let mut tasks = JoinSet::new();
-        let failure = Failure::default();
-        let mut shares: Vec<Vec<BoxedOperator>> = (0..self.workers).map(|_| Vec::new()).collect();
+    /// Builds and opens the operator of each worker over its open inputs.
+    async fn open_workers(
+        &mut self,
+        shares: Vec<Vec<BoxedOperator>>,
+    ) -> Result<Vec<BoxedOperator>, ExecError> {
         for (position, stats) in self.stats.iter().enumerate() {
-            stats.note_workers(self.workers, if position == 0 { 1 } else { self.workers });
+            stats.note_workers(shares.len(), if position == 0 { 1 } else { shares.len() });
         }
+        let mut operators = Vec::new();
+        for share in shares {
+            let inputs = share.into_iter().map(|input| Box::new(Opened(input)) as BoxedOperator).collect();
+            let mut operator = (self.factory)(&self.ctx, inputs)?;
+            self.filters.iter().for_each(|(column, filter)| operator.push_filter(*column, filter));
+            operator.open().await?;
+            operators.push(operator);
+        }
+        Ok(operators)
+    }
+
+    /// Returns the workers' operators if they read the input themselves, and none if it has to be sent to them.
+    async fn pulling_workers(&mut self, workers: usize) -> Result<Vec<BoxedOperator>, ExecError> {
+        let is_pulled =
+            |input: &mut Input| matches!(input.distribution, Distribution::InTurn | Distribution::Shared);
+        let Some(Input { mut operator, distribution }) = self.inputs.pop_if(is_pulled) else {
+            return Ok(Vec::new());
+        };
+        let parts = match distribution {
+            Distribution::Shared => match operator.share(workers).await? {
+                parts if parts.is_empty() => vec![operator],
+                parts => parts,
+            },
+            _ => divide(&self.ctx, operator, workers).await?,
+        };
+        let shares = parts.into_iter().map(|part| vec![part]).collect();
+        self.open_workers(shares).await
+    }
+
+    /// Starts the tasks that distribute the inputs, unless these are small. Returns the inputs of each worker.
+    async fn send_inputs(
+        &mut self,
+        tasks: &mut JoinSet<()>,
+        failure: &Failure,
+    ) -> Result<Vec<Vec<BoxedOperator>>, ExecError> {
+        let (mut inputs, mut is_small) = (Vec::new(), true);
+        for Input { operator, distribution } in std::mem::take(&mut self.inputs) {
+            let ahead = ReadAhead::fill(&self.ctx, operator, FEW_ROWS).await?;
+            is_small &= ahead.is_complete();
+            inputs.push(Input { operator: Box::new(ahead), distribution });
+        }
+        if is_small {
+            return Ok(vec![inputs.into_iter().map(|input| input.operator).collect()]);
+        }
+        let mut shares: Vec<Vec<BoxedOperator>> = (0..self.workers).map(|_| Vec::new()).collect();
         for input in inputs {
-            if matches!(input.distribution, Distribution::InTurn) {
-                let turns = turns::Turns::new(&self.ctx, input, failure.clone());
-                shares.iter_mut().for_each(|share| share.push(turns.of_a_worker()));
-                continue;
-            }
             let mut senders = Vec::new();
             for share in &mut shares {
                 let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD);
@@ -289,6 +325,20 @@ impl Exchange {
                 failure.clone(),
             )))));
         }
+        Ok(shares)
+    }
+
+    /// Reads the first rows, and decides by them.
+    async fn start(&mut self) -> Result<State, ExecError> {
+        let (mut tasks, failure) = (JoinSet::new(), Failure::default());
+        let mut operators = self.pulling_workers(self.workers).await?;
+        if operators.is_empty() {
+            let shares = self.send_inputs(&mut tasks, &failure).await?;
+            operators = self.open_workers(shares).await?;
+        }
+        if operators.len() == 1 && tasks.is_empty() {
+            return Ok(State::Alone(operators.remove(0)));
+        }
         let mut results = Vec::new();
         let mut channel = || {
             let (sender, rows) = mpsc::channel(self.workers * CHUNKS_AHEAD);
@@ -297,11 +347,10 @@ impl Exchange {
             sender
         };
         let mut sender = channel();
-        for (worker, share) in shares.into_iter().enumerate() {
+        for (worker, operator) in operators.into_iter().enumerate() {
             if worker > 0 && !self.order.is_empty() {
                 sender = channel();
             }
-            let operator = (self.factory)(&self.ctx, share)?;
             tasks.spawn(inherit(TimeSliced::new(Box::pin(work(operator, sender.clone(), failure.clone())))));
         }
         drop(sender);
@@ -316,58 +365,21 @@ impl Exchange {
     }
 }
 
-fn values(ctx: &ExecContext, schema: &[FieldType], chunks: Vec<Chunk>) -> BoxedOperator {
-    Box::new(Values::new(ctx, schema.to_vec(), chunks))
-}
-
 impl Input {
-    /// Reads until it is clear whether there is much to do.
-    async fn collect(&mut self, rows_max: usize) -> Result<(), ExecError> {
-        let mut rows = 0;
-        while rows < rows_max && !self.memory.is_under_pressure(self.memory.bytes() * FIRST_ROWS_SHARE) {
-            let Some(chunk) = self.operator.next().await? else {
-                self.is_finished = true;
-                break;
-            };
-            self.memory.grow(chunk.memory_size())?;
-            rows += chunk.num_rows();
-            self.first.push(chunk);
-        }
-        Ok(())
-    }
-
-    fn take_first(&mut self) -> Vec<Chunk> {
-        self.memory.free();
-        std::mem::take(&mut self.first)
-    }
-
-    /// Sends each row to its worker, or to all. A worker that needs no more has closed its end.
+    /// Sends each row to its worker. A worker that needs no more has closed its end.
     async fn distribute(
         &mut self,
         ctx: &ExecContext,
         workers: &[mpsc::Sender<Option<Chunk>>],
     ) -> Result<(), ExecError> {
-        let mut first = self.take_first().into_iter();
         while workers.iter().any(|worker| !worker.is_closed()) {
             ctx.kill.check()?;
-            let chunk = match first.next() {
-                Some(chunk) => chunk,
-                None if self.is_finished => break,
-                None => match self.operator.next().await? {
-                    Some(chunk) => chunk,
-                    None => break,
-                },
-            };
+            let Some(chunk) = self.operator.next().await? else { break };
             match &mut self.distribution {
-                Distribution::InTurn => unreachable!("the workers read such an input"),
+                Distribution::InTurn | Distribution::Shared => unreachable!("the workers read such an input"),
                 Distribution::Dealt(worker) => {
                     let _ = workers[*worker].send(Some(chunk)).await;
                     *worker = (*worker + 1) % workers.len();
-                }
-                Distribution::Broadcast => {
-                    for worker in workers {
-                        let _ = worker.send(Some(chunk.clone())).await;
-                    }
                 }
                 Distribution::ByKeys(keys) => {
                     for (worker, rows) in workers.iter().zip(shares(ctx, keys, &chunk, workers.len())?) {
@@ -433,7 +445,6 @@ async fn give(
     operator: &mut BoxedOperator,
     rows: &mpsc::Sender<Result<Chunk, Failed>>,
 ) -> Result<(), ExecError> {
-    operator.open().await?;
     while let Some(chunk) = operator.next().await? {
         if rows.send(Ok(chunk)).await.is_err() {
             break;
@@ -531,6 +542,14 @@ impl Operator for Exchange {
         &self.schema
     }
 
+    fn push_filter(&mut self, column: usize, filter: &RuntimeFilter) {
+        self.filters.push((column, filter.clone()));
+        self.model.push_filter(column, filter);
+        for (input, column) in self.reached.lock().drain(..) {
+            self.inputs[input].operator.push_filter(column, filter);
+        }
+    }
+
     async fn open(&mut self) -> Result<(), ExecError> {
         for input in &mut self.inputs {
             input.operator.open().await?;
@@ -538,9 +557,16 @@ impl Operator for Exchange {
         Ok(())
     }
 
+    async fn share(&mut self, workers: usize) -> Result<Vec<BoxedOperator>, ExecError> {
+        if !self.order.is_empty() {
+            return Ok(Vec::new());
+        }
+        self.pulling_workers(workers.min(self.workers)).await
+    }
+
     async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
         if matches!(self.state, State::Collecting) {
-            self.state = self.start().await?;
+            self.state = Box::pin(self.start()).await?;
         }
         let next = match &mut self.state {
             State::Alone(operator) => operator.next().await,

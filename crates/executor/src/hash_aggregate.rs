@@ -11,7 +11,7 @@ use std::sync::Arc;
 use arrow::array::BooleanArray;
 use async_trait::async_trait;
 use tidewater_chunk::Chunk;
-use tidewater_expr::{AggregateCall, Expr};
+use tidewater_expr::{AggregateCall, AggregateFunction, Expr};
 use tidewater_types::FieldType;
 
 use crate::aggregate_states::{AggregatePlan, AggregateStates};
@@ -23,6 +23,7 @@ use crate::memory::MemoryReservation;
 use crate::operator::{BoxedOperator, Operator};
 use crate::partitions::Partitions;
 use crate::pieces::in_pieces;
+use crate::runtime_filter::{GroupFilters, RuntimeFilter, can_skip_rows};
 use crate::spill::Run;
 
 /// Gives the aggregates' results, then the group-by columns (of each group's first row).
@@ -32,11 +33,13 @@ pub struct HashAggregate {
     ctx: ExecContext,
     child: BoxedOperator,
     plan: AggregatePlan,
+    filters: GroupFilters,
     memory: MemoryReservation,
     output: Option<Output>,
     /// Rows whose groups had no room, with the level of their pass.
     spilled: Vec<(u32, Arc<Run>)>,
     done: bool,
+    groups_max: usize,
 }
 
 struct Output {
@@ -59,11 +62,22 @@ impl HashAggregate {
             ctx: ctx.clone(),
             child,
             plan,
+            filters: GroupFilters::default(),
             memory,
             output: None,
             spilled: Vec::new(),
             done: false,
+            groups_max: usize::MAX,
         })
+    }
+
+    /// Stops reading once this many groups are known, if further rows cannot change them.
+    pub(crate) fn limited_to(self, groups: u64) -> HashAggregate {
+        let is_distinct =
+            self.plan.aggregates.iter().all(|call| call.function == AggregateFunction::FirstRow)
+                && can_skip_rows(self.plan.operands());
+        let groups_max = usize::try_from(groups).ok().filter(|_| is_distinct).unwrap_or(usize::MAX);
+        HashAggregate { groups_max, ..self }
     }
 
     async fn aggregate(&mut self) -> Result<Chunk, ExecError> {
@@ -81,7 +95,9 @@ impl HashAggregate {
             return states.finish(&self.plan);
         }
         let mut pass = Pass::new(&self.ctx, &self.plan, &mut self.memory, 0)?;
-        while let Some(chunk) = self.child.next().await? {
+        while pass.table.len() < self.groups_max
+            && let Some(chunk) = self.child.next().await?
+        {
             self.ctx.kill.check()?;
             in_pieces(chunk, |piece| {
                 let columns = self.plan.operands().map(|expr| expr.eval(&self.ctx.eval, &piece));
@@ -174,6 +190,10 @@ impl Operator for HashAggregate {
         &self.plan.schema
     }
 
+    fn push_filter(&mut self, column: usize, filter: &RuntimeFilter) {
+        self.filters.push(&self.plan, self.child.as_mut(), column, filter);
+    }
+
     async fn open(&mut self) -> Result<(), ExecError> {
         self.child.open().await
     }
@@ -191,6 +211,7 @@ impl Operator for HashAggregate {
             self.output = None;
             self.memory.free();
             let Some(rows) = self.next_groups().await? else { return Ok(None) };
+            let rows = self.filters.apply(rows);
             self.output = Some(Output { rows, position: 0, sizer: self.ctx.chunk_sizer() });
         }
     }

@@ -4,29 +4,40 @@
 //! candidate pairs (probe position, build position) in batches of at most one output chunk; a batch is gathered with
 //! two `take`s, checked against the other conditions, and either given out or, for the semi kinds, only noted.
 //!
+//! Once built, the table is immutable, and several workers can probe it ([`Operator::share`]).
+//!
 //! # `NOT IN`
 //! With null-aware keys a probe row has three outcomes: *matched*; *unknown*, when some build row's comparison is NULL
 //! and none is true; *unmatched*. The hash table finds the true comparisons. NULL comparisons need a NULL on one side,
 //! so only rows with a NULL key are looked at again: in the common case (one key, no further conditions) two flags
 //! decide, otherwise pairs with NULL are checked one batch at a time.
 
+mod filters;
 mod grace;
 mod repeats;
 
-use arrow::array::{BooleanArray, UInt32Array, new_null_array};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+use arrow::array::{AsArray, BooleanArray, UInt32Array, new_null_array};
 use async_trait::async_trait;
-use tidewater_chunk::{Chunk, arrow_type};
+use tidewater_chunk::{Chunk, arrow_type, mask_of};
 use tidewater_expr::{Expr, build_function, filter_mask};
 use tidewater_types::FieldType;
 
-use crate::buffer::{ChunkBuffer, HeldRows, row_bytes_max, rows_per_chunk};
+pub use self::filters::JoinFilter;
+use crate::buffer::{ChunkBuffer, HeldRows, row_bytes_max, rows_per_chunk, take_columns};
 use crate::context::ExecContext;
 use crate::error::ExecError;
+use crate::exchange::divide;
 use crate::join_spec::{BuildSide, HashJoinSpec, JoinKind, KeyNulls, SideKeys, compile_keys, shift_columns};
 use crate::join_table::{JoinTable, NO_ROW};
 use crate::keys::KeyBatch;
+use crate::memory::MemoryReservation;
 use crate::operator::{BoxedOperator, Operator};
+use crate::runtime_filter::RuntimeFilter;
 use crate::semi_output::{any_row_not_false, semi_output};
+use crate::values::Values;
 
 /// The most that a [`JoinTable`] takes for a row.
 const INDEX_BYTES_PER_ROW: usize = 36;
@@ -34,7 +45,8 @@ const INDEX_BYTES_PER_ROW: usize = 36;
 /// Join by hash table; see the module documentation.
 pub struct HashJoin {
     ctx: ExecContext,
-    core: JoinCore,
+    core: Arc<JoinCore>,
+    filter: JoinFilter,
     build: BoxedOperator,
     probe: BoxedOperator,
     build_buffer: ChunkBuffer,
@@ -55,6 +67,10 @@ struct JoinCore {
     probe_keys: SideKeys,
     other_conditions: Vec<Expr>,
     null_aware: Option<NullAware>,
+    /// The columns of both sides that the other conditions do not read.
+    unread_by_conditions: Vec<bool>,
+    /// Those that the consumer does not read; empty if unknown.
+    unread: Vec<bool>,
 }
 
 /// How "unknown" is found out.
@@ -70,12 +86,12 @@ enum State {
     /// The smaller joins that are left; the last one runs.
     Split(Vec<HashJoin>),
     Probing {
-        table: Box<Built>,
+        table: Arc<Built>,
         current: Option<Box<Probe>>,
     },
     /// Build rows that never matched, for outer joins that preserve the build side.
     Unmatched {
-        table: Box<Built>,
+        table: Arc<Built>,
         position: usize,
     },
     Done,
@@ -84,7 +100,10 @@ enum State {
 struct Built {
     table: JoinTable,
     /// For outer joins that preserve the build side.
-    matched: Option<Vec<bool>>,
+    matched: Option<Vec<AtomicBool>>,
+    /// The workers that are still probing. The last one returns the unmatched build rows.
+    probing: AtomicUsize,
+    _memory: MemoryReservation,
     /// Rows with NULL in a key, for null-aware joins.
     null_rows: Vec<u32>,
 }
@@ -126,6 +145,11 @@ impl HashJoin {
             BuildSide::Right => ((right, right_schema, right_keys), (left, left_schema, left_keys)),
         };
         let core = JoinCore {
+            unread_by_conditions: match &spec.other_conditions[..] {
+                [] => Vec::new(),
+                conditions => unread_columns(build_schema.len() + probe_schema.len(), conditions),
+            },
+            unread: Vec::new(),
             ctx: ctx.clone(),
             kind: spec.kind,
             build_side: spec.build,
@@ -140,7 +164,8 @@ impl HashJoin {
         let build_buffer = ChunkBuffer::new(ctx, "HashJoin");
         Ok(HashJoin {
             ctx: ctx.clone(),
-            core,
+            core: Arc::new(core),
+            filter: JoinFilter::Neither,
             build,
             probe,
             build_buffer,
@@ -150,7 +175,44 @@ impl HashJoin {
         })
     }
 
+    /// Declares that only these expressions read the output, so that other columns need not be gathered.
+    pub(crate) fn read_by(mut self, exprs: Vec<&Expr>) -> HashJoin {
+        if let Some(core) = Arc::get_mut(&mut self.core) {
+            core.unread = unread_columns(core.schema.len(), exprs);
+        }
+        self
+    }
+
+    fn no_rows(&self) -> BoxedOperator {
+        Box::new(Values::empty(&self.ctx, Vec::new()))
+    }
+
+    fn take_probe(&mut self) -> BoxedOperator {
+        let no_rows = self.no_rows();
+        std::mem::replace(&mut self.probe, no_rows)
+    }
+
+    /// Returns one worker's part of a join whose build side has been read.
+    fn worker(&self, probe: BoxedOperator, state: State) -> BoxedOperator {
+        Box::new(HashJoin {
+            ctx: self.ctx.clone(),
+            core: Arc::clone(&self.core),
+            filter: JoinFilter::Neither,
+            build: self.no_rows(),
+            probe,
+            build_buffer: ChunkBuffer::new(&self.ctx, "HashJoin"),
+            spec: self.spec.clone(),
+            lineage: self.lineage,
+            state,
+        })
+    }
+
     async fn build(&mut self) -> Result<State, ExecError> {
+        if let JoinFilter::Build { probe_rows_max } = self.filter
+            && !self.open_build(probe_rows_max).await?
+        {
+            return Ok(State::Done);
+        }
         let mut reserved = 0;
         let mut repeats = self.repeats();
         while let Some(mut chunk) = self.build.next().await? {
@@ -166,6 +228,7 @@ impl HashJoin {
                 drop(repeats);
                 let mut held = self.build_buffer.drain();
                 held.push(chunk);
+                self.open_probe(None).await?;
                 return Ok(State::Split(self.split(held).await?));
             }
             self.build_buffer.charge(needed)?;
@@ -174,22 +237,20 @@ impl HashJoin {
         }
         drop(repeats);
         self.build_buffer.refund(reserved);
-        Ok(match self.core.kind {
-            JoinKind::Inner | JoinKind::Semi if self.build_buffer.rows() == 0 => State::Done,
-            _ => State::Probing { table: Box::new(self.index()?), current: None },
-        })
+        if self.build_buffer.rows() == 0 && self.core.needs_matches() {
+            return Ok(State::Done);
+        }
+        let held = self.build_buffer.take_all();
+        // The probe side can start reading while the table is built.
+        self.open_probe(Some(held.segments())).await?;
+        Ok(State::Probing { table: Arc::new(self.index(held)?), current: None })
     }
 
-    fn index(&mut self) -> Result<Built, ExecError> {
-        let held = self.build_buffer.take_all();
-        let rows = held.num_rows();
-        self.build_buffer.charge(JoinTable::memory_size(rows))?;
-        let (mut hashes, mut piece_hashes, mut pieces) = (Vec::with_capacity(rows), Vec::new(), Vec::new());
+    fn index(&mut self, held: HeldRows) -> Result<Built, ExecError> {
+        let (rows, mut pieces) = (held.num_rows(), Vec::new());
         held.for_each_piece(&self.ctx.kill, |piece| {
             let keys = self.core.build_keys.encode(&self.ctx, piece)?;
             self.build_buffer.charge(keys.memory_size())?;
-            keys.hashes(&mut piece_hashes);
-            hashes.extend_from_slice(&piece_hashes);
             pieces.push(keys);
             Ok(())
         })?;
@@ -197,14 +258,31 @@ impl HashJoin {
             Some(keys) => keys,
             None => self.core.build_keys.encode(&self.ctx, &Chunk::empty(&self.core.build_schema))?,
         };
-        let table = JoinTable::build(held, keys, &hashes, &self.ctx.kill)?;
-        let matched = self.core.preserves_build().then(|| vec![false; rows]);
+        let table = JoinTable::build(held, keys, &mut self.build_buffer, &self.ctx.kill)?;
+        let matched =
+            self.core.preserves_build().then(|| (0..rows).map(|_| AtomicBool::new(false)).collect());
         let null_rows = match self.core.null_aware {
             Some(_) => (0..rows as u32).filter(|row| table.has_null(*row as usize)).collect(),
             None => Vec::new(),
         };
-        Ok(Built { table, matched, null_rows })
+        Ok(Built {
+            table,
+            matched,
+            null_rows,
+            probing: AtomicUsize::new(1),
+            _memory: self.build_buffer.take_charge(),
+        })
     }
+}
+
+fn unread_columns<'a>(width: usize, exprs: impl IntoIterator<Item = &'a Expr>) -> Vec<bool> {
+    let mut unread = vec![true; width];
+    for expr in exprs {
+        expr.columns(&mut |column| {
+            unread.get_mut(column.index).into_iter().for_each(|unread| *unread = false)
+        });
+    }
+    unread
 }
 
 /// The expressions of the pair-wise check, unless two flags are enough.
@@ -238,6 +316,11 @@ fn null_aware_plan(
 }
 
 impl JoinCore {
+    /// True when only rows with a match come out.
+    fn needs_matches(&self) -> bool {
+        matches!(self.kind, JoinKind::Inner | JoinKind::Semi)
+    }
+
     /// True when unmatched build rows come out.
     fn preserves_build(&self) -> bool {
         matches!(
@@ -264,7 +347,7 @@ impl JoinCore {
     }
 
     /// The next output chunk of this probe chunk; `None` when it is used up.
-    fn advance(&self, built: &mut Built, probe: &mut Probe) -> Result<Option<Chunk>, ExecError> {
+    fn advance(&self, built: &Built, probe: &mut Probe) -> Result<Option<Chunk>, ExecError> {
         let rows = probe.chunk.num_rows();
         while probe.row < rows {
             self.ctx.kill.check()?;
@@ -293,6 +376,21 @@ impl JoinCore {
     /// Up to one output chunk of pairs with equal keys.
     fn next_pairs(&self, built: &Built, probe: &mut Probe) -> (Vec<u32>, Vec<u32>) {
         let capacity = probe.pairs_max;
+        if built.table.is_unique() && probe.matches.len() <= capacity {
+            probe.row = probe.matches.len();
+            let matches = std::mem::take(&mut probe.matches);
+            if !matches.contains(&NO_ROW) {
+                return ((0..matches.len() as u32).collect(), matches);
+            }
+            let mut probe_rows = Vec::with_capacity(matches.len());
+            probe_rows.extend(mask_of(&matches, |row| row != NO_ROW).set_indices_u32());
+            let build_rows = probe_rows.iter().map(|row| matches[*row as usize]).collect();
+            return (probe_rows, build_rows);
+        }
+        if self.kind.is_semi() && probe.matched[probe.row] {
+            // The previous batch has decided this row.
+            probe.row += 1;
+        }
         let (mut probe_rows, mut build_rows) = (Vec::with_capacity(capacity), Vec::with_capacity(capacity));
         for (row, next) in probe.matches.iter_mut().enumerate().skip(probe.row) {
             while *next != NO_ROW {
@@ -312,40 +410,39 @@ impl JoinCore {
     /// Applies the other conditions; gives the joined rows out unless the kind only wants to know.
     fn check_pairs(
         &self,
-        built: &mut Built,
+        built: &Built,
         probe: &mut Probe,
         probe_rows: Vec<u32>,
         build_rows: Vec<u32>,
     ) -> Result<Option<Chunk>, ExecError> {
-        let (probe_rows, build_rows) = (UInt32Array::from(probe_rows), UInt32Array::from(build_rows));
-        let joined = self.gather(&probe.chunk, &built.table.rows, &probe_rows, &build_rows);
-        let mask = match self.other_conditions.is_empty() {
-            true => None,
-            false => Some(filter_mask(&self.other_conditions, &self.ctx.eval, &joined)?),
-        };
-        let passes = |pair: usize| mask.as_ref().is_none_or(|mask| mask.value(pair));
+        let (mut probe_rows, mut build_rows) = (UInt32Array::from(probe_rows), UInt32Array::from(build_rows));
+        if !self.other_conditions.is_empty() {
+            let pairs = self.gather(
+                &probe.chunk,
+                &built.table.rows,
+                &probe_rows,
+                &build_rows,
+                &self.unread_by_conditions,
+            );
+            let mask = filter_mask(&self.other_conditions, &self.ctx.eval, &pairs)?;
+            for rows in [&mut probe_rows, &mut build_rows] {
+                *rows = arrow::compute::filter(&*rows, &mask)?.as_primitive().clone();
+            }
+        }
         if self.preserves_probe() || self.kind.is_semi() {
-            for (pair, row) in probe_rows.values().iter().enumerate() {
-                if passes(pair) {
-                    probe.matched[*row as usize] = true;
-                }
-            }
+            probe_rows.values().iter().for_each(|row| probe.matched[*row as usize] = true);
         }
-        if let Some(matched) = &mut built.matched {
-            for (pair, row) in build_rows.values().iter().enumerate() {
-                if passes(pair) {
-                    matched[*row as usize] = true;
-                }
-            }
+        if let Some(matched) = &built.matched {
+            // Reading first keeps the cache line shared between workers.
+            let flags = build_rows.values().iter().map(|row| &matched[*row as usize]);
+            flags
+                .filter(|flag| !flag.load(Ordering::Relaxed))
+                .for_each(|flag| flag.store(true, Ordering::Relaxed));
         }
-        if self.kind.is_semi() {
+        if self.kind.is_semi() || probe_rows.is_empty() {
             return Ok(None);
         }
-        let joined = match mask {
-            Some(mask) => joined.filter(&mask),
-            None => joined,
-        };
-        Ok((joined.num_rows() > 0).then_some(joined))
+        Ok(Some(self.gather(&probe.chunk, &built.table.rows, &probe_rows, &build_rows, &self.unread)))
     }
 
     /// Left columns, then right columns, of these pairs.
@@ -355,12 +452,20 @@ impl JoinCore {
         build: &HeldRows,
         probe_rows: &UInt32Array,
         build_rows: &UInt32Array,
+        unread: &[bool],
     ) -> Chunk {
+        let after = |left: &[FieldType]| unread.get(left.len()..).unwrap_or_default();
+        let (unread_build, unread_probe) = match self.build_side {
+            BuildSide::Left => (unread, after(&self.build_schema)),
+            BuildSide::Right => (after(&self.probe_schema), unread),
+        };
         // Along a foreign key each row has one match.
-        let is_whole = probe_rows.values().iter().copied().eq(0..probe.num_rows() as u32);
+        let is_whole = probe_rows.len() == probe.num_rows()
+            && probe_rows.values().iter().zip(0_u32..).fold(0, |differs, (row, at)| differs | (row ^ at))
+                == 0;
         self.side_by_side(
-            if is_whole { probe.clone() } else { probe.take(probe_rows) },
-            build.take(build_rows),
+            if is_whole { probe.clone() } else { take_columns(probe, probe_rows, unread_probe) },
+            build.take_columns(build_rows, unread_build),
         )
     }
 
@@ -378,11 +483,13 @@ impl JoinCore {
     /// What a probe chunk gives after all its pairs were seen.
     fn finish_probe(&self, built: &Built, probe: &Probe) -> Result<Option<Chunk>, ExecError> {
         if self.preserves_probe() {
-            let unmatched: Vec<bool> = probe.matched.iter().map(|matched| !matched).collect();
+            if !probe.matched.contains(&false) {
+                return Ok(None);
+            }
+            let unmatched = mask_of(&probe.matched, |matched| !matched);
             let rows = probe.chunk.filter(&BooleanArray::from(unmatched));
             let padding = nulls(&self.build_schema, rows.num_rows());
-            let chunk = self.side_by_side(rows, padding);
-            return Ok((chunk.num_rows() > 0).then_some(chunk));
+            return Ok(Some(self.side_by_side(rows, padding)));
         }
         if !self.kind.is_semi() {
             return Ok(None);
@@ -434,7 +541,7 @@ impl JoinCore {
             self.ctx.kill.check()?;
             let probe_rows = UInt32Array::from(vec![row as u32; batch.len()]);
             let build_rows = UInt32Array::from(batch.to_vec());
-            let joined = self.gather(&probe.chunk, &built.table.rows, &probe_rows, &build_rows);
+            let joined = self.gather(&probe.chunk, &built.table.rows, &probe_rows, &build_rows, &[]);
             let joined = joined.filter(&filter_mask(must_be_true, &self.ctx.eval, &joined)?);
             if joined.num_rows() > 0 && any_row_not_false(must_not_be_false, &self.ctx.eval, &joined)? {
                 return Ok(true);
@@ -456,16 +563,45 @@ impl Operator for HashJoin {
         &self.core.schema
     }
 
+    fn push_filter(&mut self, column: usize, filter: &RuntimeFilter) {
+        self.forward_filter(column, filter);
+    }
+
     async fn open(&mut self) -> Result<(), ExecError> {
-        self.build.open().await?;
-        self.probe.open().await
+        match self.filter {
+            JoinFilter::Neither => {
+                self.build.open().await?;
+                self.probe.open().await
+            }
+            JoinFilter::Probe => self.build.open().await,
+            JoinFilter::Build { .. } => self.probe.open().await,
+        }
+    }
+
+    async fn share(&mut self, workers: usize) -> Result<Vec<BoxedOperator>, ExecError> {
+        Ok(match self.build().await? {
+            State::Probing { table, .. } => {
+                let probe = self.take_probe();
+                let inputs = divide(&self.ctx, probe, workers).await?;
+                table.probing.store(inputs.len(), Ordering::Relaxed);
+                let state = || State::Probing { table: Arc::clone(&table), current: None };
+                inputs.into_iter().map(|input| self.worker(input, state())).collect()
+            }
+            State::Split(mut parts) => {
+                let shares =
+                    (1..=workers.max(1)).rev().map(|left| parts.split_off(parts.len() - parts.len() / left));
+                shares.map(|share| self.worker(self.no_rows(), State::Split(share))).collect()
+            }
+            state => vec![self.worker(self.no_rows(), state)],
+        })
     }
 
     async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
         loop {
             self.ctx.kill.check()?;
             match &mut self.state {
-                State::NotBuilt => self.state = self.build().await?,
+                // Boxed so that the future allocated for each chunk stays small.
+                State::NotBuilt => self.state = Box::pin(self.build()).await?,
                 State::Split(parts) => {
                     let Some(part) = parts.last_mut() else { return Ok(None) };
                     if let Some(chunk) = part.next().await? {
@@ -487,7 +623,10 @@ impl Operator for HashJoin {
                     Some(chunk) => *current = Some(Box::new(self.core.start_probe(table, chunk)?)),
                     None => {
                         self.state = match std::mem::replace(&mut self.state, State::Done) {
-                            State::Probing { table, .. } if table.matched.is_some() => {
+                            State::Probing { table, .. }
+                                if table.matched.is_some()
+                                    && table.probing.fetch_sub(1, Ordering::AcqRel) == 1 =>
+                            {
                                 State::Unmatched { table, position: 0 }
                             }
                             _ => State::Done,
@@ -497,7 +636,7 @@ impl Operator for HashJoin {
                 State::Unmatched { table, position } => {
                     let matched = table.matched.as_deref().unwrap_or_default();
                     let rows: Vec<u32> = (*position..matched.len())
-                        .filter(|row| !matched[*row])
+                        .filter(|row| !matched[*row].load(Ordering::Relaxed))
                         .take(table.table.rows.rows_per_chunk(self.core.ctx.max_chunk_rows))
                         .map(|row| row as u32)
                         .collect();

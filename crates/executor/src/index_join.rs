@@ -15,6 +15,7 @@ use crate::hash_join::HashJoin;
 use crate::join_spec::{BuildSide, HashJoinSpec, JoinKind};
 use crate::keys::KeyKind;
 use crate::operator::{BoxedOperator, Operator};
+use crate::runtime_filter::{RuntimeFilter, can_skip_rows};
 use crate::sort::Sort;
 use crate::sort_key::SortKey;
 use crate::values::Values;
@@ -185,6 +186,15 @@ impl IndexJoinSpec {
 impl Operator for IndexJoin {
     fn schema(&self) -> &[FieldType] {
         &self.schema
+    }
+
+    fn push_filter(&mut self, column: usize, filter: &RuntimeFilter) {
+        let first = if self.spec.join.build == BuildSide::Left { self.spec.inner_schema.len() } else { 0 };
+        if (first..first + self.outer_schema.len()).contains(&column)
+            && can_skip_rows(self.spec.lookup_keys.iter().chain(&self.spec.join.other_conditions))
+        {
+            self.outer.push_filter(column - first, filter);
+        }
     }
 
     async fn open(&mut self) -> Result<(), ExecError> {

@@ -8,6 +8,7 @@
 //! `1.0 = 1.00`). Ordered keys: byte order is the ORDER BY order (NULL first when ascending).
 
 use std::hash::BuildHasher;
+use std::ops::Range;
 
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, Decimal128Array, Decimal256Array, Float32Array, Float64Array,
@@ -158,7 +159,7 @@ impl KeyBatch {
         Some(whole)
     }
 
-    fn nulls(&self) -> Option<&NullBuffer> {
+    pub(crate) fn nulls(&self) -> Option<&NullBuffer> {
         match self {
             KeyBatch::One { nulls, .. } | KeyBatch::General { nulls, .. } => nulls.as_ref(),
             KeyBatch::Two { .. } => None,
@@ -176,13 +177,17 @@ impl KeyBatch {
 
     /// Hashes of all rows.
     pub(crate) fn hashes(&self, out: &mut Vec<u64>) {
+        self.hashes_of(0..self.len(), out);
+    }
+
+    pub(crate) fn hashes_of(&self, range: Range<usize>, out: &mut Vec<u64>) {
         let state = hash_state();
         out.clear();
         match self {
-            KeyBatch::One { words, .. } => out.extend(words.iter().map(|word| state.hash_one(*word))),
-            KeyBatch::Two { words } => out.extend(words.iter().map(|words| state.hash_one(*words))),
+            KeyBatch::One { words, .. } => out.extend(words[range].iter().map(|word| state.hash_one(*word))),
+            KeyBatch::Two { words } => out.extend(words[range].iter().map(|words| state.hash_one(*words))),
             KeyBatch::General { rows, .. } => {
-                out.extend((0..rows.len()).map(|row| state.hash_one(rows.row(row))));
+                out.extend(range.map(|row| state.hash_one(rows.row(row))));
             }
         }
     }
@@ -474,6 +479,24 @@ impl<'a> Column<'a> {
                 _ => write_ordered_bytes(array.value(row), out),
             },
         }
+    }
+}
+
+/// Returns the bits of a signed or unsigned integer column.
+pub(crate) fn integer_words(array: &dyn Array) -> Option<&[u64]> {
+    match array.data_type() {
+        DataType::Int64 => Some(array.as_primitive::<Int64Type>().values().inner().typed_data()),
+        DataType::UInt64 => Some(array.as_primitive::<UInt64Type>().values()),
+        _ => None,
+    }
+}
+
+/// Visits the words that are not NULL.
+#[inline(always)]
+pub(crate) fn for_each_valid(words: &[u64], nulls: Option<&NullBuffer>, mut visit: impl FnMut(u64)) {
+    match nulls {
+        Some(nulls) => nulls.valid_indices().for_each(|row| visit(words[row])),
+        None => words.iter().for_each(|word| visit(*word)),
     }
 }
 

@@ -12,6 +12,7 @@
 //! * **Every buffer is charged** to a [`MemoryReservation`] which gives back on drop; a passed quota is an error, not a
 //!   crash. Every loop over chunks asks the [`KillFlag`], where other connections go on, too ([`TimeSliced`]).
 //! * **Spilling changes no answer**: with a [`SpillStore`] operators move rows to disk before they pass the quota.
+//! * **A [`RuntimeFilter`] changes no answer**, whether a leaf applies it to all rows, some, or none.
 //! * **Chunks are never empty**, and grow from 32 to 1024 rows.
 //!
 //! # Tour
@@ -49,6 +50,7 @@ mod hash_join;
 mod index_join;
 mod join_spec;
 mod join_table;
+mod key_filter;
 mod keys;
 mod kill;
 mod limit;
@@ -61,7 +63,9 @@ mod operator_rows;
 mod partitions;
 mod pieces;
 mod projection;
+mod read_ahead;
 mod recursive_union;
+mod runtime_filter;
 mod runtime_stats;
 mod sample;
 mod seen_rows;
@@ -89,9 +93,10 @@ pub use exchange::Exchange;
 pub use expand::Expand;
 pub use generate::Generate;
 pub use hash_aggregate::HashAggregate;
-pub use hash_join::HashJoin;
+pub use hash_join::{HashJoin, JoinFilter};
 pub use index_join::{IndexJoin, IndexJoinSpec, LookupFactory};
 pub use join_spec::{BuildSide, HashJoinSpec, JoinKey, JoinKind, KeyNulls};
+pub use key_filter::KeyFilter;
 pub use kill::KillFlag;
 pub use limit::Limit;
 pub use max_one_row::MaxOneRow;
@@ -102,6 +107,7 @@ pub use operator::{BoxedOperator, Operator, collect};
 pub use operator_rows::OperatorRows;
 pub use projection::Projection;
 pub use recursive_union::{RecursionSpec, RecursiveUnion, RoundFactory};
+pub use runtime_filter::RuntimeFilter;
 pub use runtime_stats::{Instrumented, RuntimeStats, instrument};
 pub use selection::Selection;
 pub use shared_table::{SharedScan, SharedTable};

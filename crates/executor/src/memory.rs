@@ -166,6 +166,11 @@ impl MemoryReservation {
         Ok(())
     }
 
+    /// Moves the charge to a new reservation.
+    pub(crate) fn take(&mut self) -> MemoryReservation {
+        MemoryReservation { tracker: self.tracker.clone(), bytes: std::mem::take(&mut self.bytes) }
+    }
+
     pub(crate) fn shrink(&mut self, bytes: usize) {
         self.tracker.release(bytes as u64);
         self.bytes -= bytes as u64;

@@ -5,6 +5,7 @@ use tidewater_chunk::Chunk;
 use tidewater_types::FieldType;
 
 use crate::error::ExecError;
+use crate::runtime_filter::RuntimeFilter;
 
 /// A node of a running plan: gives chunks until there are no more.
 ///
@@ -14,8 +15,15 @@ use crate::error::ExecError;
 pub trait Operator: Send {
     /// Types of the produced columns.
     fn schema(&self) -> &[FieldType];
+    /// Permits the operator to omit rows whose value in `column` fails the filter. Called before `open`.
+    fn push_filter(&mut self, _column: usize, _filter: &RuntimeFilter) {}
     /// Prepares the operator and its children; called once before the first `next`.
     async fn open(&mut self) -> Result<(), ExecError>;
+    /// Divides the work among at most `workers` open operators, which replace this one and together return its rows
+    /// in any order. Returns none if the operator cannot be divided. Called between `open` and the first `next`.
+    async fn share(&mut self, _workers: usize) -> Result<Vec<BoxedOperator>, ExecError> {
+        Ok(Vec::new())
+    }
     /// The next chunk, or `None` at the end.
     async fn next(&mut self) -> Result<Option<Chunk>, ExecError>;
     /// Frees resources early.

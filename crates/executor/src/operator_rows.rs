@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 use tidewater_chunk::Chunk;
 use tidewater_types::FieldType;
 
-use crate::{BoxedOperator, ExecError, Operator};
+use crate::{BoxedOperator, ExecError, Operator, RuntimeFilter};
 
 /// The rows that each node of one plan has produced. Clones share the counts.
 #[derive(Clone, Debug, Default)]
@@ -55,8 +55,22 @@ impl Operator for Counted {
         self.inner.schema()
     }
 
+    fn push_filter(&mut self, column: usize, filter: &RuntimeFilter) {
+        self.inner.push_filter(column, filter);
+    }
+
     fn open<'s: 'f, 'f>(&'s mut self) -> BoxFuture<'f, Result<(), ExecError>> {
         self.inner.open()
+    }
+
+    fn share<'s: 'f, 'f>(
+        &'s mut self,
+        workers: usize,
+    ) -> BoxFuture<'f, Result<Vec<BoxedOperator>, ExecError>> {
+        Box::pin(async move {
+            let parts = self.inner.share(workers).await?;
+            Ok(parts.into_iter().map(|part| counted(part, self.plan_id, Some(&self.rows))).collect())
+        })
     }
 
     fn next<'s: 'f, 'f>(&'s mut self) -> BoxFuture<'f, Result<Option<Chunk>, ExecError>> {

@@ -9,6 +9,7 @@ use crate::context::ExecContext;
 use crate::error::ExecError;
 use crate::operator::{BoxedOperator, Operator};
 use crate::pieces::Pieces;
+use crate::runtime_filter::{RuntimeFilter, can_skip_rows, filterable_column};
 
 /// The SELECT list and other computed columns.
 pub struct Projection {
@@ -62,6 +63,14 @@ impl Projection {
 impl Operator for Projection {
     fn schema(&self) -> &[FieldType] {
         &self.schema
+    }
+
+    fn push_filter(&mut self, column: usize, filter: &RuntimeFilter) {
+        if let Some(input) = filterable_column(&self.expressions[column])
+            && can_skip_rows(&self.expressions)
+        {
+            self.child.push_filter(input, filter);
+        }
     }
 
     async fn open(&mut self) -> Result<(), ExecError> {

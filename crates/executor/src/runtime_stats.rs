@@ -13,6 +13,7 @@ use crate::context::ExecContext;
 use crate::error::ExecError;
 use crate::memory::MemoryTracker;
 use crate::operator::{BoxedOperator, Operator};
+use crate::runtime_filter::RuntimeFilter;
 
 /// What one operator did. Times include the children, as in TiDB.
 #[derive(Debug, Default)]
@@ -107,11 +108,25 @@ impl Operator for Instrumented {
         self.inner.schema()
     }
 
+    fn push_filter(&mut self, column: usize, filter: &RuntimeFilter) {
+        self.inner.push_filter(column, filter);
+    }
+
     async fn open(&mut self) -> Result<(), ExecError> {
         let start = Instant::now();
         let result = self.inner.open().await;
         self.stats.open_nanos.fetch_add(nanos(start.elapsed()), Ordering::Relaxed);
         result
+    }
+
+    async fn share(&mut self, workers: usize) -> Result<Vec<BoxedOperator>, ExecError> {
+        let start = Instant::now();
+        let parts = self.inner.share(workers).await?;
+        // Times are averaged over the parts, and each of them has waited this long.
+        let count = parts.len().max(1);
+        self.stats.note_workers(count, count);
+        self.stats.open_nanos.fetch_add(nanos(start.elapsed() * count as u32), Ordering::Relaxed);
+        Ok(parts.into_iter().map(|part| instrument(part, Arc::clone(&self.stats))).collect())
     }
 
     async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {

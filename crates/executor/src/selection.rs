@@ -10,6 +10,7 @@ use crate::context::ExecContext;
 use crate::error::ExecError;
 use crate::operator::{BoxedOperator, Operator};
 use crate::pieces::in_pieces;
+use crate::runtime_filter::{RuntimeFilter, can_skip_rows};
 
 /// WHERE and HAVING.
 pub struct Selection {
@@ -40,6 +41,12 @@ impl Selection {
 impl Operator for Selection {
     fn schema(&self) -> &[FieldType] {
         self.child.schema()
+    }
+
+    fn push_filter(&mut self, column: usize, filter: &RuntimeFilter) {
+        if can_skip_rows(&self.conditions) {
+            self.child.push_filter(column, filter);
+        }
     }
 
     async fn open(&mut self) -> Result<(), ExecError> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array};
 use arrow::datatypes::Int64Type;
-use tidewater_chunk::Chunk;
+use tidewater_chunk::{Chunk, mask_of, mask_of_pairs};
 use tidewater_expr::{EvalContext, Expr};
 
 use crate::error::ExecError;
@@ -21,10 +21,9 @@ pub(crate) fn semi_output(
     unknown: &[bool],
 ) -> Option<Chunk> {
     let chunk = match kind {
-        JoinKind::Semi => chunk.filter(&BooleanArray::from(matched.to_vec())),
+        JoinKind::Semi => chunk.filter(&BooleanArray::from(mask_of(matched, |matched| matched))),
         JoinKind::AntiSemi => {
-            let kept: Vec<bool> =
-                matched.iter().zip(unknown).map(|(matched, unknown)| !matched && !unknown).collect();
+            let kept = mask_of_pairs(matched, unknown, |matched, unknown| !matched & !unknown);
             chunk.filter(&BooleanArray::from(kept))
         }
         JoinKind::LeftOuterSemi | JoinKind::AntiLeftOuterSemi => {

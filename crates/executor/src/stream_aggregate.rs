@@ -16,12 +16,14 @@ use crate::keys::{EncodedRows, KeyBatch, KeyKind};
 use crate::memory::MemoryReservation;
 use crate::operator::{BoxedOperator, Operator};
 use crate::pieces::Pieces;
+use crate::runtime_filter::{GroupFilters, RuntimeFilter};
 
 /// As [`HashAggregate`](crate::HashAggregate), for ordered input.
 pub struct StreamAggregate {
     ctx: ExecContext,
     child: BoxedOperator,
     plan: AggregatePlan,
+    filters: GroupFilters,
     kinds: Vec<KeyKind>,
     memory: MemoryReservation,
     /// The open group, and its key.
@@ -45,12 +47,17 @@ impl StreamAggregate {
             ctx: ctx.clone(),
             child,
             plan,
+            filters: GroupFilters::default(),
             kinds,
             memory,
             open: None,
             done: false,
             pieces: Pieces::default(),
         })
+    }
+
+    fn filtered(&self, groups: Option<Chunk>) -> Option<Chunk> {
+        groups.map(|groups| self.filters.apply(groups)).filter(|groups| !groups.is_empty())
     }
 
     /// Takes a chunk in; gives the groups that ended in it.
@@ -132,6 +139,10 @@ impl Operator for StreamAggregate {
         &self.plan.schema
     }
 
+    fn push_filter(&mut self, column: usize, filter: &RuntimeFilter) {
+        self.filters.push(&self.plan, self.child.as_mut(), column, filter);
+    }
+
     async fn open(&mut self) -> Result<(), ExecError> {
         self.child.open().await?;
         if self.plan.group_by.is_empty() {
@@ -149,7 +160,7 @@ impl Operator for StreamAggregate {
             let taken = pieces.next(|piece| self.take_in(piece));
             self.pieces = pieces;
             if let Some(taken) = taken {
-                match taken? {
+                match self.filtered(taken?) {
                     Some(groups) => return Ok(Some(groups)),
                     None => continue,
                 }
@@ -159,7 +170,8 @@ impl Operator for StreamAggregate {
                 None => {
                     self.done = true;
                     self.memory.free();
-                    return self.open.take().map(|(states, _)| states.finish(&self.plan)).transpose();
+                    let last = self.open.take().map(|(states, _)| states.finish(&self.plan)).transpose()?;
+                    return Ok(self.filtered(last));
                 }
             }
         }

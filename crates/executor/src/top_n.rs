@@ -6,7 +6,8 @@
 //!
 //! Where N rows do not fit into memory, a sort that spills and a limit take over.
 
-use arrow::array::BooleanArray;
+use arrow::array::{AsArray, BooleanArray};
+use arrow::datatypes::{DataType, Int64Type, UInt64Type};
 use async_trait::async_trait;
 use tidewater_chunk::Chunk;
 use tidewater_types::FieldType;
@@ -14,10 +15,12 @@ use tidewater_types::FieldType;
 use crate::buffer::{ChunkBuffer, OrderedOutput};
 use crate::context::ExecContext;
 use crate::error::ExecError;
+use crate::key_filter::KeyFilter;
 use crate::limit::Limit;
 use crate::operator::{BoxedOperator, Operator};
+use crate::runtime_filter::{RuntimeFilter, can_skip_rows, filterable_column};
 use crate::sort::Sort;
-use crate::sort_key::{SortKey, SortKeys};
+use crate::sort_key::{SortKey, SortKeys, SortOrder};
 use crate::sort_order::smallest;
 use crate::spill::RunWriter;
 use crate::values::Values;
@@ -36,6 +39,8 @@ pub struct TopN {
     buffer: ChunkBuffer,
     /// The largest of the N smallest rows so far, and its key.
     bar: Option<(Chunk, Vec<u8>)>,
+    /// The column of the first key, and the filter that tells the leaves its value in the bar.
+    bound: Option<(usize, RuntimeFilter)>,
     /// Without it the child gives the result.
     output: Option<OrderedOutput>,
     done: bool,
@@ -53,6 +58,7 @@ impl TopN {
             wanted: usize::try_from(wanted).unwrap_or(usize::MAX),
             buffer: ChunkBuffer::new(ctx, "TopN"),
             bar: None,
+            bound: None,
             output: None,
             done: false,
         }
@@ -124,7 +130,23 @@ impl TopN {
         if let Some(last) = order.last() {
             self.bar = Some((rows.take(&vec![*last].into()), keys.row(*last as usize).to_vec()));
         }
+        self.publish_bound();
         self.buffer.keep(&rows, &order.into())
+    }
+
+    fn publish_bound(&self) {
+        let (Some((column, filter)), Some((bar, _))) = (&self.bound, &self.bar) else { return };
+        let bar = bar.column(*column);
+        let value = match bar.data_type() {
+            _ if bar.is_null(0) => return,
+            DataType::Int64 => bar.as_primitive::<Int64Type>().value(0).into(),
+            DataType::UInt64 => bar.as_primitive::<UInt64Type>().value(0).into(),
+            _ => return,
+        };
+        filter.tighten(match self.keys.items()[0].order {
+            SortOrder::Ascending => KeyFilter::at_most(value),
+            SortOrder::Descending => KeyFilter::at_least(value),
+        });
     }
 }
 
@@ -135,7 +157,16 @@ impl Operator for TopN {
     }
 
     async fn open(&mut self) -> Result<(), ExecError> {
-        if self.wanted == 0 { Ok(()) } else { self.child.open().await }
+        if self.wanted == 0 {
+            return Ok(());
+        }
+        if let Some(column) = self.keys.items().first().and_then(|key| filterable_column(&key.expr))
+            && can_skip_rows(self.keys.items().iter().map(|key| &key.expr))
+        {
+            let (_, filter) = self.bound.insert((column, RuntimeFilter::default()));
+            self.child.push_filter(column, filter);
+        }
+        self.child.open().await
     }
 
     async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {

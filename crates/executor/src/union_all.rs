@@ -7,6 +7,7 @@ use tidewater_types::FieldType;
 use crate::context::ExecContext;
 use crate::error::ExecError;
 use crate::operator::{BoxedOperator, Operator};
+use crate::runtime_filter::RuntimeFilter;
 
 /// `UNION ALL`; the planner has cast all children to one schema.
 pub struct UnionAll {
@@ -28,6 +29,10 @@ impl UnionAll {
 impl Operator for UnionAll {
     fn schema(&self) -> &[FieldType] {
         &self.schema
+    }
+
+    fn push_filter(&mut self, column: usize, filter: &RuntimeFilter) {
+        self.children.iter_mut().for_each(|child| child.push_filter(column, filter));
     }
 
     async fn open(&mut self) -> Result<(), ExecError> {

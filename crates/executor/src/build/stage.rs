@@ -5,10 +5,11 @@ use std::sync::Arc;
 use tidewater_expr::{AggregateCall, AggregateMode, Expr};
 use tidewater_plan::{self as plan, Distribution, PhysicalPlan};
 
-use super::{Builder, Leaves, Workers, hash_join_spec, over, sort_keys};
+use super::{Builder, Leaves, Workers, join_keys, over, sort_keys};
+use crate::join_spec::{compile_keys, shift_columns};
 use crate::operator_rows::{OperatorRows, counted};
 use crate::{
-    BoxedOperator, Exchange, ExecContext, ExecError, HashAggregate, HashJoin, RuntimeStats, SortKey,
+    BoxedOperator, Exchange, ExecContext, ExecError, HashAggregate, JoinKind, RuntimeStats, SortKey,
     instrument,
 };
 
@@ -66,20 +67,8 @@ impl<L: Leaves> Builder<L> {
         workers: usize,
     ) -> Result<Exchange, ExecError> {
         match (&bottom.base().distribution, bottom, &bottom.children()[..]) {
-            (how @ (Distribution::ByJoinKeys | Distribution::Broadcast), PhysicalPlan::HashJoin(node), _) => {
-                let (left, right, spec) =
-                    (self.build(&node.left)?, self.build(&node.right)?, hash_join_spec(node));
-                let own = spec.clone();
-                let worker = move |_: &ExecContext, [left, right]: [BoxedOperator; 2]| {
-                    let (join, above) = steps.split_last().expect("a stage has a node");
-                    stack(above, join.measured(Box::new(HashJoin::new(&join.ctx, left, right, own.clone())?)))
-                };
-                let exchange = Exchange::by_join_keys(ctx, left, right, &spec, workers, worker)?;
-                Ok(if matches!(how, Distribution::Broadcast) {
-                    exchange
-                } else {
-                    exchange.without_broadcast()
-                })
+            (Distribution::ByJoinKeys | Distribution::Broadcast, PhysicalPlan::HashJoin(node), _) => {
+                self.join_exchange(ctx, node, steps, workers)
             }
             (Distribution::ByKeys(keys), _, [child]) => {
                 Exchange::by_groups(ctx, self.build(child)?, keys, workers, move |_, [rows]| {
@@ -91,6 +80,48 @@ impl<L: Leaves> Builder<L> {
             }
             _ => Err(ExecError::InvalidPlan { reason: "a stage has no exchange" }),
         }
+    }
+
+    /// The workers probe one table. If the steps above rely on it, the result is then distributed by the join keys.
+    fn join_exchange(
+        &self,
+        ctx: &ExecContext,
+        node: &plan::HashJoin,
+        mut steps: Vec<Step>,
+        workers: usize,
+    ) -> Result<Exchange, ExecError> {
+        let own = steps.pop().expect("a stage has a node");
+        let mut keys = match node.base.distribution {
+            Distribution::ByJoinKeys if !steps.is_empty() => join_keys(&node.keys),
+            _ => Vec::new(),
+        };
+        // The keys are taken from a side that is never padded.
+        for key in keys.iter_mut().filter(|_| node.kind == JoinKind::RightOuter) {
+            key.right = shift_columns(&key.right, node.left.schema().len());
+            std::mem::swap(&mut key.left, &mut key.right);
+        }
+        let mut join = self.hash_join(&own.ctx, node)?;
+        if let Some(mut exprs) = steps.last().and_then(|step| input_expressions(&step.plan)) {
+            exprs.extend(keys.iter().map(|key| &key.left));
+            join = join.read_by(exprs);
+        }
+        let join = own.measured(Box::new(join));
+        if keys.is_empty() {
+            return Exchange::over_parts(ctx, join, workers, move |_, [rows]| stack(&steps, rows));
+        }
+        let rows = Box::new(Exchange::over_parts(ctx, join, workers, |_, [rows]| Ok(rows))?);
+        Exchange::by_keys(ctx, rows, compile_keys(&keys)?.0, workers, move |_, [rows]| stack(&steps, rows))
+    }
+}
+
+/// Returns the expressions of a node that uses its input only through them.
+fn input_expressions(plan: &PhysicalPlan) -> Option<Vec<&Expr>> {
+    match plan {
+        PhysicalPlan::Projection(node) => Some(node.exprs.iter().collect()),
+        PhysicalPlan::HashAgg(node) | PhysicalPlan::StreamAgg(node) => {
+            Some(node.group_by.iter().chain(node.aggregates.iter().flat_map(AggregateCall::inputs)).collect())
+        }
+        _ => None,
     }
 }
 

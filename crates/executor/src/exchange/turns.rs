@@ -5,19 +5,41 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use tidewater_chunk::Chunk;
+use tidewater_plan::FEW_ROWS;
 use tidewater_types::FieldType;
 use tokio::sync::Mutex;
 
-use super::{Failure, Input};
 use crate::context::ExecContext;
 use crate::error::ExecError;
 use crate::operator::{BoxedOperator, Operator};
+use crate::read_ahead::ReadAhead;
 
 /// Chunks that a worker takes at once: to wait for another costs as much as to filter a chunk.
 const CHUNKS_PER_TURN: usize = 16;
 
+/// Divides an open operator among at most `workers` open ones. Returns one if there are few rows.
+pub(crate) async fn divide(
+    ctx: &ExecContext,
+    mut input: BoxedOperator,
+    workers: usize,
+) -> Result<Vec<BoxedOperator>, ExecError> {
+    let mut parts = input.share(workers).await?;
+    if parts.len() > 1 {
+        return Ok(parts);
+    }
+    // An operator with little input may still have much output.
+    let input = ReadAhead::fill(ctx, parts.pop().unwrap_or(input), FEW_ROWS).await?;
+    if input.is_complete() || workers <= 1 {
+        return Ok(vec![Box::new(input)]);
+    }
+    let schema = input.schema().to_vec();
+    let source = Arc::new(Mutex::new(Source { ctx: ctx.clone(), input: Some(input) }));
+    let turns = || Turns { source: Arc::clone(&source), schema: schema.clone(), taken: Default::default() };
+    Ok((0..workers).map(|_| Box::new(turns()) as BoxedOperator).collect())
+}
+
 /// One worker's view of the input.
-pub(super) struct Turns {
+struct Turns {
     source: Arc<Mutex<Source>>,
     schema: Vec<FieldType>,
     taken: std::vec::IntoIter<Chunk>,
@@ -25,53 +47,24 @@ pub(super) struct Turns {
 
 struct Source {
     ctx: ExecContext,
-    input: Input,
-    first: std::vec::IntoIter<Chunk>,
-    failure: Failure,
-    has_failed: bool,
-}
-
-impl Turns {
-    pub(super) fn new(ctx: &ExecContext, mut input: Input, failure: Failure) -> Self {
-        let (schema, first) = (input.operator.schema().to_vec(), input.take_first().into_iter());
-        let source = Source { ctx: ctx.clone(), input, first, failure, has_failed: false };
-        Turns { source: Arc::new(Mutex::new(source)), schema, taken: Default::default() }
-    }
-
-    pub(super) fn of_a_worker(&self) -> BoxedOperator {
-        Box::new(Turns {
-            source: Arc::clone(&self.source),
-            schema: self.schema.clone(),
-            taken: Default::default(),
-        })
-    }
+    /// `None` after the end or an error. The worker that receives the error fails the exchange.
+    input: Option<ReadAhead>,
 }
 
 impl Source {
-    /// None at the end.
+    /// Returns no chunks at the end.
     async fn take(&mut self) -> Result<Vec<Chunk>, ExecError> {
-        if !self.has_failed {
-            match self.read().await {
-                Ok(chunks) => return Ok(chunks),
-                // Before any worker can report what follows from it.
-                Err(error) => self.failure.report(error),
-            }
-            self.has_failed = true;
-        }
-        Err(ExecError::InvalidPlan { reason: "an input ended early" })
-    }
-
-    async fn read(&mut self) -> Result<Vec<Chunk>, ExecError> {
-        let mut chunks: Vec<Chunk> = self.first.by_ref().take(CHUNKS_PER_TURN).collect();
-        while chunks.len() < CHUNKS_PER_TURN && !self.input.is_finished {
+        let Some(mut input) = self.input.take() else { return Ok(Vec::new()) };
+        let mut chunks = Vec::with_capacity(CHUNKS_PER_TURN);
+        while chunks.len() < CHUNKS_PER_TURN {
             self.ctx.kill.check()?;
-            let Some(chunk) = self.input.operator.next().await? else {
-                self.input.is_finished = true;
-                self.input.operator.close().await;
-                break;
+            let Some(chunk) = input.next().await? else {
+                input.close().await;
+                return Ok(chunks);
             };
             chunks.push(chunk);
         }
+        self.input = Some(input);
         Ok(chunks)
     }
 }

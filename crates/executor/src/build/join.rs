@@ -1,0 +1,41 @@
+//! Builds hash joins and chooses the direction of their runtime filters from the plan's estimates.
+
+use tidewater_plan::{self as plan, PhysicalPlan};
+use tidewater_types::deeper;
+
+use super::{Builder, Leaves, hash_join_spec};
+use crate::{BuildSide, ExecContext, ExecError, HashJoin, JoinFilter};
+
+/// An input that reads fewer rows is not worth delaying for a filter.
+const FILTERED_ROWS_MIN: f64 = 2048.0;
+/// The most probe rows that are buffered to filter the build side.
+const BUFFERED_ROWS_MAX: f64 = 2_000_000.0;
+
+impl<L: Leaves> Builder<L> {
+    pub(super) fn hash_join(&self, ctx: &ExecContext, node: &plan::HashJoin) -> Result<HashJoin, ExecError> {
+        let join =
+            HashJoin::new(ctx, self.build(&node.left)?, self.build(&node.right)?, hash_join_spec(node))?;
+        Ok(join.with_filter(choose_filter(node)))
+    }
+}
+
+fn choose_filter(node: &plan::HashJoin) -> JoinFilter {
+    let builds_left = node.build == BuildSide::Left && !node.kind.is_semi();
+    let (build, probe) = if builds_left { (&node.left, &node.right) } else { (&node.right, &node.left) };
+    if build.rows() >= FILTERED_ROWS_MIN && probe.rows() * 2.0 < build.rows() {
+        JoinFilter::Build { probe_rows_max: build.rows().min(BUFFERED_ROWS_MAX) as usize }
+    } else if reads_many_rows(probe) {
+        JoinFilter::Probe
+    } else {
+        JoinFilter::Neither
+    }
+}
+
+fn reads_many_rows(plan: &PhysicalPlan) -> bool {
+    let rows = match plan {
+        PhysicalPlan::TableReader(reader) => reader.scan.base.rows,
+        PhysicalPlan::IndexReader(reader) => reader.scan.base.rows,
+        _ => plan.rows(),
+    };
+    rows >= FILTERED_ROWS_MIN || deeper(|| plan.children().into_iter().any(|child| reads_many_rows(child)))
+}

@@ -337,6 +337,11 @@ impl Expr {
         !self.calls(&|function| !function.is_deterministic())
     }
 
+    /// Whether it can neither fail nor warn, so that it may be evaluated on any row and in any order.
+    pub fn is_harmless(&self) -> bool {
+        functions::is_harmless(self)
+    }
+
     /// Whether an outer query's columns occur.
     pub fn is_correlated(&self) -> bool {
         self.contains(&|expr| matches!(expr, Self::Correlated { .. }))

@@ -31,7 +31,7 @@ use crate::steps;
 use crate::table_versions::can_coexist;
 use crate::worker::Ddl;
 
-/// A barrier that took longer is repeated, because further long transactions may have started meanwhile.
+/// Before an exclusive step, a barrier that took longer is repeated: further long transactions may have started.
 const SLOW_BARRIER: Duration = Duration::from_millis(50);
 /// Limits these repetitions, so that overlapping transactions cannot starve a job.
 const BARRIERS_MAX: usize = 3;
@@ -125,18 +125,20 @@ impl<'d> JobLocks<'d> {
 
     /// Waits until [`satisfy`](Self::satisfy) holds.
     pub(crate) async fn acquire(&mut self, job: &Job, required: &Requirement) -> Result<(), DdlError> {
-        let mut latency = Duration::ZERO;
+        let (mut latency, mut shortest) = (Duration::ZERO, Duration::MAX);
         for _ in 0..BARRIERS_MAX {
             let started = Instant::now();
             self.publish(job, RequestKind::Barrier, required).await?;
             latency = started.elapsed() * GRANT_LATENCY_FACTOR;
             self.wait(job).await?;
-            if started.elapsed() < SLOW_BARRIER + latency {
+            shortest = shortest.min(started.elapsed());
+            if !required.is_exclusive || shortest < SLOW_BARRIER + latency {
                 break;
             }
         }
-        let (mut kind, mut limit) =
-            (RequestKind::Exclusive, (CLOSED_TIME_MIN + latency).min(CLOSED_TIME_MAX));
+        // If every barrier was slow, much shorter attempts would fail, each at the cost of a pause and another barrier.
+        let mut limit = (CLOSED_TIME_MIN + latency).max(shortest / 2).min(CLOSED_TIME_MAX);
+        let mut kind = RequestKind::Exclusive;
         while !self.satisfy(required) {
             self.publish(job, kind, required).await?;
             if let Ok(result) = timeout(limit, self.wait(job)).await {

@@ -29,7 +29,7 @@ use tidewater_types::{ErrorCode, TimeZone};
 use crate::define::refuse;
 use crate::error::{DdlError, outdated, reject};
 use crate::meta::Meta;
-use crate::worker::{Ddl, begin_unless, may_retry};
+use crate::worker::{Ddl, begin, begin_unless, may_retry};
 
 pub(crate) use rebuild::{complete_copy, copy_beside_writers};
 
@@ -37,8 +37,9 @@ pub(crate) use rebuild::{complete_copy, copy_beside_writers};
 const BATCH_ROWS: usize = 2048;
 /// How long an optimistic batch waits for a row lock. Meanwhile it blocks clients on its other rows.
 const BATCH_LOCK_WAIT: std::time::Duration = std::time::Duration::from_millis(50);
-/// How long a batch of one row waits for its lock before it checks again for cancellation.
-const ROW_LOCK_WAIT: std::time::Duration = std::time::Duration::from_secs(2);
+/// How long a batch of one row waits for its lock before it lets the clients behind it pass. Doubles with each timeout.
+const ROW_LOCK_WAIT_MIN: std::time::Duration = std::time::Duration::from_secs(2);
+const ROW_LOCK_WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(16);
 /// Warnings of a job that are kept.
 const WARNINGS_MAX: usize = 64;
 /// How often a paused job looks whether it may go on.
@@ -133,12 +134,13 @@ async fn batches(
     let cancelled = ddl.cancellation(job.id);
     let mut tries = 0;
     let mut batch_rows = BATCH_ROWS;
+    let mut row_lock_wait = ROW_LOCK_WAIT_MIN;
     loop {
         // A rebuild writes no key that clients write.
         let locks_row = batch_rows == 1 && layout.info.change_log.is_none();
         let kind = if locks_row { TxnKind::Pessimistic } else { TxnKind::Optimistic };
         let Some(mut txn) = begin_batch(ddl, job, &cancelled, kind).await? else { continue };
-        txn.set_lock_wait_timeout(if locks_row { ROW_LOCK_WAIT } else { BATCH_LOCK_WAIT });
+        txn.set_lock_wait_timeout(if locks_row { row_lock_wait } else { BATCH_LOCK_WAIT });
         let mut rows = next_rows(&txn, &ranges, &start, batch_rows).await?;
         let Some((last, _)) = rows.last() else {
             txn.rollback().await?;
@@ -151,10 +153,13 @@ async fn batches(
         let next = last.next();
         let count = rows.len();
         if locks_row {
-            match lock_row(&mut txn, job, last.clone()).await {
+            match lock_row(ddl, &mut txn, job, last.clone()).await {
                 Ok(row) => rows = row.into_iter().collect(),
                 Err(DdlError::Txn(error)) if is_contention(&error) => {
                     txn.rollback().await?;
+                    if matches!(error, TxnError::LockWaitTimeout { .. }) {
+                        row_lock_wait = (row_lock_wait * 2).min(ROW_LOCK_WAIT_MAX);
+                    }
                     continue;
                 }
                 Err(error) => return Err(error),
@@ -212,17 +217,25 @@ async fn batches(
 
 /// Locks a row and returns it as it is then, unless it was deleted.
 async fn lock_row(
+    ddl: &Ddl,
     txn: &mut Transaction,
     job: &Job,
     key: Key,
 ) -> Result<Option<(Key, bytes::Bytes)>, DdlError> {
-    // The job's record is locked as of the time when ownership was checked, so that it conflicts with a new owner.
+    // Without fair locking, each commit of a holder would send the job to the back of the queue. The row comes first:
+    // a transaction that holds nothing is the preferred victim of a deadlock.
+    txn.use_fair_locking();
+    let value = txn.get_for_update(&key).await?;
+    txn.refresh_for_update_ts().await?;
+    // Ownership is checked after the time as of which the job's record is locked, so a new owner causes a conflict.
+    let mut check = begin(&ddl.client).await?;
+    let checked = ddl.check_work(&mut Meta::new(&mut check), job.id).await;
+    check.rollback().await?;
+    checked?;
     let stage = txn.savepoint();
     Meta::new(txn).put_job(job)?;
     txn.lock_written_since(stage, LockOptions::default()).await?;
     txn.release(stage);
-    let value = txn.get_for_update(&key).await?;
-    txn.refresh_for_update_ts().await?;
     Ok(value.map(|value| (key, value)))
 }
 
@@ -362,10 +375,21 @@ impl Batch<'_> {
     }
 
     async fn copy(&mut self) -> Result<(), DdlError> {
+        let mut copies = Vec::with_capacity(self.rows.len());
         for (key, value) in &self.rows {
-            let RowPlace { table, handle } = place_of(key)?;
-            let row = self.layout.decode_row(&handle, value)?;
-            mutation::put_copy(self.txn, self.layout, &row, &RowPlace { table, handle })?;
+            let place = place_of(key)?;
+            let row = self.layout.decode_row(&place.handle, value)?;
+            if let Some(copy) = self.layout.copy_of(&row, &place)? {
+                copies.push((self.layout.key_at(&copy), row, place));
+            }
+        }
+        // Writers replace or remove a copy with its row, so one that exists is current. Skipping it avoids conflicts on
+        // frequently updated rows.
+        let keys: Vec<&Key> = copies.iter().map(|(key, ..)| key).collect();
+        let snapshot = self.txn.snapshot_at(StartTs(self.txn.for_update_ts()), Isolation::Snapshot);
+        let present = snapshot.batch_get(keys).await?;
+        for (_, row, place) in copies.iter().filter(|(key, ..)| !present.contains_key(key)) {
+            mutation::put_copy(self.txn, self.layout, row, place)?;
         }
         Ok(())
     }

@@ -245,6 +245,61 @@ fn exclusive_steps_do_not_deadlock_with_row_locks() {
     });
 }
 
+/// Runs `change` while six staggered clients repeat a transaction that stays open for `held` after `statement`.
+/// Returns the duration of the change and the number of commits.
+async fn beside_clients(
+    [a, b]: [&Arc<Database>; 2],
+    change: &str,
+    statement: &str,
+    held: Duration,
+) -> (Duration, u32) {
+    let done = &AtomicBool::new(false);
+    let clients = (0..6).map(|client| async move {
+        let (mut session, mut commits) = (root(b), 0);
+        sleep(held * client / 6).await;
+        while !done.load(Ordering::Relaxed) {
+            ok(&mut session, &format!("BEGIN; {statement}")).await;
+            sleep(held).await;
+            ok(&mut session, "COMMIT").await;
+            commits += 1;
+        }
+        commits
+    });
+    let ddl = async {
+        sleep(held).await;
+        let started = Instant::now();
+        ok(&mut root(a), change).await;
+        done.store(true, Ordering::Relaxed);
+        started.elapsed()
+    };
+    let (commits, duration) = tokio::join!(futures::future::join_all(clients), ddl);
+    (duration, commits.into_iter().sum::<u32>())
+}
+
+#[test]
+fn a_step_waits_for_few_generations_of_long_transactions() {
+    on_each_topology(async |a, b| {
+        let held = Duration::from_secs(4);
+        for (change, generations) in [(CHANGES[0], 2), (CHANGES[10], 9)] {
+            let (duration, _) = beside_clients([a, b], change, "SELECT * FROM t", held).await;
+            assert!(duration < held * generations, "{change}: {duration:?}");
+        }
+    });
+}
+
+#[test]
+fn backfills_pass_a_row_that_is_never_unlocked() {
+    on_each_topology(async |a, b| {
+        let share = "SELECT * FROM t WHERE id = 1 FOR SHARE; INSERT INTO log VALUES (1)";
+        ok(&mut root(a), "CREATE TABLE log (n INT)").await;
+        beside_clients([a, b], CHANGES[4], share, Duration::from_secs(3)).await;
+        let update = "UPDATE t SET v = v + 1 WHERE id = 1";
+        let (_, commits) = beside_clients([a, b], CHANGES[5], update, Duration::from_millis(200)).await;
+        let found = values(&mut root(a), "ADMIN CHECK TABLE t; SELECT v FROM t ORDER BY id").await;
+        assert_eq!(found, format!("{} 2", commits + 1));
+    });
+}
+
 #[test]
 fn a_deadlock_with_ddl_under_lock_tables_rolls_the_transaction_back() {
     on_each_topology(async |a, b| {

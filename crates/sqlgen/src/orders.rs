@@ -5,9 +5,10 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::time::Duration;
 
-use futures::future::{join_all, join3};
+use futures::future::{join_all, join3, select};
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
 use tokio::time::{Instant, sleep};
@@ -18,6 +19,7 @@ const CUSTOMERS: u64 = 10;
 /// The pause after an order or a schema change. It also lets a paused clock advance.
 const THINK_TIME: Duration = Duration::from_millis(20);
 const UPDATE_INTERVAL: Duration = Duration::from_millis(500);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 const SCHEMA: [&str; 5] = [
     "CREATE TABLE customer (id INT PRIMARY KEY, name VARCHAR(20) DEFAULT 'new customer')",
@@ -66,6 +68,8 @@ pub struct OrderReport {
     pub orders: u64,
     /// The sum of their quantities.
     pub items: u64,
+    /// The duration of the slowest committed order.
+    pub slowest_order: Duration,
     /// Completed schema changes.
     pub schema_changes: u64,
     /// Completed full-table updates.
@@ -77,21 +81,29 @@ pub struct OrderReport {
 /// Runs the workload in an empty database for `duration`, but at least until every schema change has run once, and
 /// then verifies sums and indexes. One connection changes the schema, one updates all rows, and the others order.
 ///
+/// Every ten seconds, `progress` receives the totals and the current schema change. If no order, no schema change or no
+/// full-table update has completed for `stall_limit`, the run fails at once, with statements still in progress.
+///
 /// # Panics
 /// If there are fewer than two connections, or no products.
 pub async fn run_orders<C: Connection>(
     connections: &mut [C],
     products: u64,
     duration: Duration,
+    stall_limit: Duration,
+    progress: impl FnMut(&OrderReport, &str),
 ) -> OrderReport {
     let [migrator, auditor, buyers @ ..] = connections else { panic!("the workload needs two connections") };
     let workload =
         Workload { products, report: RefCell::default(), current_change: RefCell::new(Some("setup")) };
-    if workload.create_tables(migrator).await.is_some() {
-        let buyers = join_all(buyers.iter_mut().zip(1..).map(|(buyer, seed)| workload.buy(buyer, seed)));
-        join3(workload.migrate(migrator, duration), workload.audit(auditor), buyers).await;
-        workload.verify(auditor).await;
-    }
+    let work = async {
+        if workload.create_tables(migrator).await.is_some() {
+            let buyers = join_all(buyers.iter_mut().zip(1..).map(|(buyer, seed)| workload.buy(buyer, seed)));
+            join3(workload.migrate(migrator, duration), workload.audit(auditor), buyers).await;
+            workload.verify(auditor).await;
+        }
+    };
+    select(pin!(work), pin!(workload.watch(stall_limit, progress))).await;
     workload.report.into_inner()
 }
 
@@ -111,11 +123,32 @@ impl Workload {
         *self.report.borrow_mut().failures.entry(failure).or_default() += 1;
     }
 
+    fn phase(&self) -> &'static str {
+        self.current_change.borrow().unwrap_or("verification")
+    }
+
+    /// Reports progress, and returns only after a stall.
+    async fn watch(&self, stall_limit: Duration, mut progress: impl FnMut(&OrderReport, &str)) {
+        let mut last = ["order", "schema change", "full-table update"].map(|kind| (kind, 0, Instant::now()));
+        loop {
+            sleep(PROGRESS_INTERVAL).await;
+            progress(&self.report.borrow(), self.phase());
+            let OrderReport { orders, schema_changes, table_updates, .. } = *self.report.borrow();
+            for ((kind, seen, since), count) in last.iter_mut().zip([orders, schema_changes, table_updates]) {
+                if count > *seen {
+                    (*seen, *since) = (count, Instant::now());
+                } else if since.elapsed() >= stall_limit {
+                    self.fail(format!("no {kind} completed for {stall_limit:?} during `{}`", self.phase()));
+                    return;
+                }
+            }
+        }
+    }
+
     async fn run(&self, connection: &mut impl Connection, sql: &str) -> Option<Rows> {
         let report = |code| {
             let shape: String = sql.chars().filter(|c| !c.is_ascii_digit()).take(80).collect();
-            let change = self.current_change.borrow().unwrap_or("verification");
-            self.fail(format!("error {code} from `{shape}` during `{change}`"));
+            self.fail(format!("error {code} from `{shape}` during `{}`", self.phase()));
         };
         connection.run(sql).await.map_err(report).ok()
     }
@@ -171,6 +204,7 @@ impl Workload {
             .map(|range| (random.random_range(0..range.min(self.products)), random.random_range(1..10)))
             .into();
         let (customer, items) = (random.random_range(0..CUSTOMERS), lines.values().sum::<u64>());
+        let started = Instant::now();
         self.run(connection, "BEGIN").await?;
         self.run(connection, &format!("INSERT INTO orders (customer, items) VALUES ({customer}, {items})"))
             .await?;
@@ -190,6 +224,7 @@ impl Workload {
         let mut report = self.report.borrow_mut();
         report.orders += 1;
         report.items += items;
+        report.slowest_order = report.slowest_order.max(started.elapsed());
         Some(())
     }
 
@@ -210,6 +245,43 @@ impl Workload {
         }
         for table in ["customer", "product", "stock", "orders", "line"] {
             self.run(connection, &format!("ADMIN CHECK TABLE {table}")).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Outcome, Value};
+
+    /// Never responds to statements with this prefix.
+    struct HangsAt(&'static str);
+
+    impl Connection for HangsAt {
+        async fn run(&mut self, sql: &str) -> Outcome {
+            if sql.starts_with(self.0) { std::future::pending().await } else { Ok(Vec::new()) }
+        }
+
+        async fn run_prepared(&mut self, sql: &str, _: &[Value]) -> Outcome {
+            self.run(sql).await
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stall_of_one_activity_fails_the_run() {
+        for (prefix, kind) in [
+            ("COMMIT", "order"),
+            ("ALTER", "schema change"),
+            ("UPDATE stock SET audits", "full-table update"),
+        ] {
+            let (limit, mut calls) = (PROGRESS_INTERVAL * 2, 0);
+            let report =
+                run_orders(&mut [prefix; 3].map(HangsAt), 5, limit * 2, limit, |_, _| calls += 1).await;
+            assert_eq!((calls, report.failures.len()), (2, 1));
+            assert!(
+                report.failures.keys().all(|text| text.starts_with(&format!("no {kind} "))),
+                "{report:?}"
+            );
         }
     }
 }

@@ -30,6 +30,6 @@ async fn results_and_waits_match_mysql() {
 async fn orders_succeed_beside_schema_changes_and_full_table_updates() {
     let database = open(Regions::One).await;
     let mut clients: Vec<_> = (0..6).map(|_| Client::new(root(&database))).collect();
-    let report = run_orders(&mut clients, 50, Duration::ZERO).await;
+    let report = run_orders(&mut clients, 50, Duration::ZERO, Duration::from_secs(300), |_, _| ()).await;
     assert!(report.failures.is_empty() && report.orders > 0 && report.table_updates > 0, "{report:#?}");
 }

@@ -21,7 +21,7 @@ mod ttl;
 
 pub(crate) use auto_random::{SHARD_BITS_MAX, check_auto_random, check_auto_random_change};
 pub use check::build_check;
-pub(crate) use check::refuse;
+pub(crate) use check::{build_check_in_mode, refuse};
 pub(crate) use column::primary_cant_be_null;
 pub use column::{ColumnParts, build_column, set_default};
 pub(crate) use column::{check_identifier, check_place, store_literal};

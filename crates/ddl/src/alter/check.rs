@@ -10,7 +10,7 @@ use tidewater_types::ErrorCode;
 
 use super::{AlterStep, Planned, Planner};
 use crate::codes;
-use crate::define::{build_check, refuse};
+use crate::define::{build_check_in_mode, refuse};
 use crate::error::{DdlError, raise};
 
 impl Planner<'_> {
@@ -22,7 +22,7 @@ impl Planner<'_> {
         if let Some(name) = self.missing_column(&check.expr).filter(|_| column.is_none()) {
             return Err(refuse(ErrorCode::BadFieldError, &[&name, &"check constraint expression"]));
         }
-        let check = build_check(&self.table, check, column)?;
+        let check = build_check_in_mode(self.ctx.define.convert.sql_mode, &self.table, check, column)?;
         let undo = JobKind::DropCheck { name: check.name.clone() };
         self.put_check(check, undo);
         Ok(())

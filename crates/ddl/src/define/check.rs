@@ -1,12 +1,12 @@
 //! CHECK constraints, checked as MySQL checks them.
 
 use tidewater_catalog::{CheckInfo, CiName, SchemaState, TableInfo};
-use tidewater_parser::ast::{BinaryOp, CheckConstraint, Expr, UnaryOp};
-use tidewater_types::{ErrorCode, SqlError};
+use tidewater_parser::ast::{BinaryOp, CheckConstraint, Expr, Literal, UnaryOp};
+use tidewater_types::{ErrorCode, SqlError, SqlMode, Time, TimeError, TypeCode};
 
 use super::check_text::Condition;
 use super::column::check_identifier;
-use crate::error::DdlError;
+use crate::error::{DdlError, reject};
 
 /// Functions that depend on the time, the client or chance.
 pub(super) const VOLATILE: &[&str] = &[
@@ -90,6 +90,47 @@ pub fn build_check(
     Ok(CheckInfo { name, columns, enforced: check.enforced, expr, state: SchemaState::Public })
 }
 
+/// [`build_check`] for a session whose SQL mode may forbid zero dates. The stored constraint is read in any mode.
+pub(crate) fn build_check_in_mode(
+    sql_mode: SqlMode,
+    table: &TableInfo,
+    check: &CheckConstraint,
+    column: Option<&str>,
+) -> Result<CheckInfo, DdlError> {
+    super::generated::check_date_literals(sql_mode, &check.expr)?;
+    let built = build_check(table, check, column)?;
+    let mut pending = vec![&check.expr];
+    while let Some(expr) = pending.pop() {
+        let operands = expr.children();
+        if matches!(expr, Expr::InList { .. })
+            || matches!(expr, Expr::Binary { op, .. } if op.is_comparison())
+        {
+            check_compared_dates(sql_mode, table, &operands)?;
+        }
+        pending.extend(operands);
+    }
+    Ok(built)
+}
+
+/// A string that is compared with a date column is a date literal too.
+fn check_compared_dates(sql_mode: SqlMode, table: &TableInfo, operands: &[&Expr]) -> Result<(), DdlError> {
+    let column = operands.iter().find_map(|operand| match operand {
+        Expr::Column(column) => table.public_column(&column.name),
+        _ => None,
+    });
+    let Some(column) = column.filter(|column| column.field_type.is_time()) else { return Ok(()) };
+    for operand in operands {
+        let Expr::Literal(Literal::String(string)) = operand else { continue };
+        let text = String::from_utf8_lossy(&string.value);
+        if matches!(Time::parse(&text, 0, sql_mode), Err(TimeError::Zero)) {
+            let kind = if column.field_type.code == TypeCode::Date { "date" } else { "datetime" };
+            let message = format!("Incorrect {kind} value: '{text}' for column '{}' at row 1", column.name);
+            return Err(reject(ErrorCode::TruncatedWrongValue, message));
+        }
+    }
+    Ok(())
+}
+
 fn free_name(table: &TableInfo) -> CiName {
     let name = table.name.as_str();
     let last = table.checks.iter().filter_map(|check| check.generated_number(name)).max();
@@ -112,7 +153,7 @@ fn is_boolean(expr: &Expr) -> bool {
         | Expr::MemberOf { .. } => true,
         // Refused for a better reason.
         Expr::Exists(_) | Expr::Subquery(_) | Expr::InSubquery { .. } | Expr::Quantified { .. } => true,
-        Expr::Literal(literal) => matches!(literal, tidewater_parser::ast::Literal::Bool(_)),
+        Expr::Literal(literal) => matches!(literal, Literal::Bool(_)),
         Expr::Function(call) => {
             let name = call.name.to_ascii_lowercase();
             BOOLEAN.contains(&name.as_str()) || name.starts_with("mbr") || name.starts_with("st_is")

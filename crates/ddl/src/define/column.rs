@@ -153,6 +153,7 @@ pub fn set_default(
     if (parenthesised || is_call) && !matches!(value, Expr::Literal(_)) {
         if column.default_sequence.is_none() {
             super::default_expression::check_expression(&column.name, value)?;
+            super::generated::check_date_literals(ctx.convert.sql_mode, value)?;
         }
         let quoted =
             |name: &tidewater_catalog::CiName| tidewater_catalog::quote_identifier(name.as_str(), '`');

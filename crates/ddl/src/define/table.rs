@@ -17,7 +17,8 @@ use crate::error::{DdlError, reject};
 use super::column::{check_identifier, check_place, primary_cant_be_null};
 use super::expression_index::UNNAMED;
 use super::{
-    ColumnParts, add_index_in_zone, build_check, build_column, check_generated, check_global, partition_table,
+    ColumnParts, add_index_in_zone, build_check_in_mode, build_column, check_generated, check_global,
+    partition_table,
 };
 
 /// Most columns of a table.
@@ -95,7 +96,7 @@ pub fn build_table_with(
         // A counter for both would leave gaps between the rows' numbers.
         table.auto_id_cache = 1;
     }
-    add_checks(&mut table, create, &all_parts)?;
+    add_checks(ctx, &mut table, create, &all_parts)?;
     // The table has the columns itself.
     table.indices.iter_mut().for_each(|index| index.expressions.clear());
     table.renumber();
@@ -306,16 +307,22 @@ fn apply_options(table: &mut TableInfo, options: &[TableOption]) {
 }
 
 /// Those of columns, then those of the table.
-fn add_checks(table: &mut TableInfo, create: &CreateTable, parts: &[ColumnParts]) -> Result<(), DdlError> {
+fn add_checks(
+    ctx: &DefineContext<'_>,
+    table: &mut TableInfo,
+    create: &CreateTable,
+    parts: &[ColumnParts],
+) -> Result<(), DdlError> {
     for (definition, parts) in create.columns.iter().zip(parts) {
         for check in &parts.checks {
-            let check = build_check(table, check, Some(definition.name.as_str()))?;
+            let check =
+                build_check_in_mode(ctx.convert.sql_mode, table, check, Some(definition.name.as_str()))?;
             table.checks.push(check);
         }
     }
     for constraint in &create.constraints {
         if let TableConstraint::Check(check) = constraint {
-            let check = build_check(table, check, None)?;
+            let check = build_check_in_mode(ctx.convert.sql_mode, table, check, None)?;
             table.checks.push(check);
         }
     }

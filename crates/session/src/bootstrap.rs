@@ -24,16 +24,28 @@ const UPGRADE_TRIES: u32 = 50;
 /// How often a node that waits for another's system tables looks for them.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A restore that goes on has put a negative number in place of the version: what is there is not yet a database.
-pub(crate) async fn refuse_half_restored(client: &TxnClient) -> Result<(), SqlError> {
-    let version = client.snapshot(Snapshot::LATEST).get(&meta_key::bootstrap()).await;
-    match version.map_err(|error| from_txn(&error))? {
-        Some(version) if version.starts_with(b"-") => Err(sql_error(
-            ErrorCode::UnknownError,
-            "a backup is being restored here, or its restore was cut off: `tidewater restore --resume` goes on with it",
-        )),
-        _ => Ok(()),
-    }
+/// Refuses data that this release must not touch, before the node writes anything or runs a DDL job.
+pub(crate) async fn check_stored_version(client: &TxnClient) -> Result<(), SqlError> {
+    let stored = client.snapshot(Snapshot::LATEST).get(&meta_key::bootstrap()).await;
+    stored
+        .map_err(|error| from_txn(&error))?
+        .map_or(Ok(()), |text| check_version(&String::from_utf8_lossy(&text)))
+}
+
+fn check_version(stored: &str) -> Result<(), SqlError> {
+    let message = match stored.parse::<i64>() {
+        // An unfinished restore keeps a negative number in place of the version.
+        _ if stored.starts_with('-') => {
+            "a backup is being restored here, or its restore was cut off: `tidewater restore --resume` goes on with it"
+                .to_owned()
+        }
+        Ok(version) if version > VERSION => format!(
+            "the system tables have version {version}, but this release supports up to {VERSION}: \
+             use the newer release that upgraded them"
+        ),
+        _ => return Ok(()),
+    };
+    Err(sql_error(ErrorCode::UnknownError, message))
 }
 
 /// What a database begins with. It counts when the database is made, and not when it is opened again.
@@ -205,4 +217,17 @@ fn statements() -> Vec<String> {
     // The order decides the table ids.
     statements.splice(1..1, tidewater_accounts::table_definitions());
     statements
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn newer_and_half_restored_system_tables_are_refused() {
+        let check = |version: i64| check_version(&version.to_string());
+        assert!((0..=VERSION).all(|version| check(version).is_ok()));
+        assert!(check(VERSION + 1).unwrap_err().message.contains("newer release"));
+        assert!(check(-7).unwrap_err().message.contains("--resume"));
+    }
 }

@@ -110,7 +110,7 @@ impl Database {
     /// Opens the database, and says what it begins with if it has to be made.
     pub async fn open_or_make(options: DatabaseOptions, new: &NewDatabase) -> Result<Arc<Self>, SqlError> {
         let client = options.txn.clone();
-        crate::bootstrap::refuse_half_restored(&client).await?;
+        crate::bootstrap::check_stored_version(&client).await?;
         let auto_ids = Arc::new(AutoIds::new(Arc::clone(&client)));
         let membership = if options.several_nodes { Membership::OneOfSeveral } else { Membership::Alone };
         let ddl = Ddl::open(client, Arc::clone(&auto_ids), membership, |schema| {

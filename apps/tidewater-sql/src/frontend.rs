@@ -47,6 +47,7 @@ impl FrontendOptions {
     /// Checks certificates, ports and paths, so that a start is refused before recovery changes any file.
     pub async fn check(&self, settings: &Settings) -> anyhow::Result<()> {
         settings.security.tls().verify(settings.security.client_ca()).context("invalid TLS files")?;
+        settings.security.https().context("invalid TLS files")?;
         let mut held = Vec::new();
         for address in [settings.sql_address(), settings.status_address()] {
             held.push(
@@ -97,6 +98,7 @@ pub struct Frontend {
     pub sql: SocketAddr,
     /// The address of the status port.
     pub http: SocketAddr,
+    scheme: &'static str,
     server: Server,
     status: StatusServer,
     stop: CancellationToken,
@@ -129,7 +131,11 @@ impl Frontend {
             server = server.with_socket(SocketFile::bind(path).await?);
         }
         let pages = pages.with_health_check(txn.clone(), |txn| async move { txn.check_health().await });
-        let status = StatusServer::bind(&settings.status_address(), Security::default(), pages).await?;
+        let mut status = StatusServer::bind(&settings.status_address(), Security::default(), pages).await?;
+        let mut scheme = "http";
+        if let Some(certificate) = settings.security.https()? {
+            (status, scheme) = (status.with_https(certificate), "https");
+        }
         let hosts = options.dashboard_host.iter().cloned().chain([settings.status_host().to_owned()]);
         let dashboard = Dashboard::new(database.clone(), txn.pd().clone()).allow_hosts(hosts);
         let status = status
@@ -139,7 +145,12 @@ impl Frontend {
         let (sql, http) = (server.local_addr()?, status.local_addr()?);
         database
             .announce(&options.advertised(settings, sql).await?, &options.advertised(settings, http).await?);
-        Ok(Self { sql, http, server, status, stop })
+        Ok(Self { sql, http, scheme, server, status, stop })
+    }
+
+    /// The address of the dashboard, with HTTPS if the status port has a certificate.
+    pub fn dashboard_url(&self) -> String {
+        format!("{}://{}/dashboard/", self.scheme, self.http)
     }
 
     /// Adds routes to the status port.

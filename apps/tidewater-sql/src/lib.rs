@@ -149,7 +149,7 @@ pub fn serve_with(
             sql.ip(),
             sql.port()
         ));
-        announce(format!("  dashboard: http://{http}/dashboard/"));
+        announce(format!("  dashboard: {}", frontend.dashboard_url()));
         first_start.report(&database, sql.ip());
         frontend.run().await;
         database.close().await;
@@ -165,8 +165,7 @@ async fn connect_peers(
     cluster: ChannelOptions,
 ) -> anyhow::Result<axum::Router> {
     let secret = txn.peer_secret(tidewater_daemon::secret_seed()?).await?;
-    // The status port of a SQL node has no TLS.
-    let sql_nodes = GrpcSqlPeerConnector::new(ChannelOptions::default(), secret);
+    let sql_nodes = GrpcSqlPeerConnector::to_sql_nodes(cluster.clone(), secret);
     let components = GrpcSqlPeerConnector::new(cluster, TelemetryService::NO_SECRET);
     database.connect_peers(TelemetryService::connector(Arc::new(sql_nodes), Arc::new(components)));
     Ok(sql_peer_routes(database.peer_service(), secret))

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use tidewater_daemon::LogSettings;
-use tidewater_rpc::Security;
+use tidewater_rpc::{HttpsCertificate, Security, SecurityError};
 use tidewater_server::TlsSettings;
 
 /// All settings of the SQL node.
@@ -112,6 +112,15 @@ impl SqlSecurity {
             true => TlsSettings::SelfSigned,
             false => TlsSettings::Files { certificate: self.ssl_cert.clone(), key: self.ssl_key.clone() },
         }
+    }
+
+    /// The certificate of the status port. The cluster's comes first, because other SQL nodes verify it.
+    pub(crate) fn https(&self) -> Result<Option<HttpsCertificate>, SecurityError> {
+        [(&self.cluster_ssl_cert, &self.cluster_ssl_key), (&self.ssl_cert, &self.ssl_key)]
+            .into_iter()
+            .find(|(chain, key)| !chain.as_os_str().is_empty() && !key.as_os_str().is_empty())
+            .map(|(chain, key)| HttpsCertificate::load(chain, key))
+            .transpose()
     }
 
     pub(crate) fn client_ca(&self) -> Option<&Path> {

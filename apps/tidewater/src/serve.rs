@@ -180,12 +180,13 @@ pub async fn serve(
     Ok(())
 }
 
-fn print_addresses(Frontend { sql, http, .. }: &Frontend, data: Option<&PathBuf>) {
+fn print_addresses(frontend: &Frontend, data: Option<&PathBuf>) {
+    let Frontend { sql, http, .. } = frontend;
     announce(format!("Tidewater {} is ready.", env!("CARGO_PKG_VERSION")));
     announce(format!("  connect:  mariadb -h {} -P {} -u root", sql.ip(), sql.port()));
     announce(format!("  shell:    tidewater shell --host {} --port {}", sql.ip(), sql.port()));
     announce(format!("  status:   http://{http}/status and http://{http}/metrics"));
-    announce(format!("  dashboard: http://{http}/dashboard/"));
+    announce(format!("  dashboard: {}", frontend.dashboard_url()));
     if let Some(folder) = data {
         announce(format!("  data:     {}", folder.display()));
     }

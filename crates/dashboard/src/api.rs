@@ -1,10 +1,9 @@
 //! The JSON API under `/dashboard/api`. It is private to the pages and may change in any release.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{ConnectInfo, DefaultBodyLimit, FromRequest, FromRequestParts, Path, Request, State};
+use axum::extract::{DefaultBodyLimit, FromRequest, FromRequestParts, Path, Request, State};
 use axum::http::request::Parts;
 use axum::http::{Extensions, StatusCode};
 use axum::routing::post;
@@ -14,10 +13,10 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tidewater_proto::PdService;
 use tidewater_proto::metapb::StoreState;
+use tidewater_rpc::HttpClient;
 use tidewater_session::Database;
 use tidewater_telemetry::{Profile, ProfileError};
 use tokio_util::sync::CancellationToken;
-use tonic::transport::server::TcpConnectInfo;
 
 use crate::editor::ScriptResponse;
 use crate::error::ApiError;
@@ -62,10 +61,7 @@ async fn log_in(
     connection: Extensions,
     Body(credentials): Body<Credentials>,
 ) -> Result<Json<String>, ApiError> {
-    let client = connection
-        .get::<TcpConnectInfo>()
-        .and_then(TcpConnectInfo::remote_addr)
-        .or_else(|| connection.get::<ConnectInfo<SocketAddr>>().map(|info| info.0))
+    let client = HttpClient::of(&connection)
         .ok_or_else(|| ApiError::internal("the HTTP server does not provide the client address"))?;
     api.logins.log_in(&credentials.user, &credentials.password, client).await.map(Json)
 }

@@ -1,11 +1,11 @@
 //! The accounts that are logged in, by token. Logins are kept in memory and are local to the node.
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tidewater_rpc::HttpClient;
 use tidewater_session::{AuthInfo, Database, Session, SessionOptions};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -80,18 +80,21 @@ impl Logins {
         self: &Arc<Self>,
         user: &str,
         password: &str,
-        client: SocketAddr,
+        client: HttpClient,
     ) -> Result<String, ApiError> {
         let _permit = self.password_checks.acquire().await.map_err(ApiError::internal)?;
-        let address = client.ip().to_canonical();
+        let address = client.address.ip().to_canonical();
         // Read first: a password change during the check must invalidate this login too.
         let account = AccountState::read(&self.db, user, &address.to_string());
-        let options = tidewater_server::login(&self.db, user, password, address)
+        let options = tidewater_server::login(&self.db, user, password, client)
             .await
             .map_err(ApiError::LoginRefused)?;
         self.insert(Login {
             db: self.db.clone(),
-            options: SessionOptions { client_address: format!("{address}:{}", client.port()), ..options },
+            options: SessionOptions {
+                client_address: format!("{address}:{}", client.address.port()),
+                ..options
+            },
             account,
             ended: self.stop.child_token(),
             editors: Editors::default(),

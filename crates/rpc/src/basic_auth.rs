@@ -1,13 +1,13 @@
 //! HTTP Basic authentication (RFC 7617) for requests that change something.
 
-use std::net::IpAddr;
-
 use axum::Router;
 use axum::extract::Request;
 use axum::http::{StatusCode, header};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Json, Response};
 use base64::prelude::{BASE64_STANDARD, Engine};
+
+use crate::HttpClient;
 
 /// What a client presented.
 #[non_exhaustive]
@@ -16,8 +16,8 @@ pub struct Credentials {
     pub user: String,
     /// The password in clear text.
     pub password: String,
-    /// The address that the client connected from.
-    pub client: IpAddr,
+    /// The connection that carried them.
+    pub client: HttpClient,
 }
 
 /// Serves GET and HEAD requests to anyone, and other requests only if `verify` accepts their credentials.
@@ -53,7 +53,7 @@ where
 impl Credentials {
     /// The HTTP Basic credentials of a request to a [`StatusServer`](crate::StatusServer), if it has any.
     pub fn of(request: &Request) -> Option<Credentials> {
-        let client = crate::remote_address(request.extensions())?.ip().to_canonical();
+        let client = HttpClient::of(request.extensions())?;
         let value = request.headers().get(header::AUTHORIZATION)?.to_str().ok()?;
         let (_, encoded) =
             value.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("Basic"))?;

@@ -8,7 +8,7 @@ mod store;
 use std::time::Duration;
 
 use tidewater_proto::TransportError;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
 use tonic::{Code, Status};
 
 use crate::{Security, SecurityError};
@@ -81,6 +81,18 @@ impl ChannelOptions {
     /// A channel that connects when it is first used, and again when the connection is lost.
     pub(crate) fn lazy(&self, address: &str) -> Result<Channel, TransportError> {
         Ok(self.endpoint(address)?.connect_lazy())
+    }
+
+    /// Like [`Self::lazy`], to the status port of a SQL node.
+    pub(crate) fn lazy_to_sql_node(&self, address: &str) -> Result<Channel, TransportError> {
+        if !self.security.is_enabled() {
+            return self.lazy(address);
+        }
+        let unreachable =
+            |reason: String| TransportError::Unreachable { address: address.to_owned(), reason };
+        let verifier = self.security.member_verifier().map_err(|error| unreachable(error.to_string()))?;
+        let endpoint = self.endpoint(address)?.tls_config_with_verifier(ClientTlsConfig::new(), verifier);
+        Ok(endpoint.map_err(|error| unreachable(error.to_string()))?.connect_lazy())
     }
 }
 

@@ -31,10 +31,10 @@ mod status;
 
 pub use basic_auth::{Credentials, authenticate_changes};
 pub use client::{ChannelOptions, GrpcConnector, GrpcPd, GrpcPeerConnector};
-pub use security::{Security, SecurityError};
+pub use security::{HttpsCertificate, Security, SecurityError};
 pub use server::{
-    PdIdentity, RpcServer, ServeError, is_tls, pd_leader_pages, pd_member_routes, pd_peer_routes, pd_routes,
-    remote_address, store_routes,
+    HttpClient, PdIdentity, RpcServer, ServeError, pd_leader_pages, pd_member_routes, pd_peer_routes,
+    pd_routes, store_routes,
 };
 pub use sql_peer::{GrpcSqlPeerConnector, sql_peer_routes};
 pub use status::{StatusPages, StatusServer, install_metrics};

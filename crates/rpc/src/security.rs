@@ -1,11 +1,15 @@
 //! TLS between components: one authority signs the certificates of all, and everybody shows one.
 
+mod member;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use serde::{Deserialize, Serialize};
 use tonic::transport::{Certificate, ClientTlsConfig, Identity, ServerTlsConfig};
@@ -73,28 +77,23 @@ impl Security {
                 return Err(SecurityError::Incomplete);
             }
         }
-        let unusable = |path: &Path| {
-            let path = path.to_owned();
-            move |error: &dyn std::fmt::Display| SecurityError::Unusable { path, reason: error.to_string() }
-        };
+        server_config(&self.cert_path, &self.key_path, self.client_verifier()?).map(Some)
+    }
+
+    fn client_verifier(&self) -> Result<Arc<dyn ClientCertVerifier>, SecurityError> {
         let mut roots = RootCertStore::empty();
         for authority in certificates(&self.ca_path)? {
-            roots.add(authority).map_err(|error| unusable(&self.ca_path)(&error))?;
+            roots.add(authority).map_err(|error| unusable(&self.ca_path, &error))?;
         }
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone())
+        WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
             .build()
-            .map_err(|error| unusable(&self.ca_path)(&error))?;
-        let key =
-            PrivateKeyDer::from_pem_file(&self.key_path).map_err(|error| read(&self.key_path, error))?;
-        let mut config = ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(|error| unusable(&self.cert_path)(&error))?
-            .with_client_cert_verifier(verifier)
-            .with_single_cert(certificates(&self.cert_path)?, key)
-            .map_err(|error| unusable(&self.cert_path)(&error))?;
-        config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).to_vec();
-        Ok(Some(Arc::new(config)))
+            .map_err(|error| unusable(&self.ca_path, &error))
+    }
+
+    /// Accepts any member of the cluster as a server, whatever names its certificate has.
+    pub(crate) fn member_verifier(&self) -> Result<Arc<dyn ServerCertVerifier>, SecurityError> {
+        Ok(Arc::new(member::MemberVerifier(self.client_verifier()?)))
     }
 
     /// For those who connect.
@@ -117,6 +116,36 @@ impl Security {
         let authority = Certificate::from_pem(read(&self.ca_path)?);
         Ok(Some((authority, Identity::from_pem(read(&self.cert_path)?, read(&self.key_path)?))))
     }
+}
+
+/// A certificate with which a status port serves HTTPS to clients that have no certificate of their own.
+pub struct HttpsCertificate(pub(crate) Arc<ServerConfig>);
+
+impl HttpsCertificate {
+    /// Reads a certificate chain and its private key from PEM files.
+    pub fn load(chain: &Path, key: &Path) -> Result<Self, SecurityError> {
+        server_config(chain, key, WebPkiClientVerifier::no_client_auth()).map(Self)
+    }
+}
+
+fn server_config(
+    chain: &Path,
+    key: &Path,
+    clients: Arc<dyn ClientCertVerifier>,
+) -> Result<Arc<ServerConfig>, SecurityError> {
+    let key = PrivateKeyDer::from_pem_file(key).map_err(|error| read(key, error))?;
+    let mut config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(|error| unusable(chain, &error))?
+        .with_client_cert_verifier(clients)
+        .with_single_cert(certificates(chain)?, key)
+        .map_err(|error| unusable(chain, &error))?;
+    config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).to_vec();
+    Ok(Arc::new(config))
+}
+
+fn unusable(path: &Path, error: &dyn std::fmt::Display) -> SecurityError {
+    SecurityError::Unusable { path: path.to_owned(), reason: error.to_string() }
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, SecurityError> {

@@ -13,8 +13,10 @@ mod watching;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use axum::extract::ConnectInfo;
 use axum::http::{Extensions, StatusCode, header};
 use axum::response::IntoResponse;
+use futures::{FutureExt, StreamExt};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -22,7 +24,7 @@ use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::transport::server::{TcpConnectInfo, TcpIncoming, TlsConnectInfo};
 
-use crate::{Security, SecurityError};
+use crate::{HttpsCertificate, Security, SecurityError};
 
 pub use pd::{PdIdentity, pd_member_routes, pd_routes};
 pub use pd_http::pd_leader_pages;
@@ -66,6 +68,8 @@ pub enum ServeError {
 pub struct RpcServer {
     listener: TcpListener,
     security: Security,
+    /// Offered beside plain connections, unless `security` requires mutual TLS.
+    pub(crate) https: Option<HttpsCertificate>,
 }
 
 impl RpcServer {
@@ -74,7 +78,7 @@ impl RpcServer {
         let listener = TcpListener::bind(address)
             .await
             .map_err(|source| ServeError::Bind { address: address.to_owned(), source })?;
-        Ok(Self { listener, security })
+        Ok(Self { listener, security, https: None })
     }
 
     /// The address it listens on.
@@ -102,41 +106,56 @@ impl RpcServer {
                 stop.cancelled().await;
                 health.set_service_status("", tonic_health::ServingStatus::NotServing).await;
             }
+            .shared()
         };
-        let router =
-            server.add_routes(with_stop(with_fallback(routes.add_service(health_service)), stop.clone()));
-        let serving = async {
-            match tls {
-                None => {
-                    let incoming = TcpIncoming::from(self.listener).with_nodelay(Some(true));
-                    router.serve_with_incoming_shutdown(incoming, told).await
-                }
-                Some(config) => {
-                    router.serve_with_incoming_shutdown(tls::incoming(self.listener, config), told).await
-                }
+        let routes = with_stop(with_fallback(routes.add_service(health_service)), stop.clone());
+        let (plain, encrypted) = match (tls, self.https) {
+            (Some(mutual), _) => (None, Some(tls::incoming(self.listener, mutual, None))),
+            (None, None) => (Some(TcpIncoming::from(self.listener).with_nodelay(Some(true)).boxed()), None),
+            (None, Some(HttpsCertificate(config))) => {
+                let (sender, mut receiver) = tokio::sync::mpsc::channel(1);
+                let plain = futures::stream::poll_fn(move |cx| receiver.poll_recv(cx)).map(Ok).boxed();
+                (Some(plain), Some(tls::incoming(self.listener, config, Some(sender))))
             }
         };
+        let mut router = || server.add_routes(routes.clone());
+        let plain =
+            plain.map(|incoming| router().serve_with_incoming_shutdown(incoming, told.clone()).boxed());
+        let encrypted =
+            encrypted.map(|incoming| router().serve_with_incoming_shutdown(incoming, told).boxed());
+        let serving = futures::future::try_join_all(plain.into_iter().chain(encrypted));
         let out_of_patience = async {
             stop.cancelled().await;
             // Streams of clients end when the clients do, which may be never.
             tokio::time::sleep(STOP_PATIENCE).await;
         };
         tokio::select! {
-            served = serving => Ok(served?),
+            served = serving => Ok(served.map(drop)?),
             () = out_of_patience => Ok(()),
         }
     }
 }
 
-/// The client address of a request that an [`RpcServer`] received.
-pub fn remote_address(extensions: &Extensions) -> Option<SocketAddr> {
-    let tls = extensions.get::<TlsConnectInfo<TcpConnectInfo>>();
-    tls.map(TlsConnectInfo::get_ref).or_else(|| extensions.get())?.remote_addr()
+/// The connection over which an HTTP request arrived.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct HttpClient {
+    /// The address that the client connected from.
+    pub address: SocketAddr,
+    /// Whether the connection is encrypted.
+    pub is_tls: bool,
 }
 
-/// Whether an [`RpcServer`] received a request over TLS.
-pub fn is_tls(extensions: &Extensions) -> bool {
-    extensions.get::<TlsConnectInfo<TcpConnectInfo>>().is_some()
+impl HttpClient {
+    /// The client of a request that an [`RpcServer`] received, or that carries axum's `ConnectInfo<SocketAddr>`.
+    pub fn of(extensions: &Extensions) -> Option<Self> {
+        let tls = extensions.get::<TlsConnectInfo<TcpConnectInfo>>();
+        let address = match tls.map(TlsConnectInfo::get_ref).or_else(|| extensions.get()) {
+            Some(tcp) => tcp.remote_addr()?,
+            None => extensions.get::<ConnectInfo<SocketAddr>>()?.0,
+        };
+        Some(Self { address, is_tls: tls.is_some() })
+    }
 }
 
 /// Requests have it among their extensions when the server is to stop: streams that clients never end have to end then,

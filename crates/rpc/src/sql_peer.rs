@@ -59,6 +59,7 @@ impl SqlPeer for PeerServer {
 /// Connects to the status ports of SQL nodes. A connection lasts as long as its service or a response stream.
 pub struct GrpcSqlPeerConnector {
     options: ChannelOptions,
+    channel: fn(&ChannelOptions, &str) -> Result<Channel, TransportError>,
     network: Handle,
     secret: [u8; 32],
 }
@@ -66,15 +67,20 @@ pub struct GrpcSqlPeerConnector {
 impl GrpcSqlPeerConnector {
     /// Creates a connector that presents `secret`. The current runtime drives its connections, wherever callers run.
     pub fn new(options: ChannelOptions, secret: [u8; 32]) -> Self {
-        Self { options, network: Handle::current(), secret }
+        Self { options, channel: ChannelOptions::lazy, network: Handle::current(), secret }
+    }
+
+    /// Like [`Self::new`], but with TLS the peer may present any client certificate of the cluster's authority.
+    pub fn to_sql_nodes(options: ChannelOptions, secret: [u8; 32]) -> Self {
+        Self { channel: ChannelOptions::lazy_to_sql_node, ..Self::new(options, secret) }
     }
 }
 
 impl SqlPeerConnector for GrpcSqlPeerConnector {
     fn connect(&self, address: &str) -> Result<Arc<dyn SqlPeerService>, TransportError> {
         let _network = self.network.enter();
-        let client =
-            SqlPeerClient::new(self.options.lazy(address)?).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let client = SqlPeerClient::new((self.channel)(&self.options, address)?)
+            .max_decoding_message_size(MESSAGE_BYTES_MAX);
         Ok(Arc::new(PeerClient { address: address.to_owned(), client, secret: self.secret }))
     }
 }

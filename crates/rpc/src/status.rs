@@ -136,6 +136,12 @@ impl StatusServer {
         self.server.local_addr()
     }
 
+    /// Serves HTTPS beside plain HTTP on the same port. A server that requires mutual TLS keeps requiring it.
+    pub fn with_https(mut self, certificate: crate::HttpsCertificate) -> Self {
+        self.server.https = Some(certificate);
+        self
+    }
+
     /// Serves these pages, too.
     pub fn beside(self, pages: Router) -> Self {
         Self { beside: self.beside.merge(pages), ..self }

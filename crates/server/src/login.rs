@@ -1,8 +1,8 @@
 //! Logins outside the MySQL protocol.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
+use tidewater_rpc::HttpClient;
 use tidewater_session::{Database, SessionOptions, password};
 use tidewater_types::{ErrorCode, SqlError};
 
@@ -11,7 +11,7 @@ pub async fn authenticate_administrator(
     db: &Arc<Database>,
     user: &str,
     password: &str,
-    client: IpAddr,
+    client: HttpClient,
 ) -> Result<(), SqlError> {
     match db.session(login(db, user, password, client).await?)?.is_administrator() {
         true => Ok(()),
@@ -19,22 +19,24 @@ pub async fn authenticate_administrator(
     }
 }
 
-/// Checks a clear-text password that arrived over an unencrypted connection, and returns the options for the user's
-/// sessions.
+/// Checks a clear-text password that arrived over HTTP or HTTPS, and returns the options for the user's sessions.
 ///
-/// Failed attempts count towards `FAILED_LOGIN_ATTEMPTS`. Locked accounts, expired passwords and accounts that require
-/// TLS are refused. Under `require_secure_transport`, only loopback clients are accepted.
+/// Failed attempts count towards `FAILED_LOGIN_ATTEMPTS`. Locked accounts, expired passwords and accounts with a
+/// `REQUIRE` clause are refused. Under `require_secure_transport`, remote clients must use HTTPS.
 pub async fn login(
     db: &Arc<Database>,
     user: &str,
     password: &str,
-    client: IpAddr,
+    client: HttpClient,
 ) -> Result<SessionOptions, SqlError> {
-    let client = client.to_canonical();
-    let host = client.to_string();
+    let ip = client.address.ip().to_canonical();
+    let host = ip.to_string();
     let denied =
         || SqlError::new(ErrorCode::AccessDeniedError, format!("Access denied for user '{user}'@'{host}'"));
-    if !client.is_loopback() && db.global_variable("require_secure_transport").as_deref() == Some("ON") {
+    if !client.is_tls
+        && !ip.is_loopback()
+        && db.global_variable("require_secure_transport").as_deref() == Some("ON")
+    {
         return Err(denied());
     }
     let account = db.lookup_user(user, &host).ok_or_else(denied)?;

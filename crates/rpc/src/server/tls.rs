@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures::Stream;
 use rustls::ServerConfig;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -20,20 +21,24 @@ const HANDSHAKE_PATIENCE: Duration = Duration::from_secs(10);
 const HANDSHAKES_MAX: usize = 1024;
 /// The pause after a connection that could not be taken, say because too many files are open.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// The first byte of a TLS connection. No HTTP request starts with it.
+const HANDSHAKE_RECORD: u8 = 0x16;
 
 struct Door {
     listener: TcpListener,
     acceptor: TlsAcceptor,
+    plain: Option<mpsc::Sender<TcpStream>>,
     /// Clients whose identity is being checked: one that is slow, or says nothing, holds up nobody.
     handshakes: JoinSet<Option<TlsStream<TcpStream>>>,
 }
 
-/// The connections whose clients have shown what they must.
+/// The connections whose clients have shown what they must. Those without TLS go to `plain`, or are closed.
 pub(super) fn incoming(
     listener: TcpListener,
     config: Arc<ServerConfig>,
+    plain: Option<mpsc::Sender<TcpStream>>,
 ) -> impl Stream<Item = io::Result<TlsStream<TcpStream>>> {
-    let door = Door { listener, acceptor: TlsAcceptor::from(config), handshakes: JoinSet::new() };
+    let door = Door { listener, acceptor: TlsAcceptor::from(config), plain, handshakes: JoinSet::new() };
     futures::stream::unfold(door, |mut door| async move { Some((Ok(door.next().await), door)) })
 }
 
@@ -47,7 +52,9 @@ impl Door {
                     }
                 }
                 accepted = self.listener.accept(), if self.handshakes.len() < HANDSHAKES_MAX => match accepted {
-                    Ok((stream, _)) => drop(self.handshakes.spawn(shake_hands(self.acceptor.clone(), stream))),
+                    Ok((stream, _)) => {
+                        self.handshakes.spawn(shake_hands(self.acceptor.clone(), self.plain.clone(), stream));
+                    }
                     Err(error) => {
                         tracing::warn!(%error, "a connection was not accepted");
                         tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -58,9 +65,22 @@ impl Door {
     }
 }
 
-async fn shake_hands(acceptor: TlsAcceptor, stream: TcpStream) -> Option<TlsStream<TcpStream>> {
+async fn shake_hands(
+    acceptor: TlsAcceptor,
+    plain: Option<mpsc::Sender<TcpStream>>,
+    stream: TcpStream,
+) -> Option<TlsStream<TcpStream>> {
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "small messages may wait for others");
+    }
+    if let Some(plain) = plain {
+        let mut first = [0];
+        tokio::time::timeout(HANDSHAKE_PATIENCE, stream.peek(&mut first)).await.ok()?.ok()?;
+        if first != [HANDSHAKE_RECORD] {
+            // This fails only while the server stops.
+            let _ = plain.send(stream).await;
+            return None;
+        }
     }
     match tokio::time::timeout(HANDSHAKE_PATIENCE, acceptor.accept(stream)).await {
         Ok(Ok(stream)) => Some(stream),

@@ -8,10 +8,10 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use tidewater_pd::{MemoryStorage, PdConfig, PlacementDriver};
-use tidewater_proto::PdService;
+use tidewater_proto::{PdService, PeerError, SqlPeerConnector};
 use tidewater_rpc::{
-    ChannelOptions, GrpcPd, PdIdentity, RpcServer, Security, SecurityError, StatusPages, StatusServer,
-    pd_routes,
+    ChannelOptions, GrpcPd, GrpcSqlPeerConnector, HttpsCertificate, PdIdentity, RpcServer, Security,
+    SecurityError, StatusPages, StatusServer, pd_routes,
 };
 use tidewater_types::clock::SystemClock;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -21,13 +21,16 @@ use tokio_util::sync::CancellationToken;
 
 /// An authority and one certificate of it, as files.
 fn certificates(folder: &Path, name: &str) -> Security {
+    certificates_for(folder, name, vec!["127.0.0.1".to_owned(), "localhost".to_owned()])
+}
+
+fn certificates_for(folder: &Path, name: &str, names: Vec<String>) -> Security {
     let authority_key = KeyPair::generate().unwrap();
     let mut authority = CertificateParams::new(Vec::<String>::new()).unwrap();
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let authority_pem = authority.self_signed(&authority_key).unwrap().pem();
     let issuer = Issuer::new(authority, authority_key);
     let key = KeyPair::generate().unwrap();
-    let names = vec!["127.0.0.1".to_owned(), "localhost".to_owned()];
     let certificate = CertificateParams::new(names).unwrap().signed_by(&key, &issuer).unwrap();
     let write = |part: &str, text: String| {
         let path = folder.join(format!("{name}.{part}.pem"));
@@ -102,6 +105,27 @@ async fn who_speaks_http_1_only_is_served() {
     stream.read_to_string(&mut answer).await.unwrap();
     assert!(answer.starts_with("HTTP/1.1 200") && answer.ends_with(r#"{"is":"well"}"#), "{answer}");
     stop.cancel();
+}
+
+#[tokio::test]
+async fn a_status_port_serves_plain_clients_and_peers_that_verify_its_authority() {
+    let folder = tempfile::tempdir().unwrap();
+    let [ours, theirs] = ["ours", "theirs"].map(|name| certificates_for(folder.path(), name, Vec::new()));
+    let pages = StatusPages::new(serde_json::Value::default, None);
+    let server = StatusServer::bind("127.0.0.1:0", Security::default(), pages).await.unwrap();
+    let address = server.local_addr().unwrap().to_string();
+    let stop = CancellationToken::new();
+    let certificate = HttpsCertificate::load(&ours.cert_path, &ours.key_path).unwrap();
+    let serving = tokio::spawn(server.with_https(certificate).run(stop.clone()));
+    let _silent = TcpStream::connect(&address).await.unwrap();
+    for (security, is_reached) in [(ours, true), (Security::default(), true), (theirs, false)] {
+        let options = ChannelOptions { security, ..ChannelOptions::default() };
+        let peer = GrpcSqlPeerConnector::to_sql_nodes(options, [0; 32]).connect(&address).unwrap();
+        let error = peer.call("absent", Default::default()).await.err().unwrap();
+        assert_eq!(matches!(error, PeerError::Unsupported), is_reached, "{error}");
+    }
+    stop.cancel();
+    serving.await.unwrap();
 }
 
 #[test]

@@ -9,7 +9,7 @@ use axum::Router;
 use clap::Args;
 use tidewater_dashboard::Dashboard;
 use tidewater_rpc::{Security, StatusPages, StatusServer};
-use tidewater_server::{Server, ServerOptions, SocketFile, schema_routes};
+use tidewater_server::{Server, ServerOptions, SocketFile, require_privilege, schema_routes};
 use tidewater_session::Database;
 use tidewater_txn::TxnClient;
 use tokio::net::TcpListener;
@@ -138,8 +138,9 @@ impl Frontend {
         }
         let hosts = options.dashboard_host.iter().cloned().chain([settings.status_host().to_owned()]);
         let dashboard = Dashboard::new(database.clone(), txn.pd().clone()).allow_hosts(hosts);
+        let profiles = require_privilege(database.clone(), "PROCESS", tidewater_telemetry::profile_routes());
         let status = status
-            .beside(tidewater_telemetry::profile_routes())
+            .beside(dashboard.guard(profiles))
             .beside(dashboard.guard(schema_routes(database.clone())))
             .beside(dashboard.router(stop.clone()));
         let (sql, http) = (server.local_addr()?, status.local_addr()?);

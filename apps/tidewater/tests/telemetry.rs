@@ -74,8 +74,12 @@ async fn routes_with_user_data_require_privileges() {
         expect(path, &login("root:"), 200, "a`b");
     }
     expect("/schema/test/absent", &login("root:"), 404, "no such table");
-    expect("/debug/pprof/heap?format=folded", "", 200, "tidewater");
-    expect("/debug/pprof/profile?seconds=999", "", 400, "between 1 and 120");
+    for path in ["/debug/pprof/heap", "/debug/pprof/profile"] {
+        expect(path, "", 401, "log in");
+        expect(path, &login("plain:"), 403, "PROCESS");
+    }
+    expect("/debug/pprof/heap?format=folded", &login("root:"), 200, "tidewater");
+    expect("/debug/pprof/profile?seconds=999", &login("root:"), 400, "between 1 and 120");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -50,7 +50,7 @@ mod tls;
 pub use login::{authenticate_administrator, login};
 pub use packet::{FLUSH_BYTES, LOGIN_PACKET_BYTES};
 pub use rows::{RowError, RowFormat, encode_chunk};
-pub use schema_routes::schema_routes;
+pub use schema_routes::{require_privilege, schema_routes};
 pub use server::{Server, ServerError, ServerOptions};
 pub use socket::SocketFile;
 pub use status::status_report;

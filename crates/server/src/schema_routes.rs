@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use axum::extract::{FromRequest, Path, Query, Request};
 use axum::http::{StatusCode, header};
+use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
@@ -27,6 +28,17 @@ pub fn schema_routes(database: Arc<Database>) -> Router {
         .route("/stats/dump/{database}/{table}", get(statistics))
         .route("/ddl/history", get(ddl_history))
         .with_state(database)
+}
+
+/// Serves `routes` only to accounts with a global privilege, with HTTP Basic authentication.
+pub fn require_privilege(database: Arc<Database>, privilege: &'static str, routes: Router) -> Router {
+    routes.route_layer(from_fn(move |request: Request, next: Next| {
+        let (database, credentials) = (database.clone(), Credentials::of(&request));
+        async move {
+            User::log_in(&database, credentials).await?.session.require_privilege(privilege)?;
+            Ok::<_, Refusal>(next.run(request).await)
+        }
+    }))
 }
 
 #[derive(Deserialize)]
@@ -101,9 +113,16 @@ impl FromRequest<Arc<Database>> for User {
     type Rejection = Refusal;
 
     async fn from_request(request: Request, database: &Arc<Database>) -> Result<Self, Refusal> {
+        let credentials = Credentials::of(&request);
+        Self::log_in(database, credentials).await
+    }
+}
+
+impl User {
+    async fn log_in(database: &Arc<Database>, credentials: Option<Credentials>) -> Result<Self, Refusal> {
         let unauthorized = |reason| Refusal(StatusCode::UNAUTHORIZED, reason);
-        let Credentials { user, password, client, .. } = Credentials::of(&request)
-            .ok_or_else(|| unauthorized("log in with a database account".to_owned()))?;
+        let Credentials { user, password, client, .. } =
+            credentials.ok_or_else(|| unauthorized("log in with a database account".to_owned()))?;
         let options = crate::login(database, &user, &password, client)
             .await
             .map_err(|error| unauthorized(error.message))?;
@@ -111,9 +130,7 @@ impl FromRequest<Arc<Database>> for User {
         session.enforce_account_limits()?;
         Ok(Self { database: database.clone(), session })
     }
-}
 
-impl User {
     fn require_super(&self) -> Result<(), SqlError> {
         self.session
             .is_administrator()

@@ -90,7 +90,7 @@ pub fn pprof(scratch: &Scratch, address: &str) -> anyhow::Result<()> {
             "tool",
             "pprof",
             "-top",
-            &format!("http://{address}/debug/pprof/{path}"),
+            &format!("http://root@{address}/debug/pprof/{path}"),
         ]);
         let top = command::output(&mut go)?;
         // A process that is nearly idle may have no sample.

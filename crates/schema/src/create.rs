@@ -122,7 +122,7 @@ fn place_new_table(
     check_policies(cx, table.placement_policies())
 }
 
-fn define_table(
+pub(crate) fn define_table(
     cx: &StatementContext,
     database: &DbInfo,
     create: &ast::CreateTable,

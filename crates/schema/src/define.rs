@@ -17,6 +17,7 @@ use crate::host::SchemaHost;
 use crate::options::{warn_of_actions, warn_of_options};
 use crate::policy::change_policy;
 use crate::program::{alter_program, create_program, drop_program};
+use crate::reload::reload_system_table;
 use crate::rename::rename_table;
 use crate::sequence::{alter_sequence, create_sequence, drop_sequence};
 use crate::view::create_view;
@@ -63,7 +64,9 @@ pub async fn define(
     statement: &Statement,
     sql: &str,
 ) -> Result<Outcome, SqlError> {
-    if !prepare_databases(cx, host, statement, sql).await? {
+    if !prepare_databases(cx, host, statement, sql).await?
+        || reload_system_table(cx, host, statement, sql).await?
+    {
         return Ok(Outcome::default());
     }
     match statement {

@@ -43,6 +43,7 @@ mod policy;
 mod presplit;
 mod program;
 mod regions;
+mod reload;
 mod rename;
 mod repair_index;
 mod scatter;

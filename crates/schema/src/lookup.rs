@@ -77,22 +77,18 @@ pub(crate) fn check_not_system(
     if table.is_virtual() && table.is_view() {
         return Err(cx.privileges.database_denied(database.name.as_str()));
     }
-    if cx.internal || !database.name.matches(SYSTEM_DATABASE) || !is_system_table(table.name.lower()) {
+    if cx.internal || !is_system_table(database, table) {
         return Ok(());
     }
     Err(SqlError::with(ErrorCode::NoSystemTableAccess, &[&"system table", &database.name, &table.name]))
 }
 
-fn is_system_table(name: &str) -> bool {
-    matches!(
-        name,
-        "user"
-            | "db"
-            | "tables_priv"
-            | "columns_priv"
-            | "procs_priv"
-            | "table_stats"
-            | "partition_stats"
-            | "stats_groups"
-    )
+const GRANT_TABLES: [&str; 5] = ["user", "db", "tables_priv", "columns_priv", "procs_priv"];
+pub(crate) const STATISTICS_TABLES: [&str; 4] =
+    ["table_stats", "partition_stats", "stats_groups", "stats_table_locked"];
+
+pub(crate) fn is_system_table(database: &DbInfo, table: &TableInfo) -> bool {
+    let name = table.name.lower();
+    database.name.matches(SYSTEM_DATABASE)
+        && (GRANT_TABLES.contains(&name) || STATISTICS_TABLES.contains(&name))
 }

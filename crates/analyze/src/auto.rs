@@ -45,23 +45,23 @@ impl AutoAnalyzer {
     /// The pause between rounds.
     pub const INTERVAL: Duration = Duration::from_secs(3);
 
-    /// Runs one round, on every node. `is_busy` says that clients occupy all threads. A step that fails is logged, and
-    /// a later round repeats it.
+    /// Runs one round, on every node. `is_busy` says that clients occupy all threads. A step that fails does not
+    /// stop the others, and a later round repeats it. Returns the first failure.
     pub async fn round(
         &mut self,
         services: &Services,
         stats: &Statistics,
         is_busy: bool,
         open: &OpenSession<'_>,
-    ) {
+    ) -> Result<(), SqlError> {
         let Self { queue, altered, interval, busy_intervals } = self;
         let rows_min = if *interval == 0 { 1 } else { STORED_ROWS_MIN };
         *interval = (*interval + 1) % STORE_ALL_INTERVALS;
-        if let Err(error) = store_counts(services, stats, rows_min).await {
-            tracing::warn!(%error, "the counts of changed rows were not stored");
-        }
+        let mut outcome = store_counts(services, stats, rows_min)
+            .await
+            .map_err(|error| failed("store the counts of changed rows", error));
         if !services.ddl.is_owner() {
-            return;
+            return outcome;
         }
         let (mut changed, mut need) = (BTreeMap::new(), BTreeMap::new());
         for (scope, rows) in outdated(services, stats) {
@@ -69,9 +69,9 @@ impl AutoAnalyzer {
             let most: &mut f64 = need.entry(scope.table).or_default();
             *most = most.max(changed_share(stats, scope));
         }
-        if let Err(error) = altered.refresh(services, stats).await {
-            tracing::warn!(%error, "the samples of a dropped table were not deleted");
-        }
+        let refreshed = altered.refresh(services, stats).await;
+        outcome =
+            outcome.and(refreshed.map_err(|error| failed("delete the samples of a dropped table", error)));
         // They count as being written while their description changes.
         altered.tables.iter().for_each(|(table, when)| _ = changed.entry(*table).or_insert(*when));
         let mut due = queue.due(changed);
@@ -79,15 +79,20 @@ impl AutoAnalyzer {
         let is_busy = is_busy || services.ddl.has_awaited_jobs();
         *busy_intervals = if is_busy { *busy_intervals + 1 } else { 0 };
         if (1..BUSY_INTERVALS_MAX).contains(busy_intervals) || !is_in_window(services) {
-            return;
+            return outcome;
         }
         due.sort_by_key(|table| std::cmp::Reverse(need.get(table).map(|share| share.to_bits())));
         for table in due {
-            if let Err(error) = analyze(services, stats, table, open).await {
-                tracing::warn!(%error, table = table.0, "automatic analyze");
-            }
+            let analyzed = analyze(services, stats, table, open).await;
+            outcome =
+                outcome.and(analyzed.map_err(|error| failed(&format!("analyze table {}", table.0), error)));
         }
+        outcome
     }
+}
+
+fn failed(step: &str, error: SqlError) -> SqlError {
+    SqlError { message: format!("failed to {step}: {}", error.message), ..error }
 }
 
 /// Moves this node's counts of at least so many rows to the store.

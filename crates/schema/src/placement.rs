@@ -10,6 +10,7 @@ use tidewater_catalog::{InfoSchema, PlacementPolicy};
 use tidewater_codec::{PhysicalTableId, physical_key};
 use tidewater_proto::{metapb, pdpb};
 use tidewater_statement::Services;
+use tidewater_types::{ErrorCode, SqlError};
 use tokio::time::Instant;
 
 /// What the names of the rules begin with.
@@ -23,8 +24,8 @@ const REPEAT: Duration = Duration::from_secs(60);
 pub struct PlacementSync {
     version: Option<i64>,
     rules: Vec<pdpb::Rule>,
-    /// When they were last sent, and with which fault.
-    sent: Option<(Instant, Option<String>)>,
+    /// When they were last sent, and whether that failed.
+    sent: Option<(Instant, bool)>,
 }
 
 impl PlacementSync {
@@ -32,11 +33,11 @@ impl PlacementSync {
     pub const INTERVAL: Duration = Duration::from_millis(500);
 
     /// Runs one round. It must run on every node, so that a node notices that it has lost ownership.
-    pub async fn round(&mut self, services: &Services) {
+    pub async fn round(&mut self, services: &Services) -> Result<(), SqlError> {
         let Self { version, rules, sent } = self;
         if !services.ddl.is_owner() {
             *sent = None;
-            return;
+            return Ok(());
         }
         let schema = services.schema();
         let mut has_changed = false;
@@ -44,20 +45,23 @@ impl PlacementSync {
             let wanted = rules_of(&schema);
             (has_changed, *rules) = (wanted != *rules, wanted);
         }
-        let is_due = |(at, fault): &(Instant, Option<String>)| {
-            at.elapsed() >= REPEAT && (fault.is_some() || !rules.is_empty())
-        };
+        let is_due =
+            |(at, has_failed): &(Instant, bool)| at.elapsed() >= REPEAT && (*has_failed || !rules.is_empty());
         if !has_changed && !sent.as_ref().is_none_or(is_due) {
-            return;
+            return Ok(());
         }
         let request =
             pdpb::SetRuleGroupRequest { header: None, group: GROUP.to_owned(), rules: rules.clone() };
-        let fault = services.client.pd().set_rule_group(request).await.err().map(|error| error.to_string());
-        let known = sent.take().and_then(|(_, fault)| fault);
-        if let Some(error) = fault.as_ref().filter(|_| !rules.is_empty() && (has_changed || fault != known)) {
-            tracing::warn!(error, "placement policies are not followed");
+        let result = services.client.pd().set_rule_group(request).await;
+        *sent = Some((Instant::now(), result.is_err()));
+        match result {
+            // A placement driver without rule groups is no fault while no table has a policy.
+            Err(error) if has_changed || !rules.is_empty() => Err(SqlError::new(
+                ErrorCode::UnknownError,
+                format!("failed to apply placement policies: {error}"),
+            )),
+            _ => Ok(()),
         }
-        *sent = Some((Instant::now(), fault));
     }
 }
 

@@ -62,7 +62,7 @@ pub(crate) fn start(database: &Arc<Database>) {
         name: "placement_rules",
         schedule: Schedule::Every(PlacementSync::INTERVAL),
         scope: EveryNode,
-        run: |db, rules| rules.round(&db.services).map(Ok).boxed(),
+        run: |db, rules| rules.round(&db.services).boxed(),
     }
     .start(database, here);
     Job::<()> {
@@ -84,7 +84,7 @@ pub(crate) fn start(database: &Arc<Database>) {
             name: "auto_analyze",
             schedule: Schedule::Every(AutoAnalyzer::INTERVAL),
             scope: EveryNode,
-            run: |db, analyzer| analyze::round(analyzer, db).map(Ok).boxed(),
+            run: |db, analyzer| analyze::round(analyzer, db).boxed(),
         }
         .start(database, compute);
         Job::<()> {

@@ -63,7 +63,7 @@ impl<S: DerefMut<Target = Session> + Send> AnalyzeHost for Host<S> {
 }
 
 /// Runs one round of automatic ANALYZE.
-pub(crate) async fn round(analyzer: &mut AutoAnalyzer, database: &Arc<Database>) {
+pub(crate) async fn round(analyzer: &mut AutoAnalyzer, database: &Arc<Database>) -> Result<(), SqlError> {
     let threads = database.services.compute.as_ref().map_or(1, |compute| compute.metrics().num_workers());
     let mut running = 0;
     database.processes.for_each(|process| running += usize::from(process.busy_since().is_some()));
@@ -79,5 +79,5 @@ pub(crate) async fn round(analyzer: &mut AutoAnalyzer, database: &Arc<Database>)
         );
         Ok((session.env.context(&session.transaction), Box::new(Host(session)) as Box<dyn AnalyzeHost>))
     };
-    analyzer.round(&database.services, &database.stats(), running >= threads, &open).await;
+    analyzer.round(&database.services, &database.stats(), running >= threads, &open).await
 }

@@ -10,7 +10,7 @@ use tidewater_parser::ast::LoadConflict;
 use tidewater_planner::{self as planner, InsertSource};
 use tidewater_statement::error::{from_table, sql_error};
 use tidewater_statement::{Planned, convert_context};
-use tidewater_table::{AutoId, AutoIdKind, NewPlace, TableLayout, mutation};
+use tidewater_table::{AutoId, AutoIdKind, NewPlace, TableError, TableLayout, mutation};
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlMode, TypeCode};
 
 use crate::counts::Counts;
@@ -48,6 +48,8 @@ pub struct InsertTarget {
     /// What scattered numbers are scattered by.
     start_ts: u64,
     refuses_explicit: bool,
+    /// VALUES with several rows, in which NULL for a NOT NULL column is an error only in strict mode.
+    is_multi_row: bool,
 }
 
 /// What happens when a key is there already.
@@ -97,12 +99,12 @@ pub(crate) async fn insert(
     let mut target = InsertTarget::new(session, &node.table, context, mode)?;
     match &node.source {
         InsertSource::Values(rows) => {
-            let forgiving = rows.len() > 1;
+            target.is_multi_row = rows.len() > 1;
             for batch in rows.chunks(LOOKUP_ROWS) {
                 session.check_writer()?;
                 let mut made = Vec::with_capacity(batch.len());
                 for values in batch {
-                    made.push(target.row_of_exprs(&node.columns, values, forgiving)?);
+                    made.push(target.row_of_exprs(&node.columns, values, target.is_multi_row)?);
                 }
                 target.insert_rows(session, made).await?;
             }
@@ -169,6 +171,7 @@ impl InsertTarget {
             mode,
             counts: Counts::default(),
             next_row: 0,
+            is_multi_row: false,
             undrawn: Vec::new(),
             start_ts: session.transaction().map_or(0, |open| open.txn.start_ts().into_inner()),
             // Dumps set this mode, and bring their keys.
@@ -438,7 +441,18 @@ impl InsertTarget {
             }
             // Neighbours are numbered together: their values are consecutive, as MySQL promises.
             let run = rows[position..].iter().take_while(|row| wants_value(&row[offset])).count();
-            let first = counter.next(run as u64, self.increment, self.offset, max).await?;
+            let first = match counter.next(run as u64, self.increment, self.offset, max).await {
+                Err(TableError::AutoIncrementExhausted)
+                    if field_type.is_integer() && self.repeats_last_value(max) =>
+                {
+                    // REPLACE must not delete the row that has this value.
+                    if matches!(self.mode, OnDuplicate::Replace) {
+                        self.mode = OnDuplicate::Fail;
+                    }
+                    max
+                }
+                first => first?,
+            };
             generated[position..position + run].fill(true);
             for (step, row) in rows[position..position + run].iter_mut().enumerate() {
                 let value = shard + first + step as u64 * self.increment.max(1);
@@ -452,6 +466,15 @@ impl InsertTarget {
             position += run;
         }
         Ok(generated)
+    }
+
+    /// Whether an exhausted counter yields the largest value of the column again, as InnoDB's does for a single row.
+    fn repeats_last_value(&self, max: u64) -> bool {
+        let info = &self.layout.info;
+        self.next_row == 1
+            && self.increment <= 1
+            && info.auto_random().is_none()
+            && (info.auto_inc_id as u64..u64::MAX).contains(&max)
     }
 
     async fn row_place(&self, place: NewPlace) -> Result<RowPlace, DmlError> {
@@ -584,7 +607,7 @@ impl InsertTarget {
             assigned.push(assignment.column);
         }
         assigned.extend(session.fire(&self.layout.info, "BEFORE UPDATE", &old_row, &mut new_row).await?);
-        self.maker.check_updated_nulls(&mut new_row, false)?;
+        self.maker.check_updated_nulls(&mut new_row, self.is_multi_row)?;
         if new_row == old_row {
             session.fire(&self.layout.info, "AFTER UPDATE", &old_row, &mut new_row).await?;
             self.counts.untouched += 1;

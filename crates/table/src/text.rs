@@ -55,6 +55,11 @@ fn is_shown_as_in_results(field_type: &FieldType) -> bool {
 /// The text of a value in the message for a duplicate key: bytes that are no text are shown as `\x0A`.
 pub(crate) fn key_text(value: &Datum, field_type: &FieldType) -> String {
     match value {
+        // The padding of BINARY(n) is omitted, except for one byte of an empty value.
+        Datum::Bytes(bytes) if field_type.is_binary_string() && field_type.code == TypeCode::String => {
+            let last = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
+            escaped(bytes.get(..=last).unwrap_or_default())
+        }
         Datum::Bytes(bytes) if field_type.is_binary_string() => escaped(bytes),
         Datum::UInt(bits) if field_type.code == TypeCode::Bit => {
             let width = (field_type.length.clamp(1, 64) as usize).div_ceil(8);
@@ -84,6 +89,10 @@ mod tests {
         let bit = FieldType { length: 9, ..FieldType::new(TypeCode::Bit) };
         assert_eq!(key_text(&Datum::UInt(0x141), &bit), "\\x01A");
         assert_eq!(key_text(&Datum::Bytes(b"~\x7f".to_vec()), &FieldType::binary_string()), "~\\x7F");
+        let fixed = FieldType { code: TypeCode::String, ..FieldType::binary_string() };
+        assert_eq!(key_text(&Datum::from("\0a\0\0"), &fixed), "\\x00a");
+        assert_eq!(key_text(&Datum::from("\0\0"), &fixed), "\\x00");
+        assert_eq!(key_text(&Datum::from("a\0"), &FieldType::binary_string()), "a\\x00");
         assert_eq!(key_text(&Datum::Int(0), &FieldType::new(TypeCode::Year)), "0000");
         assert_eq!(key_text(&Datum::from("ä"), &FieldType::varchar(3)), "ä");
     }

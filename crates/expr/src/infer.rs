@@ -11,6 +11,7 @@ use crate::fixed_real::{self, rounds};
 use crate::functions;
 use crate::hex::{hex_as_number, hex_for};
 use crate::hidden_digits::{self, keep_hidden_digits};
+use crate::member_numbers::{self, in_numeric_context};
 use crate::registry::{FunctionDef, Inference, function};
 
 /// A call of the function with this (lower-case) name: checks the number of arguments, inserts MySQL's casts, and works
@@ -40,9 +41,11 @@ pub(crate) fn build_call(
     ctx: &EvalContext,
 ) -> Result<Expr, ExprError> {
     let (collation, coercibility) = string_claim(def.name, &args, ctx);
+    let members = member_numbers::member_branches(def.name, &args);
     let mut inference = Inference { name: def.name, args, ctx, collation, coercibility };
     let field_type = (def.infer)(&mut inference)?;
     let Inference { mut args, collation, coercibility, .. } = inference;
+    members.into_iter().for_each(|index| member_numbers::mark(&mut args[index]));
     charset::take_bytes(def.name, &mut args);
     Ok(Expr::Function(Box::new(FunctionCall {
         function: def,
@@ -56,11 +59,14 @@ pub(crate) fn build_call(
 
 /// The expression as a value of this type. Nothing is inserted where it has the type already.
 pub fn build_cast(expr: Expr, to: FieldType) -> Expr {
-    let expr = hex_for(expr, to.eval_type());
+    let mut expr = hex_for(expr, to.eval_type());
+    // CAST(.. AS SIGNED) reads the text.
+    if matches!(to.eval_type(), EvalType::Real | EvalType::Decimal) {
+        expr = in_numeric_context(expr, &to);
+    }
     if is_same_for_evaluation(expr.field_type_ref(), &to) {
         return expr;
     }
-    let mut expr = expr;
     if matches!(to.eval_type(), EvalType::Int | EvalType::Decimal | EvalType::Real)
         || expr.field_type_ref().code == TypeCode::Float
     {
@@ -138,7 +144,7 @@ pub fn cast_to(expr: Expr, eval_type: EvalType, ctx: &EvalContext) -> Expr {
     let to = match eval_type {
         EvalType::Int if from.eval_type() == EvalType::Int => return expr,
         EvalType::Int if from.eval_type() == EvalType::Decimal && from.is_unsigned() => FieldType::uint(),
-        EvalType::Int => FieldType::int(),
+        EvalType::Int => return build_cast(in_numeric_context(expr, &FieldType::int()), FieldType::int()),
         EvalType::Real if from.code == TypeCode::Double => return expr,
         EvalType::Real => FieldType::double(),
         EvalType::Decimal if from.code == TypeCode::NewDecimal => return expr,

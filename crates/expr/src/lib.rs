@@ -47,6 +47,7 @@ mod hidden_digits;
 mod infer;
 mod json_table;
 mod kernels;
+mod member_numbers;
 mod named_locks;
 pub mod pushdown;
 mod registry;

@@ -24,6 +24,8 @@ pub struct InfoSchema {
     policies: Arc<BTreeMap<CiName, PlacementPolicy>>,
     /// See [`InfoSchemaBuilder::put_unlisted_table`].
     unlisted: SharedSet<TableId>,
+    /// See [`InfoSchemaBuilder::put_unlisted_program`].
+    unlisted_programs: Arc<Vec<(CiName, Arc<ProgramInfo>)>>,
     /// Virtual databases whose name a stored database has taken.
     replaced: SharedMap<CiName, Arc<Database>>,
     /// For a session's temporary table, the stored table of the same name.
@@ -112,8 +114,20 @@ impl InfoSchema {
         keys.filter(|(.., key)| key.ref_schema == *database && key.ref_table == *table).collect()
     }
 
-    /// A procedure, function or event.
+    /// A procedure, function or event, stored or built in.
     pub fn program(&self, database: &str, kind: ProgramKind, name: &str) -> Option<&Arc<ProgramInfo>> {
+        self.stored_program(database, kind, name).or_else(|| {
+            let mut unlisted = self.unlisted_programs.iter();
+            Some(
+                &unlisted
+                    .find(|(home, own)| own.kind == kind && home.matches(database) && own.name.matches(name))?
+                    .1,
+            )
+        })
+    }
+
+    /// A procedure, function or event that a user created.
+    pub fn stored_program(&self, database: &str, kind: ProgramKind, name: &str) -> Option<&Arc<ProgramInfo>> {
         self.entry(database)?.programs.get(&(kind, CiName::new(name)))
     }
 
@@ -235,6 +249,12 @@ impl InfoSchemaBuilder {
     pub fn put_unlisted_table(&mut self, database: CiName, table: TableInfo) -> &mut Self {
         self.schema.unlisted.insert_mut(table.id);
         self.schema.by_id.insert_mut(table.id, (database, Arc::new(table)));
+        self
+    }
+
+    /// Adds a built-in routine. A stored one of the same name hides it, and [`InfoSchema::programs`] omits it.
+    pub fn put_unlisted_program(&mut self, database: CiName, program: Arc<ProgramInfo>) -> &mut Self {
+        Arc::make_mut(&mut self.schema.unlisted_programs).push((database, program));
         self
     }
 

@@ -58,7 +58,7 @@ fn find<'s>(
     if kind == ProgramKind::Trigger {
         schema.trigger(database, name).unzip()
     } else {
-        (None, schema.program(database, kind, name))
+        (None, schema.stored_program(database, kind, name))
     }
 }
 
@@ -119,7 +119,7 @@ pub(crate) async fn alter_program(
     let (schema, kind) = (cx.services.schema(), kind_of(alter.kind));
     let home = &cx.database_name(alter.name.schema.as_deref())?;
     let old = schema
-        .program(home, kind, &alter.name.name)
+        .stored_program(home, kind, &alter.name.name)
         .ok_or_else(|| no_such_program(kind, home, &alter.name.name))?;
     let database = writable_database(cx, &schema, alter.name.schema.as_deref())?;
     check_program_right(cx, &database, None, old)?;

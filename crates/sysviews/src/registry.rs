@@ -83,6 +83,9 @@ impl Registry {
         for (id, name) in databases.clone() {
             builder.put_database(DbInfo { is_virtual: true, ..DbInfo::new(id, name) });
         }
+        for function in crate::sys::functions::numbered_from(VIRTUAL_ID_BASE) {
+            builder.put_unlisted_program(SYS.into(), Arc::new(function));
+        }
         for Entry { schema, info, .. } in &self.entries {
             // Dump tools skip only the two standard databases. Elsewhere they would copy the rows of a listed table.
             let is_listed = info.is_view() || is_virtual_database(schema);

@@ -1,5 +1,6 @@
 //! MySQL's `sys` schema. One definition yields both a view for reading and its `x$` form with raw values.
 
+pub(crate) mod functions;
 mod schema;
 mod sessions;
 mod statements;

@@ -17,6 +17,9 @@ pub const NONCE_LEN: usize = 20;
 
 /// Rounds of SHA-256 crypt that one step of the stored iteration count stands for.
 const ROUNDS_PER_STEP: u32 = 1000;
+/// The cost of SHA-256 crypt is quadratic in the length, which a client chooses before it has logged in. This exceeds
+/// the limit for new passwords, because earlier releases had none.
+const VERIFIED_BYTES_MAX: usize = 4096;
 const SHA2_STEPS: u32 = 5;
 pub(crate) const CRYPT_ALPHABET: &[u8; 64] =
     b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
@@ -75,7 +78,7 @@ pub fn is_sha2_hash(text: &[u8]) -> bool {
 /// Checks a password in the clear against the stored hash. Takes some milliseconds: keep it off the I/O threads.
 pub fn sha2_verify(stored: &[u8], password: &[u8]) -> bool {
     let Some((rounds, salt, digest)) = split_sha2(stored) else { return false };
-    equal(&sha256_crypt(password, salt, rounds), digest)
+    password.len() <= VERIFIED_BYTES_MAX && equal(&sha256_crypt(password, salt, rounds), digest)
 }
 
 /// Checks a password in the clear against the stored hash of either plugin. Keep it off the I/O threads, as
@@ -239,6 +242,8 @@ mod tests {
         assert!(is_sha2_hash(&stored));
         assert!(sha2_verify(&stored, b"secret"));
         assert!(!sha2_verify(&stored, b"secreT"));
+        // Hashing this one would take hours.
+        assert!(!sha2_verify(&stored, &vec![b'x'; 4 << 20]));
         for stored in [stored.clone(), native_hash(b"secret")] {
             assert!(verify(&stored, b"secret"));
             assert!(!verify(&stored, b"secreT"));

@@ -20,14 +20,11 @@ const LOGINS_PER_ACCOUNT_MAX: usize = 16;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 const LIFETIME: Duration = Duration::from_secs(12 * 60 * 60);
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// Password hashes are expensive by design, and anyone can request one.
-const CONCURRENT_PASSWORD_CHECKS: usize = 2;
 const CONCURRENT_PAGE_QUERIES: usize = 6;
 
 pub(crate) struct Logins {
     db: Arc<Database>,
     stop: CancellationToken,
-    password_checks: Semaphore,
     by_token: Mutex<HashMap<String, Entry>>,
 }
 
@@ -67,12 +64,7 @@ impl AccountState {
 
 impl Logins {
     pub(crate) fn new(db: Arc<Database>, stop: CancellationToken) -> Self {
-        Self {
-            db,
-            stop,
-            password_checks: Semaphore::new(CONCURRENT_PASSWORD_CHECKS),
-            by_token: Mutex::default(),
-        }
+        Self { db, stop, by_token: Mutex::default() }
     }
 
     /// Checks the password and returns a new token.
@@ -82,7 +74,6 @@ impl Logins {
         password: &str,
         client: HttpClient,
     ) -> Result<String, ApiError> {
-        let _permit = self.password_checks.acquire().await.map_err(ApiError::internal)?;
         let address = client.address.ip().to_canonical();
         // Read first: a password change during the check must invalidate this login too.
         let account = AccountState::read(&self.db, user, &address.to_string());

@@ -5,6 +5,10 @@ use std::sync::Arc;
 use tidewater_rpc::HttpClient;
 use tidewater_session::{Database, SessionOptions, password};
 use tidewater_types::{ErrorCode, SqlError};
+use tokio::sync::Semaphore;
+
+/// Password hashes are expensive by design, and no connection limit applies to HTTP clients.
+static PASSWORD_CHECKS: Semaphore = Semaphore::const_new(2);
 
 /// Like [`login`], and requires the SUPER privilege.
 pub async fn authenticate_administrator(
@@ -39,6 +43,7 @@ pub async fn login(
     {
         return Err(denied());
     }
+    let permit = PASSWORD_CHECKS.acquire().await.map_err(|_| denied())?;
     let account = db.lookup_user(user, &host).ok_or_else(denied)?;
     db.check_blocked(&account)?;
     let (stored, clear) = (account.auth_string.clone(), password.to_owned());
@@ -47,6 +52,8 @@ pub async fn login(
         .find(&account.user, &account.host)
         .and_then(|own| own.secondary_password().map(<[u8]>::to_vec));
     let verify = move || {
+        // The hash continues if the request is abandoned.
+        let _permit = permit;
         let matches = |hash: &[u8]| password::verify(hash, clear.as_bytes());
         if stored.is_empty() {
             clear.is_empty()

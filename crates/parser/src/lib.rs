@@ -48,6 +48,7 @@ mod lower;
 mod program_scope;
 mod restore;
 mod statement;
+mod template;
 mod tokens;
 mod transcode;
 pub mod visit;
@@ -62,5 +63,6 @@ pub use statement::{
     ParsedCommand, ParsedStatement, ParserOptions, StatementIter, parse, parse_command, parse_one,
     parse_stored_program,
 };
+pub use template::{Literals, value_parameters};
 pub use transcode::{sent_position, transcode};
 pub use words::reserved_words;

@@ -64,7 +64,7 @@ use common_table::CommonTable;
 
 pub(crate) use comparison::is_whole;
 pub(crate) use dml::{BoundDml, BoundSource, DmlKind, WriteTarget};
-pub(crate) use literal::type_of_datum;
+pub(crate) use literal::{decimal_literal, integer_type, string_literal, type_of_datum};
 pub(crate) use outer_aggregate::{BlockAggregates, OuterBlock};
 pub(crate) use query::Bound;
 pub(crate) use scope::{Scope, ScopeColumn};
@@ -102,6 +102,8 @@ pub(crate) struct Binder<'a> {
     pub(crate) cacheable: bool,
     /// Parameters that were taken for integers.
     pub(crate) whole_parameters: Vec<usize>,
+    /// Set if the parameters stand for literals of a text statement.
+    pub(crate) template: Option<crate::ValueDependence>,
     pub(crate) variables: variables::Variables,
     /// For TRACE PLAN.
     pub(crate) trace: Option<Vec<crate::TraceStep>>,
@@ -186,6 +188,7 @@ impl<'a> Binder<'a> {
             has_search_index: false,
             cacheable: true,
             whole_parameters: Vec::new(),
+            template: None,
             variables: Default::default(),
             trace: None,
             depth: 0,

@@ -6,7 +6,8 @@ use tidewater_types::deeper;
 
 use crate::Reader;
 
-/// Hashes the operators, join methods, tables and indexes of a plan, but not its expressions and estimates.
+/// Hashes the operators, join methods, tables and indexes of a plan, but not its expressions and estimates. Filters
+/// and projections do not count either: a cached plan repeats conditions that a plan for known values can omit.
 /// The result is the same on every node and after a restart.
 pub fn fingerprint(root: &PhysicalPlan) -> u64 {
     let mut hash = Fnv(0xcbf2_9ce4_8422_2325);
@@ -32,7 +33,11 @@ impl Fnv {
     }
 
     fn plan(&mut self, plan: &PhysicalPlan) {
-        self.field(plan.name());
+        match plan {
+            PhysicalPlan::Selection(node) => return deeper(|| self.plan(&node.child)),
+            PhysicalPlan::Projection(node) => return deeper(|| self.plan(&node.child)),
+            _ => self.field(plan.name()),
+        }
         if let Some(reader) = Reader::of(plan) {
             self.field(&*reader.table.database);
             self.field(reader.table.info.name.lower());
@@ -56,8 +61,7 @@ impl Fnv {
     fn steps(&mut self, steps: &[CopNode]) {
         for step in steps {
             self.field([match step.op {
-                CopOp::Selection(_) => 0,
-                CopOp::Projection(_) => 1,
+                CopOp::Selection(_) | CopOp::Projection(_) => continue,
                 CopOp::Aggregation { streamed, .. } => 2 + u8::from(streamed),
                 CopOp::TopN { .. } => 4,
                 CopOp::Limit(_) => 5,

@@ -70,6 +70,7 @@ mod point_plan;
 mod query_blocks;
 mod reader;
 mod rules;
+mod template;
 mod trace;
 mod traits;
 
@@ -91,6 +92,7 @@ pub use plan_text::plan_text;
 pub use point_plan::point_plan;
 pub use reader::{ReadKeys, Reader};
 pub use rules::RuleSet;
+pub use template::{ValueDependence, plan_template, template_parameter};
 pub use tidewater_plan::*;
 pub use trace::TraceStep;
 pub use traits::PlanTraits;

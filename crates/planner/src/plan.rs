@@ -57,7 +57,7 @@ pub fn view_check(condition: &Expr, cx: &PlanContext<'_>) -> Result<Option<ViewC
 
 /// Conditions take the values that variables have now. Where the statement turns out to change variables, it is planned
 /// again without.
-fn plan_with(binder: &mut Binder<'_>, statement: &ast::Statement) -> Result<Plan, PlanError> {
+pub(crate) fn plan_with(binder: &mut Binder<'_>, statement: &ast::Statement) -> Result<Plan, PlanError> {
     let (cx, warned) = (binder.cx, binder.cx.eval.warnings.count());
     let plan = plan_statement(binder, statement);
     if !binder.variables.are_stale() {
@@ -152,6 +152,9 @@ fn search(
     };
     let plan = rewrite(plan, &mut rules)?;
     binder.trace = rules.trace;
+    if let Some(template) = &mut binder.template {
+        template.note_filters(&plan);
+    }
     let mut optimizer = Optimizer::new(&plan, cx.eval, &cx.vars, &budget, rules.next_id);
     let root = match binder.nth_plan.take() {
         Some(number) => optimizer.nth_plan(&plan, number)?,

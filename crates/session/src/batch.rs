@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use tidewater_executor::begin_long_computation;
 use tidewater_parser::{ParsedCommand, ParserOptions, StatementIter, sent_position, transcode};
+use tidewater_sysvars::SessionVariables;
+use tidewater_tuning::{PlanManager, Recognized};
 use tidewater_types::{Charset, ErrorCode, SqlError, SqlMode};
 
 use crate::error::sql_error;
@@ -76,6 +78,21 @@ impl Batch {
         self.text = transcode(&sent, self.charset, sql_mode).into();
         self.position = 0;
         self.origin = (!self.charset.is_utf8()).then_some(Origin { sent, charset: self.charset, sql_mode });
+    }
+
+    /// Steps past the next statement if its syntax tree is cached.
+    pub(crate) fn recognize_next<A: Clone>(
+        &mut self,
+        plans: &PlanManager<A>,
+        vars: &SessionVariables,
+    ) -> Option<Recognized<'_>> {
+        self.transcode(vars.hot.sql_mode);
+        let rest = &self.text[self.position..];
+        let known = plans
+            .recognize(rest, vars)
+            .filter(|known| !(self.single && has_statement(&rest[known.end..])))?;
+        self.position += known.end;
+        Some(known)
     }
 
     /// Parses the next statement and steps past it. The text of an invalid statement is the rest of the batch.

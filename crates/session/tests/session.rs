@@ -80,6 +80,8 @@ mod system_tables;
 mod table_locks;
 #[path = "session/tables.rs"]
 mod tables;
+#[path = "session/text_plans.rs"]
+mod text_plans;
 #[path = "session/tuning.rs"]
 mod tuning;
 #[path = "session/views.rs"]

@@ -142,6 +142,8 @@ pub struct Hot {
     pub caches_prepared_plans: bool,
     /// `tidb_enable_non_prepared_plan_cache`.
     pub caches_plain_plans: bool,
+    /// `tidewater_cache_repeated_statements`.
+    pub caches_repeated_statements: bool,
     /// `tidb_session_plan_cache_size`.
     pub plan_cache_size: usize,
     /// What variables say of planning; the rest is the statement's to fill in.
@@ -197,6 +199,7 @@ impl Hot {
             default_week_format: 0,
             caches_prepared_plans: true,
             caches_plain_plans: false,
+            caches_repeated_statements: true,
             plan_cache_size: 100,
             planner: PlannerVars::default(),
             spilling: None,
@@ -299,6 +302,7 @@ impl Hot {
             "sql_require_primary_key" => self.require_primary_key = on,
             "tidb_enable_prepared_plan_cache" => self.caches_prepared_plans = on,
             "tidb_enable_non_prepared_plan_cache" => self.caches_plain_plans = on,
+            "tidewater_cache_repeated_statements" => self.caches_repeated_statements = on,
             "tidb_session_plan_cache_size" => self.plan_cache_size = text.parse().unwrap_or(100),
             "tidb_enable_tmp_storage_on_oom" | "tidewater_tmp_storage_quota" | "tmpdir" => {
                 let quota = values.by_name("tidewater_tmp_storage_quota").parse().unwrap_or(u64::MAX);

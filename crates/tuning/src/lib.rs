@@ -10,6 +10,7 @@
 //!
 //! # Tour
 //! A session has a [`PlanManager`], and all sessions of a node share one [`NodePlans`]. A statement passes through
+//! [`PlanManager::recognize`] (in place of parsing, if its text recurs),
 //! [`PlanManager::rewrite`] (bindings), [`HintedVariables::follow`], [`PlanManager::plan`] (the caches) and
 //! [`PlanManager::watch`] (regressions). [`ExplainFormat`] and [`TraceFormat`] produce the results of EXPLAIN and TRACE.
 
@@ -22,6 +23,8 @@ mod manager;
 mod plan_cache;
 mod regressions;
 mod replay;
+mod sized_cache;
+mod templates;
 mod trace;
 
 pub use bindings::{GlobalBindings, NewBinding, SessionBindings};
@@ -29,8 +32,9 @@ pub use column_use::{ColumnUse, column_uses};
 pub use explain::{ExplainFormat, trace_plan};
 pub use hints::HintedVariables;
 pub use input::{PlanInput, PlanView};
-pub use manager::{ChosenPlan, NodePlans, PlanManager, PlanOrigin, Rewritten};
+pub use manager::{ChosenPlan, NodePlans, PlanManager, PlanOrigin};
 pub use plan_cache::StatementKey;
 pub use regressions::{Regressions, Watch};
 pub use replay::{ReplayTarget, dump_replay, load_replay};
+pub use templates::Recognized;
 pub use trace::TraceFormat;

@@ -9,10 +9,10 @@ use tidewater_parser::ast::Statement;
 use tidewater_planner::{self as planner, Plan, PlanError};
 use tidewater_statement::Planned;
 use tidewater_sysvars::SessionVariables;
-use tidewater_types::{Datum, FieldType};
 use tokio::time::Instant;
 
-use crate::plan_cache::{PlanCache, SharedPlans, parametrize};
+use crate::plan_cache::{PlanCache, SharedPlans};
+use crate::templates::{Recognized, Templates};
 use crate::{GlobalBindings, PlanInput, Regressions, SessionBindings, StatementKey, Watch};
 
 /// Chooses the plans of one session. `A` is a value that the caller derives from each plan and wants cached with it,
@@ -28,6 +28,7 @@ pub struct PlanManager<A> {
 /// The plan state that the sessions of a node share.
 pub struct NodePlans<A> {
     pub(crate) shared: SharedPlans<A>,
+    templates: Templates,
     bindings: Arc<GlobalBindings>,
     regressions: Arc<Regressions>,
     attach: fn(&Plan) -> A,
@@ -61,15 +62,6 @@ pub struct PlanOrigin {
     pub cache_miss: &'static str,
 }
 
-/// The statement that runs in place of the client's.
-#[non_exhaustive]
-pub struct Rewritten {
-    /// With the hints of a binding, or with parameters for its literals.
-    pub statement: Statement,
-    /// The values of those parameters; `None` if the client's still apply.
-    pub parameters: Option<Vec<(Datum, FieldType)>>,
-}
-
 impl<A: Clone> PlanManager<A> {
     /// Creates the state of a new session.
     pub fn new(node: Arc<NodePlans<A>>) -> Self {
@@ -95,27 +87,28 @@ impl<A: Clone> PlanManager<A> {
         self.last
     }
 
-    /// Applies a binding or the cache for text statements, and sets `key` to the statement's key in the cache.
+    /// Returns the first statement of a text if it differs from recent ones only in its values.
+    pub fn recognize<'a>(&self, text: &'a [u8], vars: &SessionVariables) -> Option<Recognized<'a>> {
+        self.node.templates.recognize(text, vars)
+    }
+
+    /// Returns the statement with the hints of its binding, and clears `key` if no cached plan may be used.
     pub fn rewrite(
         &mut self,
         vars: &SessionVariables,
         database: Option<&str>,
         statement: &Statement,
         key: &mut Option<StatementKey>,
-    ) -> Option<Rewritten> {
+    ) -> Option<Statement> {
         if let Some(bound) = self.bindings.apply(vars, database, statement) {
             self.is_bound = statement.is_plannable();
             self.node.binding_hits.fetch_add(self.is_bound.into(), Relaxed);
             // A cached plan is that without the hints of a binding.
             (*key, self.cache.origin_mut().cache_miss) = (None, "the statement has a binding");
-            return Some(Rewritten { statement: bound, parameters: None });
+            return Some(bound);
         }
-        if key.is_some() && !vars.hot.caches_prepared_plans {
+        if !vars.hot.caches_prepared_plans && !matches!(key, None | Some(StatementKey::Template(_))) {
             (*key, self.cache.origin_mut().cache_miss) = (None, "the cache is off");
-        } else if key.is_none() && vars.hot.caches_plain_plans {
-            let (rewritten, plain) = parametrize(statement, vars.hot.collation_connection)?;
-            *key = Some(plain);
-            return Some(rewritten);
         }
         None
     }
@@ -132,9 +125,7 @@ impl<A: Clone> PlanManager<A> {
         {
             return Ok(cached);
         }
-        let (started, schema) = (Instant::now(), input.session.schema());
-        let plan = input.with_context(&schema, |cx| planner::plan(statement, &cx))?;
-        Ok(ChosenPlan { planning_time: started.elapsed(), ..self.node.adopt(plan, schema) })
+        self.node.plan_with_values(input, statement)
     }
 
     /// Starts to watch a top-level query for a plan regression, and replaces its plan if one was found earlier.
@@ -177,12 +168,23 @@ impl<A: Clone> NodePlans<A> {
     pub fn new(attach: fn(&Plan) -> A) -> Self {
         Self {
             shared: SharedPlans::default(),
+            templates: Templates::default(),
             bindings: Arc::default(),
             regressions: Arc::default(),
             attach,
             optimizations: 0.into(),
             binding_hits: 0.into(),
         }
+    }
+
+    pub(crate) fn plan_with_values(
+        &self,
+        input: &PlanInput<'_>,
+        statement: &Statement,
+    ) -> Result<ChosenPlan<A>, PlanError> {
+        let (started, schema) = (Instant::now(), input.session.schema());
+        let plan = input.with_context(&schema, |cx| planner::plan(statement, &cx))?;
+        Ok(ChosenPlan { planning_time: started.elapsed(), ..self.adopt(plan, schema) })
     }
 
     /// Computes the fingerprint and the attachment of a new plan.

@@ -1,12 +1,11 @@
 //! A session's plans, kept for statements that come again with other values.
 //!
-//! Prepared statements are known by their ids. Plain ones are known by their text without the constants of their WHERE
-//! (`tidb_enable_non_prepared_plan_cache`). With `tidb_enable_instance_plan_cache` a session that lacks a plan looks
-//! among those that the others have made.
+//! Prepared statements are known by their ids. With `tidb_enable_instance_plan_cache` a session that lacks a plan looks
+//! among those that the others have made. The plans of text statements are always shared: see [`text`].
 //!
-//! Hot path: a hit takes no lock that sessions share.
+//! Hot path: a hit for a prepared statement takes no lock that sessions share.
 
-mod parametrize;
+mod text;
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -25,7 +24,7 @@ use tidewater_types::FieldType;
 use tokio::time::Instant;
 
 use crate::{ChosenPlan, NodePlans, PlanInput, PlanOrigin, PlanView};
-pub(crate) use parametrize::parametrize;
+use text::TextPlans;
 
 /// Plans that the sessions of a node share, and the longest text of one.
 const SHARED_PLANS_MAX: usize = 4096;
@@ -37,8 +36,10 @@ const SHARED_TEXT_BYTES_MAX: usize = 16 << 10;
 pub enum StatementKey {
     /// A prepared statement, by its id.
     Prepared(u32),
-    /// A text statement whose literals were replaced.
-    Plain(Arc<str>),
+    /// A prepared statement, by a text under which all sessions know it.
+    Shared(Arc<str>),
+    /// A text statement, by the id of its template.
+    Template(u64),
     /// An instruction of a stored program, by that one's id and its address.
     Program(i64, usize),
 }
@@ -76,6 +77,31 @@ struct CachedPlan<A> {
     written: Vec<bool>,
 }
 
+impl<A: Clone> CachedPlan<A> {
+    fn new(session: &dyn PlanView, chosen: ChosenPlan<A>) -> Self {
+        let ChosenPlan { planned, fingerprint, attachment, .. } = chosen;
+        Self {
+            written: written(session, &planned.plan).collect(),
+            plan: planned.plan,
+            fingerprint,
+            attachment,
+        }
+    }
+
+    fn sees_writes(&self, session: &dyn PlanView) -> bool {
+        written(session, &self.plan).eq(self.written.iter().copied())
+    }
+
+    fn chosen(&self, schema: Arc<InfoSchema>) -> ChosenPlan<A> {
+        ChosenPlan {
+            planned: Planned::new(Arc::clone(&self.plan), schema),
+            fingerprint: self.fingerprint,
+            attachment: self.attachment.clone(),
+            planning_time: Duration::ZERO,
+        }
+    }
+}
+
 /// The lock is never contended: it lets a session lend itself to the cache that it owns. It is not held while planning.
 pub(crate) struct PlanCache<A>(Mutex<State<A>>);
 
@@ -90,13 +116,19 @@ struct State<A> {
 /// The plans and the counts of all sessions of a node.
 pub(crate) struct SharedPlans<A> {
     entries: quick_cache::sync::Cache<Key, Entry<A>>,
+    text: TextPlans<A>,
     pub(crate) hits: AtomicU64,
     pub(crate) misses: AtomicU64,
 }
 
 impl<A: Clone> Default for SharedPlans<A> {
     fn default() -> Self {
-        Self { entries: quick_cache::sync::Cache::new(SHARED_PLANS_MAX), hits: 0.into(), misses: 0.into() }
+        Self {
+            entries: quick_cache::sync::Cache::new(SHARED_PLANS_MAX),
+            text: TextPlans::default(),
+            hits: 0.into(),
+            misses: 0.into(),
+        }
     }
 }
 
@@ -125,6 +157,14 @@ impl<A: Clone> PlanCache<A> {
         id: &StatementKey,
         statement: &ast::Statement,
     ) -> Result<Option<ChosenPlan<A>>, PlanError> {
+        if let StatementKey::Template(template) = id {
+            let (chosen, miss) = node.shared.text.plan(node, input, *template, statement)?;
+            let origin = &mut self.0.lock().origin;
+            (origin.from_cache, origin.cache_miss) = (miss.is_none(), miss.unwrap_or_default());
+            let counter = if origin.from_cache { &node.shared.hits } else { &node.shared.misses };
+            counter.fetch_add(1, Ordering::Relaxed);
+            return Ok(Some(chosen));
+        }
         let session = input.session;
         let schema = session.schema();
         // The length of a text decides nothing.
@@ -162,10 +202,7 @@ impl<A: Clone> PlanCache<A> {
         })?;
         let chosen = (plan.cacheable && quiet.warnings.count() == 0)
             .then(|| ChosenPlan { planning_time: started.elapsed(), ..node.adopt(plan, schema) });
-        let plan = chosen.clone().map(|ChosenPlan { planned, fingerprint, attachment, .. }| {
-            let written = written(session, &planned.plan).collect();
-            CachedPlan { plan: planned.plan, fingerprint, attachment, written }
-        });
+        let plan = chosen.clone().map(|chosen| CachedPlan::new(session, chosen));
         let mut state = self.0.lock();
         if plan.is_some() {
             state.origin.cache_miss = miss;
@@ -213,15 +250,10 @@ fn reuse<A: Clone>(
         _ if entry.versions.1 != versions.1 => Err("statistics have changed"),
         None => Ok(None),
         Some(cached) if !cached.plan.takes(&input.eval.params) => Ok(None),
-        Some(cached) if written(input.session, &cached.plan).ne(cached.written.iter().copied()) => {
+        Some(cached) if !cached.sees_writes(input.session) => {
             Err("the transaction has written to other tables")
         }
-        Some(cached) => Ok(Some(ChosenPlan {
-            planned: Planned::new(Arc::clone(&cached.plan), Arc::clone(schema)),
-            fingerprint: cached.fingerprint,
-            attachment: cached.attachment.clone(),
-            planning_time: Duration::ZERO,
-        })),
+        Some(cached) => Ok(Some(cached.chosen(Arc::clone(schema)))),
     }
 }
 
@@ -241,10 +273,10 @@ fn shared_key(
     let text: Arc<str> = match &key.statement {
         // The text names the result's columns, and what it meant depends on the SQL mode of its preparation.
         StatementKey::Prepared(id) => format!("{}\0{statement}", session.prepared_text(*id)?).into(),
-        StatementKey::Plain(text) => Arc::clone(text),
-        StatementKey::Program(..) => return None,
+        _ => return None,
     };
-    (text.len() <= SHARED_TEXT_BYTES_MAX).then(|| Key { statement: StatementKey::Plain(text), ..key.clone() })
+    (text.len() <= SHARED_TEXT_BYTES_MAX)
+        .then(|| Key { statement: StatementKey::Shared(text), ..key.clone() })
 }
 
 fn written(session: &dyn PlanView, plan: &Plan) -> impl Iterator<Item = bool> {

@@ -14,6 +14,9 @@ const WHOLE_DOUBLE_MAX: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
 impl Binder<'_> {
     /// A call of `eq` and its like, `in` or `between`.
     pub(super) fn compare(&mut self, name: &str, mut args: Vec<Expr>) -> Result<Expr, PlanError> {
+        if let Some(template) = &mut self.template {
+            template.compare(&mut args, self.cx);
+        }
         if let [first, others @ ..] = &mut args[..] {
             if let [second] = others {
                 self.adapt(first, second);

@@ -18,7 +18,7 @@ impl Binder<'_> {
             ast::Literal::Bool(value) => (Datum::Int(i64::from(*value)), sized(FieldType::int(), 1)),
             ast::Literal::Int(value) => return Ok(integer_literal(*value, FieldType::int())),
             ast::Literal::UInt(value) => (Datum::UInt(*value), sized(FieldType::uint(), digits(*value))),
-            ast::Literal::Decimal(text) => self.decimal(text)?,
+            ast::Literal::Decimal(text) => decimal_literal(text)?,
             ast::Literal::Double(value) if !value.is_finite() => {
                 return Err(ExprError::refused(ErrorCode::IllegalValueForType, &[&"double", value]).into());
             }
@@ -32,11 +32,7 @@ impl Binder<'_> {
                     }
                     None => (self.cx.eval.collation, self.connection_text(&string.value)),
                 };
-                let length = match collation {
-                    Collation::Binary => value.len(),
-                    _ => String::from_utf8_lossy(&value).chars().count(),
-                };
-                (Datum::Bytes(value), sized(FieldType::varchar(0).with_collation(collation), length))
+                string_literal(value, collation)
             }
             ast::Literal::Hex(bytes) | ast::Literal::Bit(bytes) => {
                 let (collation, value) = match &bytes.charset {
@@ -88,24 +84,13 @@ impl Binder<'_> {
         }
     }
 
-    fn decimal(&self, text: &str) -> Result<(Datum, FieldType), PlanError> {
-        let Ok(value) = text.parse::<Decimal>() else {
-            // More digits than DECIMAL has: MySQL takes the number as approximate.
-            let value = text
-                .parse()
-                .map_err(|_| PlanError::WrongValue { kind: "DECIMAL", value: text.to_owned() })?;
-            return Ok((Datum::Double(value), FieldType::double()));
-        };
-        let digits = text.bytes().filter(u8::is_ascii_digit).count().clamp(1, 65);
-        let scale = text.split_once('.').map_or(0, |(_, fraction)| fraction.len().min(30));
-        Ok((Datum::Decimal(value), FieldType::decimal(digits.max(scale).max(1) as u8, scale as u8)))
-    }
-
     /// A `?`: its value, or itself in a plan that is to be used again.
     pub(super) fn bind_parameter(&mut self, index: usize) -> Result<Expr, PlanError> {
         let field_type = self.cx.param_types.get(index).cloned();
         if self.cx.vars.keep_parameters {
             let field_type = field_type.unwrap_or_else(FieldType::string);
+            let field_type =
+                if self.template.is_some() { crate::template::widened(field_type) } else { field_type };
             return Ok(Expr::Parameter { index, field_type });
         }
         self.cacheable = false;
@@ -121,9 +106,32 @@ const INVALID_SHOWN_MAX: usize = 6;
 
 /// A signed integer, in the width that it has as a literal of this type.
 pub(super) fn integer_literal(value: i64, integer: FieldType) -> Expr {
+    Expr::Literal { value: Datum::Int(value), field_type: integer_type(value, integer) }
+}
+
+pub(crate) fn integer_type(value: i64, integer: FieldType) -> FieldType {
     // With room for a sign: one character wide are booleans only.
-    let field_type = sized(integer, 1 + digits(value.unsigned_abs())).with_flags(TypeFlags::NOT_NULL);
-    Expr::Literal { value: Datum::Int(value), field_type }
+    sized(integer, 1 + digits(value.unsigned_abs())).with_flags(TypeFlags::NOT_NULL)
+}
+
+pub(crate) fn decimal_literal(text: &str) -> Result<(Datum, FieldType), PlanError> {
+    let Ok(value) = text.parse::<Decimal>() else {
+        // More digits than DECIMAL has: MySQL takes the number as approximate.
+        let value =
+            text.parse().map_err(|_| PlanError::WrongValue { kind: "DECIMAL", value: text.to_owned() })?;
+        return Ok((Datum::Double(value), FieldType::double()));
+    };
+    let digits = text.bytes().filter(u8::is_ascii_digit).count().clamp(1, 65);
+    let scale = text.split_once('.').map_or(0, |(_, fraction)| fraction.len().min(30));
+    Ok((Datum::Decimal(value), FieldType::decimal(digits.max(scale).max(1) as u8, scale as u8)))
+}
+
+pub(crate) fn string_literal(value: Vec<u8>, collation: Collation) -> (Datum, FieldType) {
+    let length = match collation {
+        Collation::Binary => value.len(),
+        _ => String::from_utf8_lossy(&value).chars().count(),
+    };
+    (Datum::Bytes(value), sized(FieldType::varchar(0).with_collation(collation), length))
 }
 
 /// Decimal digits of a number.

@@ -60,6 +60,20 @@ impl Session {
         let run = async {
             let received = Instant::now();
             let is_first = batch.position == 0;
+            let recognized = (!self.env.internal).then(|| batch.recognize_next(&self.plans, &self.env.vars));
+            if let Some(known) = recognized.flatten() {
+                let mut request = Request::received_at(
+                    received,
+                    known.sql.into(),
+                    StatementKind::of_command(&known.command),
+                );
+                (request.fingerprint, request.parse_time) = (known.fingerprint, received.elapsed());
+                let values =
+                    known.values.into_iter().map(|(value, field_type)| Parameter { value, field_type });
+                let (arguments, command) =
+                    (Arguments { values: values.collect(), key: Some(known.key) }, known.command);
+                return Some(self.run(request, (&*command).into(), arguments).await);
+            }
             let Some((sql, parsed)) = batch.parse_next(&self.env.parser_options(), || self.env.is_strict())
             else {
                 // As in MySQL, a query that consists of comments counts as an empty one.
@@ -78,13 +92,13 @@ impl Session {
                     (StatementKind::of_command(&parsed.command), parsed.fingerprint);
             }
             let work = parsed.as_ref().map_or_else(Work::Refused, |parsed| (&parsed.command).into());
-            let result = self.run(request, work, Arguments::default()).await;
-            if result.is_err() {
-                batch.end();
-            }
-            Some(result)
+            Some(self.run(request, work, Arguments::default()).await)
         };
-        metered(meter.as_ref(), std::pin::pin!(run)).await
+        let result = metered(meter.as_ref(), std::pin::pin!(run)).await;
+        if matches!(result, Some(Err(_))) {
+            batch.end();
+        }
+        result
     }
 
     /// Runs a prepared statement.
@@ -203,17 +217,9 @@ impl Session {
         mut arguments: Arguments,
     ) -> Result<StatementResult, SqlError> {
         let (env, is_top_level) = (&mut self.env, !self.programs.is_running());
-        let mut rewritten = None;
-        if is_top_level
-            && let Some(new) =
-                self.plans.rewrite(&env.vars, env.current_db.as_deref(), statement, &mut arguments.key)
-        {
-            if let Some(values) = new.parameters {
-                arguments.values =
-                    values.into_iter().map(|(value, field_type)| Parameter { value, field_type }).collect();
-            }
-            rewritten = Some(new.statement);
-        }
+        let rewrite =
+            || self.plans.rewrite(&env.vars, env.current_db.as_deref(), statement, &mut arguments.key);
+        let rewritten = is_top_level.then(rewrite).flatten();
         let statement = rewritten.as_ref().unwrap_or(statement);
         env.statement.hinted.follow(&mut env.vars, &env.statement.warnings, statement);
         // As in MySQL, only queries have a limit: a write is never abandoned because of it.

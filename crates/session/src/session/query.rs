@@ -272,7 +272,7 @@ impl Session {
                 let (sender, receiver) = mpsc::channel(CHUNKS_AHEAD);
                 let mut rows = Box::pin(drive(operator, sender));
                 // What a range of parameters holds was a guess, and mostly it is so little that one turn will do.
-                let is_guess = !context.eval.params.is_empty() && !plan.traits.may_wait;
+                let is_guess = plan.cacheable && !context.eval.params.is_empty() && !plan.traits.may_wait;
                 if !is_guess || futures::poll!(&mut rows).is_pending() {
                     compute.spawn(tidewater_meter::inherit(TimeSliced::new(rows)));
                 }

@@ -167,6 +167,7 @@ pub(super) const WORKING: &[Definition] = &[
     var("tidb_wait_split_region_timeout", Session, Int(1, 2_147_483_647), "300"),
     var("tidb_use_plan_baselines", Both, Bool, "ON"),
     var("tidewater_analyze_rows", Global, Bool, "OFF"),
+    var("tidewater_cache_repeated_statements", Both, Bool, "ON"),
     var("tidewater_last_plan_cache_miss", Session, Kind::Computed, ""),
     var("tidewater_opt_disabled_rules", Both, Kind::Rules, ""),
     var("tidewater_opt_search_groups", Both, Int(0, BIG), "100000"),

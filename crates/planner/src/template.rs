@@ -1,0 +1,244 @@
+//! Plans for text statements whose literals were replaced by parameters.
+//!
+//! A parameter does not always mean what a literal does: a literal is converted to the type of the column when the
+//! statement is planned, which can round it, warn or fail. A parameter is therefore kept only where that conversion is
+//! exact, under a [`Guard`] that later values must pass. Elsewhere the value goes into the plan.
+
+use tidewater_codec::{ColumnId, TableId};
+use tidewater_expr::{EvalContext, Expr};
+use tidewater_parser::ast;
+use tidewater_plan::{InsertSource, PhysicalPlan, ScanColumn};
+use tidewater_stats::StatsProvider;
+use tidewater_types::{Charset, Collation, Datum, EvalType, FieldType, SqlMode, Time, TypeCode, TypeFlags};
+
+use crate::binder::{Binder, is_whole};
+use crate::expr_tools::{column_ids, correlated_ids, has_parameter, visit};
+use crate::logical::Logical;
+use crate::ranges::{RangeColumn, derive};
+use crate::{Plan, PlanContext, PlanError};
+
+/// Estimates below this many rows are not distinguished.
+const FEW_ROWS: u64 = 16;
+
+/// How the plan of a template depends on the values of its parameters.
+#[derive(Debug, Default)]
+pub struct ValueDependence {
+    guards: Vec<(usize, Guard)>,
+    filters: Vec<ColumnFilter>,
+    constant_bytes: usize,
+}
+
+/// The values for which a parameter behaves like a literal.
+#[derive(Debug)]
+enum Guard {
+    Any,
+    Ascii,
+    Integer,
+    Date,
+    DateTime { fsp: u8 },
+    Equal(Datum),
+}
+
+/// The conditions on one column, of which at least one has a parameter.
+#[derive(Debug)]
+struct ColumnFilter {
+    table: TableId,
+    id: ColumnId,
+    is_handle: bool,
+    column: RangeColumn,
+    conditions: Vec<Expr>,
+}
+
+/// Plans a template for the values in `cx` and others of the same kinds and scales. The values must come from
+/// [`template_parameter`], and `keep_parameters` must be set.
+pub fn plan_template(
+    statement: &ast::Statement,
+    cx: &PlanContext<'_>,
+) -> (Result<Plan, PlanError>, ValueDependence) {
+    let mut binder = Binder::new(cx);
+    binder.template = Some(ValueDependence::default());
+    let mut plan = crate::plan::plan_with(&mut binder, statement);
+    if let Ok(plan) = &mut plan {
+        // A second attempt, for changed variables, starts with a new binder.
+        plan.cacheable &= binder.template.is_some();
+    }
+    let mut dependence = binder.template.unwrap_or_default();
+    for value in plan.iter().flat_map(|plan| stored_values(&plan.root)) {
+        dependence.note_constants(value);
+    }
+    (plan, dependence)
+}
+
+fn stored_values(root: &PhysicalPlan) -> Vec<&Expr> {
+    match root {
+        PhysicalPlan::Insert(insert) => {
+            let rows = if let InsertSource::Values(rows) = &insert.source { &rows[..] } else { &[] };
+            rows.iter()
+                .flatten()
+                .flatten()
+                .chain(insert.on_duplicate.iter().flat_map(|own| &own.value))
+                .collect()
+        }
+        PhysicalPlan::Update(update) => {
+            update.targets.iter().flat_map(|target| &target.assignments).flat_map(|own| &own.value).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// Returns the value and type that a literal has on a connection with this collation, unless it needs conversion.
+pub fn template_parameter(literal: ast::Literal, collation: Collation) -> Option<(Datum, FieldType)> {
+    let (value, field_type) = match literal {
+        ast::Literal::Int(value) => (Datum::Int(value), crate::binder::integer_type(value, FieldType::int())),
+        ast::Literal::Decimal(text) => crate::binder::decimal_literal(&text).ok()?,
+        ast::Literal::String(ast::StringLiteral { charset: None, value })
+            if collation.charset() == Charset::Utf8mb4 || value.is_ascii() =>
+        {
+            crate::binder::string_literal(value, collation)
+        }
+        _ => return None,
+    };
+    Some((value, field_type.with_flags(TypeFlags::NOT_NULL)))
+}
+
+/// The type of all literals with the kind and scale of this one.
+pub(crate) fn widened(literal: FieldType) -> FieldType {
+    let length = match literal.eval_type() {
+        EvalType::Int => 20,
+        EvalType::Decimal => 18,
+        _ => u16::MAX.into(),
+    };
+    FieldType { length, ..literal }
+}
+
+impl ValueDependence {
+    /// Whether the plan gives the result of the statement with these literals.
+    pub fn admits(&self, values: &[Datum]) -> bool {
+        self.guards.iter().all(|(index, guard)| values.get(*index).is_some_and(|value| guard.admits(value)))
+    }
+
+    /// Returns the estimated rows for each filtered column, as a power of four. Values with the same result can be
+    /// expected to have the same best plan.
+    pub fn selectivity(&self, stats: &dyn StatsProvider, eval: &EvalContext) -> Vec<u8> {
+        let class = |filter: &ColumnFilter| {
+            let ranges = derive(std::slice::from_ref(&filter.column), &filter.conditions, eval).ranges;
+            let stats = stats.table_stats(filter.table);
+            let rows = stats.column_rows(filter.id, &ranges, &filter.column.field_type, filter.is_handle);
+            if ranges.is_empty() { 0 } else { ((rows as u64).max(FEW_ROWS - 1).ilog2() / 2) as u8 }
+        };
+        self.filters.iter().map(class).collect()
+    }
+
+    /// Returns the size of the plan's constants. Folding can make them much longer than the statement.
+    pub fn constant_bytes(&self) -> usize {
+        self.constant_bytes
+    }
+
+    fn note_constants(&mut self, expr: &Expr) {
+        visit(expr, &mut |part| match part {
+            Expr::Literal { value: Datum::Bytes(bytes), .. } => self.constant_bytes += bytes.len(),
+            Expr::Literal { value: Datum::Json(json), .. } => self.constant_bytes += json.as_bytes().len(),
+            _ => {}
+        });
+    }
+
+    /// Guards the parameters of a comparison, or replaces all of them by their values.
+    pub(crate) fn compare(&mut self, args: &mut [Expr], cx: &PlanContext<'_>) {
+        let [column, values @ ..] = args else { return };
+        let guard = |value: &Expr| {
+            let (Expr::Column(column), Expr::Parameter { index, field_type }) = (&*column, value) else {
+                return None;
+            };
+            let guard = Guard::of(&column.field_type, field_type)?;
+            // A list of mixed types is compared in a common type, which depends on the values.
+            let is_uniform = field_type.code == values[0].field_type_ref().code;
+            (is_uniform && guard.admits(cx.eval.params.get(*index)?)).then_some((*index, guard))
+        };
+        if let Some(guards) = values.iter().map(guard).collect::<Option<Vec<_>>>() {
+            return self.guards.extend(guards.into_iter().filter(|(_, guard)| !matches!(guard, Guard::Any)));
+        }
+        for arg in values {
+            if let Expr::Parameter { index, .. } = *arg
+                && let Some((value, field_type)) = cx.eval.params.get(index).zip(cx.param_types.get(index))
+            {
+                self.guards.push((index, Guard::Equal(value.clone())));
+                *arg = Expr::Literal { value: value.clone(), field_type: field_type.clone() };
+            }
+        }
+    }
+
+    /// Records the filters of a plan whose conditions have been pushed down.
+    pub(crate) fn note_filters(&mut self, plan: &Logical) {
+        plan.for_each(&mut |node| {
+            node.exprs().into_iter().for_each(|expr| self.note_constants(expr));
+            let Logical::DataSource(source) = node else { return };
+            let own = source.conditions.iter().filter(|condition| correlated_ids(condition).is_empty());
+            let own: Vec<_> = own.map(|condition| (column_ids(condition), condition)).collect();
+            for (scan, column) in source.all_columns.iter() {
+                let ScanColumn::Column(offset) = scan else { continue };
+                let conditions =
+                    own.iter().filter(|(ids, _)| ids.len() == 1 && ids.contains(&column.unique_id));
+                let conditions: Vec<Expr> = conditions.map(|(_, condition)| (*condition).clone()).collect();
+                if conditions.iter().any(has_parameter) {
+                    let (info, field_type) = (&source.table.info, column.field_type.clone());
+                    self.filters.push(ColumnFilter {
+                        table: info.id,
+                        id: info.columns[*offset].id,
+                        is_handle: info.handle_column().is_some_and(|handle| handle.offset == *offset),
+                        column: RangeColumn { unique_id: column.unique_id, field_type, length: -1 },
+                        conditions,
+                    });
+                }
+            }
+        });
+    }
+}
+
+impl Guard {
+    fn of(column: &FieldType, value: &FieldType) -> Option<Self> {
+        if matches!(
+            column.code,
+            TypeCode::Year | TypeCode::Bit | TypeCode::Enum | TypeCode::Set | TypeCode::Geometry
+        ) {
+            return None;
+        }
+        Some(match (column.eval_type(), value.eval_type()) {
+            (EvalType::Int, EvalType::Int) | (EvalType::Decimal, EvalType::Int | EvalType::Decimal) => {
+                Self::Any
+            }
+            (EvalType::Int, EvalType::String) => Self::Integer,
+            (EvalType::String, EvalType::String) if column.collation.charset() == Charset::Utf8mb4 => {
+                Self::Any
+            }
+            (EvalType::String, EvalType::String) => Self::Ascii,
+            (_, EvalType::String) if column.code == TypeCode::Date => Self::Date,
+            (_, EvalType::String) if matches!(column.code, TypeCode::DateTime | TypeCode::Timestamp) => {
+                Self::DateTime { fsp: column.fsp() }
+            }
+            _ => return None,
+        })
+    }
+
+    fn admits(&self, value: &Datum) -> bool {
+        match (self, value) {
+            (Self::Any, _) => true,
+            (Self::Equal(own), _) => own == value,
+            (Self::Integer, _) => is_whole(value),
+            (Self::Ascii, Datum::Bytes(text)) => text.is_ascii(),
+            (Self::Date, Datum::Bytes(text)) => is_ordinary_time(text, 10),
+            (Self::DateTime { fsp }, Datum::Bytes(text)) => is_ordinary_time(text, 20 + usize::from(*fsp)),
+            _ => false,
+        }
+    }
+}
+
+/// Whether the text has ISO form and is valid for every temporal type, SQL mode and time zone offset.
+fn is_ordinary_time(text: &[u8], bytes_max: usize) -> bool {
+    let fits = |(byte, form): (&u8, &u8)| if *form == b'0' { byte.is_ascii_digit() } else { byte == form };
+    let strict = SqlMode::NO_ZERO_DATE | SqlMode::NO_ZERO_IN_DATE;
+    matches!(text.len(), 10 | 19 | 21..=26)
+        && text.len() <= bytes_max
+        && text.iter().zip(b"0000-00-00 00:00:00.000000").all(fits)
+        && std::str::from_utf8(text)
+            .is_ok_and(|text| ("1971".."2038").contains(&text) && Time::parse(text, 6, strict).is_ok())
+}

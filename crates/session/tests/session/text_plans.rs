@@ -1,0 +1,128 @@
+//! Text statements behave the same whether their syntax trees and plans are cached or not.
+
+use tidewater_session::Session;
+
+use crate::harness::{Answer, Regions, account, code, open, root, run};
+
+const NUMBERS: &[&str] =
+    &["1", "69", "-1", "0", "300", "9223372036854775807", "2.0", "1.5", "'1'", "'-1'", "'300'", "'1x'"];
+const STRINGS: &[&str] = &["'a'", "'B'", "'a '", "''", "'abcdef'", "'é'", "'😀'", "'1'", "0", "1"];
+const TIMES: &[&str] = &[
+    "'2020-01-02'",
+    "'2020-01-03'",
+    "'2020-01-02 03:04:05'",
+    "'2020-01-02 03:04:05.6'",
+    "'2020-01-02 03:04:05.678'",
+    "'2020-02-30'",
+    "'0000-00-00'",
+    "'1900-01-01'",
+    "'03:04:05'",
+    "'x'",
+    "20200102",
+];
+/// `$` and `#` stand for two values.
+const STATEMENTS: &[&str] = &[
+    "INSERT IGNORE INTO t (plain, keyed) VALUES ($, $)",
+    "REPLACE INTO u VALUES ($)",
+    "SELECT id FROM t WHERE plain = $ ORDER BY id",
+    "SELECT id FROM t WHERE keyed >= $ ORDER BY id",
+    "SELECT COUNT(*) FROM t WHERE keyed BETWEEN $ AND # AND plain NOT IN ($, #)",
+    "SELECT k FROM u WHERE k IN ($, #) ORDER BY 1 LIMIT 5",
+    "SELECT id, k FROM t LEFT JOIN u ON k = plain AND k <> # WHERE keyed = $ ORDER BY 1, 2",
+    "UPDATE t SET plain = $, keyed = keyed + # WHERE id = 1",
+    "DELETE FROM u WHERE k = $",
+];
+
+async fn value(session: &mut Session, sql: &str) -> String {
+    let Answer::Rows(rows) = run(session, sql).await.unwrap() else { panic!("{sql} returns no rows") };
+    rows.concat().join(" ")
+}
+
+/// The result or error code, and the codes of the warnings.
+async fn outcome(session: &mut Session, sql: &str) -> (Result<Answer, u16>, Vec<String>) {
+    let answer = run(session, sql).await.map_err(|error| error.code);
+    let Ok(Answer::Rows(warnings)) = run(session, "SHOW WARNINGS").await else { panic!("no warning list") };
+    (answer, warnings.into_iter().map(|warning| warning[1].clone()).collect())
+}
+
+async fn is_cached(session: &mut Session, sql: &str) -> bool {
+    value(session, &format!("{sql}; SELECT @@last_plan_from_cache")).await == "1"
+}
+
+async fn compare(types: &[&str], values: &[&str]) {
+    let database = open(Regions::One).await;
+    let (mut cached, mut planned) = (root(&database), root(&database));
+    run(&mut cached, "SET tidb_enable_non_prepared_plan_cache = ON").await.unwrap();
+    run(&mut planned, "SET tidewater_cache_repeated_statements = OFF; CREATE DATABASE other; USE other")
+        .await
+        .unwrap();
+    for own in types {
+        let mut script = vec![format!(
+            "DROP TABLE IF EXISTS t, u; CREATE TABLE u (k {own} PRIMARY KEY);
+             CREATE TABLE t (id INT AUTO_INCREMENT PRIMARY KEY, plain {own}, keyed {own}, KEY (keyed))"
+        )];
+        for statement in STATEMENTS {
+            let pairs = values.iter().zip(values.iter().cycle().skip(1));
+            script.extend(pairs.map(|(first, second)| statement.replace('$', first).replace('#', second)));
+        }
+        script.push("SELECT * FROM t ORDER BY id".to_owned());
+        for sql in script {
+            assert_eq!(outcome(&mut cached, &sql).await, outcome(&mut planned, &sql).await, "{own}: {sql}");
+        }
+    }
+    let hits = value(&mut cached, "SHOW GLOBAL STATUS LIKE 'Plan_cache_hits'").await;
+    assert!(
+        hits.split_once(' ').unwrap().1.parse::<usize>().unwrap() > 2 * types.len() * values.len(),
+        "{hits}"
+    );
+}
+
+#[tokio::test]
+async fn numbers_give_the_same_results() {
+    compare(&["TINYINT", "BIGINT UNSIGNED", "DECIMAL(4, 1)", "FLOAT", "YEAR", "BIT(8)"], NUMBERS).await;
+}
+
+#[tokio::test]
+async fn strings_give_the_same_results() {
+    compare(&["VARCHAR(3)", "CHAR(3) CHARSET latin1", "BINARY(2)", "ENUM('b', 'a', '1')"], STRINGS).await;
+}
+
+#[tokio::test]
+async fn times_give_the_same_results() {
+    compare(&["DATE", "DATETIME(1)", "TIMESTAMP", "TIME"], TIMES).await;
+}
+
+#[tokio::test]
+async fn a_frequent_value_gets_its_own_plan() {
+    let database = open(Regions::One).await;
+    let session = &mut root(&database);
+    let setup = "CREATE TABLE t (id INT PRIMARY KEY, k INT, v INT, KEY (k));
+        INSERT INTO t WITH RECURSIVE s (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s WHERE n < 900)
+        SELECT n, IF(n < 200, n, 0), n FROM s; ANALYZE TABLE t";
+    run(session, setup).await.unwrap();
+    for (k, expected) in [(1, false), (2, false), (3, false), (4, true), (0, false), (0, false), (5, true)] {
+        assert_eq!(is_cached(session, &format!("SELECT v FROM t WHERE k = {k}")).await, expected, "{k}");
+    }
+}
+
+#[tokio::test]
+async fn a_shared_plan_respects_the_state_of_each_session() {
+    let database = open(Regions::One).await;
+    let (first, second) = (&mut root(&database), &mut root(&database));
+    run(first, "CREATE TABLE t (a INT); INSERT INTO t VALUES (1); CREATE USER guest").await.unwrap();
+    let query = "SELECT * FROM test.t WHERE a > 0 ORDER BY a";
+    for _ in 0..3 {
+        assert_eq!(value(first, query).await, "1");
+    }
+    assert!(is_cached(second, query).await);
+    assert_eq!(code(&mut account(&database, "guest"), query).await, 1142);
+    for (change, own, other) in [
+        ("BEGIN; INSERT INTO t VALUES (2)", "1 2", "1"),
+        ("ROLLBACK; CREATE TEMPORARY TABLE t SELECT 3 AS a", "3", "1"),
+        ("DROP TEMPORARY TABLE t; ALTER TABLE t ADD b INT DEFAULT 7", "1 7", "1 7"),
+        ("SET sql_select_limit = 0", "", "1 7"),
+    ] {
+        run(second, change).await.unwrap();
+        assert_eq!([value(second, query).await, value(first, query).await], [own, other], "{change}");
+    }
+}

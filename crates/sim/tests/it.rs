@@ -28,14 +28,17 @@ fn replicated(seed: u64, workload: Workload) -> Options {
     Options { steps: REPLICATED_STEPS, ..Options::new(seed, workload).replicated() }
 }
 
+/// Only every fourth run is played, except by `cargo xtask ci --full`.
+fn stride() -> usize {
+    if std::env::var_os("TIDEWATER_FULL_TESTS").is_some() { 1 } else { 4 }
+}
+
 fn play(kind: &str, runs: impl Iterator<Item = Options>) {
     let (mut count, mut acknowledged, mut unknown, mut simulated) = (0u64, 0, 0, Duration::ZERO);
     let (mut name, mut schema_changes) = ("", 0);
-    // `cargo xtask ci --full` sets this variable.
-    let stride = if std::env::var_os("TIDEWATER_FULL_TESTS").is_some() { 1 } else { 4 };
     for (index, options) in runs.enumerate() {
         // Few seeds may complete no schema change, so none is skipped until one has.
-        if index % stride != 0 && (schema_changes > 0 || !options.workload.is_sql()) {
+        if index % stride() != 0 && (schema_changes > 0 || !options.workload.is_sql()) {
             continue;
         }
         let report = run(&options).unwrap_or_else(|failure| panic!("{failure}"));
@@ -200,7 +203,9 @@ fn changes_of_regions_hold_nobody_up() {
 
 #[test]
 fn equal_seeds_give_equal_histories_of_sql_nodes() {
-    for (workload, seed) in Workload::ALL.into_iter().filter(|workload| workload.is_sql()).zip(3..) {
+    for (workload, seed) in
+        Workload::ALL.into_iter().filter(|workload| workload.is_sql()).zip(3..).step_by(stride())
+    {
         let short = |seed| Options { steps: REPLICATED_STEPS, ..Options::new(seed, workload) };
         let one = play_twice(&short(seed));
         let other = run(&short(seed + 1)).expect("fine").digest;

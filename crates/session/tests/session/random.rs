@@ -61,7 +61,8 @@ impl Connection for Client {
 async fn answers_do_not_depend_on_the_plan() {
     let any_tikv = StoreProtocol { target: PushdownTarget::Tikv, answers: AnswerEncoding::Chunk };
     let mut found = Vec::new();
-    for seed in 0..SEEDS {
+    let seeds = if std::env::var_os("TIDEWATER_FULL_TESTS").is_some() { SEEDS } else { SEEDS / 3 };
+    for seed in 0..seeds {
         let own = open_with(Regions::Many, StoreProtocol::default(), None).await;
         let public = open_with(Regions::One, any_tikv, None).await;
         let mut clients = [Client::new(root(&own)), Client::new(root(&public))];

@@ -2,8 +2,8 @@
 //!
 //! A step of the engine's iterator and the decoding of a row cost several times what a filter or an aggregation does
 //! with the row. So the coprocessor keeps what it has decoded, in [`Segment`]s: some thousand adjacent keys of a table
-//! or an index, and those of their columns that requests have asked for. Scans take slices of them, lookups search
-//! their keys.
+//! or an index, and those of their columns that requests have asked for. Scans filter the encoded [`Column`]s and
+//! decode the remaining rows; lookups search the keys.
 //!
 //! # When a segment holds
 //! Segments belong to one version of a region's data (see `data_version`). They are made of a snapshot of exactly that
@@ -18,6 +18,8 @@
 //! Only a region that was not read for a minute gives way. A scan of more than fits would otherwise displace each
 //! segment before its next use.
 
+mod column;
+mod gather;
 mod segment;
 
 use std::collections::BTreeMap;
@@ -28,6 +30,8 @@ use std::sync::{Arc, Weak};
 use parking_lot::{Mutex, RwLock};
 use tidewater_codec::TimeStamp;
 
+pub(crate) use column::{Column, integers};
+pub(crate) use gather::{Rows, gather};
 pub(crate) use segment::{ColumnName, Segment, SegmentKeys};
 
 /// The segments of a region that was not read for so long may be dropped for others.

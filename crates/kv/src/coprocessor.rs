@@ -20,6 +20,7 @@
 //! The encoding `TypeCHBlock`, joins and exchanges, TiKV's requests to analyze (a sample is a step of a pipeline).
 
 mod answer;
+mod batch;
 mod checksum;
 mod columns;
 mod cuts;
@@ -29,6 +30,7 @@ mod loose_scan;
 mod outputs;
 mod pipeline;
 mod scan;
+mod scan_filter;
 mod segment_reader;
 mod source;
 
@@ -38,7 +40,7 @@ use std::task::Poll;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
-use tidewater_executor::{ExecError, MemoryTracker};
+use tidewater_executor::{ExecError, Handover, MemoryTracker};
 use tidewater_meter::inherit;
 use tidewater_proto::{coprocessor, kvrpcpb, tipb};
 
@@ -147,6 +149,11 @@ pub(crate) async fn execute(
     result.unwrap_or_else(error_response)
 }
 
+/// The size of a response of [`execute`], including rows that were handed over in memory.
+pub(crate) fn response_bytes(response: &coprocessor::Response) -> usize {
+    response.data.len() + Handover::current().map_or(0, |handover| handover.bytes())
+}
+
 /// A task whose result nobody waits for is stopped at its next turn.
 struct AbortOnDrop(tokio::task::JoinHandle<Result<coprocessor::Response, CoprocessorError>>);
 
@@ -202,6 +209,8 @@ struct Task {
     page_rows: Option<u64>,
     /// Into how many pieces the rest may be cut.
     pieces_max: u32,
+    /// Present if the client is in this process.
+    handover: Option<Handover>,
 }
 
 fn prepare(
@@ -216,7 +225,7 @@ fn prepare(
         }
         other => return Err(CoprocessorError::invalid(format!("unknown type {other}"))),
     }
-    let dag = tipb::DagRequest::decode(request.data.clone())
+    let mut dag = tipb::DagRequest::decode(request.data.clone())
         .map_err(|error| CoprocessorError::invalid(format!("malformed DAG request: {error}")))?;
     if let Some(context) = &request.context {
         view.fill_cache = !context.not_fill_cache;
@@ -224,7 +233,7 @@ fn prepare(
     }
     let memory = MemoryTracker::with_quota("coprocessor", config.memory_quota);
     let ctx = pipeline::context(&dag, view.read_ts, memory)?;
-    let layout = pipeline::Layout::parse(&dag)?;
+    let layout = pipeline::Layout::parse(&mut dag)?;
     let bounds = request.ranges.first().zip(request.ranges.last());
     let bounds = bounds
         .map(|(first, last)| coprocessor::KeyRange { start: first.start.clone(), end: last.end.clone() });
@@ -233,7 +242,7 @@ fn prepare(
         source.count_ranges();
     }
     let source = Arc::new(Mutex::new(source));
-    let pipeline = layout.build(&ctx, &dag, Arc::clone(&source))?;
+    let pipeline = layout.build(ctx, &dag, Arc::clone(&source), request.paging_size)?;
     let page_rows = (request.paging_size > 0 && pipeline.is_streaming).then_some(request.paging_size);
     // A limit may be reached early: its rows are not worth a second request.
     let pieces_max = if pipeline.limit.is_some() { 1 } else { request.pieces_max };
@@ -245,7 +254,7 @@ fn prepare(
         // A hash table takes about twice the bytes of its result.
         source.lock().stop_at_bytes(2 * config.page_bytes_max as u64);
     }
-    Ok(Task { pipeline, dag, source, bounds, config, page_rows, pieces_max })
+    Ok(Task { pipeline, dag, source, bounds, config, page_rows, pieces_max, handover: Handover::current() })
 }
 
 impl Task {
@@ -272,9 +281,14 @@ impl Task {
         let range_counts = self.source.lock().range_counts().to_vec();
         let read =
             kvrpcpb::ScanDetailV2 { processed_versions: self.source.lock().given(), ..Default::default() };
-        let answer = Answer { dag: &self.dag, pipeline: &self.pipeline, range_counts };
-        let data = answer.encode(chunks)?;
-        self.source.lock().record_traffic(data.len());
+        let answer = Answer {
+            dag: &self.dag,
+            pipeline: &self.pipeline,
+            range_counts,
+            scanned: read.processed_versions,
+        };
+        let data = answer.encode(chunks, self.handover.as_ref())?;
+        self.source.lock().record_traffic(data.len() + self.handover.as_ref().map_or(0, Handover::bytes));
         Ok(coprocessor::Response {
             data: data.into(),
             can_be_cached: scanned.is_none(),

@@ -5,8 +5,9 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef};
 use parking_lot::RwLock;
+
+use super::Column;
 
 /// Everything that decides how a column is decoded, in a form that is only compared: first by its hash.
 #[derive(Clone, PartialEq, Eq)]
@@ -26,7 +27,7 @@ pub(crate) struct Segment {
     prefix: Vec<u8>,
     /// The keys without it.
     suffixes: SegmentKeys,
-    columns: RwLock<Vec<(ColumnName, ArrayRef)>>,
+    columns: RwLock<Vec<(ColumnName, Arc<Column>)>>,
 }
 
 /// Ascending keys in one buffer.
@@ -77,6 +78,9 @@ impl Segment {
 
     /// The first row at or behind `key`, which is not before row `from`. The nearer it is, the sooner it is found.
     pub(crate) fn seek(&self, key: &[u8], from: usize) -> usize {
+        if key == self.start {
+            return from;
+        }
         let (head, suffix) = key.split_at(self.prefix.len().min(key.len()));
         match head.cmp(&self.prefix) {
             Ordering::Less => return from,
@@ -103,21 +107,20 @@ impl Segment {
     }
 
     /// These columns, as far as it has them.
-    pub(crate) fn columns(&self, names: &[ColumnName]) -> Vec<Option<ArrayRef>> {
+    pub(crate) fn columns(&self, names: &[ColumnName]) -> Vec<Option<Arc<Column>>> {
         let columns = self.columns.read();
-        let find = |name| columns.iter().find(|(own, _)| own == name).map(|(_, array)| Arc::clone(array));
+        let find = |name| columns.iter().find(|(own, _)| own == name).map(|(_, column)| Arc::clone(column));
         names.iter().map(find).collect()
     }
 
     /// Takes a column that it does not have, and tells how much memory that costs.
-    pub(crate) fn add_column(&self, name: &ColumnName, array: &ArrayRef) -> usize {
-        assert_eq!(array.len(), self.rows(), "one version of a region has one set of rows");
+    pub(crate) fn add_column(&self, name: &ColumnName, column: &Arc<Column>) -> usize {
         let mut columns = self.columns.write();
         if columns.iter().any(|(own, _)| own == name) {
             return 0;
         }
-        columns.push((name.clone(), Arc::clone(array)));
-        name.1.len() + array.get_array_memory_size()
+        columns.push((name.clone(), Arc::clone(column)));
+        name.1.len() + column.bytes()
     }
 }
 

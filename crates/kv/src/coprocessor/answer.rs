@@ -2,7 +2,7 @@
 
 use prost::Message;
 use tidewater_chunk::{Chunk, encode_columns, encode_row, fits_columns, to_ipc};
-use tidewater_executor::ExecError;
+use tidewater_executor::{ExecError, Handover};
 use tidewater_proto::tipb;
 
 use super::CoprocessorError;
@@ -20,11 +20,17 @@ pub(super) struct Answer<'a> {
     pub(super) pipeline: &'a Pipeline,
     /// Rows scanned of each range, if they were counted.
     pub(super) range_counts: Vec<i64>,
+    /// Rows that the scan read, before its filter.
+    pub(super) scanned: u64,
 }
 
 impl Answer<'_> {
     /// An encoded `SelectResponse`.
-    pub(super) fn encode(&self, chunks: Vec<Chunk>) -> Result<Vec<u8>, CoprocessorError> {
+    pub(super) fn encode(
+        &self,
+        chunks: Vec<Chunk>,
+        handover: Option<&Handover>,
+    ) -> Result<Vec<u8>, CoprocessorError> {
         let chunks: Vec<Chunk> = match &self.pipeline.output {
             None => chunks,
             Some(offsets) => chunks.iter().map(|chunk| chunk.project(offsets)).collect(),
@@ -45,7 +51,10 @@ impl Answer<'_> {
         };
         if self.dag.arrow_ipc {
             if rows > 0 {
-                response.arrow_batches = to_ipc(&batches(chunks), &self.pipeline.schema).into();
+                response.arrow_batches = match handover {
+                    Some(handover) => handover.deposit(chunks).to_vec().into(),
+                    None => to_ipc(&batches(chunks), &self.pipeline.schema).into(),
+                };
             }
         } else if self.wants_columns() {
             response.set_encode_type(tipb::EncodeType::TypeChunk);
@@ -100,9 +109,10 @@ impl Answer<'_> {
         self.pipeline
             .stats
             .iter()
-            .map(|(executor_id, stats)| tipb::ExecutorExecutionSummary {
+            .enumerate()
+            .map(|(position, (executor_id, stats))| tipb::ExecutorExecutionSummary {
                 time_processed_ns: u64::try_from(stats.time().as_nanos()).unwrap_or(u64::MAX),
-                num_produced_rows: stats.rows(),
+                num_produced_rows: if position == 0 { self.scanned } else { stats.rows() },
                 num_iterations: stats.loops(),
                 executor_id: executor_id.clone(),
             })

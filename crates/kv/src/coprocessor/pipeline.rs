@@ -5,17 +5,17 @@ use std::sync::Arc;
 use tidewater_chunk::arrow_type;
 use tidewater_codec::TimeStamp;
 use tidewater_executor::{
-    BoxedOperator, ExecContext, KillFlag, MemoryTracker, RuntimeStats, Values, build_step, instrument,
+    BoxedOperator, ExecContext, KeyFilter, KillFlag, MemoryTracker, RuntimeStats, build_step, instrument,
 };
 use tidewater_expr::{AggregateCall, EvalContext, Expr, pushdown};
 use tidewater_plan::{CopOp, SampleSpec, SortItem};
 use tidewater_proto::tipb;
-use tidewater_types::{FieldType, SqlMode, TimeZone};
+use tidewater_types::{EvalType, FieldType, SqlMode, TimeZone};
 
 use super::CoprocessorError;
 use super::loose_scan::LooseScan;
 use super::outputs::{Leaf, Outputs};
-use super::scan::{Scan, SharedSource};
+use super::scan::{Demand, Scan, SharedSource};
 use crate::mvcc::Direction;
 
 /// `DagRequest.flags`.
@@ -23,6 +23,11 @@ const FLAG_IGNORE_TRUNCATE: u64 = 1;
 const FLAG_TRUNCATE_AS_WARNING: u64 = 2;
 const FLAG_IN_INSERT: u64 = 8;
 const FLAG_IN_UPDATE_OR_DELETE: u64 = 16;
+
+/// The first chunk of short rows without a limit, so that a small range is read in one step.
+const SHORT_ROWS_FIRST: usize = 128;
+/// Characters of a string in a short row.
+const SHORT_LENGTH_MAX: i32 = 1024;
 
 /// The operators of a request.
 pub(super) struct Pipeline {
@@ -91,29 +96,29 @@ fn sql_mode(dag: &tipb::DagRequest) -> SqlMode {
 }
 
 impl Layout {
-    pub(super) fn parse(dag: &tipb::DagRequest) -> Result<Layout, CoprocessorError> {
-        let first = dag.executors.first().ok_or_else(|| CoprocessorError::invalid("no executors"))?;
+    /// Takes the description of the scan out of the request.
+    pub(super) fn parse(dag: &mut tipb::DagRequest) -> Result<Layout, CoprocessorError> {
+        let first = dag.executors.first_mut().ok_or_else(|| CoprocessorError::invalid("no executors"))?;
         let direction = |desc| if desc { Direction::Backward } else { Direction::Forward };
-        match (known_type(first), &first.tbl_scan, &first.idx_scan) {
+        match (known_type(first), first.tbl_scan.take(), first.idx_scan.take()) {
             (Some(tipb::ExecType::TypeTableScan), Some(scan), _) => Ok(Layout {
                 direction: direction(scan.desc),
                 int_handles: scan.primary_column_ids.is_empty(),
-                leaf: Leaf::Table(scan.clone()),
+                leaf: Leaf::Table(scan),
             }),
-            (Some(tipb::ExecType::TypeIndexScan), _, Some(scan)) => Ok(Layout {
-                direction: direction(scan.desc),
-                int_handles: false,
-                leaf: Leaf::Index(scan.clone()),
-            }),
+            (Some(tipb::ExecType::TypeIndexScan), _, Some(scan)) => {
+                Ok(Layout { direction: direction(scan.desc), int_handles: false, leaf: Leaf::Index(scan) })
+            }
             _ => Err(CoprocessorError::invalid(format!("a pipeline cannot begin with {}", kind(first)))),
         }
     }
 
     pub(super) fn build(
         self,
-        ctx: &ExecContext,
+        mut ctx: ExecContext,
         dag: &tipb::DagRequest,
         source: SharedSource,
+        page_rows: u64,
     ) -> Result<Pipeline, CoprocessorError> {
         let is_index = matches!(self.leaf, Leaf::Index(_));
         let mut outputs = Outputs::new(self.leaf, ctx.eval.time_zone.clone())?;
@@ -121,36 +126,87 @@ impl Layout {
         let picked = dag.executors.get(1).filter(|_| is_index).map(picked_columns).transpose()?.flatten();
         let skip = if picked.is_some_and(|picked| outputs.pick(picked)) { 2 } else { 1 };
         let positions = is_index.then(|| outputs.ordered_positions());
-        let limit = dag.executors.get(skip).and_then(|above| Some(above.limit.as_ref()?.limit));
-        let scan: BoxedOperator = Box::new(Scan::new(ctx, Arc::clone(&source), outputs, limit));
-        let mut pipeline = Pipeline {
-            root: scan,
-            ctx: ctx.clone(),
-            schema: Vec::new(),
-            output: None,
-            is_streaming: true,
-            limit: None,
-            stats: Vec::new(),
-        };
-        for (index, executor) in dag.executors.iter().enumerate() {
-            if index >= skip {
-                let step = pipeline.parse_step(executor)?;
-                if let (CopOp::Aggregation { group_by, aggregates, .. }, Some(positions)) =
-                    (&step, &positions)
-                    && index == skip
-                    && let Some(loose) = LooseScan::below(group_by, aggregates, positions)
-                {
-                    source.lock().scan_loosely(loose);
-                }
-                pipeline.push(step)?;
+        let schema: Vec<_> = (0..outputs.count()).map(|output| outputs.field_type(output).clone()).collect();
+        let mut steps = dag.executors[skip..].iter().map(parse_step).collect::<Result<Vec<_>, _>>()?;
+        if let (Some(CopOp::Aggregation { group_by, aggregates, .. }), Some(positions)) =
+            (steps.first(), &positions)
+            && let Some(loose) = LooseScan::below(group_by, aggregates, positions)
+        {
+            source.lock().scan_loosely(loose);
+        }
+        let limit = steps.iter().filter_map(limit_of).min();
+        let is_streaming = !steps.iter().any(|step| {
+            matches!(step, CopOp::TopN { .. } | CopOp::Aggregation { .. } | CopOp::Sample { .. })
+        });
+        if limit.is_none() && page_rows >= SHORT_ROWS_FIRST as u64 && schema.iter().all(is_short) {
+            ctx.initial_chunk_rows = SHORT_ROWS_FIRST;
+        }
+        let demand = demand(&dag.executors[0], &mut steps, &schema, &ctx.eval)?;
+        let mut root: BoxedOperator = Box::new(Scan::new(&ctx, source, outputs, schema, demand));
+        let mut stats = Vec::new();
+        let steps = std::iter::repeat_with(|| None).take(skip).chain(steps.into_iter().map(Some));
+        for (executor, step) in dag.executors.iter().zip(steps) {
+            if let Some(step) = step.filter(|step| !matches!(step, CopOp::Selection(left) if left.is_empty()))
+            {
+                check_columns(&step, root.schema())?;
+                root = build_step(&ctx, root, step)?;
             }
             if dag.collect_execution_summaries {
-                pipeline.instrument(executor);
+                let own = Arc::new(RuntimeStats::default());
+                root = instrument(root, Arc::clone(&own));
+                stats.push((executor.executor_id.clone(), own));
             }
         }
+        let mut pipeline =
+            Pipeline { root, ctx, schema: Vec::new(), output: None, is_streaming, limit, stats };
         pipeline.choose_output(&dag.output_offsets)?;
         Ok(pipeline)
     }
+}
+
+/// Moves into the scan what it can do for the steps above it.
+fn demand(
+    scan: &tipb::Executor,
+    steps: &mut [CopOp],
+    schema: &[FieldType],
+    eval: &EvalContext,
+) -> Result<Demand, CoprocessorError> {
+    let mut demand = Demand {
+        limit: steps.first().and_then(limit_of),
+        may_end_early: steps.iter().any(|step| limit_of(step).is_some()),
+        ..Demand::default()
+    };
+    // Runtime filters are hints, so one that this version does not understand is left out.
+    for filter in scan.selection.iter().flat_map(|filters| &filters.conditions) {
+        if let [Expr::Column(column)] = &parse_exprs(&filter.children)?[..]
+            && schema.get(column.index).is_some_and(|own| arrow_type(own).is_integer())
+            && let Some(keys) = KeyFilter::decode(filter.val.clone())
+        {
+            demand.filter.add_keys(column.index, keys);
+        }
+    }
+    let Some(first @ CopOp::Selection(_)) = steps.first_mut() else { return Ok(demand) };
+    check_columns(first, schema)?;
+    if let CopOp::Selection(conditions) = first {
+        demand.filter.take_over(conditions, eval);
+    }
+    let selections = steps.iter().take_while(|step| matches!(step, CopOp::Selection(_))).count();
+    if let Some(CopOp::Projection(_) | CopOp::Aggregation { .. }) = steps.get(selections) {
+        demand.unread = (0..schema.len()).collect();
+        for expr in steps[..=selections].iter().flat_map(exprs_of) {
+            expr.columns(&mut |column| demand.unread.retain(|output| *output != column.index));
+        }
+    }
+    Ok(demand)
+}
+
+fn limit_of(step: &CopOp) -> Option<u64> {
+    if let CopOp::Limit(limit) = step { Some(*limit) } else { None }
+}
+
+fn is_short(column: &FieldType) -> bool {
+    !matches!(column.eval_type(), EvalType::String | EvalType::Json)
+        || (1..=SHORT_LENGTH_MAX).contains(&column.length)
 }
 
 /// The executor's type, if it is one we have heard of.
@@ -178,76 +234,54 @@ fn picked_columns(executor: &tipb::Executor) -> Result<Option<Vec<usize>>, Copro
         .collect())
 }
 
-impl Pipeline {
-    fn parse_step(&self, executor: &tipb::Executor) -> Result<CopOp, CoprocessorError> {
-        let missing = || CoprocessorError::invalid(format!("{} without its description", kind(executor)));
-        let tp = known_type(executor)
-            .ok_or_else(|| CoprocessorError::invalid(format!("unsupported executor {}", kind(executor))))?;
-        // A column must hold what the expression takes it for.
-        let input = Input(self.root.schema().to_vec());
-        Ok(match tp {
-            tipb::ExecType::TypeSelection => {
-                CopOp::Selection(input.exprs(&executor.selection.as_ref().ok_or_else(missing)?.conditions)?)
-            }
-            tipb::ExecType::TypeProjection => {
-                CopOp::Projection(input.exprs(&executor.projection.as_ref().ok_or_else(missing)?.exprs)?)
-            }
-            tipb::ExecType::TypeLimit => CopOp::Limit(executor.limit.as_ref().ok_or_else(missing)?.limit),
-            tipb::ExecType::TypeSample => {
-                let sample = executor.sample.as_ref().ok_or_else(missing)?;
-                let indices =
-                    sample.indices.iter().map(|index| index.columns.iter().map(|at| *at as usize).collect());
-                let spec = SampleSpec {
-                    indices: indices.collect(),
-                    rows_max: sample.rows_max as usize,
-                    rate: sample.rate,
-                };
-                CopOp::Sample { spec, seed: sample.seed }
-            }
-            tipb::ExecType::TypeTopN => {
-                let top_n = executor.top_n.as_ref().ok_or_else(missing)?;
-                let mut by = Vec::with_capacity(top_n.order_by.len());
-                for item in &top_n.order_by {
-                    by.push(SortItem {
-                        expr: input.expr(item.expr.as_ref().ok_or_else(missing)?)?,
-                        desc: item.desc,
-                    });
-                }
-                CopOp::TopN { by, limit: top_n.limit }
-            }
-            tipb::ExecType::TypeAggregation | tipb::ExecType::TypeStreamAgg => {
-                let aggregation = executor.aggregation.as_ref().ok_or_else(missing)?;
-                let aggregates = aggregation.agg_func.iter().map(|function| input.aggregate(function));
-                CopOp::Aggregation {
-                    group_by: input.exprs(&aggregation.group_by)?,
-                    aggregates: aggregates.collect::<Result<_, _>>()?,
-                    streamed: tp == tipb::ExecType::TypeStreamAgg || aggregation.streamed,
-                }
-            }
-            _ => return Err(CoprocessorError::invalid(format!("unsupported executor {}", kind(executor)))),
-        })
-    }
-
-    fn push(&mut self, step: CopOp) -> Result<(), CoprocessorError> {
-        if let CopOp::Limit(limit) = step {
-            self.limit = Some(self.limit.map_or(limit, |other| other.min(limit)));
+fn parse_step(executor: &tipb::Executor) -> Result<CopOp, CoprocessorError> {
+    let missing = || CoprocessorError::invalid(format!("{} without its description", kind(executor)));
+    let tp = known_type(executor)
+        .ok_or_else(|| CoprocessorError::invalid(format!("unsupported executor {}", kind(executor))))?;
+    Ok(match tp {
+        tipb::ExecType::TypeSelection => {
+            CopOp::Selection(parse_exprs(&executor.selection.as_ref().ok_or_else(missing)?.conditions)?)
         }
-        self.is_streaming &=
-            !matches!(step, CopOp::TopN { .. } | CopOp::Aggregation { .. } | CopOp::Sample { .. });
-        self.root = build_step(&self.ctx.clone(), self.take_root(), step)?;
-        Ok(())
-    }
+        tipb::ExecType::TypeProjection => {
+            CopOp::Projection(parse_exprs(&executor.projection.as_ref().ok_or_else(missing)?.exprs)?)
+        }
+        tipb::ExecType::TypeLimit => CopOp::Limit(executor.limit.as_ref().ok_or_else(missing)?.limit),
+        tipb::ExecType::TypeSample => {
+            let sample = executor.sample.as_ref().ok_or_else(missing)?;
+            let indices =
+                sample.indices.iter().map(|index| index.columns.iter().map(|at| *at as usize).collect());
+            let spec = SampleSpec {
+                indices: indices.collect(),
+                rows_max: sample.rows_max as usize,
+                rate: sample.rate,
+            };
+            CopOp::Sample { spec, seed: sample.seed }
+        }
+        tipb::ExecType::TypeTopN => {
+            let top_n = executor.top_n.as_ref().ok_or_else(missing)?;
+            let mut by = Vec::with_capacity(top_n.order_by.len());
+            for item in &top_n.order_by {
+                by.push(SortItem {
+                    expr: parse_expr(item.expr.as_ref().ok_or_else(missing)?)?,
+                    desc: item.desc,
+                });
+            }
+            CopOp::TopN { by, limit: top_n.limit }
+        }
+        tipb::ExecType::TypeAggregation | tipb::ExecType::TypeStreamAgg => {
+            let aggregation = executor.aggregation.as_ref().ok_or_else(missing)?;
+            let aggregates = aggregation.agg_func.iter().map(parse_aggregate);
+            CopOp::Aggregation {
+                group_by: parse_exprs(&aggregation.group_by)?,
+                aggregates: aggregates.collect::<Result<_, _>>()?,
+                streamed: tp == tipb::ExecType::TypeStreamAgg || aggregation.streamed,
+            }
+        }
+        _ => return Err(CoprocessorError::invalid(format!("unsupported executor {}", kind(executor)))),
+    })
+}
 
-    fn take_root(&mut self) -> BoxedOperator {
-        std::mem::replace(&mut self.root, Box::new(Values::dual(&self.ctx, 0)))
-    }
-
-    fn instrument(&mut self, executor: &tipb::Executor) {
-        let stats = Arc::new(RuntimeStats::default());
-        self.root = instrument(self.take_root(), Arc::clone(&stats));
-        self.stats.push((executor.executor_id.clone(), stats));
-    }
-
+impl Pipeline {
     fn choose_output(&mut self, offsets: &[u32]) -> Result<(), CoprocessorError> {
         let all = self.root.schema();
         if offsets.is_empty() {
@@ -264,43 +298,35 @@ impl Pipeline {
     }
 }
 
-/// The columns expressions are over.
-struct Input(Vec<FieldType>);
-
-impl Input {
-    fn exprs(&self, exprs: &[tipb::Expr]) -> Result<Vec<Expr>, CoprocessorError> {
-        exprs.iter().map(|expr| self.expr(expr)).collect()
+fn exprs_of(step: &CopOp) -> Vec<&Expr> {
+    match step {
+        CopOp::Selection(exprs) | CopOp::Projection(exprs) => exprs.iter().collect(),
+        CopOp::Aggregation { aggregates, group_by, .. } => {
+            group_by.iter().chain(aggregates.iter().flat_map(AggregateCall::inputs)).collect()
+        }
+        CopOp::TopN { by, .. } => by.iter().map(|item| &item.expr).collect(),
+        CopOp::Limit(_) | CopOp::Sample { .. } => Vec::new(),
     }
+}
 
-    fn expr(&self, message: &tipb::Expr) -> Result<Expr, CoprocessorError> {
-        let expr = parse_expr(message)?;
-        self.check(&expr)?;
-        Ok(expr)
-    }
-
-    fn aggregate(&self, message: &tipb::Expr) -> Result<AggregateCall, CoprocessorError> {
-        let call = pushdown::aggregate_from_tipb(message)
-            .map_err(|error| CoprocessorError::invalid(error.to_string()))?;
-        call.inputs().try_for_each(|expr| self.check(expr))?;
-        Ok(call)
-    }
-
-    /// Columns must hold what the expression takes them for: kernels look no second time.
-    fn check(&self, expr: &Expr) -> Result<(), CoprocessorError> {
-        let mut wrong = None;
+/// Columns must hold what the expressions take them for: kernels do not check again.
+fn check_columns(step: &CopOp, input: &[FieldType]) -> Result<(), CoprocessorError> {
+    let mut wrong = None;
+    for expr in exprs_of(step) {
         expr.columns(&mut |column| {
             let fits = |own: &FieldType| arrow_type(own) == arrow_type(&column.field_type);
-            if !self.0.get(column.index).is_some_and(fits) {
+            if !input.get(column.index).is_some_and(fits) {
                 wrong = Some(column.index);
             }
         });
-        match wrong {
-            Some(index) => {
-                Err(CoprocessorError::invalid(format!("column {index} is missing or of another type")))
-            }
-            None => Ok(()),
-        }
     }
+    wrong.map_or(Ok(()), |index| {
+        Err(CoprocessorError::invalid(format!("column {index} is missing or of another type")))
+    })
+}
+
+fn parse_aggregate(message: &tipb::Expr) -> Result<AggregateCall, CoprocessorError> {
+    pushdown::aggregate_from_tipb(message).map_err(|error| CoprocessorError::invalid(error.to_string()))
 }
 
 fn parse_exprs(exprs: &[tipb::Expr]) -> Result<Vec<Expr>, CoprocessorError> {

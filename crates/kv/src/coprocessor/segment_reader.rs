@@ -1,6 +1,6 @@
 //! A scan's way through the column cache: rows of key ranges out of segments, and segments out of the engine.
 //!
-//! HOT: a range inside one segment costs two searches, and a long one is not copied.
+//! HOT: a range inside one segment costs two searches, and nothing is decoded here.
 
 use std::cell::OnceCell;
 use std::collections::VecDeque;
@@ -9,14 +9,15 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef};
 use bytes::Bytes;
-use tidewater_chunk::{Chunk, ColumnBuilder};
+use tidewater_chunk::ColumnBuilder;
 use tidewater_codec::physical_key::{self, TableKeyKind};
 use tidewater_proto::coprocessor::KeyRange;
 
+use super::batch::Batch;
 use super::outputs::Outputs;
 use super::scan::ScanError;
 use super::source::ReadView;
-use crate::column_cache::{ColumnName, RegionColumns, Segment, SegmentKeys};
+use crate::column_cache::{Column, ColumnName, RegionColumns, Rows, Segment, SegmentKeys};
 use crate::error::CommandError;
 use crate::mvcc::{Direction, IsolationLevel, ScanStep, Scanner, ScannerOptions, decode_raw};
 use crate::region::Region;
@@ -25,8 +26,6 @@ use crate::region::Region;
 const SEGMENT_BYTES_MAX: usize = 1 << 20;
 /// A chunk is gathered from segments of so many bytes at most: its columns must stay below 2 GiB.
 const GATHERED_BYTES_MAX: usize = 256 << 20;
-/// So many rows at the end of a segment are a chunk of their own, rather than copied together with the next.
-const SLICE_ROWS_MIN: usize = 128;
 /// A seek of the engine takes as long as so many rows of a scan.
 const SEEK_ROWS: u64 = 16;
 
@@ -41,30 +40,23 @@ pub(crate) struct CachedRegion {
 /// Reads the outputs of one scan.
 pub(super) struct SegmentReader {
     cached: CachedRegion,
-    outputs: Outputs,
+    outputs: Arc<Outputs>,
     /// Short reads of regions without segments never need them.
     names: OnceCell<Vec<ColumnName>>,
     /// The segment that was read last.
     current: Option<Part>,
-}
-
-/// Rows out of segments, and the keys of the first and the last.
-pub(super) struct CachedRows {
-    pub(super) chunk: Chunk,
-    pub(super) first_key: Vec<u8>,
-    pub(super) last_key: Vec<u8>,
+    rows_read: u64,
 }
 
 /// A segment with the scan's outputs.
-#[derive(Clone)]
 struct Part {
     segment: Arc<Segment>,
-    chunk: Chunk,
+    columns: Arc<[Arc<Column>]>,
 }
 
 impl SegmentReader {
-    pub(super) fn new(cached: CachedRegion, outputs: Outputs) -> Self {
-        Self { cached, outputs, names: OnceCell::new(), current: None }
+    pub(super) fn new(cached: CachedRegion, outputs: Arc<Outputs>) -> Self {
+        Self { cached, outputs, names: OnceCell::new(), current: None, rows_read: 0 }
     }
 
     /// Notes what was read, from wherever.
@@ -77,32 +69,47 @@ impl SegmentReader {
         self.enter(key) || self.fill(view, key)
     }
 
-    /// Takes up to `rows` rows off the front of `ranges`, as far as there are segments for them.
-    pub(super) fn read(&mut self, ranges: &mut VecDeque<KeyRange>, rows: usize) -> Option<CachedRows> {
-        let (mut parts, mut runs) = (Vec::<Part>::new(), Vec::<(usize, Range<usize>)>::new());
+    /// Takes up to `rows` rows off the front of `ranges`, as far as there are segments for them. Sets `first_key`, if
+    /// it is empty, and `last_key`.
+    pub(super) fn read(
+        &mut self,
+        ranges: &mut VecDeque<KeyRange>,
+        rows: usize,
+        first_key: &mut Vec<u8>,
+        last_key: &mut Vec<u8>,
+    ) -> Vec<Batch> {
+        let mut batches = Vec::<Batch>::new();
         let (mut count, mut bytes, mut from) = (0, 0, 0);
         let mut passed = Bytes::new();
         while count < rows
+            && bytes < GATHERED_BYTES_MAX
             && let Some(range) = ranges.front_mut()
             && self.enter(&range.start)
             && let Some(part) = &self.current
         {
-            if parts.last().is_none_or(|last| !Arc::ptr_eq(&last.segment, &part.segment)) {
-                bytes +=
-                    part.chunk.columns().iter().map(|array| array.get_buffer_memory_size()).sum::<usize>();
-                if parts.first().is_some_and(|first| bytes > GATHERED_BYTES_MAX || !first.is_like(part)) {
-                    break;
-                }
-                parts.push(part.clone());
-                from = 0;
-            }
+            let open = batches.last_mut().filter(|last| Arc::ptr_eq(&last.columns, &part.columns));
             let segment = &part.segment;
-            let first = segment.seek(&range.start, if passed <= range.start { from } else { 0 });
+            let first =
+                segment.seek(&range.start, if open.is_some() && passed <= range.start { from } else { 0 });
             let ends_here = !range.end.is_empty() && &range.end[..] <= segment.end();
             let end = if ends_here { segment.seek(&range.end, first) } else { segment.rows() };
             from = end.min(first + rows - count);
             if first < from {
-                runs.push((parts.len() - 1, first..from));
+                if let Some(Batch { rows: Rows::Runs(runs), .. }) = open {
+                    runs.push(first..from);
+                } else {
+                    let own = part.columns.iter().map(|column| column.text_bytes()).sum();
+                    batches.push(Batch {
+                        columns: Arc::clone(&part.columns),
+                        rows: Rows::run(first..from),
+                        bytes: own,
+                    });
+                    bytes += own;
+                }
+                if first_key.is_empty() {
+                    segment.copy_key(first, first_key);
+                }
+                segment.copy_key(from - 1, last_key);
                 count += from - first;
             }
             if from < end {
@@ -111,19 +118,16 @@ impl SegmentReader {
                 range.start = rest.into();
             } else if !ends_here {
                 range.start = Bytes::copy_from_slice(segment.end());
-                if runs.len() == 1 && count >= SLICE_ROWS_MIN {
+                // Only a single run can be filtered in its encoded form.
+                if count > 0 {
                     break;
                 }
             } else if let Some(done) = ranges.pop_front() {
                 passed = done.end.max(done.start);
             }
         }
-        let ((first_part, first), (last_part, last)) = (runs.first()?, runs.last()?);
-        let (mut first_key, mut last_key) = (Vec::new(), Vec::new());
-        parts[*first_part].segment.copy_key(first.start, &mut first_key);
-        parts[*last_part].segment.copy_key(last.end - 1, &mut last_key);
-        metrics::counter!("tidewater_kv_column_cache_rows_total").increment(count as u64);
-        Some(CachedRows { chunk: gather(&parts, &runs, count), first_key, last_key })
+        self.rows_read += count as u64;
+        batches
     }
 
     fn names(&self) -> &[ColumnName] {
@@ -138,7 +142,7 @@ impl SegmentReader {
         }
         self.current = self.cached.columns.find(key).ok().and_then(|segment| {
             let columns = segment.columns(self.names()).into_iter().collect::<Option<_>>()?;
-            Some(Part { chunk: Chunk::new(columns, segment.rows()), segment })
+            Some(Part { segment, columns })
         });
         self.current.is_some()
     }
@@ -180,13 +184,13 @@ impl SegmentReader {
         };
         let is_kept = cache.keep(&segment);
         for (output, array) in missing.into_iter().zip(arrays) {
+            let column = Arc::new(Column::encode(array));
             if is_kept {
-                cache.count(segment.add_column(&names[output], &array));
+                cache.count(segment.add_column(&names[output], &column));
             }
-            columns[output] = Some(array);
+            columns[output] = Some(column);
         }
-        let chunk = Chunk::new(columns.into_iter().flatten().collect(), segment.rows());
-        Ok(Some(Part { segment, chunk }))
+        Ok(Some(Part { segment, columns: columns.into_iter().flatten().collect() }))
     }
 
     /// Where the rows of a key's table, or the entries of its index, end in this region.
@@ -257,23 +261,10 @@ impl SegmentReader {
     }
 }
 
-impl Part {
-    /// Whether the arrays have the same types: those of a DECIMAL are as wide as its values need.
-    fn is_like(&self, other: &Part) -> bool {
-        let mut pairs = self.chunk.columns().iter().zip(other.chunk.columns());
-        pairs.all(|(own, other)| own.data_type() == other.data_type())
+impl Drop for SegmentReader {
+    fn drop(&mut self) {
+        if self.rows_read > 0 {
+            metrics::counter!("tidewater_kv_column_cache_rows_total").increment(self.rows_read);
+        }
     }
-}
-
-/// The `count` rows of `runs`, each in one of the parts.
-fn gather(parts: &[Part], runs: &[(usize, Range<usize>)], count: usize) -> Chunk {
-    if let [(part, rows)] = runs {
-        return parts[*part].chunk.slice(rows.start, count);
-    }
-    let places: Vec<_> = runs.iter().flat_map(|(part, rows)| rows.clone().map(|row| (*part, row))).collect();
-    let column = |output: usize| {
-        let arrays: Vec<&dyn Array> = parts.iter().map(|part| part.chunk.column(output).as_ref()).collect();
-        arrow::compute::interleave(&arrays, &places).expect("the arrays are of one type, and not too long")
-    };
-    Chunk::new((0..parts[0].chunk.num_columns()).map(column).collect(), count)
 }

@@ -6,13 +6,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tidewater_chunk::Chunk;
 use tidewater_codec::{Key, TimeStamp};
 use tidewater_proto::coprocessor::KeyRange;
 
+use super::batch::Batch;
 use super::hot_range::{self, INT_ROW_KEY_LEN};
 use super::loose_scan::{LooseScan, STEP_ROWS};
-use super::segment_reader::{CachedRegion, CachedRows, SegmentReader};
+use super::segment_reader::{CachedRegion, SegmentReader};
 use crate::Snapshot;
 use crate::error::CommandError;
 use crate::key_traffic::{Access, KeyTraffic};
@@ -214,7 +214,7 @@ impl RangeSource {
     }
 
     /// Up to `rows` of the next rows of a plain source, if the column cache has them.
-    pub(super) fn read_cached(&mut self, segments: &mut SegmentReader, rows: usize) -> Option<Chunk> {
+    pub(super) fn read_cached(&mut self, segments: &mut SegmentReader, rows: usize) -> Option<Vec<Batch>> {
         if self.is_stopped() || !self.hot.is_empty() {
             return None;
         }
@@ -232,13 +232,9 @@ impl RangeSource {
         if !segments.covers(&self.view, &self.ranges.front()?.start) {
             return None;
         }
-        let CachedRows { chunk, first_key, last_key } = segments.read(&mut self.ranges, rows)?;
-        if self.first_key.is_empty() {
-            self.first_key = first_key;
-        }
-        self.last_key = last_key;
-        self.given += chunk.num_rows() as u64;
-        Some(chunk)
+        let batches = segments.read(&mut self.ranges, rows, &mut self.first_key, &mut self.last_key);
+        self.given += batches.iter().map(|batch| batch.rows.count() as u64).sum::<u64>();
+        (!batches.is_empty()).then_some(batches)
     }
 
     /// Hands up to `rows` rows to `take`.

@@ -241,7 +241,7 @@ impl Node {
             record_ranges(&self.traffic, &ranges, &response);
         }
         let read = ranges.iter().map(|range| (&range.start[..], &range.end[..]));
-        region.load.reads.note_ranges(read, 1, response.data.len());
+        region.load.reads.note_ranges(read, 1, coprocessor::response_bytes(&response));
         wire::Response {
             can_be_cached: response.can_be_cached && version.is_some(),
             cache_last_version: version.unwrap_or_default(),
@@ -350,14 +350,10 @@ fn record_ranges(traffic: &KeyTraffic, ranges: &[wire::KeyRange], response: &wir
     };
     let reached = ranges.iter().filter(is_reached);
     let count = (reached.clone().count() as u64).min(response.scanned_keys());
+    let bytes = coprocessor::response_bytes(response) as u64;
     for (at, range) in (0..count).zip(reached) {
         let part = |total: u64| (total + at) / count;
-        traffic.record(
-            Access::Read,
-            [&range.start[..]; 2],
-            part(response.scanned_keys()),
-            part(response.data.len() as u64),
-        );
+        traffic.record(Access::Read, [&range.start[..]; 2], part(response.scanned_keys()), part(bytes));
     }
 }
 

@@ -1,0 +1,39 @@
+//! Rows that a scan has selected but not yet decoded.
+
+use std::sync::Arc;
+
+use arrow::array::{ArrayRef, NullArray};
+use smallvec::SmallVec;
+use tidewater_chunk::Chunk;
+
+use crate::column_cache::{Column, Rows, gather};
+
+/// Rows of one segment, or of one chunk from the engine.
+pub(super) struct Batch {
+    pub(super) columns: Arc<[Arc<Column>]>,
+    pub(super) rows: Rows,
+    /// What counts towards memory limits: the strings of the whole segment, or the whole chunk.
+    pub(super) bytes: usize,
+}
+
+impl Batch {
+    pub(super) fn of_chunk(chunk: Chunk) -> Self {
+        let (rows, bytes) = (Rows::run(0..chunk.num_rows()), chunk.memory_size());
+        let columns = chunk.into_columns().into_iter().map(|array| Arc::new(Column::Plain(array))).collect();
+        Self { columns, rows, bytes }
+    }
+}
+
+/// Decodes one or more batches into a chunk. The columns in `unread` become placeholders without values.
+pub(super) fn materialize(batches: &[Batch], unread: &[usize]) -> Chunk {
+    let count = batches.iter().map(|batch| batch.rows.count()).sum();
+    let column = |output: usize| -> ArrayRef {
+        if unread.contains(&output) {
+            return Arc::new(NullArray::new(count));
+        }
+        gather(
+            &batches.iter().map(|batch| (&*batch.columns[output], &batch.rows)).collect::<SmallVec<[_; 4]>>(),
+        )
+    };
+    Chunk::new((0..batches[0].columns.len()).map(column).collect(), count)
+}

@@ -1,0 +1,255 @@
+//! Selection inside a scan, before the columns are decoded.
+//!
+//! A scan takes over the leading conditions of the selection above it that can neither fail nor warn, and the runtime
+//! filters of joins and top-Ns. Their order is therefore free: it follows their cost and the share of rows that they
+//! have rejected so far. Comparisons with constants run on packed codes or are decided by a segment's bounds, and a
+//! condition on a dictionary column is evaluated once for each distinct value.
+
+use std::ops::{Range, RangeInclusive};
+use std::sync::Arc;
+
+use arrow::array::{Array, BooleanBufferBuilder};
+use arrow::buffer::BooleanBuffer;
+use arrow::datatypes::DataType;
+use tidewater_chunk::{Chunk, arrow_type};
+use tidewater_executor::KeyFilter;
+use tidewater_expr::{ColumnRef, EvalContext, Expr, ExprError, filter_mask};
+use tidewater_types::EvalType;
+
+use crate::column_cache::{Column, Rows, gather, integers};
+
+/// A runtime filter that passes nearly all rows of a batch is skipped for this many batches.
+const PAUSE_BATCHES: u32 = 15;
+/// Fewer rows say too little about a runtime filter.
+const JUDGED_ROWS_MIN: usize = 128;
+
+#[derive(Default)]
+pub(super) struct ScanFilter {
+    tests: Vec<Test>,
+}
+
+struct Test {
+    kind: Kind,
+    /// The outputs of the scan that it reads.
+    inputs: Vec<usize>,
+    /// The relative cost per row in the current segment.
+    cost: f64,
+    seen: usize,
+    passed: usize,
+    paused: u32,
+}
+
+enum Kind {
+    /// The conditions refer to positions in [`Test::inputs`]. `range` is equivalent to them.
+    Conditions {
+        conditions: Vec<Expr>,
+        range: Option<RangeInclusive<i128>>,
+    },
+    Keys(KeyFilter),
+}
+
+impl ScanFilter {
+    pub(super) fn is_empty(&self) -> bool {
+        self.tests.is_empty()
+    }
+
+    pub(super) fn add_keys(&mut self, column: usize, keys: KeyFilter) {
+        self.add(Kind::Keys(keys), vec![column]);
+    }
+
+    /// Removes the conditions that the scan evaluates.
+    pub(super) fn take_over(&mut self, conditions: &mut Vec<Expr>, eval: &EvalContext) {
+        let count = conditions.iter().take_while(|condition| condition.is_harmless()).count();
+        conditions.drain(..count).for_each(|condition| self.add_condition(condition, eval));
+    }
+
+    fn add_condition(&mut self, condition: Expr, eval: &EvalContext) {
+        let mut inputs = Vec::new();
+        let condition = condition.map_columns(&mut |column| {
+            let index = inputs.iter().position(|input| *input == column.index).unwrap_or(inputs.len());
+            inputs.extend((index == inputs.len()).then_some(column.index));
+            Expr::Column(ColumnRef { index, ..column })
+        });
+        let range = range_of(&condition, eval);
+        if let Some(range) = &range
+            && let Some(test) = self.tests.iter_mut().rfind(|test| test.inputs == inputs)
+            && let Kind::Conditions { conditions, range: Some(known) } = &mut test.kind
+        {
+            *known = *known.start().max(range.start())..=*known.end().min(range.end());
+            return conditions.push(condition);
+        }
+        self.add(Kind::Conditions { conditions: vec![condition], range }, inputs);
+    }
+
+    fn add(&mut self, kind: Kind, inputs: Vec<usize>) {
+        self.tests.push(Test { kind, inputs, cost: 0.0, seen: 2, passed: 1, paused: 0 });
+    }
+
+    /// The rows of `run` that pass, if there are any.
+    pub(super) fn select(
+        &mut self,
+        columns: &[Arc<Column>],
+        run: Range<usize>,
+        eval: &EvalContext,
+    ) -> Result<Option<Rows>, ExprError> {
+        if self.tests.iter().any(|test| test.excludes(columns)) {
+            return Ok(None);
+        }
+        self.tests.iter_mut().for_each(|test| test.cost = test.cost_in(columns));
+        self.tests.sort_by(|one, other| one.rank().total_cmp(&other.rank()));
+        let (mut kept, mut count) = (None::<BooleanBuffer>, run.len());
+        for test in &mut self.tests {
+            if test.paused > 0 {
+                test.paused -= 1;
+                continue;
+            }
+            let mask = match &kept {
+                None => test.on_run(columns, run.clone(), eval)?,
+                Some(kept) if test.is_cheaper_on_all(count, run.len()) => {
+                    kept & &test.on_run(columns, run.clone(), eval)?
+                }
+                Some(kept) => test.on_kept(columns, kept, run.start, eval)?,
+            };
+            let passed = mask.count_set_bits();
+            test.record(count, passed);
+            if passed == 0 {
+                return Ok(None);
+            }
+            (kept, count) = (Some(mask), passed);
+        }
+        Ok(Some(kept.map_or(Rows::run(run.clone()), |kept| Rows::of_mask(&kept, run.start))))
+    }
+}
+
+impl Test {
+    /// Whether the bounds of the segment rule out all of its rows.
+    fn excludes(&self, columns: &[Arc<Column>]) -> bool {
+        let Some(column @ Column::Packed(packed)) = self.only_input(columns) else { return false };
+        let (min, max) = packed.bounds();
+        match &self.kind {
+            Kind::Keys(keys) => {
+                !(keys.overlaps(min, max) || (keys.keeps_nulls() && column.nulls().is_some()))
+            }
+            Kind::Conditions { range, .. } => {
+                range.as_ref().is_some_and(|own| max < *own.start() || *own.end() < min)
+            }
+        }
+    }
+
+    fn only_input<'c>(&self, columns: &'c [Arc<Column>]) -> Option<&'c Column> {
+        if let [input] = self.inputs[..] { Some(&*columns[input]) } else { None }
+    }
+
+    fn cost_in(&self, columns: &[Arc<Column>]) -> f64 {
+        let of_input = |input: &usize| match &*columns[*input] {
+            Column::Packed(_) => 4.0,
+            Column::Plain(array) if array.data_type().is_primitive() => 2.0,
+            Column::Plain(_) | Column::Dictionary(_) => 40.0,
+        };
+        match (&self.kind, self.only_input(columns)) {
+            (Kind::Conditions { range: Some(_), .. }, Some(Column::Packed(_))) => 1.0,
+            (Kind::Conditions { .. }, Some(Column::Dictionary(_))) => 1.5,
+            _ => self.inputs.iter().map(of_input).sum(),
+        }
+    }
+
+    /// The cost per rejected row.
+    fn rank(&self) -> f64 {
+        self.cost * self.seen as f64 / (self.seen - self.passed) as f64
+    }
+
+    /// Picking out the remaining rows has a cost of its own.
+    fn is_cheaper_on_all(&self, remaining: usize, all: usize) -> bool {
+        self.cost < 2.0 || all as f64 * self.cost < remaining as f64 * (1.5 * self.cost + 10.0)
+    }
+
+    fn record(&mut self, seen: usize, passed: usize) {
+        (self.seen, self.passed) = (self.seen + seen, self.passed + passed);
+        if matches!(self.kind, Kind::Keys(_)) && seen >= JUDGED_ROWS_MIN && passed * 10 > seen * 9 {
+            self.paused = PAUSE_BATCHES;
+        }
+    }
+
+    fn on_run(
+        &self,
+        columns: &[Arc<Column>],
+        run: Range<usize>,
+        eval: &EvalContext,
+    ) -> Result<BooleanBuffer, ExprError> {
+        match (&self.kind, self.only_input(columns)) {
+            (Kind::Conditions { range: Some(range), .. }, Some(Column::Packed(packed))) => {
+                Ok(packed.within(range, run))
+            }
+            (_, Some(Column::Dictionary(own))) if own.values().len() < run.len() => {
+                let values = Chunk::new(vec![Arc::clone(own.values())], own.values().len());
+                Ok(own.among(&self.evaluate(&values, eval)?, run))
+            }
+            _ => self.evaluate(&self.decode(columns, &Rows::run(run)), eval),
+        }
+    }
+
+    fn on_kept(
+        &self,
+        columns: &[Arc<Column>],
+        kept: &BooleanBuffer,
+        first: usize,
+        eval: &EvalContext,
+    ) -> Result<BooleanBuffer, ExprError> {
+        let rows = Rows::of_mask(kept, first);
+        let (passed, positions) = (self.evaluate(&self.decode(columns, &rows), eval)?, rows.positions());
+        let mut mask = BooleanBufferBuilder::new(kept.len());
+        mask.append_n(kept.len(), false);
+        passed.set_indices().for_each(|at| mask.set_bit(positions[at] as usize - first, true));
+        Ok(mask.finish())
+    }
+
+    fn decode(&self, columns: &[Arc<Column>], rows: &Rows) -> Chunk {
+        Chunk::new(
+            self.inputs.iter().map(|input| gather(&[(&*columns[*input], rows)])).collect(),
+            rows.count(),
+        )
+    }
+
+    fn evaluate(&self, inputs: &Chunk, eval: &EvalContext) -> Result<BooleanBuffer, ExprError> {
+        Ok(match &self.kind {
+            Kind::Conditions { conditions, .. } => filter_mask(conditions, eval, inputs)?.into_parts().0,
+            Kind::Keys(keys) => keys.mask(inputs.column(0).as_ref()),
+        })
+    }
+}
+
+/// The stored values that satisfy a comparison of a column with a constant.
+fn range_of(condition: &Expr, eval: &EvalContext) -> Option<RangeInclusive<i128>> {
+    let Expr::Function(call) = condition else { return None };
+    let (column, constant, is_flipped) = match &call.args[..] {
+        [Expr::Column(column), constant @ Expr::Literal { .. }] => (column, constant, false),
+        [constant @ Expr::Literal { .. }, Expr::Column(column)] => (column, constant, true),
+        _ => return None,
+    };
+    let (own, other) = (&column.field_type, constant.field_type_ref());
+    let is_comparable = match own.eval_type() {
+        EvalType::Int => own.is_integer() && other.is_integer(),
+        kind @ (EvalType::Decimal | EvalType::DateTime | EvalType::Duration) => kind == other.eval_type(),
+        EvalType::Real | EvalType::String | EvalType::Json => false,
+    };
+    let array = is_comparable.then(|| constant.eval(eval, &Chunk::rows_only(1)))?.ok()?;
+    let mut value = *integers(array.as_ref()).filter(|_| array.is_valid(0))?.first()?;
+    // The constant must survive the conversion to an array, which rounds to the declared scale.
+    if !matches!(constant, Expr::Literal { value, .. } if *value == tidewater_chunk::datum_at(array.as_ref(), 0, other))
+    {
+        return None;
+    }
+    if let (DataType::Decimal128(_, scale), DataType::Decimal128(_, given)) =
+        (arrow_type(own), array.data_type())
+    {
+        value = value.checked_mul(10_i128.checked_pow(u32::try_from(scale - given).ok()?)?)?;
+    }
+    Some(match (call.function.name, is_flipped) {
+        ("eq", _) => value..=value,
+        ("le", false) | ("ge", true) => i128::MIN..=value,
+        ("lt", false) | ("gt", true) => i128::MIN..=value.checked_sub(1)?,
+        ("ge", false) | ("le", true) => value..=i128::MAX,
+        ("gt", false) | ("lt", true) => value.checked_add(1)?..=i128::MAX,
+        _ => return None,
+    })
+}

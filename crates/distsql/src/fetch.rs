@@ -20,8 +20,9 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesOrdered;
 use prost::Message;
-use tidewater_chunk::{Chunk, WireError, decode_columns, decode_rows, from_ipc};
-use tidewater_executor::{ExecError, MemoryReservation};
+use tidewater_chunk::{Chunk, WireError, decode_columns, decode_rows, from_ipc, to_ipc};
+use tidewater_executor::{ExecError, Handover, MemoryReservation, RuntimeFilter};
+use tidewater_plan::PushdownTarget;
 use tidewater_proto::tipb;
 use tidewater_txn::{CacheUse, CoprocessorRequest, RegionTask, ScanOrder};
 use tidewater_types::{ErrorCode, SqlError};
@@ -33,7 +34,8 @@ use crate::dag::Fragment;
 use crate::error::ReadError;
 use crate::key_ranges::KeyRanges;
 use crate::prefetch::Prefetch;
-use crate::result_cache::Look;
+use crate::result_cache::{ANSWER_BYTES_MAX, Look};
+use crate::runtime_filters::RuntimeFilters;
 use crate::table_cache::{Answer, Slot};
 
 /// Rows of a scan's first page when nothing is known about how many are wanted.
@@ -86,6 +88,7 @@ pub struct Fetch {
     plan: Option<FetchPlan>,
     waiting: VecDeque<Pending>,
     in_flight: FuturesOrdered<Prefetch<Page>>,
+    filters: RuntimeFilters,
     parallel_max: usize,
     ready: VecDeque<Chunk>,
     memory: MemoryReservation,
@@ -130,9 +133,19 @@ impl Fetch {
             plan: Some(plan),
             waiting: VecDeque::new(),
             in_flight: FuturesOrdered::new(),
+            filters: RuntimeFilters::default(),
             parallel_max: if is_short { 1 } else { ctx.scan_concurrency.max(1) },
             ready: VecDeque::new(),
             memory: ctx.exec.memory.child("Fetch").reservation(),
+        }
+    }
+
+    /// Lets the stores drop rows by a column of the scan. TiKV cannot, and the pages of cached tables are shared by
+    /// statements with different filters.
+    pub(crate) fn push_filter(&mut self, scan_column: usize, filter: &RuntimeFilter) {
+        let ctx = &self.shared.ctx;
+        if ctx.protocol.target == PushdownTarget::Tidewater && ctx.cached.is_none() {
+            self.filters.add(scan_column, filter);
         }
     }
 
@@ -155,6 +168,9 @@ impl Fetch {
             let tasks = tasks.into_iter().flat_map(|task| cut_by_ranges(task, order));
             self.waiting.extend(tasks.map(|task| Pending { task, page_rows, pieces_max }));
         }
+        // Each piece repeats the filters and the groups of a partial aggregation, so many regions are cut less.
+        let pieces_max = pieces_max.div_ceil(self.waiting.len().max(1) as u32).max(pieces_max.min(2));
+        self.waiting.iter_mut().for_each(|pending| pending.pieces_max = pieces_max);
         if self.shared.order == FetchOrder::Descending {
             self.waiting.make_contiguous().reverse();
         }
@@ -194,6 +210,8 @@ impl Fetch {
         let max_rows = self.shared.ctx.exec.max_chunk_rows.max(1);
         for chunk in page.chunks {
             self.memory.grow(chunk.memory_size())?;
+            // Equal slices leave no tiny remainder.
+            let max_rows = chunk.num_rows().div_ceil(chunk.num_rows().div_ceil(max_rows).max(1));
             let mut offset = 0;
             while offset < chunk.num_rows() {
                 let rows = max_rows.min(chunk.num_rows() - offset);
@@ -205,7 +223,11 @@ impl Fetch {
             match self.shared.order {
                 FetchOrder::Any => self.waiting.push_front(pending),
                 FetchOrder::Ascending | FetchOrder::Descending => {
-                    let page = fetch_page(Arc::clone(&self.shared), pending);
+                    let page = fetch_page(
+                        Arc::clone(&self.shared),
+                        self.filters.request(&self.shared.dag.data),
+                        pending,
+                    );
                     self.in_flight.push_front(Prefetch::beside(page));
                 }
             }
@@ -221,7 +243,8 @@ impl Fetch {
         while self.in_flight.len() < affordable as usize
             && let Some(pending) = self.waiting.pop_front()
         {
-            let page = fetch_page(Arc::clone(&self.shared), pending);
+            let page =
+                fetch_page(Arc::clone(&self.shared), self.filters.request(&self.shared.dag.data), pending);
             let is_awaited = self.in_flight.is_empty() && self.ready.is_empty();
             self.in_flight.push_back(if is_awaited {
                 Prefetch::awaited(page)
@@ -233,14 +256,16 @@ impl Fetch {
 }
 
 /// Sends one request and reads its answer.
-async fn fetch_page(shared: Arc<Shared>, pending: Pending) -> Result<Page, ExecError> {
+async fn fetch_page(shared: Arc<Shared>, request: Bytes, pending: Pending) -> Result<Page, ExecError> {
     let page_rows = (pending.page_rows * 2).min(PAGE_ROWS_MAX);
     let cached = shared.ctx.cached.as_deref();
-    let slot = cached.and_then(|cached| cached.of_page(&shared.dag.data, &pending.task, pending.page_rows));
+    let slot = cached.and_then(|cached| cached.of_page(&request, &pending.task, pending.page_rows));
+    // The table cache keeps encoded pages.
+    let handover = slot.is_none().then(Handover::default);
     let (data, rest, scanned) = match slot.as_ref().and_then(Slot::get) {
         Some(Answer { data, rest }) => (data.unwrap_or_default(), rest, 0),
         None => {
-            let (data, rest, scanned) = ask_store(&shared, pending).await?;
+            let (data, rest, scanned) = ask_store(&shared, &request, pending, handover.as_ref()).await?;
             // An answer may be an error, which need not come again.
             if let Some(slot) = slot
                 .filter(|_| tipb::SelectResponse::decode(data.clone()).is_ok_and(|all| all.error.is_none()))
@@ -251,17 +276,22 @@ async fn fetch_page(shared: Arc<Shared>, pending: Pending) -> Result<Page, ExecE
         }
     };
     let rest = rest.into_iter().map(|task| Pending { task, page_rows, pieces_max: 1 }).collect();
-    let chunks = shared.read_answer(data)?;
+    let chunks = shared.read_answer(data, handover.as_ref())?;
     shared.accounting.record_page(&shared.ctx, scanned, chunks.iter().map(Chunk::num_rows).sum());
     Ok(Page { chunks, rest })
 }
 
 /// The response, the rest of the task, and the number of keys scanned.
-async fn ask_store(shared: &Shared, pending: Pending) -> Result<(Bytes, Vec<RegionTask>, u64), ExecError> {
+async fn ask_store(
+    shared: &Shared,
+    fragment: &Bytes,
+    pending: Pending,
+    handover: Option<&Handover>,
+) -> Result<(Bytes, Vec<RegionTask>, u64), ExecError> {
     let Pending { task, page_rows, pieces_max } = pending;
     let request = CoprocessorRequest {
         kind: REQUEST_TYPE_DAG,
-        data: shared.dag.data.clone(),
+        data: fragment.clone(),
         paging_rows: page_rows,
         order: match shared.order {
             FetchOrder::Any | FetchOrder::Ascending => ScanOrder::Ascending,
@@ -273,11 +303,16 @@ async fn ask_store(shared: &Shared, pending: Pending) -> Result<(Bytes, Vec<Regi
     };
     let ctx = &shared.ctx;
     let cache = ctx.result_cache.as_ref().filter(|_| shared.dag.is_worth_keeping);
-    let look = cache.map(|cache| cache.look(&shared.dag.data, &task, ctx.snapshot.ts()));
+    let look = cache.map(|cache| cache.look(fragment, &task, ctx.snapshot.ts()));
     let cache = look.as_ref().map_or(CacheUse::Never, Look::cache_use);
     let request = CoprocessorRequest { cache, ..request };
     let (began, ranges) = (Instant::now(), task.ranges.len());
-    let page = ctx.client.send_coprocessor(&ctx.snapshot, task, &request).await.map_err(ReadError::from)?;
+    let sending = std::pin::pin!(ctx.client.send_coprocessor(&ctx.snapshot, task, &request));
+    let page = match handover {
+        Some(handover) => handover.scope(sending).await,
+        None => sending.await,
+    };
+    let page = page.map_err(ReadError::from)?;
     let (elapsed, scanned) = (began.elapsed(), page.response.scanned_keys());
     metrics::histogram!("tidewater_distsql_request_duration_seconds").record(elapsed);
     metrics::counter!("tidewater_distsql_scanned_keys_total").increment(scanned);
@@ -286,15 +321,28 @@ async fn ask_store(shared: &Shared, pending: Pending) -> Result<(Bytes, Vec<Regi
     }
     let data = match look {
         None => page.response.data,
-        Some(look) => look.settle(page.response, page.is_whole, elapsed).ok_or_else(|| {
-            ReadError::Answer { reason: "the store means an answer that nobody has".to_owned() }
-        })?,
+        Some(look) => look
+            .settle(page.response, page.is_whole, elapsed, |data| shared.complete(data, handover?))
+            .ok_or_else(|| ReadError::Answer {
+                reason: "the store means an answer that nobody has".to_owned(),
+            })?,
     };
     Ok((data, page.rest, scanned))
 }
 
 impl Shared {
-    fn read_answer(&self, data: Bytes) -> Result<Vec<Chunk>, ExecError> {
+    /// A copy of a response that contains its rows, if they are few enough for the result cache.
+    fn complete(&self, data: &Bytes, handover: &Handover) -> Option<Bytes> {
+        let mut response = tipb::SelectResponse::decode(data.clone())
+            .ok()
+            .filter(|_| handover.bytes() <= ANSWER_BYTES_MAX)?;
+        if let Some(chunks) = handover.claim(&response.arrow_batches) {
+            response.arrow_batches = to_ipc(&[Chunk::concat(&chunks)], &self.dag.types).into();
+        }
+        Some(response.encode_to_vec().into())
+    }
+
+    fn read_answer(&self, data: Bytes, handover: Option<&Handover>) -> Result<Vec<Chunk>, ExecError> {
         let response = tipb::SelectResponse::decode(data)
             .map_err(|error| ReadError::Answer { reason: error.to_string() })?;
         if let Some(error) = response.error {
@@ -312,6 +360,9 @@ impl Shared {
                     stats.add(plan_id, summary.num_produced_rows, summary.num_iterations, time);
                 }
             }
+        }
+        if let Some(chunks) = handover.and_then(|handover| handover.claim(&response.arrow_batches)) {
+            return Ok(chunks);
         }
         if !response.arrow_batches.is_empty() {
             return from_ipc(response.arrow_batches).map_err(|error| ExecError::Chunk(Box::new(error)));

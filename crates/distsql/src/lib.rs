@@ -32,6 +32,7 @@ mod prefetch;
 mod reader;
 mod result_cache;
 mod rows;
+mod runtime_filters;
 mod table_cache;
 mod union_scan;
 mod unpartitioned;

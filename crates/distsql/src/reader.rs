@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use tidewater_catalog::IndexInfo;
 use tidewater_chunk::Chunk;
 use tidewater_codec::{Handle, Key, PhysicalTableId, physical_key};
-use tidewater_executor::{ExecError, Operator};
+use tidewater_executor::{ExecError, Operator, RuntimeFilter};
 use tidewater_plan::{CopNode, CopOp, IndexReader, IndexScan, KeyRange, Ranges, TableReader, TableSource};
 use tidewater_types::FieldType;
 
@@ -14,10 +14,13 @@ use crate::dag::DagBuilder;
 use crate::error::ReadError;
 use crate::fetch::{Fetch, FetchOrder, FetchPlan};
 use crate::key_ranges::{KeyRanges, physical_index_ranges, physical_row_ranges};
+use crate::runtime_filters::scan_column;
 
 /// Reads rows or index entries through the stores' pipelines.
 pub struct CopReader {
     schema: Vec<FieldType>,
+    /// For each output, the scan column that takes its runtime filters.
+    filtered: Vec<Option<usize>>,
     fetch: Fetch,
 }
 
@@ -37,6 +40,7 @@ impl CopReader {
         let rows_wanted = rows_wanted(&plan.cop);
         Ok(CopReader {
             schema: plan.base.field_types(),
+            filtered: (0..plan.base.schema.len()).map(|output| scan_column(&plan.cop, output)).collect(),
             fetch: Fetch::accounted(ctx, FetchPlan { dag, ranges, order, rows_wanted }, accounting),
         })
     }
@@ -56,13 +60,14 @@ impl CopReader {
         let rows_wanted = rows_wanted(&plan.cop);
         Ok(CopReader {
             schema: plan.base.field_types(),
+            filtered: (0..plan.base.schema.len()).map(|output| scan_column(&plan.cop, output)).collect(),
             fetch: Fetch::accounted(ctx, FetchPlan { dag, ranges, order, rows_wanted }, accounting),
         })
     }
 
     /// A reader of a given request.
     pub fn new(ctx: &ReadContext, schema: Vec<FieldType>, plan: FetchPlan) -> CopReader {
-        CopReader { schema, fetch: Fetch::new(ctx, plan) }
+        CopReader { schema, filtered: Vec::new(), fetch: Fetch::new(ctx, plan) }
     }
 }
 
@@ -70,6 +75,12 @@ impl CopReader {
 impl Operator for CopReader {
     fn schema(&self) -> &[FieldType] {
         &self.schema
+    }
+
+    fn push_filter(&mut self, column: usize, filter: &RuntimeFilter) {
+        if let Some(Some(scan_column)) = self.filtered.get(column) {
+            self.fetch.push_filter(*scan_column, filter);
+        }
     }
 
     async fn open(&mut self) -> Result<(), ExecError> {

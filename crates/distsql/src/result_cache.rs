@@ -20,7 +20,7 @@ use tokio::time::Duration;
 /// Bytes of all answers and keys.
 const CACHE_BYTES_MAX: u64 = 64 << 20;
 /// Bytes of one answer.
-const ANSWER_BYTES_MAX: usize = 256 << 10;
+pub(crate) const ANSWER_BYTES_MAX: usize = 256 << 10;
 /// Bytes of one key.
 const KEY_BYTES_MAX: usize = 16 << 10;
 /// What is answered faster is not worth its place.
@@ -75,6 +75,9 @@ impl ResultCache {
 }
 
 pub(crate) fn key(fragment: &Bytes, task: &RegionTask) -> Option<Bytes> {
+    if fragment.len() > KEY_BYTES_MAX {
+        return None;
+    }
     let mut key = Vec::with_capacity(fragment.len() + 64);
     let (version, conf_ver) = task.region.epoch();
     for number in [task.region.leader_store(), task.region.id(), version, conf_ver, fragment.len() as u64] {
@@ -117,8 +120,14 @@ impl Look<'_> {
     }
 
     /// The data of an answer: kept, if it was a hit; to be kept perhaps. `None` if the store means an answer that is
-    /// not here.
-    pub(crate) fn settle(self, response: Response, is_whole: bool, took: Duration) -> Option<Bytes> {
+    /// not here. `complete` makes a self-contained answer of one whose rows were handed over in memory.
+    pub(crate) fn settle(
+        self,
+        mut response: Response,
+        is_whole: bool,
+        took: Duration,
+        complete: impl FnOnce(&Bytes) -> Option<Bytes>,
+    ) -> Option<Bytes> {
         if response.is_cache_hit {
             metrics::counter!("tidewater_distsql_result_cache_total", "outcome" => "hit").increment(1);
             self.cache.hits.fetch_add(1, Ordering::Relaxed);
@@ -127,9 +136,13 @@ impl Look<'_> {
         let Some(key) = self.key else { return Some(response.data) };
         metrics::counter!("tidewater_distsql_result_cache_total", "outcome" => "miss").increment(1);
         let worth = response.data.len() <= ANSWER_BYTES_MAX && took >= self.cache.time_min;
-        if worth && is_whole && response.can_be_cached && response.cache_last_version != 0 {
-            // A copy: the answer may be a part of a greater buffer.
-            let data = Bytes::copy_from_slice(&response.data);
+        if worth
+            && is_whole
+            && response.can_be_cached
+            && response.cache_last_version != 0
+            && let Some(data) = complete(&response.data)
+        {
+            response.data = data.clone();
             self.cache
                 .answers
                 .insert(key, CachedAnswer { version: response.cache_last_version, ts: self.ts, data });

@@ -12,7 +12,9 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use tidewater_chunk::Chunk;
 use tidewater_codec::{Key, physical_key};
-use tidewater_executor::{BoxedOperator, ExecContext, ExecError, Merge, Operator, Sort, SortKey, SortOrder};
+use tidewater_executor::{
+    BoxedOperator, ExecContext, ExecError, Merge, Operator, RuntimeFilter, Sort, SortKey, SortOrder,
+};
 use tidewater_expr::Expr;
 use tidewater_plan::{PhysicalPlan, Ranges, UnionScan};
 use tidewater_types::{Datum, FieldType};
@@ -100,6 +102,13 @@ fn order_of(plan: &UnionScan) -> SortOrder {
 impl Operator for UnionScanReader {
     fn schema(&self) -> &[FieldType] {
         &self.schema
+    }
+
+    fn push_filter(&mut self, column: usize, filter: &RuntimeFilter) {
+        // Written rows are added whether or not their stored versions are read.
+        if let Some(child) = &mut self.child {
+            child.push_filter(column, filter);
+        }
     }
 
     async fn open(&mut self) -> Result<(), ExecError> {

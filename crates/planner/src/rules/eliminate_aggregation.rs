@@ -1,6 +1,8 @@
 //! Groups that cannot have more than one row need no grouping: DISTINCT or GROUP BY over a key becomes a projection.
+//! Likewise, DISTINCT inside an aggregate is dropped where a group cannot have a value twice.
 
 use tidewater_expr::{AggregateCall, AggregateFunction, EvalContext, Expr, build_cast};
+use tidewater_types::TypeCode;
 
 use super::{RuleContext, apply_below};
 use crate::PlanError;
@@ -9,10 +11,11 @@ use crate::logical::{Aggregation, Logical};
 
 pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
     apply_below(&mut plan, cx, apply)?;
-    let Logical::Aggregation(agg) = plan else {
+    let Logical::Aggregation(mut agg) = plan else {
         return Ok(plan);
     };
-    if agg.group_by.is_empty() || !is_key(&agg) {
+    drop_distinct(&mut agg);
+    if agg.group_by.is_empty() || !is_key(&agg, None) {
         return Ok(Logical::Aggregation(agg));
     }
     let Some(exprs) = single_row_values(&agg, cx.eval)? else {
@@ -22,11 +25,28 @@ pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logic
     Ok(Logical::Projection { child: Box::new(agg.child), exprs, schema })
 }
 
-fn is_key(agg: &Aggregation) -> bool {
+fn drop_distinct(agg: &mut Aggregation) {
+    use AggregateFunction::{Avg, Count, Sum};
+    for at in 0..agg.aggregates.len() {
+        let call = &agg.aggregates[at].0;
+        if let (true, Count | Sum | Avg, [value @ Expr::Column(column)]) = (call.distinct, call.function, &call.args[..])
+            // Different TIMESTAMPs have the same local time when clocks are set back.
+            && column.field_type.code != TypeCode::Timestamp
+            && is_key(agg, Some(value))
+        {
+            agg.aggregates[at].0.distinct = false;
+        }
+    }
+}
+
+/// Whether the grouping keys, together with `value`, identify a row.
+fn is_key(agg: &Aggregation, value: Option<&Expr>) -> bool {
     let keys = agg
         .group_by
         .iter()
-        .filter_map(|(expr, _)| match expr {
+        .map(|(expr, _)| expr)
+        .chain(value)
+        .filter_map(|expr| match expr {
             Expr::Column(column) => Some(column.unique_id),
             _ => None,
         })

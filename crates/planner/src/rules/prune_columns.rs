@@ -7,6 +7,7 @@ use tidewater_plan::JoinKind;
 use tidewater_types::deeper;
 
 use super::RuleContext;
+use super::push_down_aggregation::ignores_repeats;
 use crate::PlanError;
 use crate::expr_tools::{collect_columns, correlated_ids};
 use crate::logical::{Join, Logical};
@@ -63,8 +64,11 @@ fn prune_here(plan: &mut Logical, required: &BTreeSet<u64>, ctx: &EvalContext) -
                 call.inputs().for_each(|expr| collect_columns(expr, &mut used));
             }
             prune(&mut agg.child, &used, ctx)?;
+            if agg.aggregates.iter().all(|(call, _)| call.distinct || ignores_repeats(call)) {
+                drop_repeating_joins(plan, BTreeSet::new());
+            }
         }
-        Logical::Join(join) if changes_nothing(join, required) => {
+        Logical::Join(join) if only_repeats_rows(join, required) && join.has_one_match() => {
             *plan = join.left.take();
             return prune(plan, required, ctx);
         }
@@ -162,12 +166,30 @@ fn prune_here(plan: &mut Logical, required: &BTreeSet<u64>, ctx: &EvalContext) -
     Ok(())
 }
 
-/// A left join by key with a table that nothing reads: views and the counts of ORMs have them.
-fn changes_nothing(join: &Join, required: &BTreeSet<u64>) -> bool {
+/// Removes left joins with unread tables below an operator to which duplicate rows make no difference.
+fn drop_repeating_joins(mut plan: &mut Logical, mut read: BTreeSet<u64>) {
+    while plan.exprs().into_iter().all(Expr::is_deterministic) {
+        plan.exprs().into_iter().for_each(|expr| collect_columns(expr, &mut read));
+        let Some(child) = plan.children_mut().into_iter().next() else { return };
+        while let Logical::Join(join) = &mut *child
+            && only_repeats_rows(join, &read)
+        {
+            *child = join.left.take();
+        }
+        match &*child {
+            Logical::Selection { .. } | Logical::Projection { .. } => {}
+            Logical::Join(join) if !join.apply => {}
+            _ => return,
+        }
+        plan = child;
+    }
+}
+
+/// A left join with a table that nothing reads: views and the counts of ORMs have them.
+fn only_repeats_rows(join: &Join, required: &BTreeSet<u64>) -> bool {
     join.kind == JoinKind::LeftOuter
         && matches!(&join.right, Logical::DataSource(source) if source.conditions.iter().chain(&join.conditions).all(Expr::is_deterministic))
         && join.right.column_ids().is_disjoint(required)
-        && join.has_one_match()
 }
 
 /// Calls `visit` with the positions of each scan of a table.

@@ -5,6 +5,8 @@
 //! the stores, and joins the sums. The side is grouped by all its columns that are needed above, so the rows of a group
 //! meet the same rows of the other side.
 
+mod union;
+
 use std::collections::BTreeSet;
 
 use tidewater_expr::{AggregateCall, AggregateFunction as Function, AggregateMode, ColumnRef, Expr};
@@ -25,6 +27,7 @@ const KEPT_MIN: f64 = 0.5;
 
 pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
     if let Logical::Aggregation(agg) = &mut plan {
+        union::group_operands(agg, cx);
         let found =
             [true, false].into_iter().find_map(|is_left| Some((is_left, keys_of_side(agg, is_left, cx)?)));
         if let Some((is_left, keys)) = found {
@@ -80,7 +83,7 @@ fn moves(call: &AggregateCall, own: &BTreeSet<u64>) -> bool {
 }
 
 /// Whether it does not matter how often a row comes.
-fn ignores_repeats(call: &AggregateCall) -> bool {
+pub(super) fn ignores_repeats(call: &AggregateCall) -> bool {
     matches!(call.function, Function::Min | Function::Max | Function::FirstRow | Function::AnyValue)
 }
 

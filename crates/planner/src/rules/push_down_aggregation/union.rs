@@ -1,0 +1,109 @@
+//! Each operand of a UNION ALL is grouped separately, so that its stores can do the work.
+
+use std::collections::BTreeMap;
+
+use tidewater_expr::{
+    AggregateCall, AggregateFunction as Function, AggregateMode, ColumnRef, EvalContext, Expr,
+};
+use tidewater_types::FieldType;
+
+use super::{ROWS_MIN, ROWS_PER_GROUP_MIN};
+use crate::estimate::Estimator;
+use crate::expr_tools::substitute;
+use crate::logical::{Aggregation, Logical};
+use crate::rules::RuleContext;
+
+pub(super) fn group_operands(agg: &mut Aggregation, cx: &mut RuleContext<'_>) {
+    if !is_applicable(agg) || !(cx.vars.groups_before_joins || pays(agg, cx.eval)) {
+        return;
+    }
+    let parts: Option<Vec<_>> = agg.aggregates.iter().map(|(call, _)| parts_of(call, cx.eval)).collect();
+    let (Some(parts), Logical::Union { children, schema }) = (parts, &mut agg.child) else { return };
+    for operand in children {
+        let (child, values) = inputs_of(operand.take());
+        let values: BTreeMap<u64, Expr> = schema.iter().map(|column| column.unique_id).zip(values).collect();
+        let mut below = Aggregation { child, group_by: agg.group_by.clone(), aggregates: Vec::new() };
+        for mut call in parts.iter().flatten().cloned() {
+            call.args.iter_mut().for_each(|arg| substitute(arg, &values));
+            let column = cx.new_column(call.field_type.clone());
+            below.aggregates.push((call, column));
+        }
+        for (key, column) in &mut below.group_by {
+            *column = cx.new_column(key.field_type());
+            substitute(key, &values);
+        }
+        *operand = Logical::Aggregation(Box::new(below));
+    }
+    schema.clear();
+    let mut output = |field_type: FieldType| {
+        let column = cx.new_column(field_type);
+        schema.push(column.clone());
+        Expr::Column(column)
+    };
+    for ((call, _), parts) in agg.aggregates.iter_mut().zip(parts) {
+        call.mode = AggregateMode::Final;
+        call.args = parts.into_iter().map(|part| output(part.field_type)).collect();
+    }
+    agg.group_by.iter_mut().for_each(|(key, _)| *key = output(key.field_type()));
+}
+
+fn is_applicable(agg: &Aggregation) -> bool {
+    let Logical::Union { children, schema } = &agg.child else { return false };
+    let is_alike = |(own, shown): (&ColumnRef, &ColumnRef)| is_same_form(&own.field_type, &shown.field_type);
+    let mut calls = agg.aggregates.iter().map(|(call, _)| call);
+    children.iter().all(|child| child.schema().iter().zip(schema).all(is_alike))
+        && agg.group_by.iter().all(|(key, _)| key.is_deterministic())
+        && calls.clone().flat_map(AggregateCall::inputs).all(Expr::is_deterministic)
+        // Without keys, an empty operand would contribute a first row of NULLs.
+        && !(agg.group_by.is_empty() && calls.any(|call| call.function == Function::FirstRow))
+}
+
+/// Whether expressions treat values of both types alike.
+fn is_same_form(one: &FieldType, other: &FieldType) -> bool {
+    if one.is_string() && other.is_string() {
+        return one.collation == other.collation;
+    }
+    one.is_unsigned() == other.is_unsigned()
+        && ((one.is_integer() && other.is_integer())
+            || (one.code, one.decimals, &one.elements) == (other.code, other.decimals, &other.elements))
+}
+
+fn pays(agg: &Aggregation, eval: &EvalContext) -> bool {
+    let estimator = Estimator::of_finished(&agg.child, eval);
+    let (rows, keys) = (estimator.rows(&agg.child), Vec::from_iter(agg.group_by.iter().map(|(key, _)| key)));
+    rows >= ROWS_MIN && estimator.group_rows(&keys, rows) * ROWS_PER_GROUP_MIN <= rows
+}
+
+/// The aggregates whose results are the partial state of `call`.
+fn parts_of(call: &AggregateCall, eval: &EvalContext) -> Option<Vec<AggregateCall>> {
+    let part = |function| AggregateCall::new(function, call.args.clone(), false, eval).ok();
+    let parts = match call.function {
+        _ if call.distinct || call.mode != AggregateMode::Complete || !call.can_split() => return None,
+        Function::Count | Function::Sum | Function::Min | Function::Max | Function::FirstRow => {
+            vec![call.clone()]
+        }
+        Function::Avg => vec![part(Function::Count)?, part(Function::Sum)?],
+        _ => return None,
+    };
+    let state = call.partial_types();
+    let fits = parts.len() == state.len()
+        && parts.iter().zip(&state).all(|(part, own)| is_same_form(&part.field_type, own));
+    fits.then_some(parts)
+}
+
+/// An operand without its projection, which would keep the grouping from the stores, and the values of its columns.
+fn inputs_of(operand: Logical) -> (Logical, Vec<Expr>) {
+    match operand {
+        Logical::Projection { child, exprs, schema }
+            if exprs.iter().zip(&schema).all(|(expr, shown)| {
+                expr.is_deterministic() && is_same_form(expr.field_type_ref(), &shown.field_type)
+            }) =>
+        {
+            (*child, exprs)
+        }
+        other => {
+            let values = other.schema().into_iter().map(Expr::Column).collect();
+            (other, values)
+        }
+    }
+}

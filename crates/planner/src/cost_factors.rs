@@ -43,11 +43,17 @@ pub(crate) enum Priced {
 
 /// By how much the work of each kind of operator is multiplied; that of its inputs is not. All are 1 by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct CostFactors([u32; COST_FACTORS.len()]);
+pub struct CostFactors {
+    factors: [u32; COST_FACTORS.len()],
+    column_cache_bytes: u64,
+}
+
+/// Assumed of stores whose configuration is not known.
+const COLUMN_CACHE_BYTES: u64 = 1 << 30;
 
 impl Default for CostFactors {
     fn default() -> Self {
-        Self([1f32.to_bits(); COST_FACTORS.len()])
+        Self { factors: [1f32.to_bits(); COST_FACTORS.len()], column_cache_bytes: COLUMN_CACHE_BYTES }
     }
 }
 
@@ -55,11 +61,21 @@ impl CostFactors {
     /// Sets the factor of one of [`COST_FACTORS`]. Any other name does nothing.
     pub fn set(&mut self, name: &str, factor: f64) {
         if let Some(position) = COST_FACTORS.iter().position(|own| *own == name) {
-            self.0[position] = (factor.clamp(0.0, 1e30) as f32).to_bits();
+            self.factors[position] = (factor.clamp(0.0, 1e30) as f32).to_bits();
         }
     }
 
+    /// Sets the size of the stores' column cache. Scans whose columns exceed it are priced as row scans.
+    #[must_use]
+    pub fn with_column_cache(self, bytes: u64) -> Self {
+        Self { column_cache_bytes: bytes, ..self }
+    }
+
+    pub(crate) fn column_cache_bytes(&self) -> f64 {
+        self.column_cache_bytes as f64
+    }
+
     pub(crate) fn of(&self, operator: Priced) -> f64 {
-        f32::from_bits(self.0[operator as usize]).into()
+        f32::from_bits(self.factors[operator as usize]).into()
     }
 }

@@ -404,6 +404,12 @@ impl<'a> Estimator<'a> {
         self.eval
     }
 
+    /// The share of NULLs in a column of an analyzed table; otherwise 0.
+    pub(crate) fn null_share(&self, id: u64) -> f64 {
+        let Some((table, column)) = self.origins.get(&id) else { return 0.0 };
+        table.columns.get(column).map_or(0.0, |own| (own.null_count / table.row_count.max(1.0)).min(1.0))
+    }
+
     /// The distinct values of a column.
     pub(crate) fn column_ndv(&self, id: u64) -> Option<f64> {
         self.ndv.get(&id).copied()

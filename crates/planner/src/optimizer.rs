@@ -10,6 +10,7 @@
 
 mod access;
 mod aggregation;
+mod column_scan;
 mod computed;
 pub(crate) mod cost;
 mod distribution;
@@ -18,6 +19,7 @@ mod index_intersection;
 mod index_join;
 mod index_merge;
 mod join;
+mod join_input;
 mod limit;
 mod memo;
 mod multi_valued;
@@ -44,8 +46,10 @@ use crate::expr_tools::{begins_with, visit};
 use crate::logical::{self, Expand, Logical, Recursion};
 use crate::{PlannerVars, PushdownTarget};
 
+pub(crate) use column_scan::{drops_unmatched, has_runtime_filter};
 use distribution::Spread;
 pub(crate) use index_join::{Lookup, compared_as, looked_up_column, table_of};
+use join_input::ReadColumns;
 use memo::Memo;
 use reader::{Node, Task};
 pub(crate) use required::{Required, can_order};
@@ -59,6 +63,8 @@ pub(crate) struct Optimizer<'a> {
     pub(crate) next_id: u64,
     /// Only plans with operators that ask twice need it.
     memo: Option<Memo>,
+    /// Empty unless the plan reads a large table.
+    read_columns: ReadColumns,
     /// What was said of hints: a node may be searched several times.
     warned: BTreeSet<String>,
     /// A table could be read by a better path if the values of parameters were known.
@@ -80,8 +86,11 @@ impl<'a> Optimizer<'a> {
         next_id: u64,
     ) -> Self {
         let estimator = Estimator::of_finished(plan, eval);
-        let mut asks_twice = false;
+        let (mut asks_twice, mut has_join, mut is_large) = (false, false, false);
         plan.for_each(&mut |node| {
+            has_join |= matches!(node, Logical::Join(_));
+            is_large |=
+                matches!(node, Logical::DataSource(own) if own.stats.row_count > cost::ROW_PRICED_MAX);
             asks_twice |= matches!(
                 node,
                 Logical::Join(_)
@@ -94,6 +103,7 @@ impl<'a> Optimizer<'a> {
         Optimizer {
             next_id,
             memo: asks_twice.then(Memo::default),
+            read_columns: if has_join && is_large { ReadColumns::of(plan) } else { ReadColumns::default() },
             ..Optimizer::of_tables(estimator, vars, budget)
         }
     }
@@ -108,6 +118,7 @@ impl<'a> Optimizer<'a> {
             budget,
             next_id: 0,
             memo: None,
+            read_columns: ReadColumns::default(),
             warned: BTreeSet::new(),
             wants_values: Cell::new(false),
             looked_up: Vec::new(),
@@ -306,7 +317,14 @@ impl<'a> Optimizer<'a> {
             return Ok(task);
         }
         let before = task.rows();
-        let mut cost = task.cost + cost::filter(before, conditions.len());
+        // Only comparisons run on encoded columns.
+        let priced = match &task.node {
+            Node::Reader(reader) if reader.is_columnar && conditions.iter().any(|own| own.is_harmless()) => {
+                reader.priced_rows()
+            }
+            _ => before,
+        };
+        let mut cost = task.cost + cost::filter(priced, conditions.len());
         task.note_cost();
         let (mut pushed, mut kept) = (Vec::new(), Vec::new());
         for condition in conditions {

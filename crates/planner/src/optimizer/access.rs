@@ -78,9 +78,7 @@ impl Optimizer<'_> {
             let ordered = direction.is_some();
             let is_forced = ordered && source.hints.ordered == Some(true);
             let bound = best.as_ref().filter(|_| !is_forced).map_or(f64::INFINITY, Task::cost_at_root);
-            let Some(mut task) =
-                self.read_path(source, path, rows, direction.map(|direction| (required, direction)), bound)?
-            else {
+            let Some(mut task) = self.read_path(source, path, rows, required, direction, bound)? else {
                 continue;
             };
             if is_forced {
@@ -168,9 +166,11 @@ impl Optimizer<'_> {
         source: &DataSource,
         path: &Path,
         rows: f64,
-        order: Option<(&Required, Direction)>,
+        required: &Required,
+        direction: Option<Direction>,
         bound: f64,
     ) -> Result<Option<Task>, PlanError> {
+        let order = direction.map(|direction| (required, direction));
         let table_width = source_width(source);
         // A reader whose rows are asked for in order by a limit is read only as far as needed.
         let wanted = order.and_then(|(required, _)| required.rows_wanted);
@@ -181,6 +181,8 @@ impl Optimizer<'_> {
         let read = if path.is_global() { path.rows } else { path.rows * source.share_read() };
         let scanned = (read * part).max(rows.min(path.rows) * part);
         let desc = order.is_some_and(|(_, direction)| direction.is_desc());
+        let is_columnar = !desc && required.rows_wanted.is_none() && self.scans_columns(source);
+        let scanned = if is_columnar { cost::columnar(scanned) } else { scanned };
         let mut columns = source.columns.clone();
         let only_counts = columns.is_empty() && !source.dirty;
         if source.dirty || columns.is_empty() {
@@ -227,6 +229,7 @@ impl Optimizer<'_> {
                 }
             }
         };
+        reader.is_columnar = is_columnar && !matches!(reader.kind, ReaderKind::LookUp { .. });
         if order.is_some() {
             // In order, regions are read one after the other.
             cost += scanned * 0.2;
@@ -240,7 +243,7 @@ impl Optimizer<'_> {
                 reader.rows.min(wanted.max(1.0) * (path.rows / rows.max(1.0)).max(1.0) + passed * read);
         }
         // Before filters are copied, which may be long lists.
-        if !filters.is_empty() && cost + cost::filter(reader.rows, filters.len()) > bound {
+        if !filters.is_empty() && cost + cost::filter(reader.priced_rows(), filters.len()) > bound {
             return Ok(None);
         }
         let task = Task::reader(reader, cost);
@@ -360,6 +363,7 @@ impl Optimizer<'_> {
             rows: found,
             width: source_width(source),
             is_aggregated: false,
+            is_columnar: false,
             keep_order,
         };
         Ok((reader, found))
@@ -560,6 +564,7 @@ pub(crate) fn table_reader(
         rows: path.rows,
         width: source_width(source),
         is_aggregated: false,
+        is_columnar: false,
         keep_order,
     }
 }
@@ -589,6 +594,7 @@ pub(crate) fn index_reader(
         rows: path.rows,
         width: 12.0 + 10.0 * path.key.len() as f64,
         is_aggregated: false,
+        is_columnar: false,
         keep_order,
     }
 }

@@ -8,6 +8,19 @@ pub(crate) fn scan(rows: f64, width: f64) -> f64 {
     rows * (1.0 + width / 128.0)
 }
 
+/// This many rows of any scan have the full price, so that short statements never depend on the column cache.
+pub(crate) const ROW_PRICED_MAX: f64 = 16_384.0;
+
+/// The number of stored rows that cost as much to scan, filter or transfer as `rows` rows of cached columns.
+pub(crate) fn columnar(rows: f64) -> f64 {
+    rows.min(ROW_PRICED_MAX) + (rows - ROW_PRICED_MAX).max(0.0) / 100.0
+}
+
+/// The share of a column scan's `rows` that a hash join pays for, given the runtime filter from its `other` input.
+pub(crate) fn filtered_share(rows: f64, other: f64, output: f64) -> f64 {
+    if rows <= other { 1.0 } else { ((output.max(other) + columnar(rows)) / rows).min(1.0) }
+}
+
 /// Bringing rows from a store.
 pub(crate) fn network(rows: f64, width: f64) -> f64 {
     rows * (0.3 + width / 256.0)

@@ -7,6 +7,7 @@ use tidewater_expr::{ColumnRef, Expr, TableFunction};
 use tidewater_plan::*;
 use tidewater_types::{Collation, TypeCode};
 
+use super::column_scan::{drops_unmatched, is_filtered_key};
 use super::distribution::join_task;
 use super::reader::Task;
 use super::{Optimizer, Required, base, bind, bind_all, cost};
@@ -144,13 +145,14 @@ impl Optimizer<'_> {
     }
 
     fn hash_join(&mut self, plan: &Logical, join: &Join) -> Result<Task, PlanError> {
-        let left = self.best(&join.left, &Required::none())?;
-        let right = self.best(&join.right, &Required::none())?;
-        let rows = self.estimator.rows(plan);
-        let (left_rows, right_rows) = (left.rows(), right.rows());
+        let (rows, conditions) = (self.estimator.rows(plan), split_conditions(join));
+        let (left, left_share) = self.hashed_input(plan, join, BuildSide::Left, &conditions.keys)?;
+        let (right, right_share) = self.hashed_input(plan, join, BuildSide::Right, &conditions.keys)?;
+        let (left_rows, right_rows) = (left.rows() * left_share, right.rows() * right_share);
         let build = match self.hinted_build_side(join) {
             Some(side) => side,
-            _ if join.kind.is_semi() => BuildSide::Right,
+            _ if join.kind.is_semi() || left_share < 1.0 => BuildSide::Right,
+            _ if right_share < 1.0 => BuildSide::Left,
             _ if left_rows * left.schema().len() as f64 >= right_rows * right.schema().len() as f64 => {
                 BuildSide::Right
             }
@@ -158,7 +160,6 @@ impl Optimizer<'_> {
         };
         let (build_rows, probe_rows) =
             if build == BuildSide::Right { (right_rows, left_rows) } else { (left_rows, right_rows) };
-        let conditions = split_conditions(join);
         let pairs = if conditions.keys.is_empty() && join.null_aware.is_empty() {
             cost::all_pairs(build_rows, probe_rows)
         } else {
@@ -168,6 +169,34 @@ impl Optimizer<'_> {
             + right.cost_at_root()
             + (cost::hash_join(build_rows, probe_rows, rows) + pairs) * self.factor(Priced::HashJoin);
         Ok(join_task(self.join_node(join, [left, right], build, conditions, rows)?, total))
+    }
+
+    /// One input of a hash join, and the share of its rows that runtime filters leave.
+    fn hashed_input(
+        &mut self,
+        plan: &Logical,
+        join: &Join,
+        side: BuildSide,
+        keys: &[JoinKey],
+    ) -> Result<(Task, f64), PlanError> {
+        let is_right = side == BuildSide::Right;
+        let (own, other) = if is_right { (&join.right, &join.left) } else { (&join.left, &join.right) };
+        let (mut task, mut share) = (self.best(own, &Required::none())?, 1.0);
+        if drops_unmatched(join.kind)[usize::from(is_right)] && join.null_aware.is_empty() {
+            let mut keys = keys
+                .iter()
+                .filter(|key| !key.null_safe)
+                .map(|key| if is_right { &key.right } else { &key.left });
+            keys.clone().try_for_each(|key| self.drop_null_keys(&mut task, key))?;
+            if keys.any(is_filtered_key)
+                && let Some(after) = self.cost_after_filters(own)?
+            {
+                share =
+                    cost::filtered_share(task.rows(), self.estimator.rows(other), self.estimator.rows(plan));
+                task.cost -= after * (1.0 - share);
+            }
+        }
+        Ok((self.without_unread_columns(plan, task), share))
     }
 
     fn join_node(

@@ -41,6 +41,8 @@ pub(crate) struct OpenReader {
     pub(crate) is_aggregated: bool,
     /// Rows come in the scan's order.
     pub(crate) keep_order: bool,
+    /// The scan is expected to read cached columns.
+    pub(crate) is_columnar: bool,
 }
 
 #[derive(Clone)]
@@ -104,12 +106,17 @@ impl Task {
     pub(crate) fn cost_at_root(&self) -> f64 {
         match &self.node {
             Node::Root(_) => self.cost,
-            Node::Reader(reader) => self.cost + super::cost::network(reader.rows, reader.width),
+            Node::Reader(reader) => self.cost + super::cost::network(reader.priced_rows(), reader.width),
         }
     }
 }
 
 impl OpenReader {
+    /// The rows by which filtering and transferring its output is priced.
+    pub(crate) fn priced_rows(&self) -> f64 {
+        if self.is_columnar { super::cost::columnar(self.rows) } else { self.rows }
+    }
+
     /// Whether the pipeline still carries rows of the table.
     pub(crate) fn takes_filters(&self) -> bool {
         !self.is_aggregated
@@ -132,6 +139,10 @@ impl OpenReader {
             return;
         }
         self.push(CopOp::Selection(conditions), rows, self.schema.clone());
+    }
+
+    pub(crate) fn push_projection(&mut self, exprs: Vec<Expr>, schema: Vec<ColumnRef>) {
+        self.push(CopOp::Projection(bind_all(exprs, &self.schema)), self.rows, schema);
     }
 
     pub(crate) fn push_top_n(&mut self, by: Vec<SortItem>, limit: u64) {

@@ -15,7 +15,8 @@ use crate::expr_tools::column_ids;
 use crate::hints::JoinMethod;
 use crate::logical::Logical;
 use crate::optimizer::{
-    Lookup, Optimizer, Required, can_order, compared_as, cost, looked_up_column, table_of,
+    Lookup, Optimizer, Required, can_order, compared_as, cost, drops_unmatched, has_runtime_filter,
+    looked_up_column, table_of,
 };
 use crate::rules::RuleContext;
 
@@ -44,6 +45,10 @@ pub(super) struct Node {
     pub(super) rows: f64,
     /// Of reading it whole; 0 where every plan has to.
     pub(super) cost: f64,
+    /// The leaves whose runtime filters reach its column scan.
+    pub(super) filtered_by: Set,
+    /// The cost beyond `cost` that such filters reduce. The join above pays it.
+    pub(super) cost_after_filters: f64,
     /// Of reading only the rows that a limit takes, if it can lead index joins for that.
     pub(super) leading_cost: Option<f64>,
     /// The leaves that a condition joins it to.
@@ -63,6 +68,8 @@ pub(super) struct Attached {
     pub(super) rows_per_row: f64,
     /// A hash table is of its rows, however many they are.
     pub(super) builds: bool,
+    /// Left rows without a match are dropped.
+    pub(super) filters_left: bool,
 }
 
 /// Equal columns.
@@ -91,6 +98,7 @@ impl Graph {
                 written: attachment.written,
                 rows_per_row: attachment.rows_per_row(&leaf.plan, rows, &estimator),
                 builds: attachment.join.kind != JoinKind::LeftOuter,
+                filters_left: drops_unmatched(attachment.join.kind)[0],
             });
             let avoids_hash = !chain.allows(leaf, JoinMethod::Hash);
             graph.nodes.push(Node { rows, attached, avoids_hash, ..Node::default() });
@@ -216,6 +224,14 @@ impl Graph {
             self.nodes.iter_mut().zip(&chain.leaves).filter(|(_, leaf)| table_of(&leaf.plan).is_some())
         {
             node.cost = prices.table_cost(&leaf.plan, &Required::none())?;
+            if let Some(after) = prices.cost_after_filters(&leaf.plan)? {
+                let values = leaf.ids.iter().filter_map(|id| keys.get(id)).flatten();
+                let unfiltered = values
+                    .filter(|(value, _)| !has_runtime_filter(value))
+                    .fold(0, |all: Set, (_, set)| all | set);
+                node.filtered_by = node.keyed & !unfiltered;
+                (node.cost, node.cost_after_filters) = (node.cost - after, after);
+            }
             if let Some(wanted) =
                 wanted.as_ref().filter(|wanted| node.attached.is_none() && can_order(&leaf.plan, wanted))
             {
@@ -278,26 +294,43 @@ impl Graph {
     pub(super) fn hash_cost(&self, left: Set, right: Set, [left_rows, right_rows, rows]: [f64; 3]) -> f64 {
         let builds_right =
             right_rows <= left_rows || self.attached(right).is_some_and(|attached| attached.builds);
+        let share = |own: Set, other: Set, own_rows: f64, other_rows: f64| {
+            let is_filtered = self.leaf(own).is_some_and(|node| node.filtered_by & other != 0)
+                && self.attached(other).is_none_or(|attached| attached.filters_left);
+            if is_filtered { cost::filtered_share(own_rows, other_rows, rows) } else { 1.0 }
+        };
+        let shares = (share(left, right, left_rows, right_rows), share(right, left, right_rows, left_rows));
+        let inputs = self.cost_after_filters(left) * shares.0 + self.cost_after_filters(right) * shares.1;
+        let (left_rows, right_rows) = (left_rows * shares.0, right_rows * shares.1);
         let (build, probe) = if builds_right { (right_rows, left_rows) } else { (left_rows, right_rows) };
         let has_keys = members(right).any(|leaf| self.nodes[leaf].keyed & left != 0);
         let work =
             cost::hash_join(build, probe, rows) + if has_keys { 0.0 } else { cost::all_pairs(build, probe) };
-        let is_forbidden =
-            |side: Set| side.is_power_of_two() && self.nodes[side.trailing_zeros() as usize].avoids_hash;
+        let is_forbidden = |side: Set| self.leaf(side).is_some_and(|node| node.avoids_hash);
         let factor = if is_forbidden(left) || is_forbidden(right) { FORBIDDEN_FACTOR } else { 1.0 };
-        work * factor * self.factors.of(Priced::HashJoin) * self.move_factor(left, right)
+        inputs + work * factor * self.factors.of(Priced::HashJoin) * self.move_factor(left, right)
     }
 
     /// The work of an index join that gives so many rows, if the right side is a leaf with an index for it.
     pub(super) fn index_cost(&self, left: Set, right: Set, left_rows: f64, rows: f64) -> Option<f64> {
-        let node = Some(&self.nodes[right.trailing_zeros() as usize]).filter(|_| right.is_power_of_two())?;
+        let node = self.leaf(right)?;
         let costs = node.lookups.iter().filter_map(|index| {
             let known = index.iter().take_while(|(sets, _)| sets.iter().any(|set| set & !left == 0));
             let is_joined =
                 known.clone().any(|(sets, _)| sets.iter().any(|set| *set != 0 && set & !left == 0));
             Some(known.last().filter(|_| is_joined)?.1.cost(left_rows, rows))
         });
-        Some(costs.reduce(f64::min)? * self.factors.of(Priced::IndexJoin) * self.move_factor(left, right))
+        let work =
+            costs.reduce(f64::min)? * self.factors.of(Priced::IndexJoin) * self.move_factor(left, right);
+        Some(self.cost_after_filters(left) + work)
+    }
+
+    fn leaf(&self, set: Set) -> Option<&Node> {
+        set.is_power_of_two().then(|| &self.nodes[set.trailing_zeros() as usize])
+    }
+
+    fn cost_after_filters(&self, set: Set) -> f64 {
+        self.leaf(set).map_or(0.0, |node| node.cost_after_filters)
     }
 
     fn move_factor(&self, left: Set, right: Set) -> f64 {

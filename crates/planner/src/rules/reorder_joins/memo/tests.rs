@@ -36,8 +36,13 @@ fn random_graph(count: usize, dice: &mut SmallRng) -> Graph {
             }
             if is_attached && link == 0 {
                 let (rows_per_row, builds) = (dice.random_range(0.01..3.0), dice.random());
-                graph.nodes[leaf].attached =
-                    Some(Attached { needs: 1 << other, written: (1 << leaf) - 1, rows_per_row, builds });
+                graph.nodes[leaf].attached = Some(Attached {
+                    needs: 1 << other,
+                    written: (1 << leaf) - 1,
+                    rows_per_row,
+                    builds,
+                    filters_left: false,
+                });
             } else {
                 graph.edges.push((
                     1 << leaf | 1 << other,

@@ -1,0 +1,58 @@
+//! Which scans are expected to read the column cache, and what runtime filters save on them.
+//!
+//! A write drops the cached columns of its region, so only tables that have hardly changed since ANALYZE qualify.
+
+use tidewater_expr::Expr;
+use tidewater_plan::JoinKind;
+use tidewater_types::{FieldType, TypeCode};
+
+use super::{Optimizer, Required, cost, table_of};
+use crate::logical::{DataSource, Logical};
+use crate::{PlanError, PushdownTarget};
+
+/// A table counts as unchanged up to this share of modified rows.
+const MODIFIED_SHARE_MAX: f64 = 0.001;
+/// The cached bytes of a row's key, and of each of its values.
+const KEY_BYTES: f64 = 16.0;
+const VALUE_BYTES: f64 = 8.0;
+
+impl Optimizer<'_> {
+    /// Whether a long scan of the table is priced as a scan of cached columns.
+    pub(super) fn scans_columns(&self, source: &DataSource) -> bool {
+        let (rows, table) = (source.stats.row_count, &source.table_stats);
+        rows > cost::ROW_PRICED_MAX
+            && !(table.pseudo || source.dirty || self.eval.in_dml)
+            && source.lock.is_none()
+            && self.vars.pushdown == PushdownTarget::Tidewater
+            && self.vars.cop_push_down
+            && table.modify_count <= table.row_count * MODIFIED_SHARE_MAX
+            && rows * (KEY_BYTES + VALUE_BYTES * source.columns.len() as f64)
+                <= self.vars.cost_factors.column_cache_bytes()
+    }
+
+    /// For a join input that is a column scan or its groups: the part of its cost that is spent after runtime filters
+    /// have been applied.
+    pub(crate) fn cost_after_filters(&mut self, input: &Logical) -> Result<Option<f64>, PlanError> {
+        if !self.looked_up.is_empty() || !table_of(input).is_some_and(|source| self.scans_columns(source)) {
+            return Ok(None);
+        }
+        let Logical::Aggregation(agg) = input else { return Ok(Some(0.0)) };
+        let scan = self.table_cost(&agg.child, &Required::none())?;
+        Ok(Some((self.table_cost(input, &Required::none())? - scan).max(0.0)))
+    }
+}
+
+/// Whether joins build runtime filters for keys of this type.
+pub(crate) fn has_runtime_filter(key: &FieldType) -> bool {
+    key.is_integer() || matches!(key.code, TypeCode::Date | TypeCode::DateTime)
+}
+
+/// Whether a runtime filter on this key can reach a scan.
+pub(super) fn is_filtered_key(key: &Expr) -> bool {
+    matches!(key, Expr::Column(column) if has_runtime_filter(&column.field_type))
+}
+
+/// For the left and the right input: whether rows without a match have no effect on the result.
+pub(crate) fn drops_unmatched(kind: JoinKind) -> [bool; 2] {
+    [matches!(kind, JoinKind::Inner | JoinKind::Semi | JoinKind::RightOuter), kind != JoinKind::RightOuter]
+}

@@ -166,3 +166,23 @@ fn every_listed_table_can_be_read_without_warnings() {
         }
     });
 }
+
+#[test]
+fn failed_rounds_of_background_jobs_are_counted() {
+    simulate(1, async {
+        let mut cluster = Cluster::new(1, calm()).await;
+        cluster.compute = Some(tokio::runtime::Handle::current());
+        let mut session = root(&cluster.sql(1).await.database);
+        // An unreplicated store takes no placement rules, and the constraint rejects all statistics.
+        let setup = "CREATE PLACEMENT POLICY p FOLLOWERS = 2; CREATE TABLE t (n INT) PLACEMENT POLICY = p; \
+            ALTER TABLE mysql.table_stats ADD CHECK (table_id < 0); INSERT INTO t VALUES (0)";
+        run(&mut session, &format!("{setup}{}", ", (1)".repeat(1000))).await.unwrap();
+        for job in ["placement_rules", "auto_analyze"] {
+            let status = format!(
+                "SELECT failures > 0 AND last_error LIKE 'failed to %' FROM information_schema.background_jobs \
+                 WHERE name = '{job}'"
+            );
+            until(&mut session, &status, "1").await;
+        }
+    });
+}

@@ -9,6 +9,7 @@
 //!        └─ selectivity class ─► use the generic plan, or plan with the values
 //! ```
 
+use std::cell::Cell;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
@@ -128,14 +129,22 @@ impl<A: Clone> Variant<A> {
         statement: &Statement,
         schema: Arc<InfoSchema>,
     ) -> Self {
-        let quiet = input.quiet_eval();
+        let (quiet, reads_variables) = (input.quiet_eval(), Cell::new(false));
+        // Another session may have another value.
+        let system_variable = &|scope, name: &str| {
+            reads_variables.set(true);
+            input.session.system_variable(scope, name)
+        };
         let (plan, dependence) = input.with_context(&schema, |cx| {
             let vars = PlannerVars { keep_parameters: true, ..cx.vars.clone() };
-            planner::plan_template(statement, &PlanContext { eval: &quiet, vars, ..cx })
+            planner::plan_template(statement, &PlanContext { eval: &quiet, vars, system_variable, ..cx })
         });
         // Virtual tables take their filters from literals.
         let plan = plan.ok().filter(|plan| {
-            plan.cacheable && !plan.traits.reads_virtual_tables && quiet.warnings.count() == 0
+            plan.cacheable
+                && !reads_variables.get()
+                && !plan.traits.reads_virtual_tables
+                && quiet.warnings.count() == 0
         });
         // A guard and the plan may each hold a copy of a string.
         let strings = input

@@ -13,10 +13,13 @@ const WORD_ROWS: usize = u64::BITS as usize;
 /// Only as an argument is `out` known to overlap nothing else. Otherwise a constant that `work` borrows is loaded again
 /// after each store, and the loop is not vectorised.
 #[inline(always)]
-fn with_best_instructions<T, R>(out: &mut [T], work: impl FnOnce(&mut [T]) -> R) -> R {
+pub fn vectorized<T, R>(out: &mut [T], work: impl FnOnce(&mut [T]) -> R) -> R {
     #[cfg(target_arch = "x86_64")]
-    if std::arch::is_x86_feature_detected!("avx2") {
-        #[target_feature(enable = "avx2")]
+    if std::arch::is_x86_feature_detected!("avx2")
+        && std::arch::is_x86_feature_detected!("bmi2")
+        && std::arch::is_x86_feature_detected!("popcnt")
+    {
+        #[target_feature(enable = "avx2,bmi2,popcnt")]
         fn with_avx2<T, R>(out: &mut [T], work: impl FnOnce(&mut [T]) -> R) -> R {
             work(out)
         }
@@ -39,7 +42,7 @@ pub fn mask_of_pairs<A: Copy, B: Copy>(
 ) -> BooleanBuffer {
     let mut words = vec![0_u64; left.len().div_ceil(WORD_ROWS)];
     let pieces = left.chunks(WORD_ROWS).zip(right[..left.len()].chunks(WORD_ROWS));
-    with_best_instructions(
+    vectorized(
         &mut words,
         #[inline(always)]
         |words| {
@@ -64,7 +67,7 @@ pub fn map_pairs<A: Copy, B: Copy, R: Copy + Default>(
 ) -> (Vec<R>, bool) {
     let right = &right[..left.len()];
     let mut results = Vec::with_capacity(left.len());
-    let is_flagged = with_best_instructions(
+    let is_flagged = vectorized(
         results.spare_capacity_mut(),
         #[inline(always)]
         |room| {
@@ -87,7 +90,7 @@ pub fn map_pairs<A: Copy, B: Copy, R: Copy + Default>(
 /// fit.
 pub fn narrowed(values: &[i128]) -> Option<(Vec<i64>, i64)> {
     let mut narrow = Vec::with_capacity(values.len());
-    let (magnitudes, high_bits) = with_best_instructions(
+    let (magnitudes, high_bits) = vectorized(
         narrow.spare_capacity_mut(),
         #[inline(always)]
         |room| {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, BinaryArray, NullArray, UInt32Array, new_empty_array};
 use arrow::compute::interleave;
 use arrow::datatypes::DataType;
-use tidewater_chunk::{Chunk, concat_arrays, take_array};
+use tidewater_chunk::{Chunk, concat_arrays, longest_text, take_array};
 
 use crate::context::{ChunkSizer, ExecContext};
 use crate::error::ExecError;
@@ -271,10 +271,7 @@ pub(crate) fn rows_per_chunk(rows: usize, row_bytes_max: usize) -> usize {
 /// A bound for the bytes of one row: the longest values of all columns together.
 pub(crate) fn row_bytes_max(chunk: &Chunk) -> usize {
     let longest = |array: &ArrayRef| match array.as_any().downcast_ref::<BinaryArray>() {
-        Some(array) => {
-            let lengths = array.value_offsets().windows(2).map(|ends| ends[1] - ends[0]);
-            lengths.fold(0, i32::max) as usize
-        }
+        Some(array) => longest_text(array),
         None => size_of::<u64>(),
     };
     chunk.columns().iter().map(longest).sum()

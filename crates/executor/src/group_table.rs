@@ -1,16 +1,27 @@
 //! Numbers groups: rows with equal keys get equal ids, in order of first appearance.
 
 mod shortcut;
+mod word_keys;
 
 use std::hash::BuildHasher;
 
-use arrow::array::ArrayRef;
+use arrow::array::{ArrayRef, UInt32Array};
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
+use tidewater_chunk::{mask_of, take_array};
 
-use self::shortcut::{DenseKeys, ShortKeys, UNKNOWN};
+use self::shortcut::ShortKeys;
+use self::word_keys::WordKeys;
 use crate::keys::{EncodedRows, KeyBatch, KeyKind, KeyLayout, TwoWords, hash_state};
+
+/// In place of a group's number.
+const UNKNOWN: u32 = u32::MAX;
+
+/// The cache of short keys does not pay for fewer rows.
+const CACHED_ROWS_MIN: usize = 64;
+/// While the cache is empty, this many rows fill it before the others are looked up.
+const WARM_UP_ROWS: usize = 32;
 
 /// The table of all groups met so far.
 pub(crate) struct GroupTable {
@@ -18,14 +29,13 @@ pub(crate) struct GroupTable {
     state: FixedState,
     groups: u32,
     keys: Keys,
-    /// How often it was asked. Shortcuts are not made for a single batch.
-    batches: u64,
+    rows_seen: usize,
     short: ShortKeys,
 }
 
 /// The known keys, by layout. Fixed-width keys live inside the table: one cache miss per lookup.
 enum Keys {
-    One { table: HashTable<(u64, u32)>, null_group: Option<u32>, dense: DenseKeys },
+    One(WordKeys),
     Two { table: HashTable<(TwoWords, u32)> },
     General { table: HashTable<(u64, u32)>, rows: EncodedRows },
 }
@@ -33,13 +43,11 @@ enum Keys {
 impl GroupTable {
     pub(crate) fn new(kinds: Vec<KeyKind>) -> GroupTable {
         let keys = match KeyLayout::of(&kinds) {
-            KeyLayout::One => {
-                Keys::One { table: HashTable::new(), null_group: None, dense: DenseKeys::default() }
-            }
+            KeyLayout::One => Keys::One(WordKeys::new()),
             KeyLayout::Two => Keys::Two { table: HashTable::new() },
             KeyLayout::General => Keys::General { table: HashTable::new(), rows: EncodedRows::default() },
         };
-        GroupTable { kinds, state: hash_state(), groups: 0, keys, batches: 0, short: ShortKeys::default() }
+        GroupTable { kinds, state: hash_state(), groups: 0, keys, rows_seen: 0, short: ShortKeys::default() }
     }
 
     pub(crate) fn kinds(&self) -> &[KeyKind] {
@@ -61,21 +69,27 @@ impl GroupTable {
     ) {
         group_ids.clear();
         first_rows.clear();
-        self.batches += 1;
-        let short = match &mut self.keys {
-            Keys::One { table, dense, .. } if self.batches > 1 && self.batches.is_power_of_two() => {
-                *dense = DenseKeys::of(table.iter().copied());
-                None
-            }
-            Keys::General { .. } if self.batches > 1 => self.short.pack(columns, rows),
-            Keys::One { .. } | Keys::Two { .. } | Keys::General { .. } => None,
+        let is_first = self.rows_seen == 0;
+        self.rows_seen += rows;
+        let is_cached = self.rows_seen >= CACHED_ROWS_MIN && matches!(self.keys, Keys::General { .. });
+        let Some(keys) = is_cached.then(|| self.short.pack(columns, rows)).flatten() else {
+            return self.look_up(columns, rows, group_ids, first_rows);
         };
-        let Some(short) = short else { return self.look_up(columns, rows, group_ids, first_rows) };
-        self.short.find(&short, group_ids);
-        if group_ids.len() < rows {
-            group_ids.clear();
-            self.look_up(columns, rows, group_ids, first_rows);
-            self.short.note(&short, group_ids);
+        for rows_max in is_first.then_some(WARM_UP_ROWS).into_iter().chain([rows]) {
+            *group_ids = self.short.find(&keys);
+            if !group_ids.contains(&UNKNOWN) {
+                return;
+            }
+            let missed: Vec<u32> =
+                mask_of(group_ids, |id| id == UNKNOWN).set_indices_u32().take(rows_max).collect();
+            let (missed, mut ids, mut firsts) = (UInt32Array::from(missed), Vec::new(), Vec::new());
+            let columns: Vec<_> = columns.iter().map(|column| take_array(column, &missed)).collect();
+            self.look_up(&columns, missed.len(), &mut ids, &mut firsts);
+            first_rows.extend(firsts.into_iter().map(|at| missed.value(at as usize)));
+            for (row, id) in missed.values().iter().zip(ids) {
+                group_ids[*row as usize] = id;
+                self.short.note(&keys, *row as usize, id);
+            }
         }
     }
 
@@ -96,25 +110,8 @@ impl GroupTable {
             id
         };
         match (&mut self.keys, &batch) {
-            (Keys::One { table, null_group, dense }, KeyBatch::One { words, nulls }) => {
-                // A loop without branches, in which the processor overlaps the misses of its caches.
-                group_ids.extend(words.iter().map(|word| dense.get(*word)));
-                if nulls.is_none() && !group_ids.contains(&UNKNOWN) {
-                    return;
-                }
-                for (row, (word, id)) in words.iter().zip(group_ids).enumerate() {
-                    if nulls.as_ref().is_some_and(|nulls| nulls.is_null(row)) {
-                        *id = *null_group.get_or_insert_with(|| new_group(row));
-                    } else if *id == UNKNOWN {
-                        let entry = table.entry(
-                            state.hash_one(*word),
-                            |(known, _)| known == word,
-                            |(known, _)| state.hash_one(*known),
-                        );
-                        *id = entry.or_insert_with(|| (*word, new_group(row))).get().1;
-                        dense.note(*word, *id);
-                    }
-                }
+            (Keys::One(keys), KeyBatch::One { words, nulls }) => {
+                keys.assign(words, nulls.as_ref(), group_ids, new_group)
             }
             (Keys::Two { table }, KeyBatch::Two { words }) => {
                 for (row, words) in words.iter().enumerate() {
@@ -158,9 +155,8 @@ impl GroupTable {
         let mut hashes = Vec::new();
         batch.hashes(&mut hashes);
         let is_known = |(row, hash): (usize, u64)| match (&self.keys, &batch) {
-            (Keys::One { null_group, .. }, _) if batch.has_null(row) => null_group.is_some(),
-            (Keys::One { table, .. }, KeyBatch::One { words, .. }) => {
-                table.find(hash, |(known, _)| *known == words[row]).is_some()
+            (Keys::One(keys), KeyBatch::One { words, .. }) => {
+                keys.contains((!batch.has_null(row)).then_some(words[row]))
             }
             (Keys::Two { table }, KeyBatch::Two { words }) => {
                 table.find(hash, |(known, _)| *known == words[row]).is_some()
@@ -180,7 +176,7 @@ impl GroupTable {
     /// Bytes held.
     pub(crate) fn memory_size(&self) -> usize {
         match &self.keys {
-            Keys::One { table, dense, .. } => table.allocation_size() + dense.memory_size(),
+            Keys::One(keys) => keys.memory_size(),
             Keys::Two { table } => table.allocation_size(),
             Keys::General { table, rows } => {
                 table.allocation_size() + rows.memory_size() + self.short.memory_size()
@@ -218,16 +214,18 @@ mod tests {
                 }) as u32);
             }
             assert_eq!((&ids, &first_rows), (&expected, &expected_first));
+            assert!(!table.contains(chunk.columns(), chunk.num_rows()).contains(&false));
         }
     }
 
     fn batches(row: impl Strategy<Value = Vec<Datum>>) -> impl Strategy<Value = Vec<Vec<Vec<Datum>>>> {
-        vec(vec(row, 1..12), 1..20)
+        vec(vec(row, 1..80), 1..6)
     }
 
     fn integer() -> impl Strategy<Value = Datum> {
         prop_oneof![
             200 => (-5..5i64).prop_map(Datum::Int),
+            5 => (-400..400i64).prop_map(Datum::Int),
             1 => Just(Datum::Null),
             1 => prop::sample::select(vec![100, i64::MIN, i64::MAX]).prop_map(Datum::Int),
         ]

@@ -19,6 +19,7 @@ use arrow::datatypes::{
 };
 use arrow_buffer::{NullBuffer, NullBufferBuilder, i256};
 use foldhash::fast::FixedState;
+use tidewater_chunk::mask_of_pairs;
 use tidewater_types::{Collation, EvalType, FieldType, JsonRef};
 
 /// The fixed seed: plans must not depend on a random one.
@@ -205,6 +206,20 @@ impl KeyBatch {
             }
             _ => unreachable!("the same kinds give the same layout"),
         }
+    }
+
+    /// Returns the rows of a non-empty batch whose key differs from that of the previous row.
+    pub(crate) fn run_starts(&self) -> Vec<usize> {
+        let mut starts = Vec::with_capacity(self.len());
+        match self {
+            KeyBatch::One { words, nulls: None } => {
+                starts.extend(
+                    mask_of_pairs(&words[1..], words, |a, b| a != b).set_indices().map(|row| row + 1),
+                );
+            }
+            _ => starts.extend((1..self.len()).filter(|row| !self.is_like_row_before(*row))),
+        }
+        starts
     }
 
     /// Whether a row is of the group of the one before it: NULL is like NULL.

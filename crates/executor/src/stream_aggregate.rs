@@ -74,7 +74,7 @@ impl StreamAggregate {
             EncodedRows::equality(&self.kinds, &row, 1).row(0).to_vec()
         };
         let keys = KeyBatch::encode(&self.kinds, &columns, rows);
-        let mut starts: Vec<usize> = (1..rows).filter(|row| !keys.is_like_row_before(*row)).collect();
+        let mut starts = keys.run_starts();
         let continues = self.open.as_ref().is_some_and(|(_, open)| *open == key_of(0));
         let last_key = key_of(rows - 1);
         if !continues {
@@ -118,15 +118,14 @@ impl StreamAggregate {
             None => self.open.insert((AggregateStates::new(&self.ctx, &self.plan)?, Vec::new())),
         };
         let first_rows: Vec<u32> = starts.iter().map(|row| (*row - start) as u32).collect();
-        let mut group = states.groups();
+        let mut group = states.groups() as u32;
         states.add_groups(&keys, &first_rows);
-        let mut begins = first_rows.iter().peekable();
-        let mut group_ids = Vec::with_capacity(end - start);
-        for row in 0..(end - start) as u32 {
-            if begins.next_if(|begin| **begin == row).is_some() {
-                group += 1;
-            }
-            group_ids.push(group.saturating_sub(1) as u32);
+        // A running sum needs no branch on the lengths of the groups.
+        let mut group_ids = vec![0; end - start];
+        first_rows.iter().for_each(|row| group_ids[*row as usize] = 1);
+        for id in &mut group_ids {
+            group += *id;
+            *id = group.saturating_sub(1);
         }
         states.update(&inputs, &group_ids)?;
         states.charge(&self.ctx, &mut self.memory, 0)

@@ -1,145 +1,159 @@
-//! Ways to the number of a known group that are shorter than encoding and hashing its key. They only remember what the
-//! table has said.
+//! A cache of the groups of short keys, such as flags, names and their combinations, which avoids encoding them.
 //!
-//! HOT: once per row of an aggregation.
-
-use std::hash::BuildHasher;
+//! It compares raw bytes. Equal bytes are equal in every collation; other spellings of a key are other entries.
+//!
+//! HOT: once per row of an aggregation. Keys are cut into *lanes* of one word per row, so that hashing and comparing
+//! are simple loops over one lane at a time.
 
 use arrow::array::{Array, ArrayRef, AsArray, BinaryArray};
-use arrow::datatypes::{DataType, Int64Type, UInt64Type};
-use hashbrown::HashTable;
+use tidewater_chunk::{longest_text, map_pairs, text_word, vectorized};
 
-use crate::keys::hash_state;
+use super::UNKNOWN;
+use crate::keys::integer_words;
 
-/// In place of a group's number.
-pub(super) const UNKNOWN: u32 = u32::MAX;
+/// Beyond these limits the table itself is as fast.
+const ENTRIES_MAX: usize = 4096;
+const LANES_MAX: usize = 12;
+/// Few collisions keep the branches of a lookup predictable.
+const SLOTS_PER_ENTRY: usize = 8;
+const SLOTS_MIN: usize = 1024;
+const VACANT: u16 = u16::MAX;
 
-/// Keys are dense if they span no more than so many numbers for each group, or in all.
-const DENSE_SPAN_PER_GROUP: u64 = 8;
-const DENSE_SPAN_MIN: u64 = 256;
-/// Beyond so many spellings of short keys the table itself is as fast.
-const SHORT_KEYS_MAX: usize = 1024;
-const SHORT_KEY_BYTES: usize = size_of::<u128>();
-
-/// Groups by integer keys that lie close together, as ids and codes do.
-#[derive(Default)]
-pub(super) struct DenseKeys {
-    least: u64,
-    groups: Vec<u32>,
-}
-
-impl DenseKeys {
-    /// For these keys and their groups; it knows none if they lie far apart.
-    pub(super) fn of(known: impl ExactSizeIterator<Item = (u64, u32)> + Clone) -> Self {
-        let keys = known.clone().map(|(key, _)| key as i64);
-        let (least, most) =
-            keys.fold((i64::MAX, i64::MIN), |(least, most), key| (least.min(key), most.max(key)));
-        let span = most.abs_diff(least);
-        if span >= DENSE_SPAN_MIN.max(DENSE_SPAN_PER_GROUP * known.len() as u64) {
-            return Self::default();
-        }
-        let mut dense = Self { least: least as u64, groups: vec![UNKNOWN; span as usize + 1] };
-        known.for_each(|(key, group)| dense.note(key, group));
-        dense
-    }
-
-    #[inline]
-    pub(super) fn get(&self, key: u64) -> u32 {
-        self.groups.get(key.wrapping_sub(self.least) as usize).copied().unwrap_or(UNKNOWN)
-    }
-
-    #[inline]
-    pub(super) fn note(&mut self, key: u64, group: u32) {
-        if let Some(place) = self.groups.get_mut(key.wrapping_sub(self.least) as usize) {
-            *place = group;
-        }
-    }
-
-    pub(super) fn memory_size(&self) -> usize {
-        size_of_val(&self.groups[..])
-    }
-}
-
-/// Groups by the very bytes of keys that fit 128 bits, such as flags and states. Equal bytes are equal in every
-/// collation; other spellings of a key are other entries.
 #[derive(Default)]
 pub(super) struct ShortKeys {
-    groups: HashTable<(u128, u32)>,
+    /// The number of lanes of each column.
+    widths: Vec<usize>,
+    /// Entry numbers, by open addressing.
+    slots: Vec<u16>,
+    entries: PackedKeys,
+    groups: Vec<u32>,
     /// The keys have turned out long, or many.
     is_off: bool,
 }
 
+#[derive(Default)]
+pub(super) struct PackedKeys {
+    lanes: Vec<Vec<u64>>,
+    hashes: Vec<u64>,
+}
+
 impl ShortKeys {
-    /// The keys of all rows, each column in an equal share of the bits; `None` if one does not fit.
-    pub(super) fn pack(&mut self, columns: &[ArrayRef], rows: usize) -> Option<Vec<u128>> {
-        let width = SHORT_KEY_BYTES.checked_div(columns.len()).filter(|width| *width > 1 && !self.is_off)?;
-        let mut keys = vec![0; rows];
-        let fits = columns.iter().enumerate().all(|(position, column)| {
-            let shift = 8 * width * position;
-            let takes_words = width >= size_of::<u64>() && column.null_count() == 0;
-            let mut put = |words: &mut dyn Iterator<Item = u64>| {
-                keys.iter_mut().zip(words).for_each(|(key, word)| *key |= u128::from(word) << shift);
-                true
-            };
-            match column.data_type() {
-                DataType::Binary => pack_texts(column.as_binary(), width, shift, &mut keys),
-                DataType::Int64 if takes_words => {
-                    put(&mut column.as_primitive::<Int64Type>().values().iter().map(|word| *word as u64))
-                }
-                DataType::UInt64 if takes_words => {
-                    put(&mut column.as_primitive::<UInt64Type>().values().iter().copied())
-                }
-                _ => false,
-            }
-        });
-        self.is_off = !fits;
-        fits.then_some(keys)
-    }
-
-    /// Appends the groups of the keys, up to the first that is unknown.
-    pub(super) fn find(&self, keys: &[u128], group_ids: &mut Vec<u32>) {
-        let state = hash_state();
-        let find = |key: &u128| self.groups.find(state.hash_one(*key), |(known, _)| known == key);
-        group_ids.extend(keys.iter().map_while(find).map(|(_, group)| *group));
-    }
-
-    pub(super) fn note(&mut self, keys: &[u128], group_ids: &[u32]) {
-        let state = hash_state();
-        for (key, group) in keys.iter().zip(group_ids) {
-            let rehash = |(known, _): &(u128, u32)| state.hash_one(*known);
-            self.groups
-                .entry(state.hash_one(*key), |(known, _)| known == key, rehash)
-                .or_insert((*key, *group));
+    /// Returns `None` if the cache does not apply.
+    pub(super) fn pack(&mut self, columns: &[ArrayRef], rows: usize) -> Option<PackedKeys> {
+        if self.is_off {
+            return None;
         }
-        if self.groups.len() > SHORT_KEYS_MAX {
-            *self = Self { groups: HashTable::new(), is_off: true };
+        let width = |(at, column)| lanes_needed(column).max(self.widths.get(at).copied().unwrap_or(0));
+        let widths: Vec<usize> = columns.iter().enumerate().map(width).collect();
+        if !(1..=LANES_MAX).contains(&widths.iter().sum()) || self.groups.len() >= ENTRIES_MAX {
+            *self = Self { is_off: true, ..Self::default() };
+            return None;
+        }
+        if widths != self.widths {
+            *self = Self { widths, slots: vec![VACANT; SLOTS_MIN], ..Self::default() };
+        }
+        let mut keys = PackedKeys { lanes: Vec::new(), hashes: vec![0; rows] };
+        for (column, width) in columns.iter().zip(&self.widths) {
+            for lane in 0..*width {
+                let mut words = match integer_words(column) {
+                    Some(words) if lane == 0 => words.to_vec(),
+                    Some(_) => vec![1; rows],
+                    None => text_lane(column.as_binary(), lane),
+                };
+                if let Some(valid) = column.nulls() {
+                    (!valid.inner()).set_indices().for_each(|row| words[row] = 0);
+                }
+                vectorized(
+                    &mut keys.hashes,
+                    #[inline(always)]
+                    |hashes| {
+                        for (hash, word) in hashes.iter_mut().zip(&words) {
+                            *hash = (hash.rotate_left(32) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+                        }
+                    },
+                );
+                keys.lanes.push(words);
+            }
+        }
+        Some(keys)
+    }
+
+    /// Returns the group of each key, or [`UNKNOWN`].
+    pub(super) fn find(&self, keys: &PackedKeys) -> Vec<u32> {
+        let (slots, hashes, groups) = (&self.slots[..], &self.entries.hashes[..], &self.groups[..]);
+        let mut found: Vec<u32> =
+            keys.hashes.iter().map(|hash| slots[slot_of(slots, hashes, *hash)].into()).collect();
+        // Each step of the hash is a bijection, so the last lane is equal if the hash and all other lanes are.
+        for (words, known) in keys.lanes.iter().zip(&self.entries.lanes).rev().skip(1) {
+            let known = &known[..];
+            for (entry, word) in found.iter_mut().zip(words) {
+                if known.get(*entry as usize) != Some(word) {
+                    *entry = UNKNOWN;
+                }
+            }
+        }
+        found.into_iter().map(|entry| groups.get(entry as usize).copied().unwrap_or(UNKNOWN)).collect()
+    }
+
+    /// Records the group of a row, unless its hash is taken or the cache is full.
+    pub(super) fn note(&mut self, keys: &PackedKeys, row: usize, group: u32) {
+        let at = slot_of(&self.slots, &self.entries.hashes, keys.hashes[row]);
+        if self.slots[at] != VACANT || self.groups.len() == ENTRIES_MAX {
+            return;
+        }
+        self.slots[at] = self.groups.len() as u16;
+        self.groups.push(group);
+        self.entries.hashes.push(keys.hashes[row]);
+        self.entries.lanes.resize(keys.lanes.len(), Vec::new());
+        self.entries.lanes.iter_mut().zip(&keys.lanes).for_each(|(known, words)| known.push(words[row]));
+        if self.groups.len() * SLOTS_PER_ENTRY > self.slots.len() {
+            self.slots = vec![VACANT; self.slots.len() * 2];
+            for (entry, hash) in self.entries.hashes.iter().enumerate() {
+                let at = slot_of(&self.slots, &self.entries.hashes, *hash);
+                self.slots[at] = entry as u16;
+            }
         }
     }
 
     pub(super) fn memory_size(&self) -> usize {
-        self.groups.allocation_size()
+        let entry_bytes = size_of::<u32>() + (self.entries.lanes.len() + 1) * size_of::<u64>();
+        size_of_val(&self.slots[..]) + self.groups.capacity() * entry_bytes
     }
 }
 
-/// A text takes `width` bytes: its length plus one, or 0 for NULL, and then its own.
-fn pack_texts(texts: &BinaryArray, width: usize, shift: usize, keys: &mut [u128]) -> bool {
-    let data = texts.value_data();
-    for (row, (key, ends)) in keys.iter_mut().zip(texts.value_offsets().windows(2)).enumerate() {
-        let (start, len) = (ends[0] as usize, (ends[1] - ends[0]) as usize);
-        if texts.is_null(row) {
-            continue;
-        }
-        if len >= width {
-            return false;
-        }
-        // One load of a fixed size, which takes in what follows the text.
-        let bytes = data[start..].first_chunk().copied().unwrap_or_else(|| {
-            let mut bytes = [0; SHORT_KEY_BYTES];
-            bytes[..len].copy_from_slice(&data[start..start + len]);
-            bytes
-        });
-        let text = u128::from_le_bytes(bytes) & ((1 << (8 * len)) - 1);
-        *key |= (text << 8 | (len as u128 + 1)) << shift;
+/// Returns the slot of the entry with this hash, or the vacant one where it belongs.
+#[inline(always)]
+fn slot_of(slots: &[u16], hashes: &[u64], hash: u64) -> usize {
+    let mut at = (hash >> (u64::BITS - slots.len().trailing_zeros())) as usize;
+    while hashes.get(usize::from(slots[at])).is_some_and(|known| *known != hash) {
+        at = (at + 1) & (slots.len() - 1);
     }
-    true
+    at
+}
+
+/// NULL is zero in all lanes. An integer column with NULLs has a second lane to tell them from 0.
+fn lanes_needed(column: &ArrayRef) -> usize {
+    match column.as_binary_opt() {
+        Some(texts) => longest_text(texts) / 8 + 1,
+        None if integer_words(column).is_some() => 1 + usize::from(column.null_count() > 0),
+        None => LANES_MAX + 1,
+    }
+}
+
+/// The lanes of a text hold one byte for its length plus one, and then its bytes.
+fn text_lane(texts: &BinaryArray, lane: usize) -> Vec<u64> {
+    let (data, offsets) = (texts.value_data(), texts.value_offsets());
+    let (starts, ends) = (&offsets[..texts.len()], &offsets[1..]);
+    if lane > 0 {
+        let word = move |start: i32, end: i32| text_word(data, start as usize + 8 * lane - 1, end as usize);
+        return map_pairs(starts, ends, |start, end| (word(start, end), false)).0;
+    }
+    let bytes = &data[offsets[0] as usize..offsets[texts.len()] as usize];
+    if bytes.len() == texts.len() && longest_text(texts) == 1 {
+        return map_pairs(bytes, bytes, |byte, _| (u64::from(byte) << 8 | 2, false)).0;
+    }
+    map_pairs(starts, ends, move |start, end| {
+        (text_word(data, start as usize, end as usize) << 8 | (end - start + 1) as u64, false)
+    })
+    .0
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use arrow::array::{Array, ArrayRef, BooleanArray, NullArray};
 use arrow::buffer::{BooleanBuffer, NullBuffer};
-use tidewater_chunk::{Chunk, ColumnBuilder};
+use tidewater_chunk::{Chunk, ColumnBuilder, filter_array};
 use tidewater_types::{Collation, Datum, FieldType, TypeCode, deeper};
 
 use crate::collate::Coercibility;
@@ -287,6 +287,12 @@ impl Expr {
         )
     }
 
+    /// The [input](Self::input) for the selected rows of a chunk.
+    pub(crate) fn filtered_input(&self, chunk: &Chunk, selected: &BooleanBuffer) -> Chunk {
+        let mask = BooleanArray::new(selected.clone(), None);
+        self.input(chunk.num_columns(), mask.true_count(), |index| filter_array(chunk.column(index), &mask))
+    }
+
     /// Whether `test` holds for this expression or for one within.
     pub fn contains(&self, test: &dyn Fn(&Expr) -> bool) -> bool {
         test(self)
@@ -519,10 +525,14 @@ impl FunctionCall {
     ) -> Result<Value, ExprError> {
         let args = self.eval_args(call.eval, chunk)?;
         let types: Vec<&FieldType> = self.args.iter().map(Expr::field_type_ref).collect();
-        let mut row_args = vec![Datum::Null; args.len()];
+        let constant =
+            |arg: &Value| if let Value::Constant(datum) = arg { datum.clone() } else { Datum::Null };
+        let mut row_args: Vec<Datum> = args.iter().map(constant).collect();
         let mut one = |row: usize| {
             for ((slot, value), field_type) in row_args.iter_mut().zip(&args).zip(&types) {
-                *slot = value.datum(row, field_type);
+                if !matches!(value, Value::Constant(_)) {
+                    *slot = value.datum(row, field_type);
+                }
             }
             if strict && row_args.iter().any(Datum::is_null) {
                 Ok(Datum::Null)
@@ -568,7 +578,7 @@ pub fn filter_mask(exprs: &[Expr], ctx: &EvalContext, chunk: &Chunk) -> Result<B
         kept = Some(if count == rows || functions::is_harmless(expr) {
             so_far & &eval_mask(expr, ctx, chunk)?
         } else {
-            let narrowed = chunk.filter(&BooleanArray::new(so_far.clone(), None));
+            let narrowed = expr.filtered_input(chunk, so_far);
             spread(so_far, &eval_mask(expr, ctx, &narrowed)?)
         });
     }
@@ -586,8 +596,10 @@ fn eval_mask(expr: &Expr, ctx: &EvalContext, chunk: &Chunk) -> Result<BooleanBuf
 }
 
 /// `inner` has one bit for every set bit of `outer`: those bits of `outer` that are set in `inner` too.
-fn spread(outer: &BooleanBuffer, inner: &BooleanBuffer) -> BooleanBuffer {
-    let mut positions =
-        outer.set_indices().enumerate().filter(|(rank, _)| inner.value(*rank)).map(|(_, i)| i).peekable();
-    BooleanBuffer::collect_bool(outer.len(), |row| positions.next_if_eq(&row).is_some())
+pub(crate) fn spread(outer: &BooleanBuffer, inner: &BooleanBuffer) -> BooleanBuffer {
+    let mut bytes = vec![0_u8; outer.len().div_ceil(8)];
+    for (row, is_set) in outer.set_indices().zip(inner) {
+        bytes[row / 8] |= u8::from(is_set) << (row % 8);
+    }
+    BooleanBuffer::new(bytes.into(), 0, outer.len())
 }

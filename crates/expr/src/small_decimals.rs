@@ -6,7 +6,7 @@
 
 use arrow::array::{Array, Decimal128Array};
 use arrow::buffer::NullBuffer;
-use tidewater_chunk::{Chunk, DECIMAL128_DIGITS, narrowed};
+use tidewater_chunk::{Chunk, DECIMAL128_DIGITS, map_pairs, narrowed, vectorized};
 use tidewater_types::{TypeCode, deeper};
 
 use crate::context::EvalContext;
@@ -24,7 +24,7 @@ pub(crate) fn evaluate(call: &FunctionCall, ctx: &EvalContext, chunk: &Chunk) ->
     let Small { values: Values::Column(values, nulls), scale, .. } = Small::of_call(call, ctx, chunk)? else {
         return None;
     };
-    let values: Vec<i128> = values.into_iter().map(i128::from).collect();
+    let (values, _) = map_pairs(&values, &values, |value, _| (i128::from(value), false));
     let array = Decimal128Array::new(values.into(), nulls);
     let array = array.with_precision_and_scale(DECIMAL128_DIGITS, scale as i8).ok()?;
     Some(Value::Array(std::sync::Arc::new(array)))
@@ -108,15 +108,21 @@ impl Values {
     fn zip(self, right: Self, operation: impl Fn(i64, i64) -> i64) -> Self {
         match (self, right) {
             (Self::Column(mut left, left_nulls), Self::Column(right, right_nulls)) => {
-                left.iter_mut().zip(right).for_each(|(left, right)| *left = operation(*left, right));
+                vectorized(&mut left, |left| {
+                    left.iter_mut().zip(&right).for_each(|(left, right)| *left = operation(*left, *right))
+                });
                 Self::Column(left, NullBuffer::union(left_nulls.as_ref(), right_nulls.as_ref()))
             }
             (Self::Column(mut left, nulls), Self::Constant(right)) => {
-                left.iter_mut().for_each(|left| *left = operation(*left, right));
+                vectorized(&mut left, |left| {
+                    left.iter_mut().for_each(|left| *left = operation(*left, right))
+                });
                 Self::Column(left, nulls)
             }
             (Self::Constant(left), Self::Column(mut right, nulls)) => {
-                right.iter_mut().for_each(|right| *right = operation(left, *right));
+                vectorized(&mut right, |right| {
+                    right.iter_mut().for_each(|right| *right = operation(left, *right))
+                });
                 Self::Column(right, nulls)
             }
             (Self::Constant(left), Self::Constant(right)) => Self::Constant(operation(left, right)),

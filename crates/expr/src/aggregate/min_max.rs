@@ -3,10 +3,10 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, PrimitiveArray};
+use arrow::array::{Array, ArrayRef, AsArray, PrimitiveArray, UInt32Array};
 use arrow::buffer::NullBuffer;
-use arrow::datatypes::{ArrowPrimitiveType, DataType, Float64Type, Int64Type, UInt64Type};
-use tidewater_chunk::{ColumnBuilder, datum_at};
+use arrow::datatypes::{ArrowPrimitiveType, DataType, Decimal128Type, Float64Type, Int64Type, UInt64Type};
+use tidewater_chunk::{ColumnBuilder, arrow_type, concat_arrays, datum_at, take_array};
 use tidewater_types::{Collation, Datum, FieldType};
 
 use super::{AggregateCall, AggregateFunction, Aggregator};
@@ -14,19 +14,27 @@ use crate::error::ExprError;
 
 pub(super) fn aggregator(call: &AggregateCall) -> Box<dyn Aggregator> {
     let max = call.function == AggregateFunction::Max;
-    match tidewater_chunk::arrow_type(&call.field_type) {
+    let general = || DatumExtreme { max, field_type: call.field_type.clone(), best: Vec::new() };
+    match arrow_type(&call.field_type) {
         DataType::Int64 => Box::new(Extreme::<Int64Type>::new(max)),
         DataType::UInt64 => Box::new(Extreme::<UInt64Type>::new(max)),
         DataType::Float64 => Box::new(Extreme::<Float64Type>::new(max)),
         DataType::Binary if call.field_type.is_string() => {
             Box::new(TextExtreme { max, collation: call.field_type.collation, best: Vec::new(), bytes: 0 })
         }
-        _ => Box::new(DatumExtreme { max, field_type: call.field_type.clone(), best: Vec::new() }),
+        DataType::Decimal128(..) => Box::new(DecimalExtreme { narrow: Extreme::new(max), others: general() }),
+        _ => Box::new(general()),
     }
 }
 
 pub(super) fn first_row(call: &AggregateCall) -> Box<dyn Aggregator> {
-    Box::new(FirstRow { field_type: call.field_type.clone(), values: Vec::new() })
+    Box::new(FirstRow {
+        field_type: call.field_type.clone(),
+        pieces: Vec::new(),
+        positions: Vec::new(),
+        taken: 0,
+        bytes: 0,
+    })
 }
 
 /// Fixed-width values, compared as numbers.
@@ -88,6 +96,46 @@ impl<T: ArrowPrimitiveType + Send> Aggregator for Extreme<T> {
     }
 }
 
+/// Decimals, compared as integers where the array has the result's width and scale.
+struct DecimalExtreme {
+    narrow: Extreme<Decimal128Type>,
+    others: DatumExtreme,
+}
+
+impl Aggregator for DecimalExtreme {
+    fn update(&mut self, args: &[ArrayRef], group_ids: &[u32], groups: usize) -> Result<(), ExprError> {
+        self.resize(groups);
+        if *args[0].data_type() == arrow_type(&self.others.field_type) {
+            self.narrow.update(args, group_ids, groups)
+        } else {
+            self.others.update(args, group_ids, groups)
+        }
+    }
+
+    fn resize(&mut self, groups: usize) {
+        self.narrow.resize(groups);
+    }
+
+    fn finish(&mut self) -> Result<ArrayRef, ExprError> {
+        let narrow = self.narrow.finish()?.as_primitive::<Decimal128Type>().clone();
+        let narrow: ArrayRef = Arc::new(narrow.with_data_type(arrow_type(&self.others.field_type)));
+        if self.others.best.is_empty() {
+            return Ok(narrow);
+        }
+        let groups: Vec<u32> = (0..narrow.len() as u32).collect();
+        self.others.update(&[narrow], &groups, groups.len())?;
+        self.others.finish()
+    }
+
+    fn finish_partial(&mut self) -> Result<Vec<ArrayRef>, ExprError> {
+        Ok(vec![self.finish()?])
+    }
+
+    fn memory_size(&self) -> usize {
+        self.narrow.memory_size() + self.others.memory_size()
+    }
+}
+
 /// Strings, compared by collation.
 struct TextExtreme {
     max: bool,
@@ -138,7 +186,7 @@ impl Aggregator for TextExtreme {
     }
 }
 
-/// Everything else (decimals, FLOAT, JSON), value by value.
+/// Everything else (wide decimals, FLOAT, JSON), value by value.
 struct DatumExtreme {
     max: bool,
     field_type: FieldType,
@@ -199,18 +247,39 @@ fn column<'a>(field_type: &FieldType, values: impl ExactSizeIterator<Item = &'a 
 /// The value of each group's first row, NULL included.
 struct FirstRow {
     field_type: FieldType,
-    values: Vec<Option<Datum>>,
+    pieces: Vec<ArrayRef>,
+    /// The position of each group's value in the concatenated pieces.
+    positions: Vec<Option<u32>>,
+    taken: u32,
+    bytes: usize,
 }
 
 impl Aggregator for FirstRow {
     fn update(&mut self, args: &[ArrayRef], group_ids: &[u32], groups: usize) -> Result<(), ExprError> {
         self.resize(groups);
+        if self.taken as usize == self.positions.len() {
+            return Ok(());
+        }
+        let mut rows = Vec::new();
         for (row, group) in group_ids.iter().enumerate() {
-            let slot = &mut self.values[*group as usize];
-            if slot.is_none() {
-                *slot = Some(datum_at(args[0].as_ref(), row, &self.field_type));
+            if let position @ None = &mut self.positions[*group as usize] {
+                *position = Some(self.taken);
+                self.taken += 1;
+                rows.push(row as u32);
             }
         }
+        if rows.is_empty() {
+            return Ok(());
+        }
+        let piece = if *args[0].data_type() == arrow_type(&self.field_type) {
+            take_array(&args[0], &rows.into())
+        } else {
+            let values: Vec<_> =
+                rows.iter().map(|row| datum_at(args[0].as_ref(), *row as usize, &self.field_type)).collect();
+            column(&self.field_type, values.iter())
+        };
+        self.bytes += piece.get_array_memory_size();
+        self.pieces.push(piece);
         Ok(())
     }
 
@@ -223,14 +292,20 @@ impl Aggregator for FirstRow {
     }
 
     fn resize(&mut self, groups: usize) {
-        if self.values.len() < groups {
-            self.values.resize(groups, None);
+        if self.positions.len() < groups {
+            self.positions.resize(groups, None);
         }
     }
 
     fn finish(&mut self) -> Result<ArrayRef, ExprError> {
-        let values = std::mem::take(&mut self.values);
-        Ok(column(&self.field_type, values.iter().map(|v| v.as_ref().unwrap_or(&Datum::Null))))
+        let (pieces, positions) = (std::mem::take(&mut self.pieces), std::mem::take(&mut self.positions));
+        (self.taken, self.bytes) = (0, 0);
+        if pieces.is_empty() {
+            return Ok(column(&self.field_type, positions.iter().map(|_| &Datum::Null)));
+        }
+        let values = concat_arrays(&pieces.iter().map(Arc::as_ref).collect::<Vec<_>>());
+        let is_ordered = positions.iter().zip(0..).all(|(position, group)| *position == Some(group));
+        Ok(if is_ordered { values } else { take_array(&values, &UInt32Array::from(positions)) })
     }
 
     fn finish_partial(&mut self) -> Result<Vec<ArrayRef>, ExprError> {
@@ -238,6 +313,6 @@ impl Aggregator for FirstRow {
     }
 
     fn memory_size(&self) -> usize {
-        self.values.capacity() * size_of::<Option<Datum>>()
+        self.positions.capacity() * size_of::<Option<u32>>() + self.bytes
     }
 }

@@ -15,6 +15,9 @@ use crate::error::ExprError;
 use crate::expr::Expr;
 use crate::fixed_real::{as_stored_by_mysql, computed_from, rounds};
 
+/// The most groups whose sums are accumulated on the stack.
+const FEW_GROUPS: usize = 256;
+
 /// SUM's type: integers and decimals give DECIMAL with 22 more digits, everything else DOUBLE.
 pub(super) fn sum_type(arg: &FieldType) -> FieldType {
     match arg.eval_type() {
@@ -58,6 +61,7 @@ pub(super) fn aggregator(call: &AggregateCall, _ctx: &EvalContext) -> Box<dyn Ag
             result_scale,
             average,
             merges,
+            is_small: true,
             sums: Vec::new(),
             counts: Vec::new(),
             wide: HashMap::new(),
@@ -75,6 +79,8 @@ struct DecimalSum {
     result_scale: u8,
     average: bool,
     merges: bool,
+    /// No value has been negative or too large for [`Self::add_small`].
+    is_small: bool,
     sums: Vec<i128>,
     /// Rows that were not NULL.
     counts: Vec<i64>,
@@ -171,6 +177,38 @@ impl DecimalSum {
         Ok(())
     }
 
+    /// Adds the leading blocks of a column whose values are small, for few groups. Returns the number of rows added.
+    ///
+    /// Within a block, a group's sum and count share one word, so that a row costs a single addition to memory.
+    fn add_small<T: Copy + Into<i128>>(
+        &mut self,
+        values: &[T],
+        group_ids: &[u32],
+    ) -> Result<usize, ExprError> {
+        const BLOCK_ROWS: usize = 1024;
+        const COUNT_BITS: u32 = BLOCK_ROWS.ilog2() + 1;
+        const VALUE_BITS: u32 = u64::BITS - 2 * COUNT_BITS;
+        let mut added = 0;
+        for (values, group_ids) in values.chunks(BLOCK_ROWS).zip(group_ids.chunks(BLOCK_ROWS)) {
+            let (mut totals, mut bits) = ([0_u64; FEW_GROUPS], 0);
+            for (value, group) in values.iter().zip(group_ids) {
+                let (value, total): (i128, _) = ((*value).into(), &mut totals[*group as usize % FEW_GROUPS]);
+                bits |= value;
+                *total = total.wrapping_add((value as u64) << COUNT_BITS | 1);
+            }
+            if bits >> VALUE_BITS != 0 {
+                self.is_small = false;
+                break;
+            }
+            for (group, total) in totals[..self.sums.len()].iter().enumerate() {
+                self.add(group as u32, (total >> COUNT_BITS).into())?;
+                self.counts[group] += (total % (1 << COUNT_BITS)) as i64;
+            }
+            added += values.len();
+        }
+        Ok(added)
+    }
+
     /// A whole column into one group: sums without a group look-up.
     fn add_all(&mut self, array: &ArrayRef, rows: usize) -> Result<bool, ExprError> {
         let total = match array.data_type() {
@@ -235,7 +273,23 @@ impl Aggregator for DecimalSum {
             add_counts(&mut self.counts, &args[0], group_ids);
             return self.add_column(&args[1], |row| group_ids[row], rows, false);
         }
-        self.add_column(&args[0], |row| group_ids[row], rows, true)
+        let values = &args[0];
+        let is_small =
+            self.is_small && self.sums.len() <= FEW_GROUPS.min(rows / 8) && values.null_count() == 0;
+        let added = match values.data_type() {
+            DataType::Int64 if is_small => {
+                self.add_small(&values.as_primitive::<Int64Type>().values()[..rows], group_ids)?
+            }
+            DataType::Decimal128(_, scale) if is_small && *scale as u8 == self.scale => {
+                self.add_small(&values.as_primitive::<Decimal128Type>().values()[..rows], group_ids)?
+            }
+            _ => 0,
+        };
+        if added == rows {
+            return Ok(());
+        }
+        let (values, group_ids) = (values.slice(added, rows - added), &group_ids[added..]);
+        self.add_column(&values, |row| group_ids[row], rows - added, true)
     }
 
     fn update_all(&mut self, args: &[ArrayRef], rows: usize) -> Result<(), ExprError> {

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::cell::LazyCell;
 
 use arrow::array::{Array, BooleanArray, UInt32Array};
-use arrow::buffer::NullBuffer;
-use tidewater_chunk::{Chunk, ColumnBuilder, concat_arrays, take_array};
+use arrow::buffer::{BooleanBuffer, NullBuffer};
+use tidewater_chunk::{Chunk, ColumnBuilder, concat_arrays, mask_of, take_array};
 use tidewater_types::{FieldType, TypeCode};
 
 use super::logic::cast_condition;
@@ -118,11 +118,10 @@ impl Merge {
             return self.by_value(field_type);
         }
         let all = concat_arrays(&arrays);
-        let indices: UInt32Array = self
-            .sources
-            .iter()
-            .map(|(part, row)| starts.get(*part as usize).map(|start| start + row))
-            .collect();
+        let positions: Vec<u32> =
+            self.sources.iter().map(|(part, row)| starts.get(*part as usize).unwrap_or(&0) + row).collect();
+        let valid = NullBuffer::new(mask_of(&self.sources, |(part, _)| part != u32::MAX));
+        let indices = UInt32Array::new(positions.into(), (valid.null_count() > 0).then_some(valid));
         debug_assert_eq!(indices.len(), self.rows);
         Value::Array(take_array(&all, &indices))
     }
@@ -169,9 +168,10 @@ fn case(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError> {
         let input = narrow(chunk, &open, &branch[0]);
         let condition =
             truth(&branch[0].eval_value(call.eval, &input)?, branch[0].field_type_ref(), input.num_rows());
-        let taken = |position: usize| condition.is_valid(position) && condition.value(position);
-        let rows: Vec<u32> =
-            open.iter().enumerate().filter(|(p, _)| taken(*p)).map(|(_, row)| *row).collect();
+        let taken = condition
+            .nulls()
+            .map_or_else(|| condition.values().clone(), |valid| condition.values() & valid.inner());
+        let rows = select(&open, &taken);
         if rows.is_empty() {
             continue;
         }
@@ -180,7 +180,7 @@ fn case(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError> {
         }
         let array = branch[1].eval(call.eval, &narrow(chunk, &rows, &branch[1]))?;
         merge.add(&rows, array);
-        open = open.iter().enumerate().filter(|(p, _)| !taken(*p)).map(|(_, row)| *row).collect();
+        open = select(&open, &!&taken);
     }
     if let ([otherwise], false) = (otherwise, open.is_empty()) {
         if open.len() == call.rows {
@@ -190,6 +190,12 @@ fn case(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError> {
         merge.add(&open, array);
     }
     Ok(merge.finish(call.field_type()))
+}
+
+fn select(rows: &[u32], mask: &BooleanBuffer) -> Vec<u32> {
+    let mut selected = Vec::with_capacity(mask.count_set_bits());
+    selected.extend(mask.set_indices().map(|position| rows[position]));
+    selected
 }
 
 fn infer_coalesce(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arrow::array::{Array, BooleanArray};
 use arrow::buffer::{BooleanBuffer, NullBuffer};
-use tidewater_chunk::Chunk;
+use tidewater_chunk::{Chunk, mask_of};
 use tidewater_types::{Collation, Datum, Decimal, EvalType, FieldType, JsonRef};
 
 use super::compare::{Op, compare_type, compare_values, prepare, significant};
@@ -19,6 +19,8 @@ type HashSet<T> = std::collections::HashSet<T, foldhash::fast::FixedState>;
 
 /// So many items are scanned faster than hashed.
 const FEW_ITEMS: usize = 8;
+/// Fewer rows do not repay the allocation of a mask per item.
+const VECTOR_ROWS_MIN: usize = 256;
 
 pub(crate) const FUNCTIONS: &[FunctionDef] =
     &[FunctionDef::new("in", 2, VARIADIC, infer, Kernel::Lazy(in_list))];
@@ -81,6 +83,19 @@ impl<T: Eq + std::hash::Hash + Copy> Items<T> {
     fn new(items: impl Iterator<Item = T>) -> Self {
         let items: Vec<T> = items.collect();
         if items.len() <= FEW_ITEMS { Self::Few(items) } else { Self::Many(items.into_iter().collect()) }
+    }
+
+    fn mask(&self, operand: Operand<'_, T>, rows: usize) -> BooleanArray {
+        match (self, operand) {
+            // One vectorized pass per item is faster than a search per row.
+            (Self::Few(items), Operand::Column(values, nulls)) if rows >= VECTOR_ROWS_MIN => {
+                let found = items.iter().fold(BooleanBuffer::new_unset(rows), |found, item| {
+                    &found | &mask_of(&values[..rows], |value| value == *item)
+                });
+                BooleanArray::new(found, nulls.cloned())
+            }
+            (_, operand) => mask(operand, rows, |value| self.contains(value)),
+        }
     }
 
     #[inline]
@@ -161,8 +176,8 @@ impl Candidates {
 
     fn probe(&self, value: &Value, collation: Collation, rows: usize) -> BooleanArray {
         let found = match &self.set {
-            CandidateSet::Signed(items) => mask(value.ints(), rows, |v| items.contains(v)),
-            CandidateSet::Unsigned(items) => mask(value.uints(), rows, |v| items.contains(v)),
+            CandidateSet::Signed(items) => items.mask(value.ints(), rows),
+            CandidateSet::Unsigned(items) => items.mask(value.uints(), rows),
             CandidateSet::Double(items) => mask(value.doubles(), rows, |v| items.contains(double_bits(v))),
             CandidateSet::Decimal { scale, scaled, all } => match value.decimals() {
                 Decimals::Narrow(column) if column.scale() == *scale as i8 => {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, BooleanArray};
+use arrow::array::{Array, BinaryArray, BooleanArray, BooleanBufferBuilder};
 use arrow::buffer::BooleanBuffer;
 use memchr::memmem;
 use tidewater_types::{Collation, EvalType, FieldType};
@@ -97,6 +97,32 @@ impl Pattern {
             },
             [] => Self::Exact(Vec::new()),
         }
+    }
+
+    /// Searches the bytes of all rows at once for the longest piece, and tests only the rows where it occurs.
+    fn mask(&self, column: &BinaryArray, collation: Collation) -> BooleanBuffer {
+        let matches = |row: usize| self.matches(column.value(row), collation);
+        let longest = match self {
+            Self::Contains(finder) => Some(&**finder),
+            Self::Pieces { pieces, anchored_start: false, .. } => {
+                pieces.iter().rev().max_by_key(|piece| piece.needle().len())
+            }
+            _ => None,
+        };
+        let Some(finder) = longest.filter(|finder| finder.needle().len() > 1) else {
+            return BooleanBuffer::collect_bool(column.len(), matches);
+        };
+        let offsets = column.value_offsets();
+        let data = &column.value_data()[..offsets[column.len()] as usize];
+        let (mut mask, mut row) = (BooleanBufferBuilder::new(column.len()), 0);
+        mask.append_n(column.len(), false);
+        while let Some(distance) = finder.find(&data[offsets[row] as usize..]) {
+            let found = offsets[row] + distance as i32;
+            row += offsets[row + 1..].iter().take_while(|end| **end <= found).count();
+            mask.set_bit(row, matches(row));
+            row += 1;
+        }
+        mask.finish()
     }
 
     #[inline]
@@ -222,9 +248,7 @@ fn like(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
         let compiled = if literal { call.call.prepared.get_or_make(compile)? } else { Arc::new(compile()?) };
         return Ok(match text {
             Strings::Column(column) => {
-                let bits = BooleanBuffer::collect_bool(call.rows, |row| {
-                    compiled.matches(column.value(row), collation)
-                });
+                let bits = compiled.mask(column, collation);
                 Value::Boolean(BooleanArray::new(bits, column.nulls().cloned()))
             }
             Strings::Constant(text) => {

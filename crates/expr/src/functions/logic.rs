@@ -6,7 +6,7 @@ use tidewater_chunk::Chunk;
 use tidewater_types::{EvalType, FieldType};
 
 use crate::error::ExprError;
-use crate::expr::Expr;
+use crate::expr::{Expr, spread};
 use crate::infer::boolean_type;
 use crate::registry::{CallContext, FunctionDef, FunctionTraits, Inference, Kernel};
 use crate::value::{Value, constant_mask, truth};
@@ -87,10 +87,10 @@ fn lazy(call: &CallContext<'_>, chunk: &Chunk, decided_by: bool) -> Result<Value
         Truth::of(&truth(&right.eval_value(call.eval, chunk)?, right_type, rows))
     } else {
         let undecided = !decided;
-        let narrowed = chunk.filter(&BooleanArray::new(undecided.clone(), None));
+        let narrowed = right.filtered_input(chunk, &undecided);
         let part =
             Truth::of(&truth(&right.eval_value(call.eval, &narrowed)?, right_type, narrowed.num_rows()));
-        Truth { yes: scatter(&undecided, &part.yes), no: scatter(&undecided, &part.no) }
+        Truth { yes: spread(&undecided, &part.yes), no: spread(&undecided, &part.no) }
     };
     Ok(if decided_by {
         Truth { yes: &left.yes | &right.yes, no: &left.no & &right.no }
@@ -134,18 +134,6 @@ const HARMLESS: &[&str] = &[
     "bitand",
     "bitor",
 ];
-
-/// `part` has a bit for every set bit of `whole`.
-fn scatter(whole: &BooleanBuffer, part: &BooleanBuffer) -> BooleanBuffer {
-    let mut rank = 0;
-    BooleanBuffer::collect_bool(whole.len(), |row| {
-        if !whole.value(row) {
-            return false;
-        }
-        rank += 1;
-        part.value(rank - 1)
-    })
-}
 
 fn and(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError> {
     lazy(call, chunk, false)

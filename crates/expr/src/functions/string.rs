@@ -1,21 +1,26 @@
 //! Strings: building, cutting and changing them. Positions and lengths count characters, or bytes for binary strings.
 
+use std::sync::Arc;
+
+use arrow::array::{BinaryBuilder, Int64Array};
 use base64::engine::general_purpose::{GeneralPurpose, PAD};
 use tidewater_types::{Collation, Datum, EvalType, FieldType};
 
-use crate::error::ExprError;
+use crate::error::{COLUMN_BYTES_MAX, ExprError};
 use crate::expr::Expr;
+use crate::kernels;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel, VARIADIC};
+use crate::value::Value;
 
 pub(crate) const FUNCTIONS: &[FunctionDef] = &[
     FunctionDef::new("concat", 1, VARIADIC, infer_concat, Kernel::Strict(concat)),
     FunctionDef::new("concat_ws", 2, VARIADIC, infer_concat, Kernel::Row(concat_ws)),
-    FunctionDef::new("length", 1, 1, infer_text_to_int, Kernel::Strict(length)),
+    FunctionDef::new("length", 1, 1, infer_text_to_int, Kernel::Vector(length)),
     FunctionDef::new("bit_length", 1, 1, infer_text_to_int, Kernel::Strict(bit_length)),
     FunctionDef::new("char_length", 1, 1, infer_text_to_int, Kernel::Strict(char_length)),
-    FunctionDef::new("substring", 2, 3, infer_cut, Kernel::Strict(substring)),
-    FunctionDef::new("left", 2, 2, infer_cut, Kernel::Strict(left)),
-    FunctionDef::new("right", 2, 2, infer_cut, Kernel::Strict(right)),
+    FunctionDef::new("substring", 2, 3, infer_cut, Kernel::Vector(|c, a| cut(c, a, substring))),
+    FunctionDef::new("left", 2, 2, infer_cut, Kernel::Vector(|c, a| cut(c, a, left))),
+    FunctionDef::new("right", 2, 2, infer_cut, Kernel::Vector(|c, a| cut(c, a, right))),
     FunctionDef::new("lower", 1, 1, infer_same, Kernel::Strict(lower)),
     FunctionDef::new("upper", 1, 1, infer_same, Kernel::Strict(upper)),
     FunctionDef::new("reverse", 1, 1, infer_same, Kernel::Strict(reverse)),
@@ -278,8 +283,15 @@ fn concat_ws(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError>
     Ok(limited(call, len, || parts.join(&separator[..])))
 }
 
-fn length(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    Ok(Datum::Int(bytes(&args[0]).len() as i64))
+fn length(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
+    let texts = args[0].strings();
+    let lengths: Vec<i64> =
+        (0..call.rows).map(|row| texts.get(row).map_or(0, |text| text.len() as i64)).collect();
+    Ok(if args[0].is_null_constant() {
+        Value::NULL
+    } else {
+        kernels::ints(Int64Array::new(lengths.into(), texts.nulls().cloned()))
+    })
 }
 
 fn bit_length(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
@@ -291,12 +303,35 @@ fn char_length(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprErro
 }
 
 /// Position 1 is the first character, -1 the last; 0 is nowhere.
-fn substring(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    let (text, bytewise) = (bytes(&args[0]), counts_bytes(call, 0));
-    let position = int(&args[1]);
-    let wanted = args.get(2).map_or(i64::MAX, int);
+/// Selects a part of a text by the numeric arguments, of which a missing one is `i64::MAX`.
+type Cut = fn(text: &[u8], numbers: [i64; 2], bytewise: bool) -> &[u8];
+
+fn cut(call: &CallContext<'_>, args: &[Value], part: Cut) -> Result<Value, ExprError> {
+    let (texts, bytewise) = (args[0].strings(), counts_bytes(call, 0));
+    let number = |index: usize, row: usize| {
+        let of = |datum: &Datum| (!datum.is_null()).then(|| int(datum));
+        match args.get(index) {
+            None => Some(i64::MAX),
+            Some(Value::Constant(datum)) => of(datum),
+            Some(column) => of(&column.datum(row, call.call.args[index].field_type_ref())),
+        }
+    };
+    let mut parts = BinaryBuilder::with_capacity(call.rows, call.rows);
+    for row in 0..call.rows {
+        call.eval.check_killed()?;
+        parts.append_option(
+            texts.get(row).and_then(|text| Some(part(text, [number(1, row)?, number(2, row)?], bytewise))),
+        );
+        if parts.values_slice().len() > COLUMN_BYTES_MAX && call.rows > 1 {
+            return Err(ExprError::ChunkTooLarge { rows: call.rows });
+        }
+    }
+    Ok(Value::Array(Arc::new(parts.finish())))
+}
+
+fn substring(text: &[u8], [position, wanted]: [i64; 2], bytewise: bool) -> &[u8] {
     if position == 0 || wanted <= 0 {
-        return Ok(Datum::Bytes(Vec::new()));
+        return &[];
     }
     let start = if position > 0 {
         usize::try_from(position - 1).unwrap_or(usize::MAX)
@@ -304,25 +339,21 @@ fn substring(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError>
         let back = usize::try_from(position.unsigned_abs()).unwrap_or(usize::MAX);
         match count_chars(text, bytewise).checked_sub(back) {
             Some(start) => start,
-            None => return Ok(Datum::Bytes(Vec::new())),
+            None => return &[],
         }
     };
     let rest = &text[char_offset(text, start, bytewise)..];
     let end = char_offset(rest, usize::try_from(wanted).unwrap_or(usize::MAX), bytewise);
-    Ok(Datum::Bytes(rest[..end].to_vec()))
+    &rest[..end]
 }
 
-fn left(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    let text = bytes(&args[0]);
-    let wanted = usize::try_from(int(&args[1])).unwrap_or(0);
-    Ok(Datum::Bytes(text[..char_offset(text, wanted, counts_bytes(call, 0))].to_vec()))
+fn left(text: &[u8], [wanted, _]: [i64; 2], bytewise: bool) -> &[u8] {
+    &text[..char_offset(text, usize::try_from(wanted).unwrap_or(0), bytewise)]
 }
 
-fn right(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    let (text, bytewise) = (bytes(&args[0]), counts_bytes(call, 0));
-    let wanted = usize::try_from(int(&args[1])).unwrap_or(0);
-    let start = count_chars(text, bytewise).saturating_sub(wanted);
-    Ok(Datum::Bytes(text[char_offset(text, start, bytewise)..].to_vec()))
+fn right(text: &[u8], [wanted, _]: [i64; 2], bytewise: bool) -> &[u8] {
+    let start = count_chars(text, bytewise).saturating_sub(usize::try_from(wanted).unwrap_or(0));
+    &text[char_offset(text, start, bytewise)..]
 }
 
 fn lower(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {

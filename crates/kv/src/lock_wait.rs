@@ -42,8 +42,9 @@ use crate::{
 };
 use history::History;
 
-/// How long a place is kept for a client that is expected to repeat its request.
-const PARKING_TIME: Duration = Duration::from_secs(1);
+/// How long a place is kept for a client that is expected to repeat its request. It first checks on the holder,
+/// which can mean waiting for the latches of a large commit.
+const PARKING_TIME: Duration = Duration::from_secs(3);
 
 pub(crate) struct LockWaits {
     /// The number of tickets. Commands that change locks look at the queues only when there are any.

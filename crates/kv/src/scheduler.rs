@@ -30,14 +30,6 @@ use crate::{
 /// Keys that a fair request locks under one set of latches. This bounds the work that is repeated after each wait.
 const LOCK_STEP_KEYS: usize = 256;
 
-/// How a lock request waits.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct LockPatience {
-    pub timeout: Duration,
-    /// The client will repeat the request after the timeout.
-    pub keeps_place: bool,
-}
-
 pub(crate) struct Scheduler {
     pub engine: Arc<dyn Engine>,
     pub replication: LocalReplication,
@@ -106,7 +98,7 @@ impl Scheduler {
         &self,
         region: &Arc<Region>,
         command: &PessimisticLock<'_>,
-        patience: Option<LockPatience>,
+        patience: Option<Duration>,
     ) -> Result<Vec<LockedValue>, CommandError> {
         self.replication.check_writable()?;
         let begun = Instant::now();
@@ -143,12 +135,13 @@ impl Scheduler {
                 self.waits.enter(blocked, command.requester(values.len()), exclusive, ticket.take());
             drop(latches);
             let _waiting = (Span::start("store.lock_wait"), Timer::start(|usage| &mut usage.lock_wait_ns));
-            match timeout_at(begun + patience.timeout, entered.wait()).await {
+            match timeout_at(begun + patience, entered.wait()).await {
                 Ok(Wake::TryAgain) => ticket = Some(entered),
                 Ok(Wake::Deadlock(error)) => return Err(*error),
                 Ok(Wake::Cancelled) => return Err(CommandError::Locked { key, lock }),
                 Err(_) => {
-                    if patience.keeps_place {
+                    // A fair client either repeats the request or rolls the key back, which frees the place.
+                    if command.fair_weight.is_some() {
                         entered.park();
                     }
                     return Err(CommandError::Locked { key, lock });

@@ -35,7 +35,6 @@ use crate::{
     mvcc::DataKey,
     region::Region,
     replication::Waiting,
-    scheduler::LockPatience,
 };
 
 /// Locks resolved under one set of latches.
@@ -232,10 +231,7 @@ impl Node {
         };
         let max = self.config.lock_wait_max;
         let wanted = u64::try_from(request.wait_timeout).ok().map(Duration::from_millis);
-        let wait = wanted.map(|wanted| LockPatience {
-            timeout: if wanted.is_zero() { max } else { wanted.min(max) },
-            keeps_place: fair_weight.is_some() && wanted > max,
-        });
+        let wait = wanted.map(|wanted| if wanted.is_zero() { max } else { wanted.min(max) });
         let values = try_command!(self.scheduler.pessimistic_lock(&region, &command, wait).await);
         let mut response = kvrpcpb::PessimisticLockResponse::default();
         if fair_weight.is_some() || wake_up_mode == kvrpcpb::PessimisticLockWakeUpMode::WakeUpModeForceLock {

@@ -117,9 +117,10 @@ impl Request {
                 return Ok(Done::Answer(skipped.into_iter().map(Got::Skipped).collect()));
             }
             let asked = Instant::now();
+            let is_probe = abandoned >= ABANDONED_LOCKS_MIN;
             let command = || {
                 let mut command = self.command(&wanted);
-                if abandoned >= ABANDONED_LOCKS_MIN {
+                if is_probe {
                     command.wait_timeout = command.wait_timeout.min(1);
                 }
                 command
@@ -150,6 +151,8 @@ impl Request {
                     LockWait::SkipLocked if wanted.iter().any(|wanted| wanted.key == lock.key) => {
                         skipped.push(lock.key.clone())
                     }
+                    // A pause would delay everyone behind this request in the queue.
+                    _ if is_probe && self.deadline.is_some() => {}
                     _ => waiting.wait(&lock, remaining, asked).await?,
                 }
             }

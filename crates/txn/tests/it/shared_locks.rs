@@ -186,3 +186,21 @@ async fn a_delayed_duplicate_does_not_restore_a_lost_lock() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_waiter_keeps_its_place_while_holders_come_and_go() {
+    let cluster = &TestCluster::start(StoreKind::Real, TxnConfig::default()).await;
+    let served = &Mutex::new(Vec::new());
+    // Later arrivals wait for several seconds, and each of their requests reports a holder that has ended since.
+    let clients = (0..20).map(|arrival| async move {
+        sleep(Duration::from_millis(170) * arrival).await;
+        let mut txn = cluster.pessimistic().await;
+        txn.use_fair_locking();
+        txn.get_for_update(&key("p")).await.unwrap();
+        served.lock().push(arrival);
+        sleep(Duration::from_millis(610)).await;
+        assert_eq!(commit(txn, "p=1").await, "ok");
+    });
+    futures::future::join_all(clients).await;
+    assert_eq!(*served.lock(), (0..20).collect::<Vec<_>>());
+}

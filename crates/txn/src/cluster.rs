@@ -10,23 +10,27 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tidewater_codec::{Key, TimeStamp};
-use tidewater_meter::Span;
+use tidewater_meter::{Span, current_trace};
 use tidewater_proto::{PdError, PdService, StoreConnector, errorpb, kvrpcpb, metapb, pdpb};
+use tidewater_types::on_heap;
 use tokio::time::Instant;
 
 use crate::backoff::{Backoff, Pause};
 use crate::command::Command;
 use crate::keyspace::{KeyForm, Mode, Prefix};
-use crate::metering::{TxnMetrics, record_request};
+use crate::metering::{TxnMetrics, record_get, record_request};
 use crate::open_snapshots::OpenSnapshots;
 use crate::oracle::Oracle;
 use crate::resolver::Outcomes;
 use crate::stores::{ConnectError, Stores};
+use crate::transaction::PendingHeartBeats;
 use crate::wire_keys::Incoming;
 use crate::{Region, RegionCache, ReplicaRead, TxnConfig, TxnError};
 
@@ -39,6 +43,7 @@ pub(crate) struct Cluster {
     pub(crate) kept: Arc<OpenSnapshots>,
     pub(crate) reports_full_disk: AtomicBool,
     pub(crate) metrics: TxnMetrics,
+    pub(crate) heart_beats: Arc<PendingHeartBeats>,
     key_form: KeyForm,
     oracle: Oracle,
     /// How many back-offs were made: each gets a seed of its own.
@@ -47,7 +52,8 @@ pub(crate) struct Cluster {
 
 /// What became of a request.
 pub(crate) enum Sent<R> {
-    Answer(R),
+    /// Boxed, because the error fields make a response too large to copy through every caller.
+    Answer(Box<R>),
     /// The region is not what it was: group the keys anew.
     RegionChanged,
 }
@@ -73,6 +79,7 @@ impl Cluster {
             outcomes: Mutex::new(Outcomes::new(config.outcomes_cached_max)),
             backoffs: AtomicU64::new(0),
             kept: Arc::default(),
+            heart_beats: Arc::default(),
             metrics: TxnMetrics::new(),
             reports_full_disk: AtomicBool::new(false),
             pd,
@@ -88,7 +95,7 @@ impl Cluster {
     }
 
     pub(crate) async fn timestamp(&self) -> Result<TimeStamp, TxnError> {
-        let mut backoff = self.backoff(self.config.patience.timestamp);
+        let mut backoff = None;
         let (_span, started) = (Span::start("pd.timestamp"), Instant::now());
         loop {
             match self.oracle.timestamp().await {
@@ -96,7 +103,11 @@ impl Cluster {
                     self.metrics.record_timestamp(started.elapsed());
                     return Ok(timestamp);
                 }
-                Err(error) => self.pause_for_pd(&mut backoff, error).await?,
+                Err(error) => {
+                    let backoff =
+                        backoff.get_or_insert_with(|| Box::new(self.backoff(self.config.patience.timestamp)));
+                    Box::pin(self.pause_for_pd(backoff, error)).await?;
+                }
             }
         }
     }
@@ -127,9 +138,13 @@ impl Cluster {
 
     /// The region that holds a raw key.
     pub(crate) async fn locate(&self, key: &[u8], backoff: &mut Backoff) -> Result<Arc<Region>, TxnError> {
-        if let Some(region) = self.regions.find(key) {
-            return Ok(region);
+        match self.regions.find(key) {
+            Some(region) => Ok(region),
+            None => Box::pin(self.load_region(key, backoff)).await,
         }
+    }
+
+    async fn load_region(&self, key: &[u8], backoff: &mut Backoff) -> Result<Arc<Region>, TxnError> {
         let region_key = self.key_form.boundary(key);
         loop {
             let request = pdpb::GetRegionRequest { region_key: region_key.clone(), ..Default::default() };
@@ -246,20 +261,20 @@ impl Cluster {
         region: &Region,
         mut command: C,
         backoff: &mut Backoff,
-    ) -> Result<Option<C::Response>, TxnError> {
+    ) -> Result<Option<Box<C::Response>>, TxnError> {
         if let Some(prefix) = self.key_form.prefix() {
             command.context_mut().api_version = Prefix::API_VERSION;
             command.add(prefix);
         }
         let connection = match self.stores.opened(store_id) {
             Some(connection) => connection,
-            None => match self.stores.open(store_id).await {
+            None => match on_heap(|| self.stores.open(store_id)).await {
                 Ok(connection) => connection,
                 Err(error) => {
                     self.regions.forget(region);
                     let kind =
                         if matches!(error, ConnectError::Pd(_)) { Pause::Pd } else { Pause::Transport };
-                    backoff.pause(kind, error).await?;
+                    Box::pin(backoff.pause(kind, error)).await?;
                     return Ok(None);
                 }
             },
@@ -267,13 +282,23 @@ impl Cluster {
         let (mut span, started) = (Span::start(C::SPAN), Instant::now());
         span.set("store", store_id);
         span.set("region", region.id());
-        let finish = move |result: Result<_, _>| {
-            record_request(result.as_ref().ok(), started.elapsed());
-            result
-        };
-        match finish(span.around(connection.call(command.into_request())).await) {
+        let mut call = connection.call(command.into_request());
+        // The response is boxed where it arrives, instead of being moved through this future.
+        let response = std::future::poll_fn(|cx| match call.as_mut().poll(cx) {
+            Poll::Pending => Poll::Pending,
+            Poll::Ready(Ok(response)) => {
+                record_request(Some(&response), started.elapsed());
+                Poll::Ready(Ok(C::from_response(response)))
+            }
+            Poll::Ready(Err(error)) => {
+                record_request(None, started.elapsed());
+                Poll::Ready(Err(error))
+            }
+        });
+        let result = span.around(response).await;
+        match result {
             Ok(response) => {
-                let Some(mut response) = C::from_response(response) else {
+                let Some(mut response) = response else {
                     // It did something, and we do not know what.
                     backoff.lost_answers += 1;
                     return Err(TxnError::Protocol {
@@ -290,16 +315,32 @@ impl Cluster {
                 drop(span);
                 self.stores.forget(store_id);
                 self.regions.forget(region);
-                backoff.pause(Pause::Transport, error).await?;
+                Box::pin(backoff.pause(Pause::Transport, error)).await?;
                 Ok(None)
             }
         }
     }
 
+    /// Reads a key from a leader in this process. Returns `None` if a request is needed.
+    pub(crate) fn try_get(
+        &self,
+        context: &mut kvrpcpb::Context,
+        key: &[u8],
+        version: u64,
+    ) -> Option<Option<Bytes>> {
+        if self.key_form.prefix().is_some() || current_trace().is_some() {
+            return None;
+        }
+        let store_id = self.regions.find(key)?.address(context);
+        let (value, elapsed) = self.stores.opened(store_id)?.try_get(context, key, version)?;
+        record_get(value.is_some(), elapsed);
+        Some(value)
+    }
+
     fn handle<'a>(
         &'a self,
         region: &'a Region,
-        error: errorpb::Error,
+        error: Box<errorpb::Error>,
         backoff: &'a mut Backoff,
     ) -> BoxFuture<'a, Result<Next, TxnError>> {
         Box::pin(async move {
@@ -431,7 +472,7 @@ impl Cluster {
         loop {
             let region = self.locate(key, backoff).await?;
             if let Sent::Answer(response) = self.send(&region, backoff, &make).await? {
-                return Ok(response);
+                return Ok(*response);
             }
         }
     }

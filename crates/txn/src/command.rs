@@ -13,8 +13,8 @@ pub(crate) trait Command: Outgoing + Send + 'static {
     fn context_mut(&mut self) -> &mut kvrpcpb::Context;
     fn into_request(self) -> StoreRequest;
     /// `None` if the answer is to something else.
-    fn from_response(response: StoreResponse) -> Option<Self::Response>;
-    fn take_region_error(response: &mut Self::Response) -> Option<errorpb::Error>;
+    fn from_response(response: StoreResponse) -> Option<Box<Self::Response>>;
+    fn take_region_error(response: &mut Self::Response) -> Option<Box<errorpb::Error>>;
 }
 
 macro_rules! commands {
@@ -28,19 +28,23 @@ macro_rules! commands {
                 self.context.get_or_insert_default()
             }
 
+            #[inline]
             fn into_request(self) -> StoreRequest {
                 StoreRequest::$variant(self)
             }
 
-            fn from_response(response: StoreResponse) -> Option<Self::Response> {
+            #[inline]
+            fn from_response(response: StoreResponse) -> Option<Box<Self::Response>> {
                 match response {
-                    StoreResponse::$variant(response) => Some(response),
+                    StoreResponse::$variant(response) => Some(Box::new(response)),
                     _ => None,
                 }
             }
 
-            fn take_region_error(response: &mut Self::Response) -> Option<errorpb::Error> {
-                response.region_error.take()
+            fn take_region_error(response: &mut Self::Response) -> Option<Box<errorpb::Error>> {
+                // `take` copies the whole field even if it is `None`.
+                response.region_error.as_ref()?;
+                response.region_error.take().map(Box::new)
             }
         }
     )*};

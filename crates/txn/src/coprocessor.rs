@@ -125,7 +125,7 @@ impl TxnClient {
                 rest.splice(0..0, pieces.map(|ranges| RegionTask { region: region.clone(), ranges }));
             }
             let is_whole = is_whole && rest.is_empty();
-            return Ok(CoprocessorPage { response, rest, is_whole });
+            return Ok(CoprocessorPage { response: *response, rest, is_whole });
         }
     }
 }

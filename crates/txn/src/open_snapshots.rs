@@ -69,6 +69,9 @@ impl Open {
 
 impl Drop for Open {
     fn drop(&mut self) {
+        if self.ts.0.is_max() {
+            return;
+        }
         let mut open = self.all.open.lock();
         if let Some(count) = open.get_mut(&self.ts) {
             *count -= 1;
@@ -105,7 +108,7 @@ impl Cluster {
         if self.kept.covers(ts) {
             return Ok(());
         }
-        let safe_point = self.gc_safe_point().await?;
+        let safe_point = Box::pin(self.gc_safe_point()).await?;
         if safe_point > ts.0 { Err(TxnError::Collected { start: ts, safe_point }) } else { Ok(()) }
     }
 

@@ -390,7 +390,7 @@ impl RawClient {
             let Sent::Answer(response) = self.cluster.send(&region, &mut backoff, command).await? else {
                 continue;
             };
-            take(response, &start, &backoff)?;
+            take(*response, &start, &backoff)?;
             if piece_end.is_empty() {
                 break;
             }

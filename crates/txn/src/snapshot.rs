@@ -103,10 +103,20 @@ impl Snapshot {
 
     /// The value of a key.
     pub async fn get(&self, key: &Key) -> Result<Option<Bytes>, TxnError> {
-        self.get_bytes(Bytes::copy_from_slice(key.as_bytes())).await
+        match self.try_get(key.as_bytes()) {
+            Some(value) => Ok(value),
+            None => self.get_bytes(Bytes::copy_from_slice(key.as_bytes())).await,
+        }
     }
 
-    pub(crate) fn get_bytes(&self, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>, TxnError>> {
+    fn try_get(&self, key: &[u8]) -> Option<Option<Bytes>> {
+        if self.replica != ReplicaRead::Leader {
+            return None;
+        }
+        self.cluster.try_get(&mut self.context(), key, self.ts.into_inner()).filter(|_| self.is_claimed())
+    }
+
+    fn get_bytes(&self, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>, TxnError>> {
         on_heap(move || async move {
             let mut backoff = self.backoff();
             loop {

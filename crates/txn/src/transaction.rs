@@ -34,6 +34,7 @@ use crate::resolver::Outcome;
 use crate::snapshot::{Isolation, Snapshot};
 use commit::TwoPhase;
 use heart_beat::HeartBeat;
+pub(crate) use heart_beat::PendingHeartBeats;
 use lock::{Held, LockPolicy};
 use shared::SharedLocks;
 

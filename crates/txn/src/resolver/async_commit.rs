@@ -120,7 +120,7 @@ impl Cluster {
             let result = match self.send(&batch.region, &mut backoff, command).await {
                 Ok(Sent::RegionChanged) => Ok(Done::Again(batch.items)),
                 Ok(Sent::Answer(response)) => {
-                    Keys::read(response, batch.items.len(), start(primary.lock_version)).map(Done::Answer)
+                    Keys::read(*response, batch.items.len(), start(primary.lock_version)).map(Done::Answer)
                 }
                 Err(error) => Err(error),
             };

@@ -136,7 +136,7 @@ impl Transaction {
             }
             let two_phase = Arc::new(self.two_phase());
             let span = Span::start("txn.commit_protocol");
-            let result = span.around(self.run(&two_phase)).await;
+            let result = span.around(std::pin::pin!(self.run(&two_phase))).await;
             let result =
                 result.inspect_err(record_failed_commit).inspect(|_| self.record_commit(&two_phase, span));
             self.heart_beat = None;
@@ -156,7 +156,7 @@ impl Transaction {
             if let Err(error) = &result
                 && was_prewriting
             {
-                two_phase.clean_up(error).await;
+                on_heap(|| two_phase.clean_up(error)).await;
             }
             if result.is_ok() {
                 self.keep_own_rows();
@@ -222,10 +222,24 @@ impl Transaction {
                 }
                 Ok(OnePhase::Locked) => batches = Vec::new(),
                 Ok(OnePhase::TooWide(wider)) => batches = wider,
-                Err(error) => return two_phase.after_failure(error, &backoff).await,
+                Err(error) if backoff.lost_answers == 0 && two_phase.needs_no_rollback(&error) => {
+                    return Err(error);
+                }
+                Err(error) => return on_heap(|| two_phase.after_failure(error, &backoff)).await,
             }
             self.state = State::Prewriting(two_phase.clone());
         }
+        on_heap(move || self.run_with_locks(two_phase, batches, floor, backoff)).await
+    }
+
+    /// Commits asynchronously or in two phases. `batches` are those that are not locked yet.
+    async fn run_with_locks(
+        &mut self,
+        two_phase: &Arc<TwoPhase>,
+        batches: Vec<Batch<Mutation>>,
+        floor: Option<Floor>,
+        mut backoff: Backoff,
+    ) -> Result<CommitTs, TxnError> {
         if batches.len() > 1 && self.heart_beat.is_none() {
             let primary = two_phase.primary.clone();
             self.heart_beat =
@@ -345,6 +359,21 @@ impl Transaction {
 }
 
 impl TwoPhase {
+    /// Whether a refused one-phase commit has left nothing behind, and a duplicate of its request would be refused
+    /// by the same stored version. A rollback record would cost a sync and conflict with other writers.
+    fn needs_no_rollback(&self, refusal: &TxnError) -> bool {
+        let is_permanent = match refusal {
+            TxnError::KeyExists { .. } => true,
+            TxnError::WriteConflict { conflict_start, conflict_commit, .. } => {
+                !conflict_start.0.is_zero() && !conflict_commit.0.is_zero()
+            }
+            _ => false,
+        };
+        is_permanent
+            && self.kind == TxnKind::Optimistic
+            && self.cluster.config.one_phase_commit == OnePhaseCommit::AcrossRegions
+    }
+
     /// The writes in one batch, if they may be committed so.
     async fn fewest_batches(&self, backoff: &mut Backoff) -> Result<Vec<Batch<Mutation>>, TxnError> {
         let config = &self.cluster.config;
@@ -416,7 +445,7 @@ impl TwoPhase {
             };
             if !locks.is_empty() {
                 // This does not: after our commit the next transaction may have locked the key.
-                self.clear_way(locks, &mut waiting, asked, backoff).await?;
+                Box::pin(self.clear_way(locks, &mut waiting, asked, backoff)).await?;
                 continue;
             }
             return Ok(match response.one_pc_commit_ts {

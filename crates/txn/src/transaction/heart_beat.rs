@@ -1,66 +1,143 @@
 //! While a transaction holds locks, its primary lock is kept alive.
+//!
+//! Most transactions end before their first heartbeat is due. Until then they only have an entry in a table, which
+//! saves each of them a task, a timer and two wake-ups.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tidewater_codec::StartTs;
 use tidewater_proto::kvrpcpb;
 use tidewater_types::on_heap;
+use tokio::runtime::{self, Handle};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::cluster::Cluster;
 
-/// The task that keeps a primary lock alive; dropping it stops the task.
+/// Keeps a primary lock alive until it is dropped.
 pub(super) struct HeartBeat {
-    task: JoinHandle<()>,
-    lost: Arc<AtomicBool>,
+    id: u64,
+    primary: Arc<Primary>,
+}
+
+struct Primary {
+    cluster: Arc<Cluster>,
+    start: StartTs,
+    key: Bytes,
+    begun: Instant,
+    first_due: Instant,
+    runtime: Handle,
+    task: Mutex<Option<JoinHandle<()>>>,
+    is_lost: AtomicBool,
+}
+
+/// The transactions of a client whose first heartbeat is not due yet.
+#[derive(Default)]
+pub(crate) struct PendingHeartBeats(Mutex<Pending>);
+
+#[derive(Default)]
+struct Pending {
+    last_id: u64,
+    /// In the order in which they are due.
+    primaries: BTreeMap<u64, Arc<Primary>>,
+    /// One for each runtime, because a transaction cannot rely on another runtime to keep running.
+    timers: Vec<(runtime::Id, JoinHandle<()>)>,
 }
 
 impl HeartBeat {
-    pub(super) fn start(cluster: Arc<Cluster>, start: StartTs, primary: Bytes, begun: Instant) -> Self {
-        let lost = Arc::new(AtomicBool::new(false));
-        let task = tokio::spawn(on_heap(|| beat(cluster, start, primary, begun, lost.clone())));
-        Self { task, lost }
+    pub(super) fn start(cluster: Arc<Cluster>, start: StartTs, key: Bytes, begun: Instant) -> Self {
+        let primary = Arc::new(Primary {
+            first_due: Instant::now() + cluster.config.heart_beat_interval,
+            cluster,
+            start,
+            key,
+            begun,
+            runtime: Handle::current(),
+            task: Mutex::default(),
+            is_lost: AtomicBool::new(false),
+        });
+        Self { id: primary.cluster.heart_beats.add(primary.clone()), primary }
     }
 
     /// Whether the primary lock turned out to be gone.
     pub(super) fn is_lost(&self) -> bool {
-        self.lost.load(Ordering::Relaxed)
+        self.primary.is_lost.load(Ordering::Relaxed)
     }
 }
 
 impl Drop for HeartBeat {
     fn drop(&mut self) {
-        self.task.abort();
+        // In this order: the task is started while the table is locked.
+        self.primary.cluster.heart_beats.0.lock().primaries.remove(&self.id);
+        if let Some(task) = self.primary.task.lock().take() {
+            task.abort();
+        }
     }
 }
 
-async fn beat(cluster: Arc<Cluster>, start: StartTs, primary: Bytes, begun: Instant, lost: Arc<AtomicBool>) {
+impl PendingHeartBeats {
+    fn add(self: &Arc<Self>, primary: Arc<Primary>) -> u64 {
+        let (pending, runtime) = (&mut *self.0.lock(), primary.runtime.id());
+        pending.timers.retain(|(_, timer)| !timer.is_finished());
+        if pending.timers.iter().all(|(other, _)| *other != runtime) {
+            let (table, mut next) = (self.clone(), Some(primary.first_due));
+            let timer = primary.runtime.spawn(async move {
+                while let Some(due) = next {
+                    tokio::time::sleep_until(due).await;
+                    next = table.start_due(runtime);
+                }
+            });
+            pending.timers.push((runtime, timer));
+        }
+        pending.last_id += 1;
+        pending.primaries.insert(pending.last_id, primary);
+        pending.last_id
+    }
+
+    /// Starts the heartbeats that are due. Returns when the next one is, or else unregisters the calling timer.
+    fn start_due(&self, runtime: runtime::Id) -> Option<Instant> {
+        let (mut pending, now) = (self.0.lock(), Instant::now());
+        while let Some(entry) = pending.primaries.first_entry() {
+            if entry.get().first_due > now {
+                return Some(entry.get().first_due);
+            }
+            let primary = entry.remove();
+            *primary.task.lock() = Some(primary.runtime.spawn(on_heap(|| beat(primary.clone()))));
+        }
+        pending.timers.retain(|(other, _)| *other != runtime);
+        None
+    }
+}
+
+async fn beat(primary: Arc<Primary>) {
+    let Primary { cluster, start, key, begun, is_lost, .. } = &*primary;
     let config = &cluster.config;
     loop {
-        tokio::time::sleep(config.heart_beat_interval).await;
         let age = begun.elapsed();
         if age > config.lifetime_max {
             return;
         }
         let mut backoff = cluster.backoff(config.lock_ttl);
         let request = kvrpcpb::TxnHeartBeatRequest {
-            primary_lock: primary.clone(),
+            primary_lock: key.clone(),
             start_version: start.into_inner(),
             // A time to live counts from the start of the transaction.
             advise_lock_ttl: u64::try_from((age + config.lock_ttl).as_millis()).unwrap_or(u64::MAX),
             ..Default::default()
         };
-        match cluster.send_to_key(&primary, &mut backoff, || request.clone()).await {
+        match cluster.send_to_key(key, &mut backoff, || request.clone()).await {
             Ok(response) if response.error.is_none() => {}
             Ok(_) => {
-                lost.store(true, Ordering::Relaxed);
+                is_lost.store(true, Ordering::Relaxed);
                 return;
             }
             // Silence proves nothing: the next beat may come through in time.
             Err(error) => tracing::warn!(%start, %error, "a heart beat did not arrive"),
         }
+        tokio::time::sleep(config.heart_beat_interval).await;
     }
 }

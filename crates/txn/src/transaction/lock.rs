@@ -212,8 +212,16 @@ impl Transaction {
             return Ok(Locked::default());
         }
         let written = self.buffer.written_since(stage);
-        let needs_lock =
-            |key: &Bytes| self.buffer.get(key).is_some_and(|write| write.locking == Locking::WithStatement);
+        // Most written rows were locked when they were read.
+        let may_skip_held = self.conflict.is_none() && !options.return_values && self.check_active().is_ok();
+        let needs_lock = |key: &Bytes| {
+            self.buffer.get(key).is_some_and(|write| {
+                write.locking == Locking::WithStatement
+                    && !(may_skip_held
+                        && write.presumption == Presumption::None
+                        && self.holds(key, Mode::Exclusive))
+            })
+        };
         let keys: Vec<_> = written.into_iter().filter(needs_lock).map(|key| Key::new(&key[..])).collect();
         if keys.is_empty() {
             return Ok(Locked::default());
@@ -251,7 +259,7 @@ impl Transaction {
             self.writes_for_all().filter(is_taken_back).map(|(key, _)| Key::new(&key[..])).collect();
         match keys.is_empty() {
             true => Ok(()),
-            false => self.lock_latest(&keys, &LockOptions::default()).await.map(drop),
+            false => Box::pin(self.lock_latest(&keys, &LockOptions::default())).await.map(drop),
         }
     }
 
@@ -541,7 +549,8 @@ impl Transaction {
         if held.is_empty() || self.kind == TxnKind::Optimistic {
             return Ok(());
         }
-        rollback_locks(&self.cluster, self.start_ts, self.for_update_ts, held.into_keys().collect()).await
+        let keys = held.into_keys().collect();
+        on_heap(|| rollback_locks(&self.cluster, self.start_ts, self.for_update_ts, keys)).await
     }
 }
 

@@ -108,7 +108,7 @@ impl Request {
         batch: Batch<Wanted>,
         backoff: &mut Backoff,
     ) -> Result<Done<Vec<Got>, Wanted>, TxnError> {
-        let mut waiting = Waiting::new(&self.cluster, self.called, self.deadline, backoff);
+        let mut waiting = None;
         let mut skipped: Vec<Bytes> = Vec::new();
         let mut abandoned = 0;
         loop {
@@ -153,7 +153,11 @@ impl Request {
                     }
                     // A pause would delay everyone behind this request in the queue.
                     _ if is_probe && self.deadline.is_some() => {}
-                    _ => waiting.wait(&lock, remaining, asked).await?,
+                    _ => {
+                        let new =
+                            || Box::new(Waiting::new(&self.cluster, self.called, self.deadline, backoff));
+                        Box::pin(waiting.get_or_insert_with(new).wait(&lock, remaining, asked)).await?;
+                    }
                 }
             }
         }

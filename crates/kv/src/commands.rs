@@ -26,7 +26,7 @@ pub(crate) mod txn_heart_beat;
 use std::sync::Arc;
 
 use crate::{
-    Durability, Snapshot,
+    Durability, Engine,
     concurrency::ConcurrencyManager,
     error::CommandError,
     lock_wait::LockWaits,
@@ -46,14 +46,14 @@ pub(crate) struct CommandContext<'a> {
 
 impl<'a> CommandContext<'a> {
     pub(crate) fn new(
-        snapshot: &'a Arc<dyn Snapshot>,
+        engine: &'a dyn Engine,
         pessimistic: &'a PessimisticLocks,
         rows: &'a RowCache,
         concurrency: &'a Arc<ConcurrencyManager>,
         waits: &'a LockWaits,
     ) -> Self {
         Self {
-            reader: MvccReader::new(snapshot, pessimistic, rows),
+            reader: MvccReader::new(engine, pessimistic, rows),
             concurrency,
             shared: &pessimistic.shared,
             waits,

@@ -8,7 +8,7 @@
 //! go when the writes are visible in the engine.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, btree_map::Entry},
     ops::{Bound, RangeBounds},
     sync::{
         Arc,
@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// The locks on a key: one, but for the case above.
-type Published = SmallVec<[(u64, Lock); 1]>;
+type Published = SmallVec<[(u64, Arc<Lock>); 1]>;
 
 /// One lock that stands for those of many keys.
 struct SharedLock {
@@ -73,7 +73,8 @@ impl ConcurrencyManager {
 
     /// Notes that someone reads at `ts`. `u64::MAX` (read the newest) promises nothing and is not noted.
     pub(crate) fn note_read(&self, ts: TimeStamp) {
-        if !ts.is_max() {
+        // Most reads need not write the shared word.
+        if !ts.is_max() && self.max_ts() < ts {
             self.max_ts.fetch_max(ts.into_inner(), Ordering::SeqCst);
         }
     }
@@ -169,8 +170,25 @@ impl ConcurrencyManager {
         guard.keys = locks.iter().map(|(key, _)| key.clone()).collect();
         for (key, mut lock) in locks.drain(..) {
             lock.min_commit_ts = min_commit_ts;
-            table.entry(key).or_default().push((guard.guard, lock));
+            table.entry(key).or_default().push((guard.guard, Arc::new(lock)));
         }
+        (min_commit_ts, guard)
+    }
+
+    /// [`Self::publish`] of the same lock on a few keys.
+    pub(crate) fn publish_same(
+        self: &Arc<Self>,
+        keys: Vec<DataKey>,
+        lock: Lock,
+        finish: impl FnOnce(TimeStamp) -> TimeStamp,
+    ) -> (TimeStamp, MemoryLockGuard) {
+        let mut table = self.locks.write();
+        let (min_commit_ts, mut guard) = self.announce(keys.len(), finish);
+        let lock = Arc::new(Lock { min_commit_ts, ..lock });
+        for key in &keys {
+            table.entry(key.clone()).or_default().push((guard.guard, lock.clone()));
+        }
+        guard.keys = keys;
         (min_commit_ts, guard)
     }
 
@@ -221,16 +239,17 @@ impl Drop for MemoryLockGuard {
             return;
         }
         let mut table = self.manager.locks.write();
-        for key in &self.keys {
+        let count = self.keys.len();
+        for key in self.keys.drain(..) {
             // A request may have named a key twice.
-            if let Some(published) = table.get_mut(key) {
-                published.retain(|(guard, _)| *guard != self.guard);
-                if published.is_empty() {
-                    table.remove(key);
+            if let Entry::Occupied(mut published) = table.entry(key) {
+                published.get_mut().retain(|(guard, _)| *guard != self.guard);
+                if published.get().is_empty() {
+                    published.remove();
                 }
             }
         }
-        self.manager.lock_count.fetch_sub(self.keys.len(), Ordering::SeqCst);
+        self.manager.lock_count.fetch_sub(count, Ordering::SeqCst);
     }
 }
 

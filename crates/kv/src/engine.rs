@@ -271,6 +271,10 @@ pub trait Engine: Send + Sync {
     fn approximate_size(&self, cf: Cf, start: &[u8], end: &[u8]) -> u64;
     /// Whether writes wait for a device.
     fn write_cost(&self) -> WriteCost;
+    /// Returns false only if [`Cf::Lock`] is known to be empty, as it is while all commits take one phase.
+    fn may_hold_locks(&self) -> bool {
+        true
+    }
     /// How often a read has met damaged data since the engine was opened. Such a read fails with
     /// [`EngineError::Corrupt`].
     fn corruptions(&self) -> u64 {

@@ -1,10 +1,10 @@
 //! The node: every command of the protocol in, one answer out.
 //!
-//! HOT for reads of single keys: `call` with a `Get` runs to its end without a task switch, a lock shared for writing,
-//! or an allocation besides the future itself, the engine key, the iterator and the value.
+//! HOT for reads of single keys: `try_get` allocates nothing for a cached row.
 
 mod admin;
 mod backdate;
+mod commit_wait;
 mod consistency;
 mod convert;
 mod damage;
@@ -40,6 +40,7 @@ use std::sync::{
     atomic::{AtomicBool, AtomicUsize},
 };
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tidewater_codec::TimeStamp;
@@ -48,7 +49,12 @@ use tidewater_proto::{
     PdService, StoreConnector, StoreRequest, StoreResponse, StoreService, TransportError, command_index,
     context_of, diagnosticspb, errorpb, kvrpcpb, metapb, raftpb, tikvpb,
 };
-use tokio::{sync::mpsc, task::AbortHandle, time::Instant};
+use tidewater_types::on_heap;
+use tokio::{
+    sync::mpsc,
+    task::AbortHandle,
+    time::{Duration, Instant},
+};
 
 use crate::{
     Engine,
@@ -178,7 +184,32 @@ impl Drop for Node {
 }
 
 impl StoreService for Node {
-    // Written out, so that a point get is boxed in a future of its own size and not in that of the largest command.
+    fn try_get(
+        &self,
+        context: &kvrpcpb::Context,
+        key: &[u8],
+        version: u64,
+    ) -> Option<(Option<Bytes>, Duration)> {
+        if !self.is_plain_read(Some(context), version) {
+            return None;
+        }
+        let started = Instant::now();
+        let response = self.get(&kvrpcpb::GetRequest {
+            context: Some(context.clone()),
+            key: Bytes::copy_from_slice(key),
+            version,
+        });
+        if response.region_error.is_some() || response.error.is_some() {
+            return None;
+        }
+        let value = (!response.not_found).then_some(response.value);
+        let elapsed = started.elapsed();
+        attribute_to_store(elapsed);
+        self.metrics.record(metrics::GET, elapsed);
+        Some((value, elapsed))
+    }
+
+    // Written out, so that the frequent commands get small futures of their own.
     fn call<'s, 'f>(&'s self, request: StoreRequest) -> BoxFuture<'f, Result<StoreResponse, TransportError>>
     where
         's: 'f,
@@ -186,13 +217,11 @@ impl StoreService for Node {
     {
         let command = command_index(&request);
         match request {
-            StoreRequest::Get(request)
-                if !follower::may_follow(request.context.as_ref())
-                    && !self.is_ahead(request.version)
-                    && convert::check_isolation(request.context.as_ref()).is_ok() =>
-            {
+            StoreRequest::Get(request) if self.is_plain_read(request.context.as_ref(), request.version) => {
                 Box::pin(async move {
-                    let (_span, started) = (Span::start(metrics::SPAN_NAMES[command]), Instant::now());
+                    let _span = Span::start(metrics::SPAN_NAMES[command]);
+                    self.await_commit_of(&request.key, request.version).await;
+                    let started = Instant::now();
                     let mut response = Some(self.get(&request));
                     // Dropped before anything is waited for: the future stays small.
                     response.take_if(|response| serving::may_pass(response.region_error.as_ref()));
@@ -231,17 +260,55 @@ impl StoreService for Node {
                     ))
                 })
             }
-            request => Box::pin(as_store(async move {
-                let (span, started) = (Span::start(metrics::SPAN_NAMES[command]), Instant::now());
-                let response = span.around(self.execute(request)).await;
-                self.metrics.record(command, started.elapsed());
-                Ok(response)
-            })),
+            StoreRequest::PessimisticLock(request) if self.is_ready_for(request.context.as_ref()) => {
+                self.measured(command, move || self.pessimistic_lock(request), StoreResponse::PessimisticLock)
+            }
+            StoreRequest::Prewrite(request) if self.is_ready_for(request.context.as_ref()) => {
+                self.measured(command, move || self.prewrite(request), StoreResponse::Prewrite)
+            }
+            StoreRequest::Coprocessor(request)
+                if self.is_ready_for(request.context.as_ref())
+                    && self.is_plain_read(request.context.as_ref(), request.start_ts) =>
+            {
+                let read = move || async move {
+                    self.await_commits_in(&request.ranges, request.start_ts).await;
+                    self.coprocessor(request).await
+                };
+                self.measured(command, read, StoreResponse::Coprocessor)
+            }
+            request => self.measured(command, move || self.execute(request), std::convert::identity),
         }
     }
 }
 
 impl Node {
+    /// Runs a command with its span and metrics. Its future is built in place, because each wrapper would copy it.
+    fn measured<'n, F: Future + Send + 'n>(
+        &'n self,
+        command: usize,
+        make: impl FnOnce() -> F,
+        respond: impl Fn(F::Output) -> StoreResponse + Send + 'n,
+    ) -> BoxFuture<'n, Result<StoreResponse, TransportError>> {
+        let (mut work, mut running) = (on_heap(make), None);
+        Box::pin(as_store(std::future::poll_fn(move |cx| {
+            let (span, started) =
+                running.get_or_insert_with(|| (Span::start(metrics::SPAN_NAMES[command]), Instant::now()));
+            let response = std::task::ready!(std::pin::pin!(span.around(work.as_mut())).poll(cx));
+            self.metrics.record(command, started.elapsed());
+            drop(std::mem::take(span));
+            std::task::Poll::Ready(Ok(respond(response)))
+        })))
+    }
+
+    fn is_ready_for(&self, context: Option<&kvrpcpb::Context>) -> bool {
+        context.is_none_or(|context| self.is_settled(context))
+    }
+
+    /// Whether a read is for the leader and needs no check of its timestamp.
+    fn is_plain_read(&self, context: Option<&kvrpcpb::Context>, read_ts: u64) -> bool {
+        !follower::may_follow(context) && !self.is_ahead(read_ts) && convert::check_isolation(context).is_ok()
+    }
+
     /// See [`Self::until_served`]. Boxed, for it is seldom needed, and the futures of reads are to stay small.
     fn await_service<'n>(&'n self, context: Option<&'n kvrpcpb::Context>) -> BoxFuture<'n, ()> {
         match context {
@@ -250,7 +317,7 @@ impl Node {
         }
     }
 
-    async fn execute(&self, request: StoreRequest) -> StoreResponse {
+    async fn execute(&self, mut request: StoreRequest) -> StoreResponse {
         let context = context_of(&request);
         // Who asks for the past at a follower holds others up while the leader is asked, and had better come again.
         let is_hurried = matches!(&request, StoreRequest::ReadIndex(request) if request.start_ts == 0);
@@ -270,10 +337,12 @@ impl Node {
         {
             return refusal;
         }
-        let request = match self.read_as_follower(request).await {
-            Ok(response) => return response,
-            Err(request) => request,
-        };
+        if follower::may_follow(context) {
+            request = match on_heap(|| self.read_as_follower(request)).await {
+                Ok(response) => return response,
+                Err(request) => request,
+            };
+        }
         if let Some(read_ts) = safe_ts::stale_read_ts(&request) {
             self.refresh_safe_ts(read_ts).await;
         }

@@ -40,7 +40,7 @@ pub(crate) struct PessimisticLocks {
     pub shared: Arc<SharedLocks>,
     count: AtomicUsize,
     /// Each lock with the statement that took it.
-    locks: RwLock<BTreeMap<DataKey, (Lock, RequestTag)>>,
+    locks: RwLock<BTreeMap<DataKey, (Box<Lock>, RequestTag)>>,
 }
 
 impl PessimisticLocks {
@@ -60,7 +60,7 @@ impl PessimisticLocks {
         if self.count.load(Ordering::Relaxed) == 0 {
             return None;
         }
-        self.locks.read().get(key).map(|(lock, _)| lock.clone())
+        self.locks.read().get(key).map(|(lock, _)| Lock::clone(lock))
     }
 
     /// The holders of shared locks on a key, followed by that of the exclusive one.
@@ -107,11 +107,11 @@ impl PessimisticLocks {
                     match locks.entry(key) {
                         // A heartbeat or a later statement only renews the lock.
                         Entry::Occupied(mut held) if held.get().0.start_ts == lock.start_ts => {
-                            held.get_mut().0 = *lock
+                            held.get_mut().0 = lock
                         }
-                        Entry::Occupied(mut held) => *held.get_mut() = (*lock, tag),
+                        Entry::Occupied(mut held) => *held.get_mut() = (lock, tag),
                         Entry::Vacant(free) => {
-                            free.insert((*lock, tag));
+                            free.insert((lock, tag));
                         }
                     }
                 }
@@ -163,7 +163,7 @@ impl PessimisticLocks {
             .range::<DataKey, _>(range)
             .filter(|(_, (lock, _))| wanted(lock))
             .take(limit)
-            .map(|(key, (lock, _))| (key.clone(), lock.clone()))
+            .map(|(key, (lock, _))| (key.clone(), Lock::clone(lock)))
             .collect()
     }
 }

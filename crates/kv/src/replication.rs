@@ -341,6 +341,7 @@ impl Drop for Writer {
 
 fn write_groups(engine: &dyn Engine, failure: &Failure, traffic: &Traffic, messages: &Receiver<Message>) {
     let (mut group, mut watch) = (Vec::new(), Watch::default());
+    let mut group_sizes = None;
     let job_of = |message| if let Message::Write(job) = message { Some(job) } else { None };
     loop {
         let message = match Watch::pause(traffic) {
@@ -371,7 +372,9 @@ fn write_groups(engine: &dyn Engine, failure: &Failure, traffic: &Traffic, messa
                 None
             };
         }
-        metrics::histogram!("tidewater_kv_write_group_batches").record(group.len() as f64);
+        group_sizes
+            .get_or_insert_with(|| metrics::histogram!("tidewater_kv_write_group_batches"))
+            .record(group.len() as f64);
         let result = match failure.check() {
             Err(error) => Err(WriteError::Refused(error)),
             Ok(()) => engine.write(batch, durability).map_err(|error| {

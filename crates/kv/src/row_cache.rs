@@ -9,7 +9,7 @@
 //!   before the engine is written and [`Flight::finish`] after the write is visible and before anybody is told: entries
 //!   change at that moment. Sorted runs take no latches, so they only have entries forgotten.
 //! * A reader takes a [`Ticket`] *before* its snapshot and offers what it found *after*. The offer is declined when any
-//!   write to the key's stripe was under way or has finished since: its snapshot may be older.
+//!   write to the key's slot was under way or has finished since: its snapshot may be older.
 //! * An entry is served only while no lock of a transaction lies on the key. Locks in memory (one-phase and async
 //!   commit) have been looked at by the reader before it comes here; a transaction that shows neither commits after the
 //!   reader's timestamp.
@@ -26,7 +26,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use quick_cache::{OptionsBuilder, Weighter, unsync};
 use smallvec::SmallVec;
 use tidewater_codec::{
@@ -40,6 +40,8 @@ use crate::{
 };
 
 const STRIPES: usize = 64;
+/// Writes are tracked by slot. With few slots, concurrent commits would keep most rows out of the cache.
+const SLOTS_PER_STRIPE: usize = 32;
 /// Longer values stay in the engine.
 const VALUE_LEN_MAX: usize = 4096;
 /// What an entry takes besides its key and value.
@@ -93,13 +95,18 @@ type Entries = unsync::Cache<Box<[u8]>, Entry, EntryWeight, FixedState>;
 
 struct Stripe {
     entries: Entries,
+    slots: [Slot; SLOTS_PER_STRIPE],
+    /// Counted under the mutex, which a lookup takes anyway, until they are published.
+    lookups: u64,
+    hits: u64,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Slot {
     /// Writes under way.
     in_flight: u32,
     /// Writes that have finished.
     epoch: u64,
-    /// Counted under the mutex, which a lookup takes anyway, until they are published.
-    lookups: u64,
-    hits: u64,
 }
 
 #[derive(Clone)]
@@ -128,7 +135,7 @@ impl RowCache {
                 hasher.clone(),
                 unsync::DefaultLifecycle::default(),
             );
-            Mutex::new(Stripe { entries, in_flight: 0, epoch: 0, lookups: 0, hits: 0 })
+            Mutex::new(Stripe { entries, slots: Default::default(), lookups: 0, hits: 0 })
         };
         Arc::new(Self {
             stripes: (0..STRIPES).map(stripe).collect(),
@@ -149,9 +156,15 @@ impl RowCache {
         metrics::gauge!("tidewater_kv_row_cache_bytes").set(bytes as f64);
     }
 
-    fn stripe_of(&self, key: &[u8]) -> usize {
-        // The cache inside uses the low bits.
-        (self.hasher.hash_one(key) >> 48) as usize % STRIPES
+    fn slot_of(&self, key: &[u8]) -> u16 {
+        // The cache inside uses the lowest and the highest bits.
+        (self.hasher.hash_one(key) >> 40) as u16
+    }
+
+    /// Locks the stripe of a slot, and returns the slot's index in it.
+    fn lock(&self, slot: u16) -> (MutexGuard<'_, Stripe>, usize) {
+        let slot = usize::from(slot);
+        (self.stripes[slot % STRIPES].lock(), slot / STRIPES % SLOTS_PER_STRIPE)
     }
 
     fn is_off(&self) -> bool {
@@ -165,7 +178,8 @@ impl RowCache {
             return Look::Unknown(None);
         }
         let key = key.as_bytes();
-        let stripe = &mut *self.stripes[self.stripe_of(key)].lock();
+        let (mut stripe, slot) = self.lock(self.slot_of(key));
+        let stripe = &mut *stripe;
         stripe.lookups += 1;
         match stripe.entries.get(key) {
             Some(entry) if entry.locked || entry.pending > 0 => Look::Unknown(None),
@@ -173,7 +187,10 @@ impl RowCache {
                 stripe.hits += 1;
                 Look::Known(entry.newest.clone())
             }
-            None => Look::Unknown((stripe.in_flight == 0).then_some(Ticket { epoch: stripe.epoch })),
+            None => {
+                let Slot { in_flight, epoch } = stripe.slots[slot];
+                Look::Unknown((in_flight == 0).then_some(Ticket { epoch }))
+            }
         }
     }
 
@@ -183,15 +200,15 @@ impl RowCache {
             return;
         }
         let key = key.into_boxed();
-        let mut stripe = self.stripes[self.stripe_of(&key)].lock();
-        if stripe.in_flight == 0 && stripe.epoch == ticket.epoch {
+        let (mut stripe, slot) = self.lock(self.slot_of(&key));
+        if stripe.slots[slot].in_flight == 0 && stripe.slots[slot].epoch == ticket.epoch {
             stripe.entries.insert(key, Entry { newest, locked: false, pending: 0 });
         }
     }
 
     /// A writer that holds the key's latch found that the entry's version is the key's topmost record.
     pub(crate) fn confirm_topmost(&self, key: &DataKey, commit_ts: CommitTs) {
-        let mut stripe = self.stripes[self.stripe_of(key.as_bytes())].lock();
+        let (mut stripe, _) = self.lock(self.slot_of(key.as_bytes()));
         if let Some(mut entry) = stripe.entries.peek_mut(key.as_bytes())
             && entry.newest.commit_ts == commit_ts
         {
@@ -201,45 +218,41 @@ impl RowCache {
 
     /// Announces writes; the caller holds the latches of their keys.
     pub(crate) fn begin(self: &Arc<Self>, batch: &WriteBatch) -> Flight {
-        self.announce(batch.ops().iter().filter_map(Change::of))
+        let (mut flight, mut previous) = (self.flight(), None);
+        for op in batch.ops() {
+            if let Some(key) = data_key_of(op) {
+                flight.announce(key, || Change::of(op, previous));
+            }
+            previous = Some(op);
+        }
+        flight
     }
 
     /// Announces writes after which the engine has to be asked for these keys.
     pub(crate) fn begin_forgetting<'k>(self: &Arc<Self>, keys: impl Iterator<Item = &'k [u8]>) -> Flight {
-        self.announce(keys.map(|key| (key, Change::Forget)))
-    }
-
-    fn announce<'k>(self: &Arc<Self>, changes: impl Iterator<Item = (&'k [u8], Change)>) -> Flight {
-        let mut flight = Flight { cache: self.clone(), stripes: SmallVec::new(), changes: Vec::new() };
-        if self.is_off() {
-            return flight;
-        }
-        let mut entered = [false; STRIPES];
-        for (key, change) in changes {
-            let index = self.stripe_of(key);
-            let mut stripe = self.stripes[index].lock();
-            if !std::mem::replace(&mut entered[index], true) {
-                flight.stripes.push(index as u8);
-                stripe.in_flight += 1;
-            }
-            if let Some(mut entry) = stripe.entries.peek_mut(key) {
-                entry.pending += 1;
-                flight.changes.push((key.into(), change));
-            }
-        }
+        let mut flight = self.flight();
+        keys.for_each(|key| flight.announce(key, || Change::Forget));
         flight
     }
 
     /// Announces a write to any keys.
     pub(crate) fn begin_everywhere(self: &Arc<Self>) -> Flight {
         for stripe in &self.stripes {
-            stripe.lock().in_flight += 1;
+            stripe.lock().slots.iter_mut().for_each(|slot| slot.in_flight += 1);
         }
-        Flight {
-            cache: self.clone(),
-            stripes: (0..STRIPES as u8).collect(),
-            changes: vec![(Box::default(), Change::ForgetAll)],
-        }
+        Flight { is_everywhere: true, ..self.flight() }
+    }
+
+    fn flight(self: &Arc<Self>) -> Flight {
+        Flight { cache: self.clone(), is_everywhere: false, slots: SmallVec::new(), changes: Vec::new() }
+    }
+}
+
+impl Slot {
+    fn finish_write(&mut self) {
+        assert!(self.in_flight > 0, "a write ends that has not begun");
+        self.in_flight -= 1;
+        self.epoch += 1;
     }
 }
 
@@ -247,15 +260,33 @@ impl RowCache {
 #[must_use = "entries change when the flight is finished"]
 pub(crate) struct Flight {
     cache: Arc<RowCache>,
-    stripes: SmallVec<[u8; 8]>,
-    changes: Vec<(Box<[u8]>, Change)>,
+    is_everywhere: bool,
+    /// One for each write to a key without an entry.
+    slots: SmallVec<[u16; 8]>,
+    changes: Vec<(u16, DataKey, Change)>,
 }
 
 impl Flight {
+    fn announce(&mut self, key: &[u8], change: impl FnOnce() -> Change) {
+        if self.cache.is_off() {
+            return;
+        }
+        let slot = self.cache.slot_of(key);
+        let (mut stripe, index) = self.cache.lock(slot);
+        stripe.slots[index].in_flight += 1;
+        match stripe.entries.peek_mut(key) {
+            Some(mut entry) => {
+                entry.pending += 1;
+                self.changes.push((slot, DataKey::from_engine(key), change()));
+            }
+            None => self.slots.push(slot),
+        }
+    }
+
     /// The writes are not visible, and if they ever are then only after everything was forgotten: the region has
     /// another leader or other boundaries.
     pub(crate) fn forget(mut self) {
-        self.changes.iter_mut().for_each(|(_, change)| *change = Change::Forget);
+        self.changes.iter_mut().for_each(|(.., change)| *change = Change::Forget);
         self.finish(true);
     }
 
@@ -264,19 +295,31 @@ impl Flight {
         if !visible {
             self.cache.is_off.store(true, Ordering::Relaxed);
         }
-        for (key, change) in self.changes {
-            if matches!(change, Change::ForgetAll) {
-                self.cache.stripes.iter().for_each(|stripe| stripe.lock().entries.clear());
-            } else {
-                change.apply(&mut self.cache.stripes[self.cache.stripe_of(&key)].lock().entries, &key);
+        if self.is_everywhere {
+            for mut stripe in self.cache.stripes.iter().map(Mutex::lock) {
+                stripe.entries.clear();
+                stripe.slots.iter_mut().for_each(Slot::finish_write);
             }
         }
-        for index in self.stripes {
-            let mut stripe = self.cache.stripes[usize::from(index)].lock();
-            assert!(stripe.in_flight > 0, "a write ends that has not begun");
-            stripe.in_flight -= 1;
-            stripe.epoch += 1;
+        for (slot, key, change) in self.changes {
+            let (mut stripe, index) = self.cache.lock(slot);
+            change.apply(&mut stripe.entries, key.as_bytes());
+            stripe.slots[index].finish_write();
         }
+        for slot in self.slots {
+            let (mut stripe, index) = self.cache.lock(slot);
+            stripe.slots[index].finish_write();
+        }
+    }
+}
+
+/// The data key whose lock or versions a write changes.
+fn data_key_of(op: &WriteOp) -> Option<&[u8]> {
+    let (WriteOp::Put { cf, key, .. } | WriteOp::Delete { cf, key }) = op;
+    match cf {
+        Cf::Lock => Some(key),
+        Cf::Write => Some(split_ts(key).ok()?.0),
+        Cf::Default => None,
     }
 }
 
@@ -290,39 +333,44 @@ enum Change {
     /// A rollback or a lock record on top.
     Cover,
     Forget,
-    ForgetAll,
 }
 
 impl Change {
-    /// The data key of a write and what happens to it; `None` for writes to other keys, or without effect.
-    fn of(op: &WriteOp) -> Option<(&[u8], Self)> {
-        Some(match op {
-            WriteOp::Put { cf: Cf::Lock, key, value } => {
+    fn of(op: &WriteOp, previous: Option<&WriteOp>) -> Self {
+        match op {
+            WriteOp::Put { cf: Cf::Lock, value, .. } => {
                 // A lock that changes nothing is nobody's obstacle, but it is rare: not worth a case.
                 debug_assert!(Lock::decode(value).is_ok());
-                (key, Self::Lock)
+                Self::Lock
             }
-            WriteOp::Delete { cf: Cf::Lock, key } => (key, Self::Unlock),
-            WriteOp::Put { cf: Cf::Write, key, value } => {
-                let (key, commit_ts) = split_ts(key).ok()?;
-                (key, Self::of_record(commit_ts, value))
-            }
-            WriteOp::Delete { cf: Cf::Write, key } => (split_ts(key).ok()?.0, Self::Forget),
-            WriteOp::Put { cf: Cf::Default, .. } | WriteOp::Delete { cf: Cf::Default, .. } => return None,
-        })
+            WriteOp::Delete { cf: Cf::Lock, .. } => Self::Unlock,
+            WriteOp::Put { key, value, .. } => match split_ts(key) {
+                Ok((key, commit_ts)) => Self::of_record(key, commit_ts, value, previous),
+                Err(_) => Self::Forget,
+            },
+            WriteOp::Delete { .. } => Self::Forget,
+        }
     }
 
-    fn of_record(commit_ts: TimeStamp, record: &[u8]) -> Self {
+    fn of_record(key: &[u8], commit_ts: TimeStamp, record: &[u8], previous: Option<&WriteOp>) -> Self {
         let Ok(write) = WriteRef::parse(record) else { return Self::Forget };
         let value = match (write.write_type, write.short_value) {
             (WriteType::Put, Some(value)) => Some(Bytes::copy_from_slice(value)),
             (WriteType::Delete, _) => None,
-            // Its value is elsewhere: the next reader brings it.
-            (WriteType::Put, None) => return Self::Forget,
+            // A one-phase commit writes a long value just before its record. Otherwise the next reader brings it.
+            (WriteType::Put, None) => match previous {
+                Some(WriteOp::Put { cf: Cf::Default, key: at, value })
+                    if value.len() <= VALUE_LEN_MAX && split_ts(at).ok() == Some((key, write.start_ts.0)) =>
+                {
+                    Some(Bytes::copy_from_slice(value))
+                }
+                _ => return Self::Forget,
+            },
             (WriteType::Lock | WriteType::Rollback, _) => return Self::Cover,
         };
         let (commit_ts, start_ts) = (CommitTs(commit_ts), write.start_ts);
-        Self::Version(Newest { commit_ts, start_ts, value, is_long: false, is_topmost: write.is_plain })
+        let is_long = value.is_some() && write.short_value.is_none();
+        Self::Version(Newest { commit_ts, start_ts, value, is_long, is_topmost: write.is_plain })
     }
 
     fn apply(self, entries: &mut Entries, key: &[u8]) {
@@ -337,7 +385,7 @@ impl Change {
                 let is_topmost = newest.is_topmost && entry.newest.is_topmost;
                 entry.newest = Newest { is_topmost, ..newest };
             }
-            Self::Version(_) | Self::Forget | Self::ForgetAll => {
+            Self::Version(_) | Self::Forget => {
                 drop(entry);
                 entries.remove(key);
             }
@@ -485,5 +533,16 @@ mod tests {
         }
         let weight: u64 = cache.stripes.iter().map(|stripe| stripe.lock().entries.weight()).sum();
         assert!(weight > 1 << 14 && weight <= 1 << 16, "{weight}");
+    }
+
+    #[test]
+    fn a_long_value_stays_cached_if_it_is_written_with_its_record() {
+        for (value_ts, expected) in [(8, Some(Newest { is_long: true, ..version(9, "long") })), (7, None)] {
+            let (cache, mut batch) = (with(version(5, "old")), WriteBatch::new());
+            batch.put(Cf::Default, key().with_ts(TimeStamp::new(value_ts)), b"long".to_vec());
+            batch.append(record(9, &Write::new(WriteType::Put, StartTs::new(8), None)));
+            cache.begin(&batch).finish(true);
+            assert_eq!(known(&cache), expected);
+        }
     }
 }

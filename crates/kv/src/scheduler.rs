@@ -112,8 +112,11 @@ impl Scheduler {
             let latches = self.latches.acquire(step.keys().map(DataKey::as_bytes)).await;
             let (key, lock, patience) = match (self.execute(&step), patience) {
                 (Ok((txn, found)), _) => {
-                    let regions = std::slice::from_ref(region);
-                    self.submit(regions, txn, latches, PessimisticLock::DURABILITY, Waiting::Asleep).await?;
+                    self.grant(region, txn)?;
+                    drop(latches);
+                    if found.len() == command.keys.len() {
+                        return Ok(found);
+                    }
                     values.extend(found);
                     if values.len() == command.keys.len() {
                         return Ok(values);
@@ -152,11 +155,22 @@ impl Scheduler {
     }
 
     fn execute<C: WriteCommand>(&self, command: &C) -> Result<(MvccTxn, C::Answer), CommandError> {
-        let snapshot = self.engine.snapshot();
         let mut context =
-            CommandContext::new(&snapshot, &self.pessimistic, &self.rows, &self.concurrency, &self.waits);
+            CommandContext::new(&*self.engine, &self.pessimistic, &self.rows, &self.concurrency, &self.waits);
         context.reader.survey(command.keys())?;
         command.execute(&mut context)
+    }
+
+    /// Applies a lock command under its latches. It changes nothing that readers see, so the caches stay valid.
+    fn grant(&self, region: &Region, txn: MvccTxn) -> Result<(), CommandError> {
+        assert!(txn.batch.is_empty() && txn.released.is_empty(), "a lock command only adds locks in memory");
+        if region.lead.is_some() || txn.is_empty() {
+            region.check_service().map_err(CommandError::Region)?;
+        }
+        self.pessimistic.apply(txn.pessimistic, current_tag().unwrap_or_default(), || region.may_lock());
+        self.waits.acquired(&txn.acquired);
+        self.waits.reshared(&txn.reshared);
+        Ok(())
     }
 
     async fn submit(
@@ -211,7 +225,7 @@ impl Scheduler {
         let started = (!batch.is_empty()).then(Instant::now);
         let written = match &regions[0].lead {
             None => self.replication.write_waiting(batch, durability, release, waiting).await,
-            Some(lead) => replicate(lead, &regions[0], batch, release).await,
+            Some(lead) => Box::pin(replicate(lead, &regions[0], batch, release)).await,
         };
         if let Some(started) = started {
             self.write_durations.record(started.elapsed());

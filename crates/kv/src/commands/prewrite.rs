@@ -12,6 +12,7 @@
 //!
 //! For the last two the locks are published in the concurrency manager first, see there.
 
+use bytes::Bytes;
 use tidewater_codec::{
     CommitTs, Key, StartTs, TimeStamp,
     mvcc::{Lock, LockType, SHORT_VALUE_LEN_MAX, Write, WriteType},
@@ -91,11 +92,11 @@ impl Mutation {
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Change {
-    Put(Vec<u8>),
+    Put(Bytes),
     Delete,
     Lock,
     /// A put of a key that must not exist.
-    Insert(Vec<u8>),
+    Insert(Bytes),
     /// Writes nothing.
     CheckNotExists,
 }
@@ -138,9 +139,8 @@ impl WriteCommand for Prewrite {
         let mut done_before = DoneBefore::default();
         let primary = DataKey::from_raw(self.primary.as_bytes());
         for mutation in &self.mutations {
-            match self.prewrite_key(context, mutation, mutation.key == primary) {
-                Ok(Checked::Lock(new)) => new_locks.push(*new),
-                Ok(Checked::Nothing) => {}
+            match self.prewrite_key(context, mutation, mutation.key == primary, &mut new_locks) {
+                Ok(Checked::Passed) => {}
                 Ok(Checked::DoneBefore { min_commit_ts, is_async }) => {
                     done_before.lock(min_commit_ts, is_async);
                 }
@@ -169,9 +169,7 @@ impl WriteCommand for Prewrite {
 
 /// What checking one key came to.
 enum Checked {
-    Lock(Box<NewLock>),
-    /// Only a check was asked for.
-    Nothing,
+    Passed,
     /// An earlier copy of this request locked it.
     DoneBefore {
         min_commit_ts: TimeStamp,
@@ -218,6 +216,7 @@ impl Prewrite {
         context: &mut CommandContext<'_>,
         mutation: &Mutation,
         is_primary: bool,
+        new_locks: &mut Vec<NewLock>,
     ) -> Result<Checked, CommandError> {
         let key = &mutation.key;
         let reader = &mut context.reader;
@@ -283,8 +282,8 @@ impl Prewrite {
             self.check_sharers(context.shared, mutation)?;
         }
         self.check_assertion(reader, mutation, newest)?;
-        let Some(new) = self.new_lock(mutation, held) else { return Ok(Checked::Nothing) };
-        Ok(Checked::Lock(Box::new(new)))
+        new_locks.extend(self.new_lock(mutation, held));
+        Ok(Checked::Passed)
     }
 
     /// A key that the transaction does not hold must have no shared lock of another, now or since the start.
@@ -513,8 +512,8 @@ impl Prewrite {
         }
         let mut long_value = None;
         match value {
-            Some(value) if value.len() > SHORT_VALUE_LEN_MAX => long_value = Some(value.clone()),
-            value => lock.short_value = value.cloned(),
+            Some(value) if value.len() > SHORT_VALUE_LEN_MAX => long_value = Some(value.to_vec()),
+            value => lock.short_value = value.map(|value| value.to_vec()),
         }
         Some(NewLock { key: mutation.key.clone(), lock, long_value, replaces_pessimistic: held.is_some() })
     }
@@ -569,14 +568,22 @@ impl Prewrite {
             min_commit_ts = min_commit_ts.max(new.lock.min_commit_ts);
         }
         let above_reads = |max_ts: TimeStamp| min_commit_ts.max(max_ts.next());
-        let (min_commit_ts, guard) = if path == Path::OnePhase && new_locks.len() >= SHARED_LOCK_KEYS_MIN {
-            let changed = new_locks.iter().filter(|new| new.lock.lock_type != LockType::Lock);
-            let lock = Lock { lock_type: LockType::Put, short_value: None, ..new_locks[0].lock.clone() };
-            context.concurrency.publish_shared(
-                changed.map(|new| new.key.clone()).collect(),
-                lock,
-                above_reads,
-            )
+        let (min_commit_ts, guard) = if path == Path::OnePhase
+            && let Some(first) = new_locks.first()
+        {
+            let mut keys = Vec::with_capacity(new_locks.len());
+            keys.extend(
+                new_locks
+                    .iter()
+                    .filter(|new| new.lock.lock_type != LockType::Lock)
+                    .map(|new| new.key.clone()),
+            );
+            let lock = Lock { lock_type: LockType::Put, short_value: None, ..first.lock.clone() };
+            if keys.len() < SHARED_LOCK_KEYS_MIN {
+                context.concurrency.publish_same(keys, lock, above_reads)
+            } else {
+                context.concurrency.publish_shared(keys, lock, above_reads)
+            }
         } else {
             let published = new_locks.iter().map(|new| (new.key.clone(), new.lock.clone())).collect();
             context.concurrency.publish(published, above_reads)

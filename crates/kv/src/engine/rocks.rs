@@ -6,6 +6,7 @@
 
 #[cfg(test)]
 mod damage_tests;
+mod empty_locks;
 mod gauges;
 mod ingest;
 mod journal;
@@ -38,7 +39,12 @@ use tidewater_disk::{DirectoryLock, RocksState, RocksWatermark};
 pub use self::offline::{KeySpan, Loss, OfflineStore, StoreProblem, StoreSurvey};
 pub use self::verify::VerifiedEngine;
 use self::{
-    ingest::Ingester, quarantine::Quarantine, reclaim::DeletedRanges, settler::Settler, writer::Writer,
+    empty_locks::{EmptyLocks, NoEntries},
+    ingest::Ingester,
+    quarantine::Quarantine,
+    reclaim::DeletedRanges,
+    settler::Settler,
+    writer::Writer,
 };
 use super::{
     Cf, Durability, Engine, EngineError, EngineIterator, IteratorOptions, IteratorUse, Snapshot, WriteBatch,
@@ -288,20 +294,26 @@ fn io_failed(operation: &'static str) -> impl FnOnce(std::io::Error) -> EngineEr
 
 impl Engine for RocksEngine {
     fn snapshot(&self) -> Arc<dyn Snapshot> {
-        Arc::new(RocksSnapshot { inner: self.writer.snapshot() })
+        let (inner, has_no_locks) = self.db.locks.around_read(|| self.writer.snapshot());
+        Arc::new(RocksSnapshot { inner, has_no_locks })
+    }
+
+    fn may_hold_locks(&self) -> bool {
+        !self.db.locks.is_empty()
     }
 
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         let value =
             self.db.db.get_pinned_cf(self.db.family(cf), key).map_err(read_failed(&self.db, "read"))?;
         match self.writer.hidden_behind() {
-            Some(inner) => RocksSnapshot { inner }.get(cf, key),
+            Some(inner) => RocksSnapshot { inner, has_no_locks: false }.get(cf, key),
             None => Ok(value.map(|value| Bytes::copy_from_slice(&value))),
         }
     }
 
     fn write(&self, batch: WriteBatch, durability: Durability) -> Result<(), EngineError> {
-        let mut writes = rocksdb::WriteBatch::with_capacity_bytes(batch.size() + 16 * batch.ops().len());
+        // With room for the header and the position in the journal.
+        let mut writes = rocksdb::WriteBatch::with_capacity_bytes(batch.size() + 16 * batch.ops().len() + 48);
         for op in batch.ops() {
             match op {
                 WriteOp::Put { cf, key, value } => writes.put_cf(self.db.family(*cf), key, value),
@@ -309,15 +321,25 @@ impl Engine for RocksEngine {
             }
         }
         let bytes = writes.size_in_bytes();
-        self.writer.write(writes, durability).map(|()| self.settler.note_written(bytes))
+        let affects = |family| {
+            batch.ops().iter().any(|(WriteOp::Put { cf, .. } | WriteOp::Delete { cf, .. })| *cf == family)
+        };
+        self.db
+            .locks
+            .around_write(affects, || self.writer.write(writes, durability))
+            .map(|()| self.settler.note_written(bytes))
     }
 
     fn ingest(&self, cf: Cf, run: &Pairs) -> Result<(), EngineError> {
         match run.size() < ingest::FILE_BYTES_MIN {
             true => self.write(WriteBatch::of_pairs(cf, run), Durability::Sync),
             false => self
-                .writer
-                .ingest(|| self.ingester.ingest(&self.db, cf, run))
+                .db
+                .locks
+                .around_write(
+                    |family| family == cf,
+                    || self.writer.ingest(|| self.ingester.ingest(&self.db, cf, run)),
+                )
                 .map(|()| self.settler.note_written(run.size())),
         }
     }
@@ -329,13 +351,18 @@ impl Engine for RocksEngine {
         // Whole files first: they give their space back at once. RocksDB counts the last key in here, unlike everywhere
         // else.
         let last = below(end);
-        self.db
-            .db
-            .delete_file_in_range_cf(self.db.family(cf), start, &last)
-            .map_err(failed("delete files"))?;
-        let mut writes = rocksdb::WriteBatch::default();
-        writes.delete_range_cf(self.db.family(cf), start, end);
-        self.writer.write(writes, Durability::Buffered)?;
+        self.db.locks.around_write(
+            |family| family == cf,
+            || {
+                self.db
+                    .db
+                    .delete_file_in_range_cf(self.db.family(cf), start, &last)
+                    .map_err(failed("delete files"))?;
+                let mut writes = rocksdb::WriteBatch::default();
+                writes.delete_range_cf(self.db.family(cf), start, end);
+                self.writer.write(writes, Durability::Buffered)
+            },
+        )?;
         self.db.deleted.add(cf, start, end);
         Ok(())
     }
@@ -381,6 +408,7 @@ struct OpenDb {
     corruptions: AtomicU64,
     quarantine: Quarantine,
     deleted: DeletedRanges,
+    locks: EmptyLocks,
     // After `db`: the watermark covers the final manifest, and the lock is released last.
     watermark: RocksWatermark,
     _lock: DirectoryLock,
@@ -414,6 +442,7 @@ impl OpenDb {
             corruptions: AtomicU64::new(0),
             quarantine,
             deleted: DeletedRanges::default(),
+            locks: EmptyLocks::new(),
             watermark,
             _lock: directory_lock,
         }))
@@ -474,16 +503,23 @@ impl HeldSnapshot {
 
 struct RocksSnapshot {
     inner: Arc<HeldSnapshot>,
+    has_no_locks: bool,
 }
 
 impl Snapshot for RocksSnapshot {
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        if cf == Cf::Lock && self.has_no_locks {
+            return Ok(None);
+        }
         let HeldSnapshot { snapshot, db } = &*self.inner;
         let value = snapshot.get_pinned_cf(db.family(cf), key).map_err(read_failed(db, "read"))?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
     fn iterator(&self, cf: Cf, options: IteratorOptions) -> Box<dyn EngineIterator> {
+        if cf == Cf::Lock && self.has_no_locks {
+            return Box::new(NoEntries);
+        }
         let mut read = ReadOptions::default();
         match options.usage {
             IteratorUse::Range => read.set_total_order_seek(true),

@@ -1,24 +1,48 @@
 //! Data keys: where a user key lives in the engine.
 
+use smallvec::SmallVec;
 use tidewater_codec::{DecodeError, Key, TimeStamp, bytes, number};
 
 /// First byte of every data key; keys of the node itself start with a smaller one.
 pub(crate) const DATA_PREFIX: u8 = b'z';
 
-/// A user key as the engine knows it, without a timestamp.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub(crate) struct DataKey(Vec<u8>);
+/// Enough for a row key of four integers, or an entry of an index on three.
+const INLINE_BYTES: usize = 64;
+
+/// A user key as the engine knows it, without a timestamp. A command copies each key into several tables, so short
+/// keys are stored inline.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(crate) struct DataKey(SmallVec<[u8; INLINE_BYTES]>);
+
+impl Clone for DataKey {
+    fn clone(&self) -> Self {
+        // `SmallVec::clone` copies byte by byte.
+        Self::from_engine(&self.0)
+    }
+}
 
 impl DataKey {
     pub(crate) fn from_raw(raw: &[u8]) -> Self {
-        let mut out = Vec::with_capacity(1 + bytes::encoded_len(raw.len()) + 8);
-        write_data_key(raw, &mut out);
-        Self(out)
+        let len = 1 + bytes::encoded_len(raw.len());
+        if len > INLINE_BYTES {
+            let mut out = Vec::with_capacity(len);
+            write_data_key(raw, &mut out);
+            return Self(SmallVec::from_vec(out));
+        }
+        let (mut out, (groups, rest)) = ([0; INLINE_BYTES], raw.as_chunks::<8>());
+        out[0] = DATA_PREFIX;
+        for (slot, group) in out[1..].chunks_exact_mut(9).zip(groups) {
+            slot[..8].copy_from_slice(group);
+            slot[8] = 0xff;
+        }
+        out[len - 9..][..rest.len()].copy_from_slice(rest);
+        out[len - 1] = 0xff - (8 - rest.len()) as u8;
+        Self(SmallVec::from_buf_and_len(out, len))
     }
 
     /// From bytes read out of the engine.
     pub(crate) fn from_engine(bytes: &[u8]) -> Self {
-        Self(bytes.to_vec())
+        Self(SmallVec::from_slice(bytes))
     }
 
     pub(crate) fn as_bytes(&self) -> &[u8] {
@@ -26,11 +50,11 @@ impl DataKey {
     }
 
     pub(crate) fn to_vec(&self) -> Vec<u8> {
-        self.0.clone()
+        self.0.to_vec()
     }
 
     pub(crate) fn into_boxed(self) -> Box<[u8]> {
-        self.0.into_boxed_slice()
+        self.0[..].into()
     }
 
     /// The key of the version written at `ts`; newer versions sort first.
@@ -74,8 +98,8 @@ pub(crate) fn split_ts(versioned: &[u8]) -> Result<(&[u8], TimeStamp), DecodeErr
 
 /// The engine range of the user keys `start..end`; an empty end is unbounded.
 pub(crate) fn data_range(start: &[u8], end: &[u8]) -> (Vec<u8>, Vec<u8>) {
-    let lower = if start.is_empty() { vec![DATA_PREFIX] } else { DataKey::from_raw(start).0 };
-    let upper = if end.is_empty() { vec![DATA_PREFIX + 1] } else { DataKey::from_raw(end).0 };
+    let lower = if start.is_empty() { vec![DATA_PREFIX] } else { DataKey::from_raw(start).to_vec() };
+    let upper = if end.is_empty() { vec![DATA_PREFIX + 1] } else { DataKey::from_raw(end).to_vec() };
     (lower, upper)
 }
 
@@ -93,5 +117,14 @@ mod tests {
         assert!(key.with_ts(TimeStamp::new(8)) < key.with_ts(TimeStamp::new(7)));
         assert!(DataKey::from_raw(b"") < DataKey::from_raw(b"\0"));
         assert_eq!(data_range(b"", b""), (b"z".to_vec(), b"{".to_vec()));
+    }
+
+    #[test]
+    fn inline_keys_agree_with_the_codec() {
+        for len in 0..100 {
+            let (raw, mut expected) = ((1..=len).collect::<Vec<u8>>(), Vec::new());
+            write_data_key(&raw, &mut expected);
+            assert_eq!(DataKey::from_raw(&raw).as_bytes(), expected);
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! What commands ask about keys: their lock, their versions, the fate of a transaction on them.
 
+use std::cell::OnceCell;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use tidewater_codec::{
 
 use super::{DataKey, key::split_ts, point::load_long_value};
 use crate::{
-    Cf, EngineIterator, IteratorOptions, IteratorUse, Snapshot,
+    Cf, Engine, EngineIterator, IteratorOptions, IteratorUse, Snapshot,
     error::CommandError,
     pessimistic::PessimisticLocks,
     row_cache::{Look, Newest, RowCache},
@@ -37,7 +38,9 @@ pub(crate) enum CommitRecord {
 /// Reads one snapshot together with the pessimistic locks in memory. Callers hold the latches of the keys they ask
 /// about.
 pub(crate) struct MvccReader<'a> {
-    snapshot: &'a Arc<dyn Snapshot>,
+    engine: &'a dyn Engine,
+    /// Taken on first use: the latches keep the keys unchanged, and most commands find them in the row cache.
+    snapshot: OnceCell<Arc<dyn Snapshot>>,
     pessimistic: &'a PessimisticLocks,
     rows: &'a RowCache,
     writes: Option<Box<dyn EngineIterator>>,
@@ -46,12 +49,12 @@ pub(crate) struct MvccReader<'a> {
 }
 
 impl<'a> MvccReader<'a> {
-    pub(crate) fn new(
-        snapshot: &'a Arc<dyn Snapshot>,
-        pessimistic: &'a PessimisticLocks,
-        rows: &'a RowCache,
-    ) -> Self {
-        Self { snapshot, pessimistic, rows, writes: None, vacant: Vec::new() }
+    pub(crate) fn new(engine: &'a dyn Engine, pessimistic: &'a PessimisticLocks, rows: &'a RowCache) -> Self {
+        Self { engine, snapshot: OnceCell::new(), pessimistic, rows, writes: None, vacant: Vec::new() }
+    }
+
+    fn snapshot(&self) -> &Arc<dyn Snapshot> {
+        self.snapshot.get_or_init(|| self.engine.snapshot())
     }
 
     /// Looks for gaps in the engine that many of the keys fall into. Loads and dumps append to a table, and often to
@@ -63,8 +66,9 @@ impl<'a> MvccReader<'a> {
         let mut keys: Vec<&DataKey> = keys.collect();
         keys.sort_unstable();
         let behind = |key: &DataKey| [key.with_ts(TimeStamp::ZERO), vec![0]].concat();
+        let snapshot = self.snapshot().clone();
         let open = |cf, first: &DataKey, last: &DataKey| {
-            self.snapshot.iterator(cf, IteratorOptions::range(first.to_vec(), Some(behind(last))))
+            snapshot.iterator(cf, IteratorOptions::range(first.to_vec(), Some(behind(last))))
         };
         let mut versions = open(Cf::Write, keys[0], keys[keys.len() - 1]);
         let (mut rest, stride) = (&keys[..], SURVEY_KEYS_MIN.max(keys.len() / SURVEY_STEPS));
@@ -101,10 +105,10 @@ impl<'a> MvccReader<'a> {
 
     /// The lock on a key, of either kind.
     pub(crate) fn load_lock(&self, key: &DataKey) -> Result<Option<Lock>, CommandError> {
-        if self.is_vacant(key) || self.known(key).is_some() {
+        if !self.engine.may_hold_locks() || self.is_vacant(key) || self.known(key).is_some() {
             return Ok(self.pessimistic.get(key));
         }
-        match self.snapshot.get(Cf::Lock, key.as_bytes())? {
+        match self.snapshot().get(Cf::Lock, key.as_bytes())? {
             Some(lock) => Ok(Some(Lock::decode(&lock)?)),
             None => Ok(self.pessimistic.get(key)),
         }
@@ -126,7 +130,7 @@ impl<'a> MvccReader<'a> {
         {
             return Ok(Some((newest.commit_ts, write_of(newest))));
         }
-        let snapshot = self.snapshot;
+        let snapshot = self.snapshot.get_or_init(|| self.engine.snapshot());
         let writes = self.writes.get_or_insert_with(|| {
             let usage = IteratorUse::Versions;
             snapshot.iterator(
@@ -193,7 +197,7 @@ impl<'a> MvccReader<'a> {
     pub(crate) fn value_of(&self, key: &DataKey, write: Write) -> Result<Bytes, CommandError> {
         match write.short_value {
             Some(value) => Ok(value.into()),
-            None => load_long_value(&**self.snapshot, key, write.start_ts),
+            None => load_long_value(&**self.snapshot(), key, write.start_ts),
         }
     }
 

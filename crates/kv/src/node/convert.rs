@@ -78,11 +78,11 @@ pub(super) fn mutation(
     let action = action.map(|action| known("pessimistic action", action)).transpose()?;
     let key = DataKey::from_raw(&mutation.key);
     let change = match known("operation", mutation.op)? {
-        kvrpcpb::Op::Put => Change::Put(mutation.value.into()),
+        kvrpcpb::Op::Put => Change::Put(mutation.value),
         kvrpcpb::Op::Del => Change::Delete,
         // The shared locks of TiKV's protocol are exclusive here: that is more than was asked for, never less.
         kvrpcpb::Op::Lock | kvrpcpb::Op::SharedLock => Change::Lock,
-        kvrpcpb::Op::Insert => Change::Insert(mutation.value.into()),
+        kvrpcpb::Op::Insert => Change::Insert(mutation.value),
         kvrpcpb::Op::CheckNotExists => Change::CheckNotExists,
         kvrpcpb::Op::Rollback | kvrpcpb::Op::PessimisticLock | kvrpcpb::Op::SharedPessimisticLock => {
             return Err(CommandError::Invalid { reason: "a prewrite cannot contain such a mutation" });

@@ -17,6 +17,10 @@ macro_rules! span_names {
 
 store_commands!(span_names);
 
+/// The index of the `Get` command.
+pub(super) const GET: usize = 0;
+const _: () = assert!(matches!(COMMAND_NAMES[GET].as_bytes(), b"get"));
+
 pub(super) struct CommandMetrics {
     handles: [(metrics::Counter, metrics::Histogram); COMMAND_NAMES.len()],
 }

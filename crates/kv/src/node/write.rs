@@ -54,7 +54,7 @@ impl Node {
     pub(super) async fn prewrite(&self, mut request: kvrpcpb::PrewriteRequest) -> kvrpcpb::PrewriteResponse {
         let region = try_region!(self.regions.check(request.context.as_ref()));
         if !request.backdated_run.is_empty() {
-            return self.backdate_run(region, request).await;
+            return Box::pin(self.backdate_run(region, request)).await;
         }
         let grows = |mutation: &kvrpcpb::Mutation| {
             matches!(kvrpcpb::Op::try_from(mutation.op), Ok(kvrpcpb::Op::Put | kvrpcpb::Op::Insert))
@@ -71,7 +71,7 @@ impl Node {
         ));
         try_command!(self.config.limits().check(written));
         if !request.backdated.is_empty() {
-            return self.backdate(&region, request).await;
+            return Box::pin(self.backdate(&region, request)).await;
         }
         // Only a store without replicas can vouch for keys outside the regions that it writes.
         let may_confirm = request.across_regions && region.lead.is_none();
@@ -211,7 +211,9 @@ impl Node {
             try_command!(convert::known("wake-up mode", request.wake_up_mode));
         let (mode, fair_weight) =
             match request.mutations.first().and_then(|first| LockHint::decode(&first.value)) {
-                Some(LockHint::Confirm { .. }) => return self.confirm_shared(&region, &request).await,
+                Some(LockHint::Confirm { .. }) => {
+                    return Box::pin(self.confirm_shared(&region, &request)).await;
+                }
                 Some(LockHint::Shared { weight }) => (LockMode::Shared, Some(weight)),
                 Some(LockHint::Exclusive { weight }) => (LockMode::Exclusive, Some(weight)),
                 _ => (LockMode::Exclusive, None),

@@ -37,8 +37,10 @@ impl Settler {
         let (counter, mut policy) = (written.clone(), Policy::new(bytes_min));
         let look = move || {
             db.quarantine.scrub(&db.db);
+            db.locks.probe(&db);
             while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
                 db.quarantine.release_deleted(&db.db);
+                db.locks.probe(&db);
                 db.deleted.reclaim(&db);
                 if let Some(mode) = policy.look(counter.swap(0, Ordering::Relaxed))
                     && let Err(error) = mode.apply(&db)

@@ -10,12 +10,13 @@ use std::process::Command;
 use anyhow::{Context, ensure};
 use clap::Args;
 
-use crate::{command, rocksdb, system};
+use crate::{command, system};
 
 const LAST_RELEASE: &str = "e2b79c0d";
 /// It must support the rustdoc JSON format of the installed compiler.
 const CHECKER_VERSION: &str = "0.51.0";
-const RUSTDOC_FLAGS: &str = "-Zunstable-options --output-format=json --document-private-items --document-hidden-items --cap-lints=allow";
+const RUSTDOC_FLAGS: &str =
+    "--output-format=json --document-private-items --document-hidden-items --cap-lints=allow";
 
 /// What to compare the working tree with.
 #[derive(Args)]
@@ -120,7 +121,11 @@ fn describe(cargo: &mut Command, work: &Path, destination: &Path) -> anyhow::Res
     let target = work.join("target");
     cargo.args(["doc", "--workspace", "--lib", "--no-deps", "--target-dir"]).arg(&target);
     // JSON output is unstable; cargo-semver-checks enables it in the same way.
-    cargo.env("RUSTC_BOOTSTRAP", "1").env("RUSTDOCFLAGS", RUSTDOC_FLAGS).envs(rocksdb::environment(None));
+    cargo.env("RUSTDOC", command::wrapper("rustdoc-unstable")).env("RUSTDOCFLAGS", RUSTDOC_FLAGS);
+    // Nothing is linked, so any directory serves to keep the build script from compiling RocksDB.
+    if std::env::var_os("ROCKSDB_LIB_DIR").is_none() {
+        cargo.env("ROCKSDB_LIB_DIR", work);
+    }
     command::run(cargo)?;
     if destination.exists() {
         fs::remove_dir_all(destination)?;

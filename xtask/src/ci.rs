@@ -1,8 +1,10 @@
 //! `cargo xtask ci`: everything that must be green, in the order in which it fails fastest.
 
 use std::fmt;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
+use anyhow::Context;
 use clap::Args;
 
 use crate::totals::Totals;
@@ -11,10 +13,10 @@ use crate::{command, dashboard, monitoring, rocksdb, system, tidy};
 /// What to run.
 #[derive(Args)]
 pub struct Options {
-    /// Run the long seed ranges, every SQL file in every configuration, and TPC-H at scale 0.1.
+    /// Run the long seed ranges, every SQL file in every configuration, and TPC-H at scale 0.1; render the documentation.
     #[arg(long)]
     full: bool,
-    /// Skip the documentation build.
+    /// Skip rustdoc's lints and the documentation build.
     #[arg(long)]
     no_docs: bool,
     /// Link the RocksDB of `cargo xtask rocksdb`. For a target directory that no plain `cargo build` shares: the two
@@ -47,6 +49,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     let tests = |targets: &str| {
         let mut tests = cargo();
         tests.args(["test", "--workspace", "--no-fail-fast", targets]);
+        tests.env("RUSTC_WORKSPACE_WRAPPER", command::wrapper("rustc"));
         if options.full {
             tests.env("TIDEWATER_FULL_TESTS", "1").env("TIDEWATER_TPCH_SCALE", "0.1");
         }
@@ -54,12 +57,23 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     };
     let examples = options.full.then_some("--examples");
     steps.time("build", || command::run(tests("--tests").args(examples).arg("--no-run")))?;
-    let mut totals = steps.time("tests", || Totals::of(&mut tests("--tests")))?;
-    totals += steps.time("documentation tests", || Totals::of(&mut tests("--doc")))?;
-    let program = command::target_dir().join("debug/tidewater");
-    steps.time("browser tests", || dashboard::test(&program))?;
-    steps.time("monitoring", || monitoring::check(&program))?;
+    let mut documentation = tests("--doc");
     if !options.no_docs {
+        documentation.env("RUSTDOC", command::wrapper("rustdoc-lint"));
+    }
+    let mut documentation = with_low_priority(&documentation);
+    let program = command::target_dir().join("debug/tidewater");
+    // Documentation tests mostly compile, so they can use the time in which other tests wait or use one core.
+    let (mut totals, output) = std::thread::scope(|scope| {
+        let background = scope.spawn(|| documentation.output());
+        let totals = steps.time("tests", || Totals::of(&mut tests("--tests")))?;
+        steps.time("browser tests", || dashboard::test(&program))?;
+        steps.time("monitoring", || monitoring::check(&program))?;
+        let output = steps.time("documentation tests", || background.join().expect("it only runs a command"));
+        anyhow::Ok((totals, output.context("cannot start the documentation tests")?))
+    })?;
+    totals += Totals::of_output(&documentation, &output)?;
+    if options.full && !options.no_docs {
         let mut docs = cargo();
         docs.args(["doc", "--workspace", "--no-deps"]).env("RUSTDOCFLAGS", "--deny warnings");
         steps.time("documentation", || command::run(&mut docs))?;
@@ -67,6 +81,18 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     println!("{steps}");
     println!("{totals}");
     totals.must_be_green()
+}
+
+fn with_low_priority(command: &Command) -> Command {
+    let mut nice = Command::new("nice");
+    nice.arg(command.get_program()).args(command.get_args()).current_dir(command::workspace_root());
+    for (name, value) in command.get_envs() {
+        match value {
+            Some(value) => nice.env(name, value),
+            None => nice.env_remove(name),
+        };
+    }
+    nice
 }
 
 /// How long each step took, for whoever has to keep the whole within its hour.

@@ -24,7 +24,18 @@ pub fn cargo() -> Command {
             command.env_remove(name);
         }
     }
+    // The compiler allocates with jemalloc, and huge pages spare it most page faults.
+    for name in ["MALLOC_CONF", "_RJEM_MALLOC_CONF"] {
+        if cfg!(target_os = "linux") && std::env::var_os(name).is_none() {
+            command.env(name, "thp:always,metadata_thp:always");
+        }
+    }
     command
+}
+
+/// Returns the path of a script that Cargo runs instead of `rustc` or `rustdoc`.
+pub fn wrapper(name: &str) -> PathBuf {
+    workspace_root().join("xtask/wrappers").join(name)
 }
 
 /// The folder cargo builds into.

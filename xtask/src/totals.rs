@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io::{BufRead, BufReader};
 use std::ops::AddAssign;
-use std::process::{Command, Stdio};
+use std::process::{Command, ExitStatus, Output, Stdio};
 
 use anyhow::{Context, bail};
 
@@ -33,11 +33,26 @@ impl Totals {
             println!("{line}");
             totals.add(&line);
         }
-        let status = child.wait()?;
-        if !status.success() && totals.failed == 0 {
+        totals.explaining(tests, child.wait()?)
+    }
+
+    /// Like [`Self::of`], for tests that have run with their output captured.
+    pub fn of_output(tests: &Command, output: &Output) -> anyhow::Result<Self> {
+        eprintln!("$ {}\n{}", command::display(tests), String::from_utf8_lossy(&output.stderr));
+        let mut totals = Self::default();
+        for line in String::from_utf8_lossy(&output.stdout).lines() {
+            println!("{line}");
+            totals.add(line);
+        }
+        totals.explaining(tests, output.status)
+    }
+
+    /// Fails if the command failed although no test did.
+    fn explaining(self, tests: &Command, status: ExitStatus) -> anyhow::Result<Self> {
+        if !status.success() && self.failed == 0 {
             bail!("{} failed: {status}", command::display(tests));
         }
-        Ok(totals)
+        Ok(self)
     }
 
     /// An error unless there were tests and all passed.

@@ -15,6 +15,9 @@ use crate::{command, system};
 const LAST_RELEASE: &str = "e2b79c0d";
 /// It must support the rustdoc JSON format of the installed compiler.
 const CHECKER_VERSION: &str = "0.51.0";
+/// The checker's manifest fully optimises 300 dependencies even in a debug build, which takes longer than many runs do.
+const CHECKER_PROFILE: [&str; 4] =
+    ["'*'.opt-level=0", "'*'.debug-assertions=false", "pest.opt-level=1", "async-graphql-parser.opt-level=1"];
 const RUSTDOC_FLAGS: &str =
     "--output-format=json --document-private-items --document-hidden-items --cap-lints=allow";
 
@@ -76,11 +79,14 @@ fn install_checker(work: &Path) -> anyhow::Result<PathBuf> {
     let root = work.join(format!("checker-{CHECKER_VERSION}"));
     let program = root.join("bin/cargo-semver-checks");
     if !program.exists() {
-        // Optimising it would take longer than many runs do.
         let install = ["install", "cargo-semver-checks", "--locked", "--debug", "--version", CHECKER_VERSION];
         let mut cargo = command::cargo();
         cargo.env_remove("CARGO_TARGET_DIR").env("CARGO_PROFILE_DEV_DEBUG", "0");
-        command::run(cargo.args(install).arg("--root").arg(&root))?;
+        cargo.args(install).arg("--root").arg(&root);
+        for setting in CHECKER_PROFILE {
+            cargo.arg("--config").arg(format!("profile.dev.package.{setting}"));
+        }
+        command::run(&mut cargo)?;
     }
     Ok(program)
 }

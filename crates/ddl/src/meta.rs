@@ -203,13 +203,13 @@ impl<'t> Meta<'t> {
 
     /// A table.
     pub async fn table(&mut self, database: DbId, id: TableId) -> Result<Option<TableInfo>, DdlError> {
-        self.get_json(&meta_key::table(database, id)).await
+        self.txn.get(&meta_key::table(database, id)).await?.as_deref().map(parse_table).transpose()
     }
 
     /// The tables and views of a database.
     pub async fn tables(&mut self, database: DbId) -> Result<Vec<TableInfo>, DdlError> {
         // Counters stand between them: they are no JSON objects.
-        self.scan_json(meta_key::tables(database), |value| value.starts_with(b"{")).await
+        self.scan_with(meta_key::tables(database), |value| value.starts_with(b"{"), parse_table).await
     }
 
     /// Writes a table.
@@ -316,12 +316,12 @@ impl<'t> Meta<'t> {
 
     /// A waiting or running job.
     pub async fn job(&mut self, id: i64) -> Result<Option<Job>, DdlError> {
-        self.get_json(&job_key(QUEUE, id)).await
+        self.txn.get(&job_key(QUEUE, id)).await?.as_deref().map(parse_job).transpose()
     }
 
     /// A job that is over.
     pub async fn finished_job(&mut self, id: i64) -> Result<Option<Job>, DdlError> {
-        self.get_json(&job_key(HISTORY, id)).await
+        self.txn.get(&job_key(HISTORY, id)).await?.as_deref().map(parse_job).transpose()
     }
 
     /// Asks whoever carries out a job to end its long work.
@@ -349,20 +349,20 @@ impl<'t> Meta<'t> {
 
     /// The waiting and running jobs in order.
     pub async fn jobs(&mut self) -> Result<Vec<Job>, DdlError> {
-        self.scan_json(meta_key::hash_prefix(QUEUE), |_| true).await
+        self.scan_with(meta_key::hash_prefix(QUEUE), |_| true, parse_job).await
     }
 
     /// The same from an id on.
     pub(crate) async fn jobs_from(&mut self, first: i64) -> Result<Vec<Job>, DdlError> {
         let range = job_key(QUEUE, first)..meta_key::hash_prefix(QUEUE).prefix_next();
-        self.txn.scan(range).collect(usize::MAX).await?.iter().map(|(_, value)| parse(value)).collect()
+        self.txn.scan(range).collect(usize::MAX).await?.iter().map(|(_, value)| parse_job(value)).collect()
     }
 
     /// The last jobs of the history, the newest first.
     pub async fn history(&mut self, count: usize) -> Result<Vec<Job>, DdlError> {
         let prefix = meta_key::hash_prefix(HISTORY);
         let pairs = self.txn.scan_reverse(prefix.clone()..prefix.prefix_next()).collect(count).await?;
-        pairs.iter().map(|(_, value)| parse(value)).collect()
+        pairs.iter().map(|(_, value)| parse_job(value)).collect()
     }
 
     /// Notes data to be removed later.
@@ -663,7 +663,16 @@ impl<'t> Meta<'t> {
     async fn scan_json<T: for<'de> Deserialize<'de>>(
         &mut self,
         prefix: Key,
-        wanted: impl Fn(&[u8]) -> bool,
+        wanted: fn(&[u8]) -> bool,
+    ) -> Result<Vec<T>, DdlError> {
+        self.scan_with(prefix, wanted, parse).await
+    }
+
+    async fn scan_with<T>(
+        &mut self,
+        prefix: Key,
+        wanted: fn(&[u8]) -> bool,
+        parse: fn(&[u8]) -> Result<T, DdlError>,
     ) -> Result<Vec<T>, DdlError> {
         let pairs = self.txn.scan(prefix.clone()..prefix.prefix_next()).collect(usize::MAX).await?;
         pairs.iter().filter(|(_, value)| wanted(value)).map(|(_, value)| parse(value)).collect()
@@ -680,6 +689,17 @@ fn meta_key_field(key: &Key, prefix: &Key) -> Option<Vec<u8>> {
     let mut field = Vec::new();
     tidewater_codec::bytes::read_bytes(&mut tail, &mut field).ok()?;
     Some(field)
+}
+
+// The largest deserializers are not generic, or every crate that awaits a method of `Meta` would compile them again.
+#[inline(never)]
+fn parse_table(value: &[u8]) -> Result<TableInfo, DdlError> {
+    parse(value)
+}
+
+#[inline(never)]
+fn parse_job(value: &[u8]) -> Result<Job, DdlError> {
+    parse(value)
 }
 
 fn parse<T: for<'de> Deserialize<'de>>(value: &[u8]) -> Result<T, DdlError> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tidewater_codec::{TableId, meta_key};
 
-use super::{Meta, QUEUE, job_key};
+use super::{Meta, QUEUE, job_key, parse};
 use crate::error::{DdlError, outdated};
 use crate::metadata_locks::Request;
 use crate::signals::Topic;
@@ -42,7 +42,7 @@ impl Meta<'_> {
     }
 
     pub(crate) async fn staged_tables(&mut self) -> Result<Vec<StagedRecord>, DdlError> {
-        self.scan_json(meta_key::hash_prefix(STAGED_TABLES), |_| true).await
+        self.scan_with(meta_key::hash_prefix(STAGED_TABLES), |_| true, parse_staged).await
     }
 
     pub(crate) fn put_staged_table(
@@ -58,7 +58,13 @@ impl Meta<'_> {
 
     /// Fails if the table has been discarded, and conflicts with a transaction that is discarding it.
     pub(crate) async fn confirm_staged_table(&mut self, id: TableId) -> Result<(), DdlError> {
-        let record = self.get_json(&job_key(STAGED_TABLES, id.0)).await?.ok_or_else(outdated)?;
+        let record = parse_staged(&self.txn.get(&job_key(STAGED_TABLES, id.0)).await?.ok_or_else(outdated)?)?;
         self.put_staged_table(id, Some(&record))
     }
+}
+
+/// Not generic, for the same reason as `parse_table`.
+#[inline(never)]
+fn parse_staged(value: &[u8]) -> Result<StagedRecord, DdlError> {
+    parse(value)
 }

@@ -303,6 +303,9 @@ fn char_length(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprErro
 }
 
 /// Position 1 is the first character, -1 the last; 0 is nowhere.
+/// Cutting a shorter text takes too little time to check for cancellation first.
+const UNCHECKED_BYTES_MAX: usize = 1024;
+
 /// Selects a part of a text by the numeric arguments, of which a missing one is `i64::MAX`.
 type Cut = fn(text: &[u8], numbers: [i64; 2], bytewise: bool) -> &[u8];
 
@@ -318,7 +321,9 @@ fn cut(call: &CallContext<'_>, args: &[Value], part: Cut) -> Result<Value, ExprE
     };
     let mut parts = BinaryBuilder::with_capacity(call.rows, call.rows);
     for row in 0..call.rows {
-        call.eval.check_killed()?;
+        if texts.get(row).is_some_and(|text| text.len() > UNCHECKED_BYTES_MAX) {
+            call.eval.check_killed()?;
+        }
         parts.append_option(
             texts.get(row).and_then(|text| Some(part(text, [number(1, row)?, number(2, row)?], bytewise))),
         );

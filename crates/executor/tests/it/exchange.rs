@@ -19,7 +19,7 @@ fn rows(count: i64, distinct: i64) -> Vec<Row> {
     (0..count).map(|number| vec![key(number), Datum::Int(number)]).collect()
 }
 
-fn run(mut operator: BoxedOperator) -> Result<Vec<Row>, ExecError> {
+pub fn run(mut operator: BoxedOperator) -> Result<Vec<Row>, ExecError> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(3).enable_time().build();
     let schema = operator.schema().to_vec();
     let chunks = runtime.expect("a runtime").block_on(collect(&mut *operator))?;

@@ -1,7 +1,10 @@
 use proptest::prelude::*;
-use tidewater_executor::{BuildSide, ExecContext, HashJoin, HashJoinSpec, JoinKey, JoinKind, KeyNulls};
+use tidewater_executor::{
+    BuildSide, ExecContext, HashJoin, HashJoinSpec, JoinFilter, JoinKey, JoinKind, KeyNulls,
+};
 use tidewater_types::{Collation, Datum, FieldType};
 
+use crate::runtime_filters::leaf;
 use crate::support::{Row, as_int, call, column, context, int, nullable, run, sorted, values};
 
 const KINDS: [JoinKind; 7] = [
@@ -96,6 +99,7 @@ fn hash_join(
     left: &[Row],
     right: &[Row],
     c: Conditions,
+    filter: JoinFilter,
 ) -> Vec<Row> {
     let schema = [FieldType::int(), FieldType::int(), FieldType::int()];
     let nulls = if c.null_equal { KeyNulls::Equal } else { KeyNulls::Reject };
@@ -107,8 +111,8 @@ fn hash_join(
         null_aware_keys: if c.null_aware { vec![key(1)] } else { vec![] },
         other_conditions: if c.other { vec![call(ctx, "lt", vec![int(2), int(5)])] } else { vec![] },
     };
-    let (left, right) = (values(ctx, &schema, left), values(ctx, &schema, right));
-    run(Box::new(HashJoin::new(ctx, left, right, spec).expect("a valid plan")))
+    let [left, right] = [left, right].map(|rows| leaf(values(ctx, &schema, rows), &Default::default()));
+    run(Box::new(HashJoin::new(ctx, left, right, spec).expect("a valid plan").with_filter(filter)))
 }
 
 fn rows(count: usize) -> impl Strategy<Value = Vec<Row>> {
@@ -123,7 +127,16 @@ proptest! {
         left in rows(24),
         right in rows(24),
         key: bool, null_equal: bool, null_aware: bool, other: bool,
+        filter in prop::sample::select(vec![
+            JoinFilter::Neither, JoinFilter::Probe, JoinFilter::Build { probe_rows_max: 16 },
+        ]),
+        // Direct, ranked and hashed tables; bitmaps and Bloom filters.
+        step in prop::sample::select(vec![1, 50, 1 << 62]),
     ) {
+        let [left, right] = [left, right].map(|mut rows| {
+            rows.iter_mut().flatten().for_each(|cell| *cell = nullable(as_int(cell).map(|key| (key - 2) * step)));
+            rows
+        });
         let ctx = context();
         for kind in KINDS {
             let knows_unknown = kind.is_semi() && kind != JoinKind::Semi;
@@ -133,7 +146,7 @@ proptest! {
                 if kind.is_semi() && build == BuildSide::Left {
                     continue;
                 }
-                let got = sorted(hash_join(&ctx, kind, build, &left, &right, conditions));
+                let got = sorted(hash_join(&ctx, kind, build, &left, &right, conditions, filter));
                 prop_assert_eq!(&got, &expected, "{:?} building {:?} with {:?}", kind, build, conditions);
             }
         }

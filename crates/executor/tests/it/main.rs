@@ -5,6 +5,7 @@ mod apply;
 mod exchange;
 mod joins;
 mod limits;
+mod runtime_filters;
 mod sorts;
 mod spill;
 mod support;

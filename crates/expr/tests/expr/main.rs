@@ -2,6 +2,7 @@
 
 mod aggregates;
 mod cases;
+mod long_columns;
 mod notation;
 mod properties;
 mod pushdown;

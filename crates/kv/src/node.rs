@@ -194,15 +194,7 @@ impl StoreService for Node {
             return None;
         }
         let started = Instant::now();
-        let response = self.get(&kvrpcpb::GetRequest {
-            context: Some(context.clone()),
-            key: Bytes::copy_from_slice(key),
-            version,
-        });
-        if response.region_error.is_some() || response.error.is_some() {
-            return None;
-        }
-        let value = (!response.not_found).then_some(response.value);
+        let value = self.try_read_key(context, key, version)?;
         let elapsed = started.elapsed();
         attribute_to_store(elapsed);
         self.metrics.record(metrics::GET, elapsed);

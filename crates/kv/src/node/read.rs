@@ -41,15 +41,38 @@ impl Node {
         try_region!(region.check_key(&request.key));
         try_command!(convert::check_txn_keys(request.context.as_ref(), std::slice::from_ref(&request.key)));
         let options = try_region!(self.read_options(&region, request.context.as_ref(), request.version));
-        let key = DataKey::from_raw(&request.key);
-        try_command!(self.announce_point_reads([&key], &options));
-        let value = try_command!(self.get_value(key, &request.key, &options, &mut None));
-        self.traffic.record_key(Access::Read, &request.key, value.as_ref().map_or(0, Bytes::len));
-        region.load.reads.note_key(&request.key, value.as_ref().map_or(0, Bytes::len));
-        match value {
+        match try_command!(self.read_key(&region, &request.key, &options)) {
             Some(value) => kvrpcpb::GetResponse { value, ..Default::default() },
             None => kvrpcpb::GetResponse { not_found: true, ..Default::default() },
         }
+    }
+
+    /// [`Self::get`] without a response message. Returns `None` for any error.
+    pub(super) fn try_read_key(
+        &self,
+        context: &kvrpcpb::Context,
+        key: &[u8],
+        version: u64,
+    ) -> Option<Option<Bytes>> {
+        let region = self.regions.check(Some(context)).ok()?;
+        region.check_key(key).ok()?;
+        api::check_keys(Some(context), KeyMode::Txn, std::iter::once(key)).ok()?;
+        self.read_key(&region, key, &convert::read_options(Some(context), version)).ok()
+    }
+
+    fn read_key(
+        &self,
+        region: &Region,
+        raw_key: &[u8],
+        options: &ReadOptions,
+    ) -> Result<Option<Bytes>, CommandError> {
+        let key = DataKey::from_raw(raw_key);
+        self.announce_point_reads([&key], options)?;
+        let value = self.get_value(key, raw_key, options, &mut None)?;
+        let bytes = value.as_ref().map_or(0, Bytes::len);
+        self.traffic.record_key(Access::Read, raw_key, bytes);
+        region.load.reads.note_key(raw_key, bytes);
+        Ok(value)
     }
 
     pub(super) fn batch_get(&self, request: &kvrpcpb::BatchGetRequest) -> kvrpcpb::BatchGetResponse {

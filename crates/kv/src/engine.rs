@@ -1,8 +1,8 @@
 //! The engine seam: three ordered maps of bytes, snapshots of them, and atomic write batches over them.
 //!
 //! Two engines implement it: [`MemoryEngine`] always, `RocksEngine` behind the default feature `rocksdb`.
-//! `engine/conformance.rs` runs the same suite on both. The seam knows nothing of transactions, regions or the meaning
-//! of keys.
+//! `engine/conformance.rs` runs the same suite on both. The seam knows nothing of transactions or regions, and only
+//! its optional hints depend on the meaning of keys.
 
 #[cfg(test)]
 pub(crate) mod conformance;
@@ -13,7 +13,9 @@ mod rocks;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tidewater_codec::Pairs;
+use tidewater_codec::{Pairs, TimeStamp};
+
+use crate::mvcc::Direction;
 
 pub use memory::MemoryEngine;
 #[cfg(feature = "rocksdb")]
@@ -249,6 +251,12 @@ pub trait Snapshot: Send + Sync {
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
     /// Walks a family; the iterator keeps the snapshot alive.
     fn iterator(&self, cf: Cf, options: IteratorOptions) -> Box<dyn EngineIterator>;
+    /// If a data key is in a range of [`Cf::Write`] known to have no row at `read_ts`, returns the range's far end.
+    fn skip_deleted(&self, _key: &[u8], _direction: Direction, _read_ts: TimeStamp) -> Option<Vec<u8>> {
+        None
+    }
+    /// Hints that a scan has stepped over many deleted rows between two data keys.
+    fn report_deleted(&self, _start: &[u8], _end: &[u8]) {}
 }
 
 /// Ordered maps of bytes that survive the process (or not: the memory engine).

@@ -6,6 +6,7 @@
 
 #[cfg(test)]
 mod damage_tests;
+mod dead_spans;
 mod empty_locks;
 mod gauges;
 mod ingest;
@@ -33,16 +34,17 @@ use rocksdb::{
     DBRawIteratorWithThreadMode, DBRecoveryMode, DBWithThreadMode, LogLevel, MultiThreaded, Options, Range,
     ReadOptions, SliceTransform, SnapshotWithThreadMode,
 };
-use tidewater_codec::Pairs;
+use tidewater_codec::{Pairs, TimeStamp};
 use tidewater_disk::{DirectoryLock, RocksState, RocksWatermark};
 
 pub use self::offline::{KeySpan, Loss, OfflineStore, StoreProblem, StoreSurvey};
 pub use self::verify::VerifiedEngine;
 use self::{
+    dead_spans::{DeadSpans, Verifier},
     empty_locks::{EmptyLocks, NoEntries},
     ingest::Ingester,
     quarantine::Quarantine,
-    reclaim::DeletedRanges,
+    reclaim::{CollectedVersions, DeletedRanges},
     settler::Settler,
     writer::Writer,
 };
@@ -50,6 +52,7 @@ use super::{
     Cf, Durability, Engine, EngineError, EngineIterator, IteratorOptions, IteratorUse, Snapshot, WriteBatch,
     WriteCost, WriteOp,
 };
+use crate::mvcc::Direction;
 
 type Db = DBWithThreadMode<MultiThreaded>;
 
@@ -88,9 +91,10 @@ impl Default for RocksConfig {
 /// The engine on disk.
 pub struct RocksEngine {
     db: Arc<OpenDb>,
-    writer: Writer,
+    writer: Arc<Writer>,
     ingester: Ingester,
     settler: Settler,
+    _verifier: Verifier,
 }
 
 impl RocksEngine {
@@ -125,10 +129,12 @@ impl RocksEngine {
         let progress = if let RocksState::Marked(progress) = state { progress } else { [0; 3] };
         let watermark = RocksWatermark::start(path, progress).map_err(io_failed("write the watermark"))?;
         let db = OpenDb::new(db, quarantine, watermark, lock)?;
-        let writer = Writer::recover(db.clone(), path)?;
+        let writer = Arc::new(Writer::recover(db.clone(), path)?);
         let ingester = Ingester::new(path, Cf::ALL.map(|cf| family_options(cf, config, &cache)));
         let settler = Settler::start(db.clone(), config.memtable_bytes, settler::LOOK_INTERVAL)?;
-        Ok(Self { db, writer, ingester, settler })
+        let source = (db.clone(), writer.clone());
+        let _verifier = Verifier::start(db.dead.clone(), move || take_snapshot(&source.0, &source.1))?;
+        Ok(Self { db, writer, ingester, settler, _verifier })
     }
 
     /// A plain iterator over a family, for comparisons: what the engine itself can do.
@@ -240,6 +246,9 @@ fn family_options(cf: Cf, config: &RocksConfig, cache: &Cache) -> Options {
         options.add_compact_on_deletion_collector_factory(1024, 512, 0.5);
         // Most keys that are asked for have no lock. Without a size there is no filter.
         options.set_memtable_prefix_bloom_ratio(0.05);
+    } else {
+        // Compacts files with long runs of tombstones, which slow scans, and files that consist mostly of tombstones.
+        options.add_compact_on_deletion_collector_factory(8192, 7680, 0.6);
     }
     options.set_block_based_table_factory(&table);
     options
@@ -294,8 +303,7 @@ fn io_failed(operation: &'static str) -> impl FnOnce(std::io::Error) -> EngineEr
 
 impl Engine for RocksEngine {
     fn snapshot(&self) -> Arc<dyn Snapshot> {
-        let (inner, has_no_locks) = self.db.locks.around_read(|| self.writer.snapshot());
-        Arc::new(RocksSnapshot { inner, has_no_locks })
+        take_snapshot(&self.db, &self.writer)
     }
 
     fn may_hold_locks(&self) -> bool {
@@ -306,7 +314,7 @@ impl Engine for RocksEngine {
         let value =
             self.db.db.get_pinned_cf(self.db.family(cf), key).map_err(read_failed(&self.db, "read"))?;
         match self.writer.hidden_behind() {
-            Some(inner) => RocksSnapshot { inner, has_no_locks: false }.get(cf, key),
+            Some(inner) => RocksSnapshot { inner, has_no_locks: false, dead_epoch: 0 }.get(cf, key),
             None => Ok(value.map(|value| Bytes::copy_from_slice(&value))),
         }
     }
@@ -321,6 +329,8 @@ impl Engine for RocksEngine {
             }
         }
         let bytes = writes.size_in_bytes();
+        let _writing = self.db.dead.begin_write(&batch);
+        self.db.collected.add(&batch);
         let affects = |family| {
             batch.ops().iter().any(|(WriteOp::Put { cf, .. } | WriteOp::Delete { cf, .. })| *cf == family)
         };
@@ -331,17 +341,14 @@ impl Engine for RocksEngine {
     }
 
     fn ingest(&self, cf: Cf, run: &Pairs) -> Result<(), EngineError> {
-        match run.size() < ingest::FILE_BYTES_MIN {
-            true => self.write(WriteBatch::of_pairs(cf, run), Durability::Sync),
-            false => self
-                .db
-                .locks
-                .around_write(
-                    |family| family == cf,
-                    || self.writer.ingest(|| self.ingester.ingest(&self.db, cf, run)),
-                )
-                .map(|()| self.settler.note_written(run.size())),
+        if run.size() < ingest::FILE_BYTES_MIN {
+            return self.write(WriteBatch::of_pairs(cf, run), Durability::Sync);
         }
+        let _ingesting = (cf == Cf::Write).then(|| self.db.dead.begin_ingestion(&mut run.iter()));
+        let ingest = || self.writer.ingest(|| self.ingester.ingest(&self.db, cf, run));
+        self.db.locks.around_write(|family| family == cf, ingest)?;
+        self.settler.note_written(run.size());
+        Ok(())
     }
 
     fn delete_range(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<(), EngineError> {
@@ -409,6 +416,8 @@ struct OpenDb {
     quarantine: Quarantine,
     deleted: DeletedRanges,
     locks: EmptyLocks,
+    dead: Arc<DeadSpans>,
+    collected: CollectedVersions,
     // After `db`: the watermark covers the final manifest, and the lock is released last.
     watermark: RocksWatermark,
     _lock: DirectoryLock,
@@ -443,6 +452,8 @@ impl OpenDb {
             quarantine,
             deleted: DeletedRanges::default(),
             locks: EmptyLocks::new(),
+            dead: Arc::new(DeadSpans::new()),
+            collected: CollectedVersions::default(),
             watermark,
             _lock: directory_lock,
         }))
@@ -504,6 +515,13 @@ impl HeldSnapshot {
 struct RocksSnapshot {
     inner: Arc<HeldSnapshot>,
     has_no_locks: bool,
+    dead_epoch: u64,
+}
+
+fn take_snapshot(db: &OpenDb, writer: &Writer) -> Arc<dyn Snapshot> {
+    let dead_epoch = db.dead.epoch();
+    let (inner, has_no_locks) = db.locks.around_read(|| writer.snapshot());
+    Arc::new(RocksSnapshot { inner, has_no_locks, dead_epoch })
 }
 
 impl Snapshot for RocksSnapshot {
@@ -540,6 +558,14 @@ impl Snapshot for RocksSnapshot {
             )
         };
         Box::new(RocksIterator { iterator, entry: None, _snapshot: self.inner.clone() })
+    }
+
+    fn skip_deleted(&self, key: &[u8], direction: Direction, read_ts: TimeStamp) -> Option<Vec<u8>> {
+        self.inner.db.dead.skip(key, direction, read_ts, self.dead_epoch)
+    }
+
+    fn report_deleted(&self, start: &[u8], end: &[u8]) {
+        self.inner.db.dead.report(start, end);
     }
 }
 

@@ -25,6 +25,11 @@ use crate::{Cf, EngineIterator, IteratorOptions, Snapshot, error::CommandError};
 /// Versions of one key that are passed one by one before the cursor seeks.
 const STEPS_BEFORE_SEEK: usize = 8;
 
+/// After every so many keys without a row, the scan asks the engine whether it can skip more.
+const DEAD_KEYS_BEFORE_SKIP: usize = 4;
+/// A scan that has stepped over this many in a row reports them to the engine.
+const DEAD_KEYS_REPORTED_MIN: usize = 32;
+
 /// Which way a scan goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Direction {
@@ -89,6 +94,10 @@ pub struct Scanner {
     value: Value,
     /// A buffer for seeks.
     seek: Vec<u8>,
+    /// The keys without a row that the current step has passed.
+    dead_keys: usize,
+    /// Where the step first tried to skip them.
+    dead_from: Vec<u8>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -138,6 +147,8 @@ impl Scanner {
             spare_key: Vec::with_capacity(64),
             value: Value::None,
             seek: Vec::with_capacity(72),
+            dead_keys: 0,
+            dead_from: Vec::new(),
         }
     }
 
@@ -164,10 +175,45 @@ impl Scanner {
     pub fn next(&mut self) -> Result<ScanStep, CommandError> {
         self.value = Value::None;
         self.forget_key();
-        match self.options.direction {
+        let is_first = matches!(self.state, State::NotStarted | State::BeforeRange);
+        let step = match self.options.direction {
             Direction::Forward => self.next_forward(),
             Direction::Backward => self.next_backward(),
+        };
+        if std::mem::take(&mut self.dead_keys) >= DEAD_KEYS_REPORTED_MIN {
+            match self.options.direction {
+                Direction::Forward if is_first => self.snapshot.report_deleted(&self.lower, &self.current),
+                Direction::Forward => self.snapshot.report_deleted(&self.dead_from, &self.current),
+                Direction::Backward => self.snapshot.report_deleted(&self.current, &self.dead_from),
+            }
         }
+        step
+    }
+
+    /// The far end of the deleted rows around `key`, if the engine knows it.
+    fn end_of_deleted(&self, key: &[u8]) -> Option<Vec<u8>> {
+        // Such a reader must also notice newer deletions.
+        if self.options.isolation == IsolationLevel::RcCheckTs {
+            return None;
+        }
+        self.snapshot.skip_deleted(key, self.options.direction, self.options.read_ts)
+    }
+
+    /// Counts `current`, which has no row, and seeks past the deleted rows that follow. Their locks are still checked.
+    fn pass_dead_key(&mut self) -> Result<(), CommandError> {
+        self.dead_keys += 1;
+        if self.dead_keys == DEAD_KEYS_BEFORE_SKIP {
+            self.dead_from.clone_from(&self.current);
+        }
+        if self.dead_keys.is_multiple_of(DEAD_KEYS_BEFORE_SKIP)
+            && let Some(end) = self.end_of_deleted(&self.current)
+        {
+            match self.options.direction {
+                Direction::Forward => self.writes.seek(&end)?,
+                Direction::Backward => self.writes.seek_for_prev(&end)?,
+            };
+        }
+        Ok(())
     }
 
     /// Hands up to `rows` of the rows that follow to `take`, with their data keys, for as long as they are plain: each
@@ -251,7 +297,8 @@ impl Scanner {
     fn next_forward(&mut self) -> Result<ScanStep, CommandError> {
         match self.state {
             State::NotStarted => {
-                self.writes.seek(&self.lower)?;
+                let first = self.end_of_deleted(&self.lower);
+                self.writes.seek(first.as_ref().unwrap_or(&self.lower))?;
                 if let Some(locks) = &mut self.locks
                     && !locks.seek(&self.lower)?
                 {
@@ -291,6 +338,7 @@ impl Scanner {
                 self.state = State::OnKey;
                 return Ok(ScanStep::Row);
             }
+            self.pass_dead_key()?;
         }
     }
 
@@ -405,6 +453,7 @@ impl Scanner {
             if found {
                 return Ok(ScanStep::Row);
             }
+            self.pass_dead_key()?;
         }
     }
 

@@ -42,6 +42,7 @@ impl Settler {
                 db.quarantine.release_deleted(&db.db);
                 db.locks.probe(&db);
                 db.deleted.reclaim(&db);
+                db.collected.reclaim(&db);
                 if let Some(mode) = policy.look(counter.swap(0, Ordering::Relaxed))
                     && let Err(error) = mode.apply(&db)
                 {

@@ -1,0 +1,130 @@
+use std::ops::Range;
+
+use tidewater_codec::{Pairs, StartTs, mvcc::Write};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::*;
+use crate::mvcc::{DataKey, ScanStep, Scanner, ScannerOptions};
+use crate::{Durability, Engine, MemoryEngine, RocksEngine};
+
+/// An engine whose reports the test verifies itself.
+fn open(folder: &tempfile::TempDir) -> RocksEngine {
+    let mut engine = RocksEngine::open(folder.path()).unwrap();
+    engine._verifier = Verifier(None);
+    engine
+}
+
+fn key(row: u64) -> DataKey {
+    DataKey::from_raw(&row.to_be_bytes())
+}
+
+fn range(rows: Range<u64>) -> KeyRange {
+    key(rows.start).to_vec()..key(rows.end).to_vec()
+}
+
+fn batch(rows: Range<u64>, kind: WriteType, ts: u64) -> WriteBatch {
+    let record = Write::new(kind, StartTs::new(ts - 1), (kind == WriteType::Put).then(|| vec![1])).to_bytes();
+    let mut batch = WriteBatch::new();
+    rows.for_each(|row| batch.put(Cf::Write, key(row).with_ts(TimeStamp::new(ts)), record.clone()));
+    batch
+}
+
+fn scan(snapshot: &Arc<dyn Snapshot>, rows: Range<u64>, direction: Direction, ts: u64) -> Vec<u64> {
+    let [start, middle, end] =
+        [rows.start, rows.start.midpoint(rows.end), rows.end].map(|row| row.to_be_bytes().to_vec());
+    let options = ScannerOptions {
+        start: start.clone(),
+        end: end.clone(),
+        direction,
+        read_ts: TimeStamp::new(ts),
+        ..Default::default()
+    };
+    let (mut scanner, mut found) = (Scanner::new(snapshot, options), Vec::new());
+    for (start, end) in [(&start, &middle), (&middle, &end)] {
+        if direction == Direction::Forward {
+            scanner.restart(start, end);
+        }
+        while scanner.next().unwrap() == ScanStep::Row {
+            found.push(u64::from_be_bytes(scanner.key().unwrap().try_into().unwrap()));
+        }
+    }
+    found
+}
+
+#[test]
+fn scans_agree_with_an_engine_that_skips_nothing() {
+    for seed in 0..6 {
+        let folder = tempfile::tempdir().unwrap();
+        let (engine, model) = (open(&folder), MemoryEngine::new());
+        let (spans, draws) = (&engine.db.dead, std::cell::Cell::new(0_u64));
+        let draw =
+            |below: u64| xxh3_64_with_seed(&draws.replace(draws.get() + 1).to_le_bytes(), seed) % below;
+        let write = |ts: u64| {
+            let kinds =
+                [(WriteType::Put, 1), (WriteType::Put, 9), (WriteType::Delete, 120), (WriteType::Lock, 5)];
+            let ((kind, rows), first) = (kinds[draw(4) as usize], draw(200));
+            // Commits do not arrive in the order of their timestamps, but no two have the same.
+            let batch = batch(first..first + 1 + draw(rows), kind, ts - 11 * draw(3));
+            engine.write(batch.clone(), Durability::Buffered).unwrap();
+            model.write(batch, Durability::Buffered).unwrap();
+        };
+        let (mut snapshots, mut skips) = (Vec::new(), 0);
+        for ts in (100..1100).step_by(10) {
+            write(ts);
+            snapshots.insert(0, [engine.snapshot(), model.snapshot()]);
+            snapshots.truncate(3);
+            for direction in [Direction::Forward, Direction::Backward] {
+                let [real, expected] = &snapshots[draw(snapshots.len() as u64) as usize];
+                let (first, ts) = (draw(200), ts + 30 - draw(90));
+                let rows = first..first + 2 + draw(200);
+                skips += usize::from(
+                    real.skip_deleted(key(first).as_bytes(), direction, TimeStamp::new(ts)).is_some(),
+                );
+                assert_eq!(
+                    scan(real, rows.clone(), direction, ts),
+                    scan(expected, rows, direction, ts),
+                    "seed {seed}"
+                );
+            }
+            if let Ok(report) = spans.reports.1.try_recv() {
+                spans.verify(&report, &|| {
+                    let snapshot = engine.snapshot();
+                    write(ts + 5);
+                    snapshot
+                });
+            }
+            spans.spans.write().merge(spans.epoch().saturating_sub(draw(8)));
+        }
+        assert!(skips > 10, "seed {seed}: {skips} skips");
+    }
+}
+
+#[test]
+fn a_write_in_progress_prevents_verification() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(&folder);
+    let spans = &engine.db.dead;
+    let verifies = |_guard: Option<RwLockReadGuard<'_, ()>>| {
+        spans.verify(&range(0..100), &|| engine.snapshot());
+        !spans.spans.read().0.is_empty()
+    };
+    assert!(!verifies(Some(spans.begin_write(&batch(5..6, WriteType::Put, 9)))));
+    assert!(!verifies(Some(spans.begin_ingestion(&mut std::iter::empty()))));
+    assert!(verifies(None));
+}
+
+#[test]
+fn ingested_rows_are_found_and_spans_stay_bounded() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = open(&folder);
+    engine.db.dead.verify(&range(0..1 << 40), &|| engine.snapshot());
+    let record = Write::new(WriteType::Put, StartTs::new(1), Some(vec![1; 200])).to_bytes();
+    let (mut run, mut rows) = (Pairs::default(), 0);
+    while run.size() < super::super::ingest::FILE_BYTES_MIN || rows <= SPANS_MAX as u64 {
+        run.push(&key(rows).with_ts(TimeStamp::new(2)), &record);
+        rows += 1;
+    }
+    engine.ingest(Cf::Write, &run).unwrap();
+    assert!(engine.db.dead.spans.read().0.len() <= SPANS_MAX);
+    assert_eq!(scan(&engine.snapshot(), 0..rows, Direction::Forward, 2), Vec::from_iter(0..rows));
+}

@@ -36,7 +36,7 @@ pub struct Options {
     /// Seconds for each OLTP workload.
     #[arg(long, default_value_t = 10)]
     seconds: u32,
-    /// How often the servers take turns at each workload of `oltp` and `recording`. Short turns even out noise.
+    /// How often the servers take turns at each workload. Short turns even out noise.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     turns: u32,
     /// Numbers of clients: 1 and 32 for the OLTP workloads, 1, 16 and 128 for the ladder if none are given.

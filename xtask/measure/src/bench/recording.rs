@@ -1,36 +1,68 @@
 //! The cost of recording statements.
+//!
+//! The speed of a shared machine changes by more from second to second than recording costs. So recording is switched
+//! many times during one run of sysbench, and neighboring intervals are compared.
 
 use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, ensure};
+use tidewater_sqlgen::Connection;
+use tokio::time::{Instant, sleep};
 
 use super::oltp::{CLIENTS, Sysbench};
 use super::{Options, Server};
+use crate::sql_client::{Client, runtime};
 
-/// Switches recording on and off on one server, and prints the ratios of adjacent turns.
+const INTERVAL: Duration = Duration::from_millis(60);
+/// The start and the end of a run are not measured.
+const MARGIN: Duration = Duration::from_millis(500);
+
+/// Prints the rate of statements with recording over that without.
 pub fn run(options: &Options, program: &Path) -> anyhow::Result<()> {
-    let server = Server::tidewater(program)?;
     let Options { tables, rows, seconds, text, .. } = *options;
-    let sysbench = Sysbench { tables, rows, seconds, text };
+    let sysbench = Sysbench { tables, rows, seconds: seconds * options.turns, text };
+    ensure!(sysbench.seconds >= 3, "the comparison needs at least 3 seconds for each workload");
+    let duration = Duration::from_secs(sysbench.seconds.into()) - MARGIN;
+    let server = Server::tidewater(program)?;
     sysbench.prepare(&server)?;
     server.wait_until_idle()?;
-    println!("| workload | clients | median ratio | quartiles |\n| --- | --- | --- | --- |");
+    println!("| workload | clients | ratio | standard error |\n| --- | --- | --- | --- |");
     for workload in &options.workloads {
         for &clients in if options.clients.is_empty() { &CLIENTS[..] } else { &options.clients } {
-            let rate = |recording: &str| {
-                server.sql("", &format!("SET GLOBAL tidewater_recording = {recording}"))?;
-                anyhow::Ok(sysbench.measure(&server, workload, clients)?.transactions_per_second)
-            };
-            let mut ratios = Vec::new();
-            for turn in 0..options.turns {
-                // Alternating the order cancels a drift, such as that from accumulating row versions.
-                ratios.push(match turn % 2 {
-                    0 => rate("ON")? / rate("OFF")?,
-                    _ => (rate("OFF")? / rate("ON")?).recip(),
-                });
-            }
-            ratios.sort_by(f64::total_cmp);
-            let [low, median, high] = [1, 2, 3].map(|quarter| ratios[ratios.len() * quarter / 4]);
-            println!("| {workload} | {clients} | {median:.3} | {low:.3} to {high:.3} |");
+            let port = server.port;
+            let switching = std::thread::spawn(move || runtime()?.block_on(alternate(port, duration)));
+            sysbench.measure(&server, workload, clients)?;
+            let pairs = switching.join().map_err(|_| anyhow!("the measuring thread panicked"))??;
+            let (on, off) = pairs.iter().fold((0.0, 0.0), |sums, (on, off)| (sums.0 + on, sums.1 + off));
+            let ratio = on / off;
+            let squares: f64 = pairs.iter().map(|(on, off)| (on - ratio * off).powi(2)).sum();
+            println!("| {workload} | {clients} | {ratio:.3} | {:.3} |", squares.sqrt() / off);
         }
     }
     Ok(())
+}
+
+/// Returns pairs of rates, with recording and without.
+async fn alternate(port: u16, duration: Duration) -> anyhow::Result<Vec<(f64, f64)>> {
+    let (end, mut pairs) = (Instant::now() + duration, Vec::new());
+    let client = &mut Client::in_new_database(port).await?;
+    sleep(MARGIN).await;
+    while Instant::now() < end {
+        pairs.push((rate(client, "ON").await?, rate(client, "OFF").await?));
+    }
+    Ok(pairs)
+}
+
+async fn rate(client: &mut Client, recording: &str) -> anyhow::Result<f64> {
+    let switch = format!("SET GLOBAL tidewater_recording = {recording}");
+    client.run(&switch).await.map_err(|code| anyhow!("{switch} failed with error {code}"))?;
+    let (before, started) = (questions(client).await?, Instant::now());
+    sleep(INTERVAL).await;
+    Ok((questions(client).await? - before) / started.elapsed().as_secs_f64())
+}
+
+async fn questions(client: &mut Client) -> anyhow::Result<f64> {
+    let rows = client.run("SHOW GLOBAL STATUS LIKE 'Questions'").await.ok();
+    rows.and_then(|rows| rows.first()?.get(1)?.as_ref()?.parse().ok()).context("cannot read Questions")
 }

@@ -16,6 +16,7 @@ use std::time::Duration;
 use axum::extract::ConnectInfo;
 use axum::http::{Extensions, StatusCode, header};
 use axum::response::IntoResponse;
+use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -89,6 +90,20 @@ impl RpcServer {
     /// Serves until `stop` is cancelled; then tells watchers of the health service, lets requests under way and streams
     /// of commands end, and returns.
     pub async fn run(self, routes: Routes, stop: CancellationToken) -> Result<(), ServeError> {
+        self.serve_boxed(routes, stop).await
+    }
+
+    /// Boxing here keeps the HTTP server from being compiled again in every crate that awaits it.
+    #[inline(never)]
+    fn serve_boxed(
+        self,
+        routes: Routes,
+        stop: CancellationToken,
+    ) -> BoxFuture<'static, Result<(), ServeError>> {
+        Box::pin(self.serve(routes, stop))
+    }
+
+    async fn serve(self, routes: Routes, stop: CancellationToken) -> Result<(), ServeError> {
         let (health, health_service) = tonic_health::server::health_reporter();
         health.set_service_status("", tonic_health::ServingStatus::Serving).await;
         let mut server = Server::builder()

@@ -165,6 +165,7 @@ impl Database {
         let current = Handle::try_current().ok().filter(|runtime| runtime.metrics().num_workers() > 1);
         let compute = options.compute.clone().or(current);
         let server_version = options.server_version.clone().unwrap_or_else(|| SERVER_VERSION.to_owned());
+        let column_cache_bytes = options.store.column_cache_bytes;
         let KeyValueStore { client, pd, node } = KeyValueStore::open(OpenOptions { seed, ..options }).await?;
         let database_options = DatabaseOptions {
             txn: Arc::new(client.clone()),
@@ -180,6 +181,7 @@ impl Database {
             sleeper: Some(Arc::new(ThreadSleeper)),
         };
         let sql = tidewater_session::Database::open_or_make(database_options, new).await?;
+        sql.set_column_cache_size(column_cache_bytes);
         Ok(Self { sql, client, node, pd })
     }
 

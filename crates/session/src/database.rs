@@ -1,7 +1,7 @@
 //! What all sessions of one SQL node share.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use futures::future::BoxFuture;
 use tidewater_accounts::Accounts;
@@ -96,6 +96,7 @@ pub struct Database {
     pub(crate) stats: Arc<Statistics>,
     seeds: AtomicU64,
     was_made: AtomicBool,
+    pub(crate) column_cache_bytes: OnceLock<u64>,
     /// Held while global variables are loaded, so that older values never replace newer ones.
     loading_variables: tokio::sync::Mutex<()>,
     started_micros: i64,
@@ -149,6 +150,7 @@ impl Database {
                 stats,
                 seeds: AtomicU64::new(options.seed),
                 was_made: AtomicBool::new(false),
+                column_cache_bytes: OnceLock::new(),
                 loading_variables: Default::default(),
                 started_micros: options.clock.now_micros(),
                 options,
@@ -188,6 +190,11 @@ impl Database {
         let session = Session::new(self.clone(), options, Some(self.recorders.session()))?;
         self.recorders.note_connections(self.processes.count() as u64);
         Ok(session)
+    }
+
+    /// Tells the planner the size of the store's column cache. Only the first call counts.
+    pub fn set_column_cache_size(&self, bytes: u64) {
+        self.column_cache_bytes.get_or_init(|| bytes);
     }
 
     /// Whether this node made the database when it opened it.

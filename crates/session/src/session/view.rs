@@ -82,7 +82,10 @@ impl PlanView for Session {
     }
 
     fn planner_vars(&self) -> PlannerVars {
+        let (factors, cache_bytes) =
+            (self.env.vars.hot.planner.cost_factors, self.env.db.column_cache_bytes.get());
         PlannerVars {
+            cost_factors: cache_bytes.map_or(factors, |bytes| factors.with_column_cache(*bytes)),
             ignore_locks: !self.transaction.locks_reads(&self.env) && self.env.statement.stale_read.is_some(),
             share_reads: self.transaction.shares_reads(&self.env),
             reads_past: self.env.statement.stale_read.as_ref().is_some_and(StaleRead::is_as_of),

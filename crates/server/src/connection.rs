@@ -175,7 +175,9 @@ impl Connection {
         if self.capabilities.contains(CapabilityFlags::CLIENT_COMPRESS) {
             self.stream.compress();
         }
-        let mut alarms = Alarms::new(Arc::clone(&self.process), self.shared.stopping.clone());
+        let process = Arc::clone(&self.process);
+        let killed = async move { process.connection_killed().await };
+        let mut alarms = Alarms::new(killed.boxed(), self.shared.stopping.clone());
         loop {
             self.stream.reset_sequence();
             self.stream.set_limit(usize::try_from(self.session.max_allowed_packet()).unwrap_or(usize::MAX));

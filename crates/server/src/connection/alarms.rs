@@ -3,12 +3,10 @@
 //! Hot path: the subscriptions last as long as the connection. Renewing them for each command would take locks that all
 //! connections share.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, FutureExt};
+use futures::future::{BoxFuture, FutureExt, Shared};
 use futures::stream::{FuturesUnordered, StreamExt};
-use tidewater_session::Process;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -20,7 +18,7 @@ pub(super) enum Alarm {
 }
 
 pub(super) struct Alarms {
-    process: Arc<Process>,
+    killed: Shared<BoxFuture<'static, ()>>,
     stopping: CancellationToken,
     /// A future is polled again only after it was woken.
     pending: FuturesUnordered<BoxFuture<'static, Alarm>>,
@@ -30,8 +28,14 @@ pub(super) struct Alarms {
 }
 
 impl Alarms {
-    pub(super) fn new(process: Arc<Process>, stopping: CancellationToken) -> Self {
-        Self { process, stopping, pending: FuturesUnordered::new(), timer: None, is_stopping: false }
+    pub(super) fn new(killed: BoxFuture<'static, ()>, stopping: CancellationToken) -> Self {
+        Self {
+            killed: killed.shared(),
+            stopping,
+            pending: FuturesUnordered::new(),
+            timer: None,
+            is_stopping: false,
+        }
     }
 
     /// Completes when the connection must end. Cancel safe.
@@ -55,12 +59,43 @@ impl Alarms {
     }
 
     fn subscribe(&mut self, deadline: Instant) {
-        let process = Arc::clone(&self.process);
         self.pending = FuturesUnordered::from_iter([
-            async move { process.connection_killed().await }.map(|()| Alarm::Killed).boxed(),
+            self.killed.clone().map(|()| Alarm::Killed).boxed(),
             self.stopping.clone().cancelled_owned().map(|()| Alarm::Stopping).boxed(),
             tokio::time::sleep_until(deadline).map(|()| Alarm::Idle).boxed(),
         ]);
         self.timer = Some(deadline);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::timeout;
+
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[tokio::test(start_paused = true)]
+    async fn the_current_timeout_counts_from_the_last_command() {
+        for last in [2 * SECOND, 10 * SECOND, 60 * SECOND] {
+            let mut alarms = Alarms::new(std::future::pending().boxed(), CancellationToken::new());
+            for _ in 0..5 {
+                timeout(7 * SECOND, alarms.next(10 * SECOND, false)).await.unwrap_err();
+            }
+            let started = Instant::now();
+            assert_eq!((alarms.next(last, false).await, started.elapsed()), (Alarm::Idle, last));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn shutdown_waits_for_a_transaction_but_kill_does_not() {
+        let (killed, stopping) = (CancellationToken::new(), CancellationToken::new());
+        let mut alarms = Alarms::new(killed.clone().cancelled_owned().boxed(), stopping.clone());
+        stopping.cancel();
+        timeout(SECOND, alarms.next(10 * SECOND, true)).await.unwrap_err();
+        assert_eq!(alarms.next(10 * SECOND, false).await, Alarm::Stopping);
+        killed.cancel();
+        assert_eq!(alarms.next(10 * SECOND, true).await, Alarm::Killed);
     }
 }

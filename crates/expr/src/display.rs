@@ -80,11 +80,18 @@ fn quoted_double(value: f64) -> String {
 /// As messages quote an expression: `(test.t.a + 1)`.
 pub fn sql_text(expr: &Expr) -> String {
     let mut text = String::new();
-    write_sql(expr, &mut text);
+    write_sql(expr, &[], &mut text);
     text
 }
 
-fn write_sql(expr: &Expr, out: &mut String) {
+/// Like [`sql_text`], but with the values of the parameters, which may stand for literals of a cached statement.
+pub(crate) fn call_text(call: &FunctionCall, params: &[Datum]) -> String {
+    let mut text = String::new();
+    write_call(call, params, &mut text);
+    text
+}
+
+fn write_sql(expr: &Expr, params: &[Datum], out: &mut String) {
     match expr {
         Expr::Literal { value: Datum::Double(value), .. } => out.push_str(&quoted_double(*value)),
         Expr::Literal { value: Datum::Bytes(bytes), .. } => {
@@ -92,26 +99,29 @@ fn write_sql(expr: &Expr, out: &mut String) {
         }
         Expr::Literal { value, field_type } => out.push_str(&datum_text(value, field_type)),
         Expr::Column(column) => out.push_str(&column.name),
-        Expr::Parameter { .. } => out.push('?'),
+        Expr::Parameter { index, field_type } => match params.get(*index) {
+            Some(value) => write_sql(&Expr::literal(value.clone(), field_type.clone()), params, out),
+            None => out.push('?'),
+        },
         Expr::Correlated { name, .. } => out.push_str(name),
-        Expr::Function(call) => deeper(|| write_call(call, out)),
+        Expr::Function(call) => deeper(|| write_call(call, params, out)),
     }
 }
 
-fn write_call(call: &FunctionCall, out: &mut String) {
+fn write_call(call: &FunctionCall, params: &[Datum], out: &mut String) {
     let name = call.function.name;
     match (&call.args[..], operator(name)) {
-        ([arg], _) if name == "cast" && !arg.field_type_ref().is_string() => write_sql(arg, out),
+        ([arg], _) if name == "cast" && !arg.field_type_ref().is_string() => write_sql(arg, params, out),
         ([arg], _) if name == "unaryminus" => {
             out.push_str("-(");
-            write_sql(arg, out);
+            write_sql(arg, params, out);
             out.push(')');
         }
         ([left, right], Some(sign)) => {
             out.push('(');
-            write_sql(left, out);
+            write_sql(left, params, out);
             out.extend([" ", sign, " "]);
-            write_sql(right, out);
+            write_sql(right, params, out);
             out.push(')');
         }
         (args, _) => {
@@ -120,7 +130,7 @@ fn write_call(call: &FunctionCall, out: &mut String) {
                 if position > 0 {
                     out.push_str(", ");
                 }
-                write_sql(arg, out);
+                write_sql(arg, params, out);
             }
             out.push(')');
         }

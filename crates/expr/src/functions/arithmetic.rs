@@ -10,7 +10,7 @@ use arrow_buffer::NullBufferBuilder;
 use tidewater_chunk::{DecimalVec, fits_decimal128, map_pairs};
 use tidewater_types::{Datum, Decimal, DecimalError, EvalType, FieldType, SqlMode};
 
-use crate::display::sql_text;
+use crate::display::call_text;
 use crate::error::ExprError;
 use crate::expr::Expr;
 use crate::fixed_real;
@@ -199,7 +199,7 @@ fn out_of_range(call: &CallContext<'_>) -> ExprError {
         EvalType::Decimal => "DECIMAL",
         _ => "DOUBLE",
     };
-    ExprError::OutOfRange { type_name, expression: sql_text(&Expr::Function(Box::new(call.call.clone()))) }
+    ExprError::OutOfRange { type_name, expression: call_text(call.call, &call.eval.params) }
 }
 
 /// A checked operation on doubles, or on integers of one signedness: one pass that also says whether anything

@@ -3,9 +3,8 @@
 use tidewater_types::{Datum, Decimal, EvalType, FieldType, TypeCode, TypeFlags};
 
 use super::string::{bytes, int};
-use crate::display::sql_text;
+use crate::display::call_text;
 use crate::error::ExprError;
-use crate::expr::Expr;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel};
 
 pub(crate) const FUNCTIONS: &[FunctionDef] = &[
@@ -147,7 +146,7 @@ fn infer_digits(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 // ---- kernels
 
 fn out_of_range(call: &CallContext<'_>, type_name: &'static str) -> ExprError {
-    ExprError::OutOfRange { type_name, expression: sql_text(&Expr::Function(Box::new(call.call.clone()))) }
+    ExprError::OutOfRange { type_name, expression: call_text(call.call, &call.eval.params) }
 }
 
 fn abs(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {

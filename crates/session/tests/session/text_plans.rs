@@ -38,9 +38,9 @@ async fn value(session: &mut Session, sql: &str) -> String {
     rows.concat().join(" ")
 }
 
-/// The result or error code, and the codes of the warnings.
-async fn outcome(session: &mut Session, sql: &str) -> (Result<Answer, u16>, Vec<String>) {
-    let answer = run(session, sql).await.map_err(|error| error.code);
+/// The result or error message, and the codes of the warnings.
+async fn outcome(session: &mut Session, sql: &str) -> (Result<Answer, String>, Vec<String>) {
+    let answer = run(session, sql).await.map_err(|error| error.message.replace("other", "test"));
     let Ok(Answer::Rows(warnings)) = run(session, "SHOW WARNINGS").await else { panic!("no warning list") };
     (answer, warnings.into_iter().map(|warning| warning[1].clone()).collect())
 }

@@ -123,6 +123,8 @@ pub struct RecordSet {
     window: Option<Window>,
     /// In place of the flags that `end` knows.
     status: Option<StatusFlags>,
+    /// The number of rows, if they were read into a buffer.
+    buffered_rows: u64,
     /// The further results of a CALL.
     following: Vec<Result<StatementResult, SqlError>>,
 }
@@ -178,6 +180,7 @@ impl RecordSet {
             deadline: None,
             window: None,
             status: None,
+            buffered_rows: 0,
             following: Vec::new(),
         }
     }
@@ -229,12 +232,23 @@ impl RecordSet {
     pub(crate) fn complete_with(&mut self, mut running: Box<RunningStatement>) {
         match self.following.last() {
             // A CALL has already run to its end.
-            Some(outcome) => running.finish(outcome.as_ref().err()),
+            Some(outcome) => {
+                let rows = |result: &_| {
+                    if let Ok(StatementResult::Rows(rows)) = result { rows.buffered_rows } else { 0 }
+                };
+                running.execution.cost.rows_sent =
+                    self.buffered_rows + self.following.iter().map(rows).sum::<u64>();
+                running.finish(outcome.as_ref().err());
+            }
             None => {
                 running.succeed_by_default();
                 self.running = Some(running);
             }
         }
+    }
+
+    pub(crate) fn with_buffered_rows(self, buffered_rows: u64) -> Self {
+        Self { buffered_rows, ..self }
     }
 
     pub(crate) fn with_status(self, status: StatusFlags) -> Self {

@@ -250,11 +250,12 @@ impl ProgramState<'_> {
 /// Reads rows to their end, into memory or a file.
 pub(crate) async fn buffered(ctx: &ExecContext, mut rows: RecordSet) -> Result<RecordSet, SqlError> {
     let types: Vec<_> = rows.fields().iter().map(|field| field.field_type.clone()).collect();
-    let mut writer = RunWriter::new(ctx, &types);
+    let (mut writer, mut count) = (RunWriter::new(ctx, &types), 0);
     while let Some(chunk) = rows.next().await? {
+        count += chunk.num_rows() as u64;
         writer.push(chunk).map_err(from_exec)?;
     }
     let mut scan = writer.finish().map_err(from_exec)?.scan(ctx);
     scan.open().await.map_err(from_exec)?;
-    Ok(RecordSet::new(Arc::clone(rows.fields()), Source::Inline(scan), None))
+    Ok(RecordSet::new(Arc::clone(rows.fields()), Source::Inline(scan), None).with_buffered_rows(count))
 }

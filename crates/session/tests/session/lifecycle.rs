@@ -108,6 +108,14 @@ async fn prepared_and_nested_statements_take_the_same_path() {
 }
 
 #[tokio::test]
+async fn a_call_counts_the_rows_of_all_its_results() {
+    let (mut session, events) =
+        observed(&["CREATE PROCEDURE p() BEGIN SELECT * FROM t; SELECT 1; END"]).await;
+    assert_eq!(code(&mut session, "CALL p()").await, 0);
+    assert_eq!(events.take().last().unwrap(), "sent 4, affected 0");
+}
+
+#[tokio::test]
 async fn a_statement_lasts_until_its_rows_or_its_file_end() {
     let (mut session, events) = observed(&["SET GLOBAL local_infile = ON"]).await;
     let unread = session.execute("SELECT * FROM t").await.unwrap();

@@ -33,7 +33,8 @@ pub fn keep_hidden_digits(expr: &mut Expr) {
 }
 
 /// The expression as a condition. A quotient is true unless it is zero, also where it shows nothing but zeros.
-pub fn as_condition(mut expr: Expr) -> Expr {
+pub fn as_condition(expr: Expr) -> Expr {
+    let mut expr = crate::member_numbers::in_numeric_context(expr);
     keep_hidden_digits(&mut expr);
     expr
 }

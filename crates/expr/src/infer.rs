@@ -62,7 +62,7 @@ pub fn build_cast(expr: Expr, to: FieldType) -> Expr {
     let mut expr = hex_for(expr, to.eval_type());
     // CAST(.. AS SIGNED) reads the text.
     if matches!(to.eval_type(), EvalType::Real | EvalType::Decimal) {
-        expr = in_numeric_context(expr, &to);
+        expr = in_numeric_context(expr);
     }
     if is_same_for_evaluation(expr.field_type_ref(), &to) {
         return expr;
@@ -144,7 +144,7 @@ pub fn cast_to(expr: Expr, eval_type: EvalType, ctx: &EvalContext) -> Expr {
     let to = match eval_type {
         EvalType::Int if from.eval_type() == EvalType::Int => return expr,
         EvalType::Int if from.eval_type() == EvalType::Decimal && from.is_unsigned() => FieldType::uint(),
-        EvalType::Int => return build_cast(in_numeric_context(expr, &FieldType::int()), FieldType::int()),
+        EvalType::Int => return build_cast(in_numeric_context(expr), FieldType::int()),
         EvalType::Real if from.code == TypeCode::Double => return expr,
         EvalType::Real => FieldType::double(),
         EvalType::Decimal if from.code == TypeCode::NewDecimal => return expr,

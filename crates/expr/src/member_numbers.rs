@@ -42,8 +42,8 @@ fn yields_member(expr: &Expr) -> bool {
         }
 }
 
-/// Prepares an expression for its conversion to the numeric type `to`.
-pub(crate) fn in_numeric_context(expr: Expr, to: &FieldType) -> Expr {
+/// Prepares an expression for its conversion to a number or a truth value.
+pub(crate) fn in_numeric_context(expr: Expr) -> Expr {
     if is_member(&expr) && (expr.as_call("coalesce").is_some() || expr.as_call("ifnull").is_some()) {
         return conversion("cast", expr, FieldType::string());
     }
@@ -56,16 +56,17 @@ pub(crate) fn in_numeric_context(expr: Expr, to: &FieldType) -> Expr {
     }
     for index in branches(call.function.name, call.args.len()) {
         let branch = std::mem::replace(&mut call.args[index], Expr::null());
-        let number = |branch| deeper(|| build_cast(in_numeric_context(branch, to), to.clone()));
-        call.args[index] = match call.function.name {
-            // ELT handles only text, and evaluates all of its arguments.
-            "elt" if yields_member(&branch) => build_cast(number(branch), FieldType::string()),
-            "elt" => branch,
-            _ => number(branch),
+        // The result stays text and is converted afterwards, so that a branch that is not taken cannot warn.
+        call.args[index] = if yields_member(&branch) {
+            let number = deeper(|| in_numeric_context(branch));
+            if is_member(&number) {
+                build_cast(build_cast(number, FieldType::uint()), FieldType::string())
+            } else {
+                number
+            }
+        } else {
+            branch
         };
-    }
-    if call.function.name != "elt" {
-        call.field_type = to.clone();
     }
     Expr::Function(call)
 }

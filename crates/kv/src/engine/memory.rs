@@ -18,7 +18,7 @@ use super::{
 
 /// Entries an iterator fetches at once, at most.
 const FETCH_ENTRIES_MAX: usize = 128;
-/// Keys with obsolete versions cleaned up per write, at most.
+/// Keys with obsolete versions that a write cleans up while snapshots are open, beyond as many as it wrote.
 const CLEAN_KEYS_PER_WRITE: usize = 32;
 
 /// An engine without a disk: for tests, simulation and embedding.
@@ -114,13 +114,14 @@ impl Engine for MemoryEngine {
         }
         data.sequence += 1;
         let snapshots = self.shared.snapshots.lock().keys().copied().collect::<SmallVec<[u64; 8]>>();
+        let written = batch.ops().len();
         for op in batch.into_ops() {
             match op {
                 WriteOp::Put { cf, key, value } => data.set(cf, key.into(), Some(value.into()), &snapshots),
                 WriteOp::Delete { cf, key } => data.set(cf, key.into(), None, &snapshots),
             }
         }
-        data.clean(&snapshots);
+        data.clean(&snapshots, written);
         Ok(())
     }
 
@@ -202,11 +203,15 @@ impl Data {
         }
     }
 
-    fn clean(&mut self, snapshots: &[u64]) {
+    fn clean(&mut self, snapshots: &[u64], written: usize) {
         if !snapshots.is_empty() && self.garbage.len() < 1024 {
             return;
         }
-        let from = self.garbage.len().saturating_sub(CLEAN_KEYS_PER_WRITE);
+        let from = if snapshots.is_empty() {
+            0
+        } else {
+            self.garbage.len().saturating_sub(CLEAN_KEYS_PER_WRITE + written)
+        };
         let mut kept = Vec::new();
         for (cf, key) in self.garbage.drain(from..) {
             let family = &mut self.families[cf as usize];

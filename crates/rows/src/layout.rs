@@ -11,6 +11,9 @@ use tidewater_types::{FieldType, TimeZone};
 pub fn layout_of(table: &WriteTable, time_zone: &TimeZone) -> TableLayout {
     let info = &table.source.info;
     let layout = TableLayout::new(Arc::clone(info), time_zone.clone());
+    if table.generated.is_empty() && table.source.partitions.is_none() && info.partition_change.is_none() {
+        return layout;
+    }
     let layout = with_generated(layout, &table.generated, time_zone);
     let own = table.source.partitions.as_ref().and_then(|partitions| {
         Partitioner::new(info, Arc::clone(&partitions.values), partitions.named.clone(), time_zone)

@@ -152,6 +152,9 @@ impl WriteTransaction {
 
     /// Whether the transaction has written to a table.
     pub fn is_dirty(&self, table: TableId) -> bool {
+        if self.txn.buffer().is_empty() {
+            return false;
+        }
         let is_written =
             |physical| self.txn.buffer().range(&physical_key::table_range(physical)).next().is_some();
         if table.is_of_session() {

@@ -291,6 +291,11 @@ impl WriteBuffer {
 
     /// Forgets all writes but those to a range, and all stages.
     pub(crate) fn keep_only(&mut self, range: &Range<Key>) {
+        // The end of every transaction without temporary tables.
+        if self.range(range).next().is_none() {
+            *self = Self { stages_opened: self.stages_opened, ..Self::default() };
+            return;
+        }
         let start = range.start.as_bytes();
         let before = self.entries.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(start)));
         let after = self.range_bytes(range.end.as_bytes(), &[]);

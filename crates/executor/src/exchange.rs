@@ -404,7 +404,8 @@ fn shares(
     let keys = keys.encode(ctx, chunk)?;
     let mut hashes = Vec::with_capacity(chunk.num_rows());
     keys.hashes(&mut hashes);
-    let mut shares = vec![Vec::with_capacity(chunk.num_rows() / workers + 1); workers];
+    let mut shares: Vec<Vec<u32>> =
+        (0..workers).map(|_| Vec::with_capacity(2 * chunk.num_rows() / workers)).collect();
     for (row, hash) in hashes.into_iter().enumerate() {
         // The upper half chooses, since hash tables use the lower one. The hash of a NULL is not defined.
         let worker = if keys.has_null(row) { 0 } else { ((hash >> 32) as usize * workers) >> 32 };

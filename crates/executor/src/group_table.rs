@@ -54,6 +54,13 @@ impl GroupTable {
         &self.kinds
     }
 
+    /// Lets the table spend this much memory on speed when it next grows.
+    pub(crate) fn offer_memory(&mut self, bytes: u64) {
+        if let Keys::One(keys) = &mut self.keys {
+            keys.spare_bytes = bytes;
+        }
+    }
+
     /// Number of groups.
     pub(crate) fn len(&self) -> usize {
         self.groups as usize
@@ -200,6 +207,7 @@ mod tests {
         let (mut table, mut known) = (GroupTable::new(kinds.clone()), Vec::<Vec<u8>>::new());
         let (mut ids, mut first_rows) = (Vec::new(), Vec::new());
         for rows in batches {
+            table.offer_memory(rows.len() as u64 % 2 * 100_000);
             let mut chunk = ChunkBuilder::new(types, rows.len());
             rows.iter().for_each(|row| chunk.push_row(row));
             let chunk = chunk.finish().slice(1, rows.len() - 1);

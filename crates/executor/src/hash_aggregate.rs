@@ -26,6 +26,11 @@ use crate::pieces::in_pieces;
 use crate::runtime_filter::{GroupFilters, RuntimeFilter, can_skip_rows};
 use crate::spill::Run;
 
+/// The group table may trade this fraction of the remaining quota for speed.
+const SPARE_MEMORY_DIVISOR: u64 = 10;
+/// Larger chunks are aggregated in slices, so that intermediate columns stay in the processor's cache.
+const SLICE_ROWS: usize = 2048;
+
 /// Gives the aggregates' results, then the group-by columns (of each group's first row).
 ///
 /// Without group-by columns there is exactly one row, even for no input. Partial mode gives partial columns.
@@ -99,10 +104,12 @@ impl HashAggregate {
             && let Some(chunk) = self.child.next().await?
         {
             self.ctx.kill.check()?;
-            in_pieces(chunk, |piece| {
-                let columns = self.plan.operands().map(|expr| expr.eval(&self.ctx.eval, &piece));
-                pass.push(Chunk::new(columns.collect::<Result<_, _>>()?, piece.num_rows()))
-            })?;
+            for start in (0..chunk.num_rows()).step_by(SLICE_ROWS) {
+                in_pieces(chunk.slice(start, SLICE_ROWS.min(chunk.num_rows() - start)), |piece| {
+                    let columns = self.plan.operands().map(|expr| expr.eval(&self.ctx.eval, &piece));
+                    pass.push(Chunk::new(columns.collect::<Result<_, _>>()?, piece.num_rows()))
+                })?;
+            }
         }
         pass.finish(&mut self.spilled)
     }
@@ -158,6 +165,7 @@ impl<'a> Pass<'a> {
         }
         let (keys, inputs) = self.plan.split(&operands);
         let (mut group_ids, mut first_rows) = (Vec::with_capacity(operands.num_rows()), Vec::new());
+        self.table.offer_memory(self.ctx.memory.room() / SPARE_MEMORY_DIVISOR);
         self.table.assign(keys, operands.num_rows(), &mut group_ids, &mut first_rows);
         self.states.add_groups(keys, &first_rows);
         self.states.update(&inputs, &group_ids)?;

@@ -9,6 +9,8 @@
 //! The Bloom filter sets all bits of a key in one word (Lang et al.: "Performance-optimal filtering", 2019). Its hash
 //! function is part of the format.
 
+mod bitmap;
+
 use arrow::array::{Array, ArrayRef};
 use arrow::buffer::BooleanBuffer;
 use arrow::datatypes::DataType;
@@ -115,7 +117,7 @@ impl KeyFilter {
         let passed = match self.header.kind {
             _ if min > max => BooleanBuffer::new_unset(values.len()),
             Kind::Range => mask_of(values, move |value| value.wrapping_sub(min as u64) <= span),
-            Kind::Bitmap => mask_of(values, move |value| has_bits(words, bitmap_bit(value, first))),
+            Kind::Bitmap => bitmap::mask(values, words, first),
             Kind::Bloom => mask_of(values, move |value| {
                 has_bits(words, bloom_bits(value, words.len())) & (value.wrapping_sub(min as u64) <= span)
             }),

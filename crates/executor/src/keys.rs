@@ -292,7 +292,10 @@ impl EncodedRows {
 
     /// Equality keys.
     pub(crate) fn equality(kinds: &[KeyKind], columns: &[ArrayRef], rows: usize) -> EncodedRows {
-        let mut out = EncodedRows { bytes: Vec::with_capacity(rows * 16), ends: Vec::with_capacity(rows) };
+        let mut out = EncodedRows {
+            bytes: Vec::with_capacity(rows * 16 * columns.len()),
+            ends: Vec::with_capacity(rows),
+        };
         let columns: Vec<Column<'_>> = columns.iter().map(Column::of).collect();
         if let ([KeyKind::Text(collation)], [Column::Bytes(array)]) = (kinds, columns.as_slice()) {
             for row in 0..rows {
@@ -567,7 +570,10 @@ fn real_bits(value: f64) -> u64 {
 
 #[inline]
 fn write_text_key(collation: Collation, text: &[u8], out: &mut Vec<u8>) {
-    if collation.is_bin() {
+    // The default collation is spared two lookups of its definition per value.
+    if collation == Collation::Utf8mb4Bin && text.last() != Some(&b' ') {
+        out.extend_from_slice(text);
+    } else if collation.is_bin() {
         out.extend_from_slice(collation.significant(text));
     } else {
         collation.write_sort_key(text, out);

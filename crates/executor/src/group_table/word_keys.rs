@@ -13,6 +13,8 @@ use crate::keys::{for_each_valid, hash_state};
 /// amortizes the conversions.
 const SPAN_PER_KEY_ADOPT: u64 = 5;
 const SPAN_PER_KEY_ABANDON: u64 = 7;
+/// With spare memory, the array is adopted at this ratio and abandoned at twice as much.
+const SPAN_PER_KEY_SPARSE: u64 = 24;
 /// A single outlier turns the array into a hash table, so the array is charged like one.
 const BYTES_PER_KEY_MIN: usize = 20;
 
@@ -26,6 +28,8 @@ pub(super) struct WordKeys {
     count: usize,
     min: i64,
     max: i64,
+    /// The memory that a sparse array may take.
+    pub(super) spare_bytes: u64,
 }
 
 impl WordKeys {
@@ -39,6 +43,7 @@ impl WordKeys {
             count: 0,
             min: i64::MAX,
             max: i64::MIN,
+            spare_bytes: 0,
         }
     }
 
@@ -98,20 +103,32 @@ impl WordKeys {
     fn make_room(&mut self, words: &[u64], nulls: Option<&NullBuffer>) {
         let (mut min, mut max) = (self.min, self.max);
         for_each_valid(words, nulls, |key| (min, max) = (min.min(key as i64), max.max(key as i64)));
+        let (old_min, old_span) = (self.min as u64, self.max.abs_diff(self.min) as usize);
         (self.min, self.max) = (min, max);
         let span = max.abs_diff(min);
         if (min as u64).wrapping_sub(self.origin).saturating_add(span) < self.dense.len() as u64 {
             return;
         }
-        let span_per_key = if self.dense.is_empty() { SPAN_PER_KEY_ADOPT } else { SPAN_PER_KEY_ABANDON };
-        let is_dense = span < span_per_key * (self.count + words.len()) as u64;
+        let (span_per_key, slack) =
+            if self.dense.is_empty() { (SPAN_PER_KEY_ADOPT, 2) } else { (SPAN_PER_KEY_ABANDON, 1) };
+        let keys = (self.count + words.len()) as u64;
+        // Margins less than double the array.
+        let has_room = span
+            < (2 * SPAN_PER_KEY_SPARSE * keys).min(self.spare_bytes / (2 * size_of::<u32>() as u64)) / slack;
+        let is_dense = has_room || span < span_per_key * keys;
         if !is_dense && self.dense.is_empty() {
             return;
         }
-        let margin = span / 8;
-        let length = if is_dense { (span + 2 * margin + 1) as usize } else { 0 };
+        // Keys often ascend.
+        let (margin, headroom) = (span / 8, if has_room { span / 4 * 3 } else { span / 8 });
+        let length = if is_dense { (margin + span + headroom + 1) as usize } else { 0 };
         let dense = std::mem::replace(&mut self.dense, vec![UNKNOWN; length]);
         let origin = std::mem::replace(&mut self.origin, (min as u64).wrapping_sub(margin));
+        if is_dense && !dense.is_empty() {
+            let known = &dense[old_min.wrapping_sub(origin) as usize..][..=old_span];
+            self.dense[old_min.wrapping_sub(self.origin) as usize..][..=old_span].copy_from_slice(known);
+            return;
+        }
         for (key, group) in std::mem::replace(&mut self.hashed, HashMap::with_hasher(hash_state())) {
             *self.entry(key) = group;
         }

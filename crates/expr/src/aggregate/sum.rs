@@ -16,7 +16,7 @@ use crate::expr::Expr;
 use crate::fixed_real::{as_stored_by_mysql, computed_from, rounds};
 
 /// The most groups whose sums are accumulated on the stack.
-const FEW_GROUPS: usize = 256;
+const FEW_GROUPS: usize = 64;
 
 /// SUM's type: integers and decimals give DECIMAL with 22 more digits, everything else DOUBLE.
 pub(super) fn sum_type(arg: &FieldType) -> FieldType {
@@ -185,22 +185,33 @@ impl DecimalSum {
         values: &[T],
         group_ids: &[u32],
     ) -> Result<usize, ExprError> {
+        // Consecutive rows of a group add to different words, so that none waits for the previous store.
+        const BANKS: usize = 4;
         const BLOCK_ROWS: usize = 1024;
         const COUNT_BITS: u32 = BLOCK_ROWS.ilog2() + 1;
         const VALUE_BITS: u32 = u64::BITS - 2 * COUNT_BITS;
         let mut added = 0;
         for (values, group_ids) in values.chunks(BLOCK_ROWS).zip(group_ids.chunks(BLOCK_ROWS)) {
-            let (mut totals, mut bits) = ([0_u64; FEW_GROUPS], 0);
-            for (value, group) in values.iter().zip(group_ids) {
-                let (value, total): (i128, _) = ((*value).into(), &mut totals[*group as usize % FEW_GROUPS]);
-                bits |= value;
-                *total = total.wrapping_add((value as u64) << COUNT_BITS | 1);
-            }
+            let (mut totals, mut bits) = ([[0_u64; BANKS]; FEW_GROUPS], 0_i128);
+            let mut add = |values: &[T], group_ids: &[u32]| {
+                for (bank, (value, group)) in values.iter().zip(group_ids).enumerate() {
+                    let (value, total): (i128, _) =
+                        ((*value).into(), &mut totals[*group as usize % FEW_GROUPS][bank]);
+                    bits |= value;
+                    *total = total.wrapping_add((value as u64) << COUNT_BITS | 1);
+                }
+            };
+            let ((whole, rest), (whole_ids, rest_ids)) =
+                (values.as_chunks::<BANKS>(), group_ids.as_chunks::<BANKS>());
+            whole.iter().zip(whole_ids).for_each(|(values, group_ids)| add(values, group_ids));
+            add(rest, rest_ids);
             if bits >> VALUE_BITS != 0 {
                 self.is_small = false;
                 break;
             }
-            for (group, total) in totals[..self.sums.len()].iter().enumerate() {
+            for (group, total) in
+                totals[..self.sums.len()].iter().map(|banks| banks.iter().sum::<u64>()).enumerate()
+            {
                 self.add(group as u32, (total >> COUNT_BITS).into())?;
                 self.counts[group] += (total % (1 << COUNT_BITS)) as i64;
             }

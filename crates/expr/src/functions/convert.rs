@@ -170,7 +170,9 @@ fn cast(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
             return Ok(args[0].clone());
         }
         (DataType::Float64, DataType::Float64) if !rounds(to) => return Ok(args[0].clone()),
-        (DataType::Int64, DataType::Decimal128(_, scale)) if plain(from) && wide_enough(to, 19) => {
+        (DataType::Int64, DataType::Decimal128(_, scale))
+            if plain(from) && wide_enough(to, digits_max(array.as_primitive())) =>
+        {
             let factor = 10i128.pow(scale as u32);
             let ints = array.as_primitive::<Int64Type>();
             return Ok(decimals(ints, |v| i128::from(v) * factor, scale));
@@ -238,6 +240,11 @@ fn cast(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
 fn wide_enough(to: &FieldType, digits: i32) -> bool {
     let int_digits = to.length - to.decimals;
     int_digits >= digits && to.decimals + digits <= 38
+}
+
+/// The number of digits of the largest magnitude.
+fn digits_max(ints: &Int64Array) -> i32 {
+    ints.values().iter().fold(1, |largest: u64, value| largest.max(value.unsigned_abs())).ilog10() as i32 + 1
 }
 
 fn decimals<T: arrow::datatypes::ArrowPrimitiveType>(

@@ -163,3 +163,25 @@ async fn client_certificates_are_verified() {
     }
     assert!(logs_in("app", Some(&forged)).await.is_err());
 }
+
+#[tokio::test]
+async fn root_gets_a_new_password_if_no_account_is_left() {
+    for root_password in [None, Some("new".to_owned())] {
+        let folder = tempfile::tempdir().unwrap();
+        let mut server = ServerProcess::start(folder.path());
+        server
+            .connect()
+            .await
+            .query_drop("DELETE FROM mysql.user; DROP TABLE mysql.role_edges")
+            .await
+            .unwrap();
+        server.kill();
+        let options = tidewater::OpenOptions { path: Some(folder.path().to_owned()), ..Default::default() };
+        let new = tidewater::NewDatabase { mysql_defaults: false, root_password };
+        let database = tidewater::Database::open_or_make(options, &new).await.unwrap();
+        let has_password =
+            database.sql().lookup_user("root", "127.0.0.1").map(|root| !root.auth_string.is_empty());
+        assert_eq!(has_password, new.root_password.map(|_| true));
+        database.close().await;
+    }
+}

@@ -35,6 +35,11 @@ impl Accounts {
         next
     }
 
+    /// Returns whether there is no account at all.
+    pub fn is_empty(&self) -> bool {
+        self.users.is_empty()
+    }
+
     /// Returns the account with exactly this name.
     pub fn find(&self, user: &str, host: &str) -> Option<&Account> {
         self.users.iter().find(|account| account.user == user && account.host.eq_ignore_ascii_case(host))

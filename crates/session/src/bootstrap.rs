@@ -18,6 +18,20 @@ use crate::statements::SessionState;
 /// The version of the system tables below.
 const VERSION: i64 = 6;
 
+/// The tables that a start needs, and that the reload of a dump drops before it creates them again.
+const RELOADED_TABLES: [&str; 10] = [
+    "bind_info",
+    "columns_priv",
+    "db",
+    "default_roles",
+    "global_grants",
+    "password_history",
+    "procs_priv",
+    "role_edges",
+    "tables_priv",
+    "user",
+];
+
 /// Times that a node tries to bring system tables up to date while others do it, too.
 const UPGRADE_TRIES: u32 = 50;
 
@@ -87,6 +101,9 @@ pub(crate) async fn run(database: &Arc<Database>, new: &NewDatabase) -> Result<b
             .await
             .map_err(from_ddl)?;
         if version >= VERSION {
+            if RELOADED_TABLES.iter().any(|name| database.schema().table("mysql", name).is_none()) {
+                make_tables(database).await?;
+            }
             return Ok(false);
         }
         // A new database is made by the owner of schema changes. One of an older version gets what it lacks from the
@@ -168,6 +185,16 @@ const OFF_AFTER_UPGRADE: &[(&str, &str)] =
 
 /// What a new database has beside its system tables.
 async fn begin(database: &Arc<Database>, new: &NewDatabase) -> Result<(), SqlError> {
+    create_root(database, new).await?;
+    database.set_global_variables(&[new.variables(), OFF_AFTER_UPGRADE].concat()).await?;
+    // By the variables, as databases that clients make.
+    let mut session = database.internal_session()?;
+    session.query("CREATE DATABASE IF NOT EXISTS test").await?;
+    session.close().await;
+    Ok(())
+}
+
+async fn create_root(database: &Arc<Database>, new: &NewDatabase) -> Result<(), SqlError> {
     let mut session = database.internal_session()?;
     let plugin = if new.mysql_defaults { "caching_sha2_password" } else { "mysql_native_password" };
     let clear = new.root_password.as_deref().unwrap_or_default();
@@ -180,12 +207,22 @@ async fn begin(database: &Arc<Database>, new: &NewDatabase) -> Result<(), SqlErr
     })
     .await?;
     session.close().await;
-    database.set_global_variables(&[new.variables(), OFF_AFTER_UPGRADE].concat()).await?;
-    // By the variables, as databases that clients make.
-    let mut session = database.internal_session()?;
-    session.query("CREATE DATABASE IF NOT EXISTS test").await?;
-    session.close().await;
     Ok(())
+}
+
+/// Creates `root` again if an interrupted reload of a dump has left no account, but never without a password. Returns
+/// whether it did.
+pub(crate) async fn restore_root(database: &Arc<Database>, new: &NewDatabase) -> Result<bool, SqlError> {
+    if !database.accounts().is_empty() {
+        return Ok(false);
+    }
+    if new.root_password.is_none() {
+        tracing::error!(
+            "mysql.user is empty; restart with --mysql-defaults to create root with a new password"
+        );
+        return Ok(false);
+    }
+    create_root(database, new).await.map(|()| true)
 }
 
 /// All may be run twice: a start that was interrupted is repeated.

@@ -170,11 +170,12 @@ impl Database {
         Box::pin(async move {
             drop(self.services.ddl.spawn());
             let made = crate::bootstrap::run(self, new).await?;
-            self.was_made.store(made, Ordering::Relaxed);
             // Other nodes wait for this one once it has an acknowledgement and a lease. Reading the accounts waits
             // for the lease, so it comes before the variables.
             self.services.ddl.acknowledge(Default::default()).await.map_err(from_ddl)?;
             crate::privileges::reload(self).await?;
+            let made = made || crate::bootstrap::restore_root(self, new).await?;
+            self.was_made.store(made, Ordering::Relaxed);
             self.load_global_variables().await?;
             self.plans.bindings().reload(&self.services).await?;
             self.stats.reload(&self.services).await?;
@@ -197,7 +198,7 @@ impl Database {
         self.column_cache_bytes.get_or_init(|| bytes);
     }
 
-    /// Whether this node made the database when it opened it.
+    /// Whether this node made the database when it opened it, or created `root` because there was no account.
     pub fn was_made(&self) -> bool {
         self.was_made.load(Ordering::Relaxed)
     }

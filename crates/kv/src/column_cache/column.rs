@@ -10,6 +10,7 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, AsArray, BinaryArray};
 use arrow::buffer::{BooleanBuffer, Buffer, NullBuffer};
 use arrow::datatypes::{DataType, Decimal128Type, Int64Type, UInt64Type};
+use tidewater_chunk::vectorized;
 
 /// Short strings are copied as one block of this size.
 pub(super) const BLOCK_BYTES: usize = 16;
@@ -213,10 +214,27 @@ pub(crate) fn integers(array: &dyn Array) -> Option<Vec<i128>> {
     })
 }
 
+/// Appends a function of each code, with the best vector instructions of this processor.
+#[inline]
+pub(super) fn extend_mapped<C: Copy, T>(out: &mut Vec<T>, codes: &[C], map: impl Fn(C) -> T) {
+    out.reserve(codes.len());
+    vectorized(
+        out.spare_capacity_mut(),
+        #[inline(always)]
+        move |room| {
+            for (room, code) in room.iter_mut().zip(codes) {
+                room.write(map(*code));
+            }
+        },
+    );
+    // SAFETY: there was room for all codes, and the loop has written one value for each.
+    unsafe { out.set_len(out.len() + codes.len()) };
+}
+
 /// Unlike `tidewater_chunk::mask_of`, this compares in lanes as narrow as the codes, and packs the results afterwards.
 fn mask_of_codes<T: Copy>(codes: &[T], test: impl Fn(T) -> bool) -> BooleanBuffer {
     let mut flags = Vec::with_capacity(codes.len().next_multiple_of(8));
-    flags.extend(codes.iter().map(move |code| u8::from(test(*code))));
+    extend_mapped(&mut flags, codes, move |code| u8::from(test(code)));
     flags.resize(codes.len().next_multiple_of(8), 0);
     // The product collects the low bits of eight bytes in its highest byte.
     let pack = |flags: &[u8; 8]| (u64::from_le_bytes(*flags).wrapping_mul(0x0102_0408_1020_4080) >> 56) as u8;

@@ -9,9 +9,9 @@ use arrow::array::{
 use arrow::buffer::{BooleanBuffer, Buffer, NullBuffer, OffsetBuffer};
 use arrow::datatypes::DataType;
 use smallvec::{SmallVec, smallvec};
-use tidewater_chunk::{concat_arrays, take_array};
+use tidewater_chunk::{concat_arrays, take_array, vectorized};
 
-use super::column::{BLOCK_BYTES, Codes, Column};
+use super::column::{BLOCK_BYTES, Codes, Column, extend_mapped};
 
 /// Rows of one segment.
 pub(crate) enum Rows {
@@ -33,14 +33,30 @@ impl Rows {
         if count * 16 > mask.len() * 15 {
             return Self::Runs(mask.set_slices().map(|(start, end)| first + start..first + end).collect());
         }
-        let mut rows = Vec::with_capacity(count);
-        for (base, mut word) in (first as u32..).step_by(64).zip(mask.bit_chunks().iter_padded()) {
-            rows.extend((0..word.count_ones()).map(|_| {
-                let row = base + word.trailing_zeros();
-                word &= word - 1;
-                row
-            }));
-        }
+        // Writing four positions at a time, some of them surplus, avoids most mispredicted branches.
+        let mut rows = vec![0; count + 4];
+        vectorized(
+            &mut rows,
+            #[inline(always)]
+            |rows| {
+                let mut filled = 0;
+                for (base, mut word) in (first as u32..).step_by(64).zip(mask.bit_chunks().iter_padded()) {
+                    let end = filled + word.count_ones() as usize;
+                    loop {
+                        for row in &mut rows[filled..filled + 4] {
+                            *row = base + word.trailing_zeros();
+                            word &= word.wrapping_sub(1);
+                        }
+                        filled += 4;
+                        if word == 0 {
+                            break;
+                        }
+                    }
+                    filled = end;
+                }
+            },
+        );
+        rows.truncate(count);
         Self::Listed(rows)
     }
 
@@ -70,7 +86,7 @@ impl Rows {
         match self {
             Self::Runs(runs) => {
                 for run in runs {
-                    out.extend(codes[run.clone()].iter().map(move |code| decode(*code)));
+                    extend_mapped(out, &codes[run.clone()], decode);
                 }
             }
             Self::Listed(rows) => out.extend(rows.iter().map(move |row| decode(codes[*row as usize]))),
@@ -92,7 +108,9 @@ pub(crate) fn gather(parts: &[Part<'_>]) -> ArrayRef {
         }
         _ if texts_of(parts[0].0).is_some() => {
             let (offsets, bytes) = single_bytes(parts, count).unwrap_or_else(|| texts(parts, count));
-            let offsets = OffsetBuffer::new(offsets.into());
+            assert!(i32::try_from(bytes.len()).is_ok(), "a scan limits the size of its chunks");
+            // SAFETY: the offsets are the running sum of the lengths from 0, which has not overflowed.
+            let offsets = unsafe { OffsetBuffer::new_unchecked(offsets.into()) };
             Arc::new(BinaryArray::new(offsets, Buffer::from_vec(bytes), nulls(parts, count)))
         }
         _ => {
@@ -145,7 +163,13 @@ fn single_bytes(parts: &[Part<'_>], count: usize) -> Option<(Vec<i32>, Vec<u8>)>
     for (column, rows) in parts {
         let Column::Dictionary(dictionary) = column else { return None };
         let values = texts_of(column).filter(|own| own.offsets().lengths().all(|len| len == 1))?.value_data();
-        rows.append(&dictionary.codes, &mut bytes, |code| values[usize::from(code)]);
+        // With few values, a shift replaces the lookup and the loop is vectorised.
+        match values.first_chunk().filter(|_| dictionary.values.len() <= 4).copied().map(u32::from_le_bytes) {
+            Some(table) => {
+                rows.append(&dictionary.codes, &mut bytes, move |code| (table >> (u32::from(code) * 8)) as u8)
+            }
+            None => rows.append(&dictionary.codes, &mut bytes, |code| values[usize::from(code)]),
+        }
     }
     Some(((0..count as i32 + 1).collect(), bytes))
 }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use tidewater_chunk::arrow_type;
 use tidewater_codec::TimeStamp;
 use tidewater_executor::{
-    BoxedOperator, ExecContext, KeyFilter, KillFlag, MemoryTracker, RuntimeStats, build_step, instrument,
+    BoxedOperator, ExecContext, KeyFilter, KillFlag, MemoryTracker, RuntimeFilter, RuntimeStats, build_step,
+    instrument,
 };
 use tidewater_expr::{AggregateCall, EvalContext, Expr, pushdown};
 use tidewater_plan::{CopOp, SampleSpec, SortItem};
@@ -182,7 +183,7 @@ fn demand(
             && schema.get(column.index).is_some_and(|own| arrow_type(own).is_integer())
             && let Some(keys) = KeyFilter::decode(filter.val.clone())
         {
-            demand.filter.add_keys(column.index, keys);
+            demand.filter.add_keys(column.index, RuntimeFilter::new(keys));
         }
     }
     let Some(first @ CopOp::Selection(_)) = steps.first_mut() else { return Ok(demand) };

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use tidewater_chunk::{Chunk, ColumnBuilder, RowDecodeError};
+use tidewater_chunk::{Chunk, ColumnBuilder, RowDecodeError, arrow_type};
 use tidewater_codec::DecodeError;
-use tidewater_executor::{ChunkSizer, ExecContext, ExecError, Operator};
+use tidewater_executor::{ChunkSizer, ExecContext, ExecError, Operator, RuntimeFilter};
 use tidewater_types::FieldType;
 
 use super::batch::{Batch, materialize};
@@ -165,6 +165,13 @@ fn decode(
 impl Operator for Scan {
     fn schema(&self) -> &[FieldType] {
         &self.schema
+    }
+
+    fn push_filter(&mut self, column: usize, filter: &RuntimeFilter) {
+        // The bound of a top-N saves decoding, but only of cached rows.
+        if self.segments.is_some() && arrow_type(&self.schema[column]).is_integer() {
+            self.demand.filter.add_keys(column, filter.clone());
+        }
     }
 
     async fn open(&mut self) -> Result<(), ExecError> {

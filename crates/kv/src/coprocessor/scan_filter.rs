@@ -12,7 +12,7 @@ use arrow::array::{Array, BooleanBufferBuilder};
 use arrow::buffer::BooleanBuffer;
 use arrow::datatypes::DataType;
 use tidewater_chunk::{Chunk, arrow_type};
-use tidewater_executor::KeyFilter;
+use tidewater_executor::RuntimeFilter;
 use tidewater_expr::{ColumnRef, EvalContext, Expr, ExprError, filter_mask};
 use tidewater_types::EvalType;
 
@@ -21,7 +21,7 @@ use crate::column_cache::{Column, Rows, gather, integers};
 /// A runtime filter that passes nearly all rows of a batch is skipped for this many batches.
 const PAUSE_BATCHES: u32 = 15;
 /// Fewer rows say too little about a runtime filter.
-const JUDGED_ROWS_MIN: usize = 128;
+const JUDGED_ROWS_MIN: usize = 256;
 
 #[derive(Default)]
 pub(super) struct ScanFilter {
@@ -45,7 +45,7 @@ enum Kind {
         conditions: Vec<Expr>,
         range: Option<RangeInclusive<i128>>,
     },
-    Keys(KeyFilter),
+    Keys(RuntimeFilter),
 }
 
 impl ScanFilter {
@@ -53,7 +53,7 @@ impl ScanFilter {
         self.tests.is_empty()
     }
 
-    pub(super) fn add_keys(&mut self, column: usize, keys: KeyFilter) {
+    pub(super) fn add_keys(&mut self, column: usize, keys: RuntimeFilter) {
         self.add(Kind::Keys(keys), vec![column]);
     }
 
@@ -117,7 +117,10 @@ impl ScanFilter {
             }
             (kept, count) = (Some(mask), passed);
         }
-        Ok(Some(kept.map_or(Rows::run(run.clone()), |kept| Rows::of_mask(&kept, run.start))))
+        Ok(Some(
+            kept.filter(|_| count < run.len())
+                .map_or(Rows::run(run.clone()), |kept| Rows::of_mask(&kept, run.start)),
+        ))
     }
 }
 
@@ -127,9 +130,9 @@ impl Test {
         let Some(column @ Column::Packed(packed)) = self.only_input(columns) else { return false };
         let (min, max) = packed.bounds();
         match &self.kind {
-            Kind::Keys(keys) => {
+            Kind::Keys(keys) => keys.current().is_some_and(|keys| {
                 !(keys.overlaps(min, max) || (keys.keeps_nulls() && column.nulls().is_some()))
-            }
+            }),
             Kind::Conditions { range, .. } => {
                 range.as_ref().is_some_and(|own| max < *own.start() || *own.end() < min)
             }
@@ -213,7 +216,10 @@ impl Test {
     fn evaluate(&self, inputs: &Chunk, eval: &EvalContext) -> Result<BooleanBuffer, ExprError> {
         Ok(match &self.kind {
             Kind::Conditions { conditions, .. } => filter_mask(conditions, eval, inputs)?.into_parts().0,
-            Kind::Keys(keys) => keys.mask(inputs.column(0).as_ref()),
+            Kind::Keys(keys) => match keys.current() {
+                Some(keys) => keys.mask(inputs.column(0).as_ref()),
+                None => BooleanBuffer::new_set(inputs.num_rows()),
+            },
         })
     }
 }

@@ -38,7 +38,15 @@ impl Optimizer<'_> {
             }
         }
         let loose = self.loose_scan(plan, agg)?.filter(|loose| loose.cost < hashed.cost);
-        let hashed = self.enforce(loose.unwrap_or(hashed), required)?;
+        let hashed = loose.unwrap_or(hashed);
+        let in_runs = if hint == Some(false) { None } else { self.group_runs(plan, agg)? };
+        let hashed = match in_runs {
+            Some(task) if hint.is_some() && required.rows_wanted.is_none() => {
+                return self.enforce(task, required);
+            }
+            Some(task) if task.cost < hashed.cost => self.enforce(task, required)?,
+            _ => self.enforce(hashed, required)?,
+        };
         // A stream uses one core and no store, so it competes only where a limit ends it early.
         let is_favored = self.factor(Priced::StreamAgg) < self.factor(Priced::HashAgg);
         if hint.unwrap_or(required.rows_wanted.is_some() || is_favored)
@@ -83,6 +91,30 @@ impl Optimizer<'_> {
         self.group(task, agg, groups, plan.schema()).map(Some)
     }
 
+    /// Many groups of a column scan in their order: neither the stores nor the SQL node need a hash table.
+    fn group_runs(&mut self, plan: &Logical, agg: &LogicalAggregation) -> Result<Option<Task>, PlanError> {
+        let groups = self.estimator.rows(plan);
+        let applies = groups > cost::ROW_PRICED_MAX
+            && matches!(&agg.child, Logical::DataSource(source) if self.scans_columns(source));
+        let Some(below) = applies.then(|| input_order(agg, &Required::none())).flatten() else {
+            return Ok(None);
+        };
+        let task = self.best(&agg.child, &below)?;
+        let is_ordered =
+            matches!(&task.node, Node::Reader(reader) if reader.is_columnar && reader.keep_order);
+        if !is_ordered || !self.can_split(&task, agg) {
+            return Ok(None);
+        }
+        self.split(task, agg, groups, plan.schema(), Priced::StreamAgg).map(Some)
+    }
+
+    fn can_split(&self, task: &Task, agg: &LogicalAggregation) -> bool {
+        self.vars.cop_push_down
+            && matches!(&task.node, Node::Reader(reader) if reader.takes_filters())
+            && agg.group_by.iter().all(|(expr, _)| self.can_push(expr))
+            && agg.aggregates.iter().all(|(call, _)| self.can_push_aggregate(call))
+    }
+
     /// Groups the rows of a task.
     pub(super) fn group(
         &mut self,
@@ -91,12 +123,8 @@ impl Optimizer<'_> {
         groups: f64,
         schema: Vec<ColumnRef>,
     ) -> Result<Task, PlanError> {
-        let pushes = self.vars.cop_push_down
-            && matches!(&task.node, Node::Reader(reader) if reader.takes_filters())
-            && agg.group_by.iter().all(|(expr, _)| self.can_push(expr))
-            && agg.aggregates.iter().all(|(call, _)| self.can_push_aggregate(call));
-        if pushes {
-            return self.split(task, agg, groups, schema);
+        if self.can_split(&task, agg) {
+            return self.split(task, agg, groups, schema, Priced::HashAgg);
         }
         let rows = task.rows();
         let total = task.cost_at_root()
@@ -112,8 +140,9 @@ impl Optimizer<'_> {
         agg: &LogicalAggregation,
         groups: f64,
         schema: Vec<ColumnRef>,
+        method: Priced,
     ) -> Result<Task, PlanError> {
-        let rows = task.rows();
+        let (rows, streamed) = (task.rows(), matches!(method, Priced::StreamAgg));
         task.note_cost();
         let mut partial_schema = Vec::new();
         let (mut partials, mut finals) = (Vec::new(), Vec::new());
@@ -138,13 +167,20 @@ impl Optimizer<'_> {
             partial_schema.push(column.clone());
         }
         let group_by = bind_all(agg.group_by.iter().map(|(expr, _)| expr.clone()).collect(), &reader.schema);
-        reader.push_aggregation(partials, group_by, groups, partial_schema);
+        reader.push_aggregation(
+            CopOp::Aggregation { aggregates: partials, group_by, streamed },
+            groups,
+            partial_schema,
+        );
         reader.width = 16.0 * (schema.len().max(1)) as f64;
-        task.cost +=
-            cost::hash_aggregate(rows, groups, agg.aggregates.len()) * 0.5 * self.factor(Priced::HashAgg);
-        let total = task.cost_at_root() + cost::hash_aggregate(groups, groups, agg.aggregates.len());
+        let hashed = if streamed { 0.0 } else { groups };
+        task.cost += cost::hash_aggregate(rows, hashed, agg.aggregates.len()) * 0.5 * self.factor(method);
+        let total = task.cost_at_root() + cost::hash_aggregate(groups, hashed, agg.aggregates.len());
         let child = Arc::new(task.close());
         let node = Aggregation { base: base(groups, schema), child, aggregates: finals, group_by: keys };
+        if streamed {
+            return Ok(Task::root(PhysicalPlan::StreamAgg(node), total));
+        }
         Ok(grouping_task(node, &Spread::Gathered, total))
     }
 }

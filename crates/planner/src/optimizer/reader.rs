@@ -169,14 +169,8 @@ impl OpenReader {
         self.push(CopOp::Limit(limit), rows, self.schema.clone());
     }
 
-    pub(crate) fn push_aggregation(
-        &mut self,
-        aggregates: Vec<tidewater_expr::AggregateCall>,
-        group_by: Vec<Expr>,
-        rows: f64,
-        schema: Vec<ColumnRef>,
-    ) {
-        self.push(CopOp::Aggregation { aggregates, group_by, streamed: false }, rows, schema);
+    pub(crate) fn push_aggregation(&mut self, aggregation: CopOp, rows: f64, schema: Vec<ColumnRef>) {
+        self.push(aggregation, rows, schema);
         self.is_aggregated = true;
     }
 

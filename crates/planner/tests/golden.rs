@@ -14,6 +14,7 @@
 //! `rule NAME` (the logical plan before and after that rule). An error prints its number and text.
 //! `UPDATE_GOLDEN=1` re-records all files; read the difference.
 
+mod column_scans;
 mod fixture;
 mod growth;
 mod recording;

@@ -1,8 +1,11 @@
 use std::sync::Arc;
 
+use arrow::array::{ArrayRef, Int64Array};
 use prost::Message;
-use tidewater_distsql::{AnswerEncoding, CopReader, CopStats, DagBuilder, ReadContext, StoreProtocol};
-use tidewater_executor::{HashAggregate, OperatorRows};
+use tidewater_distsql::{
+    AnswerEncoding, CopReader, CopStats, DagBuilder, ReadContext, ResultCache, StoreProtocol,
+};
+use tidewater_executor::{HashAggregate, KeyFilter, Operator, OperatorRows, RuntimeFilter};
 use tidewater_expr::{AggregateCall, AggregateFunction, Expr};
 use tidewater_meter::{Meter, ReadKind, TableRead};
 use tidewater_plan::{CopNode, CopOp, KeyRange, PushdownTarget, Ranges, SortItem, TableReader, TableScan};
@@ -60,6 +63,38 @@ async fn ranges_and_conditions_go_to_the_store() {
     assert_eq!(read(&ctx, &plan).await, expected);
     let plan = reader(&cluster, ranges, true, true, vec![CopOp::Selection(vec![even])]);
     assert_eq!(read(&ctx, &plan).await, expected.into_iter().rev().collect::<Vec<_>>());
+}
+
+async fn read_scores(ctx: &ReadContext, plan: &TableReader, scores: &[i64]) -> Vec<Row> {
+    let scores: ArrayRef = Arc::new(Int64Array::from(scores.to_vec()));
+    let mut reader = CopReader::table(ctx, plan, None).expect("a valid plan");
+    reader.push_filter(2, &RuntimeFilter::new(KeyFilter::of_columns(&[scores]).expect("integers")));
+    run(Box::new(reader)).await
+}
+
+#[tokio::test]
+async fn a_cached_result_belongs_to_its_runtime_filter() {
+    let cluster = TestCluster::start(60, 20).await;
+    let cache = Arc::new(ResultCache::keeping_from(std::time::Duration::ZERO));
+    let plan = reader(&cluster, Ranges::full(), true, false, vec![CopOp::Selection(vec![Expr::int(1)])]);
+    for _ in 0..10 {
+        let ctx = ReadContext { result_cache: Some(Arc::clone(&cache)), ..cluster.context().await };
+        assert_eq!(read_scores(&ctx, &plan, &[30, 35, 500]).await, rows([3, 50]));
+        assert_eq!(read_scores(&ctx, &plan, &[40]).await, rows([4]));
+        assert_eq!(read(&ctx, &plan).await, rows(0..60));
+        tokio::task::yield_now().await;
+    }
+    assert!(cache.hits() > 0);
+}
+
+#[tokio::test]
+async fn runtime_filters_go_neither_below_a_limit_nor_to_tikv() {
+    let cluster = TestCluster::start(20, 20).await;
+    let mut ctx = cluster.context().await;
+    let plan = |steps| reader(&cluster, Ranges::full(), true, false, steps);
+    assert_eq!(read_scores(&ctx, &plan(vec![CopOp::Limit(3)]), &[100]).await, rows(0..3));
+    ctx.protocol.target = PushdownTarget::Tikv;
+    assert_eq!(read_scores(&ctx, &plan(vec![]), &[100]).await, rows(0..20));
 }
 
 #[tokio::test]

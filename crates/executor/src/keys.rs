@@ -293,7 +293,7 @@ impl EncodedRows {
     /// Equality keys.
     pub(crate) fn equality(kinds: &[KeyKind], columns: &[ArrayRef], rows: usize) -> EncodedRows {
         let mut out = EncodedRows {
-            bytes: Vec::with_capacity(rows * 16 * columns.len()),
+            bytes: Vec::with_capacity(rows * 9 * columns.len() + text_bytes(columns)),
             ends: Vec::with_capacity(rows),
         };
         let columns: Vec<Column<'_>> = columns.iter().map(Column::of).collect();
@@ -328,7 +328,10 @@ impl EncodedRows {
         if let Some(words) = columns.iter().map(ordered_words).collect::<Option<Vec<_>>>() {
             return EncodedRows::of_words(&words, descending, rows);
         }
-        let mut out = EncodedRows { bytes: Vec::with_capacity(rows * 16), ends: Vec::with_capacity(rows) };
+        let mut out = EncodedRows {
+            bytes: Vec::with_capacity(rows * 9 * columns.len() + text_bytes(columns)),
+            ends: Vec::with_capacity(rows),
+        };
         let columns: Vec<Column<'_>> = columns.iter().map(Column::of).collect();
         let mut scratch = Vec::new();
         for row in 0..rows {
@@ -500,6 +503,11 @@ impl<'a> Column<'a> {
     }
 }
 
+fn text_bytes(columns: &[ArrayRef]) -> usize {
+    let texts = columns.iter().filter_map(|column| column.as_binary_opt::<i32>());
+    texts.map(|texts| (texts.value_offsets()[texts.len()] - texts.value_offsets()[0]) as usize).sum()
+}
+
 /// Returns the bits of a signed or unsigned integer column.
 pub(crate) fn integer_words(array: &dyn Array) -> Option<&[u64]> {
     match array.data_type() {
@@ -647,7 +655,9 @@ fn write_ordered_decimal(value: i256, out: &mut Vec<u8>) {
 /// Zero bytes are escaped as `00 ff` and the end is `00 00`, so that a prefix sorts before what it begins.
 fn write_ordered_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     let mut rest = bytes;
-    while let Some(zero) = rest.iter().position(|byte| *byte == 0) {
+    // Zero bytes are rare in text, and `contains` tests a word at a time.
+    let has_zero = bytes.contains(&0);
+    while has_zero && let Some(zero) = rest.iter().position(|byte| *byte == 0) {
         out.extend_from_slice(&rest[..zero]);
         out.extend_from_slice(&[0, 0xff]);
         rest = &rest[zero + 1..];

@@ -8,7 +8,10 @@ use tidewater_distsql::{
 use tidewater_executor::{HashAggregate, KeyFilter, Operator, OperatorRows, RuntimeFilter};
 use tidewater_expr::{AggregateCall, AggregateFunction, Expr};
 use tidewater_meter::{Meter, ReadKind, TableRead};
-use tidewater_plan::{CopNode, CopOp, KeyRange, PushdownTarget, Ranges, SortItem, TableReader, TableScan};
+use tidewater_plan::{
+    CopNode, CopOp, IndexReader, IndexScan, KeyRange, PushdownTarget, Ranges, SortItem, TableReader,
+    TableScan,
+};
 use tidewater_txn::{TxnClient, TxnConfig};
 use tidewater_types::Datum;
 
@@ -65,10 +68,14 @@ async fn ranges_and_conditions_go_to_the_store() {
     assert_eq!(read(&ctx, &plan).await, expected.into_iter().rev().collect::<Vec<_>>());
 }
 
+fn filter_of(keys: &[i64]) -> RuntimeFilter {
+    let keys: ArrayRef = Arc::new(Int64Array::from(keys.to_vec()));
+    RuntimeFilter::new(KeyFilter::of_columns(&[keys]).expect("integers"))
+}
+
 async fn read_scores(ctx: &ReadContext, plan: &TableReader, scores: &[i64]) -> Vec<Row> {
-    let scores: ArrayRef = Arc::new(Int64Array::from(scores.to_vec()));
     let mut reader = CopReader::table(ctx, plan, None).expect("a valid plan");
-    reader.push_filter(2, &RuntimeFilter::new(KeyFilter::of_columns(&[scores]).expect("integers")));
+    reader.push_filter(2, &filter_of(scores));
     run(Box::new(reader)).await
 }
 
@@ -95,6 +102,36 @@ async fn runtime_filters_go_neither_below_a_limit_nor_to_tikv() {
     assert_eq!(read_scores(&ctx, &plan(vec![CopOp::Limit(3)]), &[100]).await, rows(0..3));
     ctx.protocol.target = PushdownTarget::Tikv;
     assert_eq!(read_scores(&ctx, &plan(vec![]), &[100]).await, rows(0..20));
+}
+
+#[tokio::test]
+async fn a_runtime_filter_finds_its_column_below_a_projection_of_an_index() {
+    let cluster = TestCluster::start(40, 20).await;
+    let ctx = cluster.context().await;
+    // In the order of the index, and in another.
+    for (offsets, wanted) in [([2, 0], [1, 0]), ([0, 2], [0, 1])] {
+        let (schema, columns) = scan_columns(&cluster, &offsets);
+        let output = base(2, wanted.iter().map(|at| schema[*at].clone()).collect());
+        let op = CopOp::Projection(wanted.map(|at| column(&schema, at)).to_vec());
+        let scan = IndexScan {
+            base: base(1, schema),
+            index: cluster.table.indices[1].clone(),
+            columns,
+            ranges: Ranges::full(),
+            is_full: true,
+            keep_order: false,
+            desc: false,
+        };
+        let plan = IndexReader {
+            base: output.clone(),
+            table: cluster.source(),
+            scan,
+            cop: vec![CopNode { base: output, op }],
+        };
+        let mut reader = CopReader::index(&ctx, &plan, None).expect("a valid plan");
+        reader.push_filter(0, &filter_of(&[30]));
+        assert_eq!(run(Box::new(reader)).await, [[Datum::Int(30), Datum::Int(300)]]);
+    }
 }
 
 #[tokio::test]

@@ -123,8 +123,16 @@ impl Layout {
     ) -> Result<Pipeline, CoprocessorError> {
         let is_index = matches!(self.leaf, Leaf::Index(_));
         let mut outputs = Outputs::new(self.leaf, ctx.eval.time_zone.clone())?;
-        // A projection that only picks columns of an index is done by decoding only these.
-        let picked = dag.executors.get(1).filter(|_| is_index).map(picked_columns).transpose()?.flatten();
+        // A projection that only picks columns of an index is done by decoding only these. Runtime filters
+        // refer to the columns below the plan's own steps, which have IDs, so such a step must then stay separate.
+        let has_filters = dag.executors[0].selection.is_some();
+        let picked = dag
+            .executors
+            .get(1)
+            .filter(|above| is_index && (above.executor_id.is_empty() || !has_filters))
+            .map(picked_columns)
+            .transpose()?
+            .flatten();
         let skip = if picked.is_some_and(|picked| outputs.pick(picked)) { 2 } else { 1 };
         let positions = is_index.then(|| outputs.ordered_positions());
         let schema: Vec<_> = (0..outputs.count()).map(|output| outputs.field_type(output).clone()).collect();

@@ -18,6 +18,10 @@ pub struct LocalInfile {
     pub(crate) running: Option<Box<crate::statement::RunningStatement>>,
 }
 
+// Part of the released API. Callers cannot observe the state of the running statement through this type.
+impl std::panic::UnwindSafe for LocalInfile {}
+impl std::panic::RefUnwindSafe for LocalInfile {}
+
 /// What takes the pieces of a file.
 pub(crate) enum Destination {
     Rows(Box<Loader>),

@@ -121,6 +121,10 @@ impl Security {
 /// A certificate with which a status port serves HTTPS to clients that have no certificate of their own.
 pub struct HttpsCertificate(pub(crate) Arc<ServerConfig>);
 
+// Keeps `RpcServer` unwind safe, as it was released. The configuration is never modified.
+impl std::panic::UnwindSafe for HttpsCertificate {}
+impl std::panic::RefUnwindSafe for HttpsCertificate {}
+
 impl HttpsCertificate {
     /// Reads a certificate chain and its private key from PEM files.
     pub fn load(chain: &Path, key: &Path) -> Result<Self, SecurityError> {

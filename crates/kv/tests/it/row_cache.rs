@@ -84,5 +84,7 @@ async fn readers_never_go_back_in_memory() {
 async fn readers_never_go_back_on_disk() {
     let folder = tempfile::tempdir().unwrap();
     let engine = Arc::new(RocksEngine::open(folder.path()).unwrap());
-    readers_never_go_back(Store::open(NodeConfig::default(), engine, Arc::default()).await).await;
+    // On a slow disk the reads last long enough to split the region.
+    let config = NodeConfig { split_qps_threshold: 0, split_byte_threshold: 0, ..NodeConfig::default() };
+    readers_never_go_back(Store::open(config, engine, Arc::default()).await).await;
 }

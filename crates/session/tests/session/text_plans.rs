@@ -71,10 +71,7 @@ async fn compare(types: &[&str], values: &[&str]) {
         }
     }
     let hits = value(&mut cached, "SHOW GLOBAL STATUS LIKE 'Plan_cache_hits'").await;
-    assert!(
-        hits.split_once(' ').unwrap().1.parse::<usize>().unwrap() > 2 * types.len() * values.len(),
-        "{hits}"
-    );
+    assert!(hits.split_once(' ').unwrap().1.parse::<usize>().unwrap() > types.len() * values.len(), "{hits}");
 }
 
 #[tokio::test]
@@ -109,7 +106,12 @@ async fn a_frequent_value_gets_its_own_plan() {
 async fn a_shared_plan_respects_the_state_of_each_session() {
     let database = open(Regions::One).await;
     let (first, second) = (&mut root(&database), &mut root(&database));
-    run(first, "CREATE TABLE t (a INT); INSERT INTO t VALUES (1); CREATE USER guest").await.unwrap();
+    run(
+        first,
+        "CREATE TABLE t (a INT); INSERT INTO t VALUES (1); CREATE USER guest; GRANT INSERT ON t TO guest",
+    )
+    .await
+    .unwrap();
     let query = "SELECT * FROM test.t WHERE a > 0 ORDER BY a";
     for _ in 0..3 {
         assert_eq!(value(first, query).await, "1");

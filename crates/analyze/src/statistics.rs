@@ -135,6 +135,10 @@ impl Statistics {
 }
 
 impl StatsProvider for Statistics {
+    fn is_unchanged(&self, table: TableId) -> bool {
+        self.modified_rows(table.into()) == 0
+    }
+
     fn table_stats(&self, table: TableId) -> Arc<TableStats> {
         match self.tables.read().get(&table) {
             Some(stats) => Arc::clone(stats),
@@ -293,6 +297,7 @@ mod tests {
         statistics.modified.lock().stored.insert(scopes[0], 100);
         statistics.count_modified(&scopes.map(|scope| (scope, 7)).into());
         assert_eq!(scopes.map(|scope| statistics.modified_rows(scope)), [107, 0]);
+        assert_eq!(scopes.map(|scope| statistics.is_unchanged(scope.table)), [false, true]);
     }
 
     #[test]

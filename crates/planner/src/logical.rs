@@ -112,6 +112,8 @@ pub(crate) struct DataSource {
     pub stats: Arc<TableStats>,
     /// Those of the whole table.
     pub table_stats: Arc<TableStats>,
+    /// No row has changed since they were collected.
+    pub is_unchanged: bool,
     /// A locking read that finds its row by key may lock at once.
     pub lock: Option<LockWait>,
 }

@@ -80,6 +80,11 @@ pub struct TopValue {
 pub trait StatsProvider {
     /// Those of a table; [`TableStats::pseudo`] when nothing is known.
     fn table_stats(&self, table: TableId) -> Arc<TableStats>;
+
+    /// Whether it is known that no row of the table has changed since it was analyzed.
+    fn is_unchanged(&self, _table: TableId) -> bool {
+        false
+    }
 }
 
 /// Knows nothing: every table has pseudo statistics.
@@ -93,6 +98,10 @@ impl StatsProvider for PseudoStats {
 }
 
 impl StatsProvider for BTreeMap<TableId, Arc<TableStats>> {
+    fn is_unchanged(&self, table: TableId) -> bool {
+        self.get(&table).is_some_and(|stats| stats.modify_count == 0.0)
+    }
+
     fn table_stats(&self, table: TableId) -> Arc<TableStats> {
         self.get(&table).cloned().unwrap_or_else(|| Arc::new(TableStats::pseudo()))
     }

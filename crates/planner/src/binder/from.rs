@@ -263,6 +263,7 @@ impl Binder<'_> {
             }
         }
         let stored = columns.len();
+        let is_unchanged = self.cx.stats.is_unchanged(info.id);
         let table_stats = if info.is_virtual() {
             Arc::new(tidewater_stats::TableStats::pseudo())
         } else {
@@ -277,6 +278,7 @@ impl Binder<'_> {
             dirty: !info.is_virtual() && (self.cx.dirty_tables)(info.id),
             stats: Arc::clone(&table_stats),
             table_stats,
+            is_unchanged,
             is_sample: false,
             lock: None,
             table,

@@ -1,6 +1,6 @@
 //! Which scans are expected to read the column cache, and what runtime filters save on them.
 //!
-//! A write drops the cached columns of its region, so only tables that have hardly changed since ANALYZE qualify.
+//! A write drops the cached columns of its region, so only tables that have not changed since ANALYZE qualify.
 
 use tidewater_expr::Expr;
 use tidewater_plan::JoinKind;
@@ -10,8 +10,6 @@ use super::{Optimizer, Required, cost, table_of};
 use crate::logical::{DataSource, Logical};
 use crate::{PlanError, PushdownTarget};
 
-/// A table counts as unchanged up to this share of modified rows.
-const MODIFIED_SHARE_MAX: f64 = 0.001;
 /// The cached bytes of a row's key, and of each of its values.
 const KEY_BYTES: f64 = 16.0;
 const VALUE_BYTES: f64 = 8.0;
@@ -25,7 +23,9 @@ impl Optimizer<'_> {
             && source.lock.is_none()
             && self.vars.pushdown == PushdownTarget::Tidewater
             && self.vars.cop_push_down
-            && table.modify_count <= table.row_count * MODIFIED_SHARE_MAX
+            && source.is_unchanged
+            // A cached plan would outlast the next write.
+            && !self.vars.keep_parameters
             && rows * (KEY_BYTES + VALUE_BYTES * source.columns.len() as f64)
                 <= self.vars.cost_factors.column_cache_bytes()
     }

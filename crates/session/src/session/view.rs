@@ -85,7 +85,8 @@ impl PlanView for Session {
         let (factors, cache_bytes) =
             (self.env.vars.hot.planner.cost_factors, self.env.db.column_cache_bytes.get());
         PlannerVars {
-            cost_factors: cache_bytes.map_or(factors, |bytes| factors.with_column_cache(*bytes)),
+            // A SQL node of a cluster knows neither the caches of the stores nor the writes of other nodes.
+            cost_factors: factors.with_column_cache(cache_bytes.copied().unwrap_or(0)),
             ignore_locks: !self.transaction.locks_reads(&self.env) && self.env.statement.stale_read.is_some(),
             share_reads: self.transaction.shares_reads(&self.env),
             reads_past: self.env.statement.stale_read.as_ref().is_some_and(StaleRead::is_as_of),

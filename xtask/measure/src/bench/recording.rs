@@ -15,6 +15,8 @@ use super::{Options, Server};
 use crate::sql_client::{Client, runtime};
 
 const INTERVAL: Duration = Duration::from_millis(60);
+/// A switch empties the buffers of the recorders, which otherwise happens once a second. This lets them fill again.
+const SETTLING: Duration = Duration::from_millis(40);
 /// The start and the end of a run are not measured.
 const MARGIN: Duration = Duration::from_millis(500);
 
@@ -57,6 +59,7 @@ async fn alternate(port: u16, duration: Duration) -> anyhow::Result<Vec<(f64, f6
 async fn rate(client: &mut Client, recording: &str) -> anyhow::Result<f64> {
     let switch = format!("SET GLOBAL tidewater_recording = {recording}");
     client.run(&switch).await.map_err(|code| anyhow!("{switch} failed with error {code}"))?;
+    sleep(SETTLING).await;
     let (before, started) = (questions(client).await?, Instant::now());
     sleep(INTERVAL).await;
     Ok((questions(client).await? - before) / started.elapsed().as_secs_f64())

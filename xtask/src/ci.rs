@@ -13,7 +13,7 @@ use crate::{command, dashboard, monitoring, rocksdb, system, tidy};
 /// What to run.
 #[derive(Args)]
 pub struct Options {
-    /// Run the long seed ranges, every SQL file in every configuration, and TPC-H at scale 0.1; render the documentation.
+    /// Run the long seed ranges, every SQL file in every configuration, and TPC-H at scale 0.1; render the docs.
     #[arg(long)]
     full: bool,
     /// Skip rustdoc's lints and the documentation build.

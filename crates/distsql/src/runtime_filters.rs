@@ -1,6 +1,6 @@
 //! Sends the runtime filters of joins and top-Ns along with a fragment.
 //!
-//! They travel in the `selection` field of the scan executor, which older stores ignore: one expression per filter, with
+//! They travel in the `selection` field of the scan executor, which old stores ignore: one expression per filter, with
 //! the encoded filter as its value and the scan's output column as its child. As part of the request they are also part
 //! of the result cache's key.
 

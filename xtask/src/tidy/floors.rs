@@ -22,6 +22,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("tidewater-chunk", 2),
     ("tidewater-expr", 3),
     ("tidewater-catalog", 4),
+    ("tidewater-columnar", 4),
     ("tidewater-stats", 4),
     ("tidewater-plan", 5),
     ("tidewater-executor", 6),

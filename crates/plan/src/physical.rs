@@ -9,8 +9,10 @@
 
 mod distribution;
 mod dml;
+mod exchange;
 mod operators;
 mod readers;
+mod scan_method;
 
 use std::sync::Arc;
 
@@ -19,8 +21,10 @@ use tidewater_types::FieldType;
 
 pub use distribution::*;
 pub use dml::*;
+pub use exchange::*;
 pub use operators::*;
 pub use readers::*;
+pub use scan_method::*;
 
 /// The columns a node gives, in order.
 pub type Schema = Arc<[ColumnRef]>;
@@ -223,7 +227,11 @@ impl PhysicalPlan {
             Self::MergeJoin(_) => "MergeJoin",
             Self::IndexJoin(_) => "IndexJoin",
             Self::Apply(_) => "Apply",
-            Self::UnionAll(_) => "Union",
+            Self::UnionAll(_) => match self.as_exchange().map(|exchange| exchange.kind) {
+                Some(ExchangeType::PassThrough) => "TableReader",
+                Some(_) => "ExchangeReceiver",
+                None => "Union",
+            },
             Self::Expand(_) => "Expand",
             Self::RecursiveUnion(_) => "CTE",
             Self::WorkingTable(_) => "CTETable",

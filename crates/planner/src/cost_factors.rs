@@ -1,5 +1,7 @@
 //! What users may say of costs: a factor for each kind of operator.
 
+use crate::EngineSettings;
+
 /// The kinds of operators, by the word that stands for each in `tidb_opt_.._cost_factor`.
 pub const COST_FACTORS: [&str; 16] = [
     "table_full_scan",
@@ -44,8 +46,9 @@ pub(crate) enum Priced {
 /// By how much the work of each kind of operator is multiplied; that of its inputs is not. All are 1 by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct CostFactors {
-    factors: [u32; COST_FACTORS.len()],
+    factors: [u32; COST_FACTORS.len() + 1],
     column_cache_bytes: u64,
+    pub(crate) engines: EngineSettings,
 }
 
 /// Assumed of stores whose configuration is not known.
@@ -53,14 +56,20 @@ const COLUMN_CACHE_BYTES: u64 = 1 << 30;
 
 impl Default for CostFactors {
     fn default() -> Self {
-        Self { factors: [1f32.to_bits(); COST_FACTORS.len()], column_cache_bytes: COLUMN_CACHE_BYTES }
+        Self {
+            factors: [1f32.to_bits(); COST_FACTORS.len() + 1],
+            column_cache_bytes: COLUMN_CACHE_BYTES,
+            engines: EngineSettings::default(),
+        }
     }
 }
 
 impl CostFactors {
-    /// Sets the factor of one of [`COST_FACTORS`]. Any other name does nothing.
+    /// Sets the factor of one of [`COST_FACTORS`], or of `table_tiflash_scan`. Any other name does nothing.
     pub fn set(&mut self, name: &str, factor: f64) {
-        if let Some(position) = COST_FACTORS.iter().position(|own| *own == name) {
+        if let Some(position) =
+            COST_FACTORS.iter().chain(&["table_tiflash_scan"]).position(|own| *own == name)
+        {
             self.factors[position] = (factor.clamp(0.0, 1e30) as f32).to_bits();
         }
     }

@@ -20,12 +20,8 @@ pub struct EngineSettings {
     pub broadcast_rows_max: u64,
     /// See `broadcast_rows_max`.
     pub broadcast_bytes_max: u64,
-    /// The number of stores that run MPP tasks.
-    pub mpp_stores: u32,
     /// Whether the stores are other processes, so that their results cross a network.
     pub has_remote_stores: bool,
-    /// Changes when the availability of a replica does, which invalidates cached plans.
-    pub replica_generation: u64,
 }
 
 impl Default for EngineSettings {
@@ -38,9 +34,7 @@ impl Default for EngineSettings {
             columns_in_writes: true,
             broadcast_rows_max: 10_240,
             broadcast_bytes_max: 100 << 20,
-            mpp_stores: 1,
             has_remote_stores: false,
-            replica_generation: 0,
         }
     }
 }

@@ -30,7 +30,6 @@ mod histogram;
 mod join;
 mod partitions;
 mod range;
-mod replica;
 mod sample;
 mod sketch;
 mod table_stats;
@@ -44,7 +43,6 @@ pub use histogram::{Bucket, Histogram};
 pub use join::{JoinedColumn, equal_share};
 pub use partitions::KeptSample;
 pub use range::{KeyRange, encode_values};
-pub use replica::{ColumnarReplica, VectorIndexDescription};
 pub use sample::{Sample, SampleSpec};
 pub use sketch::DistinctSketch;
 pub use table_stats::{

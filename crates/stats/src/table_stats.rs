@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use tidewater_codec::{ColumnId, IndexId, PhysicalTableId, TableId};
 
-use crate::{ColumnarReplica, ExtendedStats, Histogram};
+use crate::{ExtendedStats, Histogram};
 
 /// Rows a table is taken to have when nothing is known.
 pub const PSEUDO_ROW_COUNT: f64 = 10_000.0;
@@ -84,11 +84,6 @@ pub trait StatsProvider {
     /// Whether it is known that no row of the table has changed since it was analyzed.
     fn is_unchanged(&self, _table: TableId) -> bool {
         false
-    }
-
-    /// Returns the table's columnar replica, or `None` if none has been requested.
-    fn columnar_replica(&self, _table: TableId) -> Option<Arc<ColumnarReplica>> {
-        None
     }
 }
 

@@ -139,6 +139,10 @@ impl StatsProvider for Statistics {
         self.modified_rows(table.into()) == 0
     }
 
+    fn written_rows(&self, table: TableId) -> u64 {
+        self.modified_rows(table.into())
+    }
+
     fn table_stats(&self, table: TableId) -> Arc<TableStats> {
         match self.tables.read().get(&table) {
             Some(stats) => Arc::clone(stats),

@@ -85,6 +85,11 @@ pub trait StatsProvider {
     fn is_unchanged(&self, _table: TableId) -> bool {
         false
     }
+
+    /// Returns the number of rows written since the table was analyzed or created, as far as it is known.
+    fn written_rows(&self, _table: TableId) -> u64 {
+        0
+    }
 }
 
 /// Knows nothing: every table has pseudo statistics.

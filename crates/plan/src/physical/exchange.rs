@@ -13,11 +13,11 @@ use super::{Distribution, PhysicalPlan, PlanBase, UnionAll};
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum ExchangeType<'p> {
-    /// To the SQL node. Everything below runs on the stores.
+    /// To one consumer: the SQL node for the topmost exchange, otherwise a fragment that runs as a single task.
     PassThrough,
     /// Every row to every task.
     Broadcast,
-    /// Rows with equal keys to the same task. Without keys, all rows go to one task.
+    /// Rows with equal keys to the same task.
     Hash(&'p [Expr]),
 }
 

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use rpds::{RedBlackTreeMapSync as SharedMap, RedBlackTreeSetSync as SharedSet};
 use tidewater_codec::{DbId, TableId};
 
-use crate::{CiName, DbInfo, ForeignKeyInfo, PlacementPolicy, ProgramInfo, ProgramKind, TableInfo};
+use crate::{
+    CiName, ColumnarReplica, DbInfo, ForeignKeyInfo, PlacementPolicy, ProgramInfo, ProgramKind, TableInfo,
+};
 
 /// Everything that exists at one schema version. Cloning costs a few reference counts.
 ///
@@ -30,6 +32,7 @@ pub struct InfoSchema {
     replaced: SharedMap<CiName, Arc<Database>>,
     /// For a session's temporary table, the stored table of the same name.
     shadowed: SharedMap<TableId, TableId>,
+    columnar: SharedMap<TableId, Arc<ColumnarReplica>>,
 }
 
 /// One database of a snapshot: its description and its tables by name.
@@ -89,6 +92,21 @@ impl InfoSchema {
     /// The tables and views of a database by name; none if there is no such database.
     pub fn tables(&self, database: &str) -> impl Iterator<Item = &Arc<TableInfo>> {
         self.entry(database).into_iter().flat_map(|database| database.tables.values())
+    }
+
+    /// The columnar replica of a table.
+    pub fn columnar_replica(&self, table: TableId) -> Option<&Arc<ColumnarReplica>> {
+        self.columnar.get(&table)
+    }
+
+    /// All columnar replicas in the order of their tables' ids, each after its database's name and its table.
+    pub fn columnar_replicas(
+        &self,
+    ) -> impl Iterator<Item = (&CiName, &Arc<TableInfo>, &Arc<ColumnarReplica>)> {
+        self.columnar.iter().filter_map(|(id, replica)| {
+            let (database, table) = self.located_table(*id)?;
+            Some((database, table, replica))
+        })
     }
 
     /// The placement policy of this name, in any case.
@@ -287,6 +305,15 @@ impl InfoSchemaBuilder {
         self
     }
 
+    /// Adds or replaces the columnar replica of a table; `None` removes it.
+    pub fn set_columnar_replica(&mut self, table: TableId, replica: Option<ColumnarReplica>) -> &mut Self {
+        match replica {
+            Some(replica) => self.schema.columnar.insert_mut(table, Arc::new(replica)),
+            None => _ = self.schema.columnar.remove_mut(&table),
+        }
+        self
+    }
+
     /// Removes a table if it exists.
     pub fn drop_table(&mut self, id: TableId) -> &mut Self {
         let Some((database, table)) = self.remove_id(id) else {
@@ -354,6 +381,18 @@ mod tests {
         assert!(old.table("shop", "orders").is_some() && new.table("shop", "orders").is_none());
         assert_eq!(new.located_table(TableId(10)).unwrap().0.as_str(), "app");
         assert!(Arc::ptr_eq(old.table("shop", "items").unwrap(), new.table("shop", "items").unwrap()));
+    }
+
+    #[test]
+    fn a_columnar_replica_follows_its_table() {
+        let mut builder = InfoSchemaBuilder::from_schema(&sample());
+        builder.set_columnar_replica(TableId(10), Some(ColumnarReplica::new(2)));
+        builder.put_table(DbId(2), TableInfo::new(TableId(10), "moved"));
+        let schema = builder.clone().build(8);
+        let (database, table, replica) = schema.columnar_replicas().next().unwrap();
+        assert_eq!((database.as_str(), table.name.as_str(), replica.count), ("app", "moved", 2));
+        builder.drop_database(DbId(2));
+        assert_eq!(builder.build(9).columnar_replicas().count(), 0);
     }
 
     #[test]

@@ -1,8 +1,8 @@
-//! Everything a client can send: a [`Statement`] or a diagnostic command.
+//! Everything a client can send: a [`Statement`] or a diagnostic or administrative command.
 
 use std::ops::Range;
 
-use super::Statement;
+use super::{Ident, ObjectName, Statement};
 
 /// A top-level statement. Only [`Self::Statement`] can occur inside a stored program.
 #[derive(Clone, Debug, PartialEq)]
@@ -28,6 +28,30 @@ pub enum Command {
     ShowProfile(ShowProfile),
     /// `SHOW REPLICAS` or `SHOW SLAVE HOSTS`.
     ShowReplicas,
+    /// A statement on columnar replicas.
+    Columnar(ColumnarCommand),
+}
+
+/// A statement on columnar replicas. `COLUMNAR` is a synonym of `TIFLASH`.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub enum ColumnarCommand {
+    /// `ALTER TABLE name SET TIFLASH REPLICA ...`.
+    SetTable(ObjectName, ReplicaSetting),
+    /// `ALTER DATABASE [name] SET TIFLASH REPLICA ...`.
+    SetDatabase(Option<Ident>, ReplicaSetting),
+    /// `ALTER TABLE name COMPACT [PARTITION name, ...] [TIFLASH REPLICA]`.
+    Compact(ObjectName, Vec<Ident>),
+}
+
+/// `REPLICA count [LOCATION LABELS 'label', ...]`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReplicaSetting {
+    /// The number of copies; 0 removes the replica.
+    pub count: u64,
+    /// The store labels across whose values the copies are spread.
+    pub location_labels: Vec<String>,
 }
 
 /// A request for advice.

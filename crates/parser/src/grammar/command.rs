@@ -1,6 +1,6 @@
-//! TRACE, RECOMMEND, ADMIN SHOW SLOW, SHOW PROFILE and SHOW REPLICAS.
+//! TRACE, RECOMMEND, ADMIN SHOW SLOW, SHOW PROFILE, SHOW REPLICAS and the statements on columnar replicas.
 
-use crate::ast::{Command, Recommend, ShowProfile, ShowSlow, Statement};
+use crate::ast::{ColumnarCommand, Command, Recommend, ReplicaSetting, ShowProfile, ShowSlow, Statement};
 use crate::cursor::{Cursor, Result};
 use crate::lexer::Kind;
 
@@ -15,6 +15,8 @@ const PROFILE_TYPES: &[&[&str]] = &[
     &["SOURCE"],
     &["SWAPS"],
 ];
+
+const ENGINE_NAMES: &[&str] = &["TIFLASH", "COLUMNAR"];
 
 impl Cursor<'_> {
     /// Parses a command up to, but not including, its semicolon.
@@ -38,10 +40,55 @@ impl Cursor<'_> {
             && (self.eat_words(&["SHOW", "REPLICAS"]) || self.eat_words(&["SHOW", "SLAVE", "HOSTS"]))
         {
             Command::ShowReplicas
+        } else if is("ALTER")
+            && let Some(command) = self.columnar()?
+        {
+            Command::Columnar(command)
         } else {
             return self.whole_statement().map(Command::Statement);
         };
         if self.at_end() { Ok(command) } else { self.fail() }
+    }
+
+    /// Consumes nothing if this is another form of ALTER, or one with further actions.
+    fn columnar(&mut self) -> Result<Option<ColumnarCommand>> {
+        let mut ahead = self.at(self.position + 1);
+        let command = match ahead.eat_one_of(&["TABLE", "DATABASE", "SCHEMA"]) {
+            Some("TABLE") => {
+                let Ok(table) = ahead.valid_table_name() else { return Ok(None) };
+                if ahead.eat_word("COMPACT") {
+                    let partitions = if ahead.eat_word("PARTITION") { ahead.idents()? } else { Vec::new() };
+                    if ahead.eat_one_of(ENGINE_NAMES).is_some() {
+                        ahead.expect_word("REPLICA")?;
+                    }
+                    Some(ColumnarCommand::Compact(table, partitions))
+                } else {
+                    let setting = ahead.replica_setting()?.filter(|_| ahead.at_end());
+                    setting.map(|setting| ColumnarCommand::SetTable(table, setting))
+                }
+            }
+            Some(_) => {
+                let name = if ahead.is_word("SET") { None } else { ahead.ident().ok() };
+                ahead.replica_setting()?.map(|setting| ColumnarCommand::SetDatabase(name, setting))
+            }
+            None => None,
+        };
+        if command.is_some() {
+            self.position = ahead.position;
+        }
+        Ok(command)
+    }
+
+    fn replica_setting(&mut self) -> Result<Option<ReplicaSetting>> {
+        if !self.eat_word("SET") || self.eat_one_of(ENGINE_NAMES).is_none() {
+            return Ok(None);
+        }
+        self.expect_word("REPLICA")?;
+        let mut setting = ReplicaSetting { count: self.unsigned()?, location_labels: Vec::new() };
+        if self.eat_words(&["LOCATION", "LABELS"]) {
+            setting.location_labels = self.comma_separated(Self::string)?;
+        }
+        Ok(Some(setting))
     }
 
     fn trace(&mut self) -> Result<Command> {

@@ -1,7 +1,7 @@
 //! Diagnostic commands, fingerprints and statement text for logs.
 
 use proptest::prelude::*;
-use tidewater_parser::ast::{Command, Recommend, ShowSlow};
+use tidewater_parser::ast::{ColumnarCommand, Command, Recommend, ShowSlow};
 use tidewater_parser::{
     ParserOptions, fingerprint, inline_parameters, mask_passwords, normalize, parse_command,
 };
@@ -13,6 +13,26 @@ fn command(sql: &str) -> Result<Command, u16> {
     parse_command(sql, &ParserOptions::default())
         .map(|parsed| parsed.command)
         .map_err(|error| error.mysql_code())
+}
+
+#[test]
+fn columnar_commands_parse() {
+    let columnar = |sql| match command(sql) {
+        Ok(Command::Columnar(command)) => command,
+        other => panic!("{sql}: {other:?}"),
+    };
+    let set = columnar("alter table d.t set columnar replica 2 location labels 'zone', 'rack'");
+    let ColumnarCommand::SetTable(_, setting) = set else { panic!() };
+    assert_eq!((setting.count, setting.location_labels.join(",").as_str()), (2, "zone,rack"));
+    assert!(matches!(columnar("alter schema set tiflash replica 0"), ColumnarCommand::SetDatabase(None, _)));
+    let compact = columnar("alter table t compact partition a, b tiflash replica");
+    assert!(matches!(compact, ColumnarCommand::Compact(_, partitions) if partitions.len() == 2));
+    for sql in ["alter table compact add a int", "alter database character set utf8mb4"] {
+        assert!(matches!(command(sql), Ok(Command::Statement(_))), "{sql}");
+    }
+    for sql in ["alter table t set tiflash replica -1", "alter table t compact tikv replica"] {
+        assert_eq!(command(sql), Err(1064), "{sql}");
+    }
 }
 
 #[test]

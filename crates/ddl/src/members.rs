@@ -556,8 +556,8 @@ impl Ddl {
         }
     }
 
-    /// What an ended job did can be seen everywhere from here on.
-    pub(crate) async fn wait_until_visible(&self, job: &Job) -> Result<(), DdlError> {
+    /// Waits until every node has loaded a schema version.
+    pub(crate) async fn wait_until_visible(&self, version: i64) -> Result<(), DdlError> {
         while let Err(error) = self.catch_up().await {
             if *self.stopped.borrow() {
                 return Err(DdlError::Stopped);
@@ -568,7 +568,7 @@ impl Ddl {
         if self.members.is_none() {
             return Ok(());
         }
-        self.wait_for_all(job.schema_version, || true).await
+        self.wait_for_all(version, || true).await
     }
 
     /// Asks for the end of a job that another node carries out.

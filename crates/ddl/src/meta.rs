@@ -1,5 +1,6 @@
 //! The schema in storage: TiDB's meta keys, seen through a transaction.
 
+mod columnar;
 mod counter_owner;
 mod pending;
 mod policies;
@@ -74,6 +75,16 @@ pub struct SchemaDiff {
     pub policies: Vec<CiName>,
 }
 
+/// A [`SchemaDiff`] as it is stored.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct StoredDiff {
+    #[serde(flatten)]
+    pub(crate) diff: SchemaDiff,
+    /// The tables whose columnar replica was added, changed or removed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) replicas: Vec<TableId>,
+}
+
 /// Counters of changes beside the schema that every SQL node keeps a copy of.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notices {
@@ -127,12 +138,13 @@ pub struct Meta<'t> {
     txn: &'t mut Transaction,
     /// The [`Topic`]s to broadcast after the commit.
     pub(crate) topics: u8,
+    changed_replicas: Vec<TableId>,
 }
 
 impl<'t> Meta<'t> {
     /// Looks through `txn`.
     pub fn new(txn: &'t mut Transaction) -> Self {
-        Self { txn, topics: 0 }
+        Self { txn, topics: 0, changed_replicas: Vec::new() }
     }
 
     pub(crate) fn signal(&mut self, topic: Topic) {
@@ -162,13 +174,18 @@ impl<'t> Meta<'t> {
     /// Counts the schema version up and records what the new one changes.
     pub async fn bump(&mut self, mut diff: SchemaDiff) -> Result<i64, DdlError> {
         diff.version = self.add(meta_key::schema_version(), 1).await?;
-        self.put_json(meta_key::schema_diff(diff.version), &diff)?;
+        let stored = StoredDiff { diff, replicas: std::mem::take(&mut self.changed_replicas) };
+        self.put_json(meta_key::schema_diff(stored.diff.version), &stored)?;
         self.signal(Topic::News);
-        Ok(diff.version)
+        Ok(stored.diff.version)
     }
 
     /// What a version changed, if that is still recorded.
     pub async fn diff(&mut self, version: i64) -> Result<Option<SchemaDiff>, DdlError> {
+        Ok(self.stored_diff(version).await?.map(|stored| stored.diff))
+    }
+
+    pub(crate) async fn stored_diff(&mut self, version: i64) -> Result<Option<StoredDiff>, DdlError> {
         self.get_json(&meta_key::schema_diff(version)).await
     }
 
@@ -192,6 +209,7 @@ impl<'t> Meta<'t> {
         self.txn.delete(meta_key::database(id))?;
         for table in self.tables(id).await? {
             self.txn.delete(update_times::key(table.id))?;
+            self.take_columnar_replica(table.id).await?;
         }
         for prefix in [meta_key::tables(id), programs::prefix(id)] {
             for (key, _) in self.txn.scan(prefix.clone()..prefix.prefix_next()).collect(usize::MAX).await? {

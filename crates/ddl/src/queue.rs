@@ -140,7 +140,7 @@ impl Ddl {
             job = ended => job?,
             _ = stopped.wait_for(|stopped| *stopped) => return Err(DdlError::Stopped),
         };
-        self.wait_until_visible(&job).await?;
+        self.wait_until_visible(job.schema_version).await?;
         match &job.error {
             Some(error) => Err(job_failure(error)),
             None => Ok(job),

@@ -7,9 +7,10 @@ use parking_lot::{Mutex, RwLock};
 use tidewater_catalog::{InfoSchema, InfoSchemaBuilder};
 use tidewater_codec::{StartTs, TableId};
 use tidewater_txn::Transaction;
+use tokio::sync::watch;
 
 use crate::error::DdlError;
-use crate::meta::Meta;
+use crate::meta::{Meta, StoredDiff};
 
 /// How many snapshots are kept for reads of the past.
 const KEPT_MAX: usize = 32;
@@ -22,6 +23,7 @@ pub struct SchemaCache {
     past: Mutex<VecDeque<Arc<InfoSchema>>>,
     /// Adds what is computed and not stored.
     extend: fn(&mut InfoSchemaBuilder),
+    pub(crate) changes: watch::Sender<()>,
 }
 
 /// A snapshot that was read and does not count yet.
@@ -43,7 +45,12 @@ impl SchemaCache {
     pub async fn load(txn: &mut Transaction, extend: fn(&mut InfoSchemaBuilder)) -> Result<Self, DdlError> {
         let schema = read_all(txn, extend).await?;
         let kept = VecDeque::from([Dated { read_at: txn.start_ts(), schema }]);
-        Ok(Self { kept: RwLock::new(kept), past: Mutex::default(), extend })
+        Ok(Self {
+            kept: RwLock::new(kept),
+            past: Mutex::default(),
+            extend,
+            changes: watch::Sender::default(),
+        })
     }
 
     /// The newest snapshot.
@@ -84,9 +91,12 @@ impl SchemaCache {
         let mut changed = Vec::new();
         let mut builder = InfoSchemaBuilder::from_schema(&old);
         for version in old.version() + 1..=version {
-            let Some(diff) = meta.diff(version).await? else {
+            let Some(StoredDiff { diff, replicas }) = meta.stored_diff(version).await? else {
                 return Err(DdlError::Corrupt { what: format!("schema version {version} has no diff") });
             };
+            for table in replicas {
+                builder.set_columnar_replica(table, meta.columnar_replica(table).await?);
+            }
             for id in diff.databases {
                 match meta.database(id).await? {
                     Some(database) => builder.put_database(database),
@@ -125,6 +135,7 @@ impl SchemaCache {
             kept.clear();
         }
         push(&mut kept, newer.dated);
+        self.changes.send_replace(());
         newer.changed
     }
 }
@@ -146,6 +157,9 @@ async fn read_all(
     let version = meta.schema_version().await?;
     for policy in meta.policies().await? {
         builder.set_policy(policy.name.clone(), Some(policy));
+    }
+    for (table, replica) in meta.columnar_replicas().await? {
+        builder.set_columnar_replica(TableId(table), Some(replica));
     }
     for database in meta.databases().await? {
         let id = database.id;

@@ -74,6 +74,7 @@ pub(super) async fn drop(meta: &mut Meta<'_>, job: &Job) -> Result<Changes, DdlE
     let table = job_table(meta, job).await?;
     meta.drop_rows(&table).await?;
     meta.drop_table(job.schema_id, table.id)?;
+    meta.take_columnar_replica(table.id).await?;
     let mut changes = finished(job.schema_id, table.id);
     changes.forget_counters.push(table.id);
     Ok(changes)
@@ -84,6 +85,9 @@ pub(super) async fn truncate(meta: &mut Meta<'_>, job: &Job, new_id: TableId) ->
     let old_id = table.id;
     meta.drop_rows(&table).await?;
     meta.drop_table(job.schema_id, old_id)?;
+    if let Some(replica) = meta.take_columnar_replica(old_id).await? {
+        meta.set_columnar_replica(new_id, Some(&replica))?;
+    }
     let mut storage = empty_storage(&table, new_id.unpartitioned());
     number_partitions(meta, &mut storage).await?;
     table.id = new_id;

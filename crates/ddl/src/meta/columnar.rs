@@ -1,0 +1,111 @@
+//! Columnar replicas in storage: one record per table.
+//!
+//! A record is part of the schema, but no writer depends on it. A change therefore needs a schema version, and neither
+//! a job nor a metadata lock. It conflicts with any concurrent step of a job, because both write the version.
+
+use tidewater_catalog::{ColumnarReplica, TableInfo};
+use tidewater_codec::{DbId, TableId, meta_key};
+use tokio::sync::watch;
+
+use super::{Meta, SchemaDiff, job_key};
+use crate::error::{DdlError, outdated};
+use crate::queue::give_way;
+use crate::worker::{Ddl, begin, may_retry};
+
+const REPLICAS: &[u8] = b"ColumnarReplicas";
+/// Exists once any table has had a replica.
+const EVER_USED: &[u8] = b"ColumnarReplicasUsed";
+const TRIES_MAX: u32 = 64;
+
+type Change<'a> = &'a (dyn Fn(&TableInfo, &mut Option<ColumnarReplica>) -> Result<(), DdlError> + Sync);
+
+impl Ddl {
+    /// Changes the columnar replicas of tables atomically, and waits until every node has loaded the result.
+    ///
+    /// `change` is called again after a conflict. If a table is gone, the error [`is_outdated`](crate::is_outdated).
+    pub async fn change_columnar_replicas(
+        &self,
+        tables: &[(DbId, TableId)],
+        change: Change<'_>,
+    ) -> Result<(), DdlError> {
+        let mut tries = 0;
+        loop {
+            match self.commit_replicas(tables, change).await {
+                Err(DdlError::Txn(error)) if may_retry(&error) && tries < TRIES_MAX => tries += 1,
+                version => return self.wait_until_visible(version?).await,
+            }
+            give_way(tries).await;
+        }
+    }
+
+    /// Returns a schema version that includes the change.
+    async fn commit_replicas(&self, tables: &[(DbId, TableId)], change: Change<'_>) -> Result<i64, DdlError> {
+        let mut txn = begin(&self.client).await?;
+        let mut meta = Meta::new(&mut txn);
+        for &(database, id) in tables {
+            let table = meta.table(database, id).await?.ok_or_else(outdated)?;
+            let old = meta.columnar_replica(id).await?;
+            let mut new = old.clone();
+            change(&table, &mut new)?;
+            if new != old {
+                meta.set_columnar_replica(id, new.as_ref())?;
+            }
+        }
+        if meta.changed_replicas.is_empty() {
+            return meta.schema_version().await;
+        }
+        let version = meta.bump(SchemaDiff::default()).await?;
+        let topics = meta.topics;
+        txn.commit().await?;
+        self.signals.broadcast(topics);
+        Ok(version)
+    }
+
+    /// Whether any table has ever had a columnar replica. If not, no store has column files to remove.
+    pub async fn has_used_columnar_replicas(&self) -> Result<bool, DdlError> {
+        Ok(begin(&self.client).await?.get(&meta_key::string_key(EVER_USED)).await?.is_some())
+    }
+
+    /// Returns a receiver that is notified when this node has loaded a new schema version.
+    pub fn schema_changes(&self) -> watch::Receiver<()> {
+        self.schema.changes.subscribe()
+    }
+}
+
+impl Meta<'_> {
+    pub(crate) async fn columnar_replica(
+        &mut self,
+        table: TableId,
+    ) -> Result<Option<ColumnarReplica>, DdlError> {
+        self.get_json(&job_key(REPLICAS, table.0)).await
+    }
+
+    pub(crate) async fn columnar_replicas(&mut self) -> Result<Vec<(i64, ColumnarReplica)>, DdlError> {
+        self.by_id(REPLICAS).await
+    }
+
+    /// `None` removes the record. The next [`bump`](Self::bump) publishes the change.
+    pub(crate) fn set_columnar_replica(
+        &mut self,
+        table: TableId,
+        replica: Option<&ColumnarReplica>,
+    ) -> Result<(), DdlError> {
+        self.changed_replicas.push(table);
+        let key = job_key(REPLICAS, table.0);
+        let Some(replica) = replica else { return Ok(self.txn.delete(key)?) };
+        self.txn.put(meta_key::string_key(EVER_USED), b"1".to_vec())?;
+        self.put_json(key, replica)
+    }
+
+    /// Removes and returns the record of a table.
+    pub(crate) async fn take_columnar_replica(
+        &mut self,
+        table: TableId,
+    ) -> Result<Option<ColumnarReplica>, DdlError> {
+        let replica = self.columnar_replica(table).await?;
+        if replica.is_some() {
+            self.set_columnar_replica(table, None)?;
+        }
+        Ok(replica)
+    }
+}

@@ -53,7 +53,7 @@ pub use column::{
     ColumnChange, ColumnInfo, DefaultValue, PARTITION_ID_COLUMN, PARTITION_ID_NAME, ROW_ID_COLUMN,
     ROW_ID_NAME,
 };
-pub use columnar::{ColumnarReplica, VectorIndexInfo, VectorMetric};
+pub use columnar::ColumnarReplica;
 pub use database::DbInfo;
 pub use index::{EntryText, FULL_LENGTH, IndexColumn, IndexInfo};
 pub use info_schema::{InfoSchema, InfoSchemaBuilder};

@@ -10,6 +10,8 @@ use tidewater_proto::{coprocessor::KeyRange, tipb};
 pub const FLAG_COLUMNAR: u64 = 1 << 48;
 /// In `DagRequest::flags`: changed rows may follow the other rows of their file. Pages still end at a key.
 pub const FLAG_ANY_ORDER: u64 = 1 << 49;
+/// The bits of `DagRequest::flags` from this one up hold the width of a vector index search; 0 asks for exact results.
+pub const SEARCH_WIDTH_SHIFT: u32 = 50;
 
 /// A control request. All parts are optional and idempotent.
 #[derive(Clone, PartialEq, Message)]
@@ -61,6 +63,9 @@ pub struct VectorIndexSpec {
     /// The name of the distance function, such as `vec_l2_distance`.
     #[prost(string, tag = "2")]
     pub distance: String,
+    /// The length of the column's vectors.
+    #[prost(uint32, tag = "3")]
+    pub dimensions: u32,
 }
 
 /// The state of a store after a [`Request`].

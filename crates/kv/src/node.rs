@@ -4,7 +4,6 @@
 
 mod admin;
 mod backdate;
-mod commit_wait;
 mod consistency;
 mod convert;
 mod damage;
@@ -212,7 +211,7 @@ impl StoreService for Node {
             StoreRequest::Get(request) if self.is_plain_read(request.context.as_ref(), request.version) => {
                 Box::pin(async move {
                     let _span = Span::start(metrics::SPAN_NAMES[command]);
-                    self.await_commit_of(&request.key, request.version).await;
+                    self.scheduler.await_commit_of(&request.key, request.version).await;
                     let started = Instant::now();
                     let mut response = Some(self.get(&request));
                     // Dropped before anything is waited for: the future stays small.
@@ -263,7 +262,7 @@ impl StoreService for Node {
                     && self.is_plain_read(request.context.as_ref(), request.start_ts) =>
             {
                 let read = move || async move {
-                    self.await_commits_in(&request.ranges, request.start_ts).await;
+                    self.scheduler.await_commits_in(&request.ranges, request.start_ts).await;
                     self.coprocessor(request).await
                 };
                 self.measured(command, read, StoreResponse::Coprocessor)

@@ -1,5 +1,7 @@
 //! Runs write commands: latches, snapshot, the command itself, writes, and whom to wake.
 
+mod commit_wait;
+
 use std::sync::Arc;
 
 use smallvec::SmallVec;

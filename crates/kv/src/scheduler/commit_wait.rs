@@ -7,7 +7,7 @@ use tidewater_codec::TimeStamp;
 use tidewater_proto::coprocessor::KeyRange;
 use tokio::time::{Duration, timeout};
 
-use super::Node;
+use super::Scheduler;
 use crate::error::CommandError;
 use crate::mvcc::{DataKey, PassableLocks};
 
@@ -15,16 +15,16 @@ const WAIT_MAX: Duration = Duration::from_millis(50);
 /// Further ranges of a request are not worth checking twice.
 const RANGES_MAX: usize = 4;
 
-impl Node {
-    pub(super) async fn await_commit_of(&self, key: &[u8], read_ts: u64) {
-        let (locks, none) = (&self.scheduler.concurrency, PassableLocks::default());
+impl Scheduler {
+    pub(crate) async fn await_commit_of(&self, key: &[u8], read_ts: u64) {
+        let (locks, none) = (&self.concurrency, PassableLocks::default());
         if let Err(error) = locks.check_key(&DataKey::from_raw(key), TimeStamp::new(read_ts), &none) {
             Box::pin(self.await_writer(error)).await;
         }
     }
 
-    pub(super) async fn await_commits_in(&self, ranges: &[KeyRange], read_ts: u64) {
-        let (locks, none) = (&self.scheduler.concurrency, PassableLocks::default());
+    pub(crate) async fn await_commits_in(&self, ranges: &[KeyRange], read_ts: u64) {
+        let (locks, none) = (&self.concurrency, PassableLocks::default());
         for range in ranges.iter().take(RANGES_MAX) {
             if let Err(error) = locks.check_range(&range.start, &range.end, TimeStamp::new(read_ts), &none) {
                 Box::pin(self.await_writer(error)).await;
@@ -38,7 +38,7 @@ impl Node {
             && lock.async_commit_secondaries.is_none()
         {
             let key = DataKey::from_raw(key.as_bytes());
-            let _ = timeout(WAIT_MAX, self.scheduler.latches.acquire(std::iter::once(key.as_bytes()))).await;
+            let _ = timeout(WAIT_MAX, self.latches.acquire(std::iter::once(key.as_bytes()))).await;
         }
     }
 }

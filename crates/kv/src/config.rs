@@ -138,6 +138,11 @@ impl Default for NodeConfig {
 }
 
 impl NodeConfig {
+    /// Whether the labels reserve this store for columnar learners.
+    pub(crate) fn is_columnar(&self) -> bool {
+        self.labels.get("engine").is_some_and(|engine| ["tiflash", "columnar"].contains(&engine.as_str()))
+    }
+
     pub(crate) fn now_unix_s(&self) -> i64 {
         self.clock.now_micros() / 1_000_000
     }

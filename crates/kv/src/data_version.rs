@@ -15,7 +15,46 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use smallvec::SmallVec;
 use tidewater_codec::TimeStamp;
+
+use crate::apply::{ApplyObserver, RegionEvent};
+use crate::replication::Outcome;
+
+/// Advances the versions of the served regions that a change affects.
+pub(crate) struct DataVersions;
+
+pub(crate) type WriteMarks = SmallVec<[WriteMark; 2]>;
+
+impl ApplyObserver for DataVersions {
+    type Pending = WriteMarks;
+
+    fn before(&self, event: &RegionEvent<'_>) -> Option<WriteMarks> {
+        match event {
+            RegionEvent::Write { served, .. }
+            | RegionEvent::Ingest { served, .. }
+            | RegionEvent::DeleteRange { served, .. } => {
+                Some(served.iter().map(|region| region.version.begin()).collect())
+            }
+            RegionEvent::Role { region, is_leader: false } => {
+                // Later writes are not counted, so reads that are still running must not trust the version.
+                drop(region.version.begin());
+                None
+            }
+            // The regions that are served after these have new versions.
+            RegionEvent::Role { .. }
+            | RegionEvent::Snapshot { .. }
+            | RegionEvent::Split { .. }
+            | RegionEvent::Merge { .. } => None,
+        }
+    }
+
+    fn after(&self, marks: WriteMarks, outcome: Outcome) {
+        if outcome != Outcome::Unknown {
+            marks.into_iter().for_each(WriteMark::done);
+        }
+    }
+}
 
 /// Counts the writes of one region object.
 #[derive(Default)]
@@ -34,15 +73,18 @@ pub(crate) struct WriteMark(Arc<DataVersion>);
 
 impl WriteMark {
     /// The write can be seen.
-    pub(crate) fn done(self) {
+    fn done(self) {
         self.0.done.fetch_add(1, Ordering::SeqCst);
     }
 }
 
 impl DataVersion {
-    /// A write begins; `newest_ts` is the greatest timestamp in it.
-    pub(crate) fn begin(self: &Arc<Self>, newest_ts: TimeStamp) -> WriteMark {
+    /// Records the greatest timestamp of a write before it is submitted, which saves decoding it when it is applied.
+    pub(crate) fn note_timestamp(&self, newest_ts: TimeStamp) {
         self.newest_ts.fetch_max(newest_ts.into_inner(), Ordering::SeqCst);
+    }
+
+    fn begin(self: &Arc<Self>) -> WriteMark {
         self.begun.fetch_add(1, Ordering::SeqCst);
         WriteMark(self.clone())
     }
@@ -101,7 +143,8 @@ mod tests {
         assert_eq!(version.current(), Some(100));
         assert!(!version.stands_above(TimeStamp::new(100)));
         assert!(version.stands_above(TimeStamp::new(101)));
-        let write = version.begin(TimeStamp::new(150));
+        version.note_timestamp(TimeStamp::new(150));
+        let write = version.begin();
         assert_eq!((version.current(), version.is_quiet()), (Some(101), false));
         write.done();
         assert_eq!((version.current(), version.is_quiet()), (Some(101), true));
@@ -109,7 +152,7 @@ mod tests {
         assert!(version.stands_above(TimeStamp::new(151)));
         assert!(!version.stands_above(TimeStamp::MAX));
         // Whatever became of it.
-        drop(version.begin(TimeStamp::new(151)));
+        drop(version.begin());
         assert!(!version.is_quiet());
     }
 }

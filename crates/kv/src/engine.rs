@@ -294,6 +294,10 @@ pub trait Engine: Send + Sync {
     }
     /// Updates the engine's gauges. The node calls this every ten seconds.
     fn publish_metrics(&self) {}
+    /// The directory of the engine's files, if it has any. The store keeps derived data in subdirectories.
+    fn directory(&self) -> Option<&std::path::Path> {
+        None
+    }
     /// The files in which damage was found and which are still in use.
     fn damaged_files(&self) -> Vec<std::path::PathBuf> {
         Vec::new()

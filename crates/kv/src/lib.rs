@@ -15,7 +15,7 @@
 //!   operators.
 //! * **Raw data and transactional data never meet**: prefixes of their own in the engine, `r` and `z`; `row_cache` is
 //!   for the latter only.
-//! * **What is remembered is what is stored**: `row_cache` changes with every write, under the key's latch.
+//! * **Every change to data is announced in `apply`**, where caches and other derived state subscribe.
 //! * Data of an unknown format is refused and left alone.
 //!
 //! # Tour
@@ -34,6 +34,7 @@
 //! keys. `UnsafeDestroyRange` does not touch raw data of version 1, `RawDeleteRange` does.
 
 mod api;
+mod apply;
 mod column_cache;
 mod commands;
 mod concurrency;

@@ -61,6 +61,11 @@ pub(crate) enum Outcome {
 }
 
 impl Outcome {
+    /// The outcome of a call to the engine.
+    pub(crate) fn of_attempt<T, E>(result: &Result<T, E>) -> Self {
+        if result.is_ok() { Self::Visible } else { Self::Unknown }
+    }
+
     fn of(result: &Result<(), WriteError>) -> Self {
         match result {
             Ok(()) => Self::Visible,

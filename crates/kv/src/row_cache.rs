@@ -5,9 +5,8 @@
 //! right by writers.
 //!
 //! # Why it is never stale
-//! * Writes to data keys go through the scheduler, under the latches of their keys. [`RowCache::begin`] is called
-//!   before the engine is written and [`Flight::finish`] after the write is visible and before anybody is told: entries
-//!   change at that moment. Sorted runs take no latches, so they only have entries forgotten.
+//! * The cache observes all applied changes, also in regions that this store does not lead. Entries change after a
+//!   write is visible and before its latches open. Sorted runs and changes of whole ranges only remove entries.
 //! * A reader takes a [`Ticket`] *before* its snapshot and offers what it found *after*. The offer is declined when any
 //!   write to the key's slot was under way or has finished since: its snapshot may be older.
 //! * An entry is served only while no lock of a transaction lies on the key. Locks in memory (one-phase and async
@@ -36,7 +35,9 @@ use tidewater_codec::{
 
 use crate::{
     Cf, WriteBatch, WriteOp,
-    mvcc::{DataKey, WriteRef, split_ts},
+    apply::{ApplyObserver, RegionEvent},
+    mvcc::{DataKey, WriteRef, data_range, split_ts},
+    replication::Outcome,
 };
 
 const STRIPES: usize = 64;
@@ -216,8 +217,8 @@ impl RowCache {
         }
     }
 
-    /// Announces writes; the caller holds the latches of their keys.
-    pub(crate) fn begin(self: &Arc<Self>, batch: &WriteBatch) -> Flight {
+    /// Announces writes. No other batch with one of their keys is in progress.
+    fn begin(self: &Arc<Self>, batch: &WriteBatch) -> Flight {
         let (mut flight, mut previous) = (self.flight(), None);
         for op in batch.ops() {
             if let Some(key) = data_key_of(op) {
@@ -229,22 +230,48 @@ impl RowCache {
     }
 
     /// Announces writes after which the engine has to be asked for these keys.
-    pub(crate) fn begin_forgetting<'k>(self: &Arc<Self>, keys: impl Iterator<Item = &'k [u8]>) -> Flight {
+    fn begin_forgetting<'k>(self: &Arc<Self>, keys: impl Iterator<Item = &'k [u8]>) -> Flight {
         let mut flight = self.flight();
         keys.for_each(|key| flight.announce(key, || Change::Forget));
         flight
     }
 
-    /// Announces a write to any keys.
-    pub(crate) fn begin_everywhere(self: &Arc<Self>) -> Flight {
+    /// Announces a write to any keys of a range.
+    fn begin_range(self: &Arc<Self>, lower: &[u8], upper: &[u8]) -> Flight {
         for stripe in &self.stripes {
             stripe.lock().slots.iter_mut().for_each(|slot| slot.in_flight += 1);
         }
-        Flight { is_everywhere: true, ..self.flight() }
+        Flight { range: Some(Box::new([lower.to_vec(), upper.to_vec()])), ..self.flight() }
     }
 
     fn flight(self: &Arc<Self>) -> Flight {
-        Flight { cache: self.clone(), is_everywhere: false, slots: SmallVec::new(), changes: Vec::new() }
+        Flight { cache: self.clone(), range: None, slots: SmallVec::new(), changes: Vec::new() }
+    }
+}
+
+impl ApplyObserver for Arc<RowCache> {
+    type Pending = Flight;
+
+    fn before(&self, event: &RegionEvent<'_>) -> Option<Flight> {
+        match *event {
+            RegionEvent::Write { batch, .. } => Some(self.begin(batch)),
+            RegionEvent::Ingest { records, .. } => Some(
+                self.begin_forgetting(records.iter().flat_map(|(key, _)| split_ts(key)).map(|(key, _)| key)),
+            ),
+            RegionEvent::DeleteRange { lower, upper, .. } | RegionEvent::Snapshot { lower, upper } => {
+                let (first, end) = data_range(b"", b"");
+                (*lower < end[..] && *upper > first[..]).then(|| self.begin_range(lower, upper))
+            }
+            RegionEvent::Split { .. } | RegionEvent::Merge { .. } | RegionEvent::Role { .. } => None,
+        }
+    }
+
+    fn after(&self, flight: Flight, outcome: Outcome) {
+        match outcome {
+            Outcome::Visible => flight.finish(true),
+            Outcome::Unknown if flight.range.is_none() => flight.finish(false),
+            Outcome::Unknown | Outcome::Refused => flight.forget(),
+        }
     }
 }
 
@@ -260,7 +287,7 @@ impl Slot {
 #[must_use = "entries change when the flight is finished"]
 pub(crate) struct Flight {
     cache: Arc<RowCache>,
-    is_everywhere: bool,
+    range: Option<Box<[Vec<u8>; 2]>>,
     /// One for each write to a key without an entry.
     slots: SmallVec<[u16; 8]>,
     changes: Vec<(u16, DataKey, Change)>,
@@ -283,21 +310,20 @@ impl Flight {
         }
     }
 
-    /// The writes are not visible, and if they ever are then only after everything was forgotten: the region has
-    /// another leader or other boundaries.
-    pub(crate) fn forget(mut self) {
+    /// Removes the affected entries instead of updating them.
+    fn forget(mut self) {
         self.changes.iter_mut().for_each(|(.., change)| *change = Change::Forget);
         self.finish(true);
     }
 
     /// The writes are visible, or nobody knows.
-    pub(crate) fn finish(self, visible: bool) {
+    fn finish(self, visible: bool) {
         if !visible {
             self.cache.is_off.store(true, Ordering::Relaxed);
         }
-        if self.is_everywhere {
+        if let Some([lower, upper]) = self.range.as_deref() {
             for mut stripe in self.cache.stripes.iter().map(Mutex::lock) {
-                stripe.entries.clear();
+                stripe.entries.retain(|key, _| key[..] < lower[..] || key[..] >= upper[..]);
                 stripe.slots.iter_mut().for_each(Slot::finish_write);
             }
         }
@@ -515,7 +541,9 @@ mod tests {
         cache.begin(&batch).finish(true);
         assert_eq!(known(&cache), None);
         let cache = with(version(5, "old"));
-        cache.begin_everywhere().finish(true);
+        cache.begin_range(b"za", b"zb").finish(true);
+        assert_eq!(known(&cache), Some(version(5, "old")));
+        cache.begin_range(b"zk", b"zl").finish(true);
         assert_eq!(known(&cache), None);
         assert!(ticket(&cache).is_some());
         let cache = with(version(5, "old"));

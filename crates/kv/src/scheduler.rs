@@ -12,6 +12,7 @@ use tokio::time::{Duration, Instant, timeout_at};
 
 use crate::{
     Durability, Engine, EngineError, WriteBatch,
+    apply::{ApplyStream, RegionEvent},
     commands::{
         CommandContext, WriteCommand,
         pessimistic_lock::{LockedValue, PessimisticLock},
@@ -40,6 +41,7 @@ pub(crate) struct Scheduler {
     pub pessimistic: Arc<PessimisticLocks>,
     pub waits: Arc<LockWaits>,
     pub rows: Arc<RowCache>,
+    pub stream: Arc<ApplyStream>,
     pub raw_expiry: Arc<EarliestExpiry>,
     write_durations: metrics::Histogram,
 }
@@ -48,7 +50,8 @@ impl Scheduler {
     pub(crate) fn new(
         engine: Arc<dyn Engine>,
         concurrency: Arc<ConcurrencyManager>,
-        row_cache_bytes: u64,
+        rows: Arc<RowCache>,
+        stream: Arc<ApplyStream>,
         clock: Arc<dyn WallClock>,
     ) -> Result<Self, EngineError> {
         let shared = Arc::new(SharedLocks::new(concurrency.clone()));
@@ -61,7 +64,8 @@ impl Scheduler {
             waits: Arc::new(LockWaits::new(pessimistic.clone(), clock)),
             pessimistic,
             write_durations: metrics::histogram!("tidewater_kv_write_duration_seconds"),
-            rows: RowCache::new(row_cache_bytes),
+            rows,
+            stream,
             raw_expiry: Arc::default(),
         })
     }
@@ -195,21 +199,20 @@ impl Scheduler {
         let (locks, waits) = (self.pessimistic.clone(), self.waits.clone());
         let region = regions[0].clone();
         let tag = current_tag().unwrap_or_default();
-        let flight = self.rows.begin(&batch);
-        let shares = regions.iter().zip(Written::by_region(&batch, regions));
-        let shares: SmallVec<[_; 2]> = shares
-            .map(|(region, written)| (region.clone(), written, region.version.begin(newest_ts)))
-            .collect();
+        regions.iter().for_each(|region| region.version.note_timestamp(newest_ts));
+        // A replicated write is announced when its log entry is applied.
+        let applying = (region.lead.is_none() && !batch.is_empty()).then(|| {
+            (self.stream.clone(), self.stream.before(&RegionEvent::Write { batch: &batch, served: regions }))
+        });
+        let shares: SmallVec<[_; 2]> =
+            regions.iter().cloned().zip(Written::by_region(&batch, regions)).collect();
         let release = Box::new(move |outcome: Outcome| {
-            match (outcome, &region.lead) {
-                (Outcome::Visible, _) => flight.finish(true),
-                (Outcome::Unknown, None) => flight.finish(false),
-                (Outcome::Refused, _) | (Outcome::Unknown, Some(_)) => flight.forget(),
+            if let Some((stream, applying)) = applying {
+                stream.after(applying, outcome);
             }
             if outcome == Outcome::Visible {
-                for (region, written, mark) in shares {
+                for (region, written) in shares {
                     region.note_written(written);
-                    mark.done();
                 }
                 locks.apply(pessimistic, tag, || region.may_lock());
                 waits.acquired(&acquired);
@@ -245,9 +248,25 @@ impl Scheduler {
         release: Release,
     ) -> Result<(), WriteError> {
         match &region.lead {
-            None => self.replication.write(batch, durability, release).await,
+            None => self.write_local_raw(batch, durability, release).await,
             Some(lead) => replicate(lead, region, batch, release).await,
         }
+    }
+
+    /// Writes raw data on a store without replicas.
+    pub(crate) async fn write_local_raw(
+        &self,
+        batch: WriteBatch,
+        durability: Durability,
+        release: Release,
+    ) -> Result<(), WriteError> {
+        let stream = self.stream.clone();
+        let applying = stream.before(&RegionEvent::Write { batch: &batch, served: &[] });
+        let release = Box::new(move |outcome| {
+            stream.after(applying, outcome);
+            release(outcome);
+        });
+        self.replication.write(batch, durability, release).await
     }
 
     /// Writes raw data, of which some expires at `expires_at` (zero is never); the latches open when it is visible.

@@ -401,6 +401,10 @@ impl Engine for RocksEngine {
         self.db.background_error().or_else(|| self.writer.check_responsive().err())
     }
 
+    fn directory(&self) -> Option<&Path> {
+        Some(self.db.db.path())
+    }
+
     fn damaged_files(&self) -> Vec<PathBuf> {
         self.db.quarantine.files()
     }

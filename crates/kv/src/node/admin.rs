@@ -5,7 +5,6 @@ use std::{
     time::Duration,
 };
 
-use tidewater_codec::TimeStamp;
 use tidewater_proto::{PdError, kvrpcpb, metapb, pdpb};
 use tokio::time::Instant;
 
@@ -13,13 +12,13 @@ use super::{Node, try_command, try_region};
 use crate::{
     Cf, Durability, IteratorOptions, WriteBatch,
     api::{self, KeyMode},
-    data_version::WriteMark,
+    apply::RegionEvent,
     meta,
     mvcc::data_range,
     raw::RawSpace,
     region::{KeyForm, Region},
     replica::Lead,
-    replication::{Outcome, WriteError},
+    replication::WriteError,
 };
 
 /// A region that has nothing new to report reports itself with every so many heart beats, while nothing is planned for
@@ -216,16 +215,7 @@ impl Node {
                 if batch.is_empty() {
                     break;
                 }
-                let flight = self.scheduler.rows.begin(&batch);
-                let mark = region.version.begin(TimeStamp::ZERO);
-                let release = Box::new(move |outcome| match outcome {
-                    Outcome::Visible => {
-                        flight.finish(true);
-                        mark.done();
-                    }
-                    Outcome::Refused | Outcome::Unknown => flight.forget(),
-                });
-                self.scheduler.write(region, batch, Durability::Sync, release).await?;
+                self.scheduler.write(region, batch, Durability::Sync, Box::new(drop)).await?;
             }
         }
         region.load.note_emptied();
@@ -260,15 +250,7 @@ impl Node {
     async fn destroy_txn(&self, start: &[u8], end: &[u8]) -> Result<(), WriteError> {
         let (lower, upper) = data_range(start, end);
         self.scheduler.pessimistic.forget(&lower, &upper);
-        let regions = self.regions.all();
-        let marks: Vec<_> = regions.iter().map(|region| region.version.begin(TimeStamp::ZERO)).collect();
-        let flight = self.scheduler.rows.begin_everywhere();
-        let result = self.destroy_engine_range(&Cf::ALL, &lower, &upper).await;
-        flight.finish(result.is_ok());
-        if result.is_ok() {
-            marks.into_iter().for_each(WriteMark::done);
-        }
-        result
+        self.destroy_engine_range(&Cf::ALL, &lower, &upper).await
     }
 
     /// In all of the clients' column families.
@@ -292,12 +274,13 @@ impl Node {
         replication.check_writable().map_err(WriteError::Refused)?;
         // Before and after: who looks meanwhile finds it half done.
         self.consistency.note_destroyed(lower, upper);
-        for cf in families {
-            self.scheduler.engine.delete_range(*cf, lower, upper).map_err(WriteError::Unknown)?;
-        }
-        for region in self.regions.all().iter().filter(|region| region.meets_engine_range(lower, upper)) {
-            region.load.note_emptied();
-        }
+        let served =
+            self.regions.find_all(|region| region.meets_engine_range(lower, upper).then(|| region.clone()));
+        let delete =
+            || families.iter().try_for_each(|cf| self.scheduler.engine.delete_range(*cf, lower, upper));
+        let event = RegionEvent::DeleteRange { lower, upper, served: &served };
+        self.scheduler.stream.apply(&event, delete).map_err(WriteError::Unknown)?;
+        served.iter().for_each(|region| region.load.note_emptied());
         // The engine removes ranges without a sync. A synced write behind it makes it last.
         self.consistency.note_destroyed(lower, upper);
         let mut fence = WriteBatch::new();

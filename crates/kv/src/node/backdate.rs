@@ -11,8 +11,9 @@ use tidewater_proto::kvrpcpb;
 
 use super::{Node, try_command, try_region};
 use crate::api::{self, KeyMode};
+use crate::apply::RegionEvent;
 use crate::commands::backdate::{Backdate, may_backdate};
-use crate::mvcc::{DataKey, split_ts, write_data_key};
+use crate::mvcc::{DataKey, write_data_key};
 use crate::region::{Region, RegionGuard, Written};
 use crate::{Cf, EngineError, WriteCost};
 
@@ -58,21 +59,17 @@ impl Node {
         {
             return kvrpcpb::PrewriteResponse::default();
         }
-        let (engine, rows) = (Arc::clone(&self.scheduler.engine), Arc::clone(&self.scheduler.rows));
+        let (engine, stream) = (Arc::clone(&self.scheduler.engine), Arc::clone(&self.scheduler.stream));
         // It owns the guard: the region stays as it is, even if the client goes away.
         let ingest = move || {
             let (values, records) = versions(&pairs, start_ts, commit_ts);
             drop(pairs);
-            let flight =
-                rows.begin_forgetting(records.iter().flat_map(|(key, _)| split_ts(key)).map(|(key, _)| key));
-            let mark = region.version.begin(commit_ts.0);
-            let mut runs = [(Cf::Default, &values), (Cf::Write, &records)].into_iter();
-            let ingested =
-                runs.try_for_each(|(cf, run)| if run.size() > 0 { engine.ingest(cf, run) } else { Ok(()) });
-            flight.forget();
-            ingested?;
+            region.version.note_timestamp(commit_ts.0);
+            let mut runs =
+                [(Cf::Default, &values), (Cf::Write, &records)].into_iter().filter(|(_, run)| run.size() > 0);
+            let event = RegionEvent::Ingest { records: &records, served: std::slice::from_ref(&*region) };
+            stream.apply(&event, || runs.try_for_each(|(cf, run)| engine.ingest(cf, run)))?;
             region.note_written(Written::of_runs(&values, &records));
-            mark.done();
             Ok(region)
         };
         let region = try_command!(match self.scheduler.engine.write_cost() {

@@ -11,7 +11,7 @@ use tidewater_proto::{metapb, pdpb};
 
 use super::Node;
 use crate::{
-    Durability, EngineError, WriteBatch, meta, region::Region, replica::merged_region,
+    Durability, EngineError, WriteBatch, apply::RegionEvent, meta, region::Region, replica::merged_region,
     replication::WriteError,
 };
 
@@ -62,6 +62,7 @@ impl Node {
         // Before anybody meets the result here, as after a split. One report replaces both regions: no key is without
         // one in between.
         let order = self.heartbeat_of(&merged).await;
+        self.scheduler.stream.notify(&RegionEvent::Merge { source_id: source.id(), target_id: target.id() });
         self.regions.replace_merged(source.id(), merged.clone());
         if let Some(order) = order {
             self.obey(&merged, &order);

@@ -168,8 +168,6 @@ impl Node {
                     self.scheduler.pessimistic.forget(&lower, &own.0);
                     self.scheduler.pessimistic.forget(&own.1, &upper);
                 }
-                // What was remembered of the source's keys may be from before another led it.
-                self.scheduler.rows.begin_everywhere().finish(true);
                 self.regions.replace_merged(source_id, Arc::new(region));
                 metrics::counter!("tidewater_kv_region_merge_total").increment(1);
             }

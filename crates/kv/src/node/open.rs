@@ -17,6 +17,7 @@ use tokio::sync::mpsc;
 use super::{Node, replicas::Replicas, split::SplitError};
 use crate::{
     Cf, Durability, Engine, EngineError, IteratorOptions, WriteBatch,
+    apply::ApplyStream,
     column_cache::ColumnCache,
     concurrency::ConcurrencyManager,
     config::NodeConfig,
@@ -28,6 +29,7 @@ use crate::{
     raw::all_raw,
     region::{Region, RegionTable},
     replica::finish_installations,
+    row_cache::RowCache,
     scheduler::Scheduler,
 };
 
@@ -143,13 +145,15 @@ impl Node {
             }
             let (store_id, cluster_id) = join_cluster(&config, &*engine, &*pd, peers.as_deref()).await?;
             note_cluster(&*engine, cluster_id)?;
+            let rows = RowCache::new(config.row_cache_bytes);
+            let stream = Arc::new(ApplyStream::new(rows.clone()));
             let regions = RegionTable::new(store_id, cluster_id);
             let moves = meta::load_moves(&*engine.snapshot())?;
             let mut loaded = Vec::new();
             let mut replicated = Vec::new();
             let mut unfinished = Vec::new();
             if let Some(raft) = &config.raft {
-                unfinished = finish_installations(&*engine, &raft.spools, raft.install_bytes_max)?;
+                unfinished = finish_installations(&*engine, &stream, &raft.spools, raft.install_bytes_max)?;
             }
             for meta in meta::load_regions(&*engine.snapshot())? {
                 if config.raft.is_some() {
@@ -176,8 +180,7 @@ impl Node {
                 true => ConcurrencyManager::blind(now),
                 false => ConcurrencyManager::new(now),
             };
-            let scheduler =
-                Scheduler::new(engine, concurrency, config.row_cache_bytes, config.clock.clone())?;
+            let scheduler = Scheduler::new(engine, concurrency, rows, stream, config.clock.clone())?;
             let mut events = None;
             let mut failure = None;
             let raft = config.raft.clone();

@@ -108,7 +108,7 @@ impl Node {
         let release = Box::new(move |_| drop(latches));
         match region {
             Some(region) => self.scheduler.write(region, batch, Durability::Buffered, release).await,
-            None => self.scheduler.replication.write(batch, Durability::Buffered, release).await,
+            None => self.scheduler.write_local_raw(batch, Durability::Buffered, release).await,
         }
     }
 }

@@ -12,7 +12,10 @@ use std::{
 use tidewater_proto::pdpb;
 
 use super::{Node, NodeError};
-use crate::{Cf, Durability, WriteBatch, meta, region::Region, replica::Replica, replication::WriteError};
+use crate::{
+    Cf, Durability, WriteBatch, apply::RegionEvent, meta, region::Region, replica::Replica,
+    replication::WriteError,
+};
 
 /// Between checks for stale replicas, and how long a replica must have heard no leader to be checked.
 const STALE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -78,9 +81,10 @@ impl Node {
         if let Some(region) = region {
             let store_id = region.peers.first().map_or(self.store_id, |peer| peer.store_id);
             for (lower, upper) in Region::new(region, store_id)?.engine_ranges() {
-                for cf in Cf::ALL {
-                    engine.delete_range(cf, &lower, &upper)?;
-                }
+                let delete =
+                    || Cf::ALL.into_iter().try_for_each(|cf| engine.delete_range(cf, &lower, &upper));
+                let event = RegionEvent::DeleteRange { lower: &lower, upper: &upper, served: &[] };
+                self.scheduler.stream.apply(&event, delete)?;
             }
         }
         replicas.raft.remove(region_id).await?;

@@ -29,6 +29,7 @@ use super::{
 };
 use crate::{
     Durability, EngineError, RaftSettings, WriteBatch, meta,
+    region::Region,
     replica::{HashTask, Hooks, RegionMachine, Replica, Shape, Unfinished, members_of},
 };
 
@@ -175,6 +176,10 @@ impl Hooks for Ties {
         if let Some(node) = self.node.upgrade() {
             node.health.note_failure(error.to_string());
         }
+    }
+
+    fn served(&self) -> Option<Arc<Region>> {
+        self.node.upgrade()?.regions.get(self.region_id)
     }
 
     fn replica(&self, region_id: u64) -> Option<Arc<Replica>> {
@@ -510,6 +515,7 @@ impl Node {
             peer_id,
             store_id: self.store_id,
             engine,
+            stream: self.scheduler.stream.clone(),
             shape: shape.clone(),
             is_absorbed: Arc::clone(&is_absorbed),
             hooks: ties.clone(),
@@ -554,6 +560,14 @@ impl Node {
             }
         };
         all.into_iter().map(info).collect()
+    }
+
+    /// The regions whose data is here, whether or not this store leads them.
+    pub fn held_regions(&self) -> Vec<metapb::Region> {
+        match &self.replicas {
+            Some(replicas) => replicas.all().iter().filter_map(|replica| replica.meta()).collect(),
+            None => self.served_regions(),
+        }
     }
 
     /// How many regions have a copy here.

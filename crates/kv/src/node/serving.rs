@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use super::{Node, open::current_ts, replicas::Event};
 use crate::{
+    apply::RegionEvent,
     mvcc::{DataKey, PessimisticChange},
     region::Region,
     replica::{HandedLocks, Lead, Replica},
@@ -192,8 +193,7 @@ impl Node {
         if term > FIRST_TERM {
             self.inherit_locks(&region, std::mem::take(&mut known.handed));
         }
-        // What was remembered of keys while another led is old.
-        self.scheduler.rows.begin_everywhere().finish(true);
+        self.scheduler.stream.notify(&RegionEvent::Role { region: &region, is_leader: true });
         self.regions.install(vec![region.clone()]);
         Some(region)
     }
@@ -202,6 +202,7 @@ impl Node {
     pub(super) fn stop_serving(&self, region_id: u64) {
         let Some(region) = self.regions.get(region_id) else { return };
         region.close();
+        self.scheduler.stream.notify(&RegionEvent::Role { region: &region, is_leader: false });
         self.regions.remove(region_id);
         let (lower, upper) = region.data_range();
         self.scheduler.pessimistic.forget(&lower, &upper);

@@ -21,6 +21,7 @@ use super::{
 };
 use crate::{
     Durability, EngineError, WriteBatch,
+    apply::RegionEvent,
     error::CommandError,
     meta,
     region::Region,
@@ -327,6 +328,7 @@ impl Node {
         // The placement driver hears of it before anybody meets the new boundaries here: keys must never belong to no
         // region there. If it does not hear now, heartbeats will tell.
         self.report_split(metas).await;
+        self.scheduler.stream.notify(&RegionEvent::Split { parts: metas });
         self.regions.install(parts);
         Ok(())
     }

@@ -29,7 +29,9 @@ use tokio::time::{Instant, sleep};
 
 use super::Node;
 use crate::{
-    Cf, Durability, EngineError, IteratorOptions, WriteBatch, meta,
+    Cf, Durability, EngineError, IteratorOptions, WriteBatch,
+    apply::RegionEvent,
+    meta,
     mvcc::{DataKey, PessimisticChange},
     region::Region,
     replication::WriteError,
@@ -333,12 +335,10 @@ impl Node {
     async fn wipe(&self, region: &Region) -> Result<(), WriteError> {
         let (lower, upper) = region.data_range();
         self.scheduler.pessimistic.forget(&lower, &upper);
-        let flight = self.scheduler.rows.begin_everywhere();
         let mut result = Ok(());
         for (lower, upper) in region.engine_ranges() {
             result = result.and(self.destroy_engine_range(&Cf::ALL, &lower, &upper).await);
         }
-        flight.finish(result.is_ok());
         result
     }
 
@@ -419,7 +419,8 @@ impl Node {
         let bytes = super::open::approximate_bytes(&*self.scheduler.engine, &region);
         region.load.bytes.store(bytes, Ordering::Relaxed);
         let region = Arc::new(region);
-        self.scheduler.rows.begin_everywhere().finish(true);
+        let (lower, upper) = region.data_range();
+        self.scheduler.stream.notify(&RegionEvent::Snapshot { lower: &lower, upper: &upper });
         self.regions.install(vec![region.clone()]);
         // Before the owner forgets it: clients must find the way.
         self.report_region(&region).await;

@@ -8,21 +8,23 @@
 use std::sync::Arc;
 
 use tidewater_proto::metapb;
-use tidewater_raft::{Applied, MachineError, Spooled, Spools};
+use tidewater_raft::{Applied, MachineError, Pieces, Spooled, Spools};
 
 use super::{
     Shape,
     machine::Failure,
-    snapshot::{changes, take_head},
+    snapshot::{as_here, changes, take_head},
 };
 use crate::{
     Durability, Engine, EngineError, WriteBatch,
+    apply::{ApplyStream, RegionEvent},
     meta::{self, Installation},
 };
 
 /// Where and how a snapshot is installed.
 pub(super) struct Installer<'e> {
     pub engine: &'e dyn Engine,
+    pub stream: &'e ApplyStream,
     pub region_id: u64,
     pub peer_id: u64,
     pub applied: &'e Applied,
@@ -47,6 +49,18 @@ impl Installer<'_> {
     ) -> Result<Shape, MachineError> {
         let mut pieces = snapshot.pieces().map_err(|error| MachineError(error.to_string()))?;
         let (shape, region) = take_head(self.region_id, &mut pieces)?;
+        let (lower, upper) = as_here(&region)?.data_range();
+        let event = RegionEvent::Snapshot { lower: &lower, upper: &upper };
+        self.stream.apply(&event, || self.replace(snapshot, (shape, region), pieces, begin))
+    }
+
+    fn replace(
+        &self,
+        snapshot: &Spooled,
+        (shape, region): (Shape, metapb::Region),
+        pieces: Pieces,
+        begin: impl FnOnce(Writes, &metapb::Region, &mut WriteBatch),
+    ) -> Result<Shape, MachineError> {
         let mut begin = Some(begin);
         let mut write = |batch: WriteBatch| {
             if let Some(begin) = begin.take() {
@@ -93,6 +107,7 @@ pub(crate) struct Unfinished {
 /// where that cannot be.
 pub(crate) fn finish_installations(
     engine: &dyn Engine,
+    stream: &ApplyStream,
     spools: &Arc<Spools>,
     bytes_max: usize,
 ) -> Result<Vec<Unfinished>, EngineError> {
@@ -100,7 +115,7 @@ pub(crate) fn finish_installations(
     let mut unfinished = Vec::new();
     for installation in &begun {
         let Installation { region_id, peer_id, .. } = *installation;
-        match finish(engine, spools, installation, bytes_max) {
+        match finish(engine, stream, spools, installation, bytes_max) {
             Ok(()) => {
                 tracing::info!(region = region_id, "a snapshot that was half installed is installed now")
             }
@@ -117,6 +132,7 @@ pub(crate) fn finish_installations(
 
 fn finish(
     engine: &dyn Engine,
+    stream: &ApplyStream,
     spools: &Arc<Spools>,
     installation: &Installation,
     bytes_max: usize,
@@ -124,7 +140,8 @@ fn finish(
     let Installation { region_id, peer_id, applied, snapshot } = installation;
     let found = spools.open(snapshot).map_err(|error| MachineError(error.to_string()))?;
     let found = found.ok_or_else(|| MachineError(format!("the snapshot {snapshot} is not here any more")))?;
-    let installer = Installer { engine, region_id: *region_id, peer_id: *peer_id, applied, bytes_max };
+    let installer =
+        Installer { engine, stream, region_id: *region_id, peer_id: *peer_id, applied, bytes_max };
     match installer.install(&found, |_, _, _| ()) {
         Ok(_) => Ok(()),
         Err(error) => {

@@ -19,7 +19,10 @@ use super::{
 };
 use crate::{
     Durability, Engine, EngineError, WriteBatch,
+    apply::{ApplyStream, RegionEvent},
     meta::{self, Damage},
+    region::Region,
+    replication::Outcome,
 };
 
 /// What the node does at the moment an entry is applied.
@@ -60,6 +63,9 @@ pub(crate) trait Hooks: Send + Sync {
     /// The engine has refused a write, and will take no other.
     fn engine_failed(&self, error: &EngineError);
 
+    /// The region, if this store serves it as its leader.
+    fn served(&self) -> Option<Arc<Region>>;
+
     /// This store's replica of a region.
     fn replica(&self, region_id: u64) -> Option<Arc<Replica>>;
 
@@ -73,6 +79,7 @@ pub(crate) struct RegionMachine {
     pub peer_id: u64,
     pub store_id: u64,
     pub engine: Arc<dyn Engine>,
+    pub stream: Arc<ApplyStream>,
     /// Shared with the replica's handle.
     pub shape: Arc<Mutex<Shape>>,
     /// Shared with the replica's handle.
@@ -260,16 +267,24 @@ impl RegionMachine {
             // Of several changes in one batch the last one counts.
             let region = self.shape.lock().region.clone();
             match (each, region) {
-                (News::Split(parts), _) => self.hooks.split(&parts),
+                (News::Split(parts), _) => {
+                    self.stream.notify(&RegionEvent::Split { parts: &parts });
+                    self.hooks.split(&parts);
+                }
                 (News::Removed, _) => self.hooks.removed(),
                 (_, None) => {}
                 (News::Reshaped, Some(region)) => self.hooks.reshaped(&region),
                 (News::MergePrepared, Some(region)) => self.hooks.merge_prepared(&region),
                 (News::MergeRolledBack, Some(region)) => self.hooks.merge_rolled_back(&region),
-                (News::Absorbed(source_id), Some(region)) => self.hooks.absorbed(&region, source_id),
+                (News::Absorbed(source_id), Some(region)) => self.absorbed(&region, source_id),
                 (News::HashWanted, Some(region)) => self.begin_hashing(region),
             }
         }
+    }
+
+    fn absorbed(&self, region: &metapb::Region, source_id: u64) {
+        self.stream.notify(&RegionEvent::Merge { source_id, target_id: region.id });
+        self.hooks.absorbed(region, source_id);
     }
 
     fn begin_hashing(&self, region: metapb::Region) {
@@ -279,11 +294,18 @@ impl RegionMachine {
 
     /// Writes what entries have changed, with how far they go, and tells who has to know.
     fn pass_on(&self, batch: &mut WriteBatch, news: &mut Vec<News>) -> Result<(), MachineError> {
+        let applying = (!batch.is_empty()).then(|| {
+            self.stream.before(&RegionEvent::Write { batch, served: self.hooks.served().as_slice() })
+        });
         // Entries may be applied before they are durable here: others have them.
         let logged = self.applied.position.map_or(0, |position| position.index.min(self.logged));
         meta::put_applied(batch, self.region_id, self.peer_id, &self.applied, logged);
         // The log is durable: this need not be.
-        self.write(std::mem::take(batch), Durability::Buffered)?;
+        let written = self.write(std::mem::take(batch), Durability::Buffered);
+        if let Some(applying) = applying {
+            self.stream.after(applying, Outcome::of_attempt(&written));
+        }
+        written?;
         self.tell(std::mem::take(news));
         Ok(())
     }
@@ -378,6 +400,7 @@ impl StateMachine for RegionMachine {
         }
         let installer = Installer {
             engine: &*self.engine,
+            stream: &self.stream,
             region_id: self.region_id,
             peer_id: self.peer_id,
             applied,
@@ -412,7 +435,7 @@ impl StateMachine for RegionMachine {
             *known = Shape { rebuilds: known.rebuilds, is_damaged: known.is_damaged, ..shape };
         }
         self.hooks.installed(&region);
-        sources.into_iter().for_each(|source_id| self.hooks.absorbed(&region, source_id));
+        sources.into_iter().for_each(|source_id| self.absorbed(&region, source_id));
         Ok(())
     }
 }

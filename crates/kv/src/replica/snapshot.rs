@@ -35,7 +35,7 @@ pub(super) fn parts_of(region: &metapb::Region) -> Result<Vec<Part>, String> {
 }
 
 /// A region as if it were here, for its ranges.
-fn as_here(region: &metapb::Region) -> Result<Region, Failure> {
+pub(super) fn as_here(region: &metapb::Region) -> Result<Region, Failure> {
     let store_id = region.peers.first().map_or(0, |peer| peer.store_id);
     Region::new(region.clone(), store_id).map_err(|error| Failure(error.to_string()))
 }

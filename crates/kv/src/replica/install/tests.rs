@@ -120,8 +120,11 @@ fn received(folder: &Path, source: &MemoryEngine) -> (Arc<Spools>, Spooled) {
     (spools, spooled)
 }
 
+static STREAM: std::sync::LazyLock<ApplyStream> =
+    std::sync::LazyLock::new(|| ApplyStream::new(crate::row_cache::RowCache::new(0)));
+
 fn installer<'e>(engine: &'e dyn Engine, applied: &'e Applied) -> Installer<'e> {
-    Installer { engine, region_id: REGION_ID, peer_id: 70, applied, bytes_max: BYTES_MAX }
+    Installer { engine, stream: &STREAM, region_id: REGION_ID, peer_id: 70, applied, bytes_max: BYTES_MAX }
 }
 
 #[test]
@@ -143,7 +146,7 @@ fn after_a_crash_at_any_write_the_replica_is_old_or_new() {
         let Some(survivor) = engine.survivor.lock().take() else { break };
         writes = crash_after;
         spooled.leave();
-        assert_eq!(finish_installations(&survivor, &spools, BYTES_MAX).unwrap(), []);
+        assert_eq!(finish_installations(&survivor, &STREAM, &spools, BYTES_MAX).unwrap(), []);
         assert!(meta::load_installations(&*survivor.snapshot()).unwrap().is_empty());
         let stored = meta::load_applied(&survivor, REGION_ID).unwrap();
         match crash_after {
@@ -182,13 +185,13 @@ fn a_half_installed_replica_whose_snapshot_is_lost_or_damaged_is_told() {
             bytes[middle] ^= 1;
             std::fs::write(&file, bytes).unwrap();
         }
-        let unfinished = finish_installations(&survivor, &spools, BYTES_MAX).unwrap();
+        let unfinished = finish_installations(&survivor, &STREAM, &spools, BYTES_MAX).unwrap();
         assert_eq!(
             unfinished.iter().map(|each| (each.region_id, each.peer_id)).collect::<Vec<_>>(),
             [(7, 70)]
         );
         // Nobody takes it for whole the next time, either.
-        assert_eq!(finish_installations(&survivor, &spools, BYTES_MAX).unwrap().len(), 1);
+        assert_eq!(finish_installations(&survivor, &STREAM, &spools, BYTES_MAX).unwrap().len(), 1);
         spools.retain(&BTreeSet::new()).unwrap();
     }
 }

@@ -37,6 +37,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("tidewater-sysvars", 8),
     ("tidewater-accounts", 9),
     ("tidewater-ddl", 9),
+    ("tidewater-mpp", 9),
     ("tidewater-observe", 9),
     ("tidewater-statement", 10),
     ("tidewater-analyze", 11),

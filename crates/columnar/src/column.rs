@@ -1,7 +1,7 @@
 //! One column of a segment, in an encoding that can be filtered and partly read without decoding the rest.
 //!
 //! Integers, temporal values and decimals are stored as narrow offsets from their minimum (frame of reference). Strings
-//! with few distinct values are stored as one-byte codes. Everything else stays an Arrow array.
+//! that repeat are stored as codes of one or two bytes. Everything else stays an Arrow array.
 
 use std::collections::HashMap;
 use std::ops::{Range, RangeInclusive};
@@ -30,7 +30,7 @@ pub struct Packed {
     pub(crate) data_type: DataType,
     pub(crate) nulls: Option<NullBuffer>,
     pub(crate) min: i128,
-    max: i128,
+    pub(crate) max: i128,
     pub(crate) shift: u32,
     pub(crate) codes: Codes,
 }
@@ -46,8 +46,25 @@ pub(crate) enum Codes {
 pub struct Dictionary {
     pub(crate) values: ArrayRef,
     pub(crate) nulls: Option<NullBuffer>,
-    pub(crate) codes: Vec<u8>,
-    decoded_bytes: usize,
+    pub(crate) codes: DictionaryCodes,
+    pub(crate) decoded_bytes: usize,
+}
+
+pub(crate) enum DictionaryCodes {
+    U8(Vec<u8>),
+    U16(Vec<u16>),
+}
+
+/// A summary of a column, by which a scan can skip it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Zone {
+    /// The [`Packed::bounds`] of a packed column.
+    pub bounds: Option<(i128, i128)>,
+    /// The number of NULLs.
+    pub null_count: usize,
+    /// The size of its strings when decoded.
+    pub text_bytes: usize,
 }
 
 impl Column {
@@ -65,7 +82,13 @@ impl Column {
         let nulls = self.nulls().map_or(0, |nulls| nulls.buffer().capacity());
         let values = match self {
             Self::Plain(array) => array.get_array_memory_size(),
-            Self::Dictionary(own) => own.values.get_array_memory_size() + own.codes.len() + nulls,
+            Self::Dictionary(own) => {
+                let codes = match &own.codes {
+                    DictionaryCodes::U8(codes) => size_of_val(&codes[..]),
+                    DictionaryCodes::U16(codes) => size_of_val(&codes[..]),
+                };
+                own.values.get_array_memory_size() + codes + nulls
+            }
             Self::Packed(own) => match &own.codes {
                 Codes::U8(codes) => size_of_val(&codes[..]) + nulls,
                 Codes::U16(codes) => size_of_val(&codes[..]) + nulls,
@@ -79,9 +102,19 @@ impl Column {
     /// The size of its strings when decoded.
     pub fn text_bytes(&self) -> usize {
         match self {
-            Self::Plain(array) => array.as_binary_opt::<i32>().map_or(0, |texts| texts.value_data().len()),
+            Self::Plain(array) => array.as_binary_opt::<i32>().map_or(0, used_bytes),
             Self::Packed(_) => 0,
             Self::Dictionary(own) => own.decoded_bytes,
+        }
+    }
+
+    /// Its summary.
+    pub fn zone(&self) -> Zone {
+        let bounds = if let Self::Packed(packed) = self { Some(packed.bounds()) } else { None };
+        Zone {
+            bounds,
+            null_count: self.nulls().map_or(0, NullBuffer::null_count),
+            text_bytes: self.text_bytes(),
         }
     }
 
@@ -158,16 +191,22 @@ impl Packed {
 
 impl Dictionary {
     fn encode(texts: &BinaryArray) -> Option<Self> {
-        let mut known = HashMap::<_, _, foldhash::fast::FixedState>::default();
+        let count_max = (texts.len() / 2).max(256);
+        let mut known =
+            HashMap::with_capacity_and_hasher(count_max + 1, foldhash::fast::FixedState::default());
         let (mut values, mut codes) = (Vec::new(), Vec::with_capacity(texts.len()));
         for text in texts {
             let code = *known.entry(text).or_insert_with(|| {
                 values.push(text);
                 values.len() - 1
             });
-            codes.push(u8::try_from(code).ok()?);
+            codes.push(u16::try_from(code).ok().filter(|_| code < count_max)?);
         }
         let count = values.len();
+        let codes = match count {
+            0..=256 => DictionaryCodes::U8(codes.iter().map(|code| *code as u8).collect()),
+            _ => DictionaryCodes::U16(codes),
+        };
         // Padding, so that the last value can be copied as a block too.
         values.push(Some(&[0; BLOCK_BYTES][..]));
         let mut values = BinaryArray::from_opt_vec(values);
@@ -177,7 +216,7 @@ impl Dictionary {
             values,
             nulls: texts.nulls().cloned(),
             codes,
-            decoded_bytes: texts.value_data().len(),
+            decoded_bytes: used_bytes(texts),
         })
     }
 
@@ -188,7 +227,13 @@ impl Dictionary {
 
     /// Which of `rows` have one of the [`Self::values`] that `wanted` marks.
     pub fn among(&self, wanted: &BooleanBuffer, rows: Range<usize>) -> BooleanBuffer {
-        let codes = &self.codes[rows];
+        let codes = match &self.codes {
+            DictionaryCodes::U8(codes) => &codes[rows],
+            DictionaryCodes::U16(codes) => {
+                let table: Vec<bool> = wanted.iter().collect();
+                return mask_of_codes(&codes[rows], |code| table[usize::from(code)]);
+            }
+        };
         let listed: Vec<u8> = wanted.set_indices().map(|code| code as u8).collect();
         match listed[..] {
             [] => BooleanBuffer::new_unset(codes.len()),
@@ -205,6 +250,11 @@ impl Dictionary {
             }
         }
     }
+}
+
+/// The buffer may be padded or shared with other slices.
+fn used_bytes(texts: &BinaryArray) -> usize {
+    (texts.value_offsets()[texts.len()] - texts.value_offsets()[0]) as usize
 }
 
 /// The values of an array that can be packed. Decimals are unscaled.
@@ -272,6 +322,14 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn values_of_a_large_dictionary_are_found() {
+        let texts = BinaryArray::from_iter_values((0..900).map(|row| (row % 300).to_string()));
+        let wanted = BooleanBuffer::collect_bool(300, |code| code > 270);
+        let found = Dictionary::encode(&texts).unwrap().among(&wanted, 5..890);
+        assert!(found.iter().eq((5..890).map(|row| row % 300 > 270)));
     }
 
     #[test]

@@ -11,7 +11,7 @@ use arrow::datatypes::DataType;
 use smallvec::{SmallVec, smallvec};
 use tidewater_chunk::{concat_arrays, take_array, vectorized};
 
-use crate::column::{BLOCK_BYTES, Codes, Column, extend_mapped};
+use crate::column::{BLOCK_BYTES, Codes, Column, DictionaryCodes, extend_mapped};
 
 /// Rows of one segment.
 pub enum Rows {
@@ -168,13 +168,12 @@ fn single_bytes(parts: &[Part<'_>], count: usize) -> Option<(Vec<i32>, Vec<u8>)>
     let mut bytes = Vec::with_capacity(count);
     for (column, rows) in parts {
         let Column::Dictionary(dictionary) = column else { return None };
+        let DictionaryCodes::U8(codes) = &dictionary.codes else { return None };
         let values = texts_of(column).filter(|own| own.offsets().lengths().all(|len| len == 1))?.value_data();
         // With few values, a shift replaces the lookup and the loop is vectorised.
         match values.first_chunk().filter(|_| dictionary.values.len() <= 4).copied().map(u32::from_le_bytes) {
-            Some(table) => {
-                rows.append(&dictionary.codes, &mut bytes, move |code| (table >> (u32::from(code) * 8)) as u8)
-            }
-            None => rows.append(&dictionary.codes, &mut bytes, |code| values[usize::from(code)]),
+            Some(table) => rows.append(codes, &mut bytes, move |code| (table >> (u32::from(code) * 8)) as u8),
+            None => rows.append(codes, &mut bytes, |code| values[usize::from(code)]),
         }
     }
     Some(((0..count as i32 + 1).collect(), bytes))
@@ -189,7 +188,10 @@ fn texts(parts: &[Part<'_>], count: usize) -> (Vec<i32>, Vec<u8>) {
         let span = |at: &u32| bounds[*at as usize] as usize..bounds[*at as usize + 1] as usize;
         let mut positions = Vec::new();
         match column {
-            Column::Dictionary(own) => rows.append(&own.codes, &mut positions, u32::from),
+            Column::Dictionary(own) => match &own.codes {
+                DictionaryCodes::U8(codes) => rows.append(codes, &mut positions, u32::from),
+                DictionaryCodes::U16(codes) => rows.append(codes, &mut positions, u32::from),
+            },
             Column::Plain(_) | Column::Packed(_) => positions = rows.positions(),
         }
         bytes.resize(end + positions.iter().map(|at| span(at).len()).sum::<usize>() + BLOCK_BYTES, 0);

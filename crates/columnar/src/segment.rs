@@ -18,6 +18,11 @@ impl ColumnName {
     pub fn new(description: &[u8]) -> Self {
         Self(BuildHasherDefault::<DefaultHasher>::default().hash_one(description), description.into())
     }
+
+    /// The bytes that it was made from.
+    pub fn description(&self) -> &[u8] {
+        &self.1
+    }
 }
 
 /// All rows between two keys.
@@ -34,8 +39,8 @@ pub struct Segment {
 /// Ascending keys in one buffer.
 #[derive(Default)]
 pub struct SegmentKeys {
-    bytes: Vec<u8>,
-    ends: Vec<u32>,
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) ends: Vec<u32>,
 }
 
 impl Segment {
@@ -44,13 +49,17 @@ impl Segment {
         let rows = keys.len();
         let (first, last) = if rows == 0 { (&[][..], &[][..]) } else { (keys.get(0), keys.get(rows - 1)) };
         assert!(rows == 0 || (&start[..] <= first && last < &end[..]), "a segment covers its keys");
-        let shared = first.iter().zip(last).take_while(|(one, other)| one == other).count();
+        let shared = keys.shared_prefix().len();
         let mut suffixes = SegmentKeys {
             bytes: Vec::with_capacity(keys.bytes.len() - shared * rows),
             ends: Vec::with_capacity(rows),
         };
         (0..rows).for_each(|row| suffixes.push(&keys.get(row)[shared..]));
-        Self { start, end, prefix: first[..shared].to_vec(), suffixes, columns: RwLock::default() }
+        Self::with_prefix(start, end, first[..shared].to_vec(), suffixes)
+    }
+
+    pub(crate) fn with_prefix(start: Vec<u8>, end: Vec<u8>, prefix: Vec<u8>, suffixes: SegmentKeys) -> Self {
+        Self { start, end, prefix, suffixes, columns: RwLock::default() }
     }
 
     /// The inclusive start of its key range.
@@ -110,6 +119,12 @@ impl Segment {
         low
     }
 
+    /// The row that has exactly this key.
+    pub fn find(&self, key: &[u8]) -> Option<usize> {
+        let (suffix, row) = (key.strip_prefix(&self.prefix[..])?, self.seek(key, 0));
+        (row < self.rows() && self.suffixes.get(row) == suffix).then_some(row)
+    }
+
     /// These columns, as far as it has them.
     pub fn columns(&self, names: &[ColumnName]) -> Vec<Option<Arc<Column>>> {
         let columns = self.columns.read();
@@ -140,7 +155,19 @@ impl SegmentKeys {
         self.ends.len()
     }
 
-    fn get(&self, row: usize) -> &[u8] {
+    /// Whether there are no keys.
+    pub fn is_empty(&self) -> bool {
+        self.ends.is_empty()
+    }
+
+    pub(crate) fn shared_prefix(&self) -> &[u8] {
+        let Some(last) = self.len().checked_sub(1) else { return &[] };
+        let first = self.get(0);
+        &first[..first.iter().zip(self.get(last)).take_while(|(one, other)| one == other).count()]
+    }
+
+    /// The key of a row.
+    pub fn get(&self, row: usize) -> &[u8] {
         &self.bytes[self.bounds(row)]
     }
 

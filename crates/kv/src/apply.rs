@@ -52,11 +52,16 @@ pub(crate) trait ApplyObserver: Send + Sync + 'static {
     /// Runs before the change can be read. Returns `None` to skip [`Self::after`]. Must not block for a write.
     fn before(&self, event: &RegionEvent<'_>) -> Option<Self::Pending>;
 
+    /// Local records to store atomically with a [`RegionEvent::Write`]. They are neither replicated nor announced.
+    fn records(&self, _pending: &mut Self::Pending) -> WriteBatch {
+        WriteBatch::new()
+    }
+
     /// Runs once the engine has returned, even if the client has disconnected.
     fn after(&self, pending: Self::Pending, outcome: Outcome);
 }
 
-type Subscriber = Box<dyn Fn(&RegionEvent<'_>) -> Option<Completion> + Send + Sync>;
+type Subscriber = Box<dyn Fn(&RegionEvent<'_>, &mut WriteBatch) -> Option<Completion> + Send + Sync>;
 type Completion = Box<dyn FnOnce(Outcome) + Send>;
 
 /// The observers of one store. The row cache and data versions take part in every commit, so they are not boxed.
@@ -80,13 +85,24 @@ impl ApplyStream {
 
     /// Adds an observer. Exclusive access ensures that it misses no change in progress.
     pub(crate) fn subscribe(&mut self, observer: Arc<impl ApplyObserver>) {
-        self.subscribers.push(Box::new(move |event| {
-            let (pending, observer) = (observer.before(event)?, observer.clone());
+        self.subscribers.push(Box::new(move |event, records| {
+            let (mut pending, observer) = (observer.before(event)?, observer.clone());
+            if matches!(event, RegionEvent::Write { .. }) {
+                records.append(observer.records(&mut pending));
+            }
             Some(Box::new(move |outcome| observer.after(pending, outcome)))
         }));
     }
 
-    pub(crate) fn before(&self, event: &RegionEvent<'_>) -> Applying {
+    /// Announces a batch and adds the observers' records to it.
+    pub(crate) fn before_write(&self, batch: &mut WriteBatch, served: &[Arc<Region>]) -> Applying {
+        let mut records = WriteBatch::new();
+        let applying = self.before(&RegionEvent::Write { batch, served }, &mut records);
+        batch.append(records);
+        applying
+    }
+
+    fn before(&self, event: &RegionEvent<'_>, records: &mut WriteBatch) -> Applying {
         match event {
             RegionEvent::Split { parts } => tracing::debug!(?parts, "applying region split"),
             RegionEvent::Merge { source_id, target_id } => {
@@ -97,7 +113,7 @@ impl ApplyStream {
         Applying {
             rows: self.rows.before(event),
             versions: DataVersions.before(event),
-            subscribers: self.subscribers.iter().filter_map(|before| before(event)).collect(),
+            subscribers: self.subscribers.iter().filter_map(|before| before(event, records)).collect(),
         }
     }
 
@@ -117,7 +133,7 @@ impl ApplyStream {
         event: &RegionEvent<'_>,
         change: impl FnOnce() -> Result<T, E>,
     ) -> Result<T, E> {
-        let applying = self.before(event);
+        let applying = self.before(event, &mut WriteBatch::new());
         let result = change();
         self.after(applying, Outcome::of_attempt(&result));
         result
@@ -125,7 +141,7 @@ impl ApplyStream {
 
     /// Announces an event that changes no data, before it takes effect for requests.
     pub(crate) fn notify(&self, event: &RegionEvent<'_>) {
-        self.after(self.before(event), Outcome::Visible);
+        self.after(self.before(event, &mut WriteBatch::new()), Outcome::Visible);
     }
 }
 

@@ -12,7 +12,7 @@ use tokio::time::{Duration, Instant, timeout_at};
 
 use crate::{
     Durability, Engine, EngineError, WriteBatch,
-    apply::{ApplyStream, RegionEvent},
+    apply::ApplyStream,
     commands::{
         CommandContext, WriteCommand,
         pessimistic_lock::{LockedValue, PessimisticLock},
@@ -195,17 +195,16 @@ impl Scheduler {
                 .try_for_each(|region| region.check_service())
                 .map_err(CommandError::Region);
         }
-        let MvccTxn { batch, pessimistic, released, acquired, reshared, memory_locks, newest_ts } = txn;
+        let MvccTxn { mut batch, pessimistic, released, acquired, reshared, memory_locks, newest_ts } = txn;
         let (locks, waits) = (self.pessimistic.clone(), self.waits.clone());
         let region = regions[0].clone();
         let tag = current_tag().unwrap_or_default();
         regions.iter().for_each(|region| region.version.note_timestamp(newest_ts));
-        // A replicated write is announced when its log entry is applied.
-        let applying = (region.lead.is_none() && !batch.is_empty()).then(|| {
-            (self.stream.clone(), self.stream.before(&RegionEvent::Write { batch: &batch, served: regions }))
-        });
         let shares: SmallVec<[_; 2]> =
             regions.iter().cloned().zip(Written::by_region(&batch, regions)).collect();
+        // A replicated write is announced when its log entry is applied.
+        let applying = (region.lead.is_none() && !batch.is_empty())
+            .then(|| (self.stream.clone(), self.stream.before_write(&mut batch, regions)));
         let release = Box::new(move |outcome: Outcome| {
             if let Some((stream, applying)) = applying {
                 stream.after(applying, outcome);
@@ -256,12 +255,12 @@ impl Scheduler {
     /// Writes raw data on a store without replicas.
     pub(crate) async fn write_local_raw(
         &self,
-        batch: WriteBatch,
+        mut batch: WriteBatch,
         durability: Durability,
         release: Release,
     ) -> Result<(), WriteError> {
         let stream = self.stream.clone();
-        let applying = stream.before(&RegionEvent::Write { batch: &batch, served: &[] });
+        let applying = stream.before_write(&mut batch, &[]);
         let release = Box::new(move |outcome| {
             stream.after(applying, outcome);
             release(outcome);

@@ -294,9 +294,8 @@ impl RegionMachine {
 
     /// Writes what entries have changed, with how far they go, and tells who has to know.
     fn pass_on(&self, batch: &mut WriteBatch, news: &mut Vec<News>) -> Result<(), MachineError> {
-        let applying = (!batch.is_empty()).then(|| {
-            self.stream.before(&RegionEvent::Write { batch, served: self.hooks.served().as_slice() })
-        });
+        let applying =
+            (!batch.is_empty()).then(|| self.stream.before_write(batch, self.hooks.served().as_slice()));
         // Entries may be applied before they are durable here: others have them.
         let logged = self.applied.position.map_or(0, |position| position.index.min(self.logged));
         meta::put_applied(batch, self.region_id, self.peer_id, &self.applied, logged);

@@ -14,6 +14,7 @@ use std::{ops::Deref, sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use tidewater_codec::TimeStamp;
 use tidewater_proto::{StoreRequest, StoreResponse, coprocessor as wire, errorpb, kvrpcpb};
+use tidewater_raft::Role;
 use tokio::time::{Instant, timeout};
 
 use super::{ErrorSlots, Node};
@@ -26,6 +27,13 @@ use crate::{
 
 /// How long a read waits for the log.
 const APPLY_PATIENCE: Duration = Duration::from_millis(500);
+
+/// A learner waits longer, because its fallback is a scan of rows on the leader.
+const LEARNER_APPLY_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a replica waits for the leader's read index.
+const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the leader delays a read index for commits in progress.
+const COMMIT_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Where a read reads.
 pub(super) enum ReadAt {
@@ -236,7 +244,8 @@ impl Node {
         };
         let request = kvrpcpb::ReadIndexRequest { context: Some(context), start_ts, ranges };
         let link = self.link_to(leader.store_id).await.map_err(|error| not_ready(region.id(), error))?;
-        match link.call(StoreRequest::ReadIndex(request)).await {
+        let response = timeout(READ_INDEX_TIMEOUT, link.call(StoreRequest::ReadIndex(request))).await;
+        match response.map_err(|_| not_ready(region.id(), "the read index request timed out"))? {
             Ok(StoreResponse::ReadIndex(answer)) => match (answer.region_error, &answer.locked) {
                 (Some(error), _) => Err(Box::new(error)),
                 (None, Some(_)) => Err(not_ready(region.id(), "a commit is under way there")),
@@ -285,6 +294,15 @@ impl Node {
         if request.start_ts == 0 {
             self.refresh_safe_ts(u64::MAX).await;
         }
+        // Under steady writes a large range nearly always has a commit in progress.
+        let commits = async {
+            for range in &request.ranges {
+                self.scheduler
+                    .await_writers_in(&range.start_key, &range.end_key, TimeStamp::new(request.start_ts))
+                    .await;
+            }
+        };
+        let _ = timeout(COMMIT_WAIT_MAX, commits).await;
         let refuse = |error: RegionError| kvrpcpb::ReadIndexResponse {
             region_error: Some(*error),
             ..Default::default()
@@ -317,7 +335,9 @@ impl Node {
 }
 
 async fn wait_for_index(replica: &Replica, index: u64) -> Result<(), RegionError> {
-    match timeout(APPLY_PATIENCE, replica.group.wait_applied(index)).await {
+    let is_learner = replica.group.status().role == Role::Learner;
+    let limit = if is_learner { LEARNER_APPLY_TIMEOUT } else { APPLY_PATIENCE };
+    match timeout(limit, replica.group.wait_applied(index)).await {
         Ok(()) => Ok(()),
         Err(_) => {
             Err(not_ready(replica.group.id(), format!("the replica has not come to entry {index} in time")))

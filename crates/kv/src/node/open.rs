@@ -41,6 +41,8 @@ const CLOCK_DISTANCE_FINE: std::time::Duration = std::time::Duration::from_secs(
 const TWIN_PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
 /// Between looks at whether the first region has elected itself.
 const ELECTION_LOOK: std::time::Duration = std::time::Duration::from_millis(5);
+/// How long a columnar store waits for the first ordinary store.
+const BOOTSTRAP_WAIT_SECONDS: u32 = 15;
 
 /// Why a node does not open.
 #[derive(Debug, thiserror::Error)]
@@ -142,6 +144,9 @@ impl Node {
             check_cluster(&*engine, &*pd).await?;
             if peers.is_some() {
                 check_clock(&config, &*pd).await?;
+                if config.is_columnar() {
+                    await_bootstrap(&*pd).await?;
+                }
             }
             let (store_id, cluster_id) = join_cluster(&config, &*engine, &*pd, peers.as_deref()).await?;
             note_cluster(&*engine, cluster_id)?;
@@ -364,6 +369,19 @@ async fn check_clock(config: &NodeConfig, pd: &dyn PdService) -> Result<(), Node
         tracing::warn!(seconds, "this machine's clock is off the placement driver's");
     }
     Ok(())
+}
+
+/// The store that bootstraps a cluster becomes its first voter, so a columnar store leaves that to another.
+async fn await_bootstrap(pd: &dyn PdService) -> Result<(), PdError> {
+    for _ in 0..BOOTSTRAP_WAIT_SECONDS {
+        if pd.is_bootstrapped().await? {
+            return Ok(());
+        }
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    }
+    let reason =
+        "a columnar store cannot be the first store of a cluster: start one without the engine label";
+    Err(PdError::InvalidValue { reason: reason.to_owned() })
 }
 
 /// Finds out who this store is and in which cluster; gets an id, and the first region if the cluster is new.

@@ -24,11 +24,29 @@ impl Scheduler {
     }
 
     pub(crate) async fn await_commits_in(&self, ranges: &[KeyRange], read_ts: u64) {
-        let (locks, none) = (&self.concurrency, PassableLocks::default());
+        let read_ts = TimeStamp::new(read_ts);
         for range in ranges.iter().take(RANGES_MAX) {
-            if let Err(error) = locks.check_range(&range.start, &range.end, TimeStamp::new(read_ts), &none) {
-                Box::pin(self.await_writer(error)).await;
+            if self
+                .concurrency
+                .check_range(&range.start, &range.end, read_ts, &PassableLocks::default())
+                .is_err()
+            {
+                let _ = Box::pin(timeout(WAIT_MAX, self.await_writers_in(&range.start, &range.end, read_ts)))
+                    .await;
             }
+        }
+    }
+
+    /// Waits for all writes in a range that can commit at or before `read_ts`. The caller applies a timeout.
+    pub(crate) async fn await_writers_in(&self, start: &[u8], end: &[u8], read_ts: TimeStamp) {
+        // Later writers commit after the read, so one pass is enough.
+        self.concurrency.note_read(read_ts);
+        let (mut from, none) = (start.to_vec(), PassableLocks::default());
+        while let Err(CommandError::Locked { key, .. }) =
+            self.concurrency.check_range(&from, end, read_ts, &none)
+        {
+            drop(self.latches.acquire(std::iter::once(DataKey::from_raw(key.as_bytes()).as_bytes())).await);
+            from = [key.as_bytes(), &[0]].concat();
         }
     }
 

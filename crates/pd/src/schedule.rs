@@ -28,6 +28,7 @@
 mod balance;
 mod borders;
 mod builder;
+mod columnar;
 mod context;
 mod deal;
 mod hot;

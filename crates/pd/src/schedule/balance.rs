@@ -19,7 +19,7 @@ pub(crate) type Cursors = std::collections::BTreeMap<u64, u64>;
 
 /// A region that should have a peer elsewhere.
 pub(crate) fn region(ctx: &Context<'_>, cursors: &mut Cursors, ids: &mut PeerIds) -> Option<Operator> {
-    let mut scores: Vec<_> = ctx.cluster.stores.keys().map(|id| (ctx.region_score(*id), *id)).collect();
+    let mut scores: Vec<_> = ctx.row_stores().map(|id| (ctx.region_score(*id), *id)).collect();
     scores.sort_unstable_by_key(|(score, id)| (std::cmp::Reverse(*score), *id));
     let lowest = scores.iter().filter(|(_, id)| ctx.takes_peers(*id)).map(|(score, _)| *score).min()?;
     let tolerance = tolerance(ctx, 1);
@@ -43,7 +43,7 @@ pub(crate) fn region(ctx: &Context<'_>, cursors: &mut Cursors, ids: &mut PeerIds
 
 /// A region that should be led from elsewhere.
 pub(crate) fn leader(ctx: &Context<'_>, cursors: &mut Cursors) -> Option<Operator> {
-    let mut scores: Vec<_> = ctx.cluster.stores.keys().map(|id| (ctx.leader_score(*id), *id)).collect();
+    let mut scores: Vec<_> = ctx.row_stores().map(|id| (ctx.leader_score(*id), *id)).collect();
     scores.sort_unstable_by_key(|(score, id)| (std::cmp::Reverse(*score), *id));
     let lowest = scores.iter().filter(|(_, id)| ctx.takes_leaders(*id)).map(|(score, _)| *score).min()?;
     let tolerance = signed(ctx.config.balance_tolerance.max(2));
@@ -128,11 +128,12 @@ pub(super) fn fits_alike(ctx: &Context<'_>, view: &View<'_>, role: ReplicaRole, 
     let accepts = |constraint: &LabelConstraint, store_id: u64| {
         ctx.store(store_id).is_some_and(|record| constraint.accepts(&record.store))
     };
-    wanted
-        .iter()
-        .filter(|rule| rule.role == role)
-        .flat_map(|rule| rule.constraints)
-        .all(|constraint| !accepts(constraint, from) || accepts(constraint, to))
+    ctx.is_columnar(from) == ctx.is_columnar(to)
+        && wanted
+            .iter()
+            .filter(|rule| rule.role == role)
+            .flat_map(|rule| rule.constraints)
+            .all(|constraint| !accepts(constraint, from) || accepts(constraint, to))
 }
 
 /// By how much stores must differ before something of this weight moves; with less than twice the weight they would

@@ -35,6 +35,15 @@ impl<'a> Context<'a> {
         self.cluster.stores.get(&store_id)
     }
 
+    pub(crate) fn is_columnar(&self, store_id: u64) -> bool {
+        self.store(store_id).is_some_and(|record| super::columnar::is_columnar(&record.store))
+    }
+
+    /// The stores that can hold voters.
+    pub(crate) fn row_stores(&self) -> impl Iterator<Item = &u64> {
+        self.cluster.stores.keys().filter(|id| !self.is_columnar(**id))
+    }
+
     /// A region with its status; `None` before its first report.
     pub(crate) fn view(&self, region_id: u64) -> Option<View<'a>> {
         let record = self.cluster.regions.by_id(region_id)?;
@@ -115,8 +124,10 @@ impl<'a> Context<'a> {
     }
 
     pub(crate) fn rules_let_lead(&self, view: &View<'_>, store_id: u64) -> bool {
-        self.store(store_id)
-            .is_none_or(|record| self.cluster.rules.let_lead(&view.region().start_key, &record.store))
+        !self.is_columnar(store_id)
+            && self
+                .store(store_id)
+                .is_none_or(|record| self.cluster.rules.let_lead(&view.region().start_key, &record.store))
     }
 
     /// Whether peers may be put on the store now.

@@ -14,13 +14,8 @@ const REST_MICROS: i64 = 60_000_000;
 
 /// A hot region that should be led from elsewhere.
 pub(crate) fn leader(ctx: &Context<'_>) -> Option<Operator> {
-    let mut loads: Vec<_> = ctx
-        .cluster
-        .stores
-        .keys()
-        .filter(|id| ctx.is_healthy(**id))
-        .map(|id| (load_of(ctx, *id), *id))
-        .collect();
+    let mut loads: Vec<_> =
+        ctx.row_stores().filter(|id| ctx.is_healthy(**id)).map(|id| (load_of(ctx, *id), *id)).collect();
     let mean = loads.iter().map(|(load, _)| *load).sum::<i64>()
         / i64::try_from(loads.len()).ok().filter(|n| *n > 0)?;
     let most = mean.saturating_add(mean.saturating_mul(signed(ctx.config.hot_tolerance_percent)) / 100);

@@ -36,7 +36,7 @@ pub(crate) fn slow_store(ctx: &Context<'_>) -> Option<u64> {
         let stats = ctx.store(id).and_then(|store| store.stats.as_ref());
         stats.is_some_and(|stats| stats.slow_score >= from)
     };
-    let mut slow = ctx.cluster.stores.keys().copied().filter(|id| ctx.is_healthy(*id)).filter(|id| {
+    let mut slow = ctx.row_stores().copied().filter(|id| ctx.is_healthy(*id)).filter(|id| {
         // Once slow, a store has to become much better to count as well again.
         is_slow(*id, config.slow_score_evict)
             || ctx.slow_store == Some(*id) && is_slow(*id, config.slow_score_recover.saturating_add(1))

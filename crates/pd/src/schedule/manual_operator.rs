@@ -68,6 +68,11 @@ pub(crate) fn plan(
         ManualOperator::Merge { target } => return merge(ctx, &view, target, ids),
         ManualOperator::Split { policy, keys } => return split(ctx, &view, policy, keys),
     }
+    for (&store_id, &role) in &layout {
+        if role != ReplicaRole::Learner && ctx.is_columnar(store_id) && view.peer_on(store_id).is_none() {
+            return Err(unfit(store_id));
+        }
+    }
     let steps = builder::steps_to(ctx, &view, &layout, ids).ok_or(OperatorError::NoWay { region_id })?;
     Ok(builder::operator(ctx, &view, OperatorKind::Admin, REASON, steps))
 }

@@ -134,7 +134,10 @@ fn remove_spare(ctx: &Context<'_>, view: &View<'_>, hand: &Hand<'_>) -> Option<R
     let survivors: Vec<_> = view.voters().collect();
     // Of several good ones the one goes that adds least to the distance.
     let worst = match is_good(ctx, view, voter) && view.is_caught_up(voter) {
-        true => crowded(ctx, hand, &survivors).unwrap_or(voter),
+        true => {
+            let misplaced = survivors.iter().copied().find(|peer| ctx.is_columnar(peer.store_id));
+            misplaced.or_else(|| crowded(ctx, hand, &survivors)).unwrap_or(voter)
+        }
         false => voter,
     };
     if !view.survives_without(ctx, worst.id) {

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use tidewater_codec::EncodedKey;
 use tidewater_proto::metapb;
 
+use super::columnar::{ENGINE_LABEL, is_columnar, is_columnar_engine};
 use crate::ReplicationConfig;
 
 /// Most rules of a cluster: they are gone through for each region.
@@ -117,20 +118,35 @@ pub(crate) struct Wanted<'a> {
 impl<'a> Wanted<'a> {
     /// Whether a store may have one of the peers, by its labels.
     pub(crate) fn accepts(&self, store: &metapb::Store) -> bool {
-        self.constraints.iter().all(|constraint| constraint.accepts(store))
+        (self.is_columnar() || !is_columnar(store))
+            && self.constraints.iter().all(|constraint| constraint.accepts(store))
+    }
+
+    pub(crate) fn is_columnar(&self) -> bool {
+        self.role == ReplicaRole::Learner && self.constraints.iter().any(LabelConstraint::requires_columnar)
     }
 
     /// The labels by which the peers of this rule alone are far from each other.
     pub(crate) fn own_labels(&self) -> Option<&'a [String]> {
-        (!self.location_labels.is_empty()).then_some(self.location_labels)
+        // Voters must not crowd into fewer zones to keep away from a columnar learner.
+        (!self.location_labels.is_empty() || self.is_columnar()).then_some(self.location_labels)
     }
 }
 
 impl LabelConstraint {
+    pub(crate) fn requires_columnar(&self) -> bool {
+        self.op == LabelOp::In && self.names_columnar()
+    }
+
+    fn names_columnar(&self) -> bool {
+        self.key == ENGINE_LABEL && self.values.iter().any(|value| is_columnar_engine(value))
+    }
+
     /// Whether a store is as asked for.
     pub(crate) fn accepts(&self, store: &metapb::Store) -> bool {
         let value = label_of(store, &self.key);
-        let is_listed = value.is_some_and(|value| self.values.iter().any(|each| each == value));
+        let is_listed = value.is_some_and(|value| self.values.iter().any(|each| each == value))
+            || (self.names_columnar() && is_columnar(store));
         match self.op {
             LabelOp::In => is_listed,
             LabelOp::NotIn => !is_listed,

@@ -6,7 +6,7 @@ use super::balance::{self, Cursors};
 use super::builder::PeerIds;
 use super::context::{Context, micros};
 use super::operator::{Operator, OperatorKind};
-use super::{hot, operators};
+use super::{columnar, hot, operators};
 use crate::ScheduleConfig;
 
 /// How much less often a scheduler is asked that has found nothing to do.
@@ -169,7 +169,7 @@ pub(crate) fn ask(
         | SchedulerKind::EvictSlowStore => None,
         SchedulerKind::BalanceRegion => {
             room(OperatorKind::Region)?;
-            balance::region(ctx, cursors, ids)
+            balance::region(ctx, cursors, ids).or_else(|| columnar::balance(ctx, ids))
         }
         SchedulerKind::BalanceLeader => {
             room(OperatorKind::Leader)?;

@@ -267,3 +267,29 @@ fn any_cluster_with_rules_comes_to_rest() {
         }
     }
 }
+
+fn make_columnar(fake: &Fake, store_id: u64, engine: &str) {
+    now(fake.pd.set_store_labels(store_id, vec![("engine".to_owned(), engine.to_owned())])).unwrap();
+}
+
+#[test]
+fn columnar_stores_share_the_learners_of_their_rules_and_hold_nothing_else() {
+    let mut fake = Fake::new(1, &["a", "b", "c", "a"], 12, schedule(), by_zone());
+    fake.settle(300);
+    make_columnar(&fake, 4, "tiflash");
+    fake.settle(300);
+    assert_eq!(fake.peers_on(4), 0);
+    let engine = LabelConstraint { key: "engine".to_owned(), op: LabelOp::In, values: texts(&["tiflash"]) };
+    set(&fake, PlacementRule { constraints: vec![engine], ..rule("columns", ReplicaRole::Learner, 1) });
+    fake.settle(300);
+    assert!(fake.regions.values().all(|region| learners(region) == [4]));
+    for store_id in [5, 6] {
+        fake.add_store(store_id, "b");
+        make_columnar(&fake, store_id, "columnar");
+    }
+    fake.settle(300);
+    assert_eq!([1, 2, 3, 4, 5, 6].map(|id| fake.peers_on(id)), [12, 12, 12, 4, 4, 4]);
+    now(fake.pd.remove_placement_rule("columns")).unwrap();
+    fake.settle(300);
+    assert_eq!([4, 5, 6].map(|id| fake.peers_on(id)), [0; 3]);
+}

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidewater_codec::{Key, StartTs, TimeStamp};
-use tidewater_proto::{PdService, StoreConnector, kvrpcpb, pdpb};
+use tidewater_proto::{PdService, StoreConnector, StoreService, kvrpcpb, pdpb};
 
 use crate::cluster::{Cluster, Sent};
 use crate::keyspace::Mode;
 use crate::resolver::earlier_end;
 use crate::snapshot::{Isolation, Snapshot};
+use crate::stores::ConnectError;
 use crate::transaction::{Transaction, TxnKind, TxnOptions};
 use crate::{Region, TxnConfig, TxnError};
 
@@ -104,6 +105,27 @@ impl TxnClient {
     pub async fn locate(&self, key: &Key) -> Result<Arc<Region>, TxnError> {
         let mut backoff = self.cluster.backoff(self.cluster.config.patience.read);
         self.cluster.locate(key.as_bytes(), &mut backoff).await
+    }
+
+    /// Removes a region from the cache after a store has rejected it.
+    pub fn forget_region(&self, region: &Region) {
+        self.cluster.regions.forget(region);
+    }
+
+    /// The stores that have not been removed, in ascending order.
+    pub async fn store_ids(&self) -> Result<Vec<u64>, TxnError> {
+        self.cluster.stores.all().await.map_err(TxnError::Pd)
+    }
+
+    /// The connection to a store, without retries. Call [`Self::avoid_store`] if it breaks.
+    pub async fn connect_store(&self, store_id: u64) -> Result<Arc<dyn StoreService>, TxnError> {
+        self.cluster.stores.open(store_id).await.map_err(|error| match error {
+            ConnectError::Pd(error) => TxnError::Pd(error),
+            error => self
+                .cluster
+                .backoff(std::time::Duration::ZERO)
+                .refused(None, format!("cannot connect to store {store_id}: {error}")),
+        })
     }
 
     /// How many regions the client knows.

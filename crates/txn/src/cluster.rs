@@ -23,6 +23,7 @@ use tidewater_types::on_heap;
 use tokio::time::Instant;
 
 use crate::backoff::{Backoff, Pause};
+use crate::columnar::Learners;
 use crate::command::Command;
 use crate::keyspace::{KeyForm, Mode, Prefix};
 use crate::metering::{TxnMetrics, record_get, record_request};
@@ -44,7 +45,8 @@ pub(crate) struct Cluster {
     pub(crate) reports_full_disk: AtomicBool,
     pub(crate) metrics: TxnMetrics,
     pub(crate) heart_beats: Arc<PendingHeartBeats>,
-    key_form: KeyForm,
+    pub(crate) learners: Learners,
+    pub(crate) key_form: KeyForm,
     oracle: Oracle,
     /// How many back-offs were made: each gets a seed of its own.
     backoffs: AtomicU64,
@@ -79,6 +81,7 @@ impl Cluster {
             outcomes: Mutex::new(Outcomes::new(config.outcomes_cached_max)),
             backoffs: AtomicU64::new(0),
             kept: Arc::default(),
+            learners: Learners::default(),
             heart_beats: Arc::default(),
             metrics: TxnMetrics::new(),
             reports_full_disk: AtomicBool::new(false),

@@ -5,10 +5,12 @@ use std::ops::Range;
 use bytes::Bytes;
 use tidewater_codec::Key;
 use tidewater_proto::coprocessor;
+use tidewater_types::on_heap;
 
 use crate::TxnError;
 use crate::client::{RegionTask, TxnClient};
 use crate::cluster::Sent;
+use crate::columnar::LearnerRead;
 use crate::snapshot::Snapshot;
 
 /// What is asked of every region of a scan.
@@ -74,6 +76,26 @@ impl TxnClient {
         task: RegionTask,
         request: &CoprocessorRequest,
     ) -> Result<CoprocessorPage, TxnError> {
+        self.send_fragment(snapshot, task, request, None).await
+    }
+
+    /// Like [`Self::send_coprocessor`], but prefers the region's columnar learners. The leader responds if none can.
+    pub async fn send_columnar(
+        &self,
+        snapshot: &Snapshot,
+        task: RegionTask,
+        request: &CoprocessorRequest,
+    ) -> Result<CoprocessorPage, TxnError> {
+        self.send_fragment(snapshot, task, request, Some(LearnerRead::new(snapshot.preferred_store))).await
+    }
+
+    async fn send_fragment(
+        &self,
+        snapshot: &Snapshot,
+        task: RegionTask,
+        request: &CoprocessorRequest,
+        mut learners: Option<LearnerRead>,
+    ) -> Result<CoprocessorPage, TxnError> {
         let cluster = self.cluster();
         let mut backoff = snapshot.backoff();
         let mut task = task;
@@ -94,7 +116,13 @@ impl TxnClient {
                 cache_if_match_version: if let CacheUse::Have(version) = cache { version } else { 0 },
                 ..Default::default()
             };
-            let Sent::Answer(response) = cluster.send(&task.region, &mut backoff, make).await? else {
+            let sent = match &mut learners {
+                Some(learners) => {
+                    on_heap(|| learners.send(cluster, &task.region, &mut backoff, make)).await?
+                }
+                None => cluster.send(&task.region, &mut backoff, make).await?,
+            };
+            let Sent::Answer(response) = sent else {
                 let mut pieces = cluster.split_ranges(&task.ranges, &mut backoff).await?;
                 if request.order == ScanOrder::Descending {
                     pieces.reverse();

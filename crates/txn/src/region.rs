@@ -120,7 +120,7 @@ impl Region {
         self.address_to(peer, context)
     }
 
-    fn address_to(&self, peer: &metapb::Peer, context: &mut kvrpcpb::Context) -> u64 {
+    pub(crate) fn address_to(&self, peer: &metapb::Peer, context: &mut kvrpcpb::Context) -> u64 {
         context.region_id = self.id;
         context.region_epoch = Some(self.epoch);
         context.peer = Some(*peer);

@@ -53,6 +53,7 @@ pub struct Snapshot {
     isolation: Isolation,
     replica: ReplicaRead,
     stale: bool,
+    pub(crate) preferred_store: Option<u64>,
     shared: Arc<Shared>,
 }
 
@@ -70,7 +71,15 @@ impl Snapshot {
 
     pub(crate) fn new(cluster: Arc<Cluster>, ts: StartTs, isolation: Isolation) -> Self {
         let shared = Arc::new(Shared { ignored: Mutex::default(), _open: Open::new(&cluster.kept, ts) });
-        Self { cluster, ts, isolation, replica: ReplicaRead::Leader, stale: false, shared }
+        Self {
+            cluster,
+            ts,
+            isolation,
+            replica: ReplicaRead::Leader,
+            stale: false,
+            preferred_store: None,
+            shared,
+        }
     }
 
     /// The timestamp of the snapshot.
@@ -98,6 +107,13 @@ impl Snapshot {
     #[must_use]
     pub fn with_stale_read(mut self) -> Self {
         self.stale = true;
+        self
+    }
+
+    /// The same snapshot, whose columnar reads try the learners of one store first.
+    #[must_use]
+    pub fn with_preferred_store(mut self, store_id: u64) -> Self {
+        self.preferred_store = Some(store_id);
         self
     }
 

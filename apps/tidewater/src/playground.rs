@@ -35,7 +35,10 @@ pub struct Options {
     /// Stores.
     #[arg(long, default_value_t = 1)]
     stores: u16,
-    /// Copies of each region; with 1, stores do not replicate, and regions move between them.
+    /// Additional stores that hold only columnar replicas.
+    #[arg(long, visible_alias = "tiflash", default_value_t = 0)]
+    columnar_stores: u16,
+    /// Copies of each region.
     #[arg(long, default_value_t = 3)]
     replicas: u16,
     /// SQL nodes.
@@ -118,7 +121,7 @@ impl Drop for Cluster {
 
 fn start_all(options: &Options, members: &mut Vec<Member>) -> anyhow::Result<()> {
     let endpoint = start_pds(options, members)?;
-    for index in 0..options.stores {
+    for index in 0..options.stores.saturating_add(options.columnar_stores) {
         let address = format!("127.0.0.1:{}", port(options, STORE_PORT, index));
         let status = format!("127.0.0.1:{}", port(options, STORE_STATUS_PORT, index));
         let replicated = (options.replicas > 1).to_string();
@@ -128,9 +131,16 @@ fn start_all(options: &Options, members: &mut Vec<Member>) -> anyhow::Result<()>
             ["--status-addr", &status],
             ["--replicated", &replicated],
         ];
-        let arguments = arguments.concat();
+        let mut arguments = arguments.concat();
+        let name = match index.checked_sub(options.stores) {
+            None => format!("store-{index}"),
+            Some(index) => {
+                arguments.extend(["--labels", "engine=tiflash"]);
+                format!("columnar-{index}")
+            }
+        };
         let config = options.store_config.as_deref();
-        members.push(Member::start(options, "store", format!("store-{index}"), config, &arguments)?);
+        members.push(Member::start(options, "store", name, config, &arguments)?);
     }
     for index in 0..options.sqls {
         let sql = port(options, options.port, index).to_string();
@@ -198,7 +208,7 @@ pub fn free_or_any(port: u16) -> u16 {
 fn tell(options: &Options, cluster @ Cluster(members): &Cluster) {
     eprintln!("\nThe cluster is ready.");
     for member in members {
-        eprintln!("  {:<8} {}", member.name, member.ready);
+        eprintln!("  {:<10} {}", member.name, member.ready);
     }
     if let Some((_, http)) = cluster.sql_node() {
         eprintln!("  dashboard: http://{http}/dashboard/");

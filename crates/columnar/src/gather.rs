@@ -185,6 +185,18 @@ fn texts(parts: &[Part<'_>], count: usize) -> (Vec<i32>, Vec<u8>) {
     for (column, rows) in parts {
         let values = texts_of(column).expect("all parts are of one type");
         let (bounds, source) = (values.value_offsets(), values.value_data());
+        if let (Column::Plain(_), Rows::Runs(runs)) = (column, rows) {
+            let span = |run: &Range<usize>| bounds[run.start] as usize..bounds[run.end] as usize;
+            bytes.truncate(end);
+            bytes.reserve(runs.iter().map(|run| span(run).len()).sum());
+            for run in runs {
+                let shift = (bytes.len() as i32).wrapping_sub(bounds[run.start]);
+                offsets.extend(bounds[run.start + 1..run.end + 1].iter().map(|end| end.wrapping_add(shift)));
+                bytes.extend_from_slice(&source[span(run)]);
+            }
+            end = bytes.len();
+            continue;
+        }
         let span = |at: &u32| bounds[*at as usize] as usize..bounds[*at as usize + 1] as usize;
         let mut positions = Vec::new();
         match column {

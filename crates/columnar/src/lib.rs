@@ -23,6 +23,7 @@ mod column;
 mod encoding;
 mod file;
 mod gather;
+pub mod replica;
 mod segment;
 mod storage;
 

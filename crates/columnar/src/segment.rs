@@ -40,7 +40,10 @@ pub struct Segment {
 #[derive(Default)]
 pub struct SegmentKeys {
     pub(crate) bytes: Vec<u8>,
-    pub(crate) ends: Vec<u32>,
+    len: usize,
+    /// The length of every key while `ends` is empty.
+    width: usize,
+    ends: Vec<u32>,
 }
 
 impl Segment {
@@ -52,7 +55,7 @@ impl Segment {
         let shared = keys.shared_prefix().len();
         let mut suffixes = SegmentKeys {
             bytes: Vec::with_capacity(keys.bytes.len() - shared * rows),
-            ends: Vec::with_capacity(rows),
+            ..SegmentKeys::default()
         };
         (0..rows).for_each(|row| suffixes.push(&keys.get(row)[shared..]));
         Self::with_prefix(start, end, first[..shared].to_vec(), suffixes)
@@ -80,7 +83,10 @@ impl Segment {
     /// Its memory without the columns.
     pub fn bytes(&self) -> usize {
         let bounds = 2 * self.start.len() + self.end.len() + self.prefix.len();
-        size_of::<Self>() + bounds + self.suffixes.bytes.len() + size_of_val(&self.suffixes.ends[..])
+        size_of::<Self>()
+            + bounds
+            + self.suffixes.bytes.len()
+            + size_of::<u32>() * self.suffixes.ends.capacity()
     }
 
     /// Puts the key of a row in place of what is in `key`.
@@ -144,20 +150,34 @@ impl Segment {
 }
 
 impl SegmentKeys {
+    pub(crate) fn with_width(bytes: Vec<u8>, width: usize) -> Self {
+        Self { len: bytes.len() / width, bytes, width, ends: Vec::new() }
+    }
+
+    pub(crate) fn with_ends(bytes: Vec<u8>, ends: Vec<u32>) -> Self {
+        Self { len: ends.len(), bytes, width: 0, ends }
+    }
+
     /// Appends a key, which must be greater than the previous one.
     pub fn push(&mut self, key: &[u8]) {
         self.bytes.extend_from_slice(key);
-        self.ends.push(u32::try_from(self.bytes.len()).expect("a segment ends after some megabytes"));
+        if self.is_empty() {
+            self.width = key.len();
+        } else if key.len() != self.width || !self.ends.is_empty() {
+            self.ends.extend((self.ends.len()..self.len).map(|row| ((row + 1) * self.width) as u32));
+            self.ends.push(u32::try_from(self.bytes.len()).expect("a segment ends after some megabytes"));
+        }
+        self.len += 1;
     }
 
     /// The number of keys.
     pub fn len(&self) -> usize {
-        self.ends.len()
+        self.len
     }
 
     /// Whether there are no keys.
     pub fn is_empty(&self) -> bool {
-        self.ends.is_empty()
+        self.len == 0
     }
 
     pub(crate) fn shared_prefix(&self) -> &[u8] {
@@ -173,6 +193,9 @@ impl SegmentKeys {
 
     #[inline]
     fn bounds(&self, row: usize) -> Range<usize> {
+        if self.ends.is_empty() {
+            return row * self.width..(row + 1) * self.width;
+        }
         row.checked_sub(1).map_or(0, |before| self.ends[before] as usize)..self.ends[row] as usize
     }
 }

@@ -36,7 +36,7 @@ pub(crate) fn read(input: &mut Input<'_>, rows: usize) -> Result<(Vec<u8>, Segme
     if width == 0 {
         let strings = read_strings(input, rows, None)?;
         let ends = strings.value_offsets()[1..].iter().map(|end| *end as u32).collect();
-        return Ok((prefix, SegmentKeys { bytes: strings.value_data().to_vec(), ends }));
+        return Ok((prefix, SegmentKeys::with_ends(strings.value_data().to_vec(), ends)));
     }
     let mut bytes = vec![0; rows * width];
     for at in 0..width {
@@ -44,5 +44,5 @@ pub(crate) fn read(input: &mut Input<'_>, rows: usize) -> Result<(Vec<u8>, Segme
             suffix[at] = byte;
         }
     }
-    Ok((prefix, SegmentKeys { bytes, ends: (1..rows + 1).map(|row| (row * width) as u32).collect() }))
+    Ok((prefix, SegmentKeys::with_width(bytes, width)))
 }

@@ -242,6 +242,15 @@ fn convert_generally(
     let stored = match to.code {
         _ if value.is_null() => return Ok(Datum::Null),
         TypeCode::Null => Stored::exact(Datum::Null),
+        // There is no nearest vector, so an invalid one is an error in any mode.
+        _ if to.is_vector() => {
+            let stored = crate::vector::from_value(value, from, to);
+            return stored.map(Datum::Bytes).map_err(|_| source.incorrect(ValueKind::String));
+        }
+        _ if from.is_some_and(FieldType::is_vector) => {
+            let (value, from) = crate::vector::export(&value.to_text(), to);
+            return convert_generally(&value, Some(&from), to, ctx);
+        }
         TypeCode::Tiny | TypeCode::Short | TypeCode::Int24 | TypeCode::Long | TypeCode::LongLong => {
             numeric::to_integer(&source, to)
         }

@@ -404,6 +404,9 @@ impl FieldType {
             T::TinyBlob => pick("tinytext", "tinyblob").to_owned(),
             T::Blob => pick("text", "blob").to_owned(),
             T::MediumBlob => pick("mediumtext", "mediumblob").to_owned(),
+            T::LongBlob if self.is_vector() => self
+                .vector_dimensions()
+                .map_or_else(|| "vector".to_owned(), |count| format!("vector({count})")),
             T::LongBlob => pick("longtext", "longblob").to_owned(),
         };
         if self.is_unsigned() && matches!(self.code, T::Float | T::Double | T::NewDecimal)
@@ -499,6 +502,7 @@ impl FieldType {
                 let bytes = bits.to_be_bytes();
                 out.extend_from_slice(&bytes[8 - self.bit_bytes()..]);
             }
+            (_, Datum::Bytes(stored)) if self.is_vector() => crate::vector::write_text(stored, out),
             (TypeCode::Date, Datum::Time(time)) => time.write_date_to(out),
             (_, Datum::Time(time)) => time.write_to(self.fsp(), out),
             (_, Datum::Duration(time)) => time.write_to(self.fsp(), out),

@@ -53,6 +53,7 @@ mod recursion;
 mod sql_mode;
 mod time;
 mod time_zone;
+pub mod vector;
 
 pub use charset::Charset;
 pub use checkpoint::{checkpoint, with_checkpoints};

@@ -152,6 +152,7 @@ impl JsonValue {
                     Err(_) => Self::Double(value.to_f64()),
                 }
             }
+            Datum::Bytes(_) if field_type.is_vector() => text(),
             Datum::Bytes(bytes) if field_type.is_binary_string() => {
                 Self::Opaque(field_type.code, bytes.clone())
             }

@@ -350,7 +350,7 @@ impl Cursor<'_> {
         if self.eat_one_of(&["DATABASE", "SCHEMA"]).is_some() {
             return self.create_database();
         }
-        if self.is_one_of(&["INDEX", "UNIQUE", "FULLTEXT", "SPATIAL"]) {
+        if self.is_one_of(&["INDEX", "UNIQUE", "FULLTEXT", "SPATIAL", "VECTOR"]) {
             return self.create_index();
         }
         if self.eat_word("USER") {

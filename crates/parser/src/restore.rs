@@ -257,7 +257,7 @@ impl TypeName {
 impl Display for DataType {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Self { name, length, scale, unsigned, zerofill, charset, collation, binary, elements } = self;
-        f.write_str(name.sql())?;
+        f.write_str(if self.is_vector() { "VECTOR" } else { name.sql() })?;
         if matches!(name, TypeName::Enum | TypeName::Set) {
             f.write_char('(')?;
             write_list(f, elements, |f, element| Quoted(element).fmt(f))?;

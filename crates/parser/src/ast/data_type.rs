@@ -24,6 +24,16 @@ pub struct DataType {
 }
 
 impl DataType {
+    /// `VECTOR` or `VECTOR(dimensions)`. [`TypeName`] is exhaustive, so this is a LONGBLOB with a mark in `elements`.
+    pub fn vector(dimensions: Option<u32>) -> Self {
+        Self { length: dimensions, elements: vec!["VECTOR".to_owned()], ..Self::new(TypeName::LongBlob) }
+    }
+
+    /// Whether this is a [vector](Self::vector) type.
+    pub fn is_vector(&self) -> bool {
+        self.name == TypeName::LongBlob && self.elements == ["VECTOR"]
+    }
+
     /// The type without parameters.
     pub fn new(name: TypeName) -> Self {
         Self {

@@ -207,6 +207,13 @@ pub struct IndexDef {
     pub options: IndexOptions,
 }
 
+impl IndexDef {
+    /// Whether this is a `VECTOR INDEX`, which is represented as an index `USING HNSW`.
+    pub fn is_vector(&self) -> bool {
+        self.options.using.as_deref() == Some("hnsw")
+    }
+}
+
 /// The kinds of index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[allow(missing_docs, reason = "the variants are MySQL's words")]
@@ -247,7 +254,7 @@ pub enum IndexPartKey {
 pub struct IndexOptions {
     /// WHERE of a partial index, as text in its normal form.
     pub condition: Option<String>,
-    /// USING BTREE | HASH | RTREE, in lower case.
+    /// USING BTREE | HASH | RTREE | HNSW, in lower case.
     pub using: Option<String>,
     /// COMMENT.
     pub comment: Option<String>,

@@ -66,6 +66,9 @@ impl Cursor<'_> {
             self.advance();
             return Ok(DataType::new(TypeName::Geometry(kind)));
         }
+        if self.eat_word("VECTOR") {
+            return self.vector_type();
+        }
         let national = self.eat_word("NATIONAL");
         let start = self.position;
         let word = self.word();
@@ -192,6 +195,20 @@ impl Cursor<'_> {
         }
     }
 
+    /// `[<FLOAT>] [(dimensions)]`, after VECTOR.
+    fn vector_type(&mut self) -> Result<DataType> {
+        if self.eat(Kind::Lt) {
+            self.expect_one_of(&["FLOAT", "FLOAT4"])?;
+            self.expect(Kind::Gt)?;
+        }
+        if !self.eat(Kind::LeftParen) {
+            return Ok(DataType::vector(None));
+        }
+        let dimensions = self.unsigned32()?;
+        self.expect(Kind::RightParen)?;
+        Ok(DataType::vector(Some(dimensions)))
+    }
+
     /// The type in CAST and CONVERT.
     pub fn cast_type(&mut self) -> Result<DataType> {
         if let Some(sign) = self.eat_one_of(&["SIGNED", "UNSIGNED"]) {
@@ -211,6 +228,7 @@ impl Cursor<'_> {
             | TypeName::Float
             | TypeName::Json
             | TypeName::Year => Ok(data_type),
+            _ if data_type.is_vector() => Ok(data_type),
             // MariaDB's and TiDB's clients write these; they mean what they say.
             TypeName::Int | TypeName::BigInt if data_type.length.is_none() => {
                 Ok(DataType { name: TypeName::BigInt, ..data_type })

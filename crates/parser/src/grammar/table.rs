@@ -183,6 +183,13 @@ impl Cursor<'_> {
         if self.eat_one_of(&["KEY", "INDEX"]).is_some() {
             return self.index_tail(IndexKind::Plain, None).map(Some);
         }
+        if self.eat_words(&["VECTOR", "INDEX"]) || self.eat_words(&["VECTOR", "KEY"]) {
+            let mut constraint = self.index_tail(IndexKind::Plain, None)?;
+            if let TableConstraint::Index(index) = &mut constraint {
+                self.vector_index_options(&mut index.options)?;
+            }
+            return Ok(Some(constraint));
+        }
         if let Some(kind) = self.eat_one_of(&["FULLTEXT", "SPATIAL"]) {
             self.eat_one_of(&["KEY", "INDEX"]);
             let kind = if kind == "FULLTEXT" { IndexKind::FullText } else { IndexKind::Spatial };
@@ -208,6 +215,18 @@ impl Cursor<'_> {
         self.index_options(kind, &mut options)?;
         let name = if kind == IndexKind::Primary { None } else { name };
         Ok(TableConstraint::Index(IndexDef { kind, name, if_not_exists, parts, options }))
+    }
+
+    /// Completes the options of a VECTOR INDEX.
+    fn vector_index_options(&mut self, options: &mut IndexOptions) -> Result<()> {
+        // The replica is always added on demand.
+        if self.eat_word("ADD_COLUMNAR_REPLICA_ON_DEMAND") {
+            self.index_options(IndexKind::Plain, options)?;
+        }
+        match options.using.get_or_insert_with(|| "hnsw".to_owned()).as_str() {
+            "hnsw" => Ok(()),
+            other => self.unsupported(format!("VECTOR INDEX USING {}", other.to_uppercase())),
+        }
     }
 
     fn is_one_of_at(&self, ahead: usize, words: &[&str]) -> bool {
@@ -530,11 +549,12 @@ impl Cursor<'_> {
 
     /// Behind CREATE.
     pub fn create_index(&mut self) -> Result<Statement> {
-        let kind = match self.eat_one_of(&["UNIQUE", "FULLTEXT", "SPATIAL"]) {
+        let prefix = self.eat_one_of(&["UNIQUE", "FULLTEXT", "SPATIAL", "VECTOR"]);
+        let kind = match prefix {
             Some("UNIQUE") => IndexKind::Unique,
             Some("FULLTEXT") => IndexKind::FullText,
-            Some(_) => IndexKind::Spatial,
-            None => IndexKind::Plain,
+            Some("SPATIAL") => IndexKind::Spatial,
+            _ => IndexKind::Plain,
         };
         self.expect_word("INDEX")?;
         let if_not_exists = self.eat_words(&["IF", "NOT", "EXISTS"]);
@@ -546,6 +566,9 @@ impl Cursor<'_> {
         let table = self.valid_table_name()?;
         let parts = self.parenthesised(Self::index_part)?;
         self.index_options(kind, &mut options)?;
+        if prefix == Some("VECTOR") {
+            self.vector_index_options(&mut options)?;
+        }
         let online = self.online_options()?;
         let index = IndexDef { kind, name, if_not_exists, parts, options };
         Ok(Statement::CreateIndex(Box::new(CreateIndex { index, table, online })))

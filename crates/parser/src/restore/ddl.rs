@@ -238,7 +238,11 @@ impl IndexKind {
 impl Display for IndexDef {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Self { kind, name, if_not_exists: quiet, parts, options } = self;
-        write!(f, "{}KEY", kind.sql())?;
+        if self.is_vector() && *kind == IndexKind::Plain {
+            f.write_str("VECTOR INDEX")?;
+        } else {
+            write!(f, "{}KEY", kind.sql())?;
+        }
         write_if(f, *quiet, " IF NOT EXISTS")?;
         write_some(f, " ", name.as_ref())?;
         write!(f, " ({}){options}", List(parts))
@@ -380,7 +384,8 @@ impl Display for PartitionDef {
 impl Display for CreateIndex {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let IndexDef { kind, name, if_not_exists: quiet, parts, options } = &self.index;
-        write!(f, "CREATE {}INDEX {}", kind.sql(), if_not_exists(*quiet))?;
+        let prefix = if self.index.is_vector() && *kind == IndexKind::Plain { "VECTOR " } else { kind.sql() };
+        write!(f, "CREATE {prefix}INDEX {}", if_not_exists(*quiet))?;
         write_some(f, "", name.as_ref())?;
         write!(f, " ON {} ({}){options}{}", self.table, List(parts), self.online)
     }

@@ -26,6 +26,9 @@ pub fn cast_datum(
     }
     match to.code {
         TypeCode::Null => return Ok(Datum::Null),
+        _ if from.is_vector() || to.is_vector() => {
+            return crate::functions::vector::cast(value, from, to, ctx);
+        }
         TypeCode::Year => return to_year(value, from, ctx),
         TypeCode::Enum | TypeCode::Set => return to_member(value, from, to, ctx),
         TypeCode::Bit => return Ok(Datum::UInt(to_u64(value, from, ctx)?)),

@@ -32,6 +32,15 @@ impl fmt::Display for Expr {
 }
 
 fn write_literal(f: &mut fmt::Formatter<'_>, value: &Datum, field_type: &FieldType) -> fmt::Result {
+    if field_type.is_vector() {
+        const ELEMENTS_SHOWN: usize = 5;
+        let text = datum_text(value, field_type);
+        let mut commas = text.match_indices(',');
+        return match commas.nth(ELEMENTS_SHOWN - 1) {
+            Some((end, _)) => write!(f, "{},({} more)...]", &text[..end], commas.count() + 1),
+            None => f.write_str(&text),
+        };
+    }
     match value {
         Datum::Bytes(bytes) => write!(f, "\"{}\"", String::from_utf8_lossy(bytes)),
         other => f.write_str(&datum_text(other, field_type)),
@@ -94,7 +103,7 @@ pub(crate) fn call_text(call: &FunctionCall, params: &[Datum]) -> String {
 fn write_sql(expr: &Expr, params: &[Datum], out: &mut String) {
     match expr {
         Expr::Literal { value: Datum::Double(value), .. } => out.push_str(&quoted_double(*value)),
-        Expr::Literal { value: Datum::Bytes(bytes), .. } => {
+        Expr::Literal { value: Datum::Bytes(bytes), field_type } if !field_type.is_vector() => {
             out.extend(["'", &String::from_utf8_lossy(bytes), "'"]);
         }
         Expr::Literal { value, field_type } => out.push_str(&datum_text(value, field_type)),

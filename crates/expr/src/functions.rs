@@ -46,6 +46,7 @@ mod time_format;
 mod time_literal;
 mod units;
 mod uuid;
+pub(crate) mod vector;
 mod xml;
 mod xpath;
 
@@ -102,6 +103,7 @@ pub(crate) const FAMILIES: &[&[FunctionDef]] = &[
     tidb::FUNCTIONS,
     units::FUNCTIONS,
     uuid::FUNCTIONS,
+    vector::FUNCTIONS,
     xml::FUNCTIONS,
 ];
 
@@ -114,6 +116,7 @@ pub(crate) const ALIASES: &[(&str, &str)] = &[
     ("current_time", "curtime"),
     ("current_timestamp", "now"),
     ("day", "dayofmonth"),
+    ("from_vector", "vector_to_string"),
     ("gen_rnd_uuid", "uuid_v4"),
     ("is_false", "isfalse"),
     ("is_null", "isnull"),
@@ -136,7 +139,10 @@ pub(crate) const ALIASES: &[(&str, &str)] = &[
     ("subdate", "date_sub"),
     ("substr", "substring"),
     ("system_user", "user"),
+    ("to_vector", "string_to_vector"),
     ("ucase", "upper"),
+    ("vector_dim", "vec_dims"),
+    ("vector_distance", "distance"),
 ];
 
 /// The name under which a function is declared.

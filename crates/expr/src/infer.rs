@@ -99,6 +99,9 @@ fn is_same_for_evaluation(from: &FieldType, to: &FieldType) -> bool {
         {
             from.code == to.code && from.elements == to.elements
         }
+        _ if from.is_vector() || to.is_vector() => {
+            from.is_vector() && to.is_vector() && from.elements.starts_with(&to.elements)
+        }
         _ if from.flags.contains(TypeFlags::ZEROFILL) && !to.flags.contains(TypeFlags::ZEROFILL) => false,
         (EvalType::Int, EvalType::Int) => {
             from.is_unsigned() == to.is_unsigned() && to.code == TypeCode::LongLong
@@ -149,6 +152,7 @@ pub fn cast_to(expr: Expr, eval_type: EvalType, ctx: &EvalContext) -> Expr {
         EvalType::Real => FieldType::double(),
         EvalType::Decimal if from.code == TypeCode::NewDecimal => return expr,
         EvalType::Decimal => decimal_type_of(&expr),
+        EvalType::String if from.is_vector() => functions::vector::text_type(ctx),
         EvalType::String if from.is_string() => return expr,
         EvalType::String => text_type_of(from, ctx),
         EvalType::DateTime if from.is_time() => return expr,
@@ -277,6 +281,7 @@ pub fn common_type(types: &[&FieldType]) -> FieldType {
         () if known.iter().all(|ft| ft.code == first.code && ft.elements == first.elements) => {
             same_code(&known)
         }
+        () if known.iter().any(|ft| ft.is_vector()) => FieldType::vector(None),
         () if known.iter().all(|ft| ft.code == TypeCode::Geometry) => {
             FieldType::geometry(tidewater_types::GeometryKind::Geometry, None)
         }

@@ -45,7 +45,7 @@ pub fn to_column_value(value: &Datum, from: &FieldType, to: &FieldType, ctx: &Ev
         ..ConvertContext::new(SqlMode::empty())
     };
     // Strings of any charset are texts here, for JSON too.
-    let from = Some(from).filter(|from| !from.is_string());
+    let from = Some(from).filter(|from| !from.is_string() || from.is_vector());
     convert_from(value, from, to, &convert).unwrap_or(Datum::Null)
 }
 
@@ -55,6 +55,9 @@ fn column_value(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprErr
 
 /// The commonest cases in which no value of `from` changes when it is stored.
 fn is_stored_as_it_is(from: &FieldType, to: &FieldType) -> bool {
+    if from.is_vector() || to.is_vector() {
+        return from.elements == to.elements;
+    }
     if from.code != to.code || from.is_unsigned() != to.is_unsigned() {
         return false;
     }

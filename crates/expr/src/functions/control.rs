@@ -42,6 +42,7 @@ pub(super) fn unify(i: &mut Inference<'_>, results: impl Fn(usize) -> bool) -> F
     let claims: Vec<Expr> =
         i.args.iter().enumerate().filter(|(index, _)| results(*index)).map(|(_, arg)| arg.clone()).collect();
     if field_type.is_string()
+        && !field_type.is_vector()
         && let Ok((collation, coercibility)) = crate::collate::derive(i.name, &claims)
     {
         let text = |ft: &FieldType| ft.is_string() || matches!(ft.code, TypeCode::Enum | TypeCode::Set);
@@ -53,11 +54,12 @@ pub(super) fn unify(i: &mut Inference<'_>, results: impl Fn(usize) -> bool) -> F
     for index in (0..i.args.len()).filter(|index| results(*index)) {
         let expr = std::mem::replace(&mut i.args[index], Expr::null());
         // Text of any length passes as it is: a cast could only cut it.
-        i.args[index] = if expr.field_type_ref().is_string() && field_type.is_string() {
-            expr
-        } else {
-            build_cast(expr, field_type.clone())
-        };
+        i.args[index] =
+            if expr.field_type_ref().is_string() && field_type.is_string() && !field_type.is_vector() {
+                expr
+            } else {
+                build_cast(expr, field_type.clone())
+            };
     }
     field_type
 }

@@ -218,6 +218,8 @@ fn cast(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
         (DataType::Binary, DataType::Binary)
             if from.is_string()
                 && to.is_string()
+                && !from.is_vector()
+                && !to.is_vector()
                 && (to.length < 0 || to.is_blob())
                 && is_same_text(from.charset(), to.charset()) =>
         {

@@ -83,7 +83,9 @@ fn infer_getvar(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     // The statement itself may give it a value, or take it away.
     let field_type = field_type.filter(|field_type| field_type.code != TypeCode::Null);
     let mut field_type = field_type.unwrap_or_else(|| FieldType::string().with_collation(i.ctx.collation));
-    if field_type.has_charset() {
+    if field_type.is_vector() {
+        field_type = FieldType::vector(None);
+    } else if field_type.has_charset() {
         field_type = FieldType::string().with_collation(field_type.collation);
     } else if field_type.eval_type() == EvalType::Real {
         field_type = FieldType::double();

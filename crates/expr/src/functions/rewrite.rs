@@ -13,6 +13,12 @@ use crate::infer::{build_function, cast_to};
 /// The call as other calls, if it is one of these.
 pub(crate) fn rewrite(name: &str, args: &[Expr], ctx: &EvalContext) -> Result<Option<Expr>, ExprError> {
     let rows = args.iter().any(|arg| row(arg).is_some());
+    if !rows
+        && args.iter().any(|arg| arg.field_type_ref().is_vector())
+        && let Some(rewritten) = super::vector::rewrite(name, args, ctx)?
+    {
+        return Ok(Some(rewritten));
+    }
     if name == "in"
         && let Some(refined) = refined_list(args)
     {

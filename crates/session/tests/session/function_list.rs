@@ -69,6 +69,10 @@ const INTERNAL: &[&str] = &[
     "trim_leading",
     "trim_trailing",
     "unaryminus",
+    "vec_minus",
+    "vec_mul",
+    "vec_plus",
+    "vec_sort_key",
     "xor",
 ];
 

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use tidewater_codec::IndexId;
+use tidewater_types::vector::Metric;
 
 use crate::{CiName, ColumnInfo, SchemaState};
 
@@ -92,6 +93,8 @@ impl IndexInfo {
     /// The [`kind`](Self::kind) of a B-tree index that was created automatically for a foreign key. Such an index is
     /// dropped when another index can take its place.
     pub const IMPLICIT: u8 = 128;
+    /// The [`kind`](Self::kind) of a vector index is this number plus the code of its metric.
+    const VECTOR: u8 = 192;
 
     /// A public BTREE index on whole columns, given as (name, offset).
     pub fn new<'a>(
@@ -131,7 +134,11 @@ impl IndexInfo {
 
     /// Whether each row has one entry, sorted by the values of the columns.
     pub fn is_ordered(&self) -> bool {
-        self.fulltext.is_none() && !self.multi_valued && !self.spatial && self.condition.is_none()
+        self.fulltext.is_none()
+            && !self.multi_valued
+            && !self.spatial
+            && self.condition.is_none()
+            && self.vector_metric().is_none()
     }
 
     /// Which texts its entries hold.
@@ -146,6 +153,16 @@ impl IndexInfo {
             table.primary_index().filter(|_| table.is_common_handle).map_or(&[][..], |key| &key.columns);
         let part = self.columns.iter().find(|part| !handle.iter().any(|key| key.offset == part.offset))?;
         Some(IndexInfo { columns: vec![part.clone()], ..self.clone() })
+    }
+
+    /// The metric of a vector index. Such an index has no entries: it is part of the table's column files.
+    pub fn vector_metric(&self) -> Option<Metric> {
+        Metric::from_code(self.kind.checked_sub(Self::VECTOR)?)
+    }
+
+    /// The same index as a vector index.
+    pub fn vector(self, metric: Metric) -> Self {
+        Self { kind: Self::VECTOR + metric.code(), ..self }
     }
 
     /// The same index, unique.

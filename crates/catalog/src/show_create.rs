@@ -286,7 +286,7 @@ impl Printer<'_> {
         let Some(value) = &column.default_value else {
             let may_be_null = !field_type.flags.intersects(TypeFlags::NOT_NULL | TypeFlags::NO_DEFAULT_VALUE);
             if may_be_null
-                && (!field_type.is_blob() || field_type.code == TypeCode::Geometry)
+                && (!field_type.is_blob() || field_type.code == TypeCode::Geometry || field_type.is_vector())
                 && field_type.code != TypeCode::Json
             {
                 text.push_str(" DEFAULT NULL");
@@ -311,6 +311,8 @@ impl Printer<'_> {
         let mut text = String::from("  ");
         if index.primary {
             text.push_str("PRIMARY KEY");
+        } else if index.vector_metric().is_some() {
+            let _ = write!(text, "VECTOR INDEX {}", self.name(&index.name));
         } else {
             if index.unique {
                 text.push_str("UNIQUE ");
@@ -337,7 +339,10 @@ impl Printer<'_> {
                 key + if index.descending.contains(&position) { " DESC" } else { "" }
             })
             .collect();
-        let _ = write!(text, " ({})", parts.join(","));
+        let _ = match index.vector_metric() {
+            Some(metric) => write!(text, "(({}({})))", metric.function().to_uppercase(), parts.join(",")),
+            None => write!(text, " ({})", parts.join(",")),
+        };
         if let Some(condition) = &index.condition {
             let _ = write!(text, " WHERE {condition}");
         }

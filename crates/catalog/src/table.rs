@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use tidewater_codec::{ColumnId, IndexId, PhysicalTableId, TableId, index_value};
+use tidewater_types::vector::Metric;
 use tidewater_types::{Charset, Collation, FieldType, TypeFlags};
 
 use crate::{
@@ -452,6 +453,14 @@ impl TableInfo {
     /// Those of them that are sorted by the values of their columns.
     pub fn ordered_indices(&self) -> impl DoubleEndedIterator<Item = &IndexInfo> + Clone {
         self.public_indices().filter(|index| index.is_ordered())
+    }
+
+    /// The public vector indexes, each with its column and metric.
+    pub fn vector_indexes(&self) -> impl Iterator<Item = (&IndexInfo, &ColumnInfo, Metric)> {
+        self.public_indices().filter_map(|index| {
+            let metric = index.vector_metric()?;
+            Some((index, self.columns.get(index.columns.first()?.offset)?, metric))
+        })
     }
 
     /// Whether a FULLTEXT index is on nothing but the clustered primary key, which it must not be.

@@ -330,6 +330,9 @@ impl Batch<'_> {
         let Some(index) = info.index_by_id(id) else {
             return Err(DdlError::Corrupt { what: format!("the index {id} of a schema change") });
         };
+        if index.vector_metric().is_some() {
+            return Ok(());
+        }
         let mut entries = Vec::with_capacity(self.rows.len());
         for (key, value) in &self.rows {
             let RowPlace { table, handle } = place_of(key)?;

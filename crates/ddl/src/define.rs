@@ -18,6 +18,7 @@ mod sequence;
 mod table;
 mod table_rules;
 mod ttl;
+mod vector_index;
 
 pub(crate) use auto_random::{SHARD_BITS_MAX, check_auto_random, check_auto_random_change};
 pub use check::build_check;

@@ -32,6 +32,11 @@ pub fn needs_reorganization(old: &FieldType, new: &FieldType) -> bool {
     if new.is_not_null() && !old.is_not_null() {
         return true;
     }
+    if old.is_vector() || new.is_vector() {
+        let keeps_dimensions =
+            new.vector_dimensions().is_none() || new.vector_dimensions() == old.vector_dimensions();
+        return !(old.is_vector() && new.is_vector() && keeps_dimensions);
+    }
     if old.code == new.code && old.is_unsigned() == new.is_unsigned() {
         return match old.code {
             TypeCode::NewDecimal => old.length != new.length || old.decimals != new.decimals,

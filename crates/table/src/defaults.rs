@@ -32,6 +32,7 @@ pub fn implicit_default(field_type: &FieldType) -> Datum {
         TypeCode::Set | TypeCode::Bit => Datum::UInt(0),
         TypeCode::Json => Datum::Json(Json::null()),
         TypeCode::Null => Datum::Null,
+        _ if field_type.is_vector() => Datum::Bytes(tidewater_types::vector::zero(field_type)),
         TypeCode::VarChar
         | TypeCode::VarString
         | TypeCode::String

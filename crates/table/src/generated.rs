@@ -89,7 +89,7 @@ impl GeneratedColumns {
             return Some(Ok(Datum::Null));
         }
         let value = self.evaluate(column, row);
-        let from = Some(column.expr.field_type_ref()).filter(|from| !from.is_string());
+        let from = Some(column.expr.field_type_ref()).filter(|from| !from.is_string() || from.is_vector());
         let field_type = &self.types[offset];
         let value = convert_from(&value, from, field_type, context);
         Some(value.map(|value| self.moved(&value, field_type, &column.eval.time_zone, &self.row_zone)))

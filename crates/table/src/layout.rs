@@ -332,9 +332,9 @@ impl TableLayout {
         Ok(value)
     }
 
-    /// Whether an index has entries of its own: the clustered primary key is the rows themselves.
+    /// Whether an index has entries of its own. The clustered primary key and vector indexes have none.
     pub fn has_entries(&self, index: &IndexInfo) -> bool {
-        !(index.primary && self.info.is_common_handle)
+        !(index.primary && self.info.is_common_handle) && index.vector_metric().is_none()
     }
 
     /// Reads a row value back into datums of all columns, with TIMESTAMPs in the session's time zone. Virtual columns

@@ -486,7 +486,7 @@ fn set_origin_default(ctx: &DefineContext<'_>, column: &mut ColumnInfo) -> Resul
                 ConvertContext { column: column.name.as_str().into(), row: 1, ..ctx.convert.clone() };
             let mut value = convert_from(
                 &value,
-                Some(&from).filter(|from| !from.is_string()),
+                Some(&from).filter(|from| !from.is_string() || from.is_vector()),
                 &column.field_type,
                 &context,
             )
@@ -550,8 +550,8 @@ fn varies(expr: &Expr) -> bool {
 /// Rows without a value for the column hold the type's implicit default.
 pub(crate) fn set_implicit_origin_default(column: &mut ColumnInfo) {
     match tidewater_table::implicit_default(&column.field_type) {
-        Datum::Bytes(_) if column.field_type.is_binary_string() => {
-            column.origin_default_bytes = Some(Vec::new());
+        Datum::Bytes(bytes) if column.field_type.is_binary_string() => {
+            column.origin_default_bytes = Some(bytes);
         }
         _ if column.field_type.code == TypeCode::Bit => column.origin_default_bytes = Some(vec![0]),
         zero => column.origin_default = Some(tidewater_table::datum_text(&zero, &column.field_type)),

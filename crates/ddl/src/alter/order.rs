@@ -67,6 +67,7 @@ fn recreated_indexes(table: &TableInfo, actions: &[AlterAction]) -> Vec<AlterAct
         let is_affected = index.columns.iter().any(|part| is_dropped(&part.name) && is_added(&part.name));
         if !is_affected
             || is_changed(index)
+            || index.vector_metric().is_some()
             || index.columns.iter().any(|part| table.columns[part.offset].hidden)
         {
             continue;

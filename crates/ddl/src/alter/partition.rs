@@ -433,6 +433,7 @@ fn of_index(index: &IndexInfo) -> impl PartialEq + use<> {
         columns,
         index.fulltext.clone(),
         index.spatial,
+        index.vector_metric(),
         index.entry_text(),
     )
 }

@@ -230,6 +230,9 @@ pub fn set_default(
 /// Keeps a value, already of the column's type, as the text of the DEFAULT clause.
 pub(crate) fn store_literal(column: &mut ColumnInfo, stored: &Datum) {
     match stored {
+        _ if column.field_type.is_vector() => {
+            column.default_value = Some(tidewater_expr::datum_text(stored, &column.field_type))
+        }
         Datum::Bytes(bytes) if column.field_type.is_binary_string() => {
             column.default_bytes = Some(bytes.clone())
         }

@@ -95,6 +95,8 @@ fn declared_type(
         Ok(with_signs(field_type, data_type))
     };
     match data_type.name {
+        _ if data_type.is_vector() => tidewater_types::vector::declared_type(data_type.length)
+            .map_err(|error| DdlError::Rejected(error.into())),
         TypeName::Bit if data_type.length == Some(0) => Err(raise(codes::INVALID_FIELD_SIZE, &[&name])),
         TypeName::Bit => {
             let length = data_type.length.unwrap_or(1);

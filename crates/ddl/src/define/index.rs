@@ -13,7 +13,7 @@ use crate::error::{DdlError, reject};
 
 use super::expression_index::{UNNAMED, hide_expressions};
 use super::index_rules::{check_index_name, check_kind};
-use super::refuse;
+use super::{refuse, vector_index};
 
 /// Most bytes of an index key.
 pub(super) const KEY_BYTES_MAX: usize = 3072;
@@ -45,6 +45,9 @@ pub fn add_index_in_zone<'t>(
             ErrorCode::TooManyKeys,
             format!("Too many keys specified; max {KEYS_MAX} keys allowed"),
         ));
+    }
+    if definition.is_vector() {
+        return vector_index::add(table, definition);
     }
     check_kind(table, definition)?;
     let (definition, condition) = &with_condition(table, definition)?;
@@ -228,12 +231,16 @@ pub(crate) fn check_indexed_type(
     if ordered.iter().any(|index| index.spatial && index.columns[0].name == *old_name) {
         check_spatial(column)?;
     }
+    if ordered.iter().any(|index| index.vector_metric().is_some() && index.columns[0].name == *old_name) {
+        return vector_index::check_column(column);
+    }
     let parts = ordered
         .iter()
         .filter(|index| !index.spatial)
         .flat_map(|index| &index.columns)
         .filter(|part| part.name == *old_name);
     for part in parts {
+        vector_index::check_not_vector(column)?;
         if column.field_type.code == TypeCode::Json {
             return Err(json_as_key(column));
         }
@@ -291,6 +298,7 @@ pub fn check_index_columns(table: &TableInfo, parts: &[IndexPart]) -> Result<Vec
                 format!("Key column '{}' doesn't exist in table", name.as_str()),
             ));
         };
+        vector_index::check_not_vector(column)?;
         if columns.iter().any(|other| other.name == column.name) {
             return Err(reject(
                 ErrorCode::DupFieldname,

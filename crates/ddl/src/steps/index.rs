@@ -29,6 +29,8 @@ pub(super) async fn add(meta: &mut Meta<'_>, job: &mut Job, index: &IndexInfo) -
         return Ok(Changes { outcome: Some(Outcome::Work(Work::BackfillIndex(id))), ..Changes::default() });
     }
     let state = match table.indices[position].state {
+        // The stores build it in the background, and search exactly until then.
+        _ if index.vector_metric().is_some() => SchemaState::Public,
         SchemaState::DeleteOnly => SchemaState::WriteOnly,
         SchemaState::WriteOnly => SchemaState::WriteReorg,
         _ => SchemaState::Public,

@@ -99,7 +99,8 @@ pub(crate) fn targets(load: &LoadData, table: &TableInfo) -> (Vec<LoadTarget>, G
 
 /// Whether a column takes its field as bytes, whatever the character set of the file.
 pub(crate) fn takes_bytes(field_type: &FieldType) -> bool {
-    field_type.is_binary_string() || matches!(field_type.code, TypeCode::Bit | TypeCode::Geometry)
+    (field_type.is_binary_string() && !field_type.is_vector())
+        || matches!(field_type.code, TypeCode::Bit | TypeCode::Geometry)
 }
 
 fn insert_of(load: &LoadData, targets: &[LoadTarget]) -> ast::Statement {

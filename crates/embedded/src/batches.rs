@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use arrow::array::{
     Array, ArrayRef, AsArray, Date32Array, Decimal128Array, Decimal256Array, DurationMicrosecondArray,
-    Int32Array, NullArray, StringArray, TimestampMicrosecondArray, UInt32Array,
+    Int32Array, ListArray, NullArray, StringArray, TimestampMicrosecondArray, UInt32Array,
 };
 use arrow::datatypes::{
-    DataType, Decimal128Type, Decimal256Type, Field, Int64Type, Schema, SchemaRef, TimeUnit, UInt64Type, i256,
+    DataType, Decimal128Type, Decimal256Type, Field, Float32Type, Int64Type, Schema, SchemaRef, TimeUnit,
+    UInt64Type, i256,
 };
 use arrow::error::ArrowError;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
@@ -82,6 +83,7 @@ fn data_type(field: &ResultField) -> DataType {
         TypeCode::DateTime | TypeCode::Timestamp => DataType::Timestamp(TimeUnit::Microsecond, None),
         TypeCode::Duration => DataType::Duration(TimeUnit::Microsecond),
         TypeCode::Enum | TypeCode::Set | TypeCode::Json => DataType::Utf8,
+        _ if field_type.is_vector() => DataType::new_list(DataType::Float32, true),
         TypeCode::VarChar
         | TypeCode::VarString
         | TypeCode::String
@@ -106,6 +108,11 @@ fn convert(column: &ArrayRef, field_type: &FieldType, wanted: &DataType) -> Resu
     Ok(match wanted {
         _ if column.data_type() == wanted => Arc::clone(column),
         DataType::Null => Arc::new(NullArray::new(column.len())),
+        DataType::List(_) => {
+            let elements = |stored| tidewater_types::vector::elements(stored).map(Some);
+            let vectors = column.as_binary::<i32>().iter().map(|stored| stored.map(elements));
+            Arc::new(ListArray::from_iter_primitive::<Float32Type, _, _>(vectors))
+        }
         DataType::Int32 => {
             let narrow = |value: i64| i32::try_from(value).map_err(|_| out_of_range(&value));
             let narrowed: Int32Array = column.as_primitive::<Int64Type>().try_unary(narrow)?;

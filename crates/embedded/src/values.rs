@@ -96,7 +96,7 @@ impl FromValue for f32 {
 impl FromValue for Vec<u8> {
     fn from_value(value: Datum, field_type: &FieldType) -> Result<Self, Mismatch> {
         match value {
-            Datum::Bytes(bytes) => Ok(bytes),
+            Datum::Bytes(bytes) if !field_type.is_vector() => Ok(bytes),
             Datum::Null => Err(Mismatch { found: value, wanted: "a Vec<u8>" }),
             value => {
                 let mut text = Self::new();

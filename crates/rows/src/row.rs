@@ -160,12 +160,19 @@ impl RowMaker {
             row[offset] = Datum::Null;
             return Ok(());
         }
+        if self.types[offset].is_vector() {
+            // `ConvertError` cannot say what is wrong with a vector.
+            let stored = tidewater_types::vector::from_value(value, Some(from), &self.types[offset]);
+            row[offset] = Datum::Bytes(stored.map_err(tidewater_types::SqlError::from)?);
+            return Ok(());
+        }
         let context = self.contexts[offset].get_or_init(|| ConvertContext {
             column: self.table.columns[offset].name.as_str().into(),
             ..self.convert.clone()
         });
         // Strings of any charset are texts to JSON.
-        let from = Some(from).filter(|from| !from.is_string() || self.types[offset].is_string());
+        let from =
+            Some(from).filter(|from| !from.is_string() || from.is_vector() || self.types[offset].is_string());
         row[offset] = convert_from(value, from, &self.types[offset], context)
             .map_err(|error| error.to_sql_error(&context.column, context.row))?;
         Ok(())

@@ -117,11 +117,12 @@ pub fn column(out: &mut Vec<u8>, field: &ResultField, with_default: bool, result
 /// In which charset a value goes out: text in `results`, or in its own if that is `binary`
 /// (`character_set_results = NULL`); everything that is not text is binary.
 pub fn wire_charset(field_type: &FieldType, results: Charset) -> Charset {
-    let is_text =
-        field_type.is_text() || matches!(field_type.code, TypeCode::Enum | TypeCode::Set | TypeCode::Json);
+    let is_text = field_type.is_text()
+        || field_type.is_vector()
+        || matches!(field_type.code, TypeCode::Enum | TypeCode::Set | TypeCode::Json);
     match results {
         _ if !is_text => Charset::Binary,
-        Charset::Binary if field_type.code == TypeCode::Json => Charset::Utf8mb4,
+        Charset::Binary if field_type.code == TypeCode::Json || field_type.is_vector() => Charset::Utf8mb4,
         Charset::Binary => field_type.charset(),
         results => results,
     }

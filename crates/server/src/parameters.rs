@@ -89,7 +89,12 @@ impl Bindings {
 }
 
 fn declared_type(reader: &mut Reader<'_>) -> Result<DeclaredType, SqlError> {
-    let code = TypeCode::try_from(reader.u8()?).map_err(|_| malformed())?;
+    /// MySQL 9 clients send the binary form of a vector under this type.
+    const MYSQL_TYPE_VECTOR: u8 = 242;
+    let code = match reader.u8()? {
+        MYSQL_TYPE_VECTOR => TypeCode::Blob,
+        code => TypeCode::try_from(code).map_err(|_| malformed())?,
+    };
     Ok(DeclaredType { code, unsigned: reader.u8()? & UNSIGNED != 0 })
 }
 

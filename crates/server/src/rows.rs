@@ -114,6 +114,7 @@ enum Values<'a> {
     WideDecimal(&'a Decimal256Array),
     Bytes(&'a BinaryArray),
     Json(&'a BinaryArray),
+    Vector(&'a BinaryArray),
     Date(&'a UInt64Array),
     DateTime(&'a UInt64Array),
     Duration(&'a Int64Array),
@@ -156,6 +157,7 @@ fn values<'a>(field_type: &FieldType, array: &'a dyn Array) -> Option<Values<'a>
         TypeCode::Enum => Values::Enum(any.downcast_ref()?),
         TypeCode::Set => Values::Set(any.downcast_ref()?),
         TypeCode::Json => Values::Json(any.downcast_ref()?),
+        _ if field_type.is_vector() => Values::Vector(any.downcast_ref()?),
         _ => {
             if let Some(array) = any.downcast_ref() {
                 Values::Int(array)
@@ -190,7 +192,7 @@ impl Column<'_> {
             Values::Double(array) => array.is_null(row),
             Values::Decimal(array) => array.is_null(row),
             Values::WideDecimal(array) => array.is_null(row),
-            Values::Bytes(array) | Values::Json(array) => array.is_null(row),
+            Values::Bytes(array) | Values::Json(array) | Values::Vector(array) => array.is_null(row),
         }
     }
 }
@@ -252,6 +254,10 @@ fn put_json(out: &mut Vec<u8>, document: &[u8]) {
             document.write_to(out);
         }
     });
+}
+
+fn put_vector(out: &mut Vec<u8>, stored: &[u8]) {
+    put_short(out, |out| tidewater_types::vector::write_text(stored, out));
 }
 
 /// BIT(n) as its bytes, most significant first.

@@ -476,6 +476,8 @@ impl Binder<'_> {
             T::DateTime | T::Timestamp => FieldType::datetime(fsp),
             T::Time => FieldType::duration(fsp),
             T::Year => FieldType::new(TypeCode::Year),
+            _ if to.is_vector() => tidewater_types::vector::declared_type(to.length)
+                .map_err(|error| PlanError::Sql(error.into()))?,
             T::Json => FieldType::json(),
             T::Binary | T::VarBinary | T::TinyBlob | T::Blob | T::MediumBlob | T::LongBlob => {
                 let code = if to.length.is_some() { TypeCode::String } else { TypeCode::VarString };

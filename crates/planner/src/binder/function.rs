@@ -54,6 +54,10 @@ impl Binder<'_> {
             self.variables.calls_function = true;
             return self.bind_stored_function(env, call, args);
         };
+        // An index can only search for a constant.
+        if def.name == "distance" || tidewater_types::vector::Metric::from_function(def.name).is_some() {
+            args.iter_mut().try_for_each(|arg| self.settle_variables(arg))?;
+        }
         let changing = FunctionTraits::VOLATILE | FunctionTraits::SESSION | FunctionTraits::SETTINGS;
         if def.traits.intersects(changing) {
             self.cacheable = false;
@@ -98,7 +102,10 @@ impl Binder<'_> {
     fn is_shadowed(&self, name: &str) -> bool {
         let is_stored =
             |database: &str| self.cx.info_schema.program(database, ProgramKind::Function, name).is_some();
-        OPERATORS.contains(&name) && self.home_of_call(None).is_ok_and(|database| is_stored(&database))
+        // So does one that was created before the vector functions existed.
+        let is_vector = || name == "distance" || name.starts_with("vec") || name.ends_with("_vector");
+        (OPERATORS.contains(&name) || is_vector())
+            && self.home_of_call(None).is_ok_and(|database| is_stored(&database))
     }
 
     fn unit(&mut self, unit: IntervalUnit) -> Result<Expr, PlanError> {

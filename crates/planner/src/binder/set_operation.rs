@@ -67,7 +67,10 @@ impl Binder<'_> {
                     .map(|operand| operand.columns[position].column.field_type.clone())
                     .collect();
                 let common = common_type(&each.iter().collect::<Vec<_>>());
-                if !common.is_string() || each.iter().all(|own| own.collation == common.collation) {
+                if !common.is_string()
+                    || common.is_vector()
+                    || each.iter().all(|own| own.collation == common.collation)
+                {
                     return Ok(common);
                 }
                 let claims: Vec<Expr> = operands

@@ -53,6 +53,23 @@ impl Binder<'_> {
         self.settle(read)
     }
 
+    /// Replaces the user variables that the statement does not assign by their values.
+    pub(super) fn settle_variables(&mut self, expr: &mut Expr) -> Result<(), PlanError> {
+        let Expr::Function(call) = expr else { return Ok(()) };
+        let ("getvar", [Expr::Literal { value, .. }]) = (call.function.name, &call.args[..]) else {
+            return call
+                .args
+                .iter_mut()
+                .try_for_each(|arg| tidewater_types::deeper(|| self.settle_variables(arg)));
+        };
+        let name = String::from_utf8_lossy(&value.to_text()).to_lowercase();
+        if !self.variables.may_change(&name) {
+            self.variables.settled.insert(name);
+            *expr = self.settle(expr.clone())?;
+        }
+        Ok(())
+    }
+
     pub(super) fn bind_assignment(
         &mut self,
         env: &mut Env<'_>,

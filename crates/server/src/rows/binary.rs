@@ -4,7 +4,9 @@ use bytes::BufMut;
 use mysql_common::io::BufMutExt;
 use tidewater_types::{Time, TypeCode};
 
-use super::{Column, Values, put_bit, put_decimal, put_enum, put_json, put_set, put_wide_decimal, recode};
+use super::{
+    Column, Values, put_bit, put_decimal, put_enum, put_json, put_set, put_vector, put_wide_decimal, recode,
+};
 
 /// The NULL bitmap of a result row leaves its first two bits unused.
 const NULL_BITMAP_OFFSET: usize = 2;
@@ -47,6 +49,7 @@ fn write_value(column: &Column<'_>, row: usize, out: &mut Vec<u8>) {
             put_wide_decimal(out, array.value(row), array.scale(), column.field_type)
         }
         Values::Bytes(array) => out.put_lenenc_str(array.value(row)),
+        Values::Vector(array) => put_vector(out, array.value(row)),
         Values::Json(array) => put_json(out, array.value(row)),
         Values::Date(array) | Values::DateTime(array) => {
             put_time(out, Time::from_packed(array.value(row)).unwrap_or_default())

@@ -5,7 +5,7 @@ use mysql_common::io::BufMutExt;
 use tidewater_types::{Datum, Duration, Time, number};
 
 use super::{
-    Column, Values, put_bit, put_decimal, put_enum, put_json, put_number, put_set, put_short,
+    Column, Values, put_bit, put_decimal, put_enum, put_json, put_number, put_set, put_short, put_vector,
     put_wide_decimal, recode,
 };
 
@@ -45,6 +45,7 @@ fn write_value(column: &Column<'_>, row: usize, out: &mut Vec<u8>) {
         Values::Decimal(array) => put_decimal(out, array.value(row), array.scale(), field_type),
         Values::WideDecimal(array) => put_wide_decimal(out, array.value(row), array.scale(), field_type),
         Values::Bytes(array) => out.put_lenenc_str(array.value(row)),
+        Values::Vector(array) => put_vector(out, array.value(row)),
         Values::Json(array) => put_json(out, array.value(row)),
         Values::Date(array) => put_short(out, |out| packed(array.value(row)).write_date_to(out)),
         Values::DateTime(array) => {

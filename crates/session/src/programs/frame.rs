@@ -197,7 +197,8 @@ impl ProgramState<'_> {
             column: name.into(),
             ..tidewater_statement::convert_context(&self.env.eval_context(self.transaction))
         };
-        let from = Some(&given.field_type).filter(|from| !from.is_string() || to.is_string());
+        let from =
+            Some(&given.field_type).filter(|from| !from.is_string() || from.is_vector() || to.is_string());
         convert_from(&given.value, from, to, &context).map_err(|error| error.to_sql_error(name, 1))
     }
 }

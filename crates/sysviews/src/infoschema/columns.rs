@@ -132,7 +132,10 @@ fn type_word(field_type: &FieldType) -> String {
 
 fn string_lengths(field_type: &FieldType) -> (Option<u64>, Option<u64>) {
     let is_list = matches!(field_type.code, TypeCode::Enum | TypeCode::Set);
-    if (!field_type.is_string() && !is_list) || field_type.code == TypeCode::Geometry {
+    if (!field_type.is_string() && !is_list)
+        || field_type.code == TypeCode::Geometry
+        || field_type.is_vector()
+    {
         return (None, None);
     }
     if field_type.code == TypeCode::LongBlob {

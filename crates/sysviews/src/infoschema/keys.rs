@@ -104,6 +104,7 @@ pub(crate) fn key_parts(table: &TableInfo) -> Vec<KeyPart> {
                 descending: index.descending.contains(&position),
                 global: index.global,
                 kind: match index.kind {
+                    _ if index.vector_metric().is_some() => "HNSW",
                     _ if index.spatial => "SPATIAL",
                     _ if index.fulltext.is_some() => "FULLTEXT",
                     2 => "HASH",

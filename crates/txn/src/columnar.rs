@@ -14,7 +14,7 @@ use tidewater_codec::Key;
 use tidewater_proto::{coprocessor, metapb, pdpb};
 use tokio::time::{Duration, Instant};
 
-use crate::backoff::Backoff;
+use crate::backoff::{Backoff, Pause};
 use crate::cluster::{Cluster, Sent};
 use crate::{Region, RegionTask, Snapshot, TxnClient, TxnError};
 
@@ -29,6 +29,7 @@ const AVOID_TTL: Duration = Duration::from_secs(5);
 const SLOW_REJECTION: Duration = Duration::from_secs(2);
 /// Regions per request to PD.
 const SCAN_REGIONS_MAX: i32 = 128;
+const UNAVAILABLE: &str = "no columnar replica is available, and fallback to the row stores is disabled";
 
 /// A part of a scan and the store that should run it.
 #[derive(Debug, Clone)]
@@ -76,8 +77,15 @@ impl TxnClient {
         let (mut routes, mut counts) = (Vec::new(), BTreeMap::<u64, usize>::new());
         for task in cluster.split_ranges(ranges, &mut backoff).await? {
             let stores = cluster.usable_learners(&task.region).await.into_iter().map(|peer| peer.store_id);
-            let store_id =
-                stores.min_by_key(|id| counts.get(id).copied()).unwrap_or(task.region.leader_store());
+            let learner = stores.min_by_key(|id| counts.get(id).copied());
+            if learner.is_none()
+                && !snapshot.allows_columnar_fallback()
+                && cluster.has_learners(&task.region).await?
+            {
+                backoff.region_id = Some(task.region.id());
+                return Err(backoff.refused(None, UNAVAILABLE.to_owned()));
+            }
+            let store_id = learner.unwrap_or(task.region.leader_store());
             *counts.entry(store_id).or_default() += 1;
             routes.push(ColumnarRoute { store_id, task });
         }
@@ -115,6 +123,17 @@ impl Cluster {
         let stores = stores.iter().map(|store| store.id).collect();
         let topology = Topology { expires: Instant::now() + TOPOLOGY_TTL, stores, regions: Mutex::default() };
         Ok(self.learners.topology.lock().insert(Arc::new(topology)).clone())
+    }
+
+    async fn has_learners(&self, region: &Region) -> Result<bool, TxnError> {
+        // The caller's copy may predate a change of members.
+        let current = self.regions.find(region.start());
+        Ok(self
+            .topology()
+            .await?
+            .stores
+            .iter()
+            .any(|id| current.as_deref().unwrap_or(region).has_peer_on(*id)))
     }
 
     /// The learners to try, in an order that differs between regions and is stable for each.
@@ -177,13 +196,18 @@ impl Topology {
 /// The attempts of one request.
 pub(crate) struct LearnerRead {
     preferred_store: Option<u64>,
+    may_fall_back: bool,
     /// Peers that have failed, with the region's epoch at the time. Each gets one attempt per epoch.
     failed: Vec<(u64, (u64, u64))>,
 }
 
 impl LearnerRead {
-    pub(crate) fn new(preferred_store: Option<u64>) -> Self {
-        Self { preferred_store, failed: Vec::new() }
+    pub(crate) fn new(snapshot: &Snapshot) -> Self {
+        Self {
+            preferred_store: snapshot.preferred_store,
+            may_fall_back: snapshot.allows_columnar_fallback(),
+            failed: Vec::new(),
+        }
     }
 
     pub(crate) async fn send(
@@ -217,6 +241,12 @@ impl LearnerRead {
                 *cluster.learners.topology.lock() = None;
                 return Ok(Sent::RegionChanged);
             }
+        }
+        if !self.may_fall_back && cluster.has_learners(region).await? {
+            // Splits and elections cause brief rejections, so retry as for an unavailable leader.
+            backoff.pause(Pause::NoLeader, UNAVAILABLE).await?;
+            self.failed.clear();
+            return Ok(Sent::RegionChanged);
         }
         cluster.send(region, backoff, make).await
     }

@@ -86,7 +86,7 @@ impl TxnClient {
         task: RegionTask,
         request: &CoprocessorRequest,
     ) -> Result<CoprocessorPage, TxnError> {
-        self.send_fragment(snapshot, task, request, Some(LearnerRead::new(snapshot.preferred_store))).await
+        self.send_fragment(snapshot, task, request, Some(LearnerRead::new(snapshot))).await
     }
 
     async fn send_fragment(

@@ -75,6 +75,10 @@ impl Region {
         self.peers.get(index).unwrap_or(&self.peers[0])
     }
 
+    pub(crate) fn has_peer_on(&self, store_id: u64) -> bool {
+        self.peers.iter().any(|peer| peer.store_id == store_id)
+    }
+
     /// Follows a leader to another peer; `false` if the peer is not known.
     pub(crate) fn follow(&self, leader: &metapb::Peer) -> bool {
         match self.peers.iter().position(|peer| peer.id == leader.id) {

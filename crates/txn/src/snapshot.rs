@@ -54,6 +54,7 @@ pub struct Snapshot {
     replica: ReplicaRead,
     stale: bool,
     pub(crate) preferred_store: Option<u64>,
+    columnar_fallback: bool,
     shared: Arc<Shared>,
 }
 
@@ -78,6 +79,7 @@ impl Snapshot {
             replica: ReplicaRead::Leader,
             stale: false,
             preferred_store: None,
+            columnar_fallback: true,
             shared,
         }
     }
@@ -115,6 +117,18 @@ impl Snapshot {
     pub fn with_preferred_store(mut self, store_id: u64) -> Self {
         self.preferred_store = Some(store_id);
         self
+    }
+
+    /// The same snapshot, whose columnar reads fail if a region has columnar learners and none of them responds.
+    #[must_use]
+    pub fn without_columnar_fallback(mut self) -> Self {
+        self.columnar_fallback = false;
+        self
+    }
+
+    /// Whether the leader serves a columnar read that the region's learners cannot.
+    pub fn allows_columnar_fallback(&self) -> bool {
+        self.columnar_fallback
     }
 
     /// The value of a key.

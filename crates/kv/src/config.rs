@@ -63,7 +63,7 @@ pub struct NodeConfig {
     pub raw_sweep_interval: Option<Duration>,
     /// How old the timestamp for stale reads may become before it is found anew.
     pub safe_ts_age_max: Duration,
-    /// Regions are replicated by Raft, whose log is kept here; `None`: each region has one copy, this one.
+    /// The Raft log. With `None`, a standalone server uses no Raft and a cluster store keeps the log with its engine.
     pub raft: Option<RaftSettings>,
     /// How often a region's replicas are compared by whoever leads it; `None` leaves that to requests.
     pub consistency_check_interval: Option<Duration>,

@@ -29,6 +29,7 @@ const TOMBSTONE_PREFIX: &[u8] = b"\x01tombstone";
 const INSTALLING_PREFIX: &[u8] = b"\x01installing";
 const INSTALLING_PREFIX_END: &[u8] = b"\x01installinh";
 const DAMAGED_PREFIX: &[u8] = b"\x01damaged";
+pub(crate) const RAFT_LOG_PREFIX: &[u8] = b"\x01raft-log";
 const MERGING_PREFIX: &[u8] = b"\x01merging";
 
 /// Refuses data this release does not understand, and marks a new or an older directory as its own.
@@ -86,16 +87,11 @@ pub(crate) fn delete_region(batch: &mut WriteBatch, region_id: u64) {
     batch.delete(Cf::Default, region_key(region_id));
 }
 
-/// Notes that a region is on its way to another peer.
-pub(crate) fn put_move(batch: &mut WriteBatch, region_id: u64, newcomer: &metapb::Peer) {
-    batch.put(Cf::Default, move_key(region_id), newcomer.encode_to_vec());
-}
-
 pub(crate) fn delete_move(batch: &mut WriteBatch, region_id: u64) {
     batch.delete(Cf::Default, move_key(region_id));
 }
 
-/// Moves that were begun, by region.
+/// Moves that release 0.1.0 left unfinished, by region.
 pub(crate) fn load_moves(snapshot: &dyn Snapshot) -> Result<Vec<(u64, metapb::Peer)>, EngineError> {
     let corrupt = |reason: String| EngineError::Corrupt { what: "move record", reason };
     load(snapshot, MOVE_PREFIX, MOVE_PREFIX_END, |key, value| {
@@ -108,10 +104,6 @@ pub(crate) fn load_moves(snapshot: &dyn Snapshot) -> Result<Vec<(u64, metapb::Pe
 /// Notes that a region was here, in this generation, and went to another store.
 pub(crate) fn put_gone(batch: &mut WriteBatch, region_id: u64, conf_ver: u64) {
     batch.put(Cf::Default, gone_key(region_id), conf_ver.to_be_bytes().to_vec());
-}
-
-pub(crate) fn delete_gone(batch: &mut WriteBatch, region_id: u64) {
-    batch.delete(Cf::Default, gone_key(region_id));
 }
 
 /// In which generation a region went away from here; `None` if it never did.

@@ -30,7 +30,6 @@ mod serving;
 mod snapshots;
 mod split;
 mod split_by_load;
-mod transfer;
 mod watch_disk;
 mod write;
 
@@ -45,8 +44,8 @@ use parking_lot::Mutex;
 use tidewater_codec::TimeStamp;
 use tidewater_meter::{Span, as_store, attribute_to_store};
 use tidewater_proto::{
-    PdService, StoreConnector, StoreRequest, StoreResponse, StoreService, TransportError, command_index,
-    context_of, diagnosticspb, errorpb, kvrpcpb, metapb, raftpb, tikvpb,
+    PdService, StoreRequest, StoreResponse, StoreService, TransportError, command_index, context_of,
+    diagnosticspb, errorpb, kvrpcpb, metapb, raftpb, tikvpb,
 };
 use tidewater_types::on_heap;
 use tokio::{
@@ -63,6 +62,8 @@ use crate::{
     diagnostics,
     health::{DiskSpace, Health},
     key_traffic::KeyTraffic,
+    legacy_move,
+    links::Links,
     region::RegionTable,
     scheduler::Scheduler,
 };
@@ -111,10 +112,8 @@ pub struct Node {
     /// How full and how slow the disk is.
     health: Health,
     tasks: Mutex<Vec<AbortHandle>>,
-    /// The way to other stores; `None` if there are none.
-    peers: Option<Arc<dyn StoreConnector>>,
-    transfers: transfer::Transfers,
-    /// This node's copies of regions; `None` if regions have one copy each.
+    links: Arc<Links>,
+    /// This node's copies of regions; `None` in a standalone server.
     replicas: Option<replicas::Replicas>,
     /// The waits of all stores, if this one leads their detection.
     detector: Mutex<Detector>,
@@ -158,7 +157,7 @@ impl Node {
         self.health.is_full()
     }
 
-    /// Whether regions have copies on other stores.
+    /// Whether regions are Raft groups, as they are in every cluster.
     pub fn is_replicated(&self) -> bool {
         self.replicas.is_some()
     }
@@ -267,6 +266,10 @@ impl StoreService for Node {
                 };
                 self.measured(command, read, StoreResponse::Coprocessor)
             }
+            StoreRequest::InstallRegion(request) => Box::pin(async move {
+                let response = legacy_move::respond(&*self.scheduler.engine, &request);
+                response.map(StoreResponse::InstallRegion).map_err(|_| TransportError::Closed)
+            }),
             request => self.measured(command, move || self.execute(request), std::convert::identity),
         }
     }
@@ -410,9 +413,7 @@ impl Node {
                 StoreResponse::MvccGetByKey(self.mvcc_get_by_key(&request))
             }
             StoreRequest::GetLockWaitInfo(_) => StoreResponse::GetLockWaitInfo(self.lock_wait_info()),
-            StoreRequest::InstallRegion(request) => {
-                StoreResponse::InstallRegion(self.install_region(request).await)
-            }
+            StoreRequest::InstallRegion(_) => unreachable!("`call` responds to it"),
             StoreRequest::ReadIndex(request) => StoreResponse::ReadIndex(self.read_index(request).await),
             StoreRequest::CheckMerge(request) => StoreResponse::CheckMerge(self.check_merge(&request).await),
             StoreRequest::CheckHash(request) => StoreResponse::CheckHash(self.check_hash(&request)),

@@ -517,14 +517,6 @@ impl RegionTable {
         }
     }
 
-    /// Whether a region of the table holds keys of another one.
-    pub(crate) fn overlaps(&self, other: &Region) -> bool {
-        let ends_before = |end: &[u8], start: &[u8]| !end.is_empty() && end <= start;
-        self.regions.read().by_id.values().any(|region| {
-            !ends_before(&region.raw_end, &other.raw_start) && !ends_before(&other.raw_end, &region.raw_start)
-        })
-    }
-
     /// Changes whenever data comes into the node that was another's before: what was found out about all locks holds no
     /// more.
     pub(crate) fn arrivals(&self) -> u64 {

@@ -54,13 +54,6 @@ impl StoreRecord {
         let micros = u64::try_from(now_micros.saturating_sub(self.heard_micros)).unwrap_or_default();
         Some(Duration::from_micros(micros)).filter(|silence| *silence <= silence_max)
     }
-
-    /// Whether regions may be put on the store: it is up and was heard of lately.
-    pub(crate) fn takes_regions(&self, now_micros: i64, silence_max: Duration) -> bool {
-        self.stats.is_some()
-            && self.store.state() == metapb::StoreState::Up
-            && self.short_silence(now_micros, silence_max).is_some()
-    }
 }
 
 /// The numbers that live beside the cluster.

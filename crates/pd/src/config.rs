@@ -51,7 +51,7 @@ impl Default for TsoConfig {
 pub struct ScheduleConfig {
     /// Regions that move at the same time; 0 leaves regions where they are.
     pub moves_max: usize,
-    /// Unreplicated regions that leave one store, or come to it, within a minute; 0 leaves regions where they are.
+    /// Single-copy regions that leave one store, or come to it, within a minute; 0 leaves regions where they are.
     pub moves_per_store_minute_max: u32,
     /// A store not heard of for this long gets no regions.
     pub store_silence_max: Duration,
@@ -66,8 +66,7 @@ pub struct ScheduleConfig {
     pub merge_region_keys_max: u64,
     /// For so long after a split, and after the start of the placement driver, regions are not merged.
     pub split_merge_interval: Duration,
-    /// Whether regions have several peers, kept in step by their leader. If not, they move whole and the settings below
-    /// mean nothing.
+    /// Whether [`ReplicationConfig::max_replicas`] applies. If not, a region has one voter unless a rule asks for more.
     pub replicated: bool,
     /// Regions repaired at the same time: peers added, replaced or removed because a rule asks for it.
     pub repairs_max: usize,

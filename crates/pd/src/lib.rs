@@ -17,8 +17,8 @@
 //!
 //! # Tour
 //! [`PlacementDriver`] joins the parts: the timestamp oracle (`tso`), the id allocator (`id`), the region tree
-//! (`regions`), stores and safe points (`cluster`, `safe_point`), what regions should do (`balance`, `merge`;
-//! `schedule` where they are replicated), all kept in a small ordered map of named records behind the [`Storage`] seam
+//! (`regions`), stores and safe points (`cluster`, `safe_point`), what regions should do (`schedule` for Raft
+//! groups, `merge` for neighbors), all kept in a small ordered map of named records behind the [`Storage`] seam
 //! with its two implementations, [`MemoryStorage`] and the crash-safe [`FileStorage`].
 //!
 //! Keys with revisions, watches and leases, for whoever wants a place of its own in the cluster, are in `key_values`
@@ -45,7 +45,6 @@
 //! # }
 //! ```
 
-mod balance;
 mod clock;
 mod cluster;
 mod config;

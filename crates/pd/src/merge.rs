@@ -1,12 +1,10 @@
 //! Which regions should become one: neighbors that are small together.
 //!
-//! A decision is made when a region reports itself. It merges into a neighbor led by the same store; if its neighbor is
-//! on another store, the smaller of the two is sent there first, and a later report merges them. Neither is moved by
-//! the balance in between.
+//! A decision is made when a region reports itself. A region without a Raft group merges only into a neighbor on its
+//! store. For Raft groups, `schedule` picks one of the partners found here and first moves the peers together.
 //!
-//! Why this comes to rest: two regions merge only if the result is small itself, well below where it would be split; a
-//! region that was split is left alone for a while; and of neighbors on different stores only the smaller one moves, so
-//! the largest of a row stays where it is.
+//! Merging comes to rest because the result must be well below the split size, and a region that was split is left
+//! alone for a while.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -33,8 +31,6 @@ pub(crate) enum Verdict {
     Wait,
     /// It goes into the region of this id, which its store leads too.
     Into(u64),
-    /// It goes to the store of the region it is to be merged with.
-    Follow { neighbor: u64, store_id: u64 },
 }
 
 /// Sizes as last reported, and orders that were given.
@@ -136,17 +132,10 @@ impl Merges {
         if neighbors.is_empty() {
             return Verdict::Keep;
         }
-        let verdict = neighbors
-            .iter()
-            .filter(|(neighbor, _)| !self.is_busy(id) && !self.is_busy(*neighbor))
-            .find_map(|(neighbor, store_id)| match *store_id == leader.store_id {
-                true => Some(Verdict::Into(*neighbor)),
-                // Of two that are equal, one has to go.
-                false if (self.size_of(id), id) < (self.size_of(*neighbor), *neighbor) => {
-                    Some(Verdict::Follow { neighbor: *neighbor, store_id: *store_id })
-                }
-                false => None,
-            });
+        let verdict =
+            neighbors.iter().filter(|(neighbor, _)| !self.is_busy(id) && !self.is_busy(*neighbor)).find_map(
+                |(neighbor, store_id)| (*store_id == leader.store_id).then_some(Verdict::Into(*neighbor)),
+            );
         match verdict {
             Some(verdict) if self.ordered.len() < config.merges_max => verdict,
             _ => Verdict::Wait,
@@ -180,7 +169,6 @@ impl Merges {
         let id = record.region.id;
         let was_split = self.split_micros.get(&id).copied().unwrap_or(self.opened_micros);
         now_micros.saturating_sub(was_split) >= micros(config.split_merge_interval)
-            && (config.replicated || record.region.peers.len() == 1)
             // Some clients go on from the first key when a range reaches the last region: it stays small.
             && !record.region.end_key.is_empty()
             && self.size_of(id).is_some_and(|size| is_small(config, size))

@@ -37,6 +37,7 @@ mod manual_operator;
 mod merge;
 mod operator;
 mod operators;
+mod pace;
 mod repair;
 mod rules;
 mod scatter;
@@ -93,6 +94,9 @@ pub(crate) struct Coordinator {
     schedulers: Schedulers,
     scatterer: Scatterer,
     ids: PeerIds,
+    pace: pace::Pace,
+    /// Whether a region has reported a Raft term.
+    pub(crate) has_raft_groups: bool,
     /// The store that counts as slow.
     slow_store: Option<u64>,
     /// Before this time it could hear of nobody.
@@ -110,6 +114,8 @@ impl Coordinator {
             schedulers: Schedulers::default(),
             scatterer: Scatterer::default(),
             ids: PeerIds::default(),
+            pace: pace::Pace::default(),
+            has_raft_groups: false,
             slow_store: None,
             opened_micros,
             changed_micros: opened_micros,
@@ -201,6 +207,7 @@ impl Coordinator {
         report: &pdpb::RegionHeartbeatRequest,
         now_micros: i64,
     ) {
+        self.has_raft_groups |= report.term > 0;
         self.statuses.note(report, config.hot_load_min, now_micros);
     }
 
@@ -255,7 +262,8 @@ impl Coordinator {
                 status.location_checked_micros = now_micros;
             }
         }
-        self.operators_insert(found);
+        let found = found.filter(|operator| self.pace.admit(config, operator, now_micros))?;
+        self.operators_insert(Some(found));
         order
     }
 
@@ -421,6 +429,7 @@ impl Coordinator {
             let found = found.filter(fits);
             self.ids = ids;
             *self.schedulers.cursors(kind) = cursors;
+            let found = found.filter(|operator| self.pace.admit(config, operator, now_micros));
             let Some(operator) = found else { return is_idle };
             is_idle = false;
             if kind == SchedulerKind::HotRegion

@@ -6,7 +6,6 @@ use std::{
 };
 
 use tidewater_proto::{PdError, kvrpcpb, metapb, pdpb};
-use tokio::time::Instant;
 
 use super::{Node, try_command, try_region};
 use crate::{
@@ -238,12 +237,10 @@ impl Node {
         let is_raw = try_command!(api::is_v2(context)) && start.first() == Some(&KeyMode::Raw.byte());
         let mode = if is_raw { KeyMode::Raw } else { KeyMode::Txn };
         try_command!(api::check_range(context, mode, start, end));
-        let moved = self.moved_since(Instant::now()).await;
         match mode {
             KeyMode::Txn => try_command!(self.destroy_txn(start, end).await),
             KeyMode::Raw => try_command!(self.destroy_raw(start, end).await),
         }
-        self.destroy_elsewhere(&request, moved).await;
         kvrpcpb::UnsafeDestroyRangeResponse::default()
     }
 

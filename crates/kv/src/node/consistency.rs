@@ -263,7 +263,7 @@ impl Node {
         store_id: u64,
         request: regionpb::CheckHashRequest,
     ) -> Option<regionpb::CheckHashResponse> {
-        let link = self.link_to(store_id).await.ok()?;
+        let link = self.links.get(store_id).await.ok()?;
         match link.call(StoreRequest::CheckHash(request)).await {
             Ok(StoreResponse::CheckHash(answer)) => Some(answer),
             _ => None,

@@ -6,7 +6,7 @@
 //! driver, which has the peer replaced: elsewhere, or on this store under a new id. With that the replica and the note
 //! are removed as those of any peer that is not a member any more.
 //!
-//! The only replica of a region is not taken out: nobody could replace it. Reads fail where it cannot be read.
+//! The only voter of a region is not taken out: nobody could replace it. Reads fail where it cannot be read.
 
 use std::{
     collections::BTreeMap,
@@ -15,14 +15,14 @@ use std::{
 };
 
 use tidewater_proto::{metapb, pdpb};
-use tidewater_raft::Role;
+use tidewater_raft::{Membership, Role};
 use tokio::time::sleep;
 
 use super::{Node, NodeError, hand_over::successor};
 use crate::{
     Durability, EngineError, WriteBatch,
     meta::{self, Damage},
-    replica::{HashTask, Replica},
+    replica::{HashTask, Replica, members_of},
 };
 
 /// Between looks at whether the engine has met damaged data.
@@ -96,6 +96,11 @@ pub(super) async fn watch_engine(node: Weak<Node>) {
     }
 }
 
+/// A learner cannot take over from a damaged voter.
+fn has_other_voter(members: &Membership, peer_id: u64) -> bool {
+    members.voters.iter().flatten().any(|voter| *voter != peer_id)
+}
+
 impl Node {
     /// How many replicas here are damaged and wait to be replaced.
     pub fn damaged_count(&self) -> usize {
@@ -111,7 +116,7 @@ impl Node {
             return;
         }
         metrics::counter!("tidewater_kv_damaged_replicas_total").increment(1);
-        if replica.group.status().membership.members.len() == 1 {
+        if !has_other_voter(&replica.group.status().membership, peer_id) {
             tracing::error!(
                 region = region_id,
                 peer = peer_id,
@@ -170,7 +175,7 @@ impl Node {
         region: Option<metapb::Region>,
         error: &NodeError,
     ) -> Result<bool, EngineError> {
-        if region.as_ref().is_some_and(|region| region.peers.len() <= 1) {
+        if region.as_ref().is_some_and(|region| !has_other_voter(&members_of(region), peer_id)) {
             return Ok(false);
         }
         tracing::error!(%error, region = region_id, peer = peer_id, "a replica is damaged and not started");

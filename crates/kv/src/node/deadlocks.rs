@@ -70,6 +70,6 @@ impl Node {
         if store_id == self.store_id {
             return Some(Leader::Myself);
         }
-        self.store_at(store_id).await.ok().map(Leader::Other)
+        self.links.connect(store_id).await.ok().map(Leader::Other)
     }
 }

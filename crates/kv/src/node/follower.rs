@@ -243,7 +243,7 @@ impl Node {
             ..Default::default()
         };
         let request = kvrpcpb::ReadIndexRequest { context: Some(context), start_ts, ranges };
-        let link = self.link_to(leader.store_id).await.map_err(|error| not_ready(region.id(), error))?;
+        let link = self.links.get(leader.store_id).await.map_err(|error| not_ready(region.id(), error))?;
         let response = timeout(READ_INDEX_TIMEOUT, link.call(StoreRequest::ReadIndex(request))).await;
         match response.map_err(|_| not_ready(region.id(), "the read index request timed out"))? {
             Ok(StoreResponse::ReadIndex(answer)) => match (answer.region_error, &answer.locked) {

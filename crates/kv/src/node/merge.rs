@@ -20,7 +20,7 @@ use crate::{
 enum MergeError {
     #[error(transparent)]
     Engine(#[from] EngineError),
-    /// One of the two was split, merged or moved since the order was given, or is about to move.
+    /// One of the two was split or merged since the order was given.
     #[error("the regions are not as the placement driver believes")]
     Outdated,
 }
@@ -43,7 +43,7 @@ impl Node {
     }
 
     async fn merge(&self, source: &Arc<Region>, target: &metapb::Region) -> Result<(), MergeError> {
-        // Neither is split meanwhile, nor closed for a move.
+        // Neither is split meanwhile.
         let _gate = self.split_gate.lock().await;
         let source = self.open_region(&source.meta)?;
         let target = self.open_region(target)?;
@@ -51,9 +51,6 @@ impl Node {
         let mut batch = WriteBatch::new();
         meta::put_region(&mut batch, &meta);
         meta::delete_region(&mut batch, source.id());
-        // Whoever gave it to us, and did not hear that we took it, offers it again: it must not come back to life.
-        let conf_ver = source.meta.region_epoch.map_or(0, |epoch| epoch.conf_ver);
-        meta::put_gone(&mut batch, source.id(), conf_ver);
         let written = self.scheduler.replication.write(batch, Durability::Sync, Box::new(|_| ())).await;
         written.map_err(WriteError::into_engine_error)?;
         let merged = Region::join(meta, self.store_id, &[&source, &target])

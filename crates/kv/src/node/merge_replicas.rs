@@ -293,7 +293,7 @@ impl Node {
             if peer.store_id == self.store_id {
                 return self.check_merge(&request).await.is_ready;
             }
-            let Ok(link) = self.link_to(peer.store_id).await else { return false };
+            let Ok(link) = self.links.get(peer.store_id).await else { return false };
             match link.call(StoreRequest::CheckMerge(request)).await {
                 Ok(StoreResponse::CheckMerge(answer)) => answer.is_ready,
                 _ => false,

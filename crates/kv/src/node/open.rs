@@ -21,9 +21,11 @@ use crate::{
     column_cache::ColumnCache,
     concurrency::ConcurrencyManager,
     config::NodeConfig,
+    default_log,
     detector::Reports,
     health::Health,
     key_traffic::KeyTraffic,
+    links::Links,
     meta,
     mvcc::data_range,
     raw::all_raw,
@@ -41,6 +43,7 @@ const CLOCK_DISTANCE_FINE: std::time::Duration = std::time::Duration::from_secs(
 const TWIN_PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
 /// Between looks at whether the first region has elected itself.
 const ELECTION_LOOK: std::time::Duration = std::time::Duration::from_millis(5);
+const ELECTION_WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(5);
 /// How long a columnar store waits for the first ordinary store.
 const BOOTSTRAP_WAIT_SECONDS: u32 = 15;
 
@@ -134,7 +137,7 @@ impl Node {
     }
 
     fn open_with(
-        config: NodeConfig,
+        mut config: NodeConfig,
         engine: Arc<dyn Engine>,
         pd: Arc<dyn PdService>,
         peers: Option<Arc<dyn StoreConnector>>,
@@ -150,6 +153,11 @@ impl Node {
             }
             let (store_id, cluster_id) = join_cluster(&config, &*engine, &*pd, peers.as_deref()).await?;
             note_cluster(&*engine, cluster_id)?;
+            let has_default_log = peers.is_some() && config.raft.is_none();
+            if has_default_log {
+                config.raft = Some(default_log::settings(&engine)?);
+            }
+            let links = Arc::new(Links::new(pd.clone(), peers));
             let rows = RowCache::new(config.row_cache_bytes);
             let stream = Arc::new(ApplyStream::new(rows.clone()));
             let regions = RegionTable::new(store_id, cluster_id);
@@ -219,8 +227,7 @@ impl Node {
                 health: Health::default(),
                 safe_ts: super::safe_ts::SafeTs::default(),
                 tasks: Mutex::default(),
-                peers,
-                transfers: super::transfer::Transfers::default(),
+                links,
                 detector: Mutex::default(),
                 this: this.clone(),
                 metrics: super::metrics::CommandMetrics::new(),
@@ -235,7 +242,15 @@ impl Node {
             }
             node.split_at_bootstrap().await?;
             node.start_tasks(requested);
-            node.resume_moves(moves);
+            // Callers that did not ask for Raft expect the regions to be served on return.
+            let deadline = tokio::time::Instant::now() + ELECTION_WAIT_MAX;
+            while has_default_log
+                && node.region_count()
+                    < node.held_regions().iter().filter(|region| region.peers.len() == 1).count()
+                && tokio::time::Instant::now() < deadline
+            {
+                tokio::time::sleep(ELECTION_LOOK).await;
+            }
             node.is_open.store(true, Ordering::Release);
             node.report().await;
             Ok(node)
@@ -243,6 +258,8 @@ impl Node {
     }
 
     /// [`Self::open`], for a cluster of several stores, which `peers` reaches.
+    ///
+    /// Regions are Raft groups. Without [`NodeConfig::raft`], their log is stored with the engine.
     pub async fn open_in_cluster(
         config: NodeConfig,
         engine: Arc<dyn Engine>,
@@ -294,7 +311,7 @@ impl Node {
                 tokio::spawn(super::gc::follow_safe_point(Arc::downgrade(self), interval)).abort_handle(),
             );
         }
-        if self.peers.is_some() {
+        if self.links.has_peers() {
             let (listener, events) = mpsc::unbounded_channel();
             self.scheduler.waits.listen(listener);
             let reports = super::deadlocks::report_waits(Arc::downgrade(self), Reports::new(events));

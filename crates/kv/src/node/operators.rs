@@ -15,13 +15,17 @@ const NEWCOMER_LOOK: Duration = Duration::from_millis(50);
 const PROMOTION_LAG: u64 = 128;
 
 impl Node {
+    /// Carries out the command in a heartbeat response, if there is one, in the background.
+    pub(super) fn obey(&self, region: &Arc<Region>, order: &pdpb::RegionHeartbeatResponse) {
+        match (&region.lead, &order.merge) {
+            (Some(lead), _) => self.obey_as_leader(region, lead, order),
+            (None, Some(merge)) => self.obey_merge(region, merge),
+            (None, None) => {}
+        }
+    }
+
     /// Carries out an order for a region that is led here, in the background.
-    pub(super) fn obey_as_leader(
-        &self,
-        region: &Arc<Region>,
-        lead: &Lead,
-        order: &pdpb::RegionHeartbeatResponse,
-    ) {
+    fn obey_as_leader(&self, region: &Arc<Region>, lead: &Lead, order: &pdpb::RegionHeartbeatResponse) {
         let (group, region_id, order) = (lead.group.clone(), region.id(), order.clone());
         let merges_into = order.merge.as_ref().and_then(|merge| merge.target.clone());
         let successor = order.transfer_leader.as_ref().and_then(|transfer| transfer.peer);
@@ -136,7 +140,12 @@ async fn change_members(
         return Err(GroupError::Membership(reason));
     }
     check_majority(group, &members, &promoted, &removed)?;
+    let voters = members.members.keys().filter(|peer| members.is_voter(**peer)).count();
+    let ends_move = voters == 2 && removed.iter().any(|peer| members.is_voter(*peer));
     group.change_voters(promoted, removed).await?;
+    if ends_move {
+        metrics::counter!("tidewater_kv_region_move_total").increment(1);
+    }
     Ok(added)
 }
 

@@ -9,11 +9,11 @@ use std::{
     time::Duration,
 };
 
-use tidewater_proto::pdpb;
+use tidewater_proto::{metapb, pdpb};
 
 use super::{Node, NodeError};
 use crate::{
-    Cf, Durability, WriteBatch, apply::RegionEvent, meta, region::Region, replica::Replica,
+    Cf, Durability, WriteBatch, apply::RegionEvent, legacy_move, meta, region::Region, replica::Replica,
     replication::WriteError,
 };
 
@@ -32,6 +32,27 @@ pub(super) async fn check_stale_replicas(node: Weak<Node>) {
         for region_id in due {
             let Some(node) = node.upgrade() else { return };
             node.ask_about_removal(region_id).await;
+        }
+    }
+}
+
+/// Finds out who owns a region whose move was interrupted before an upgrade: see [`legacy_move`].
+pub(super) async fn decide_move(node: Weak<Node>, region: metapb::Region, receiver: metapb::Peer) {
+    let mut pause = legacy_move::OFFER_LIFETIME;
+    loop {
+        tokio::time::sleep(std::mem::replace(&mut pause, STALE_CHECK_INTERVAL)).await;
+        let Some(node) = node.upgrade() else { return };
+        match legacy_move::has_moved(&*node.pd, &node.links, &region, receiver).await {
+            Ok(has_moved) => {
+                if let Err(error) = node.end_move(&region, has_moved).await {
+                    node.health.note_failure(error.to_string());
+                }
+                return;
+            }
+            Err(error) => {
+                let store = receiver.store_id;
+                tracing::warn!(%error, region = region.id, store, "waiting for the receiver of an interrupted move");
+            }
         }
     }
 }
@@ -79,18 +100,43 @@ impl Node {
         meta::put_tombstone(&mut batch, region_id, own);
         engine.write(batch, Durability::Sync)?;
         if let Some(region) = region {
-            let store_id = region.peers.first().map_or(self.store_id, |peer| peer.store_id);
-            for (lower, upper) in Region::new(region, store_id)?.engine_ranges() {
-                let delete =
-                    || Cf::ALL.into_iter().try_for_each(|cf| engine.delete_range(cf, &lower, &upper));
-                let event = RegionEvent::DeleteRange { lower: &lower, upper: &upper, served: &[] };
-                self.scheduler.stream.apply(&event, delete)?;
-            }
+            self.delete_data(region)?;
         }
         replicas.raft.remove(region_id).await?;
         replicas.table.write().remove(&region_id);
         replicas.damages.lock().forget(region_id);
         tracing::info!(region = region_id, "the replica was removed");
+        Ok(())
+    }
+
+    fn delete_data(&self, region: metapb::Region) -> Result<(), NodeError> {
+        let engine = &self.scheduler.engine;
+        let store_id = region.peers.first().map_or(self.store_id, |peer| peer.store_id);
+        for (lower, upper) in Region::new(region, store_id)?.engine_ranges() {
+            let delete = || Cf::ALL.into_iter().try_for_each(|cf| engine.delete_range(cf, &lower, &upper));
+            let event = RegionEvent::DeleteRange { lower: &lower, upper: &upper, served: &[] };
+            self.scheduler.stream.apply(&event, delete)?;
+        }
+        Ok(())
+    }
+
+    /// Deletes or starts the sender's copy. The record of the move goes last, so a crash repeats the decision.
+    async fn end_move(self: &Arc<Self>, region: &metapb::Region, has_moved: bool) -> Result<(), NodeError> {
+        let Some(replicas) = &self.replicas else { return Ok(()) };
+        let _lives = replicas.lives.lock().await;
+        let mut batch = WriteBatch::new();
+        if has_moved {
+            self.delete_data(region.clone())?;
+            meta::delete_region(&mut batch, region.id);
+            meta::put_gone(&mut batch, region.id, region.region_epoch.unwrap_or_default().conf_ver);
+        }
+        meta::delete_move(&mut batch, region.id);
+        self.scheduler.engine.write(batch, Durability::Sync)?;
+        if !has_moved {
+            self.start_stored(region.clone()).await?;
+        }
+        replicas.undecided.lock().remove(&region.id);
+        tracing::info!(region = region.id, has_moved, "interrupted region move decided");
         Ok(())
     }
 

@@ -11,7 +11,7 @@ use futures::StreamExt;
 use parking_lot::{Mutex, RwLock};
 use tidewater_codec::DecodeError;
 use tidewater_proto::{
-    StoreRequest, StoreResponse, StoreService, metapb,
+    StoreRequest, StoreResponse, metapb,
     raftpb::{self, request::Body},
 };
 use tidewater_raft::{
@@ -24,7 +24,7 @@ use super::{
     Node, NodeError,
     damage::Damages,
     follower::FollowerView,
-    removal::check_stale_replicas,
+    removal::{check_stale_replicas, decide_move},
     snapshots::{Arrivals, have_common_keys},
 };
 use crate::{
@@ -54,8 +54,8 @@ pub(super) struct Replicas {
     pub(super) busy: Mutex<BTreeSet<u64>>,
     /// Regions whose merge is being brought to its end, one way or the other.
     pub(super) merging: Mutex<BTreeSet<u64>>,
-    /// Connections to other stores by their ids.
-    links: Mutex<BTreeMap<u64, Arc<dyn StoreService>>>,
+    /// Regions that may have moved away before an upgrade. They hold their keys but do not run.
+    pub(super) undecided: Mutex<BTreeMap<u64, metapb::Region>>,
     /// Snapshots that come.
     pub(super) arrivals: Arc<Mutex<Arrivals>>,
     /// Those that are not to be used.
@@ -224,7 +224,7 @@ impl Transport for StoreTransport {
         let store_id = request.to_store;
         let link = {
             let node = self.0.upgrade().ok_or_else(gone)?;
-            node.link_to(store_id).await.map_err(|error| failed(&error))?
+            node.links.get(store_id).await.map_err(|error| failed(&error))?
         };
         match link.call(StoreRequest::Raft(request)).await {
             Ok(StoreResponse::Raft(response)) => {
@@ -235,9 +235,8 @@ impl Transport for StoreTransport {
             }
             Ok(_) => Err(SendError("another answer than Raft's".to_owned())),
             Err(error) => {
-                // The store may be back at another address.
-                if let Some(replicas) = self.0.upgrade().as_ref().and_then(|node| node.replicas.as_ref()) {
-                    replicas.links.lock().remove(&store_id);
+                if let Some(node) = self.0.upgrade() {
+                    node.links.forget(store_id);
                 }
                 Err(failed(&error))
             }
@@ -293,7 +292,7 @@ impl Replicas {
             begun: tokio::sync::Notify::new(),
             busy: Mutex::default(),
             merging: Mutex::default(),
-            links: Mutex::default(),
+            undecided: Mutex::default(),
             arrivals: Arc::default(),
             damages: Mutex::default(),
             install_bytes_max,
@@ -373,7 +372,19 @@ impl Node {
                 return Err(error);
             }
         }
-        self.start_all_stored(stored, unfinished.iter().map(|each| each.region_id).collect()).await?;
+        let mut skipped: BTreeSet<_> = unfinished.iter().map(|each| each.region_id).collect();
+        let mut moves = Vec::new();
+        for (region_id, receiver) in meta::load_moves(&*self.scheduler.engine.snapshot())? {
+            if let Some(region) = stored.iter().find(|region| region.id == region_id)
+                && meta::load_applied(&*self.scheduler.engine, region_id)?.is_none()
+            {
+                skipped.insert(region_id);
+                replicas.undecided.lock().insert(region_id, region.clone());
+                moves.push(decide_move(Arc::downgrade(self), region.clone(), receiver));
+            }
+        }
+        self.start_all_stored(stored, skipped).await?;
+        moves.into_iter().for_each(|deciding| drop(tokio::spawn(deciding)));
         let node = Arc::downgrade(self);
         let leaders = Box::new(move |region_id| {
             let replica = node.upgrade()?.replicas.as_ref()?.get(region_id)?;
@@ -596,6 +607,9 @@ impl Node {
         if let Some(reason) = self.lacks_room_for(&request) {
             return refusal(Reason::NotReady, reason);
         }
+        if replicas.undecided.lock().contains_key(&request.group_id) {
+            return refusal(Reason::NotReady, "an earlier move of the region is undecided".to_owned());
+        }
         if let Some(Body::Snapshot(piece)) = &request.body {
             match self.admit_snapshot(request.group_id, piece).await {
                 Ok(None) => {}
@@ -674,21 +688,6 @@ impl Node {
         }
         // What was removed was another peer's: this one has promised nobody anything, or its vote is still here.
         self.start_member(region_id, peer_id, None).await
-    }
-
-    pub(super) async fn link_to(
-        &self,
-        store_id: u64,
-    ) -> Result<Arc<dyn StoreService>, super::transfer::MoveError> {
-        let known = self.replicas.as_ref().and_then(|replicas| replicas.links.lock().get(&store_id).cloned());
-        if let Some(link) = known {
-            return Ok(link);
-        }
-        let link = self.store_at(store_id).await?;
-        if let Some(replicas) = &self.replicas {
-            replicas.links.lock().insert(store_id, link.clone());
-        }
-        Ok(link)
     }
 
     /// Regions that were cut out of others become replicas of their own: all at once, for each waits for the log's

@@ -72,7 +72,7 @@ impl PlacementDriver {
     }
 
     /// Has regions spread over the stores, each group for itself, when they report themselves next. Gives those that
-    /// are not known, or for which there is no room in the queue. Regions with one copy each are left to balance.
+    /// are not known, or for which there is no room in the queue. Does nothing in a standalone server.
     pub fn scatter_regions(
         &self,
         region_ids: impl IntoIterator<Item = u64>,
@@ -86,7 +86,7 @@ impl PlacementDriver {
         let mut refused = Vec::new();
         for region_id in region_ids {
             let is_known = cluster.regions.by_id(region_id).is_some();
-            let is_taken = !plans.config.replicated || plans.coordinator.scatter(region_id, group, now);
+            let is_taken = !plans.uses_raft() || plans.coordinator.scatter(region_id, group, now);
             if !is_known || !is_taken {
                 refused.push(region_id);
             }
@@ -230,10 +230,10 @@ impl PlacementDriver {
             self.refill_peer_ids().await?;
         }
         let mut plans = self.plans.lock();
-        let Plans { config, coordinator, .. } = &mut *plans;
-        if !config.replicated {
+        if !plans.uses_raft() {
             return Err(OperatorError::NotReplicated);
         }
+        let Plans { config, coordinator, .. } = &mut *plans;
         coordinator.wish(config, &self.cluster.read(), region_id, wish, self.clock.now_micros())
     }
 }

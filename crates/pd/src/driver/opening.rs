@@ -8,7 +8,6 @@ use tidewater_types::clock::WallClock;
 
 use super::PlacementDriver;
 use super::plans::Plans;
-use crate::balance::Moves;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::id::IdAllocator;
@@ -97,13 +96,8 @@ impl Opening {
         let in_force = given.with(&self.cluster.settings);
         let mut coordinator = Coordinator::new(in_force.replication, opened_micros);
         coordinator.schedulers().set(&self.cluster.resting);
-        let plans = Plans {
-            given,
-            config: in_force.schedule,
-            moves: Moves::default(),
-            merges: Merges::new(opened_micros),
-            coordinator,
-        };
+        let plans =
+            Plans { given, config: in_force.schedule, merges: Merges::new(opened_micros), coordinator };
         PlacementDriver {
             cluster_id: self.cluster_id,
             clock,

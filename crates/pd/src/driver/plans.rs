@@ -1,11 +1,10 @@
-//! What regions without replicas should do, and the settings that decide on it.
+//! The scheduling state and the settings in force.
 
 use std::collections::BTreeMap;
 
 use tidewater_proto::metapb;
 
 use crate::ScheduleConfig;
-use crate::balance::{Move, Moves};
 use crate::cluster::Cluster;
 use crate::merge::{Merges, Verdict};
 use crate::regions::RegionRecord;
@@ -18,17 +17,8 @@ pub(super) struct Plans {
     pub(super) given: Settings,
     /// In force: with what was set by hand.
     pub(super) config: ScheduleConfig,
-    pub(super) moves: Moves,
     pub(super) merges: Merges,
-    /// For replicated regions, in the place of `moves`.
     pub(super) coordinator: Coordinator,
-}
-
-/// What a region is to do.
-pub(super) enum Order {
-    None,
-    Move(Move),
-    Merge(metapb::Region),
 }
 
 impl Plans {
@@ -39,35 +29,26 @@ impl Plans {
         self.coordinator.replication = replication;
     }
 
-    pub(super) fn decide(&mut self, cluster: &Cluster, report: &RegionRecord, now_micros: i64) -> Order {
-        let config = &self.config;
-        let id = report.region.id;
-        let (moved, neighbor) = match self.merges.decide(config, cluster, report, now_micros) {
-            Verdict::Wait => return Order::None,
-            Verdict::Keep => (self.moves.decide(config, cluster, report, now_micros), None),
-            Verdict::Follow { neighbor, .. } | Verdict::Into(neighbor)
-                if self.moves.is_on_its_way(neighbor) =>
-            {
-                return Order::None;
-            }
-            Verdict::Follow { neighbor, store_id } => {
-                (self.moves.send_to(config, cluster, report, store_id, now_micros), Some(neighbor))
-            }
-            Verdict::Into(target) => {
-                let Some(record) = cluster.regions.by_id(target) else { return Order::None };
-                self.merges.note_ordered(config, cluster, id, target, now_micros);
-                return Order::Merge(record.region.clone());
-            }
+    /// Whether regions are Raft groups, as they are everywhere except in a standalone server.
+    pub(super) fn uses_raft(&self) -> bool {
+        self.config.replicated || self.coordinator.has_raft_groups
+    }
+
+    /// The neighbor into which a region without a Raft group should be merged. Such a region cannot move.
+    pub(super) fn local_merge(
+        &mut self,
+        cluster: &Cluster,
+        report: &RegionRecord,
+        now_micros: i64,
+    ) -> Option<metapb::Region> {
+        let Verdict::Into(target) = self.merges.decide(&self.config, cluster, report, now_micros) else {
+            return None;
         };
-        let Some(moved) = moved else { return Order::None };
-        if let Some(neighbor) = neighbor {
-            self.merges.note_ordered(config, cluster, id, neighbor, now_micros);
-        }
-        Order::Move(moved)
+        self.merges.note_ordered(&self.config, cluster, report.region.id, target, now_micros);
+        Some(cluster.regions.by_id(target)?.region.clone())
     }
 
     pub(super) fn note_gone(&mut self, region_ids: &[u64], now_micros: i64) {
-        self.moves.note_gone(region_ids);
         self.merges.note_gone(region_ids);
         self.coordinator.note_gone(region_ids, now_micros);
     }

@@ -4,26 +4,24 @@ use tidewater_proto::{PdError, metapb, pdpb};
 
 use super::PlacementDriver;
 use super::checks::invalid;
-use super::plans::{Order, Plans};
-use crate::balance::Move;
+use super::plans::Plans;
 use crate::cluster::Update;
 use crate::regions::RegionRecord;
 use crate::schedule;
 
 impl PlacementDriver {
-    /// Brings what deciding on orders cannot wait for; tells whether regions are replicated.
+    /// Brings what deciding on orders cannot wait for; returns whether the region is a Raft group.
     pub(super) async fn prepare_orders(
         &self,
         report: &pdpb::RegionHeartbeatRequest,
     ) -> Result<bool, PdError> {
         let (is_replicated, needs_ids) = {
             let plans = self.plans.lock();
-            if plans.config.replicated
-                && plans.coordinator.is_from_former_leader(&self.cluster.read(), report)
-            {
+            let is_replicated = plans.config.replicated || report.term > 0;
+            if is_replicated && plans.coordinator.is_from_former_leader(&self.cluster.read(), report) {
                 return Err(invalid("the report is of a leader that another one has followed".to_owned()));
             }
-            (plans.config.replicated, plans.coordinator.needs_ids())
+            (is_replicated, plans.coordinator.needs_ids())
         };
         if is_replicated && needs_ids {
             self.refill_peer_ids().await?;
@@ -31,7 +29,7 @@ impl PlacementDriver {
         Ok(is_replicated)
     }
 
-    /// What a region that has reported itself is to do, put into the answer.
+    /// Adds the command for a region without a Raft group to the response.
     pub(super) async fn give_orders(
         &self,
         request: &pdpb::RegionHeartbeatRequest,
@@ -40,26 +38,17 @@ impl PlacementDriver {
     ) -> Result<pdpb::RegionHeartbeatResponse, PdError> {
         self.note_region_size(report.region.id, request.approximate_size);
         let now = self.clock.now_micros();
-        let verdict = {
+        let target = {
             let mut plans = self.plans.lock();
             let Plans { config, coordinator, .. } = &mut *plans;
             coordinator.note_report(config, request, now);
-            plans.decide(&self.cluster.read(), report, now)
+            plans.local_merge(&self.cluster.read(), report, now)
         };
-        match verdict {
-            Order::None => Ok(response),
-            Order::Merge(target) => {
-                tracing::info!(region = report.region.id, target = target.id, "a region is to be merged");
-                Ok(pdpb::RegionHeartbeatResponse {
-                    merge: Some(pdpb::Merge { target: Some(target) }),
-                    ..response
-                })
-            }
-            Order::Move(decided) => Ok(pdpb::RegionHeartbeatResponse {
-                change_peer_v2: Some(self.order_move(report, decided).await?),
-                ..response
-            }),
-        }
+        let merge = target.map(|target| {
+            tracing::info!(region = report.region.id, target = target.id, "merging region");
+            pdpb::Merge { target: Some(target) }
+        });
+        Ok(pdpb::RegionHeartbeatResponse { merge, ..response })
     }
 
     /// What the leader of a replicated region that has reported itself is to do, put into the answer.
@@ -107,7 +96,7 @@ impl PlacementDriver {
         let empty = {
             let mut plans = self.plans.lock();
             let Plans { config, coordinator, .. } = &mut *plans;
-            match config.replicated {
+            match config.replicated || coordinator.has_raft_groups {
                 true => coordinator.tick(config, &self.cluster.read(), self.clock.now_micros()),
                 false => Vec::new(),
             }
@@ -128,20 +117,6 @@ impl PlacementDriver {
             Ok((buried.collect(), ()))
         })
         .await
-    }
-
-    async fn order_move(&self, report: &RegionRecord, decided: Move) -> Result<pdpb::ChangePeerV2, PdError> {
-        let Move { from, to, .. } = decided;
-        tracing::info!(region = report.region.id, from, to, "a region is to move");
-        let newcomer = metapb::Peer { id: self.take_ids(1).await?, store_id: to, ..Default::default() };
-        let change = |peer, change_type: pdpb::ConfChangeType| pdpb::ChangePeer {
-            peer: Some(peer),
-            change_type: change_type.into(),
-        };
-        let leavers = report.region.peers.iter().filter(|peer| peer.store_id == from);
-        let mut changes = vec![change(newcomer, pdpb::ConfChangeType::AddNode)];
-        changes.extend(leavers.map(|peer| change(*peer, pdpb::ConfChangeType::RemoveNode)));
-        Ok(pdpb::ChangePeerV2 { changes })
     }
 
     /// Most reports tell the size that is known; only others need the lock for writing. Zero is "not known".

@@ -43,7 +43,7 @@ impl PlacementDriver {
         is_removed: impl Fn(&str) -> bool + Send + 'static,
         rules: Vec<PlacementRule>,
     ) -> Result<(), PdError> {
-        if !rules.is_empty() && !self.schedule_config().replicated {
+        if !rules.is_empty() && !self.plans.lock().uses_raft() {
             return Err(invalid(format!(
                 "placement rules mean nothing here: {}",
                 OperatorError::NotReplicated

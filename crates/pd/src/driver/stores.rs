@@ -243,7 +243,7 @@ impl PlacementDriver {
         let wishes = coordinator.on_store_report(config, &cluster, store_id, self.clock.now_micros());
         match config.replicated {
             true => wishes,
-            // Where regions move as a whole, only a store that is alone has nothing to wait for.
+            // A sole voter cannot be evicted, and paced moves may be waiting without an operator.
             false => ReportWishes { is_calm: wishes.is_calm && cluster.stores.len() == 1, is_evicted: false },
         }
     }

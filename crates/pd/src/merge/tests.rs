@@ -47,7 +47,7 @@ fn report(merges: &mut Merges, cluster: &Cluster, id: u64, keys: u64, now: i64) 
         ..Default::default()
     });
     let verdict = merges.decide(&config(), cluster, record, now);
-    if let Verdict::Into(neighbor) | Verdict::Follow { neighbor, .. } = verdict {
+    if let Verdict::Into(neighbor) = verdict {
         merges.note_ordered(&config(), cluster, id, neighbor, now);
     }
     verdict
@@ -93,14 +93,10 @@ fn small_neighbors_of_one_store_are_merged_once() {
 }
 
 #[test]
-fn the_smaller_of_two_on_different_stores_moves() {
-    let (cluster, mut merges) = cluster(&[b"k1", b"k2", b"k3", b"k4"], &[1, 2, 3]);
+fn regions_without_raft_on_different_stores_stay_apart() {
+    let (cluster, mut merges) = cluster(&[b"k1", b"k2", b"k3"], &[1, 2]);
     report(&mut merges, &cluster, 1, 5, NOW);
-    let follow = Verdict::Follow { neighbor: 1, store_id: 1 };
-    assert_eq!(report(&mut merges, &cluster, 2, 3, NOW), follow);
-    assert_eq!(report(&mut merges, &cluster, 1, 5, NOW), Verdict::Wait);
-    // Its neighbor is about to leave.
-    assert_eq!(report(&mut merges, &cluster, 3, 1, NOW), Verdict::Wait);
+    assert_eq!(report(&mut merges, &cluster, 2, 3, NOW), Verdict::Wait);
 }
 
 #[test]

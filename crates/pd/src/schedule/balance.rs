@@ -79,7 +79,9 @@ pub(crate) fn next_of(ids: &std::collections::BTreeSet<u64>, cursor: &mut u64) -
 /// A region that balance may touch: nobody else does, it is well and not hot.
 fn movable<'a>(ctx: &Context<'a>, region_id: u64) -> Option<View<'a>> {
     let view = ctx.view(region_id)?;
-    let is_free = !ctx.operators.is_busy(region_id) && !ctx.statuses.is_hot(region_id);
+    // With one copy, only a move can spread the load of hot regions.
+    let is_hot = ctx.config.replicated && ctx.statuses.is_hot(region_id);
+    let is_free = !ctx.operators.is_busy(region_id) && !is_hot;
     (is_free && view.is_settled()).then_some(view)
 }
 
@@ -139,7 +141,7 @@ pub(super) fn fits_alike(ctx: &Context<'_>, view: &View<'_>, role: ReplicaRole, 
 /// By how much stores must differ before something of this weight moves; with less than twice the weight they would
 /// change places.
 fn tolerance(ctx: &Context<'_>, weight: i64) -> i64 {
-    let base = signed(ctx.config.balance_tolerance.max(2));
+    let base = if ctx.config.replicated { signed(ctx.config.balance_tolerance.max(2)) } else { 2 };
     match ctx.config.balance_by {
         BalanceBy::Count => base,
         BalanceBy::Size => base.saturating_mul(weight),

@@ -47,7 +47,10 @@ impl<'a> Context<'a> {
     /// A region with its status; `None` before its first report.
     pub(crate) fn view(&self, region_id: u64) -> Option<View<'a>> {
         let record = self.cluster.regions.by_id(region_id)?;
-        Some(View { record, status: self.statuses.get(region_id)? })
+        // During an upgrade, some regions of a single-copy cluster are not Raft groups yet.
+        let status =
+            self.statuses.get(region_id).filter(|status| self.config.replicated || status.term > 0)?;
+        Some(View { record, status })
     }
 
     /// Heard of lately, and neither removed nor to be.
@@ -176,7 +179,8 @@ impl<'a> Context<'a> {
 
     /// What the rules ask of a region.
     pub(crate) fn wanted(&self, view: &View<'_>) -> Vec<Wanted<'a>> {
-        self.cluster.rules.wanted(&view.region().start_key, self.replication)
+        let voters = if self.config.replicated { self.replication.max_replicas } else { 1 };
+        self.cluster.rules.wanted(&view.region().start_key, voters)
     }
 
     /// How much a store has for its weight, once the running operators are through, in the unit that is balanced.

@@ -1,7 +1,7 @@
 //! Placement rules: how many peers of which role the regions of a key range have, and on which stores.
 //!
 //! Regions are cut where a rule begins or ends (`borders`); until then they follow the rules that hold their first key.
-//! Where no rule asks for voters, there are as many as [`ReplicationConfig::max_replicas`] says, anywhere.
+//! Where no rule asks for voters, there are as many as `max-replicas` says, anywhere.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -11,7 +11,6 @@ use tidewater_codec::EncodedKey;
 use tidewater_proto::metapb;
 
 use super::columnar::{ENGINE_LABEL, is_columnar, is_columnar_engine};
-use crate::ReplicationConfig;
 
 /// Most rules of a cluster: they are gone through for each region.
 pub(crate) const RULES_MAX: usize = 512;
@@ -87,7 +86,7 @@ pub struct PlacementRule {
     /// All must hold for a store to get one of the peers.
     pub constraints: Vec<LabelConstraint>,
     /// Keys of the labels that tell where a store is, from the widest to the narrowest: the peers of this rule go as
-    /// far apart as they can by them. Without any they go by [`ReplicationConfig::location_labels`], as far from all
+    /// far apart as they can by them. Without any they go by the cluster's `location-labels`, as far from all
     /// peers of the region that do so, too.
     pub location_labels: Vec<String>,
     /// One of these labels: a store that shares its value with another peer of the rule, and those of all wider labels,
@@ -235,7 +234,7 @@ impl Rules {
     }
 
     /// What a region that starts at `key` should have: voters first, the pickiest first.
-    pub(crate) fn wanted(&self, key: &[u8], replication: &ReplicationConfig) -> Vec<Wanted<'_>> {
+    pub(crate) fn wanted(&self, key: &[u8], default_voters: usize) -> Vec<Wanted<'_>> {
         let matching = self.by_id.values().filter(|rule| rule.holds(key));
         let mut wanted: Vec<_> = matching
             .map(|rule| Wanted {
@@ -249,7 +248,7 @@ impl Rules {
         if !wanted.iter().any(|rule| rule.role == ReplicaRole::Voter) {
             wanted.push(Wanted {
                 role: ReplicaRole::Voter,
-                count: replication.max_replicas.max(1),
+                count: default_voters.max(1),
                 constraints: &[],
                 location_labels: &[],
                 isolation_level: None,

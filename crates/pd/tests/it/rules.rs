@@ -293,3 +293,16 @@ fn columnar_stores_share_the_learners_of_their_rules_and_hold_nothing_else() {
     fake.settle(300);
     assert_eq!([4, 5, 6].map(|id| fake.peers_on(id)), [0; 3]);
 }
+
+#[test]
+fn single_copies_move_by_changes_of_members() {
+    let one = ReplicationConfig { max_replicas: 1, ..Default::default() };
+    let config = ScheduleConfig { replicated: false, moves_per_store_minute_max: 600, ..schedule() };
+    let mut fake = Fake::new(1, &["a"], 6, config, one);
+    fake.add_store(2, "a");
+    fake.settle(300);
+    assert_eq!((fake.peers_on(1), fake.peers_on(2)), (3, 3));
+    fake.offline(1);
+    fake.settle(300);
+    assert_eq!((fake.peers_on(1), fake.peers_on(2)), (0, 6));
+}

@@ -22,7 +22,7 @@ pub const COST_FACTORS: [&str; 16] = [
     "limit",
 ];
 
-/// In step with [`COST_FACTORS`].
+/// In step with [`COST_FACTORS`], followed by `table_tiflash_scan`.
 #[derive(Clone, Copy)]
 pub(crate) enum Priced {
     TableFullScan,
@@ -41,6 +41,7 @@ pub(crate) enum Priced {
     Sort,
     TopN,
     Limit,
+    ColumnScan,
 }
 
 /// By how much the work of each kind of operator is multiplied; that of its inputs is not. All are 1 by default.

@@ -20,7 +20,7 @@ pub struct ExplainRow {
     pub est_rows: f64,
     /// Expected cost, with that of the operators below.
     pub est_cost: f64,
-    /// `root` or `cop[tikv]`.
+    /// `root`, `cop[tikv]`, `cop[tiflash]` or `mpp[tiflash]`.
     pub task: &'static str,
     /// Table, index, partition.
     pub access_object: String,
@@ -38,12 +38,14 @@ pub struct ExplainOptions<'a> {
     pub stats: Option<&'a dyn StatsProvider>,
     /// Prints `?` for literals.
     pub redact: bool,
+    /// The node being printed is below an exchange.
+    in_fragment: bool,
 }
 
 impl<'a> ExplainOptions<'a> {
     /// Returns options that mark the scans of tables without statistics.
     pub fn with_stats(stats: &'a dyn StatsProvider) -> Self {
-        Self { stats: Some(stats), redact: false }
+        Self { stats: Some(stats), ..Self::default() }
     }
 
     fn literal(&self, value: impl ToString) -> String {
@@ -130,6 +132,8 @@ fn draw_here(node: &Drawn, indent: String, place: Place, rows: &mut Vec<ExplainR
 
 const ROOT: &str = "root";
 const STORE: &str = "cop[tikv]";
+const REPLICA: &str = "cop[tiflash]";
+const MPP: &str = "mpp[tiflash]";
 
 fn drawn(options: &ExplainOptions<'_>, name: &str, base: &PlanBase, role: &str) -> Drawn {
     Drawn {
@@ -137,7 +141,7 @@ fn drawn(options: &ExplainOptions<'_>, name: &str, base: &PlanBase, role: &str) 
         plan_id: base.id,
         rows: base.rows,
         cost: base.cost,
-        task: ROOT,
+        task: if options.in_fragment { MPP } else { ROOT },
         object: String::new(),
         info: String::new(),
         distribution: match &base.distribution {
@@ -154,7 +158,38 @@ fn drawn(options: &ExplainOptions<'_>, name: &str, base: &PlanBase, role: &str) 
 }
 
 fn node(options: &ExplainOptions<'_>, plan: &PhysicalPlan, role: &str) -> Drawn {
-    deeper(|| node_here(options, plan, role))
+    deeper(|| match (plan.as_exchange(), plan) {
+        (Some(own), _) => exchange(options, &own, role),
+        (_, PhysicalPlan::TableReader(reader)) if options.in_fragment => {
+            table_pipeline(options, &reader.table, &reader.scan, &reader.cop, role)
+        }
+        _ => node_here(options, plan, role),
+    })
+}
+
+/// A receiver above its sender. On the SQL node, TiDB calls the receiver a table reader.
+fn exchange(options: &ExplainOptions<'_>, exchange: &StoreExchange<'_>, role: &str) -> Drawn {
+    let below = &ExplainOptions { in_fragment: true, ..*options };
+    let base = PlanBase { distribution: Distribution::Single, ..exchange.base.clone() };
+    let mut receiver =
+        drawn(options, if options.in_fragment { "ExchangeReceiver" } else { "TableReader" }, &base, role);
+    let mut sender = drawn(below, "ExchangeSender", &PlanBase { id: exchange.sender_id(), ..base }, "");
+    sender.info = format!("ExchangeType: {}", exchange.kind.name());
+    if let ExchangeType::Hash(keys) = exchange.kind {
+        let column = |key: &Expr| {
+            let own = key.field_type_ref();
+            let collation = if own.is_string() { own.collation.name() } else { "binary" };
+            format!("[name: {}, collate: {collation}]", text(options, key))
+        };
+        let _ =
+            write!(sender.info, ", Hash Cols: {}", keys.iter().map(column).collect::<Vec<_>>().join(", "));
+    }
+    sender.children.push(node(below, exchange.child, ""));
+    if !options.in_fragment {
+        receiver.info = format!("data:{}", sender.name);
+    }
+    receiver.children.push(sender);
+    receiver
 }
 
 fn node_here(options: &ExplainOptions<'_>, plan: &PhysicalPlan, role: &str) -> Drawn {
@@ -374,22 +409,56 @@ fn table_pipeline(
     role: &str,
 ) -> Drawn {
     let name = if scan.is_full { "TableFullScan" } else { "TableRangeScan" };
-    let mut out = drawn(options, name, &scan.base, "");
-    out.task = STORE;
+    let mut out = drawn_scan(options, name, &scan.base);
     out.object = table_object(table);
+    if options.in_fragment {
+        out.task = MPP;
+        if table.partitions.is_some() {
+            let _ = write!(out.object, ", {}", partitions(options, table));
+        }
+    } else if scan.reads_columns() {
+        out.task = REPLICA;
+    }
     if !scan.is_full {
         out.info = format!("range:{}, ", ranges(options, &scan.ranges));
     }
     keep_order(&mut out.info, scan.keep_order, scan.desc);
     options.mark_pseudo(&mut out.info, table);
+    match scan.method() {
+        ScanMethod::RowsBecause(reason) => add_row_store_reason(&mut out.info, reason),
+        ScanMethod::VectorIndex(name) => add_vector_index(options, &mut out, table, name, cop),
+        _ => {}
+    }
     let mut out = pipeline(options, out, cop);
     out.name.push_str(role);
     out
 }
 
+fn drawn_scan(options: &ExplainOptions<'_>, name: &str, base: &PlanBase) -> Drawn {
+    Drawn { task: STORE, distribution: String::new(), ..drawn(options, name, base, "") }
+}
+
+fn add_row_store_reason(info: &mut String, reason: &str) {
+    let _ = write!(info, ", columnar replica not used:{reason}");
+}
+
+fn add_vector_index(
+    options: &ExplainOptions<'_>,
+    scan: &mut Drawn,
+    table: &TableSource,
+    name: &str,
+    cop: &[CopNode],
+) {
+    if let Some((index, ..)) = table.info.vector_indexes().find(|(index, ..)| index.name.matches(name)) {
+        let _ = write!(scan.object, ", index:{}", index_text(table, index));
+    }
+    if let Some(CopOp::TopN { by, limit }) = cop.last().map(|step| &step.op) {
+        let _ = write!(scan.info, ", annIndex:{}, limit:{}", order(options, by), options.literal(limit));
+    }
+}
+
 fn row_id_scan(options: &ExplainOptions<'_>, table: &TableSource, scan: &TableScan) -> Drawn {
-    let mut out = drawn(options, "TableRowIDScan", &scan.base, "");
-    out.task = STORE;
+    let mut out = drawn_scan(options, "TableRowIDScan", &scan.base);
     out.object = table_object(table);
     keep_order(&mut out.info, false, false);
     options.mark_pseudo(&mut out.info, table);
@@ -404,14 +473,16 @@ fn index_pipeline(
     role: &str,
 ) -> Drawn {
     let name = if scan.is_full { "IndexFullScan" } else { "IndexRangeScan" };
-    let mut out = drawn(options, name, &scan.base, "");
-    out.task = STORE;
+    let mut out = drawn_scan(options, name, &scan.base);
     out.object = format!("{}, index:{}", table_object(table), index_text(table, &scan.index));
     if !scan.is_full {
         out.info = format!("range:{}, ", ranges(options, &scan.ranges));
     }
     keep_order(&mut out.info, scan.keep_order, scan.desc);
     options.mark_pseudo(&mut out.info, table);
+    if let Some(reason) = scan.row_store_reason() {
+        add_row_store_reason(&mut out.info, reason);
+    }
     let mut out = pipeline(options, out, cop);
     out.name.push_str(role);
     out
@@ -442,7 +513,7 @@ fn pipeline(options: &ExplainOptions<'_>, scan: Drawn, cop: &[CopNode]) -> Drawn
             CopOp::Limit(limit) => ("Limit", options.limit(0, *limit)),
         };
         let mut next = drawn(options, name, &step.base, "");
-        next.task = STORE;
+        next.task = top.task;
         next.info = info;
         next.children.push(top);
         top = next;

@@ -1,7 +1,7 @@
 //! The identity of a plan. Hot path: every statement that is planned computes one, so nothing is rendered as text.
 
 use sha2::{Digest, Sha256};
-use tidewater_plan::{CopNode, CopOp, PhysicalPlan};
+use tidewater_plan::{CopNode, CopOp, PhysicalPlan, ScanMethod};
 use tidewater_types::deeper;
 
 use crate::Reader;
@@ -45,6 +45,14 @@ impl Fnv {
             self.field(reader.index.map_or("", |index| index.name.lower()));
             self.field([reader.is_full(), reader.keep_order, reader.desc].map(u8::from));
             self.steps(reader.steps);
+            match reader.method {
+                ScanMethod::Columns => self.field("columns"),
+                ScanMethod::VectorIndex(name) => self.field(name),
+                _ => {}
+            }
+        }
+        if let Some(exchange) = plan.as_exchange() {
+            self.field(exchange.kind.name());
         }
         match plan {
             PhysicalPlan::IndexLookUp(node) => self.steps(&node.table_cop),

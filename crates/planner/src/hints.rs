@@ -7,6 +7,8 @@ use crate::logical::Logical;
 
 /// TiDB's number for what the optimizer has to say.
 pub(crate) const OPTIMIZER_WARNING: u16 = 1815;
+/// TiDB's number for the reasons why MPP is not used.
+pub(crate) const MPP_WARNING: u16 = 1105;
 
 /// The hints for one table. Paths are named by index name in lower case; `primary` is the handle too.
 #[derive(Clone, Debug, Default)]
@@ -32,6 +34,14 @@ pub(crate) struct AccessHints {
     pub leads: std::collections::BTreeMap<usize, usize>,
     /// Whether the nearest grouping above has to stream, or must not.
     pub streams: Option<bool>,
+    /// How the nearest grouping above has to run on the stores.
+    pub phases: Option<Phases>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phases {
+    One = 1,
+    Two = 2,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +61,10 @@ pub(crate) enum JoinHint {
     Build,
     /// By hash, with the other side's rows in the table.
     Probe,
+    /// On the stores, with both sides partitioned by the keys.
+    Shuffle,
+    /// On the stores, with one side sent to all of them; this one if possible.
+    Broadcast,
 }
 
 /// A join hint that all tables of a view carry.
@@ -77,6 +91,8 @@ impl JoinHint {
             Self::By(own) => own == method,
             Self::NotBy(own) => own != method,
             Self::Build | Self::Probe => method == JoinMethod::Hash,
+            // Where MPP is impossible, these leave the choice open.
+            Self::Shuffle | Self::Broadcast => true,
         }
     }
 }
@@ -127,10 +143,19 @@ impl Logical {
 
     /// The hint for grouping its rows.
     pub(crate) fn streams(&self) -> Option<bool> {
+        self.grouping_hints()?.streams
+    }
+
+    /// The hint for grouping its rows on the stores.
+    pub(crate) fn phases(&self) -> Option<Phases> {
+        self.grouping_hints()?.phases
+    }
+
+    fn grouping_hints(&self) -> Option<&AccessHints> {
         match self {
-            Logical::DataSource(source) => source.hints.streams,
+            Logical::DataSource(source) => Some(&source.hints),
             Logical::Aggregation(_) => None,
-            _ => deeper(|| self.children().first()?.streams()),
+            _ => deeper(|| self.children().first().copied()?.grouping_hints()),
         }
     }
 }

@@ -18,6 +18,7 @@
 //! `binder` turns names into columns and the syntax tree into a logical plan; `rules` rewrite that, one file each, in
 //! the order of one list; `optimizer` chooses access paths, join algorithms and what the store computes, and gives
 //! columns their positions. [`ranges`] turns conditions into key ranges, at planning or (for parameters) at run time.
+//! It also chooses between rows and a columnar replica, and between the SQL node and MPP, within [`EngineSettings`].
 //! `rules::reorder_joins` searches the orders of joins at the optimizer's prices, by the rows that `estimate` expects.
 //! [`trace()`] shows the plan after each rule, and [`hints_of`] gives the hints that ask for a plan again.
 //! [`fingerprint()`], [`PlanFacts`] and [`plan_text()`] describe a plan for logs and statement statistics.
@@ -71,6 +72,7 @@ mod point_plan;
 mod query_blocks;
 mod reader;
 mod rules;
+mod storage;
 mod template;
 mod trace;
 mod traits;

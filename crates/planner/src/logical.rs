@@ -14,6 +14,7 @@ use tidewater_types::{TypeFlags, deeper};
 
 use crate::expr_tools::{begins_with, column_ids};
 use crate::hints::{AccessHints, SubqueryHint};
+use crate::storage::Storage;
 
 /// More keys than this are not followed through joins.
 const KEYS_MAX: usize = 16;
@@ -104,6 +105,7 @@ pub(crate) struct DataSource {
     pub conditions: Vec<Expr>,
     /// USE, FORCE and IGNORE INDEX.
     pub hints: AccessHints,
+    pub storage: Storage,
     /// The current transaction wrote to it.
     pub dirty: bool,
     /// TABLESAMPLE: only the first stored row of each region is read.

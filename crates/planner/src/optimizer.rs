@@ -2,7 +2,8 @@
 //!
 //! [`Optimizer::best`] answers "the cheapest plan of this subtree with these properties" ([`Required`]). An operator
 //! passes the demand to its child, or finds another way, or a sort or an exchange enforces it. Answers are kept in a
-//! [`Memo`], so each question is worked out once.
+//! [`Memo`], so each question is worked out once. Other forms of the subtree (`explore`) and plans that run on the
+//! stores (`stores`) compete with the first answer.
 //! Answers are [`Task`]s: finished operators of the SQL node, or a reader that is still *open*, to whose pipeline on
 //! the store selections, aggregations, top-Ns and limits can be added.
 //!
@@ -14,6 +15,7 @@ mod column_scan;
 mod computed;
 pub(crate) mod cost;
 mod distribution;
+mod explore;
 mod fulltext;
 mod index_intersection;
 mod index_join;
@@ -26,9 +28,12 @@ mod multi_valued;
 mod nested_lookup;
 mod paths;
 mod reader;
+mod replica;
 mod required;
 mod sort;
 mod spatial;
+mod stores;
+mod vector_search;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -44,15 +49,17 @@ use crate::cost_factors::Priced;
 use crate::estimate::Estimator;
 use crate::expr_tools::{begins_with, visit};
 use crate::logical::{self, Expand, Logical, Recursion};
+use crate::rules::RuleContext;
 use crate::{PlannerVars, PushdownTarget};
 
 pub(crate) use column_scan::{drops_unmatched, has_runtime_filter};
 use distribution::Spread;
 pub(crate) use index_join::{Lookup, compared_as, looked_up_column, table_of};
 use join_input::ReadColumns;
-use memo::Memo;
+use memo::{Memo, Winner};
 use reader::{Node, Task};
 pub(crate) use required::{Required, can_order};
+use stores::MppPolicy;
 
 /// Searches.
 pub(crate) struct Optimizer<'a> {
@@ -63,6 +70,10 @@ pub(crate) struct Optimizer<'a> {
     pub(crate) next_id: u64,
     /// Only plans with operators that ask twice need it.
     memo: Option<Memo>,
+    /// For the rules that offer alternatives; `None` in searches that only price a part of a plan.
+    pub(crate) rules: Option<RuleContext<'a>>,
+    forms_left: usize,
+    mpp: MppPolicy,
     /// Empty unless the plan reads a large table.
     read_columns: ReadColumns,
     /// What was said of hints: a node may be searched several times.
@@ -87,10 +98,13 @@ impl<'a> Optimizer<'a> {
     ) -> Self {
         let estimator = Estimator::of_finished(plan, eval);
         let (mut asks_twice, mut has_join, mut is_large) = (false, false, false);
+        let mut mpp = MppPolicy::default();
         plan.for_each(&mut |node| {
+            if let Logical::DataSource(source) = node {
+                is_large |= source.stats.row_count > cost::ROW_PRICED_MAX;
+                mpp.note(source, vars.engines());
+            }
             has_join |= matches!(node, Logical::Join(_));
-            is_large |=
-                matches!(node, Logical::DataSource(own) if own.stats.row_count > cost::ROW_PRICED_MAX);
             asks_twice |= matches!(
                 node,
                 Logical::Join(_)
@@ -102,7 +116,8 @@ impl<'a> Optimizer<'a> {
         });
         Optimizer {
             next_id,
-            memo: asks_twice.then(Memo::default),
+            mpp,
+            memo: (asks_twice || mpp.is_forced()).then(Memo::default),
             read_columns: if has_join && is_large { ReadColumns::of(plan) } else { ReadColumns::default() },
             ..Optimizer::of_tables(estimator, vars, budget)
         }
@@ -118,6 +133,9 @@ impl<'a> Optimizer<'a> {
             budget,
             next_id: 0,
             memo: None,
+            rules: None,
+            forms_left: explore::FORMS_MAX,
+            mpp: MppPolicy::default(),
             read_columns: ReadColumns::default(),
             warned: BTreeSet::new(),
             wants_values: Cell::new(false),
@@ -139,8 +157,12 @@ impl<'a> Optimizer<'a> {
     }
 
     fn warn(&mut self, message: &str) {
+        self.warn_with(crate::hints::OPTIMIZER_WARNING, message);
+    }
+
+    fn warn_with(&mut self, code: u16, message: &str) {
         if self.warned.insert(message.to_owned()) {
-            self.eval.warn(crate::hints::OPTIMIZER_WARNING, message.to_owned());
+            self.eval.warn(code, message.to_owned());
         }
     }
 
@@ -183,7 +205,7 @@ impl<'a> Optimizer<'a> {
             return Ok(plan);
         }
         self.warn("The parameter of nth_plan() is out of range");
-        self.memo = self.memo.take().map(|_| Memo::default());
+        self.memo.iter_mut().for_each(Memo::forget_winners);
         self.optimize(logical)
     }
 
@@ -197,22 +219,38 @@ impl<'a> Optimizer<'a> {
 
     /// The cheapest plan with these properties.
     pub(crate) fn best(&mut self, plan: &Logical, required: &Required) -> Result<Task, PlanError> {
-        if let Some(found) = self.memo.as_ref().and_then(|memo| memo.winner(plan, required)) {
-            return Ok(found);
+        if let Some(Winner { task: Some(found), .. }) = self.winner(plan, required) {
+            return Ok(found.clone());
         }
         self.eval.check_killed()?;
-        let task = deeper(|| self.search(plan, required))?;
-        if let Some(memo) = &mut self.memo {
-            memo.keep(plan, required, &task);
-            self.budget.spend(1);
-        }
+        let task = deeper(|| {
+            if !required.together.is_empty() {
+                return self.distributed(plan, required);
+            }
+            let first = self.search(plan, required)?;
+            let local = self.or_other_form(plan, required, first)?;
+            self.or_mpp(plan, required, local)
+        })?;
+        self.keep(plan, required, Some(&task));
         Ok(task)
     }
 
-    fn search(&mut self, plan: &Logical, required: &Required) -> Result<Task, PlanError> {
-        if !required.together.is_empty() {
-            return self.distributed(plan, required);
+    fn winner(&mut self, plan: &Logical, required: &Required) -> Option<&Winner> {
+        let memo = self.memo.as_mut()?;
+        let group = memo.group_of(plan);
+        memo.winner(group, required)
+    }
+
+    fn keep(&mut self, plan: &Logical, required: &Required, task: Option<&Task>) {
+        if let Some(memo) = &mut self.memo {
+            let group = memo.group_of(plan);
+            memo.keep(group, required, task.cloned());
+            self.budget.spend(1);
         }
+    }
+
+    /// The cheapest plan for one form, with its highest operator on the SQL node.
+    fn search(&mut self, plan: &Logical, required: &Required) -> Result<Task, PlanError> {
         if let Some(reader) = self.looked_up_reader(plan) {
             return self.enforce(reader.clone(), required);
         }
@@ -222,10 +260,7 @@ impl<'a> Optimizer<'a> {
                 self.enforce(task, required)
             }
             Logical::DataSource(source) => {
-                let single = self.best_access(source, required)?;
-                let merged = index_merge::with_hinted_paths(source);
-                let best = self.or_intersection(&merged, required, single)?;
-                let best = self.or_index_merge(&merged, required, best)?;
+                let best = self.read_table(source, required)?;
                 Ok(if required.takes_any_order() { best.sharing_filter() } else { best })
             }
             Logical::Selection { child, conditions } => {
@@ -259,11 +294,12 @@ impl<'a> Optimizer<'a> {
             }
             Logical::Join(join) => self.join(plan, join, required),
             Logical::Union { children, schema } => {
-                let task = self.union(children, schema)?;
-                self.enforce(task, required)
+                let operands = children.iter().map(|child| self.operand(child)).collect::<Result<_, _>>()?;
+                self.enforce(union(operands, schema), required)
             }
             Logical::Expand(expand) => {
-                let task = self.expand(plan, expand)?;
+                let input = self.best(&expand.child, &Required::none())?;
+                let task = self.expand(plan, expand, input);
                 self.enforce(task, required)
             }
             Logical::Recursion(recursion) => {
@@ -286,13 +322,7 @@ impl<'a> Optimizer<'a> {
                 let base = base(*rows as f64, schema.clone());
                 Ok(Task::root(PhysicalPlan::TableDual(TableDual { base, count: *rows }), 0.0))
             }
-            Logical::MaxOneRow { child } => {
-                let task = self.best(child, &Required::none())?;
-                let cost = task.cost_at_root();
-                let child = Arc::new(task.close());
-                let schema = child.schema().to_vec();
-                Ok(Task::root(PhysicalPlan::MaxOneRow(MaxOneRow { base: base(1.0, schema), child }), cost))
-            }
+            Logical::MaxOneRow { child } => self.best(child, &Required::none()).map(max_one_row),
         }
     }
 
@@ -375,34 +405,24 @@ impl<'a> Optimizer<'a> {
         Task::root(PhysicalPlan::Projection(Projection { base: base(rows, schema), child, exprs }), cost)
     }
 
-    fn union(&mut self, children: &[Logical], schema: &[ColumnRef]) -> Result<Task, PlanError> {
-        let (mut plans, mut cost, mut rows) = (Vec::new(), 0.0, 0.0);
-        for child in children {
-            let task = self.operand(child)?;
-            cost += task.cost_at_root();
-            rows += task.rows();
-            plans.push(Arc::new(task.close()));
-        }
-        let node = UnionAll { base: base(rows, schema.to_vec()), children: plans };
-        Ok(Task::root(PhysicalPlan::UnionAll(node), cost))
-    }
-
     /// The plan of what is read by position; a reader may give further columns.
     fn operand(&mut self, plan: &Logical) -> Result<Task, PlanError> {
-        let wanted = plan.schema();
         let task = self.best(plan, &Required::none())?;
-        let given = task.schema();
+        Ok(self.with_exact_columns(task, plan))
+    }
+
+    fn with_exact_columns(&mut self, task: Task, plan: &Logical) -> Task {
+        let (given, wanted) = (task.schema(), plan.schema());
         let is_exact = given.len() == wanted.len()
             && given.iter().zip(&wanted).all(|(given, wanted)| given.unique_id == wanted.unique_id);
         if is_exact {
-            return Ok(task);
+            return task;
         }
         let exprs = wanted.iter().cloned().map(Expr::Column).collect();
-        Ok(self.project_task(task, exprs, wanted))
+        self.project_task(task, exprs, wanted)
     }
 
-    fn expand(&mut self, plan: &Logical, expand: &Expand) -> Result<Task, PlanError> {
-        let task = self.best(&expand.child, &Required::none())?;
+    fn expand(&self, plan: &Logical, expand: &Expand, task: Task) -> Task {
         let rows = self.estimator.rows(plan);
         let cost = task.cost_at_root() + cost::project(rows, expand.keys.len() + 1);
         let child = Arc::new(task.close());
@@ -422,11 +442,12 @@ impl<'a> Optimizer<'a> {
         schema.extend(columns.iter().cloned());
         schema.push(expand.kept.clone());
         let node = physical::Expand { base: base(rows, schema), child, levels };
-        Ok(Task::root(PhysicalPlan::Expand(node), cost))
+        Task::root(PhysicalPlan::Expand(node), cost)
     }
 
     fn recursion(&mut self, plan: &Logical, recursion: &Recursion) -> Result<Task, PlanError> {
-        let (first, step) = (self.operand(&recursion.first)?, self.operand(&recursion.step)?);
+        let first = self.operand(&recursion.first)?;
+        let step = self.without_mpp(|this| this.operand(&recursion.step))?;
         let rows = self.estimator.rows(plan);
         let cost = first.cost_at_root() + step.cost_at_root() * (rows / first.rows().max(1.0));
         let node = RecursiveUnion {
@@ -532,6 +553,17 @@ impl<'a> Optimizer<'a> {
         self.next_id += 1;
         ColumnRef { unique_id, index: 0, field_type, name: format!("Column#{unique_id}").into() }
     }
+}
+
+fn union(operands: Vec<Task>, schema: &[ColumnRef]) -> Task {
+    let (cost, rows) = (operands.iter().map(Task::cost_at_root).sum(), operands.iter().map(Task::rows).sum());
+    let children = operands.into_iter().map(|task| Arc::new(task.close())).collect();
+    Task::root(PhysicalPlan::UnionAll(UnionAll { base: base(rows, schema.to_vec()), children }), cost)
+}
+
+fn max_one_row(input: Task) -> Task {
+    let (cost, base) = (input.cost_at_root(), base(1.0, input.schema()));
+    Task::root(PhysicalPlan::MaxOneRow(MaxOneRow { base, child: Arc::new(input.close()) }), cost)
 }
 
 /// Where a table's handle stands among columns.

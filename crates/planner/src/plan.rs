@@ -150,19 +150,29 @@ fn search(
         output,
         trace: binder.trace.take(),
     };
+    check_engines(&plan, cx)?;
     let plan = rewrite(plan, &mut rules)?;
-    binder.trace = rules.trace;
     if let Some(template) = &mut binder.template {
         template.note_filters(&plan);
     }
     let mut optimizer = Optimizer::new(&plan, cx.eval, &cx.vars, &budget, rules.next_id);
+    optimizer.rules = Some(rules);
     let root = match binder.nth_plan.take() {
         Some(number) => optimizer.nth_plan(&plan, number)?,
         None => optimizer.optimize(&plan)?,
     };
+    binder.trace = optimizer.rules.and_then(|rules| rules.trace);
     binder.set_next_column_id(optimizer.next_id);
     binder.cacheable &= !optimizer.wants_values.get();
     Ok(root)
+}
+
+fn check_engines(plan: &Logical, cx: &PlanContext<'_>) -> Result<(), PlanError> {
+    match plan {
+        _ if cx.vars.engines().reads_rows => Ok(()),
+        Logical::DataSource(source) => source.storage.check(&source.table, cx),
+        _ => plan.children().into_iter().try_for_each(|child| deeper(|| check_engines(child, cx))),
+    }
 }
 
 /// Narrows to these columns, if there are others or another order.
@@ -307,6 +317,7 @@ fn number(plan: &mut Arc<PhysicalPlan>, next: &mut u32) {
 }
 
 fn number_here(plan: &mut Arc<PhysicalPlan>, next: &mut u32) {
+    let is_exchange = plan.as_exchange().is_some();
     let mut give = |base: &mut PlanBase| {
         *next += 1;
         base.id = *next;
@@ -370,7 +381,8 @@ fn number_here(plan: &mut Arc<PhysicalPlan>, next: &mut u32) {
         PhysicalPlan::Generate(node) => inner(&mut node.child, &mut node.base, next),
         PhysicalPlan::UnionAll(node) => {
             node.children.iter_mut().for_each(|child| number(child, next));
-            *next += 1;
+            // The sender of an exchange has a number too.
+            *next += 1 + u32::from(is_exchange);
             node.base.id = *next;
         }
         PhysicalPlan::Insert(node) => {

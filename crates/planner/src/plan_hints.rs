@@ -1,7 +1,7 @@
 //! The hints that ask for a plan again.
 
 use tidewater_catalog::quote_identifier;
-use tidewater_plan::{BuildSide, PhysicalPlan};
+use tidewater_plan::{BuildSide, ExchangeType, PhysicalPlan, ScanMethod};
 use tidewater_types::deeper;
 
 use crate::Reader;
@@ -21,11 +21,29 @@ pub fn hints_of(plan: &PhysicalPlan) -> String {
 fn collect(plan: &PhysicalPlan, hints: &mut Vec<String>) -> Vec<String> {
     let mut below: Vec<Vec<String>> =
         plan.children().into_iter().map(|child| deeper(|| collect(child, hints))).collect();
-    if let Some(Reader { table, index, .. }) = Reader::of(plan) {
+    if let Some(Reader { table, index, method, .. }) = Reader::of(plan) {
         let name = quote_identifier(&table.alias, '`');
-        let index = index.map(|index| format!(", {}", quote_identifier(index.name.as_str(), '`')));
+        let index = match method {
+            ScanMethod::VectorIndex(index) => Some(index),
+            _ => index.map(|index| index.name.as_str()),
+        };
+        match method {
+            ScanMethod::Rows => {}
+            ScanMethod::RowsBecause(_) => hints.push(format!("read_from_storage(tikv[{name}])")),
+            _ => hints.push(format!("read_from_storage(tiflash[{name}])")),
+        }
+        let index = index.map(|index| format!(", {}", quote_identifier(index, '`')));
         hints.push(format!("use_index({name}{})", index.unwrap_or_default()));
         return vec![name];
+    }
+    for (child, tables) in
+        plan.children().into_iter().zip(&below).filter(|_| matches!(plan, PhysicalPlan::HashJoin(_)))
+    {
+        match (child.as_exchange().map(|exchange| exchange.kind), &tables[..]) {
+            (Some(ExchangeType::Broadcast), [table]) => hints.push(format!("broadcast_join({table})")),
+            (Some(ExchangeType::Hash(_)), [table]) => hints.push(format!("shuffle_join({table})")),
+            _ => {}
+        }
     }
     let method = match (plan, &below[..]) {
         (PhysicalPlan::IndexJoin(_), [_, inner]) => Some(("inl_join", inner)),

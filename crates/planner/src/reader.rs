@@ -3,7 +3,7 @@
 use tidewater_catalog::IndexInfo;
 use tidewater_expr::Expr;
 use tidewater_plan::{
-    CopNode, IndexScan, PhysicalPlan, PlanBase, PointAccess, Ranges, ScanColumn, TableSource,
+    CopNode, IndexScan, PhysicalPlan, PlanBase, PointAccess, Ranges, ScanColumn, ScanMethod, TableSource,
 };
 
 /// How an operator reads a stored table.
@@ -26,6 +26,8 @@ pub struct Reader<'p> {
     pub keep_order: bool,
     /// Whether keys are read in descending order.
     pub desc: bool,
+    /// Which copy of the table is read.
+    pub method: ScanMethod<'p>,
 }
 
 /// The keys that a [`Reader`] reads.
@@ -52,6 +54,7 @@ impl<'p> Reader<'p> {
             steps: &[],
             keep_order: false,
             desc: false,
+            method: ScanMethod::Rows,
         };
         Some(match plan {
             PhysicalPlan::PointGet(node) => {
@@ -71,6 +74,7 @@ impl<'p> Reader<'p> {
                 steps: &node.cop,
                 keep_order: node.scan.keep_order,
                 desc: node.scan.desc,
+                method: node.scan.method(),
             },
             PhysicalPlan::IndexReader(node) => Self::of_index(&node.table, &node.scan, &node.cop),
             PhysicalPlan::IndexLookUp(node) => Self::of_index(&node.table, &node.index_scan, &node.index_cop),
@@ -88,6 +92,7 @@ impl<'p> Reader<'p> {
             steps,
             keep_order: scan.keep_order,
             desc: scan.desc,
+            method: scan.row_store_reason().map_or(ScanMethod::Rows, ScanMethod::RowsBecause),
         }
     }
 
@@ -98,6 +103,9 @@ impl<'p> Reader<'p> {
 
     /// Returns the name of the index that finds or orders the rows, including a clustered `PRIMARY`.
     pub fn key_name(&self) -> Option<&'p str> {
+        if let ScanMethod::VectorIndex(name) = self.method {
+            return Some(name);
+        }
         let uses_primary = self.table.info.is_clustered() && (self.keep_order || !self.is_full());
         self.index.map(|index| index.name.as_str()).or(uses_primary.then_some("PRIMARY"))
     }

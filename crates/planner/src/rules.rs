@@ -1,7 +1,7 @@
 //! Rewriting of logical plans: THE ordered list of rules.
 //!
 //! Each rule keeps the result of the plan and may only make it cheaper to find. Rules that are worth running again
-//! after others stand in the list twice.
+//! after others stand in the list twice. Rules whose benefit depends on the data offer alternatives to the search.
 
 mod decorrelate;
 mod derive_top_n;
@@ -32,6 +32,7 @@ use tidewater_expr::{ColumnRef, EvalContext};
 use tidewater_types::{FieldType, deeper};
 
 use crate::budget::Budget;
+use crate::estimate::Estimator;
 use crate::logical::Logical;
 use crate::trace::{TraceStep, print};
 use crate::{PlanError, PlannerVars};
@@ -54,38 +55,103 @@ pub(crate) struct RuleContext<'a> {
     pub(crate) trace: Option<Vec<TraceStep>>,
 }
 
-/// A rule: its name (for golden tests) and what it does.
-pub(crate) type Rule = (&'static str, fn(Logical, &mut RuleContext<'_>) -> Result<Logical, PlanError>);
+/// A transformation of logical plans.
+struct Rule {
+    /// For [`RuleSet`] and TRACE PLAN.
+    name: &'static str,
+    /// Whether it can have any effect on a statement of this shape.
+    applies: fn(Shape) -> bool,
+    run: Action,
+}
+
+type Rewrite = fn(Logical, &mut RuleContext<'_>) -> Result<Logical, PlanError>;
+type Offer = for<'p> fn(&'p Logical, &Estimator<'_>, &mut RuleContext<'_>) -> Vec<Alternative<'p>>;
+
+enum Action {
+    /// Replaces the whole plan before the search.
+    Rewrite(Rewrite),
+    /// Returns other forms of one node during the search, which chooses by cost.
+    Offer(Offer),
+}
+
+/// Another plan for the rows of a node. It may have additional columns.
+pub(crate) struct Alternative<'p> {
+    pub(crate) plan: Logical,
+    /// Its subtrees that are unchanged copies: the child positions that lead to each, and the original.
+    pub(crate) inputs: Vec<(Vec<usize>, &'p Logical)>,
+    /// Cost that its operators do not account for.
+    pub(crate) overhead: f64,
+}
+
+/// The most complex kind of operator in a statement before it is rewritten.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Shape {
+    /// Only filters and projections of one table.
+    OneTable,
+    /// No joins, subqueries or aggregations.
+    Ungrouped,
+    General,
+}
+
+impl Shape {
+    fn of(plan: &Logical) -> Self {
+        match plan {
+            Logical::DataSource(_) => Self::OneTable,
+            Logical::Selection { child, .. } | Logical::Projection { child, .. } => {
+                deeper(|| Self::of(child))
+            }
+            Logical::Join(_) | Logical::Aggregation(_) => Self::General,
+            _ => plan
+                .children()
+                .into_iter()
+                .map(|child| deeper(|| Self::of(child)))
+                .fold(Self::Ungrouped, Self::max),
+        }
+    }
+}
+
+const ALWAYS: fn(Shape) -> bool = |_| true;
+const COMPOUND: fn(Shape) -> bool = |shape| shape > Shape::OneTable;
+const GENERAL: fn(Shape) -> bool = |shape| shape == Shape::General;
+
+impl Rule {
+    const fn rewrite(name: &'static str, applies: fn(Shape) -> bool, run: Rewrite) -> Self {
+        Self { name, applies, run: Action::Rewrite(run) }
+    }
+
+    const fn offer(name: &'static str, run: Offer) -> Self {
+        Self { name, applies: GENERAL, run: Action::Offer(run) }
+    }
+}
 
 /// In the order they run.
-pub(crate) const RULES: &[Rule] = &[
-    ("order_results", order_results::apply),
-    ("simplify", simplify::apply),
-    ("prune_columns", prune_columns::apply),
-    ("decorrelate", decorrelate::apply),
-    ("eliminate_aggregation", eliminate_aggregation::apply),
-    ("push_down_filter", push_down_filter::apply),
-    ("restrict_shared_tables", restrict_shared_tables::apply),
-    ("prune_partitions", prune_partitions::apply),
-    ("outer_to_anti", outer_to_anti::apply),
-    ("eliminate_max_min", eliminate_max_min::apply),
-    ("prune_columns", prune_columns::apply),
-    ("semi_to_inner", semi_to_inner::apply),
-    ("pull_up_aggregation", pull_up_aggregation::apply),
-    ("reorder_joins", reorder_joins::apply),
-    ("push_down_filter", push_down_filter::apply),
-    ("join_by_range", join_by_range::apply),
-    ("eliminate_sort", eliminate_sort::apply),
-    ("derive_top_n", derive_top_n::apply),
-    ("push_down_limit", push_down_limit::apply),
-    ("prune_columns", prune_columns::apply),
-    ("split_distinct", split_distinct::apply),
-    ("eliminate_projection", eliminate_projection::apply),
-    ("push_down_aggregation", push_down_aggregation::apply),
+const RULES: &[Rule] = &[
+    Rule::rewrite("order_results", COMPOUND, order_results::apply),
+    Rule::rewrite("simplify", ALWAYS, simplify::apply),
+    Rule::rewrite("prune_columns", COMPOUND, prune_columns::apply),
+    Rule::rewrite("decorrelate", COMPOUND, decorrelate::apply),
+    Rule::rewrite("eliminate_aggregation", GENERAL, eliminate_aggregation::apply),
+    Rule::rewrite("push_down_filter", ALWAYS, push_down_filter::apply),
+    Rule::rewrite("restrict_shared_tables", COMPOUND, restrict_shared_tables::apply),
+    Rule::rewrite("prune_partitions", ALWAYS, prune_partitions::apply),
+    Rule::rewrite("outer_to_anti", GENERAL, outer_to_anti::apply),
+    Rule::rewrite("eliminate_max_min", GENERAL, eliminate_max_min::apply),
+    Rule::rewrite("prune_columns", ALWAYS, prune_columns::apply),
+    Rule::rewrite("semi_to_inner", GENERAL, semi_to_inner::apply),
+    Rule::rewrite("pull_up_aggregation", GENERAL, pull_up_aggregation::apply),
+    Rule::rewrite("reorder_joins", GENERAL, reorder_joins::apply),
+    Rule::rewrite("push_down_filter", COMPOUND, push_down_filter::apply),
+    Rule::rewrite("eliminate_sort", COMPOUND, eliminate_sort::apply),
+    Rule::rewrite("derive_top_n", COMPOUND, derive_top_n::apply),
+    Rule::rewrite("push_down_limit", COMPOUND, push_down_limit::apply),
+    Rule::rewrite("prune_columns", COMPOUND, prune_columns::apply),
+    Rule::rewrite("split_distinct", GENERAL, split_distinct::apply),
+    Rule::rewrite("eliminate_projection", ALWAYS, eliminate_projection::apply),
+    Rule::rewrite("push_down_aggregation", GENERAL, push_down_aggregation::apply),
+    Rule::offer("join_by_range", join_by_range::offer),
+    Rule::offer("semi_to_inner", semi_to_inner::offer),
+    Rule::offer("push_down_aggregation", push_down_aggregation::offer),
 ];
-
-/// The places of the rules that can change a plan which only filters and computes the rows of one table.
-const FOR_ONE_TABLE: [usize; 5] = [1, 5, 7, 10, 21];
 
 /// Some of the rules, by their places in the list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -94,18 +160,24 @@ pub struct RuleSet(u32);
 impl RuleSet {
     /// The names of all rules, in the order in which they first run.
     pub fn names() -> impl Iterator<Item = &'static str> {
-        let is_first = |at: usize, name| RULES.iter().position(|(own, _)| *own == name) == Some(at);
-        (0..).zip(RULES).filter(move |(at, (name, _))| is_first(*at, *name)).map(|(_, (name, _))| *name)
+        let is_first = |at: usize, name| RULES.iter().position(|own| own.name == name) == Some(at);
+        (0..).zip(RULES).filter(move |(at, rule)| is_first(*at, rule.name)).map(|(_, rule)| rule.name)
     }
 
     /// From names with commas between them. The error is a name that no rule has.
     pub fn parse(names: &str) -> Result<Self, &str> {
         let mut set = 0;
         for name in names.split(',').map(str::trim).filter(|name| !name.is_empty()) {
-            let places = (0..).zip(RULES).filter(|(_, (own, _))| own.eq_ignore_ascii_case(name));
+            let places = (0..).zip(RULES).filter(|(_, own)| own.name.eq_ignore_ascii_case(name));
             set |= places.map(|(at, _)| 1u32 << at).reduce(|all, one| all | one).ok_or(name)?;
         }
         Ok(Self(set))
+    }
+
+    /// The rules outside this set that apply to a shape.
+    fn others(self, shape: Shape) -> impl Iterator<Item = &'static Rule> {
+        let is_left = move |(at, rule): &(u32, &Rule)| self.0 & 1 << at == 0 && (rule.applies)(shape);
+        (0..).zip(RULES).filter(is_left).map(|(_, rule)| rule)
     }
 }
 
@@ -113,24 +185,31 @@ impl RuleSet {
 pub(crate) fn rewrite(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
     let mut shown = String::new();
     cx.note_plan("bind", &plan, &mut shown);
-    let is_plain = cx.output.is_empty() && reads_one_table(&plan);
-    for (at, (name, rule)) in RULES.iter().enumerate() {
-        if cx.vars.disabled_rules.0 & 1u32 << at == 0 && (!is_plain || FOR_ONE_TABLE.contains(&at)) {
-            cx.eval.check_killed()?;
-            plan = rule(plan, cx)?;
-            cx.note_plan(name, &plan, &mut shown);
-        }
+    let shape = if cx.output.is_empty() { Shape::of(&plan) } else { Shape::General };
+    for rule in cx.vars.disabled_rules.others(shape) {
+        let Action::Rewrite(run) = rule.run else { continue };
+        cx.eval.check_killed()?;
+        plan = run(plan, cx)?;
+        cx.note_plan(rule.name, &plan, &mut shown);
     }
     Ok(plan)
 }
 
-fn reads_one_table(mut plan: &Logical) -> bool {
-    loop {
-        plan = match plan {
-            Logical::Selection { child, .. } | Logical::Projection { child, .. } => child,
-            other => return matches!(other, Logical::DataSource(_)),
-        };
+/// The forms that rules offer for one node of a rewritten plan.
+pub(crate) fn alternatives<'p>(
+    node: &'p Logical,
+    estimator: &Estimator<'_>,
+    cx: &mut RuleContext<'_>,
+) -> Vec<Alternative<'p>> {
+    let mut all = Vec::new();
+    for rule in cx.vars.disabled_rules.others(Shape::of(node)) {
+        let Action::Offer(run) = rule.run else { continue };
+        for alternative in run(node, estimator, cx) {
+            cx.note_plan(rule.name, &alternative.plan, &mut String::new());
+            all.push(alternative);
+        }
     }
+    all
 }
 
 impl RuleContext<'_> {
@@ -154,11 +233,7 @@ impl RuleContext<'_> {
 }
 
 /// Applies a rule to the nodes below. Each is a step of planning, at which a killed statement stops.
-fn apply_below(
-    plan: &mut Logical,
-    cx: &mut RuleContext<'_>,
-    rule: fn(Logical, &mut RuleContext<'_>) -> Result<Logical, PlanError>,
-) -> Result<(), PlanError> {
+fn apply_below(plan: &mut Logical, cx: &mut RuleContext<'_>, rule: Rewrite) -> Result<(), PlanError> {
     for child in plan.children_mut() {
         cx.eval.check_killed()?;
         let inner = deeper(|| rule(child.take(), cx))?;
@@ -170,16 +245,4 @@ fn apply_below(
 /// No rows, with the columns of `plan`.
 pub(crate) fn empty(plan: &Logical) -> Logical {
     Logical::Dual { rows: 0, schema: plan.schema() }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_rules_for_one_table_are_those_of_filters_and_columns() {
-        let names = FOR_ONE_TABLE.map(|at| RULES[at].0).join(" ");
-        let expected = "simplify push_down_filter prune_partitions prune_columns eliminate_projection";
-        assert_eq!(names, expected);
-    }
 }

@@ -12,7 +12,8 @@ use crate::logical::Logical;
 pub struct TraceStep {
     /// `bind`, a rule's name, `join_order`, or `search`.
     pub name: &'static str,
-    /// The plan after it, a line for each operator; of `join_order` what was looked at.
+    /// The plan after it, a line for each operator; of `join_order` what was looked at; of a rule that offers an
+    /// alternative, that subtree.
     pub text: String,
 }
 

@@ -12,12 +12,14 @@
 //! makes of it), `cached` (the plan with parameters kept), `dirty` (EXPLAIN while the transaction has written to the
 //! tables), `tpch N` (query N of the fixture), `workers` (where the operators of a query of TPC-H's tables run),
 //! `rule NAME` (the logical plan before and after that rule). An error prints its number and text.
+//! `mpp` (enforced) and `stores N` (by cost) plan over columnar replicas, and print warnings too.
 //! `UPDATE_GOLDEN=1` re-records all files; read the difference.
 
 mod column_scans;
 mod fixture;
 mod growth;
 mod recording;
+mod replicas;
 mod statements;
 
 use std::fmt::Write;
@@ -92,6 +94,11 @@ fn run(command: &str, sql: &str) -> String {
             let rows = explain(&plan.root).into_iter().filter(|row| row.task == "root");
             rows.map(|row| format!("{}  {}", row.id, row.distribution).trim_end().to_owned() + "\n").collect()
         }),
+        (kind @ ("mpp" | "stores"), count) => {
+            fixture = replicas::with_replicas(count.parse().unwrap_or(4));
+            fixture.vars.engines_mut().enforces_mpp = kind == "mpp";
+            show(fixture.plan("tpch", sql), print_plan) + &replicas::warnings(&fixture)
+        }
         ("output", _) => show(fixture.plan("test", sql), |plan| {
             let mut text = String::new();
             for column in &plan.output {

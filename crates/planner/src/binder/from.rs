@@ -7,6 +7,7 @@ use tidewater_catalog::{PARTITION_ID_NAME, ROW_ID_NAME, SchemaState, TableInfo};
 use tidewater_expr::{ColumnRef, Expr};
 use tidewater_parser::ast;
 use tidewater_plan::{JoinKind, ScanColumn, TableSource};
+use tidewater_stats::TableStats;
 use tidewater_types::{Collation, ErrorCode, FieldType, SqlError, deeper};
 
 use super::scope::Origin;
@@ -15,6 +16,7 @@ use super::written::SourceNote;
 use super::{Binder, Env, OuterBlock, Scope, ScopeColumn};
 use crate::hints::AccessHints;
 use crate::logical::{ComputedColumn, DataSource, Join, Logical};
+use crate::storage::Storage;
 use crate::{PlanError, TableAccess};
 
 /// A bound FROM clause.
@@ -264,12 +266,21 @@ impl Binder<'_> {
         }
         let stored = columns.len();
         let is_unchanged = self.cx.stats.is_unchanged(info.id);
-        let table_stats = if info.is_virtual() {
-            Arc::new(tidewater_stats::TableStats::pseudo())
+        let storage = Storage::new(&table, self.writing, self.cx);
+        let mut table_stats = if info.is_virtual() {
+            Arc::new(TableStats::pseudo())
         } else {
             self.cx.stats.table_stats(info.id)
         };
+        // Analytical queries often follow a load before ANALYZE does, and must not hash the largest table.
+        if table_stats.pseudo && storage.replica.is_some() {
+            let written = self.cx.stats.written_rows(info.id) as f64;
+            if written > table_stats.row_count {
+                table_stats = Arc::new(TableStats::pseudo_with_rows(written));
+            }
+        }
         let source = DataSource {
+            storage,
             all_columns: columns.as_slice().into(),
             computed: indexable.into(),
             columns,

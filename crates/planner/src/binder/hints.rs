@@ -10,9 +10,10 @@ use super::Binder;
 use super::from::From;
 use crate::PlanError;
 use crate::hint_warnings::{self, table_name, unmatched_tables};
-use crate::hints::{JoinHint, JoinMethod, OPTIMIZER_WARNING, SubqueryHint, ViewJoin};
+use crate::hints::{JoinHint, JoinMethod, OPTIMIZER_WARNING, Phases, SubqueryHint, ViewJoin};
 use crate::logical::{DataSource, Logical};
 use crate::query_blocks::{ViewPath, add_hints, first_hints, own_hints, place_hints};
+use crate::storage::Engine;
 
 impl Binder<'_> {
     /// Binds FROM, and notes the hints of its block at its tables. Those for subqueries wait until these are bound.
@@ -145,7 +146,11 @@ impl Binder<'_> {
             ("no_index_hash_join" | "no_index_merge_join", names @ [_, ..]) => {
                 names.iter().try_for_each(|name| tables(scope, plan, name).map(drop))?;
             }
-            ("read_from_storage", names) if !names.iter().any(|name| name == "tiflash") => {}
+            ("read_from_storage", names @ [_, _, ..]) => self.choose_engines(from, names)?,
+            (kind @ ("mpp_1phase_agg" | "mpp_2phase_agg"), _) => {
+                let phases = if kind == "mpp_1phase_agg" { Phases::One } else { Phases::Two };
+                sources(plan).into_iter().for_each(|source| _ = source.hints.phases.get_or_insert(phases));
+            }
             // The block around follows these.
             ("no_decorrelate" | "semi_join_rewrite" | "merge", []) if self.depth > 0 => {}
             ("no_decorrelate", []) => self.warn_of_hint(hint_warnings::NO_SUBQUERY),
@@ -180,6 +185,31 @@ impl Binder<'_> {
             _ => return Err("it is not supported here".to_owned()),
         }
         Ok(())
+    }
+
+    /// `names` are engines, each followed by its tables.
+    fn choose_engines(&self, From { plan, scope }: &mut From, names: &[String]) -> Result<(), String> {
+        let mut engine = None;
+        for name in names {
+            match (name.as_str(), engine) {
+                ("tikv", _) => engine = Some(Engine::Rows),
+                ("tiflash" | "columnar", _) => engine = Some(Engine::Columns),
+                (_, None) => return Err(format!("'{name}' is not a storage engine")),
+                (_, Some(engine)) => {
+                    let found = tables(scope, plan, name).map(|sources| self.restrict_all(sources, engine));
+                    self.warn_unless(found, "read_from_storage");
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn restrict_all(&self, sources: Vec<&mut DataSource>, engine: Engine) {
+        for source in sources {
+            let outcome = source.restrict_to(engine);
+            let outcome = outcome.map_err(|reason| format!("{reason} (table `{}`)", source.table.alias));
+            self.warn_unless(outcome, "read_from_storage");
+        }
     }
 
     fn lead(&self, From { plan, scope }: &mut From, names: &[String]) -> Result<(), String> {
@@ -225,6 +255,8 @@ fn join_hint(hint: &Hint) -> Option<JoinHint> {
         "no_merge_join" => JoinHint::NotBy(JoinMethod::Merge),
         "no_hash_join" => JoinHint::NotBy(JoinMethod::Hash),
         "no_index_join" => JoinHint::NotBy(JoinMethod::Index),
+        "shuffle_join" => JoinHint::Shuffle,
+        "broadcast_join" | "tidb_bcj" => JoinHint::Broadcast,
         "hash_join_build" => JoinHint::Build,
         "hash_join_probe" => JoinHint::Probe,
         _ => return None,

@@ -181,7 +181,7 @@ impl Optimizer<'_> {
         let read = if path.is_global() { path.rows } else { path.rows * source.share_read() };
         let scanned = (read * part).max(rows.min(path.rows) * part);
         let desc = order.is_some_and(|(_, direction)| direction.is_desc());
-        let is_columnar = !desc && required.rows_wanted.is_none() && self.scans_columns(source);
+        let is_columnar = !desc && required.rows_wanted.is_none() && self.scans_cache(source);
         let scanned = if is_columnar { cost::columnar(scanned) } else { scanned };
         let mut columns = source.columns.clone();
         let only_counts = columns.is_empty() && !source.dirty;
@@ -329,7 +329,7 @@ impl Optimizer<'_> {
         let ids: Vec<u64> = source.handle_columns().iter().map(|(_, column)| column.unique_id).collect();
         let handle = handle_positions(&source.table, &ids, &index_schema)
             .ok_or_else(|| super::internal("an index without handle"))?;
-        let index_scan = IndexScan {
+        let mut index_scan = IndexScan {
             base: base(path.rows, index_schema.clone()),
             index: path.index.clone().ok_or_else(|| super::internal("a lookup without index"))?,
             columns: scan_cols,
@@ -338,6 +338,9 @@ impl Optimizer<'_> {
             keep_order,
             desc,
         };
+        if let Some(reason) = source.row_store_reason() {
+            index_scan.set_row_store_reason(reason);
+        }
         let mut found = path.rows;
         let mut index_cop = Vec::new();
         if !early.is_empty() {
@@ -364,6 +367,7 @@ impl Optimizer<'_> {
             width: source_width(source),
             is_aggregated: false,
             is_columnar: false,
+            remote_share: 0.0,
             keep_order,
         };
         Ok((reader, found))
@@ -437,11 +441,16 @@ pub(crate) fn source_width(source: &DataSource) -> f64 {
     if known > 0.0 {
         return known;
     }
+    schema_width(source.all_columns.iter().map(|(_, column)| column)).max(16.0)
+}
+
+/// The bytes of a row with these columns, guessed from their types.
+pub(super) fn schema_width<'c>(columns: impl IntoIterator<Item = &'c ColumnRef>) -> f64 {
     let guess = |column: &ColumnRef| {
         let field_type = &column.field_type;
         if field_type.is_string() { f64::from(field_type.length.clamp(8, 128)) / 2.0 } else { 8.0 }
     };
-    source.all_columns.iter().map(|(_, column)| guess(column)).sum::<f64>().max(16.0)
+    columns.into_iter().map(guess).sum()
 }
 
 /// Whether a whole key tells in which partition its row is.
@@ -548,7 +557,7 @@ pub(crate) fn table_reader(
     desc: bool,
 ) -> OpenReader {
     let (scan_cols, schema) = scan_columns(columns);
-    let scan = TableScan {
+    let mut scan = TableScan {
         base: base(path.rows, schema.clone()),
         columns: scan_cols,
         ranges: path.ranges.clone(),
@@ -556,6 +565,7 @@ pub(crate) fn table_reader(
         keep_order,
         desc,
     };
+    scan.set_method(source.row_store_reason().map_or(ScanMethod::Rows, ScanMethod::RowsBecause));
     OpenReader {
         table: source.table.clone(),
         kind: ReaderKind::Table(scan),
@@ -565,6 +575,7 @@ pub(crate) fn table_reader(
         width: source_width(source),
         is_aggregated: false,
         is_columnar: false,
+        remote_share: 0.0,
         keep_order,
     }
 }
@@ -577,7 +588,7 @@ pub(crate) fn index_reader(
     desc: bool,
 ) -> OpenReader {
     let (scan_cols, schema) = scan_columns(columns);
-    let scan = IndexScan {
+    let mut scan = IndexScan {
         base: base(path.rows, schema.clone()),
         index: path.index.clone().expect("an index reader's path has an index"),
         columns: scan_cols,
@@ -586,6 +597,9 @@ pub(crate) fn index_reader(
         keep_order,
         desc,
     };
+    if let Some(reason) = source.row_store_reason() {
+        scan.set_row_store_reason(reason);
+    }
     OpenReader {
         table: source.table.clone(),
         kind: ReaderKind::Index(scan),
@@ -595,6 +609,7 @@ pub(crate) fn index_reader(
         width: 12.0 + 10.0 * path.key.len() as f64,
         is_aggregated: false,
         is_columnar: false,
+        remote_share: 0.0,
         keep_order,
     }
 }

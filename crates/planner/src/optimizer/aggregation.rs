@@ -8,7 +8,7 @@ use tidewater_expr::{
 use tidewater_plan::*;
 use tidewater_types::TypeCode;
 
-use super::distribution::{Spread, grouping_task};
+use super::distribution::grouping_task;
 use super::limit::has_sort;
 use super::reader::{Node, ReaderKind, Task};
 use super::{Optimizer, Required, base, bind, bind_all, cost};
@@ -30,11 +30,11 @@ impl Optimizer<'_> {
         let (groups, hint) = (self.estimator.rows(plan), agg.child.streams());
         let hashed = self.best(&agg.child, &Required::none())?;
         let is_in_workers = hashed.spread.is_open();
-        let mut hashed = self.group(hashed, agg, groups, plan.schema())?;
+        let mut hashed = self.group(hashed, agg, groups, plan.schema());
         if is_in_workers && let Some(together) = exchanged_by(&hashed) {
             let input = self.best(&agg.child, &Required { together, ..Required::none() })?;
             if input.spread.is_open() {
-                hashed = self.group(input, agg, groups, plan.schema())?;
+                hashed = self.group(input, agg, groups, plan.schema());
             }
         }
         let loose = self.loose_scan(plan, agg)?.filter(|loose| loose.cost < hashed.cost);
@@ -88,14 +88,14 @@ impl Optimizer<'_> {
             _ => return Ok(None),
         }
         task.cost *= share;
-        self.group(task, agg, groups, plan.schema()).map(Some)
+        Ok(Some(self.group(task, agg, groups, plan.schema())))
     }
 
     /// Many groups of a column scan in their order: neither the stores nor the SQL node need a hash table.
     fn group_runs(&mut self, plan: &Logical, agg: &LogicalAggregation) -> Result<Option<Task>, PlanError> {
         let groups = self.estimator.rows(plan);
         let applies = groups > cost::ROW_PRICED_MAX
-            && matches!(&agg.child, Logical::DataSource(source) if self.scans_columns(source));
+            && matches!(&agg.child, Logical::DataSource(source) if self.scans_cache(source) || source.allows_columns());
         let Some(below) = applies.then(|| input_order(agg, &Required::none())).flatten() else {
             return Ok(None);
         };
@@ -105,7 +105,8 @@ impl Optimizer<'_> {
         if !is_ordered || !self.can_split(&task, agg) {
             return Ok(None);
         }
-        self.split(task, agg, groups, plan.schema(), Priced::StreamAgg).map(Some)
+        let (partial, merge) = self.partial_aggregation(task, agg, groups, Priced::StreamAgg);
+        Ok(Some(merge_partials(partial, merge, groups, plan.schema())))
     }
 
     fn can_split(&self, task: &Task, agg: &LogicalAggregation) -> bool {
@@ -122,66 +123,81 @@ impl Optimizer<'_> {
         agg: &LogicalAggregation,
         groups: f64,
         schema: Vec<ColumnRef>,
-    ) -> Result<Task, PlanError> {
+    ) -> Task {
         if self.can_split(&task, agg) {
-            return self.split(task, agg, groups, schema, Priced::HashAgg);
+            let (partial, merge) = self.partial_aggregation(task, agg, groups, Priced::HashAgg);
+            return merge_partials(partial, merge, groups, schema);
         }
         let rows = task.rows();
         let total = task.cost_at_root()
             + cost::hash_aggregate(rows, groups, agg.aggregates.len()) * self.factor(Priced::HashAgg);
         let input = task.spread.clone();
-        Ok(grouping_task(whole(task, agg, groups, schema), &input, total))
+        grouping_task(whole(task, agg, groups, schema), &input, total)
     }
 
-    /// The store gives partial results per region and group; the SQL node brings them together.
-    fn split(
+    /// Computes about `groups` partial results, in the reader if that is still open.
+    pub(super) fn partial_aggregation(
         &mut self,
         mut task: Task,
         agg: &LogicalAggregation,
         groups: f64,
-        schema: Vec<ColumnRef>,
         method: Priced,
-    ) -> Result<Task, PlanError> {
-        let (rows, streamed) = (task.rows(), matches!(method, Priced::StreamAgg));
-        task.note_cost();
-        let mut partial_schema = Vec::new();
-        let (mut partials, mut finals) = (Vec::new(), Vec::new());
-        let Node::Reader(reader) = &mut task.node else {
-            return Err(super::internal("a split aggregation above a closed reader"));
+    ) -> (Task, Merge) {
+        let (input, streamed) = (task.schema(), matches!(method, Priced::StreamAgg));
+        let mut merge = Merge { calls: Vec::new(), keys: Vec::new(), streamed };
+        let (mut aggregates, mut schema) = (Vec::new(), Vec::new());
+        let mut output = |column: ColumnRef| {
+            let column = ColumnRef { index: schema.len(), ..column };
+            schema.push(column.clone());
+            Expr::Column(column)
         };
         for (call, _) in &agg.aggregates {
-            let partial = AggregateCall { mode: AggregateMode::Partial, ..bind_call(call, &reader.schema) };
-            let mut args = Vec::new();
-            for field_type in call.partial_types() {
-                let index = partial_schema.len();
-                let column = ColumnRef { index, ..self.new_column(field_type) };
-                args.push(Expr::Column(column.clone()));
-                partial_schema.push(column);
-            }
-            finals.push(AggregateCall { mode: AggregateMode::Final, args, ..call.clone() });
-            partials.push(partial);
+            // A call that merges the results of a pushed-down aggregation does so in both phases.
+            let (mode, types) = match call.mode {
+                AggregateMode::Final => (AggregateMode::Final, vec![call.field_type.clone()]),
+                _ => (AggregateMode::Partial, call.partial_types()),
+            };
+            let args = types.into_iter().map(|own| output(self.new_column(own))).collect();
+            merge.calls.push(AggregateCall { mode: AggregateMode::Final, args, ..call.clone() });
+            aggregates.push(AggregateCall { mode, ..bind_call(call, &input) });
         }
-        let mut keys = Vec::new();
-        for (_, column) in &agg.group_by {
-            keys.push(Expr::Column(ColumnRef { index: partial_schema.len(), ..column.clone() }));
-            partial_schema.push(column.clone());
-        }
-        let group_by = bind_all(agg.group_by.iter().map(|(expr, _)| expr.clone()).collect(), &reader.schema);
-        reader.push_aggregation(
-            CopOp::Aggregation { aggregates: partials, group_by, streamed },
-            groups,
-            partial_schema,
-        );
-        reader.width = 16.0 * (schema.len().max(1)) as f64;
+        merge.keys.extend(agg.group_by.iter().map(|(_, column)| output(column.clone())));
+        let group_by = bind_all(agg.group_by.iter().map(|(expr, _)| expr.clone()).collect(), &input);
         let hashed = if streamed { 0.0 } else { groups };
-        task.cost += cost::hash_aggregate(rows, hashed, agg.aggregates.len()) * 0.5 * self.factor(method);
-        let total = task.cost_at_root() + cost::hash_aggregate(groups, hashed, agg.aggregates.len());
-        let child = Arc::new(task.close());
-        let node = Aggregation { base: base(groups, schema), child, aggregates: finals, group_by: keys };
-        if streamed {
-            return Ok(Task::root(PhysicalPlan::StreamAgg(node), total));
+        let work = cost::hash_aggregate(task.rows(), hashed, aggregates.len()) * self.factor(method);
+        task.note_cost();
+        if let (true, Node::Reader(reader)) = (self.can_split(&task, agg), &mut task.node) {
+            reader.width = 16.0 * (aggregates.len() + group_by.len()).max(1) as f64;
+            reader.push_aggregation(CopOp::Aggregation { aggregates, group_by, streamed }, groups, schema);
+            task.cost += work * 0.5;
+            return (task, merge);
         }
-        Ok(grouping_task(node, &Spread::Gathered, total))
+        let (spread, total) = (task.spread.clone(), task.cost_at_root() + work);
+        let node =
+            Aggregation { base: base(groups, schema), child: Arc::new(task.close()), aggregates, group_by };
+        (grouping_task(node, &spread, total), merge)
+    }
+}
+
+/// The second phase of an aggregation, over the columns of the first.
+#[derive(Clone)]
+pub(super) struct Merge {
+    calls: Vec<AggregateCall>,
+    pub(super) keys: Vec<Expr>,
+    streamed: bool,
+}
+
+pub(super) fn merge_partials(input: Task, merge: Merge, groups: f64, schema: Vec<ColumnRef>) -> Task {
+    let Merge { calls: aggregates, keys: group_by, streamed } = merge;
+    let hashed = if streamed { 0.0 } else { groups };
+    let total = input.cost_at_root() + cost::hash_aggregate(input.rows(), hashed, aggregates.len());
+    let spread = input.spread.clone();
+    let node =
+        Aggregation { base: base(groups, schema), child: Arc::new(input.close()), aggregates, group_by };
+    if streamed {
+        Task::root(PhysicalPlan::StreamAgg(node), total)
+    } else {
+        grouping_task(node, &spread, total)
     }
 }
 

@@ -1,11 +1,13 @@
-//! Which scans are expected to read the column cache, and what runtime filters save on them.
+//! Which scans are expected to read the column cache, and what runtime filters save on column scans.
 //!
-//! A write drops the cached columns of its region, so only tables that have not changed since ANALYZE qualify.
+//! A write drops the cached columns of its region, so only tables that have not changed since ANALYZE qualify. Tables
+//! with a usable columnar replica are priced by `replica` instead.
 
 use tidewater_expr::Expr;
 use tidewater_plan::JoinKind;
 use tidewater_types::{FieldType, TypeCode};
 
+use super::reader::{Node, Task};
 use super::{Optimizer, Required, cost, table_of};
 use crate::logical::{DataSource, Logical};
 use crate::{PlanError, PushdownTarget};
@@ -16,9 +18,10 @@ const VALUE_BYTES: f64 = 8.0;
 
 impl Optimizer<'_> {
     /// Whether a long scan of the table is priced as a scan of cached columns.
-    pub(super) fn scans_columns(&self, source: &DataSource) -> bool {
+    pub(super) fn scans_cache(&self, source: &DataSource) -> bool {
         let (rows, table) = (source.stats.row_count, &source.table_stats);
         rows > cost::ROW_PRICED_MAX
+&& !source.allows_columns()
             && !(table.pseudo || source.dirty || self.eval.in_dml)
             && source.lock.is_none()
             && self.vars.pushdown == PushdownTarget::Tidewater
@@ -32,13 +35,31 @@ impl Optimizer<'_> {
 
     /// For a join input that is a column scan or its groups: the part of its cost that is spent after runtime filters
     /// have been applied.
-    pub(crate) fn cost_after_filters(&mut self, input: &Logical) -> Result<Option<f64>, PlanError> {
-        if !self.looked_up.is_empty() || !table_of(input).is_some_and(|source| self.scans_columns(source)) {
+    pub(crate) fn cost_after_filters(
+        &mut self,
+        input: &Logical,
+        task: &Task,
+    ) -> Result<Option<f64>, PlanError> {
+        let is_filtered =
+            |source: &DataSource| self.scans_cache(source) || (source.allows_columns() && !source.dirty);
+        if !self.looked_up.is_empty() || !table_of(input).is_some_and(is_filtered) {
             return Ok(None);
         }
-        let Logical::Aggregation(agg) = input else { return Ok(Some(0.0)) };
-        let scan = self.table_cost(&agg.child, &Required::none())?;
-        Ok(Some((self.table_cost(input, &Required::none())? - scan).max(0.0)))
+        let before = |scan: &Task| match &scan.node {
+            Node::Reader(reader) if reader.remote_share > 0.0 => scan.cost,
+            _ => scan.cost_at_root(),
+        };
+        let scan = match input {
+            Logical::Aggregation(agg) => before(&self.search(&agg.child, &Required::none())?),
+            _ => before(task),
+        };
+        Ok(Some((task.cost_at_root() - scan).max(0.0)))
+    }
+
+    /// The cost of a table or its groups, and [`Self::cost_after_filters`].
+    pub(crate) fn leaf_costs(&mut self, leaf: &Logical) -> Result<(f64, Option<f64>), PlanError> {
+        let task = self.best(leaf, &Required::none())?;
+        Ok((task.cost_at_root(), self.cost_after_filters(leaf, &task)?))
     }
 }
 

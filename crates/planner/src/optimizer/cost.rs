@@ -16,6 +16,22 @@ pub(crate) fn columnar(rows: f64) -> f64 {
     rows.min(ROW_PRICED_MAX) + (rows - ROW_PRICED_MAX).max(0.0) / 100.0
 }
 
+/// The same for rows of a columnar replica, which has no cache to fill.
+pub(crate) fn replica_rows(rows: f64) -> f64 {
+    rows / 100.0
+}
+
+/// Starting a scan of a columnar replica: checking locks, finding the files and the keys that have changed.
+pub(crate) const COLUMN_REQUEST: f64 = 200.0;
+
+/// Scanning columns of `width` bytes in total from a replica. Each range touches at least one block of 1,024 rows.
+pub(crate) fn column_scan(rows: f64, ranges: f64, width: f64) -> f64 {
+    COLUMN_REQUEST + seek(ranges) + (rows + ranges * 1024.0) * (0.005 + width / 4096.0)
+}
+
+/// Dispatching an MPP fragment and connecting its exchange.
+pub(crate) const FRAGMENT: f64 = 10_000.0;
+
 /// The share of a column scan's `rows` that a hash join pays for, given the runtime filter from its `other` input.
 pub(crate) fn filtered_share(rows: f64, other: f64, output: f64) -> f64 {
     if rows <= other { 1.0 } else { ((output.max(other) + columnar(rows)) / rows).min(1.0) }

@@ -7,7 +7,7 @@
 //! Costs are work, not time, so that a plan does not depend on the cores of a machine. The price of an operator holds
 //! the exchange that it usually has.
 
-use tidewater_expr::{AggregateCall, AggregateFunction, AggregateMode, Expr};
+use tidewater_expr::{AggregateCall, AggregateFunction, AggregateMode, ColumnRef, Expr};
 use tidewater_plan::*;
 use tidewater_types::{EvalType, FieldType};
 
@@ -53,9 +53,7 @@ impl Spread {
 
     /// Whether rows with equal values of these are in one worker already.
     fn keeps_together(&self, wanted: &[Expr]) -> bool {
-        let is_wanted = |id: &u64| wanted.iter().any(|own| column_id(own) == Some(*id));
-        self.is_open()
-            && matches!(self, Spread::Workers { keys, .. } if keys.iter().any(|set| set.iter().all(is_wanted)))
+        self.is_open() && matches!(self, Spread::Workers { keys, .. } if has_subset(keys, wanted))
     }
 
     fn by(keys: &[Expr]) -> Self {
@@ -104,10 +102,7 @@ impl Task {
         let is_allowed = input.is_open() && exprs.iter().all(may_compute);
         let (Spread::Workers { mut keys, operators }, true) = (input, is_allowed) else { return self };
         if renames {
-            let shown = |id: &u64| {
-                Some(plan.schema()[exprs.iter().position(|own| column_id(own) == Some(*id))?].unique_id)
-            };
-            keys = keys.iter().filter_map(|set| set.iter().map(shown).collect()).collect();
+            keys = projected_keys(&keys, exprs, plan.schema());
         }
         self.staying(Spread::Workers { keys, operators })
     }
@@ -271,7 +266,7 @@ fn is_worth_merging(node: &Aggregation) -> bool {
     };
     let merges = |call: &AggregateCall| {
         matches!(call.function, Count | Sum | Avg | Min | Max | BitAnd | BitOr | BitXor)
-            && call.mode == AggregateMode::Complete
+            && call.mode != AggregateMode::Final
             && call.can_split()
             && is_exact(&call.field_type)
     };
@@ -294,6 +289,17 @@ pub(super) fn is_short(value: &FieldType) -> bool {
     }
 }
 
-fn column_id(expr: &Expr) -> Option<u64> {
+/// Whether all columns of one of these keys are among `exprs`.
+pub(super) fn has_subset(keys: &[Vec<u64>], exprs: &[Expr]) -> bool {
+    keys.iter().any(|key| key.iter().all(|id| exprs.iter().any(|own| column_id(own) == Some(*id))))
+}
+
+/// The keys whose columns pass a projection, under their new ids.
+pub(super) fn projected_keys(keys: &[Vec<u64>], exprs: &[Expr], schema: &[ColumnRef]) -> Vec<Vec<u64>> {
+    let shown = |id: &u64| Some(schema[exprs.iter().position(|own| column_id(own) == Some(*id))?].unique_id);
+    keys.iter().filter_map(|key| key.iter().map(shown).collect()).collect()
+}
+
+pub(super) fn column_id(expr: &Expr) -> Option<u64> {
     if let Expr::Column(column) = expr { Some(column.unique_id) } else { None }
 }

@@ -35,6 +35,10 @@ const NESTED_ROWS_MIN: f64 = 50.0;
 /// These operators run for each batch. Where estimates are too low they run more often, so they have to win clearly.
 const NESTED_MARGIN: f64 = 2.0;
 
+/// Lookups beyond those of a short statement cost this much more in a table with a columnar replica. They compete with
+/// the transactions that the replica is meant to spare, and writes keep their rows out of the caches.
+const REPLICA_SURCHARGE: f64 = 2.0;
+
 /// What it costs to look up one key of a table.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Lookup {
@@ -45,6 +49,7 @@ pub(crate) struct Lookup {
     /// Of finding a key, and of reading one of its rows and bringing it to the join.
     key_cost: f64,
     row_cost: f64,
+    surcharge: f64,
 }
 
 /// A column of an index, for joins.
@@ -59,7 +64,7 @@ pub(crate) struct KeyPart {
 impl Lookup {
     #[cfg(test)]
     pub(crate) fn of_rows(all: f64, rows: f64) -> Self {
-        Self { keys: all / rows, rows, key_cost: 9.0, row_cost: 2.0 }
+        Self { keys: all / rows, rows, key_cost: 9.0, row_cost: 2.0, surcharge: 0.0 }
     }
 
     /// The keys that are looked up for so many outer rows.
@@ -73,6 +78,7 @@ impl Lookup {
         // Frequent keys of one side are often frequent on the other.
         let matched = (keys * self.rows).max(output * keys / outer.max(1.0));
         let read = keys * self.key_cost + matched * self.row_cost + cost::REQUEST;
+        let read = read + (read - cost::ROW_PRICED_MAX).max(0.0) * self.surcharge;
         read + outer * 0.5 + cost::hash_join(matched, outer, output)
     }
 }
@@ -87,8 +93,9 @@ impl KeyPart {
 impl Optimizer<'_> {
     /// The keys by which an index join can read a table or its groups; none for anything else.
     pub(crate) fn lookups(&self, inner: &Logical) -> Vec<Vec<KeyPart>> {
-        let Some(source) =
-            table_of(inner).filter(|source| !source.table.info.is_virtual() && !source.is_sample)
+        let enforces_mpp = self.vars.engines().enforces_mpp && self.vars.engines().allows_mpp;
+        let Some(source) = table_of(inner)
+            .filter(|source| can_look_up(source) && !(enforces_mpp && source.allows_columns()))
         else {
             return Vec::new();
         };
@@ -110,7 +117,8 @@ impl Optimizer<'_> {
         let keys = source.stats.row_count.max(1.0) / rows;
         let (key_cost, row_cost) = read_costs(source, path);
         let row_cost = row_cost + cost::filter(1.0, source.conditions.len()) + cost::network(1.0, 32.0);
-        Lookup { keys, rows, key_cost, row_cost }
+        let surcharge = if source.allows_columns() { REPLICA_SURCHARGE } else { 0.0 };
+        Lookup { keys, rows, key_cost, row_cost, surcharge }
     }
 
     /// The cheapest index join whose outer side has the order, if there is one.
@@ -190,7 +198,7 @@ impl Optimizer<'_> {
         } else {
             let mut inner = tables.swap_remove(0).reader;
             if let Logical::Aggregation(agg) = inner_side {
-                inner = self.group(inner, agg, outer_rows, inner_side.schema())?;
+                inner = self.group(inner, agg, outer_rows, inner_side.schema());
             }
             (inner, priced.cost(outer_rows, rows))
         };
@@ -228,8 +236,7 @@ impl Optimizer<'_> {
         for &Pair { table, .. } in pairs {
             let Logical::DataSource(source) = table else { continue };
             if seen.contains(&std::ptr::from_ref(table))
-                || source.table.info.is_virtual()
-                || source.is_sample
+                || !can_look_up(source)
                 || self.looked_up_reader(table).is_some()
                 || source.stats.row_count < rows_min
             {
@@ -321,6 +328,10 @@ impl Optimizer<'_> {
             .fold(1.0, f64::max);
         (rows / ndv).max(1.0)
     }
+}
+
+fn can_look_up(source: &DataSource) -> bool {
+    source.storage.allows_rows && !source.table.info.is_virtual() && !source.is_sample
 }
 
 /// Whether a hint wants a side to be the inner one.

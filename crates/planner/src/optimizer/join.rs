@@ -9,7 +9,7 @@ use tidewater_types::{Collation, TypeCode};
 
 use super::column_scan::{drops_unmatched, is_filtered_key};
 use super::distribution::join_task;
-use super::reader::Task;
+use super::reader::{Node, Task};
 use super::{Optimizer, Required, base, bind, bind_all, cost};
 use crate::PlanError;
 use crate::cost_factors::Priced;
@@ -24,6 +24,14 @@ const METHODS: [JoinMethod; 3] = [JoinMethod::Hash, JoinMethod::Merge, JoinMetho
 pub(crate) struct JoinConditions {
     pub(crate) keys: Vec<JoinKey>,
     pub(crate) others: Vec<Expr>,
+}
+
+/// One input of a hash join.
+#[derive(Clone)]
+pub(super) struct HashedInput {
+    pub(super) task: Task,
+    /// The share of its rows that runtime filters leave.
+    pub(super) share: f64,
 }
 
 fn conflict_warning(join: &Join) -> &'static str {
@@ -145,9 +153,23 @@ impl Optimizer<'_> {
     }
 
     fn hash_join(&mut self, plan: &Logical, join: &Join) -> Result<Task, PlanError> {
-        let (rows, conditions) = (self.estimator.rows(plan), split_conditions(join));
-        let (left, left_share) = self.hashed_input(plan, join, BuildSide::Left, &conditions.keys)?;
-        let (right, right_share) = self.hashed_input(plan, join, BuildSide::Right, &conditions.keys)?;
+        let conditions = split_conditions(join);
+        let left = self.best(&join.left, &Required::none())?;
+        let left = self.hashed_input(plan, join, BuildSide::Left, &conditions.keys, left)?;
+        let right = self.best(&join.right, &Required::none())?;
+        let right = self.hashed_input(plan, join, BuildSide::Right, &conditions.keys, right)?;
+        self.hash_join_of(plan, join, [left, right], conditions)
+    }
+
+    pub(super) fn hash_join_of(
+        &mut self,
+        plan: &Logical,
+        join: &Join,
+        inputs: [HashedInput; 2],
+        conditions: JoinConditions,
+    ) -> Result<Task, PlanError> {
+        let rows = self.estimator.rows(plan);
+        let [(left, left_share), (right, right_share)] = inputs.map(|input| (input.task, input.share));
         let (left_rows, right_rows) = (left.rows() * left_share, right.rows() * right_share);
         let build = match self.hinted_build_side(join) {
             Some(side) => side,
@@ -171,17 +193,18 @@ impl Optimizer<'_> {
         Ok(join_task(self.join_node(join, [left, right], build, conditions, rows)?, total))
     }
 
-    /// One input of a hash join, and the share of its rows that runtime filters leave.
-    fn hashed_input(
+    /// Trims the plan of one side, and prices the runtime filter that reaches it.
+    pub(super) fn hashed_input(
         &mut self,
         plan: &Logical,
         join: &Join,
         side: BuildSide,
         keys: &[JoinKey],
-    ) -> Result<(Task, f64), PlanError> {
+        mut task: Task,
+    ) -> Result<HashedInput, PlanError> {
         let is_right = side == BuildSide::Right;
         let (own, other) = if is_right { (&join.right, &join.left) } else { (&join.left, &join.right) };
-        let (mut task, mut share) = (self.best(own, &Required::none())?, 1.0);
+        let mut share = 1.0;
         if drops_unmatched(join.kind)[usize::from(is_right)] && join.null_aware.is_empty() {
             let mut keys = keys
                 .iter()
@@ -189,14 +212,17 @@ impl Optimizer<'_> {
                 .map(|key| if is_right { &key.right } else { &key.left });
             keys.clone().try_for_each(|key| self.drop_null_keys(&mut task, key))?;
             if keys.any(is_filtered_key)
-                && let Some(after) = self.cost_after_filters(own)?
+                && let Some(after) = self.cost_after_filters(own, &task)?
             {
                 share =
                     cost::filtered_share(task.rows(), self.estimator.rows(other), self.estimator.rows(plan));
-                task.cost -= after * (1.0 - share);
+                match &mut task.node {
+                    Node::Reader(reader) => reader.remote_share *= share,
+                    Node::Root(_) => task.cost -= after * (1.0 - share),
+                }
             }
         }
-        Ok((self.without_unread_columns(plan, task), share))
+        Ok(HashedInput { task: self.without_unread_columns(plan, task), share })
     }
 
     fn join_node(
@@ -229,7 +255,7 @@ impl Optimizer<'_> {
         required: &Required,
     ) -> Result<Task, PlanError> {
         let outer = self.best(&join.left, &Required::none())?;
-        let inner = self.best(&join.right, required)?;
+        let inner = self.without_mpp(|this| this.best(&join.right, required))?;
         let rows = self.estimator.rows(plan);
         let total = outer.cost_at_root() + outer.rows().max(1.0) * (inner.cost_at_root() + 10.0);
         let (outer, inner) = (Arc::new(outer.close()), Arc::new(inner.close()));
@@ -276,12 +302,22 @@ impl Optimizer<'_> {
 /// Whether a join is an apply that gives an order if its table is read in it, since there is one outer row at most:
 /// `WHERE id > (SELECT ..) ORDER BY id LIMIT 10`.
 pub(super) fn has_order_of_inner(join: &Join, required: &Required) -> bool {
-    join.apply
-        && join.kind == JoinKind::Inner
-        && required.has_order()
-        && matches!(join.right, Logical::DataSource(_))
-        && super::can_order(&join.right, required)
-        && join.left.unique_keys().iter().any(BTreeSet::is_empty)
+    join.apply && join.kind == JoinKind::Inner && orders_for_one_row(&join.left, &join.right, required)
+}
+
+/// Whether the rule `join_by_range` may offer such an apply for a join.
+pub(super) fn may_read_range_in_order(join: &Join, required: &Required) -> bool {
+    join.kind == JoinKind::Inner
+        && join.conditions.iter().all(|own| own.as_call("eq").is_none())
+        && (orders_for_one_row(&join.left, &join.right, required)
+            || orders_for_one_row(&join.right, &join.left, required))
+}
+
+fn orders_for_one_row(outer: &Logical, inner: &Logical, required: &Required) -> bool {
+    required.has_order()
+        && matches!(inner, Logical::DataSource(_))
+        && super::can_order(inner, required)
+        && outer.unique_keys().iter().any(BTreeSet::is_empty)
 }
 
 fn merged_columns(key: &JoinKey) -> Option<(SortItem, SortItem)> {

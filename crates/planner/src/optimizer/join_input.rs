@@ -25,6 +25,14 @@ impl ReadColumns {
         all
     }
 
+    /// Adds the joins of an alternative to `original`.
+    pub(super) fn note_form(&mut self, form: &Logical, original: &Logical) {
+        if !self.0.is_empty() {
+            let above = self.0.get(&std::ptr::from_ref(original)).cloned();
+            self.note(form, above.as_ref());
+        }
+    }
+
     /// `above` is `None` where all columns must be kept.
     fn note(&mut self, plan: &Logical, above: Option<&BTreeSet<u64>>) {
         let mut read = match plan {
@@ -63,8 +71,8 @@ impl Optimizer<'_> {
         }
         let exprs: Vec<_> = kept.iter().cloned().map(Expr::Column).collect();
         let Node::Reader(reader) = &mut input.node else {
-            let (spread, cost) = (input.spread.clone(), input.cost);
-            return Task { cost, ..self.project_task(input, exprs, kept).going_along(spread) };
+            let (spread, placement, cost) = (input.spread.clone(), input.placement.clone(), input.cost);
+            return Task { cost, placement, ..self.project_task(input, exprs, kept).going_along(spread) };
         };
         if self.vars.cop_push_down
             && self.vars.pushdown == PushdownTarget::Tidewater

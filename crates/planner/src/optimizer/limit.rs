@@ -29,10 +29,11 @@ impl Optimizer<'_> {
         }
         let wanted = offset.saturating_add(count);
         let task = self.best(child, &Required { rows_wanted: Some(wanted as f64), ..Required::none() })?;
-        Ok(self.limit_task(task, offset, count, wanted))
+        Ok(self.limit_task(task, offset, count))
     }
 
-    fn limit_task(&mut self, mut task: Task, offset: u64, count: u64, wanted: u64) -> Task {
+    pub(super) fn limit_task(&mut self, mut task: Task, offset: u64, count: u64) -> Task {
+        let wanted = offset.saturating_add(count);
         let before = task.rows().max(1.0);
         if let Node::Reader(reader) = &mut task.node
             && self.vars.cop_push_down
@@ -59,6 +60,9 @@ impl Optimizer<'_> {
         count: u64,
     ) -> Result<Task, PlanError> {
         let wanted = offset.saturating_add(count);
+        if let Some(nearest) = self.read_nearest(child, by, wanted)? {
+            return Ok(self.top_n_over(nearest, by, offset, count));
+        }
         let mut ordered = None;
         if let Some(order) = Required::ordered(by).map(|order| order.taking(Some(wanted as f64)))
             && can_order(child, &order)
@@ -66,13 +70,28 @@ impl Optimizer<'_> {
             let task = self.best(child, &order)?;
             if !has_sort(&task) {
                 let cost = task.cost_at_root();
-                let mut task = self.limit_task(task, offset, count, wanted);
+                let mut task = self.limit_task(task, offset, count);
                 // The reader's cost already counts only what is wanted.
                 task.cost = cost + self.factor(Priced::Limit);
                 ordered = Some(task);
             }
         }
-        let mut task = self.best(child, &Required::none())?;
+        let input = self.best(child, &Required::none())?;
+        let mut best = self.top_n_over(input, by, offset, count);
+        if let Some((cost, input, presorted)) = self.presorted(child, by, wanted)?
+            && cost < best.cost
+        {
+            best = Task::root(
+                PhysicalPlan::TopN(TopN { presorted, ..top_n_node(input, by, offset, count) }),
+                cost,
+            );
+        }
+        Ok(ordered.filter(|ordered| ordered.cost <= best.cost).unwrap_or(best))
+    }
+
+    /// A top-N that looks at all rows of a task, first on the stores if it is a reader.
+    pub(super) fn top_n_over(&self, mut task: Task, by: &[SortItem], offset: u64, count: u64) -> Task {
+        let wanted = offset.saturating_add(count);
         let own = cost::top_n(task.rows(), wanted as f64) * self.factor(Priced::TopN);
         task.note_cost();
         if let Node::Reader(reader) = &mut task.node
@@ -82,18 +101,8 @@ impl Optimizer<'_> {
         {
             reader.push_top_n(by.to_vec(), wanted);
         }
-        let all = (task.cost_at_root() + own, task, 0);
-        let best = self.presorted(child, by, wanted)?.filter(|other| other.0 < all.0).unwrap_or(all);
-        if let Some(ordered) = ordered.filter(|ordered| ordered.cost <= best.0) {
-            return Ok(ordered);
-        }
-        let (total, task, presorted) = best;
-        let rows = (task.rows() - offset as f64).clamp(0.0, count as f64);
-        let child = Arc::new(task.close());
-        let by = bind_items(by.to_vec(), child.schema());
-        let schema = child.schema().to_vec();
-        let node = TopN { base: base(rows, schema), child, by, presorted, offset, count };
-        Ok(Task::root(PhysicalPlan::TopN(node), total))
+        let total = task.cost_at_root() + own;
+        Task::root(PhysicalPlan::TopN(top_n_node(task, by, offset, count)), total)
     }
 
     /// An index may have the beginning of an order, as that on `(a, b)` has of `a, b DESC`. Gives the cost of a top-N
@@ -121,6 +130,12 @@ impl Optimizer<'_> {
         }
         Ok(None)
     }
+}
+
+fn top_n_node(input: Task, by: &[SortItem], offset: u64, count: u64) -> TopN {
+    let base = base((input.rows() - offset as f64).clamp(0.0, count as f64), input.schema());
+    let by = bind_items(by.to_vec(), &base.schema);
+    TopN { base, child: Arc::new(input.close()), by, presorted: 0, offset, count }
 }
 
 /// Whether an order was enforced at the top (below what passes it).

@@ -38,7 +38,7 @@ impl Optimizer<'_> {
         within.looked_up = tables;
         within.searches_left = self.searches_left - 1;
         within.warned.clone_from(&self.warned);
-        let task = within.best(inner, &Required::none())?;
+        let task = within.without_mpp(|this| this.best(inner, &Required::none()))?;
         (self.next_id, self.searches_left, self.warned) =
             (within.next_id, within.searches_left, within.warned);
         Ok(task)

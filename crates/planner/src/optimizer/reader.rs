@@ -6,6 +6,7 @@ use tidewater_expr::{ColumnRef, Expr};
 use tidewater_plan::*;
 
 use super::distribution::Spread;
+use super::stores::Placement;
 use super::{base, bind_all, bind_items};
 
 /// A planned subtree and its cost.
@@ -14,6 +15,8 @@ pub(crate) struct Task {
     pub(crate) node: Node,
     pub(crate) cost: f64,
     pub(crate) spread: Spread,
+    /// Meaningful only for a plan that was required to run on the stores.
+    pub(crate) placement: Placement,
 }
 
 /// What a task is so far.
@@ -41,8 +44,10 @@ pub(crate) struct OpenReader {
     pub(crate) is_aggregated: bool,
     /// Rows come in the scan's order.
     pub(crate) keep_order: bool,
-    /// The scan is expected to read cached columns.
+    /// The scan is expected to read cached columns or a replica.
     pub(crate) is_columnar: bool,
+    /// For a replica in another process, the share of the output that crosses the network; otherwise 0.
+    pub(crate) remote_share: f64,
 }
 
 #[derive(Clone)]
@@ -54,11 +59,21 @@ pub(crate) enum ReaderKind {
 
 impl Task {
     pub(crate) fn root(plan: PhysicalPlan, cost: f64) -> Self {
-        Task { node: Node::Root(Box::new(plan)), cost, spread: Spread::Gathered }
+        Task {
+            node: Node::Root(Box::new(plan)),
+            cost,
+            spread: Spread::Gathered,
+            placement: Placement::ARBITRARY,
+        }
     }
 
     pub(crate) fn reader(reader: OpenReader, cost: f64) -> Self {
-        Task { node: Node::Reader(Box::new(reader)), cost, spread: Spread::Gathered }
+        Task {
+            node: Node::Reader(Box::new(reader)),
+            cost,
+            spread: Spread::Gathered,
+            placement: Placement::ARBITRARY,
+        }
     }
 
     pub(crate) fn rows(&self) -> f64 {
@@ -106,6 +121,9 @@ impl Task {
     pub(crate) fn cost_at_root(&self) -> f64 {
         match &self.node {
             Node::Root(_) => self.cost,
+            Node::Reader(reader) if reader.remote_share > 0.0 => {
+                self.cost + super::cost::network(reader.rows * reader.remote_share, reader.width)
+            }
             Node::Reader(reader) => self.cost + super::cost::network(reader.priced_rows(), reader.width),
         }
     }
@@ -114,7 +132,11 @@ impl Task {
 impl OpenReader {
     /// The rows by which filtering and transferring its output is priced.
     pub(crate) fn priced_rows(&self) -> f64 {
-        if self.is_columnar { super::cost::columnar(self.rows) } else { self.rows }
+        match &self.kind {
+            ReaderKind::Table(scan) if scan.reads_columns() => super::cost::replica_rows(self.rows),
+            _ if self.is_columnar => super::cost::columnar(self.rows),
+            _ => self.rows,
+        }
     }
 
     /// Whether the pipeline still carries rows of the table.

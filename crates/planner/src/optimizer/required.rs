@@ -1,9 +1,10 @@
-//! What an operator requires of its input: an order, a distribution among workers, a number of rows.
+//! What an operator requires of its input: an order, a distribution among workers or stores, a number of rows.
 
 use tidewater_expr::{ColumnRef, Expr};
 use tidewater_plan::{Distribution, SortItem};
 use tidewater_types::deeper;
 
+use super::stores::Layout;
 use super::{aggregation, computed, internal, join};
 use crate::PlanError;
 use crate::expr_tools::{begins_with, same};
@@ -19,11 +20,15 @@ pub(crate) struct Required {
     pub(crate) together: Vec<Expr>,
     /// Only about so many rows will be taken.
     pub(crate) rows_wanted: Option<f64>,
+    /// The plan runs on the stores, over columnar replicas, with its rows divided like this. With `None` the rows
+    /// arrive at the SQL node, from any engine.
+    pub(crate) on_stores: Option<Layout>,
 }
 
 impl PartialEq for Required {
     fn eq(&self, other: &Self) -> bool {
         self.rows_wanted == other.rows_wanted
+            && self.on_stores == other.on_stores
             && self.order.len() == other.order.len()
             && begins_with(&self.order, &other.order)
             && self.together.len() == other.together.len()
@@ -123,6 +128,7 @@ pub(crate) fn can_order(plan: &Logical, required: &Required) -> bool {
             required.below_projection(exprs, schema).is_some_and(|below| deeper(|| can_order(child, &below)))
         }
         Logical::Window(window) => required.has_order() && window.is_ordered_by(&required.order),
+        Logical::Join(join) if join::may_read_range_in_order(join, required) => true,
         // These pay for an order, which only a limit makes up for.
         _ if required.rows_wanted.is_none() => false,
         Logical::Join(join) if join.apply => join::has_order_of_inner(join, required),

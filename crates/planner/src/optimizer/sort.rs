@@ -70,30 +70,27 @@ impl Optimizer<'_> {
         let mut input = self.sort(&window.child, &order)?;
         if required.rows_wanted.is_none() && self.can_share(window, &order, input.rows()) {
             let together = window.partition_by.clone();
-            let shared = self.best(&window.child, &Required { order, together, rows_wanted: None })?;
+            let shared = self.best(&window.child, &Required { order, together, ..Required::none() })?;
             if shared.cost < input.cost_at_root() + cost::project(input.rows(), window.calls.len()) {
                 input = shared;
             }
         }
         let keep_order = required.has_order() && window.is_ordered_by(&required.order);
-        let (rows, spread) = (input.rows(), input.spread.clone());
-        let cost = input.cost_at_root() + cost::project(rows, window.calls.len() + 1);
-        let child = Arc::new(input.close());
-        let (mut calls, columns): (Vec<_>, Vec<_>) = window.calls.iter().cloned().unzip();
-        for expr in calls.iter_mut().flat_map(|call| call.exprs_mut()) {
-            *expr = bind(expr.clone(), child.schema());
-        }
-        let node = physical::Window {
-            base: base(rows, child.schema().iter().cloned().chain(columns).collect()),
-            partition_by: bind_all(window.partition_by.clone(), child.schema()),
-            order_by: bind_items(window.order_by.clone(), child.schema()),
-            calls,
-            keep_order,
-            child,
-        };
-        debug_assert!(!matches!(spread, Spread::Exchanged(_)), "partitions are sorted");
-        let task = Task::root(PhysicalPlan::Window(node), cost).staying(spread);
+        let task = window_over(window, input, keep_order);
         if keep_order { Ok(task.gathered()) } else { self.enforce(task, required) }
+    }
+
+    /// A window with its sort, over an input in no order.
+    pub(super) fn sorted_window(&mut self, window: &Window, input: Task) -> Task {
+        let order = window.sort_items();
+        let sorted = if order.is_empty() {
+            input.gathered()
+        } else if self.can_share(window, &order, input.rows()) {
+            self.sort_alone(input, order).staying(Spread::Exchanged(window.partition_by.clone()))
+        } else {
+            self.sort_task(input, order)
+        };
+        window_over(window, sorted, false)
     }
 
     fn can_share(&self, window: &Window, order: &[SortItem], rows: f64) -> bool {
@@ -105,4 +102,24 @@ impl Optimizer<'_> {
             && window.calls.iter().all(|(_, column)| is_short(&column.field_type))
             && self.estimator.group_rows(&keys, rows) >= PARTITIONS_MIN
     }
+}
+
+fn window_over(window: &Window, input: Task, keep_order: bool) -> Task {
+    let (rows, spread) = (input.rows(), input.spread.clone());
+    let cost = input.cost_at_root() + cost::project(rows, window.calls.len() + 1);
+    let child = Arc::new(input.close());
+    let (mut calls, columns): (Vec<_>, Vec<_>) = window.calls.iter().cloned().unzip();
+    for expr in calls.iter_mut().flat_map(|call| call.exprs_mut()) {
+        *expr = bind(expr.clone(), child.schema());
+    }
+    let node = physical::Window {
+        base: base(rows, child.schema().iter().cloned().chain(columns).collect()),
+        partition_by: bind_all(window.partition_by.clone(), child.schema()),
+        order_by: bind_items(window.order_by.clone(), child.schema()),
+        calls,
+        keep_order,
+        child,
+    };
+    debug_assert!(!matches!(spread, Spread::Exchanged(_)), "partitions are sorted");
+    Task::root(PhysicalPlan::Window(node), cost).staying(spread)
 }

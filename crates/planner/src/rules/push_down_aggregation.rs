@@ -1,4 +1,4 @@
-//! Rows are grouped before they are joined, where that leaves far fewer of them (Yan, Larson: "Eager aggregation and
+//! Rows are grouped before they are joined, where the search finds that cheaper (Yan, Larson: "Eager aggregation and
 //! lazy aggregation", VLDB 1995).
 //!
 //! `SELECT c.name, SUM(s.price) FROM sales s JOIN customers c .. GROUP BY c.name` sums the sales of each customer on
@@ -12,24 +12,24 @@ use std::collections::BTreeSet;
 use tidewater_expr::{AggregateCall, AggregateFunction as Function, AggregateMode, ColumnRef, Expr};
 use tidewater_plan::JoinKind;
 
-use super::{RuleContext, apply_below};
+use super::{Alternative, RuleContext, apply_below};
 use crate::PlanError;
 use crate::estimate::Estimator;
 use crate::expr_tools::{collect_columns, covered_by, groups_identical_values, never_fails};
 use crate::logical::{Aggregation, Logical};
 
-/// For fewer rows a second operator costs more than it can save.
-const ROWS_MIN: f64 = 5000.0;
-/// Rows that a group must be expected to have.
+/// Smaller groups are not offered. Each piece of a scan is grouped separately, and would find few duplicates.
 const ROWS_PER_GROUP_MIN: f64 = 8.0;
-/// The share of a side's rows that the join must keep. Where it keeps fewer, it had better come first.
-const KEPT_MIN: f64 = 0.5;
 
+/// Groups early wherever that is correct, if the session asks for it.
 pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
+    if !cx.vars.groups_before_joins {
+        return Ok(plan);
+    }
     if let Logical::Aggregation(agg) = &mut plan {
         union::group_operands(agg, cx);
         let found =
-            [true, false].into_iter().find_map(|is_left| Some((is_left, keys_of_side(agg, is_left, cx)?)));
+            [true, false].into_iter().find_map(|is_left| Some((is_left, keys_of_side(agg, is_left)?)));
         if let Some((is_left, keys)) = found {
             group_side(agg, is_left, keys, cx);
         }
@@ -38,8 +38,43 @@ pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logic
     Ok(plan)
 }
 
-/// The columns by which a side of the join below is to be grouped first, if that is right and pays.
-fn keys_of_side(agg: &Aggregation, is_left: bool, cx: &RuleContext<'_>) -> Option<Vec<ColumnRef>> {
+pub(super) fn offer<'p>(
+    plan: &'p Logical,
+    estimator: &Estimator<'_>,
+    cx: &mut RuleContext<'_>,
+) -> Vec<Alternative<'p>> {
+    let Logical::Aggregation(agg) = plan else { return Vec::new() };
+    // A hint for this aggregation would pass to the new one.
+    if cx.vars.groups_before_joins || agg.child.phases().is_some() || agg.child.streams() == Some(true) {
+        return Vec::new();
+    }
+    let Logical::Join(join) = &agg.child else { return Vec::from_iter(union::offer(agg, estimator, cx)) };
+    let sides = [&join.left, &join.right];
+    let grouped = |side: usize| {
+        let keys =
+            keys_of_side(agg, side == 0).filter(|keys| has_few_groups(sides[side], keys, estimator))?;
+        let mut form = agg.clone();
+        group_side(&mut form, side == 0, keys, cx);
+        let inputs = vec![(vec![0, side, 0], sides[side]), (vec![0, 1 - side], sides[1 - side])];
+        Some(Alternative { plan: Logical::Aggregation(form), inputs, overhead: 0.0 })
+    };
+    (0..2).filter_map(grouped).collect()
+}
+
+/// Whether grouping shrinks a plan enough to be worth a search.
+pub(super) fn has_few_groups<'k>(
+    plan: &Logical,
+    keys: impl IntoIterator<Item = &'k ColumnRef>,
+    estimator: &Estimator<'_>,
+) -> bool {
+    let rows = estimator.rows(plan);
+    // As if the keys were independent: too many groups cost a chance, too few cost time.
+    let groups = keys.into_iter().map(|key| estimator.group_rows(&[&Expr::Column(key.clone())], rows));
+    groups.product::<f64>() * ROWS_PER_GROUP_MIN <= rows
+}
+
+/// The columns by which a side of the join below can be grouped first.
+fn keys_of_side(agg: &Aggregation, is_left: bool) -> Option<Vec<ColumnRef>> {
     let Logical::Join(join) = &agg.child else { return None };
     let (side, keeps_it) =
         if is_left { (&join.left, JoinKind::LeftOuter) } else { (&join.right, JoinKind::RightOuter) };
@@ -62,17 +97,7 @@ fn keys_of_side(agg: &Aggregation, is_left: bool, cx: &RuleContext<'_>) -> Optio
     }
     let mut keys = side.schema();
     keys.retain(|column| needed.contains(&column.unique_id));
-    let pays = || {
-        let estimator = Estimator::of_finished(&agg.child, cx.eval);
-        let (rows, exprs) = (estimator.rows(side), Vec::from_iter(keys.iter().cloned().map(Expr::Column)));
-        // As if the keys were independent: too many groups cost a chance, too few cost time.
-        let groups: f64 = exprs.iter().map(|key| estimator.group_rows(&[key], rows)).product();
-        rows >= ROWS_MIN
-            && groups * ROWS_PER_GROUP_MIN <= rows
-            && estimator.rows(&agg.child) >= rows * KEPT_MIN
-    };
-    (!keys.is_empty() && keys.iter().all(groups_identical_values) && (cx.vars.groups_before_joins || pays()))
-        .then_some(keys)
+    (!keys.is_empty() && keys.iter().all(groups_identical_values)).then_some(keys)
 }
 
 /// Whether the side with these columns can work out a part of an aggregate, in one column.

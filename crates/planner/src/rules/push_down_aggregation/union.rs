@@ -7,18 +7,42 @@ use tidewater_expr::{
 };
 use tidewater_types::FieldType;
 
-use super::{ROWS_MIN, ROWS_PER_GROUP_MIN};
+use super::ROWS_PER_GROUP_MIN;
 use crate::estimate::Estimator;
 use crate::expr_tools::substitute;
 use crate::logical::{Aggregation, Logical};
-use crate::rules::RuleContext;
+use crate::rules::{Alternative, RuleContext};
 
-pub(super) fn group_operands(agg: &mut Aggregation, cx: &mut RuleContext<'_>) {
-    if !is_applicable(agg) || !(cx.vars.groups_before_joins || pays(agg, cx.eval)) {
-        return;
+pub(super) fn offer<'p>(
+    agg: &'p Aggregation,
+    estimator: &Estimator<'_>,
+    cx: &mut RuleContext<'_>,
+) -> Option<Alternative<'p>> {
+    let Logical::Union { children, .. } = &agg.child else { return None };
+    let (rows, keys) = (estimator.rows(&agg.child), Vec::from_iter(agg.group_by.iter().map(|(key, _)| key)));
+    let mut form =
+        (estimator.group_rows(&keys, rows) * ROWS_PER_GROUP_MIN <= rows).then(|| Box::new(agg.clone()))?;
+    let input = |(at, operand): (usize, &'p Logical)| match operand {
+        Logical::Projection { child, exprs, schema } if can_inline(exprs, schema) => {
+            (vec![0, at, 0], &**child)
+        }
+        _ => (vec![0, at, 0], operand),
+    };
+    let inputs = children.iter().enumerate().map(input).collect();
+    group_operands(&mut form, cx).then_some(Alternative {
+        plan: Logical::Aggregation(form),
+        inputs,
+        overhead: 0.0,
+    })
+}
+
+/// Returns whether the aggregation was changed.
+pub(super) fn group_operands(agg: &mut Aggregation, cx: &mut RuleContext<'_>) -> bool {
+    if !is_applicable(agg) {
+        return false;
     }
     let parts: Option<Vec<_>> = agg.aggregates.iter().map(|(call, _)| parts_of(call, cx.eval)).collect();
-    let (Some(parts), Logical::Union { children, schema }) = (parts, &mut agg.child) else { return };
+    let (Some(parts), Logical::Union { children, schema }) = (parts, &mut agg.child) else { return false };
     for operand in children {
         let (child, values) = inputs_of(operand.take());
         let values: BTreeMap<u64, Expr> = schema.iter().map(|column| column.unique_id).zip(values).collect();
@@ -45,6 +69,7 @@ pub(super) fn group_operands(agg: &mut Aggregation, cx: &mut RuleContext<'_>) {
         call.args = parts.into_iter().map(|part| output(part.field_type)).collect();
     }
     agg.group_by.iter_mut().for_each(|(key, _)| *key = output(key.field_type()));
+    true
 }
 
 fn is_applicable(agg: &Aggregation) -> bool {
@@ -68,10 +93,11 @@ fn is_same_form(one: &FieldType, other: &FieldType) -> bool {
             || (one.code, one.decimals, &one.elements) == (other.code, other.decimals, &other.elements))
 }
 
-fn pays(agg: &Aggregation, eval: &EvalContext) -> bool {
-    let estimator = Estimator::of_finished(&agg.child, eval);
-    let (rows, keys) = (estimator.rows(&agg.child), Vec::from_iter(agg.group_by.iter().map(|(key, _)| key)));
-    rows >= ROWS_MIN && estimator.group_rows(&keys, rows) * ROWS_PER_GROUP_MIN <= rows
+fn can_inline(exprs: &[Expr], schema: &[ColumnRef]) -> bool {
+    let mut columns = exprs.iter().zip(schema);
+    columns.all(|(expr, shown)| {
+        expr.is_deterministic() && is_same_form(expr.field_type_ref(), &shown.field_type)
+    })
 }
 
 /// The aggregates whose results are the partial state of `call`.
@@ -94,13 +120,7 @@ fn parts_of(call: &AggregateCall, eval: &EvalContext) -> Option<Vec<AggregateCal
 /// An operand without its projection, which would keep the grouping from the stores, and the values of its columns.
 fn inputs_of(operand: Logical) -> (Logical, Vec<Expr>) {
     match operand {
-        Logical::Projection { child, exprs, schema }
-            if exprs.iter().zip(&schema).all(|(expr, shown)| {
-                expr.is_deterministic() && is_same_form(expr.field_type_ref(), &shown.field_type)
-            }) =>
-        {
-            (*child, exprs)
-        }
+        Logical::Projection { child, exprs, schema } if can_inline(&exprs, &schema) => (*child, exprs),
         other => {
             let values = other.schema().into_iter().map(Expr::Column).collect();
             (other, values)

@@ -223,8 +223,9 @@ impl Graph {
         for (node, leaf) in
             self.nodes.iter_mut().zip(&chain.leaves).filter(|(_, leaf)| table_of(&leaf.plan).is_some())
         {
-            node.cost = prices.table_cost(&leaf.plan, &Required::none())?;
-            if let Some(after) = prices.cost_after_filters(&leaf.plan)? {
+            let (cost, after_filters) = prices.leaf_costs(&leaf.plan)?;
+            node.cost = cost;
+            if let Some(after) = after_filters {
                 let values = leaf.ids.iter().filter_map(|id| keys.get(id)).flatten();
                 let unfiltered = values
                     .filter(|(value, _)| !has_runtime_filter(value))

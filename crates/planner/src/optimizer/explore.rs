@@ -1,0 +1,68 @@
+//! The alternative forms that rules offer for a group compete by cost.
+
+use std::rc::Rc;
+
+use super::memo::Form;
+use super::reader::Task;
+use super::{Optimizer, Required};
+use crate::PlanError;
+use crate::logical::Logical;
+use crate::rules::{Alternative, alternatives};
+
+/// A cheaper plan runs in about the time that a second search would take.
+const EXPLORED_COST_MIN: f64 = 2000.0;
+/// The most alternatives for one statement. Each is a copy of a subtree.
+pub(super) const FORMS_MAX: usize = 256;
+/// An alternative rests on more estimates than the first form, so it must cost at most this share of it.
+pub(super) const COST_SHARE_MAX: f64 = 0.9;
+
+impl Optimizer<'_> {
+    /// `best`, or a cheaper plan for another form of the same group.
+    pub(super) fn or_other_form(
+        &mut self,
+        plan: &Logical,
+        required: &Required,
+        mut best: Task,
+    ) -> Result<Task, PlanError> {
+        let mut bound = best.cost_at_root() * COST_SHARE_MAX;
+        for form in self.other_forms(plan, best.cost) {
+            let mut task = self.search(&form.plan, required)?;
+            task.cost += form.overhead;
+            if task.cost_at_root() < bound {
+                (bound, best) = (task.cost_at_root(), task);
+            }
+        }
+        Ok(best)
+    }
+
+    /// The alternatives to a plan. They are generated once, if its `cost` justifies that.
+    pub(super) fn other_forms(&mut self, plan: &Logical, cost: f64) -> Vec<Form> {
+        let (Some(memo), Some(rules), Logical::Join(_) | Logical::Aggregation(_)) =
+            (&mut self.memo, &mut self.rules, plan)
+        else {
+            return Vec::new();
+        };
+        let group = memo.group_of(plan);
+        if let Some(forms) = memo.forms(group) {
+            return forms.to_vec();
+        }
+        if cost < EXPLORED_COST_MIN || self.forms_left == 0 || self.choices.is_some() {
+            return Vec::new();
+        }
+        rules.next_id = self.next_id;
+        let mut forms = Vec::new();
+        for Alternative { plan: form, inputs, overhead } in alternatives(plan, &self.estimator, rules) {
+            let form = Rc::new(form);
+            for (path, original) in inputs {
+                memo.share(path.iter().fold(&*form, |node, at| node.children()[*at]), original);
+            }
+            self.estimator.assume_rows(&form, self.estimator.rows(plan));
+            self.read_columns.note_form(&form, plan);
+            forms.push(Form { plan: form, overhead });
+        }
+        self.next_id = rules.next_id;
+        self.forms_left = self.forms_left.saturating_sub(forms.len());
+        memo.set_forms(group, forms.clone());
+        forms
+    }
+}

@@ -1,0 +1,65 @@
+//! Aggregation in one phase, after the rows have been exchanged, or in two, with an exchange of partial results.
+
+use tidewater_expr::{AggregateCall, AggregateFunction as Function, AggregateMode};
+
+use super::{Layout, Placement};
+use crate::PlanError;
+use crate::cost_factors::Priced;
+use crate::hints::Phases;
+use crate::logical::{Aggregation, Logical};
+use crate::optimizer::Optimizer;
+use crate::optimizer::aggregation::merge_partials;
+use crate::optimizer::reader::Task;
+
+impl Optimizer<'_> {
+    pub(super) fn aggregations_on_stores(
+        &mut self,
+        plan: &Logical,
+        agg: &Aggregation,
+    ) -> Result<Vec<Task>, PlanError> {
+        let (hint, groups) = (agg.child.phases(), self.estimator.rows(plan));
+        let input = self.best_on_stores(&agg.child, Layout::Any)?;
+        let input = input.filter(|_| agg.child.streams() != Some(true) && self.stores_can_evaluate(plan));
+        let can_split = input.as_ref().is_some_and(|input| input.placement != Placement::Single)
+            && agg.aggregates.iter().all(|(call, _)| self.has_two_phases(call, agg));
+        if let Some(phases) = hint.filter(|phases| input.is_none() || (*phases == Phases::Two && !can_split))
+        {
+            let phases = phases as u8;
+            self.warn(&format!(
+                "The agg can not push down to the MPP side, the MPP_{phases}PHASE_AGG() hint is invalid"
+            ));
+        }
+        let Some(input) = input else { return Ok(Vec::new()) };
+        let mut candidates = Vec::new();
+        if can_split && hint != Some(Phases::One) {
+            let partial_rows = (groups * self.mpp.tasks()).min(input.rows().max(1.0));
+            let (partial, merge) = self.partial_aggregation(input, agg, partial_rows, Priced::HashAgg);
+            let mut layouts = vec![Layout::grouped(&merge.keys)];
+            layouts.extend(hint.is_none().then_some(Layout::Single));
+            layouts.dedup();
+            for layout in layouts {
+                candidates.push(self.in_place(self.arrange(partial.clone(), &layout), |_, input| {
+                    Ok(merge_partials(input, merge.clone(), groups, plan.schema()))
+                })?);
+            }
+        }
+        if !(can_split && hint == Some(Phases::Two))
+            && let Some(input) =
+                self.best_on_stores(&agg.child, Layout::grouped(agg.group_by.iter().map(|(key, _)| key)))?
+        {
+            candidates
+                .push(self.in_place(input, |this, input| Ok(this.group(input, agg, groups, plan.schema())))?);
+        }
+        Ok(candidates)
+    }
+
+    fn has_two_phases(&self, call: &AggregateCall, agg: &Aggregation) -> bool {
+        match call.function {
+            // A task without rows would contribute a first row of NULLs.
+            Function::FirstRow | Function::AnyValue => !agg.group_by.is_empty(),
+            // The merged result of these is again a partial result.
+            Function::Count | Function::Sum | Function::Min | Function::Max => call.can_split(),
+            _ => call.mode == AggregateMode::Complete && self.can_push_aggregate(call),
+        }
+    }
+}

@@ -1,10 +1,11 @@
-//! `cargo xtask bench`: whole-system benchmarks as ratios against MariaDB on this machine, in the same run, or of our
-//! own parts against each other.
+//! `cargo xtask bench`: whole-system benchmarks as ratios against MariaDB or DuckDB on this machine, in the same run,
+//! or of our own parts against each other.
 //!
 //! Where MariaDB is the baseline, both servers are started on temporary directories with the same durability (every
 //! commit is on disk before it is answered), get the same data over the same protocol from the same client program, and
 //! take turns.
 
+mod analytics;
 mod children;
 mod idle;
 mod ladder;
@@ -16,7 +17,6 @@ mod recording;
 mod replica;
 mod servers;
 mod start;
-mod tpcds;
 pub mod tpch_queries;
 
 use std::path::PathBuf;
@@ -58,7 +58,7 @@ pub struct Options {
     /// With `--db-ps-mode=disable`: statements as text.
     #[arg(long)]
     text: bool,
-    /// Scale factor of TPC-H and TPC-DS.
+    /// Scale factor of TPC-H, TPC-DS and `clicks`, which has ten million rows at scale 1.
     #[arg(long, default_value_t = 0.1)]
     scale: f64,
     /// A program to measure in place of a fresh release build.
@@ -67,6 +67,9 @@ pub struct Options {
     /// Another build of Tidewater that `oltp` compares with in place of MariaDB.
     #[arg(long)]
     baseline: Option<PathBuf>,
+    /// Further options of the benchmarks of columnar replicas; `-- --help` lists them.
+    #[arg(last = true)]
+    script_options: Vec<String>,
 }
 
 /// The benchmarks.
@@ -78,10 +81,20 @@ enum What {
     Recording,
     /// Transactions per second that insert children of one parent row.
     Children,
-    /// The 22 TPC-H queries, seconds; the answers of both servers are compared.
+    /// TPC-H on columnar replicas beside DuckDB: at rest, beside updates and after a restart. Results are compared.
     Tpch,
-    /// The TPC-DS queries, seconds beside DuckDB; the answers of both are compared.
+    /// The same for TPC-DS.
     Tpcds,
+    /// The same for 40 web analytics queries on one wide table.
+    Clicks,
+    /// TPC-H at the scale and at ten times the scale, under a memory limit of 4 GiB.
+    Growth,
+    /// TPC-H on 1, 2 and 4 columnar stores: CPU time of the busiest store, and bytes exchanged.
+    Mpp,
+    /// sysbench writes with and without a columnar replica, and the latency of point selects beside a scan.
+    Htap,
+    /// TPC-H without columnar replicas beside MariaDB. Results are compared.
+    TpchRows,
     /// Microseconds that statements of many shapes take to be planned.
     Plans,
     /// Estimates and join orders on a generated film database, beside PostgreSQL and MariaDB.
@@ -113,11 +126,19 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     }
     let program = || command::release_program(options.program.as_deref());
     match options.what {
+        What::Tpch => analytics::run("tpch", &options, &program()?),
+        What::Tpcds => analytics::run("tpcds", &options, &program()?),
+        What::Clicks => analytics::run("clicks", &options, &program()?),
+        What::Growth => analytics::run("growth", &options, &program()?),
+        What::Mpp => analytics::run("mpp", &options, &program()?),
+        What::Htap => analytics::run("htap", &options, &program()?),
+        _ if !options.script_options.is_empty() => {
+            anyhow::bail!("this benchmark takes no options after `--`")
+        }
         What::Oltp => oltp::run(&options, &program()?),
         What::Recording => recording::run(&options, &program()?),
         What::Children => children::run(&options, &program()?),
-        What::Tpch => tpch_queries::run(&options, &program()?),
-        What::Tpcds => tpcds::run(&options, &program()?),
+        What::TpchRows => tpch_queries::run(&options, &program()?),
         What::Plans if options.program.is_some() => {
             anyhow::bail!("`bench plans` measures the planner's crate, and takes no --program")
         }

@@ -46,7 +46,7 @@ pub fn tables(server: &Server, scale: f64, tables: &[&str]) -> anyhow::Result<(u
 }
 
 /// The generated files, kept between runs.
-pub fn data_folder(scale: f64) -> anyhow::Result<PathBuf> {
+fn data_folder(scale: f64) -> anyhow::Result<PathBuf> {
     let folder = std::env::temp_dir().join(format!("tidewater-tpch-{scale}"));
     if !folder.join("complete").exists() {
         tpch::write_tables(scale, &folder)?;

@@ -1,12 +1,11 @@
-//! The TPC-H queries: speed against MariaDB and DuckDB, and answers equal to MariaDB's.
+//! The TPC-H queries without columnar replicas: speed against MariaDB, and answers equal to MariaDB's.
 
 use std::path::Path;
-use std::process::Command;
 
-use anyhow::{bail, ensure};
+use anyhow::bail;
 
-use super::{Options, geometric_mean, load, operators, servers, servers::Server};
-use crate::{command, tpch};
+use super::{Options, geometric_mean, load, servers, servers::Server};
+use crate::tpch;
 
 /// Each query runs this often on each server; the fastest counts.
 const RUNS: usize = 3;
@@ -23,29 +22,22 @@ pub fn run(options: &Options, program: &Path) -> anyhow::Result<()> {
     let texts = texts()?;
     let all =
         |server: &Server| texts.iter().map(|text| fastest(server, text)).collect::<anyhow::Result<Vec<_>>>();
-    let (cached, in_duckdb) = (all(&servers[0])?, in_duckdb(options.scale)?);
+    let cached = all(&servers[0])?;
     servers[0].restart_with(&["--column-cache-size", "0"])?;
     let (uncached, in_mariadb) = (all(&servers[0])?, all(&servers[1])?);
-    println!("| query | tidewater s | without column cache s | mariadb s | duckdb s | answers |");
-    println!("| --- | --- | --- | --- | --- | --- |");
+    println!("| query | tidewater s | without column cache s | mariadb s | answers |");
+    println!("| --- | --- | --- | --- | --- |");
     let mut different = 0;
     for (at, query) in tpch::QUERIES.enumerate() {
         let (ours, plain, (expected, theirs)) = (&cached[at], &uncached[at], &in_mariadb[at]);
         let equal = same_rows(&ours.0, expected) && same_rows(&plain.0, expected);
         different += usize::from(!equal);
         let verdict = if equal { "equal" } else { "DIFFERENT" };
-        println!(
-            "| {query} | {:.3} | {:.3} | {theirs:.3} | {:.3} | {verdict} |",
-            ours.1, plain.1, in_duckdb[at]
-        );
+        println!("| {query} | {:.3} | {:.3} | {theirs:.3} | {verdict} |", ours.1, plain.1);
     }
     let mean = |runs: &[(String, f64)]| geometric_mean(&runs.iter().map(|run| run.1).collect::<Vec<_>>());
     for (name, ours) in [("with", mean(&cached)), ("without", mean(&uncached))] {
-        let speeds = [mean(&in_mariadb), geometric_mean(&in_duckdb)].map(|theirs| theirs / ours);
-        println!(
-            "speed {name} the column cache: {:.2} of MariaDB's, {:.3} of DuckDB's",
-            speeds[0], speeds[1]
-        );
+        println!("speed {name} the column cache: {:.2} of MariaDB's", mean(&in_mariadb) / ours);
     }
     let (rows, seconds) = fastest(&servers[0], SCAN)?;
     println!(
@@ -74,16 +66,6 @@ pub fn texts() -> anyhow::Result<Vec<String>> {
         Ok(format!("\n{text}").replacen("\nSELECT ", "\nSELECT SQL_NO_CACHE ", 1))
     };
     tpch::QUERIES.map(text_of).collect()
-}
-
-/// Seconds of each query in DuckDB, on tables of its own.
-fn in_duckdb(scale: f64) -> anyhow::Result<Vec<f64>> {
-    let script = command::workspace_root().join("xtask/measure/src/bench/tpch.py");
-    let mut python = Command::new(operators::python_with_peers()?);
-    let times = command::output(python.arg(script).arg(tpch::folder()).arg(load::data_folder(scale)?))?;
-    let times: Vec<f64> = times.lines().map(str::parse).collect::<Result<_, _>>()?;
-    ensure!(times.len() == tpch::QUERIES.count(), "DuckDB has run {} queries", times.len());
-    Ok(times)
 }
 
 /// Seconds of the fastest run, less what the client takes for nothing.

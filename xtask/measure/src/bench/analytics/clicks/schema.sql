@@ -1,0 +1,22 @@
+CREATE TABLE hits (
+    id BIGINT NOT NULL PRIMARY KEY,
+    event_time DATETIME NOT NULL,
+    event_date DATE NOT NULL,
+    site_id INT NOT NULL,
+    user_id BIGINT NOT NULL,
+    client_ip BIGINT NOT NULL,
+    region_id INT NOT NULL,
+    country CHAR(2) NOT NULL,
+    browser VARCHAR(16) NOT NULL,
+    phone_model VARCHAR(24) NOT NULL,
+    screen_width SMALLINT NOT NULL,
+    url VARCHAR(255) NOT NULL,
+    title VARCHAR(255) NOT NULL,
+    referer VARCHAR(255) NOT NULL,
+    search_engine SMALLINT NOT NULL,
+    search_phrase VARCHAR(255) NOT NULL,
+    campaign_id SMALLINT NOT NULL,
+    is_refresh TINYINT NOT NULL,
+    load_ms INT NOT NULL,
+    revenue DECIMAL(10, 2)
+);

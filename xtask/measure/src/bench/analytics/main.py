@@ -1,0 +1,40 @@
+"""Runs one analytical benchmark. Needs the packages `duckdb` and `pymysql`, which `cargo xtask bench` installs."""
+
+import signal
+import sys
+import tempfile
+from pathlib import Path
+
+import htap
+import mpp
+import phases
+from options import Options, parse
+from suites import Clicks, Tpcds, Tpch
+
+
+def run(options: Options, folder: Path) -> list[str]:
+    """Returns the failures."""
+    tpch = Tpch(options.generator)
+    match options.benchmark:
+        case "htap":
+            htap.run(options, folder)
+            return []
+        case "mpp":
+            return mpp.run(tpch, options, folder)
+        case "growth":
+            return phases.growth(tpch, options, folder)
+        case name:
+            return phases.run({"tpch": tpch, "tpcds": Tpcds(), "clicks": Clicks()}[name], options, folder)[1]
+
+
+def main() -> None:
+    options = parse()
+    # Unwinding stops the servers.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with tempfile.TemporaryDirectory(prefix="tidewater-bench-") as scratch:
+        failures = run(options, options.data or Path(scratch))
+    sys.exit("\n".join(failures) or None)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,78 @@
+"""How MPP divides the work of a suite among columnar stores.
+
+The processes share one machine, so the measure is the CPU time of the busiest store and not elapsed time. One store
+holds the rows. Every columnar store has a replica of every table, so the result does not depend on PD's balancing.
+"""
+
+from contextlib import ExitStack
+from dataclasses import replace
+from pathlib import Path
+
+from comparison import Comparison, open_duckdb
+from options import Options
+from servers import Client, Process
+from suites import Suite
+
+PD_SETTINGS = "[schedule]\nstore-limit = 6000\nmerge-schedule-limit = 0\nlow-space-ratio = 0.99\n"
+# Regions are the unit of distribution. This gives lineitem about 40 of them at any scale.
+REGION_KEYS_PER_SCALE = 150_000
+
+
+class Cluster:
+    def __init__(self, options: Options, folder: Path, processes: ExitStack) -> None:
+        self.program, self.folder, self.processes = options.program, folder, processes
+        keys = round(REGION_KEYS_PER_SCALE * options.scale)
+        self.store_settings = f"[coprocessor]\nregion-split-keys = {keys}\nregion-max-keys = {keys * 3 // 2}\n"
+        place = ["--data-dir", folder / "pd", "--client-urls", "http://127.0.0.1:{port}"]
+        self.pd = f"127.0.0.1:{self._start('pd', PD_SETTINGS, 'pd', '--max-replicas', 1, *place).port}"
+        self.row_store = self._start_store("rows")
+        self.sql = self._start("sql", "", "sql", "--path", self.pd, "--port", "{port}", "--status", "{status}")
+        self.columnar_stores: list[Process] = []
+
+    def grow(self, count: int) -> None:
+        for number in range(len(self.columnar_stores), count):
+            self.columnar_stores.append(self._start_store(f"columnar-{number}", "--labels", "engine=columnar"))
+
+    def _start_store(self, name: str, *options: str) -> Process:
+        addresses = ["--addr", "127.0.0.1:{port}", "--status-addr", "127.0.0.1:{status}", "--pd", self.pd]
+        store = self._start(name, self.store_settings, "store", "--data-dir", self.folder / name, *addresses, *options)
+        store.wait_until_idle(3)
+        return store
+
+    def _start(self, name: str, settings: str, *arguments: object) -> Process:
+        file = self.folder / f"{name}.toml"
+        file.write_text(settings)
+        return self.processes.enter_context(Process(file.with_suffix(".log"), self.program, *arguments, "-C", file))
+
+    def counters(self) -> list[float]:
+        return [
+            self.sql.metric("tidewater_mpp_queries_total"),
+            self.sql.metric("tidewater_mpp_fallbacks_total"),
+            sum(store.metric("tidewater_mpp_exchange_bytes_total") for store in self.columnar_stores) / 2**20,
+            *(process.cpu_seconds() for process in [self.sql, self.row_store, *self.columnar_stores]),
+        ]
+
+
+def run(suite: Suite, options: Options, folder: Path) -> list[str]:
+    options = replace(options, settings=["tidb_enforce_mpp = ON", *options.settings])
+    with open_duckdb(suite, options, folder) as duck, ExitStack() as processes:
+        comparison, cluster = Comparison(suite, options, duck), Cluster(options, folder, processes)
+        suite.load(duck, Client(cluster.sql.port))
+        print("CPU seconds and exchanged data for one run of all queries\n")
+        print("| stores | busiest store | all stores | row store | SQL node | MiB | MPP plans | fallbacks |")
+        print("| --- " * 8 + "|")
+        for count in sorted(options.stores):
+            phase = f"stores-{count}"
+            cluster.grow(count)
+            Client(cluster.sql.port, suite.name).set_replicas(count)
+            # This run fills the caches.
+            comparison.explain(phase, cluster.sql, list(comparison.measure(phase, cluster.sql, 1)))
+            before = cluster.counters()
+            comparison.measure(phase, cluster.sql, options.runs)
+            used = [(new - old) / options.runs for new, old in zip(cluster.counters(), before)]
+            plans, fallbacks, mib, sql, rows, *stores = used
+            figures = " | ".join(f"{figure:.2f}" for figure in (max(stores), sum(stores), rows, sql, mib))
+            print(f"| {count} | {figures} | {plans:g} | {fallbacks:g} |")
+            if not plans:
+                comparison.failures.append(f"{phase}: no query used MPP")
+    return comparison.failures

@@ -1,0 +1,79 @@
+"""The command line."""
+
+import argparse
+from dataclasses import dataclass
+from pathlib import Path
+
+PHASES = ("rest", "size", "writes", "restart", "plans")
+
+
+@dataclass(frozen=True)
+class Options:
+    benchmark: str
+    program: Path
+    generator: Path | None
+    scale: float
+    data: Path | None
+    phases: list[str]
+    queries: list[int]
+    runs: int
+    timeout: float
+    rate: int
+    memory_mib: int | None
+    duckdb_in_memory: bool
+    no_replicas: bool
+    settings: list[str]
+    explain: Path | None
+    stores: list[int]
+    seconds: int
+    turns: int
+    tables: int
+    rows: int
+    clients: list[int]
+
+
+def positive(text: str) -> int:
+    if int(text) < 1:
+        raise ValueError(text)
+    return int(text)
+
+
+def numbers(text: str) -> list[int]:
+    return [positive(part) for part in text.split(",")]
+
+
+def parse() -> Options:
+    parser = argparse.ArgumentParser(description="Benchmarks of columnar replicas and MPP.")
+    add = parser.add_argument
+    add("benchmark", choices=["tpch", "tpcds", "clicks", "growth", "mpp", "htap"])
+    add("--program", type=Path, required=True, help="the tidewater binary")
+    add("--generator", type=Path, help="the xtask-measure binary, which generates TPC-H")
+    add("--scale", type=float, default=0.1, help="scale factor of newly generated data")
+    add = parser.add_argument_group("queries (all but htap)").add_argument
+    add("--queries", type=numbers, default=[], help="numbers, separated by commas (default: all)")
+    add("--runs", type=positive, default=3, help="runs of each query (default: 3)")
+    add("--timeout", type=float, default=60, help="seconds after which a query fails (default: 60)")
+    add("--set", dest="settings", action="append", default=[], metavar="NAME=VALUE", help="a session variable")
+    add("--explain", type=Path, help="write EXPLAIN ANALYZE of each query into this directory")
+    add("--duckdb-in-memory", action="store_true", help="copy DuckDB's tables from its file into memory")
+    add = parser.add_argument_group("tpch, tpcds, clicks, growth").add_argument
+    add("--data", type=Path, help="keep the databases in this directory, and reuse them if they exist")
+    add("--phases", type=lambda text: text.split(","), default=[], help=f"some of {','.join(PHASES)}")
+    add("--rate", type=positive, default=1000, help="updates per second in the writes phase (default: 1000)")
+    add("--memory-mib", type=positive, help="memory limit of both systems (growth: 4096)")
+    add("--no-replicas", action="store_true", help="do not request columnar replicas")
+    parser.add_argument_group("mpp").add_argument("--stores", type=numbers, default=[1, 2, 4], help="default: 1,2,4")
+    add = parser.add_argument_group("htap").add_argument
+    add("--seconds", type=positive, default=10, help="of each sysbench run")
+    add("--turns", type=positive, default=1, help="how often the compared runs alternate")
+    add("--tables", type=positive, default=4)
+    add("--rows", type=positive, default=100_000, help="of each table")
+    add("--clients", type=numbers, default=[1, 16])
+    options = Options(**vars(parser.parse_args()))
+    if unknown := set(options.phases) - set(PHASES):
+        parser.error(f"unknown phases: {', '.join(sorted(unknown))}")
+    if "plans" in options.phases and (options.benchmark != "tpcds" or options.data):
+        parser.error("the plans phase replaces the statistics, and runs only for tpcds without --data")
+    if options.benchmark in ("mpp", "htap") and (options.data or options.phases):
+        parser.error(f"{options.benchmark} takes neither --data nor --phases")
+    return options

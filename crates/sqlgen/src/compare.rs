@@ -98,7 +98,7 @@ async fn compare_servers<C: Connection>(
 }
 
 /// Rows count as a multiset: their order is the server's choice.
-fn note(
+pub(crate) fn note(
     found: &mut Vec<Difference>,
     statement: &str,
     between: &'static str,

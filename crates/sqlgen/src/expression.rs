@@ -90,6 +90,7 @@ fn call(random: &mut impl Rng, column: &Named) -> String {
             &["LOWER(?)", "UPPER(?)", "TRIM(?)", "LEFT(?, 1)", "IFNULL(?, 'a')", "CONCAT(?, 'b')"]
         }
         Kind::Date | Kind::DateTime => &["IFNULL(?, '2000-01-01')", "IF(? IS NULL, NULL, ?)"],
+        Kind::Other(_) => &["?", "COALESCE(?, ?)"],
     };
     pick(random, forms).replace('?', name)
 }

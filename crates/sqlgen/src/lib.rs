@@ -13,6 +13,7 @@
 //! [`Case`] is made of `schema` (tables), `change` (INSERT to DELETE) and `query`; `expression` writes conditions for
 //! the last two, and `value` knows what is worth trying for each type. [`Pressure`] has queries that must spill.
 //! [`Recording`] compares interleaved transactions with MySQL 8; [`run_orders`] runs an application beside DDL.
+//! [`ColumnarCase`] compares rows, columnar replicas and MPP.
 //!
 //! # Example
 //! ```
@@ -26,6 +27,7 @@
 
 mod case;
 mod change;
+mod columnar;
 mod compare;
 mod concurrent;
 mod expression;
@@ -37,6 +39,7 @@ mod sql;
 mod value;
 
 pub use case::Case;
+pub use columnar::{ColumnarCase, ColumnarReport};
 pub use compare::{Connection, Difference, Outcome, Rows, differences};
 pub use concurrent::{Recording, Replayed};
 pub use orders::{OrderReport, run_orders};

@@ -18,7 +18,7 @@ pub(crate) fn any(random: &mut impl Rng, tables: &[Table]) -> Sql {
     out
 }
 
-fn columns(table: &Table, alias: &str) -> Vec<Named> {
+pub(crate) fn columns(table: &Table, alias: &str) -> Vec<Named> {
     let named = |name: &str, kind| Named { text: format!("{alias}.{name}"), kind };
     table.columns.iter().map(|column| named(&column.name, column.kind)).collect()
 }

@@ -18,7 +18,8 @@ pub(crate) struct Column {
 pub(crate) struct Table {
     pub(crate) number: usize,
     pub(crate) columns: Vec<Column>,
-    keys: Vec<String>,
+    /// The rest of the definition after `columns`. The primary key comes first.
+    pub(crate) keys: Vec<String>,
 }
 
 impl Table {

@@ -40,7 +40,7 @@ impl Sql {
         (text, values)
     }
 
-    fn render(&self, source: Source, mut value: impl FnMut(&mut String, &Value)) -> String {
+    pub(crate) fn render(&self, source: Source, mut value: impl FnMut(&mut String, &Value)) -> String {
         let mut out = String::new();
         for part in &self.parts {
             match part {

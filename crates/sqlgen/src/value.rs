@@ -37,6 +37,17 @@ pub(crate) enum Kind {
     },
     Date,
     DateTime,
+    Other(&'static OtherType),
+}
+
+/// A type that is only compared within Tidewater, because its details differ between servers.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct OtherType {
+    pub(crate) class: Class,
+    pub(crate) definition: &'static str,
+    /// An expression that maps the number `?` to a value.
+    pub(crate) series: &'static str,
+    pub(crate) values: &'static [&'static str],
 }
 
 /// Which kinds an expression may stand beside without a conversion.
@@ -59,11 +70,13 @@ const KINDS: &[Kind] = &[
 ];
 
 const INTS: &[i64] = &[-2_147_483_648, -7, -1, 0, 1, 2, 3, 5, 8, 100, 2_147_483_647];
-const UNSIGNED: &[&str] = &["0", "1", "2", "3", "9223372036854775808", "18446744073709551615"];
-const DECIMALS: &[&str] = &["-999.99", "-1.50", "0.00", "0.01", "1.00", "1.50", "2.00", "999.99"];
-const TEXTS: &[&str] = &["", "a", "A", "b", "b ", "ab", "Ab", "é", "e", "z", "10", "9", "it's", "a%b", "雪"];
-const DATES: &[&str] = &["1000-01-01", "1999-12-31", "2000-02-29", "2024-02-29", "2024-03-01", "9999-12-31"];
-const TIMES: &[&str] =
+pub(crate) const UNSIGNED: &[&str] = &["0", "1", "2", "3", "9223372036854775808", "18446744073709551615"];
+pub(crate) const DECIMALS: &[&str] = &["-999.99", "-1.50", "0.00", "0.01", "1.00", "1.50", "2.00", "999.99"];
+pub(crate) const TEXTS: &[&str] =
+    &["", "a", "A", "b", "b ", "ab", "Ab", "é", "e", "z", "10", "9", "it's", "a%b", "雪"];
+pub(crate) const DATES: &[&str] =
+    &["1000-01-01", "1999-12-31", "2000-02-29", "2024-02-29", "2024-03-01", "9999-12-31"];
+pub(crate) const TIMES: &[&str] =
     &["1999-12-31 23:59:59", "2000-01-01 00:00:00", "2024-02-29 12:30:00", "2024-03-01 00:00:00"];
 
 impl Kind {
@@ -76,6 +89,7 @@ impl Kind {
             Self::Int | Self::Unsigned | Self::Decimal => Class::Number,
             Self::Text { .. } => Class::Text,
             Self::Date | Self::DateTime => Class::Time,
+            Self::Other(other) => other.class,
         }
     }
 
@@ -91,6 +105,7 @@ impl Kind {
             Self::Text { ignores_case: false } => "VARCHAR(12) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin",
             Self::Date => "DATE",
             Self::DateTime => "DATETIME",
+            Self::Other(other) => other.definition,
         }
     }
 
@@ -103,6 +118,7 @@ impl Kind {
             Self::Text { .. } => TEXTS,
             Self::Date => DATES,
             Self::DateTime => TIMES,
+            Self::Other(other) => other.values,
         };
         Value::Text((*pick(random, texts)).to_owned())
     }

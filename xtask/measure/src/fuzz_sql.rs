@@ -1,6 +1,7 @@
 //! `cargo xtask fuzz-sql`: random cases against a server of ours, compared with itself and, where it is installed,
 //! MariaDB.
 
+mod columnar;
 mod concurrent;
 
 use std::path::PathBuf;
@@ -37,6 +38,8 @@ pub struct Options {
     recordings: Option<PathBuf>,
     #[command(flatten)]
     pressure: PressureOptions,
+    #[command(flatten)]
+    replicas: columnar::ColumnarOptions,
 }
 
 #[derive(Args, Default)]
@@ -51,8 +54,14 @@ struct PressureOptions {
 
 /// Plays seed after seed; differences are printed and make an error at the end.
 pub fn run(options: &Options) -> anyhow::Result<()> {
+    if !options.replicas.ports.is_empty() {
+        return runtime()?.block_on(columnar::run(options, &options.replicas.ports));
+    }
     let program = command::release_program(options.program.as_deref())?;
     let mut servers = vec![Server::tidewater(&program)?];
+    if options.replicas.columnar {
+        return runtime()?.block_on(columnar::run(options, &[servers[0].port]));
+    }
     if let Some(clients) = options.clients {
         return runtime()?.block_on(concurrent::run(options, clients.into(), &servers[0]));
     }

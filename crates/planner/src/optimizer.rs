@@ -95,6 +95,7 @@ impl<'a> Optimizer<'a> {
         vars: &'a PlannerVars,
         budget: &'a Budget<'a>,
         next_id: u64,
+        rules: Option<RuleContext<'a>>,
     ) -> Self {
         let estimator = Estimator::of_finished(plan, eval);
         let (mut asks_twice, mut has_join, mut is_large) = (false, false, false);
@@ -118,7 +119,12 @@ impl<'a> Optimizer<'a> {
             next_id,
             mpp,
             memo: (asks_twice || mpp.is_forced()).then(Memo::default),
-            read_columns: if has_join && is_large { ReadColumns::of(plan) } else { ReadColumns::default() },
+            read_columns: if is_large && (has_join || mpp.is_considered()) {
+                ReadColumns::of(plan, rules.as_ref().map(|rules| &rules.required))
+            } else {
+                ReadColumns::default()
+            },
+            rules,
             ..Optimizer::of_tables(estimator, vars, budget)
         }
     }
@@ -299,6 +305,7 @@ impl<'a> Optimizer<'a> {
             }
             Logical::Expand(expand) => {
                 let input = self.best(&expand.child, &Required::none())?;
+                let input = self.without_unread_columns(&expand.child, input);
                 let task = self.expand(plan, expand, input);
                 self.enforce(task, required)
             }

@@ -155,8 +155,7 @@ fn search(
     if let Some(template) = &mut binder.template {
         template.note_filters(&plan);
     }
-    let mut optimizer = Optimizer::new(&plan, cx.eval, &cx.vars, &budget, rules.next_id);
-    optimizer.rules = Some(rules);
+    let mut optimizer = Optimizer::new(&plan, cx.eval, &cx.vars, &budget, rules.next_id, Some(rules));
     let root = match binder.nth_plan.take() {
         Some(number) => optimizer.nth_plan(&plan, number)?,
         None => optimizer.optimize(&plan)?,

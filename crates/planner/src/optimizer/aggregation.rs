@@ -184,7 +184,7 @@ impl Optimizer<'_> {
 pub(super) struct Merge {
     calls: Vec<AggregateCall>,
     pub(super) keys: Vec<Expr>,
-    streamed: bool,
+    pub(super) streamed: bool,
 }
 
 pub(super) fn merge_partials(input: Task, merge: Merge, groups: f64, schema: Vec<ColumnRef>) -> Task {

@@ -222,7 +222,7 @@ impl Optimizer<'_> {
                 }
             }
         }
-        Ok(HashedInput { task: self.without_unread_columns(plan, task), share })
+        Ok(HashedInput { task: self.without_unread_columns(own, task), share })
     }
 
     fn join_node(

@@ -1,6 +1,7 @@
-//! Trims the inputs of a hash join: columns that nothing above reads, and rows whose key is NULL.
+//! Trims the inputs of hash joins and exchanges: columns that nothing above reads, and rows whose key is NULL.
 
 use std::collections::{BTreeSet, HashMap};
+use std::rc::Rc;
 
 use tidewater_expr::Expr;
 use tidewater_types::deeper;
@@ -14,52 +15,53 @@ use crate::{PlanError, PushdownTarget};
 /// With fewer NULL keys, the extra condition costs more than it saves.
 const NULL_SHARE_MIN: f64 = 0.1;
 
-/// For each join, by its address: the columns that it or an operator above it reads.
+/// For each node, by its address: the columns that the operators above it read.
 #[derive(Default)]
-pub(super) struct ReadColumns(HashMap<*const Logical, BTreeSet<u64>>);
+pub(super) struct ReadColumns(HashMap<*const Logical, Rc<BTreeSet<u64>>>);
 
 impl ReadColumns {
-    pub(super) fn of(plan: &Logical) -> Self {
+    pub(super) fn of(plan: &Logical, output: Option<&BTreeSet<u64>>) -> Self {
         let mut all = Self::default();
-        all.note(plan, None);
+        all.note(plan, output.cloned().map(Rc::new));
         all
     }
 
-    /// Adds the joins of an alternative to `original`.
+    /// Adds the nodes of an alternative to `original`.
     pub(super) fn note_form(&mut self, form: &Logical, original: &Logical) {
         if !self.0.is_empty() {
             let above = self.0.get(&std::ptr::from_ref(original)).cloned();
-            self.note(form, above.as_ref());
+            self.note(form, above);
         }
     }
 
     /// `above` is `None` where all columns must be kept.
-    fn note(&mut self, plan: &Logical, above: Option<&BTreeSet<u64>>) {
+    fn note(&mut self, plan: &Logical, above: Option<Rc<BTreeSet<u64>>>) {
         let mut read = match plan {
             Logical::Projection { .. } | Logical::Aggregation(_) => Some(BTreeSet::new()),
             Logical::Selection { .. }
             | Logical::Sort { .. }
+            | Logical::Window(_)
+            | Logical::Expand(_)
             | Logical::TopN { .. }
-            | Logical::Limit { .. } => above.cloned(),
-            Logical::Join(join) if !join.apply => above.cloned(),
+            | Logical::Limit { .. } => above.as_deref().cloned(),
+            Logical::Join(join) if !join.apply => above.as_deref().cloned(),
             _ => None,
         };
         if let Some(read) = &mut read {
             plan.exprs().into_iter().for_each(|expr| collect_columns(expr, read));
         }
+        let read = read.map(Rc::new);
         for child in plan.children() {
-            deeper(|| self.note(child, read.as_ref()));
+            deeper(|| self.note(child, read.clone()));
         }
-        if let (Logical::Join(_), Some(read)) = (plan, read) {
-            self.0.insert(std::ptr::from_ref(plan), read);
-        }
+        self.0.extend(above.map(|above| (std::ptr::from_ref(plan), above)));
     }
 }
 
 impl Optimizer<'_> {
     /// Drops the columns of a large input that were needed only for its own conditions.
-    pub(super) fn without_unread_columns(&mut self, join: &Logical, mut input: Task) -> Task {
-        let read = self.read_columns.0.get(&std::ptr::from_ref(join));
+    pub(super) fn without_unread_columns(&mut self, plan: &Logical, mut input: Task) -> Task {
+        let read = self.read_columns.0.get(&std::ptr::from_ref(plan));
         let Some(read) = read.filter(|_| input.rows() > cost::ROW_PRICED_MAX && self.looked_up.is_empty())
         else {
             return input;

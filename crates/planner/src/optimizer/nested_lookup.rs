@@ -29,7 +29,7 @@ impl Optimizer<'_> {
         inner: &Logical,
         tables: Vec<LookedUp>,
     ) -> Result<Task, PlanError> {
-        let mut within = Optimizer::new(inner, self.eval, self.vars, self.budget, self.next_id);
+        let mut within = Optimizer::new(inner, self.eval, self.vars, self.budget, self.next_id, None);
         inner.for_each(&mut |node| {
             if let Some(own) = tables.iter().find(|own| std::ptr::eq(own.table, node)) {
                 within.estimator.assume_rows(node, own.reader.rows());

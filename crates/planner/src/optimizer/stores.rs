@@ -57,6 +57,10 @@ impl MppPolicy {
         self.is_forced
     }
 
+    pub(super) fn is_considered(self) -> bool {
+        self.is_forced || self.can_pay
+    }
+
     /// The tasks of a fragment. One store is priced like two, since it still takes work off the SQL node.
     fn tasks(self) -> f64 {
         self.stores.max(2) as f64
@@ -125,7 +129,13 @@ impl Optimizer<'_> {
             Logical::Union { children, schema } => Vec::from_iter(self.union_on_stores(children, schema)?),
             _ => self.operators_on_stores(plan, layout)?,
         };
-        let arranged = candidates.into_iter().map(|task| self.arrange(task, layout));
+        let arranged = candidates.into_iter().map(|task| {
+            if layout.accepts(&task.placement) {
+                return task;
+            }
+            let task = self.without_unread_columns(plan, task);
+            self.arrange(task, layout)
+        });
         Ok(arranged.min_by(|one, other| one.cost.total_cmp(&other.cost)))
     }
 

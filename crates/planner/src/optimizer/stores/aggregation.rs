@@ -1,6 +1,6 @@
 //! Aggregation in one phase, after the rows have been exchanged, or in two, with an exchange of partial results.
 
-use tidewater_expr::{AggregateCall, AggregateFunction as Function, AggregateMode};
+use tidewater_expr::{AggregateCall, AggregateFunction as Function, AggregateMode, ColumnRef};
 
 use super::{Layout, Placement};
 use crate::PlanError;
@@ -9,6 +9,7 @@ use crate::hints::Phases;
 use crate::logical::{Aggregation, Logical};
 use crate::optimizer::Optimizer;
 use crate::optimizer::aggregation::merge_partials;
+use crate::optimizer::distribution::column_id;
 use crate::optimizer::reader::Task;
 
 impl Optimizer<'_> {
@@ -32,8 +33,13 @@ impl Optimizer<'_> {
         let Some(input) = input else { return Ok(Vec::new()) };
         let mut candidates = Vec::new();
         if can_split && hint != Some(Phases::One) {
-            let partial_rows = (groups * self.mpp.tasks()).min(input.rows().max(1.0));
-            let (partial, merge) = self.partial_aggregation(input, agg, partial_rows, Priced::HashAgg);
+            let (partial, mut merge) = if is_stored_in_groups(agg) {
+                self.partial_aggregation(input, agg, groups, Priced::StreamAgg)
+            } else {
+                let rows = (groups * self.mpp.tasks()).min(input.rows().max(1.0));
+                self.partial_aggregation(input, agg, rows, Priced::HashAgg)
+            };
+            merge.streamed = false;
             let mut layouts = vec![Layout::grouped(&merge.keys)];
             layouts.extend(hint.is_none().then_some(Layout::Single));
             layouts.dedup();
@@ -62,4 +68,14 @@ impl Optimizer<'_> {
             _ => call.mode == AggregateMode::Complete && self.can_push_aggregate(call),
         }
     }
+}
+
+/// Whether the keys are a prefix of a table's handle. A scan then returns most groups in one run, and the second phase
+/// merges the others.
+fn is_stored_in_groups(agg: &Aggregation) -> bool {
+    let Logical::DataSource(source) = &agg.child else { return false };
+    let is_key =
+        |column: &ColumnRef| agg.group_by.iter().any(|(key, _)| column_id(key) == Some(column.unique_id));
+    let prefix = source.handle_columns().iter().take_while(|(_, column)| is_key(column)).count();
+    prefix > 0 && prefix == agg.group_by.len() && agg.child.streams().is_none()
 }

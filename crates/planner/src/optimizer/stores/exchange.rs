@@ -28,6 +28,14 @@ impl Layout {
             keys.into_iter().filter(|key| is_hashable(key) && !key.is_constant()).cloned().collect();
         if keys.is_empty() { Self::Single } else { Self::Grouped(keys) }
     }
+
+    pub(super) fn accepts(&self, placement: &Placement) -> bool {
+        match (self, placement) {
+            (Self::Any, _) | (_, Placement::Single) => true,
+            (Self::Grouped(keys), Placement::Partitioned(own)) => has_subset(own, keys),
+            (Self::Single, Placement::Partitioned(_)) => false,
+        }
+    }
 }
 
 /// The division that a plan on the stores delivers.
@@ -62,11 +70,10 @@ pub(super) fn is_hashable(key: &Expr) -> bool {
 impl Optimizer<'_> {
     /// Adds an exchange unless the task has the layout already.
     pub(super) fn arrange(&self, task: Task, layout: &Layout) -> Task {
-        match (layout, &task.placement) {
-            (Layout::Any, _) | (_, Placement::Single) => task,
-            (Layout::Grouped(keys), Placement::Partitioned(own)) if has_subset(own, keys) => task,
-            (Layout::Grouped(keys), _) => self.exchange(task, ExchangeType::Hash(keys), 1.0),
-            (Layout::Single, _) => self.exchange(task, ExchangeType::PassThrough, 1.0),
+        match layout {
+            _ if layout.accepts(&task.placement) => task,
+            Layout::Grouped(keys) => self.exchange(task, ExchangeType::Hash(keys), 1.0),
+            _ => self.exchange(task, ExchangeType::PassThrough, 1.0),
         }
     }
 

@@ -19,6 +19,7 @@ mod pull_up_aggregation;
 mod push_down_aggregation;
 mod push_down_filter;
 mod push_down_limit;
+mod reduce_group_keys;
 mod reorder_joins;
 mod restrict_shared_tables;
 mod semi_to_inner;
@@ -141,6 +142,7 @@ const RULES: &[Rule] = &[
     Rule::rewrite("pull_up_aggregation", GENERAL, pull_up_aggregation::apply),
     Rule::rewrite("reorder_joins", GENERAL, reorder_joins::apply),
     Rule::rewrite("push_down_filter", COMPOUND, push_down_filter::apply),
+    Rule::rewrite("reduce_group_keys", GENERAL, reduce_group_keys::apply),
     Rule::rewrite("eliminate_sort", COMPOUND, eliminate_sort::apply),
     Rule::rewrite("derive_top_n", COMPOUND, derive_top_n::apply),
     Rule::rewrite("push_down_limit", COMPOUND, push_down_limit::apply),

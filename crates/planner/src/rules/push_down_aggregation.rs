@@ -5,6 +5,7 @@
 //! the stores, and joins the sums. The side is grouped by all its columns that are needed above, so the rows of a group
 //! meet the same rows of the other side.
 
+mod rollup;
 mod union;
 
 use std::collections::BTreeSet;
@@ -28,6 +29,7 @@ pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logic
     }
     if let Logical::Aggregation(agg) = &mut plan {
         union::group_operands(agg, cx);
+        rollup::group_input(agg, cx);
         let found =
             [true, false].into_iter().find_map(|is_left| Some((is_left, keys_of_side(agg, is_left)?)));
         if let Some((is_left, keys)) = found {
@@ -48,7 +50,9 @@ pub(super) fn offer<'p>(
     if cx.vars.groups_before_joins || agg.child.phases().is_some() || agg.child.streams() == Some(true) {
         return Vec::new();
     }
-    let Logical::Join(join) = &agg.child else { return Vec::from_iter(union::offer(agg, estimator, cx)) };
+    let Logical::Join(join) = &agg.child else {
+        return Vec::from_iter(union::offer(agg, estimator, cx).or_else(|| rollup::offer(agg, cx)));
+    };
     let sides = [&join.left, &join.right];
     let grouped = |side: usize| {
         let keys =

@@ -101,7 +101,7 @@ fn can_inline(exprs: &[Expr], schema: &[ColumnRef]) -> bool {
 }
 
 /// The aggregates whose results are the partial state of `call`.
-fn parts_of(call: &AggregateCall, eval: &EvalContext) -> Option<Vec<AggregateCall>> {
+pub(super) fn parts_of(call: &AggregateCall, eval: &EvalContext) -> Option<Vec<AggregateCall>> {
     let part = |function| AggregateCall::new(function, call.args.clone(), false, eval).ok();
     let parts = match call.function {
         _ if call.distinct || call.mode != AggregateMode::Complete || !call.can_split() => return None,

@@ -1,5 +1,7 @@
 //! LIKE.
 
+mod automaton;
+
 use std::sync::Arc;
 
 use arrow::array::{Array, BinaryArray, BooleanArray, BooleanBufferBuilder};
@@ -7,6 +9,7 @@ use arrow::buffer::BooleanBuffer;
 use memchr::memmem;
 use tidewater_types::{Collation, EvalType, FieldType};
 
+use self::automaton::Automaton;
 use crate::error::ExprError;
 use crate::expr::Expr;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel};
@@ -17,6 +20,9 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = &[
     FunctionDef::new("like", 2, 3, infer_like, Kernel::Vector(like)),
     FunctionDef::new("ilike", 2, 3, infer_like, Kernel::Vector(like)),
 ];
+
+/// Fewer rows do not repay the tables of an [`Automaton`].
+const AUTOMATON_ROWS_MIN: usize = 32;
 
 fn infer_like(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.derive_collation()?;
@@ -101,6 +107,12 @@ impl Pattern {
 
     /// Searches the bytes of all rows at once for the longest piece, and tests only the rows where it occurs.
     fn mask(&self, column: &BinaryArray, collation: Collation) -> BooleanBuffer {
+        if let Self::General(tokens) = self
+            && column.len() >= AUTOMATON_ROWS_MIN
+            && let Some(mut automaton) = Automaton::new(tokens, collation)
+        {
+            return BooleanBuffer::collect_bool(column.len(), |row| automaton.matches(column.value(row)));
+        }
         let matches = |row: usize| self.matches(column.value(row), collation);
         let longest = match self {
             Self::Contains(finder) => Some(&**finder),

@@ -13,6 +13,7 @@ use crate::context::EvalContext;
 use crate::error::{COLUMN_BYTES_MAX, ExprError};
 use crate::functions;
 use crate::registry::{CallContext, FunctionDef, FunctionTraits, Kernel};
+use crate::repeats::Repeats;
 use crate::value::{Value, constant_mask, truth};
 
 /// A typed expression.
@@ -524,12 +525,37 @@ impl FunctionCall {
         strict: bool,
     ) -> Result<Value, ExprError> {
         let args = self.eval_args(call.eval, chunk)?;
+        if self.function.is_pushable()
+            && !self.folds(&args)
+            && let Some(repeats) = Repeats::find(&args, call.rows)
+        {
+            // Each row raises its own warning, so an attempt that raises any is discarded.
+            let eval = EvalContext { warnings: Default::default(), ..call.eval.clone() };
+            let (args, rows) = repeats.remove(&args);
+            if let Ok(Value::Array(results)) =
+                self.apply_to_rows(&CallContext { eval: &eval, rows, call: self }, &args, kernel, strict)
+                && eval.warnings.count() == 0
+                && let Some(value) = repeats.restore(&results)
+            {
+                return Ok(value);
+            }
+        }
+        self.apply_to_rows(call, &args, kernel, strict)
+    }
+
+    fn apply_to_rows(
+        &self,
+        call: &CallContext<'_>,
+        args: &[Value],
+        kernel: fn(&CallContext<'_>, &[Datum]) -> Result<Datum, ExprError>,
+        strict: bool,
+    ) -> Result<Value, ExprError> {
         let types: Vec<&FieldType> = self.args.iter().map(Expr::field_type_ref).collect();
         let constant =
             |arg: &Value| if let Value::Constant(datum) = arg { datum.clone() } else { Datum::Null };
         let mut row_args: Vec<Datum> = args.iter().map(constant).collect();
         let mut one = |row: usize| {
-            for ((slot, value), field_type) in row_args.iter_mut().zip(&args).zip(&types) {
+            for ((slot, value), field_type) in row_args.iter_mut().zip(args).zip(&types) {
                 if !matches!(value, Value::Constant(_)) {
                     *slot = value.datum(row, field_type);
                 }
@@ -540,7 +566,7 @@ impl FunctionCall {
                 kernel(call, &row_args)
             }
         };
-        if self.folds(&args) {
+        if self.folds(args) {
             return one(0).map(Value::Constant);
         }
         let mut builder = ColumnBuilder::new(&self.field_type, call.rows);

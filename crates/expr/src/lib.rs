@@ -51,6 +51,7 @@ mod member_numbers;
 mod named_locks;
 pub mod pushdown;
 mod registry;
+mod repeats;
 mod small_decimals;
 mod strict;
 mod table_function;

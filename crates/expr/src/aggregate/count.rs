@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, Int64Array};
+use arrow::buffer::NullBuffer;
 use arrow::datatypes::Int64Type;
 
 use super::{AggregateCall, AggregateMode, Aggregator};
@@ -34,8 +35,9 @@ impl Aggregator for Count {
             }
             return Ok(());
         }
-        for (row, group) in group_ids.iter().enumerate() {
-            self.counts[*group as usize] += i64::from(args.iter().all(|arg| arg.is_valid(row)));
+        let nulls = args.iter().fold(None, |nulls, arg| NullBuffer::union(nulls.as_ref(), arg.nulls()));
+        for (group, is_valid) in group_ids.iter().zip(nulls.iter().flatten()) {
+            self.counts[*group as usize] += i64::from(is_valid);
         }
         Ok(())
     }

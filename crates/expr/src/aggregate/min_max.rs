@@ -6,7 +6,7 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, AsArray, PrimitiveArray, UInt32Array};
 use arrow::buffer::NullBuffer;
 use arrow::datatypes::{ArrowPrimitiveType, DataType, Decimal128Type, Float64Type, Int64Type, UInt64Type};
-use tidewater_chunk::{ColumnBuilder, arrow_type, concat_arrays, datum_at, take_array};
+use tidewater_chunk::{ColumnBuilder, arrow_type, concat_arrays, datum_at, take_array, vectorized};
 use tidewater_types::{Collation, Datum, FieldType};
 
 use super::{AggregateCall, AggregateFunction, Aggregator};
@@ -71,6 +71,29 @@ impl<T: ArrowPrimitiveType + Send> Aggregator for Extreme<T> {
                 self.offer(*group as usize, values[row]);
             }
         }
+        Ok(())
+    }
+
+    fn update_all(&mut self, args: &[ArrayRef], rows: usize) -> Result<(), ExprError> {
+        let Some(array) = args[0].as_primitive_opt::<T>().filter(|array| rows > 0 && array.null_count() == 0)
+        else {
+            return self.update(args, &vec![0; rows], 1);
+        };
+        let (values, max) = (&array.values()[..rows], self.max);
+        let best = vectorized(
+            &mut [(); 0],
+            #[inline(always)]
+            |_| {
+                let (mut least, mut greatest) = (values[0], values[0]);
+                for value in values {
+                    least = if *value < least { *value } else { least };
+                    greatest = if *value > greatest { *value } else { greatest };
+                }
+                if max { greatest } else { least }
+            },
+        );
+        self.resize(1);
+        self.offer(0, best);
         Ok(())
     }
 

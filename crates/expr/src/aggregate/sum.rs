@@ -118,21 +118,22 @@ impl DecimalSum {
         count: bool,
     ) -> Result<(), ExprError> {
         let nulls = array.nulls();
-        let valid = |row: usize| nulls.is_none_or(|n| n.is_valid(row));
         match array.data_type() {
             DataType::Int64 => {
                 let values = array.as_primitive::<Int64Type>().values();
-                for row in (0..rows).filter(|row| valid(*row)) {
+                for_valid_rows(nulls, rows, |row| {
                     self.add(group(row), i128::from(values[row]))?;
                     self.counts[group(row) as usize] += i64::from(count);
-                }
+                    Ok(())
+                })?;
             }
             DataType::UInt64 => {
                 let values = array.as_primitive::<UInt64Type>().values();
-                for row in (0..rows).filter(|row| valid(*row)) {
+                for_valid_rows(nulls, rows, |row| {
                     self.add(group(row), i128::from(values[row]))?;
                     self.counts[group(row) as usize] += i64::from(count);
-                }
+                    Ok(())
+                })?;
             }
             DataType::Decimal128(_, scale) if *scale as u8 == self.scale && nulls.is_none() => {
                 let values = &array.as_primitive::<Decimal128Type>().values()[..rows];
@@ -152,25 +153,28 @@ impl DecimalSum {
             }
             DataType::Decimal128(_, scale) if *scale as u8 == self.scale => {
                 let values = array.as_primitive::<Decimal128Type>().values();
-                for row in (0..rows).filter(|row| valid(*row)) {
+                for_valid_rows(nulls, rows, |row| {
                     self.add(group(row), values[row])?;
                     self.counts[group(row) as usize] += i64::from(count);
-                }
+                    Ok(())
+                })?;
             }
             DataType::Decimal128(_, scale) => {
                 let (values, scale) = (array.as_primitive::<Decimal128Type>().values(), *scale as u8);
-                for row in (0..rows).filter(|row| valid(*row)) {
+                for_valid_rows(nulls, rows, |row| {
                     self.add_wide(group(row), Decimal::from_i128(values[row], scale))?;
                     self.counts[group(row) as usize] += i64::from(count);
-                }
+                    Ok(())
+                })?;
             }
             DataType::Decimal256(_, scale) => {
                 let (values, scale) = (array.as_primitive::<Decimal256Type>().values(), *scale as u8);
-                for row in (0..rows).filter(|row| valid(*row)) {
+                for_valid_rows(nulls, rows, |row| {
                     let value = Decimal::from_i256(values[row], scale).ok_or_else(too_large)?;
                     self.add_wide(group(row), value)?;
                     self.counts[group(row) as usize] += i64::from(count);
-                }
+                    Ok(())
+                })?;
             }
             _ => return Err(ExprError::Malformed { what: "argument of SUM" }),
         }
@@ -250,6 +254,14 @@ impl DecimalSum {
         }
     }
 
+    /// The average at the result's scale, rounded away from zero at a half, if 64 bits suffice to compute it.
+    fn small_average(&self, group: usize) -> Option<i64> {
+        let factor = 10_i64.checked_pow(self.result_scale.checked_sub(self.scale)?.into())?;
+        let sum =
+            i64::try_from(self.sums[group]).ok().filter(|_| self.wide.is_empty())?.checked_mul(factor)?;
+        sum.checked_add(self.counts[group] / 2 * sum.signum())?.checked_div(self.counts[group])
+    }
+
     fn sums_column(&self) -> Result<ArrayRef, ExprError> {
         let mut values = DecimalVec::new(self.scale, self.sums.len());
         for group in 0..self.sums.len() {
@@ -260,6 +272,18 @@ impl DecimalSum {
             }
         }
         Ok(values.finish(seen(&self.counts)))
+    }
+}
+
+#[inline(always)]
+fn for_valid_rows(
+    nulls: Option<&NullBuffer>,
+    rows: usize,
+    visit: impl FnMut(usize) -> Result<(), ExprError>,
+) -> Result<(), ExprError> {
+    match nulls {
+        Some(nulls) => nulls.valid_indices().take_while(|row| *row < rows).try_for_each(visit),
+        None => (0..rows).try_for_each(visit),
     }
 }
 
@@ -333,6 +357,12 @@ impl Aggregator for DecimalSum {
         }
         let mut values = DecimalVec::new(self.result_scale, self.sums.len());
         for group in 0..self.sums.len() {
+            if self.average
+                && let Some(average) = self.small_average(group)
+            {
+                values.push_i128(average.into());
+                continue;
+            }
             let total = self.total(group)?;
             let count = self.counts[group];
             values.push(match (self.average, count) {

@@ -252,12 +252,11 @@ fn mixed(
     args: &[Value],
     op: impl Fn(i128, i128) -> Option<i128>,
 ) -> Result<Value, ExprError> {
-    let wide = |index: usize, row: usize| -> Option<i128> {
-        if is_unsigned(call.call.args[index].field_type_ref()) {
-            args[index].uints().get(row).map(i128::from)
-        } else {
-            args[index].ints().get(row).map(i128::from)
-        }
+    let operands = [0, 1]
+        .map(|at| (is_unsigned(call.call.args[at].field_type_ref()), args[at].uints(), args[at].ints()));
+    let wide = |index: usize, row: usize| match &operands[index] {
+        (true, unsigned, _) => unsigned.get(row).map(i128::from),
+        (false, _, signed) => signed.get(row).map(i128::from),
     };
     let result = |row: usize| -> Result<Option<i128>, ExprError> {
         let (Some(a), Some(b)) = (wide(0, row), wide(1, row)) else { return Ok(None) };
@@ -664,7 +663,14 @@ fn intdiv(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
 
 fn modulo(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
     match call.field_type().eval_type() {
-        EvalType::Int => mixed(call, args, |a, b| a.checked_rem(b)),
+        EvalType::Int => match args[1] {
+            Value::Constant(Datum::Int(divisor @ 1..))
+                if !is_unsigned(call.call.args[0].field_type_ref()) && !call.field_type().is_unsigned() =>
+            {
+                Ok(kernels::ints(kernels::map1(args[0].ints(), call.rows, |value| value % divisor)))
+            }
+            _ => mixed(call, args, |a, b| a.checked_rem(b)),
+        },
         EvalType::Decimal => {
             decimal_division(call, args[0].decimals(), args[1].decimals(), Decimal::checked_rem)
         }

@@ -17,7 +17,7 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = &[
     FunctionDef::new("concat_ws", 2, VARIADIC, infer_concat, Kernel::Row(concat_ws)),
     FunctionDef::new("length", 1, 1, infer_text_to_int, Kernel::Vector(length)),
     FunctionDef::new("bit_length", 1, 1, infer_text_to_int, Kernel::Strict(bit_length)),
-    FunctionDef::new("char_length", 1, 1, infer_text_to_int, Kernel::Strict(char_length)),
+    FunctionDef::new("char_length", 1, 1, infer_text_to_int, Kernel::Vector(char_length)),
     FunctionDef::new("substring", 2, 3, infer_cut, Kernel::Vector(|c, a| cut(c, a, substring))),
     FunctionDef::new("left", 2, 2, infer_cut, Kernel::Vector(|c, a| cut(c, a, left))),
     FunctionDef::new("right", 2, 2, infer_cut, Kernel::Vector(|c, a| cut(c, a, right))),
@@ -240,12 +240,16 @@ pub(super) fn counts_bytes(call: &CallContext<'_>, argument: usize) -> bool {
 /// The number of characters.
 pub(super) fn count_chars(text: &[u8], bytewise: bool) -> usize {
     // Every character has one byte that is no continuation byte; ill-formed text is counted by the same rule.
-    if bytewise { text.len() } else { text.iter().filter(|&&byte| byte & 0xc0 != 0x80).count() }
+    if bytewise || text.is_ascii() {
+        text.len()
+    } else {
+        text.iter().filter(|&&byte| byte & 0xc0 != 0x80).count()
+    }
 }
 
 /// The byte offset of the n-th character; the length of the text if it is shorter.
 pub(super) fn char_offset(text: &[u8], n: usize, bytewise: bool) -> usize {
-    if bytewise {
+    if bytewise || n >= text.len() || text[..=n].is_ascii() {
         return n.min(text.len());
     }
     let starts = text.iter().enumerate().filter(|(_, byte)| **byte & 0xc0 != 0x80);
@@ -284,9 +288,17 @@ fn concat_ws(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError>
 }
 
 fn length(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
+    measure(call, args, <[u8]>::len)
+}
+
+fn measure(
+    call: &CallContext<'_>,
+    args: &[Value],
+    length: impl Fn(&[u8]) -> usize,
+) -> Result<Value, ExprError> {
     let texts = args[0].strings();
     let lengths: Vec<i64> =
-        (0..call.rows).map(|row| texts.get(row).map_or(0, |text| text.len() as i64)).collect();
+        (0..call.rows).map(|row| texts.get(row).map_or(0, |text| length(text) as i64)).collect();
     Ok(if args[0].is_null_constant() {
         Value::NULL
     } else {
@@ -298,8 +310,9 @@ fn bit_length(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     Ok(Datum::Int(bytes(&args[0]).len() as i64 * 8))
 }
 
-fn char_length(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    Ok(Datum::Int(count_chars(bytes(&args[0]), counts_bytes(call, 0)) as i64))
+fn char_length(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
+    let bytewise = counts_bytes(call, 0);
+    measure(call, args, |text| count_chars(text, bytewise))
 }
 
 /// Position 1 is the first character, -1 the last; 0 is nowhere.
@@ -362,20 +375,24 @@ fn right(text: &[u8], [wanted, _]: [i64; 2], bytewise: bool) -> &[u8] {
 }
 
 fn lower(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    Ok(map_case(call, &args[0], char::to_lowercase))
+    Ok(map_case(call, &args[0], <[u8]>::to_ascii_lowercase, char::to_lowercase))
 }
 
 fn upper(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    Ok(map_case(call, &args[0], char::to_uppercase))
+    Ok(map_case(call, &args[0], <[u8]>::to_ascii_uppercase, char::to_uppercase))
 }
 
 /// Only mappings of one character to one count, as in MySQL's collations; binary strings have no case.
 fn map_case<I: ExactSizeIterator<Item = char>>(
     call: &CallContext<'_>,
     text: &Datum,
+    map_ascii: fn(&[u8]) -> Vec<u8>,
     map: impl Fn(char) -> I,
 ) -> Datum {
     let text = bytes(text);
+    if !counts_bytes(call, 0) && text.is_ascii() {
+        return Datum::Bytes(map_ascii(text));
+    }
     match std::str::from_utf8(text) {
         Ok(text) if !counts_bytes(call, 0) => {
             let charset = call.call.args[0].field_type_ref().charset();

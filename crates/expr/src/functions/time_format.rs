@@ -48,6 +48,13 @@ fn date_format(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprErro
 }
 
 fn padded(out: &mut Vec<u8>, value: u32, width: usize) {
+    let digit = |unit: u32| b'0' + (value / unit % 10) as u8;
+    match (width, value) {
+        (1, 0..10) => return out.push(digit(1)),
+        (1 | 2, 0..100) => return out.extend_from_slice(&[digit(10), digit(1)]),
+        (4, 0..10_000) => return out.extend_from_slice(&[digit(1_000), digit(100), digit(10), digit(1)]),
+        _ => {}
+    }
     let text = value.to_string();
     out.extend(std::iter::repeat_n(b'0', width.saturating_sub(text.len())));
     out.extend_from_slice(text.as_bytes());

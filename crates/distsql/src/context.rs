@@ -10,8 +10,10 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tidewater_catalog::{IndexInfo, TableInfo};
 use tidewater_codec::{Key, PhysicalTableId};
+use tidewater_columnar::replica::ScanCounts;
 use tidewater_executor::{ExecContext, ExecError, OperatorRows, SortOrder};
 use tidewater_plan::{LockWait, PushdownTarget};
+use tidewater_proto::tipb::ExecutorExecutionSummary as Summary;
 use tidewater_txn::{Snapshot, TxnClient, TxnError, WriteBuffer, WrittenValues};
 
 use crate::result_cache::ResultCache;
@@ -205,6 +207,37 @@ impl ReadContext {
     pub fn with_exec(&self, exec: ExecContext) -> ReadContext {
         ReadContext { exec, ..self.clone() }
     }
+
+    /// Adds the [`CopStats::summaries`] of a task that ran on another node to this statement.
+    pub fn add_summaries(&self, summaries: &[Summary]) {
+        for step in summaries.chunk_by(|_, next| plan_id(next).is_none()) {
+            self.record_summaries(step, plan_id(&step[0]).filter(|_| step.len() > 1));
+        }
+    }
+
+    /// Attributes any [`ScanCounts`] among the summaries to the plan node `columnar_scan`.
+    pub(crate) fn record_summaries(&self, summaries: &[Summary], columnar_scan: Option<u32>) {
+        let mut counts = ScanCounts::default();
+        for summary in summaries {
+            match (plan_id(summary), &self.cop_stats, columnar_scan) {
+                (Some(id), Some(stats), _) => {
+                    let time = Duration::from_nanos(summary.time_processed_ns);
+                    stats.add(id, summary.num_produced_rows, summary.num_iterations, time);
+                }
+                (None, stats, Some(scan)) => {
+                    counts.add_summary(summary);
+                    if let Some(CopStats(Detail::Full(steps))) = stats {
+                        steps.lock().entry(scan).or_default().1.add_summary(summary);
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+fn plan_id(summary: &Summary) -> Option<u32> {
+    summary.executor_id.parse().ok()
 }
 
 /// What stores did for each step of a plan, by the plan node's id.
@@ -213,7 +246,7 @@ pub struct CopStats(Detail);
 
 #[derive(Clone, Debug)]
 enum Detail {
-    Full(Arc<Mutex<BTreeMap<u32, CopStepStats>>>),
+    Full(Arc<Mutex<BTreeMap<u32, (CopStepStats, ScanCounts)>>>),
     Rows(OperatorRows),
 }
 
@@ -249,7 +282,30 @@ impl CopStats {
     /// What is known of a step.
     pub fn step(&self, plan_id: u32) -> Option<CopStepStats> {
         let Detail::Full(steps) = &self.0 else { return None };
-        steps.lock().get(&plan_id).cloned()
+        steps.lock().get(&plan_id).map(|(step, _)| step.clone())
+    }
+
+    /// Where a columnar scan found its rows. All counts are zero for other steps.
+    pub fn scan_counts(&self, plan_id: u32) -> ScanCounts {
+        let Detail::Full(steps) = &self.0 else { return ScanCounts::default() };
+        steps.lock().get(&plan_id).map(|(_, counts)| *counts).unwrap_or_default()
+    }
+
+    /// All steps in wire form, each followed by its scan counts, for [`ReadContext::add_summaries`].
+    pub fn summaries(&self) -> Vec<Summary> {
+        let Detail::Full(steps) = &self.0 else { return Vec::new() };
+        let mut summaries = Vec::new();
+        for (plan_id, (step, counts)) in steps.lock().iter() {
+            summaries.push(Summary {
+                executor_id: plan_id.to_string(),
+                num_produced_rows: step.rows,
+                num_iterations: step.loops,
+                time_processed_ns: tidewater_meter::nanos(step.time),
+                ..Summary::default()
+            });
+            summaries.extend(counts.summaries());
+        }
+        summaries
     }
 
     pub(crate) fn add(&self, plan_id: u32, rows: u64, loops: u64, time: Duration) {
@@ -257,7 +313,7 @@ impl CopStats {
             Detail::Full(steps) => steps.lock(),
             Detail::Rows(counts) => return counts.add(plan_id, rows),
         };
-        let step = steps.entry(plan_id).or_default();
+        let (step, _) = steps.entry(plan_id).or_default();
         step.tasks += 1;
         step.rows += rows;
         step.loops += loops;

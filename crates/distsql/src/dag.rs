@@ -7,6 +7,7 @@ use tidewater_catalog::{
     ColumnInfo, EntryText, HandleKind, IndexInfo, PARTITION_ID_COLUMN, ROW_ID_COLUMN, TableInfo,
 };
 use tidewater_codec::datum;
+use tidewater_columnar::replica::{FLAG_ANY_ORDER, FLAG_COLUMNAR, SEARCH_WIDTH_SHIFT};
 use tidewater_executor::ExecContext;
 use tidewater_expr::{Expr, pushdown};
 use tidewater_plan::{CopNode, CopOp, IndexScan, PushdownTarget, ScanColumn, SortItem, TableScan};
@@ -38,6 +39,7 @@ pub struct DagBuilder<'a> {
     first: FieldType,
     /// There is a TIME in one of the expressions.
     has_duration: bool,
+    columnar_flags: u64,
 }
 
 /// A request, and how to read its answers.
@@ -89,19 +91,13 @@ impl<'a> DagBuilder<'a> {
             }
         }
         let first = columns.first().map_or_else(FieldType::int, column_type);
-        let primary_column_ids = match table.handle() {
-            HandleKind::Common(index) => {
-                index.columns.iter().map(|part| table.columns[part.offset].id.0).collect()
-            }
-            HandleKind::RowId | HandleKind::IntColumn(_) => Vec::new(),
-        };
         let scan = tipb::Executor {
             tp: tipb::ExecType::TypeTableScan.into(),
             tbl_scan: Some(tipb::TableScan {
                 table_id: table.id.0,
                 columns,
                 desc: scan_plan.desc,
-                primary_column_ids,
+                primary_column_ids: primary_column_ids(table),
                 keep_order: scan_plan.keep_order,
                 ..tipb::TableScan::default()
             }),
@@ -117,6 +113,7 @@ impl<'a> DagBuilder<'a> {
             output,
             first,
             has_duration: false,
+            columnar_flags: columnar_flags(scan_plan),
         })
     }
 
@@ -203,6 +200,7 @@ impl<'a> DagBuilder<'a> {
             output,
             first,
             has_duration: false,
+            columnar_flags: 0,
         };
         builder.pick(scan, &listed, key_columns)?;
         Ok(builder)
@@ -245,6 +243,12 @@ impl<'a> DagBuilder<'a> {
     /// Asks for execution summaries.
     pub fn summaries(mut self, summaries: Summaries) -> Self {
         self.summaries = summaries;
+        self
+    }
+
+    /// Lets the stores use a vector index, and keep this many candidates while they search it.
+    pub(crate) fn search_width(mut self, width: u64) -> Self {
+        self.columnar_flags |= width.min(u64::MAX >> SEARCH_WIDTH_SHIFT) << SEARCH_WIDTH_SHIFT;
         self
     }
 
@@ -360,7 +364,7 @@ impl<'a> DagBuilder<'a> {
     pub fn encode(self) -> Fragment {
         let eval = &self.ctx.eval;
         let dag = tipb::DagRequest {
-            flags: self.flags(),
+            flags: self.flags() | self.columnar_flags,
             collect_execution_summaries: self.summaries == Summaries::Collect,
             max_allowed_packet: eval.max_allowed_packet as u64,
             max_warning_count: WARNINGS_MAX,
@@ -421,6 +425,14 @@ impl DagBuilder<'_> {
             flags |= FLAG_TRUNCATE_AS_WARNING | FLAG_IGNORE_ZERO_IN_DATE | FLAG_DIVISION_BY_ZERO_AS_WARNING;
         }
         flags
+    }
+}
+
+fn columnar_flags(scan: &TableScan) -> u64 {
+    match (scan.reads_columns(), scan.keep_order) {
+        (false, _) => 0,
+        (true, true) => FLAG_COLUMNAR,
+        (true, false) => FLAG_COLUMNAR | FLAG_ANY_ORDER,
     }
 }
 
@@ -535,8 +547,17 @@ pub(crate) fn handle_columns(table: &TableInfo) -> Vec<ScanColumn> {
     }
 }
 
+pub(crate) fn primary_column_ids(table: &TableInfo) -> Vec<i64> {
+    match table.handle() {
+        HandleKind::Common(index) => {
+            index.columns.iter().map(|part| table.columns[part.offset].id.0).collect()
+        }
+        HandleKind::RowId | HandleKind::IntColumn(_) => Vec::new(),
+    }
+}
+
 /// A column as the store is told.
-fn scan_column(
+pub(crate) fn scan_column(
     ctx: &ExecContext,
     table: &TableInfo,
     column: &ScanColumn,

@@ -14,10 +14,10 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use futures::future::Either;
 use futures::stream::FuturesOrdered;
 use prost::Message;
 use tidewater_chunk::{Chunk, WireError, decode_columns, decode_rows, from_ipc, to_ipc};
@@ -37,6 +37,7 @@ use crate::prefetch::Prefetch;
 use crate::result_cache::{ANSWER_BYTES_MAX, Look};
 use crate::runtime_filters::RuntimeFilters;
 use crate::table_cache::{Answer, Slot};
+use crate::work::COLUMNAR_ROWS_PER_KEY;
 
 /// Rows of a scan's first page when nothing is known about how many are wanted.
 const PAGE_ROWS_FIRST: u64 = 8 * 1024;
@@ -168,7 +169,8 @@ impl Fetch {
             let tasks = tasks.into_iter().flat_map(|task| cut_by_ranges(task, order));
             self.waiting.extend(tasks.map(|task| Pending { task, page_rows, pieces_max }));
         }
-        // Each piece repeats the filters and the groups of a partial aggregation, so many regions are cut less.
+        // Every task decodes the runtime filters and returns its own partial aggregates. Divide the limit among the
+        // regions, so that a scan that already has many tasks does not multiply that overhead.
         let pieces_max = pieces_max.div_ceil(self.waiting.len().max(1) as u32).max(pieces_max.min(2));
         self.waiting.iter_mut().for_each(|pending| pending.pieces_max = pieces_max);
         if self.shared.order == FetchOrder::Descending {
@@ -263,7 +265,7 @@ async fn fetch_page(shared: Arc<Shared>, request: Bytes, pending: Pending) -> Re
     // The table cache keeps encoded pages.
     let handover = slot.is_none().then(Handover::default);
     let (data, rest, scanned) = match slot.as_ref().and_then(Slot::get) {
-        Some(Answer { data, rest }) => (data.unwrap_or_default(), rest, 0),
+        Some(Answer { data, rest }) => (data.unwrap_or_default(), rest, None),
         None => {
             let (data, rest, scanned) = ask_store(&shared, &request, pending, handover.as_ref()).await?;
             // An answer may be an error, which need not come again.
@@ -276,18 +278,22 @@ async fn fetch_page(shared: Arc<Shared>, request: Bytes, pending: Pending) -> Re
         }
     };
     let rest = rest.into_iter().map(|task| Pending { task, page_rows, pieces_max: 1 }).collect();
-    let chunks = shared.read_answer(data, handover.as_ref())?;
-    shared.accounting.record_page(&shared.ctx, scanned, chunks.iter().map(Chunk::num_rows).sum());
+    let chunks = shared.read_answer(data, scanned, handover.as_ref())?;
+    shared.accounting.record_page(
+        &shared.ctx,
+        scanned.unwrap_or(0),
+        chunks.iter().map(Chunk::num_rows).sum(),
+    );
     Ok(Page { chunks, rest })
 }
 
-/// The response, the rest of the task, and the number of keys scanned.
+/// The response, the rest of the task, and the number of keys scanned unless the result was cached.
 async fn ask_store(
     shared: &Shared,
     fragment: &Bytes,
     pending: Pending,
     handover: Option<&Handover>,
-) -> Result<(Bytes, Vec<RegionTask>, u64), ExecError> {
+) -> Result<(Bytes, Vec<RegionTask>, Option<u64>), ExecError> {
     let Pending { task, page_rows, pieces_max } = pending;
     let request = CoprocessorRequest {
         kind: REQUEST_TYPE_DAG,
@@ -307,7 +313,11 @@ async fn ask_store(
     let cache = look.as_ref().map_or(CacheUse::Never, Look::cache_use);
     let request = CoprocessorRequest { cache, ..request };
     let (began, ranges) = (Instant::now(), task.ranges.len());
-    let sending = std::pin::pin!(ctx.client.send_coprocessor(&ctx.snapshot, task, &request));
+    let is_columnar = shared.accounting.columnar_scan.is_some();
+    let sending = std::pin::pin!(match is_columnar {
+        true => Either::Left(Box::pin(ctx.client.send_columnar(&ctx.snapshot, task, &request))),
+        false => Either::Right(ctx.client.send_coprocessor(&ctx.snapshot, task, &request)),
+    });
     let page = match handover {
         Some(handover) => handover.scope(sending).await,
         None => sending.await,
@@ -316,8 +326,10 @@ async fn ask_store(
     let (elapsed, scanned) = (began.elapsed(), page.response.scanned_keys());
     metrics::histogram!("tidewater_distsql_request_duration_seconds").record(elapsed);
     metrics::counter!("tidewater_distsql_scanned_keys_total").increment(scanned);
+    let scanned = (!page.response.is_cache_hit).then_some(scanned);
     if let Some(work) = &ctx.work {
-        work.add(ranges, &page.response);
+        let keys = scanned.or_else(|| look.as_ref()?.scanned_keys()).unwrap_or(0);
+        work.add(ranges, if is_columnar { keys / COLUMNAR_ROWS_PER_KEY } else { keys });
     }
     let data = match look {
         None => page.response.data,
@@ -342,7 +354,12 @@ impl Shared {
         Some(response.encode_to_vec().into())
     }
 
-    fn read_answer(&self, data: Bytes, handover: Option<&Handover>) -> Result<Vec<Chunk>, ExecError> {
+    fn read_answer(
+        &self,
+        data: Bytes,
+        scanned: Option<u64>,
+        handover: Option<&Handover>,
+    ) -> Result<Vec<Chunk>, ExecError> {
         let response = tipb::SelectResponse::decode(data)
             .map_err(|error| ReadError::Answer { reason: error.to_string() })?;
         if let Some(error) = response.error {
@@ -353,14 +370,8 @@ impl Shared {
         for warning in response.warnings {
             self.ctx.exec.eval.warn(u16::try_from(warning.code).unwrap_or_default(), warning.msg);
         }
-        if let Some(stats) = &self.ctx.cop_stats {
-            for summary in response.execution_summaries {
-                if let Ok(plan_id) = summary.executor_id.parse() {
-                    let time = Duration::from_nanos(summary.time_processed_ns);
-                    stats.add(plan_id, summary.num_produced_rows, summary.num_iterations, time);
-                }
-            }
-        }
+        let columnar_scan = self.accounting.columnar_scan.filter(|_| scanned.is_some());
+        self.ctx.record_summaries(&response.execution_summaries, columnar_scan);
         if let Some(chunks) = handover.and_then(|handover| handover.claim(&response.arrow_batches)) {
             return Ok(chunks);
         }

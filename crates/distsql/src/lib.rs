@@ -14,12 +14,13 @@
 //! # Tour
 //! [`build_reader`] makes the reader of a plan node. `key_ranges` turns value ranges into key ranges, `dag` writes plan
 //! fragments for the wire, `fetch` sends them region by region and page by page, `result_cache` keeps answers;
-//! `reader`, `lookup`, `point` and `union_scan` are the operators.
+//! `reader`, `lookup`, `point` and `union_scan` are the operators. `columnar` declares column files to the stores.
 //!
 //! [`Operator`]: tidewater_executor::Operator
 
 mod accounting;
 mod build;
+mod columnar;
 mod context;
 mod dag;
 mod error;
@@ -39,6 +40,7 @@ mod unpartitioned;
 mod work;
 
 pub use build::{build_lookup_reader, build_reader};
+pub use columnar::{columnar_specs, control_columnar};
 pub use context::{
     AnswerEncoding, CopStats, CopStepStats, DirtyCopy, DirtyRows, IndexSearch, KeyLocker, ReadContext,
     StoreProtocol,
@@ -52,7 +54,7 @@ pub use key_ranges::{
 };
 pub use lookup::IndexLookUpReader;
 pub use point::PointReader;
-pub use reader::CopReader;
+pub use reader::{CopReader, plan_fetch};
 pub use result_cache::ResultCache;
 pub use rows::RowReader;
 pub use table_cache::{CachedReads, TableCache, TableState};

@@ -9,7 +9,7 @@ use tidewater_plan::{CopNode, CopOp, IndexReader, IndexScan, KeyRange, Ranges, T
 use tidewater_types::FieldType;
 
 use crate::accounting::Accounting;
-use crate::context::ReadContext;
+use crate::context::{CopStats, ReadContext};
 use crate::dag::DagBuilder;
 use crate::error::ReadError;
 use crate::fetch::{Fetch, FetchOrder, FetchPlan};
@@ -31,18 +31,31 @@ impl CopReader {
         plan: &TableReader,
         ranges: Option<KeyRanges>,
     ) -> Result<CopReader, ExecError> {
-        let ranges = ranges.map_or_else(|| planned_ranges(ctx, &plan.table, None, &plan.scan.ranges), Ok)?;
-        let accounting = Accounting::table(&plan.table, &plan.scan, &plan.cop);
-        let dag = DagBuilder::table_scan(ctx, &plan.table.info, &plan.scan)?
-            .steps(&plan.cop)?
-            .encode_for(ctx, &accounting);
-        let order = order(plan.scan.keep_order, plan.scan.desc);
-        let rows_wanted = rows_wanted(&plan.cop);
-        Ok(CopReader {
+        Ok(Self::of_table(ctx, plan, table_request(ctx, plan, ranges, 0)?))
+    }
+
+    /// A table reader whose top-N searches a vector index, keeping `search_width` candidates (HNSW's `ef`).
+    pub fn nearest(ctx: &ReadContext, plan: &TableReader, search_width: u64) -> Result<CopReader, ExecError> {
+        Ok(Self::of_table(ctx, plan, table_request(ctx, plan, None, search_width)?))
+    }
+
+    fn of_table(ctx: &ReadContext, plan: &TableReader, request: FetchPlan) -> CopReader {
+        CopReader {
             schema: plan.base.field_types(),
-            filtered: (0..plan.base.schema.len()).map(|output| scan_column(&plan.cop, output)).collect(),
-            fetch: Fetch::accounted(ctx, FetchPlan { dag, ranges, order, rows_wanted }, accounting),
-        })
+            filtered: filtered_columns(plan),
+            fetch: Fetch::accounted(ctx, request, Accounting::table(&plan.table, &plan.scan, &plan.cop)),
+        }
+    }
+
+    /// A reader of columnar replicas, for the result of [`plan_fetch`].
+    pub fn columnar(
+        ctx: &ReadContext,
+        schema: Vec<FieldType>,
+        plan: FetchPlan,
+        filtered: Vec<Option<usize>>,
+    ) -> CopReader {
+        let accounting = Accounting::columnar(&plan.dag);
+        CopReader { schema, filtered, fetch: Fetch::accounted(ctx, plan, accounting) }
     }
 
     /// An index reader.
@@ -94,6 +107,36 @@ impl Operator for CopReader {
     async fn close(&mut self) {
         self.fetch.stop();
     }
+}
+
+/// Returns the request of a table reader for another node to send, and for each output the scan column that takes its
+/// runtime filters.
+pub fn plan_fetch(
+    ctx: &ReadContext,
+    plan: &TableReader,
+) -> Result<(FetchPlan, Vec<Option<usize>>), ExecError> {
+    // The pages do not come here, so their rows can be counted only from summaries.
+    let ctx = ReadContext { cop_stats: ctx.cop_stats.as_ref().map(|_| CopStats::default()), ..ctx.clone() };
+    Ok((table_request(&ctx, plan, None, 0)?, filtered_columns(plan)))
+}
+
+fn table_request(
+    ctx: &ReadContext,
+    plan: &TableReader,
+    ranges: Option<KeyRanges>,
+    search_width: u64,
+) -> Result<FetchPlan, ExecError> {
+    let ranges = ranges.map_or_else(|| planned_ranges(ctx, &plan.table, None, &plan.scan.ranges), Ok)?;
+    let dag = DagBuilder::table_scan(ctx, &plan.table.info, &plan.scan)?
+        .search_width(search_width)
+        .steps(&plan.cop)?
+        .encode_for(ctx, &Accounting::nodes_only(plan.scan.base.id, &plan.cop));
+    let order = order(plan.scan.keep_order, plan.scan.desc);
+    Ok(FetchPlan { dag, ranges, order, rows_wanted: rows_wanted(&plan.cop) })
+}
+
+fn filtered_columns(plan: &TableReader) -> Vec<Option<usize>> {
+    (0..plan.base.schema.len()).map(|output| scan_column(&plan.cop, output)).collect()
 }
 
 /// Where a table's rows are stored: in the partitions that are left for the bound parameters and outer row.

@@ -39,6 +39,7 @@ struct CachedAnswer {
     /// When it was read.
     ts: StartTs,
     data: Bytes,
+    scanned_keys: u64,
 }
 
 impl Default for ResultCache {
@@ -110,6 +111,11 @@ pub(crate) struct Look<'a> {
 }
 
 impl Look<'_> {
+    /// The number of keys that the cached result was computed from.
+    pub(crate) fn scanned_keys(&self) -> Option<u64> {
+        self.kept.as_ref().map(|kept| kept.scanned_keys)
+    }
+
     /// For the request.
     pub(crate) fn cache_use(&self) -> CacheUse {
         match (&self.key, &self.kept) {
@@ -143,9 +149,15 @@ impl Look<'_> {
             && let Some(data) = complete(&response.data)
         {
             response.data = data.clone();
-            self.cache
-                .answers
-                .insert(key, CachedAnswer { version: response.cache_last_version, ts: self.ts, data });
+            self.cache.answers.insert(
+                key,
+                CachedAnswer {
+                    version: response.cache_last_version,
+                    ts: self.ts,
+                    data,
+                    scanned_keys: response.scanned_keys(),
+                },
+            );
         }
         Some(response.data)
     }

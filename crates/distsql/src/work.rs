@@ -2,10 +2,10 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-use tidewater_proto::coprocessor;
-
 /// A seek costs about as much as reading so many keys in a row.
 const KEYS_PER_SEEK: u64 = 8;
+/// The approximate number of rows of a column file that cost as much as one key.
+pub(crate) const COLUMNAR_ROWS_PER_KEY: u64 = 32;
 
 /// Counts the work of all scans of a statement.
 #[derive(Debug, Default)]
@@ -15,17 +15,17 @@ pub struct ReadWork {
 }
 
 impl ReadWork {
-    /// In keys read one after the other; `None` if a cache has answered for a scan.
+    /// In keys read sequentially; `None` if incomplete. A cached result counts the keys that it was computed from.
     pub fn keys(&self) -> Option<u64> {
         (!self.is_unknown.load(Relaxed)).then(|| self.keys.load(Relaxed))
     }
 
-    pub(crate) fn add(&self, ranges: usize, response: &coprocessor::Response) {
-        self.is_unknown.fetch_or(response.is_cache_hit, Relaxed);
-        if let Some(scan) =
-            response.exec_details_v2.as_ref().and_then(|details| details.scan_detail_v2.as_ref())
-        {
-            self.keys.fetch_add(scan.processed_versions + KEYS_PER_SEEK * ranges as u64, Relaxed);
-        }
+    /// Notes that part of the statement reads on other nodes, where it is not counted.
+    pub fn mark_incomplete(&self) {
+        self.is_unknown.store(true, Relaxed);
+    }
+
+    pub(crate) fn add(&self, ranges: usize, keys: u64) {
+        self.keys.fetch_add(keys + KEYS_PER_SEEK * ranges as u64, Relaxed);
     }
 }

@@ -40,6 +40,7 @@ pub fn datum(definition: &Definition, value: &str) -> (Datum, FieldType) {
         | Kind::Duration
         | Kind::TimeOfDay
         | Kind::Rules
+        | Kind::Engines(_)
         | Kind::LogFile
         | Kind::LogOutput
         | Kind::MemoryLimit
@@ -78,6 +79,7 @@ pub fn check(definition: &Definition, value: &Datum, text: &str) -> Result<Check
             return bounded_number(definition, value, text, min, max, |number| format!("{number:.6}"));
         }
         Kind::Text => text.to_owned(),
+        Kind::Engines(known) => engines(known, text).ok_or_else(|| wrong_value(definition, text))?,
         Kind::LogFile if recording::is_log_file_name(text) => text.to_owned(),
         Kind::LogFile => {
             let mut error = wrong_value(definition, text);
@@ -152,6 +154,18 @@ pub fn check(definition: &Definition, value: &Datum, text: &str) -> Result<Check
         return Err(SqlError::new(ErrorCode::NotSupportedYet, message));
     }
     Ok(Checked { value: checked, truncated: None })
+}
+
+fn engines(known: &[&str], text: &str) -> Option<String> {
+    let mut names = Vec::new();
+    for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
+        let name = if name.eq_ignore_ascii_case("columnar") { "tiflash" } else { name };
+        let name = known.iter().find(|engine| engine.eq_ignore_ascii_case(name))?;
+        if !names.contains(name) {
+            names.push(*name);
+        }
+    }
+    Some(names.join(","))
 }
 
 /// 1238.
@@ -318,6 +332,13 @@ mod tests {
         let global = crate::GlobalVariables::new("");
         global.set(find("partial_revokes").expect("known"), "ON");
         assert!(!global.is_on("partial_revokes"));
+    }
+
+    #[test]
+    fn engine_lists_are_normalized() {
+        let engines = |text: &str| set("tidb_isolation_read_engines", Datum::Bytes(text.into()), text);
+        assert_eq!(engines("Columnar, TiDB,tiflash").expect("known engines").value, "tiflash,tidb");
+        assert_eq!(engines("tikv,innodb").expect_err("an unknown engine").code, 1231);
     }
 
     #[test]

@@ -146,6 +146,8 @@ pub struct Hot {
     pub caches_repeated_statements: bool,
     /// `tidb_session_plan_cache_size`.
     pub plan_cache_size: usize,
+    /// `tidb_hnsw_ef_search`.
+    pub vector_search_width: u64,
     /// What variables say of planning; the rest is the statement's to fill in.
     pub planner: PlannerVars,
     /// The folder for spilled rows and their quota, if statements may spill; of use in the global variables only.
@@ -201,6 +203,7 @@ impl Hot {
             caches_plain_plans: false,
             caches_repeated_statements: true,
             plan_cache_size: 100,
+            vector_search_width: 64,
             planner: PlannerVars::default(),
             spilling: None,
             recording: Recording::default(),
@@ -316,6 +319,17 @@ impl Hot {
             "tidb_opt_insubq_to_join_and_agg" => self.planner.subqueries_lead = on,
             "tidb_opt_agg_push_down" => self.planner.groups_before_joins = on,
             "tidb_opt_enable_correlation_adjustment" => self.planner.adjusts_by_correlation = on,
+            "tidb_isolation_read_engines" => {
+                let engines = self.planner.engines_mut();
+                (engines.reads_rows, engines.reads_columns) =
+                    (text.contains("tikv"), text.contains("tiflash"));
+            }
+            "tidb_allow_mpp" => self.planner.engines_mut().allows_mpp = on,
+            "tidb_enforce_mpp" => self.planner.engines_mut().enforces_mpp = on,
+            "tidb_enable_tiflash_read_for_write_stmt" => self.planner.engines_mut().columns_in_writes = on,
+            "tidb_broadcast_join_threshold_count" => self.planner.engines_mut().broadcast_rows_max = number(),
+            "tidb_broadcast_join_threshold_size" => self.planner.engines_mut().broadcast_bytes_max = number(),
+            "tidb_hnsw_ef_search" => self.vector_search_width = number(),
             "tidb_enable_index_merge" => self.planner.index_merge = on,
             "tidb_enable_ordered_result_mode" => self.planner.orders_results = on,
             "tidb_opt_join_reorder_threshold" => {
@@ -331,6 +345,7 @@ impl Hot {
             "tidb_opt_table_full_scan_cost_factor"
             | "tidb_opt_table_range_scan_cost_factor"
             | "tidb_opt_table_rowid_scan_cost_factor"
+            | "tidb_opt_table_tiflash_scan_cost_factor"
             | "tidb_opt_table_reader_cost_factor"
             | "tidb_opt_index_scan_cost_factor"
             | "tidb_opt_index_reader_cost_factor"

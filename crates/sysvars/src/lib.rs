@@ -110,6 +110,8 @@ pub enum Kind {
     LogFile,
     /// A list of `FILE`, `TABLE` and `NONE`.
     LogOutput,
+    /// Any of these storage engines, separated by commas. `columnar` is a synonym of `tiflash`.
+    Engines(&'static [&'static str]),
     /// Computed from the session's state; cannot be set.
     Computed,
 }

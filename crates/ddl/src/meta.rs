@@ -139,12 +139,14 @@ pub struct Meta<'t> {
     /// The [`Topic`]s to broadcast after the commit.
     pub(crate) topics: u8,
     changed_replicas: Vec<TableId>,
+    /// The written tables that need a columnar replica for a vector index.
+    vector_tables: Vec<TableId>,
 }
 
 impl<'t> Meta<'t> {
     /// Looks through `txn`.
     pub fn new(txn: &'t mut Transaction) -> Self {
-        Self { txn, topics: 0, changed_replicas: Vec::new() }
+        Self { txn, topics: 0, changed_replicas: Vec::new(), vector_tables: Vec::new() }
     }
 
     pub(crate) fn signal(&mut self, topic: Topic) {
@@ -174,6 +176,7 @@ impl<'t> Meta<'t> {
     /// Counts the schema version up and records what the new one changes.
     pub async fn bump(&mut self, mut diff: SchemaDiff) -> Result<i64, DdlError> {
         diff.version = self.add(meta_key::schema_version(), 1).await?;
+        self.add_implied_replicas().await?;
         let stored = StoredDiff { diff, replicas: std::mem::take(&mut self.changed_replicas) };
         self.put_json(meta_key::schema_diff(stored.diff.version), &stored)?;
         self.signal(Topic::News);
@@ -232,6 +235,7 @@ impl<'t> Meta<'t> {
 
     /// Writes a table.
     pub fn put_table(&mut self, database: DbId, table: &TableInfo) -> Result<(), DdlError> {
+        self.vector_tables.extend(table.vector_indexes().next().map(|_| table.id));
         self.put_json(meta_key::table(database, table.id), table)
     }
 

@@ -62,6 +62,7 @@ pub(crate) async fn create_table(
         return Err(sql_error(ErrorCode::TableExistsError, message));
     }
     let create = &*with_collations_named(cx, create);
+    let mut model = None;
     let mut table = match &create.like {
         Some(like) => {
             let (home, like) = cx.known_table(&host.schema(), like)?;
@@ -75,6 +76,7 @@ pub(crate) async fn create_table(
             if create.temporary && like.partition.is_some() {
                 return Err(SqlError::with(ErrorCode::PartitionNoTemporary, &[]));
             }
+            model = Some(like.id);
             build_table_like(&like, &create.name.name)
         }
         None => match &create.query {
@@ -96,6 +98,9 @@ pub(crate) async fn create_table(
     let id = table.id;
     let kind = JobKind::CreateTable { table: Box::new(table.clone()) };
     run_job(cx, host, kind, &database, Some(&table), sql).await?;
+    if let Some(model) = model {
+        Box::pin(crate::columnar::copy_setting(cx, model, &database, id)).await?;
+    }
     split_new_table(cx, host, id).await?;
     Ok(Outcome::default())
 }

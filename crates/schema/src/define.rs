@@ -10,6 +10,7 @@ use tidewater_types::{ErrorCode, Failure, Remedy, SqlError, on_heap};
 
 use crate::alter::{alter_table, create_index, drop_index};
 use crate::built_in::prepare_databases;
+use crate::columnar::{command_of, run_columnar};
 use crate::create::create_table;
 use crate::database::{alter_database, create_database, drop_database};
 use crate::drop::{drop_table, drop_view, truncate_table};
@@ -64,6 +65,11 @@ pub async fn define(
     statement: &Statement,
     sql: &str,
 ) -> Result<Outcome, SqlError> {
+    if let Statement::AlterTable(alter) = statement
+        && let Some(command) = command_of(&alter.table, &alter.actions)?
+    {
+        return on_heap(|| run_columnar(cx, host, &command)).await;
+    }
     if !prepare_databases(cx, host, statement, sql).await?
         || reload_system_table(cx, host, statement, sql).await?
     {

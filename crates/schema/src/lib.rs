@@ -4,7 +4,7 @@
 //! privileges and the session's variables, and becomes one or more jobs.
 //!
 //! # Invariants
-//! * **The catalog changes only through jobs.** If another statement changes a table first, the job is refused before
+//! * **Definitions change only through jobs.** If another statement changes a table first, the job is refused before
 //!   it has any effect, and the statement is checked again.
 //! * **No session state lives here.** Locks, transactions and temporary tables are behind [`SchemaHost`].
 //! * **No task is spawned here.** The caller schedules each round of background work.
@@ -15,9 +15,10 @@
 //! | CREATE, ALTER, DROP, RENAME, TRUNCATE | [`define()`] |
 //! | CHECK, CHECKSUM, OPTIMIZE, REPAIR | [`maintain_tables`] |
 //! | ADMIN | [`run_admin`] |
+//! | SET TIFLASH REPLICA, COMPACT | [`run_columnar`] |
 //! | SPLIT TABLE | [`split_table`] |
 //!
-//! [`TtlScheduler`], [`PlacementSync`] and [`collect_garbage`] are the background work.
+//! [`TtlScheduler`], [`PlacementSync`], [`ColumnarSync`] and [`collect_garbage`] are the background work.
 
 #![recursion_limit = "256"]
 
@@ -27,6 +28,7 @@ mod auto_increment;
 mod built_in;
 mod charsets;
 mod check;
+mod columnar;
 mod counters;
 mod create;
 mod database;
@@ -59,6 +61,7 @@ mod view_text;
 
 pub use admin::{check_admin, run_admin};
 pub use charsets::note_replaced_collations;
+pub use columnar::{ColumnarStatus, ColumnarSync, run_columnar};
 pub use counters::configure_auto_increment;
 pub use define::{Outcome, define};
 pub use gc::{claim_versions, collect_garbage, disclaim_versions, gc_interval};

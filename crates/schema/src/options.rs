@@ -52,7 +52,6 @@ pub(crate) fn warn_of_actions(cx: &StatementContext, host: &dyn SchemaHost, alte
             {
                 warn_without_effect(cx, "CACHE")
             }
-            AlterAction::TiFlashReplica(_) => warn_without_effect(cx, "TIFLASH REPLICA"),
             _ => {}
         }
     }

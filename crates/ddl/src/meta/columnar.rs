@@ -97,6 +97,16 @@ impl Meta<'_> {
         self.put_json(key, replica)
     }
 
+    /// A vector index is part of the column files, so its table gets a replica in the same schema version.
+    pub(super) async fn add_implied_replicas(&mut self) -> Result<(), DdlError> {
+        for table in std::mem::take(&mut self.vector_tables) {
+            if !table.is_temporary() && self.columnar_replica(table).await?.is_none() {
+                self.set_columnar_replica(table, Some(&ColumnarReplica::new(1)))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Removes and returns the record of a table.
     pub(crate) async fn take_columnar_replica(
         &mut self,

@@ -15,6 +15,7 @@
 
 mod cells;
 mod cluster;
+mod columnar;
 mod deadlocks;
 mod empty;
 mod engine_status;

@@ -18,6 +18,7 @@ const FAMILIES: &[fn() -> Vec<VirtualTable>] = &[
     crate::row_locks::tables,
     crate::deadlocks::tables,
     crate::jobs::tables,
+    crate::columnar::tables,
     crate::metrics::tables,
     crate::key_traffic::tables,
     crate::processes::tables,

@@ -13,7 +13,7 @@ use tidewater_sysviews::BackgroundJob;
 use tidewater_types::SqlError;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::database::Database;
 
@@ -43,6 +43,12 @@ pub(crate) enum Schedule {
     /// At once, then after each notice from another node, or after `retry` if a round fails.
     OnNotice {
         notices: watch::Receiver<tidewater_ddl::Notices>,
+        retry: Duration,
+    },
+    /// At once, then after each schema change, after `pause` if it is set, or after `retry` if a round fails.
+    OnSchemaChange {
+        changes: watch::Receiver<()>,
+        pause: fn(&Services) -> Option<Duration>,
         retry: Duration,
     },
 }
@@ -113,12 +119,23 @@ impl Schedule {
             Self::Every(interval) | Self::Renewal { interval, .. } => *interval,
             Self::Configured(interval) => interval(services),
             Self::OnNotice { .. } => Duration::ZERO,
+            Self::OnSchemaChange { pause, .. } => pause(services).unwrap_or_default(),
         }
     }
 
     async fn wait(&mut self, database: &Weak<Database>, last: Option<&Result<(), SqlError>>) {
         match (self, last) {
-            (Self::Renewal { .. } | Self::OnNotice { .. }, None) => {}
+            (Self::Renewal { .. } | Self::OnNotice { .. } | Self::OnSchemaChange { .. }, None) => {}
+            (Self::OnSchemaChange { changes, pause, retry }, Some(last)) => {
+                let pause = match last {
+                    Ok(()) => database.upgrade().and_then(|database| pause(&database.services)),
+                    Err(_) => Some(*retry),
+                };
+                match pause {
+                    Some(pause) => _ = timeout(pause, changes.changed()).await,
+                    None => _ = changes.changed().await,
+                }
+            }
             (Self::Renewal { retry, .. } | Self::OnNotice { retry, .. }, Some(Err(_))) => sleep(*retry).await,
             (Self::Every(interval) | Self::Renewal { interval, .. }, _) => sleep(*interval).await,
             (Self::OnNotice { notices, .. }, _) => {

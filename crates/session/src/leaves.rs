@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use tidewater_distsql::{ReadContext, UnionScanReader, build_lookup_reader, build_reader};
+use tidewater_distsql::{CopReader, ReadContext, UnionScanReader, build_lookup_reader, build_reader};
 use tidewater_executor::{BoxedOperator, ExecContext, ExecError, Leaves};
 use tidewater_expr::StoredFunction;
-use tidewater_planner::{self as planner, PhysicalPlan};
+use tidewater_planner::{self as planner, PhysicalPlan, ScanMethod};
 use tidewater_rows::{CallFunction, CallSender, LockList, LockRows};
 use tidewater_sysviews::VirtualRows;
 use tidewater_types::Datum;
@@ -24,6 +24,7 @@ pub(crate) struct StatementLeaves {
     pub(crate) locks: Arc<LockList>,
     /// Where calls of stored functions go.
     pub(crate) calls: Option<CallSender>,
+    pub(crate) vector_search_width: u64,
 }
 
 impl Leaves for StatementLeaves {
@@ -39,6 +40,9 @@ impl Leaves for StatementLeaves {
         match plan {
             PhysicalPlan::VirtualTableScan(node) => {
                 Ok(self.virtual_rows.as_ref().map(|rows| rows.scan(self.exec(), node)))
+            }
+            PhysicalPlan::TableReader(node) if matches!(node.scan.method(), ScanMethod::VectorIndex(_)) => {
+                Ok(Some(Box::new(CopReader::nearest(&self.read, node, self.vector_search_width)?)))
             }
             plan => {
                 build_reader(self.locks.point_context(&self.read, plan).as_ref().unwrap_or(&self.read), plan)

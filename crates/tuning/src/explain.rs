@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tidewater_analyze::Statistics;
 use tidewater_checks::{check_explainable, plan_error};
-use tidewater_distsql::CopStats;
+use tidewater_distsql::{CopStats, CopStepStats};
 use tidewater_executor::RuntimeStats;
 use tidewater_parser::ast::{Explain, ExplainTarget, Statement, Tuning};
 use tidewater_planner::{self as planner, ExplainOptions, PhysicalPlan, PlanContext};
@@ -99,13 +99,7 @@ impl ExplainFormat {
                 let step = cop.step(row.plan_id);
                 let (actual, info) = match (own, step) {
                     (Some(own), _) => (own.rows(), own.to_string()),
-                    (None, Some(step)) => (
-                        step.rows,
-                        format!(
-                            "tikv_task:{{time:{:?}, loops:{}}}, tasks:{}",
-                            step.time, step.loops, step.tasks
-                        ),
-                    ),
+                    (None, Some(step)) => (step.rows, step_info(&row, &step, cop)),
                     (None, None) => (0, String::new()),
                 };
                 vec![
@@ -168,6 +162,24 @@ pub(crate) fn explained_mut(statement: &mut Statement) -> Option<&mut Statement>
         | Statement::Tuning(Tuning::TracePlan(inner) | Tuning::DumpReplay(inner)) => Some(inner),
         _ => None,
     }
+}
+
+/// The execution info of an operator that ran in a coprocessor.
+fn step_info(row: &planner::ExplainRow, step: &CopStepStats, cop: &CopStats) -> String {
+    let engine = if row.task.contains("tiflash") { "tiflash" } else { "tikv" };
+    let info = format!("{engine}_task:{{time:{:?}, loops:{}}}, tasks:{}", step.time, step.loops, step.tasks);
+    let scan = cop.scan_counts(row.plan_id);
+    if scan == Default::default() {
+        return info;
+    }
+    let searches = match scan.index_searches {
+        0 => String::new(),
+        count => format!(", vector_index_searches:{count}"),
+    };
+    format!(
+        "{info}, tiflash_scan:{{columnar_rows:{}, delta_rows:{}, fallback_rows:{}, skipped_blocks:{}{searches}}}",
+        scan.file_rows, scan.delta_rows, scan.fallback_rows, scan.skipped_blocks
+    )
 }
 
 /// A sentence for the first row, which names the operator that took longest without its children.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::{FutureExt, TryFutureExt};
 use tidewater_analyze::AutoAnalyzer;
-use tidewater_schema::{PlacementSync, TtlScheduler};
+use tidewater_schema::{ColumnarSync, PlacementSync, TtlScheduler};
 use tokio::runtime::Handle;
 
 use super::Scope::{EveryNode, Owner};
@@ -63,6 +63,17 @@ pub(crate) fn start(database: &Arc<Database>) {
         schedule: Schedule::Every(PlacementSync::INTERVAL),
         scope: EveryNode,
         run: |db, rules| rules.round(&db.services).boxed(),
+    }
+    .start(database, here);
+    Job::<ColumnarSync> {
+        name: "columnar_replicas",
+        schedule: Schedule::OnSchemaChange {
+            changes: database.ddl().schema_changes(),
+            pause: ColumnarSync::pause,
+            retry: ColumnarSync::INTERVAL,
+        },
+        scope: EveryNode,
+        run: |db, replicas| replicas.round(&db.services).boxed(),
     }
     .start(database, here);
     Job::<()> {

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use tidewater_accounts::{Rights, StatementKind};
 use tidewater_checks as checks;
 use tidewater_parser::ast::{
-    Command, Flush, FlushTarget, HandlerStatement, Kill, Show, ShowFilter, ShowKind, Statement, Tuning,
+    AlterDatabase, AlterTable, ColumnarCommand, Command, Flush, FlushTarget, HandlerStatement, Kill, Show,
+    ShowFilter, ShowKind, Statement, Tuning,
 };
 use tidewater_statement::ResultTable;
 use tidewater_sysviews as sysviews;
@@ -182,6 +183,24 @@ impl Session {
             }
             None => StatementResult::Ok(self.env.ok()),
         })
+    }
+
+    /// Runs a statement on columnar replicas under the restrictions of any other ALTER.
+    pub(super) async fn run_columnar(&mut self, command: &ColumnarCommand) -> Result<OkResult, SqlError> {
+        let equivalent = match command {
+            ColumnarCommand::SetTable(table, _) | ColumnarCommand::Compact(table, _) => {
+                Statement::AlterTable(AlterTable { table: table.clone(), actions: Vec::new() })
+            }
+            ColumnarCommand::SetDatabase(name, _) => {
+                Statement::AlterDatabase(AlterDatabase { name: name.clone(), options: Vec::new() })
+            }
+            _ => return Err(unsupported("this command")),
+        };
+        self.guard(&equivalent).await?;
+        on_heap(|| self.transaction.commit(&self.env)).await?;
+        let cx = self.env.context(&self.transaction);
+        let outcome = tidewater_schema::run_columnar(&cx, &schema::Host(self), command).await?;
+        Ok(OkResult { info: outcome.info, ..self.env.ok() })
     }
 
     /// Runs a command that is not a [`Statement`].

@@ -182,6 +182,9 @@ impl Session {
             let mut result = match (admitted, work) {
                 (Err(error), _) => Err(error),
                 (_, Work::Refused(error)) => Err(error.clone()),
+                (_, Work::Diagnostic(Command::Columnar(command))) => {
+                    on_heap(|| self.run_columnar(command)).await.map(StatementResult::Ok)
+                }
                 (_, Work::Diagnostic(command)) => {
                     on_heap(|| self.run_diagnostic(command, running.sql(), arguments)).await
                 }

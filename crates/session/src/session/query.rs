@@ -340,7 +340,9 @@ impl Session {
         });
         // Workers read ahead, which would reorder the calls.
         let workers = if plan.traits.calls_functions { Workers::ONE } else { self.env.workers() };
-        let mut builder = Builder::new(StatementLeaves { read, virtual_rows, locks, calls }, workers);
+        let vector_search_width = self.env.vars.hot.vector_search_width;
+        let mut builder =
+            Builder::new(StatementLeaves { read, virtual_rows, locks, calls, vector_search_width }, workers);
         builder.apply_cache_bytes = self.env.vars.hot.apply_cache_bytes;
         let execution = &self.env.statement.execution;
         if execution.plan.as_ref().is_some_and(|own| Arc::ptr_eq(own, &plan.root)) {

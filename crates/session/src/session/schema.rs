@@ -143,7 +143,12 @@ impl SchemaHost for Host<'_> {
         let session = &mut *self.0;
         let context = session.env.statement(&session.transaction, Vec::new());
         let plan = session
-            .with_plan_context(schema, &context, false, |cx| tidewater_planner::plan(query, cx))
+            .with_plan_context(schema, &context, false, |cx| {
+                // The validation of a schema change does not depend on the session's choice of engines.
+                let mut vars = cx.vars.clone();
+                vars.engines_mut().reads_rows = true;
+                tidewater_planner::plan(query, &tidewater_planner::PlanContext { vars, ..*cx })
+            })
             .map_err(|error| from_plan(&error))?;
         let services = &session.env.db.services;
         let snapshot = services.client.snapshot(StartTs(services.current_ts().await?));

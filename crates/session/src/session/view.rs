@@ -84,7 +84,7 @@ impl PlanView for Session {
     fn planner_vars(&self) -> PlannerVars {
         let (factors, cache_bytes) =
             (self.env.vars.hot.planner.cost_factors, self.env.db.column_cache_bytes.get());
-        PlannerVars {
+        let mut vars = PlannerVars {
             // A SQL node of a cluster knows neither the caches of the stores nor the writes of other nodes.
             cost_factors: factors.with_column_cache(cache_bytes.copied().unwrap_or(0)),
             ignore_locks: !self.transaction.locks_reads(&self.env) && self.env.statement.stale_read.is_some(),
@@ -93,7 +93,9 @@ impl PlanView for Session {
             select_limit: if self.programs.is_running() { u64::MAX } else { self.env.vars.hot.select_limit },
             pushdown: self.env.db.options.protocol.target,
             ..self.env.vars.hot.planner.clone()
-        }
+        };
+        vars.engines_mut().has_remote_stores = self.env.db.ddl().is_one_of_several();
+        vars
     }
 
     fn system_variable(&self, scope: Option<VariableScope>, name: &str) -> Option<(Datum, FieldType)> {

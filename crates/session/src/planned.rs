@@ -13,12 +13,11 @@ pub(crate) struct Planned {
     pub(crate) base: tidewater_statement::Planned,
     pub(crate) fields: Arc<[ResultField]>,
     pub(crate) fingerprint: u64,
-    pub(crate) watch: Option<Arc<tidewater_tuning::Watch>>,
 }
 
 impl From<ChosenPlan<Arc<[ResultField]>>> for Planned {
     fn from(chosen: ChosenPlan<Arc<[ResultField]>>) -> Self {
-        Self { base: chosen.planned, fields: chosen.attachment, fingerprint: chosen.fingerprint, watch: None }
+        Self { base: chosen.planned, fields: chosen.attachment, fingerprint: chosen.fingerprint }
     }
 }
 

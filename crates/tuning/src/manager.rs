@@ -128,7 +128,7 @@ impl<A: Clone> PlanManager<A> {
         self.node.plan_with_values(input, statement)
     }
 
-    /// Starts to watch a top-level query for a plan regression, and replaces its plan if one was found earlier.
+    /// Starts to watch a top-level statement for a plan regression, and replaces its plan if one was found earlier.
     /// `fingerprint` is the parser's, of `sql`.
     pub fn watch(
         &self,
@@ -143,8 +143,27 @@ impl<A: Clone> PlanManager<A> {
         if let Some(plan) = former {
             *chosen = self.node.adopt(plan, Arc::clone(&chosen.planned.schema));
         }
-        watch.note_plan(input, &chosen.planned.plan, chosen.fingerprint, sql);
+        // The history keeps values, and those of a write can be passwords.
+        if matches!(statement, Statement::Query(_)) {
+            watch.note_plan(input, &chosen.planned.plan, chosen.fingerprint, sql);
+        }
         Some(Arc::new(watch))
+    }
+
+    /// Replaces a plan as [`Self::watch`] would, without counting a run. `sql` is the text of the whole EXPLAIN.
+    /// Returns whether the plan was replaced.
+    pub fn revert_explained(
+        &self,
+        input: &PlanInput<'_>,
+        chosen: &mut ChosenPlan<A>,
+        statement: &Statement,
+        sql: &str,
+    ) -> bool {
+        let Some(plan) = self.node.regressions.reverted_plan(input, &chosen.planned, statement, sql) else {
+            return false;
+        };
+        *chosen = self.node.adopt(plan, Arc::clone(&chosen.planned.schema));
+        true
     }
 
     /// Drops the plans of a prepared statement that was closed.

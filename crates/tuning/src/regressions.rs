@@ -1,9 +1,9 @@
 //! Undoes plans that new statistics have made worse.
 //!
-//! Each form of query remembers the statistics under which it ran well, and its cost: keys read for a row of the
-//! result. After two much dearer runs under newer statistics, one run is planned by the former ones. If that is
-//! cheaper, the query keeps them until its tables are analyzed again. Statistics are kept and not plans, so constants
-//! may differ.
+//! Each form of query remembers the statistics under which it ran well, and its cost: keys read per row that it
+//! returns or changes. After two much more expensive runs under newer statistics, one run is planned with the former
+//! ones. If that is cheaper, the query keeps them until its tables are analyzed again. Statistics are kept rather than
+//! plans, so constants may differ.
 
 mod history;
 
@@ -24,8 +24,10 @@ use tidewater_types::Datum;
 pub(crate) use self::history::PlanSample;
 use self::history::SeenPlan;
 use crate::PlanInput;
+use crate::sized_cache::SizedCache;
 
 const QUERIES_MAX: usize = 4096;
+const STATISTICS_BYTES_MAX: u64 = 64 << 20;
 const REPORTS_MAX: usize = 256;
 const TEXT_BYTES_MAX: usize = 16 << 10;
 /// A run is bad if it costs so many times as much as before, and reads so many keys.
@@ -45,6 +47,8 @@ type Histories = Cache<(u64, Vec<TableId>), Arc<Query>>;
 pub struct Regressions {
     histories: Mutex<Histories>,
     reports: Mutex<VecDeque<Row>>,
+    /// The statistics that queries have run under, by table and version. Later runs of ANALYZE do not remove them.
+    statistics: SizedCache<(TableId, u64), Arc<TableStats>>,
 }
 
 struct Query {
@@ -101,7 +105,11 @@ struct Fallback {
 
 impl Default for Regressions {
     fn default() -> Self {
-        Self { histories: Mutex::new(Cache::new(QUERIES_MAX)), reports: Mutex::default() }
+        Self {
+            histories: Mutex::new(Cache::new(QUERIES_MAX)),
+            reports: Mutex::default(),
+            statistics: SizedCache::new(STATISTICS_BYTES_MAX),
+        }
     }
 }
 
@@ -136,30 +144,56 @@ impl Regressions {
         sql: &str,
         fingerprint: u64,
     ) -> Option<(Watch, Option<Plan>)> {
-        let traits = &planned.plan.traits;
-        let streams = !traits.takes_locks && !traits.calls_functions;
-        if traits.scanned_tables.is_empty()
-            || !streams
-            || sql.len() > TEXT_BYTES_MAX
-            || input.session.vars().by_name("tidewater_undo_plan_regressions") != "ON"
-        {
-            return None;
+        let versions = watched_versions(input, &planned.plan, sql)?;
+        let (stats, tables) = (input.session.statistics(), &planned.plan.traits.stored_tables);
+        let query = self.query(fingerprint, tables, || normalize(sql, input.eval.sql_mode));
+        let mut history = query.history.lock();
+        if history.newest != versions {
+            tables.iter().for_each(|table| self.retain_statistics(*table, stats.table_stats(*table)));
         }
-        let stats = input.session.statistics();
-        let versions: Versions =
-            traits.stored_tables.iter().map(|table| (*table, stats.table_stats(*table).version)).collect();
-        let query = self.query(fingerprint, &traits.stored_tables, || normalize(sql, input.eval.sql_mode));
-        let former = query.history.lock().begin(&versions, |table, version| stats.of_version(table, version));
+        let former = history.begin(&versions, |table, version| {
+            self.statistics.get(&(table, version)).or_else(|| stats.of_version(table, version))
+        });
+        drop(history);
         let replanned = former.and_then(|(kept, bad_cost)| {
-            let quiet = input.quiet_eval();
-            let by_former = |cx: PlanContext<'_>| {
-                planner::plan(statement, &PlanContext { stats: &*kept, eval: &quiet, ..cx })
-            };
-            let plan = input.with_context(&planned.schema, by_former).ok()?;
+            let plan = kept.plan(input, planned, statement)?;
             Some((Fallback { bad_cost, bad_plan: shape(&planned.plan), plan: shape(&plan) }, plan))
         });
         let (fallback, plan) = replanned.unzip();
         Some((Watch { regressions: Arc::clone(self), query, versions, fallback, work: Arc::default() }, plan))
+    }
+
+    /// The plan that runs in place of `planned`, if any. `explain` is the text of an EXPLAIN of `statement`.
+    pub(crate) fn reverted_plan(
+        &self,
+        input: &PlanInput<'_>,
+        planned: &Planned,
+        statement: &ast::Statement,
+        explain: &str,
+    ) -> Option<Plan> {
+        if self.reports.lock().is_empty() {
+            return None;
+        }
+        let versions = watched_versions(input, &planned.plan, explain)?;
+        let explain = normalize(explain, input.eval.sql_mode).text;
+        let mut queries =
+            self.queries().into_iter().filter(|query| is_explain_of(&explain, &query.form.text));
+        let kept = queries.find_map(|query| {
+            let history = query.history.lock();
+            history
+                .kept
+                .clone()
+                .filter(|_| history.newest == versions && matches!(history.state, State::Undone { .. }))
+        });
+        kept?.plan(input, planned, statement)
+    }
+
+    fn retain_statistics(&self, table: TableId, stats: Arc<TableStats>) {
+        let key = (table, stats.version);
+        if self.statistics.get(&key).is_none() {
+            let bytes = size_of::<TableStats>() + stats.memory_size();
+            self.statistics.insert(key, stats, bytes);
+        }
     }
 }
 
@@ -214,7 +248,7 @@ impl History {
 
 impl StatementObserver for Watch {
     fn finish(&self, record: &StatementRecord<'_>) {
-        self.judge(record.cost.rows_sent);
+        self.judge(record.cost.rows_sent.max(record.cost.rows_affected));
     }
 }
 
@@ -227,7 +261,9 @@ impl Watch {
     /// A run that was ended early counts with what it had read: a bad plan often meets a time limit.
     fn judge(&self, rows: u64) {
         let mut history = self.query.history.lock();
-        let Some(keys) = self.work.keys().filter(|_| history.newest == self.versions) else { return };
+        let Some(keys) = self.work.keys().filter(|keys| *keys > 0 && history.newest == self.versions) else {
+            return;
+        };
         let cost = keys as f64 / rows.max(1) as f64;
         let Some(fallback @ Fallback { bad_cost, .. }) = &self.fallback else {
             return history.judge(keys, cost);
@@ -272,10 +308,38 @@ impl Drop for Watch {
     }
 }
 
+impl Kept {
+    fn plan(&self, input: &PlanInput<'_>, planned: &Planned, statement: &ast::Statement) -> Option<Plan> {
+        let quiet = input.quiet_eval();
+        let plan =
+            |cx: PlanContext<'_>| planner::plan(statement, &PlanContext { stats: self, eval: &quiet, ..cx });
+        input.with_context(&planned.schema, plan).ok()
+    }
+}
+
 impl StatsProvider for Kept {
     fn table_stats(&self, table: TableId) -> Arc<TableStats> {
         self.0.get(&table).cloned().unwrap_or_else(|| Arc::new(TableStats::pseudo()))
     }
+}
+
+/// Returns the versions of the statistics that a plan depends on, if the statement is one that is watched.
+fn watched_versions(input: &PlanInput<'_>, plan: &Plan, sql: &str) -> Option<Versions> {
+    let is_watched = !plan.traits.scanned_tables.is_empty()
+        && !plan.traits.calls_functions
+        && sql.len() <= TEXT_BYTES_MAX
+        && input.session.vars().by_name("tidewater_undo_plan_regressions") == "ON";
+    let version = |table: &TableId| (*table, input.session.statistics().table_stats(*table).version);
+    is_watched.then(|| plan.traits.stored_tables.iter().map(version).collect())
+}
+
+/// Whether `explain` is `statement` after the words and options of an EXPLAIN. Both are normalized.
+fn is_explain_of(explain: &str, statement: &str) -> bool {
+    const FIRST_WORDS: [&str; 9] =
+        ["(", "select", "with", "table", "values", "insert", "replace", "update", "delete"];
+    explain
+        .strip_suffix(statement)
+        .is_some_and(|head| !head.split(' ').any(|word| FIRST_WORDS.contains(&word)))
 }
 
 /// Operators, tables and indexes, without constants.

@@ -45,6 +45,7 @@ impl Session {
         let ok = match statement {
             Statement::Query(_) => return on_heap(|| self.run_query(statement, Some(sql), arguments)).await,
             Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_) => {
+                env.statement.execution.text = (!env.internal).then(|| Arc::clone(sql));
                 on_heap(|| dml::run(self, statement, arguments)).await
             }
             Statement::LoadData(load) => return on_heap(|| load_data::run(self, load)).await,
@@ -133,7 +134,9 @@ impl Session {
                 on_heap(|| self.show(cx, &show)).await.map(Some)
             }
             Statement::Help(_) => Ok(Some(ResultTable::empty(&["name", "description", "example"]))),
-            Statement::Explain(explain) => on_heap(|| self.run_explain(explain, arguments)).await.map(Some),
+            Statement::Explain(explain) => {
+                on_heap(|| self.run_explain(explain, sql, arguments)).await.map(Some)
+            }
             Statement::CreateBinding(create) => {
                 on_heap(|| self.create_binding(cx, create)).await.map(no_rows)
             }

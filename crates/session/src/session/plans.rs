@@ -21,6 +21,7 @@ impl Session {
     pub(super) async fn run_explain(
         &mut self,
         explain: &Explain,
+        sql: &str,
         arguments: Arguments,
     ) -> Result<ResultTable, SqlError> {
         let statement = match &explain.target {
@@ -40,15 +41,17 @@ impl Session {
         if !writes {
             self.transaction.choose_stale_read(&mut self.env).await?;
         }
-        let mut planned = self.plan_statement(statement, &context);
+        let execution = &mut self.env.statement.execution;
+        (execution.text, execution.is_explain) = (Some(sql.into()), true);
+        let mut planned = self.plan_watched(statement, Some(sql), &context);
         if planned.is_err() && crate::stale_read::choose_as_of(self, statement).await? {
-            planned = self.plan_statement(statement, &context);
+            planned = self.plan_watched(statement, Some(sql), &context);
         }
         let mut planned = planned?;
         if explain.analyze && !writes {
             let mut first = Some(planned);
             let locked = crate::metadata_locks::plan_and_lock(self, &context, |session, context| {
-                first.take().map_or_else(|| session.plan_statement(statement, context), Ok)
+                first.take().map_or_else(|| session.plan_watched(statement, Some(sql), context), Ok)
             })
             .await;
             planned = locked?;

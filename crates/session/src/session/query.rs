@@ -50,7 +50,8 @@ impl Session {
         }
         let mut context = self.env.statement_with(&self.transaction, arguments);
         if let ast::Statement::Query(query) = statement {
-            context.uses_result_cache = query.as_select().is_none_or(|select| !select.modifiers.sql_no_cache);
+            context.uses_result_cache =
+                first_select(query).is_none_or(|select| !select.modifiers.sql_no_cache);
         }
         self.transaction.choose_stale_read(&mut self.env).await?;
         if let ast::Statement::Query(query) = statement
@@ -83,7 +84,6 @@ impl Session {
         sql: Option<&str>,
         context: &Statement,
     ) -> Result<RecordSet, SqlError> {
-        let sql = sql.filter(|_| !self.programs.is_running());
         self.run_by_newest_schema(context, |session, context| session.plan_watched(statement, sql, context))
             .await
     }
@@ -150,8 +150,8 @@ impl Session {
         self.plan_watched(statement, None, context)
     }
 
-    /// The same; given its text, a query is also watched for plan regressions.
-    fn plan_watched(
+    /// The same; given its text, a top-level statement is also watched for plan regressions.
+    pub(super) fn plan_watched(
         &mut self,
         statement: &ast::Statement,
         sql: Option<&str>,
@@ -173,11 +173,22 @@ impl Session {
             tidewater_checks::check_access(self, &chosen.planned.plan)?;
         }
         let planning_time = chosen.planning_time;
-        let watch = sql.filter(|_| !chosen.planned.plan.traits.scanned_tables.is_empty()).and_then(|sql| {
-            let fingerprint = self.env.statement.execution.fingerprint;
-            self.plans.watch(&input, &mut chosen, statement, sql, fingerprint)
-        });
-        let planned = Planned { watch, ..chosen.into() };
+        if let Some(sql) = sql
+            && !chosen.planned.plan.traits.scanned_tables.is_empty()
+            && !self.programs.is_running()
+        {
+            let execution = &self.env.statement.execution;
+            if !execution.is_explain {
+                self.env.statement.execution.watch =
+                    self.plans.watch(&input, &mut chosen, statement, sql, execution.fingerprint);
+            } else if self.plans.revert_explained(&input, &mut chosen, statement, sql)
+                && execution.analysis.is_none()
+            {
+                let note = "This plan uses earlier statistics; see information_schema.plan_regressions";
+                self.env.statement.warnings.push_note(ErrorCode::UnknownError.number(), note.to_owned());
+            }
+        }
+        let planned = Planned::from(chosen);
         // The plan of an INSERT holds all its values.
         let shown = Some(&planned.plan.root).filter(|root| !matches!(&***root, PhysicalPlan::Insert(_)));
         // EXPLAIN FOR CONNECTION must not show what EXPLAIN refuses.
@@ -248,7 +259,6 @@ impl Session {
         };
         let mut builder = self.builder(plan, snapshot, &planned.schema, context);
         builder.leaves.read.cached = cached;
-        builder.leaves.read.work = planned.watch.as_ref().map(|watch| watch.work());
         let mut operator = builder.build(&plan.root).map_err(from_exec)?;
         let is_cluster = self.env.db.ddl().is_one_of_several();
         // A single row gains nothing from streaming.
@@ -283,7 +293,6 @@ impl Session {
                 Source::Inline(operator)
             }
         };
-        self.env.statement.execution.watch = planned.watch.clone().map(|watch| watch as _);
         Ok(RecordSet::new(Arc::clone(&planned.fields), source, Some(QueryEnd::new(&self.env))))
     }
 
@@ -346,6 +355,7 @@ impl Session {
         builder.apply_cache_bytes = self.env.vars.hot.apply_cache_bytes;
         let execution = &self.env.statement.execution;
         if execution.plan.as_ref().is_some_and(|own| Arc::ptr_eq(own, &plan.root)) {
+            builder.leaves.read.work = execution.watch.as_ref().map(|watch| watch.work());
             if let Some(analysis) = &execution.analysis {
                 builder.stats = Some(Arc::clone(&analysis.operators));
                 builder.leaves.read.cop_stats = Some(analysis.stores.clone());
@@ -469,17 +479,20 @@ fn asks_for_start(statement: &ast::Statement) -> bool {
 
 /// Whether FOUND_ROWS() is to tell how many rows there were without LIMIT.
 fn counts_found_rows(query: &ast::Query) -> bool {
-    if query.into.is_some() || query.limit.is_none() {
-        return false;
-    }
-    // The first SELECT of a UNION says it for all.
+    query.into.is_none()
+        && query.limit.is_some()
+        && first_select(query).is_some_and(|select| select.modifiers.sql_calc_found_rows)
+}
+
+/// The SELECT whose modifiers apply to a whole set operation.
+fn first_select(query: &ast::Query) -> Option<&ast::Select> {
     let mut body = &query.body;
     loop {
         body = match body {
-            ast::QueryBody::Select(select) => return select.modifiers.sql_calc_found_rows,
+            ast::QueryBody::Select(select) => return Some(select),
             ast::QueryBody::SetOperation(operation) => &operation.first,
             ast::QueryBody::Query(inner) => &inner.body,
-            ast::QueryBody::Values(_) | ast::QueryBody::Table(_) => return false,
+            ast::QueryBody::Values(_) | ast::QueryBody::Table(_) => return None,
         };
     }
 }

@@ -30,7 +30,8 @@ impl DmlSession for Session {
         statement: &ast::Statement,
         context: &Statement,
     ) -> Result<planned::Planned, SqlError> {
-        self.plan_statement(statement, context)
+        let text = self.env.statement.execution.text.clone();
+        self.plan_watched(statement, text.as_deref(), context)
     }
 
     fn plan_generic(

@@ -92,7 +92,10 @@ pub(crate) struct Execution {
     pub(crate) analysis: Option<Analysis>,
     pub(crate) parameters: Option<BoundParameters>,
     /// An observer of this statement alone, which judges its plan.
-    pub(crate) watch: Option<Arc<dyn StatementObserver>>,
+    pub(crate) watch: Option<Arc<tidewater_tuning::Watch>>,
+    /// The text of a write or an EXPLAIN, by which plan regressions are looked up.
+    pub(crate) text: Option<Arc<str>>,
+    pub(crate) is_explain: bool,
     pub(crate) in_transaction: bool,
     pub(crate) start_ts: u64,
     pub(crate) writes: Vec<TableWrites>,

@@ -1,8 +1,11 @@
 //! Statistics at work: estimates, and plans that they have made worse.
 
-use tidewater_session::Session;
+use std::sync::Arc;
+use std::time::Duration;
 
-use crate::harness::{Regions, open, root};
+use tidewater_session::{ResultCache, Session};
+
+use crate::harness::{Regions, open, open_with, root};
 use crate::nodes::{must, values};
 
 async fn filled() -> Session {
@@ -33,17 +36,37 @@ async fn estimates_know_which_columns_go_together() {
 
 #[tokio::test]
 async fn a_plan_that_got_worse_is_undone_by_its_third_run() {
-    let mut session = filled().await;
-    let query = |a: u32| format!("SELECT SQL_NO_CACHE city FROM t WHERE a = {a} AND b = 1");
-    let reports = "SELECT good_plan LIKE '%index:a%' FROM information_schema.plan_regressions";
-    assert_eq!(values(&mut session, &query(2)).await, "2");
-    // Statistics of a moment in which the columns were the other way round.
-    let swap = "UPDATE t SET other = a, a = b, b = other";
-    must(&mut session, &format!("{swap}; ANALYZE TABLE t; {swap}")).await;
-    for reported in ["", "", "1", "1"] {
-        assert_eq!(values(&mut session, &query(1)).await, "1");
-        assert_eq!(values(&mut session, reports).await, reported);
+    let cache = Arc::new(ResultCache::keeping_from(Duration::ZERO));
+    let mut session =
+        fill(root(&open_with(Regions::One, Default::default(), Some(Arc::clone(&cache))).await)).await;
+    let statements = [
+        "SELECT city FROM t WHERE a = 1 AND b = 1",
+        "SELECT SQL_NO_CACHE land FROM t WHERE a = 1 AND b = 1",
+        "SELECT city FROM t WHERE a = 1 AND b = 1 FOR UPDATE",
+        "UPDATE t SET land = land + 1 WHERE a = 1 AND b = 1",
+        "DELETE FROM t WHERE a = 1 AND b = 1 AND city = 2",
+    ];
+    for sql in statements {
+        must(&mut session, &sql.replace("a = 1", "a = 3")).await;
     }
+    // Two versions of statistics from a moment in which the columns were the other way round.
+    let swap = "UPDATE t SET other = a, a = b, b = other";
+    must(&mut session, &format!("{swap}; ANALYZE TABLE t; ANALYZE TABLE t; {swap}")).await;
+    let reports = "SELECT COUNT(*) FROM information_schema.plan_regressions WHERE good_plan LIKE '%index:a%'";
+    for (earlier, sql) in statements.into_iter().enumerate() {
+        for is_undone in [false, false, true, true] {
+            must(&mut session, sql).await;
+            assert_eq!(
+                values(&mut session, reports).await,
+                (earlier + usize::from(is_undone)).to_string(),
+                "{sql}"
+            );
+            let plan = values(&mut session, &format!("EXPLAIN FORMAT = 'brief' {sql}")).await;
+            assert_eq!(plan.contains("index:a"), is_undone, "{sql}: {plan}");
+        }
+    }
+    assert!(cache.hits() > 0);
+    assert_eq!(values(&mut session, statements[1]).await, "5");
 }
 
 #[tokio::test]

@@ -94,7 +94,7 @@ impl Regressions {
         })
     }
 
-    fn queries(&self) -> Vec<Arc<Query>> {
+    pub(super) fn queries(&self) -> Vec<Arc<Query>> {
         self.histories.lock().iter().map(|(_, query)| Arc::clone(query)).collect()
     }
 }

@@ -8,6 +8,8 @@ mod advisor;
 mod auto_increment;
 #[path = "session/cached_tables.rs"]
 mod cached_tables;
+#[path = "session/columnar.rs"]
+mod columnar;
 #[path = "session/concurrency.rs"]
 mod concurrency;
 #[path = "session/foreign_keys.rs"]

@@ -33,6 +33,10 @@ impl AsyncDB for Client {
         }
     }
 
+    async fn sleep(duration: Duration) {
+        tokio::time::sleep(duration).await;
+    }
+
     async fn shutdown(&mut self) {}
 }
 
@@ -85,6 +89,11 @@ fn check_all(regions: Regions, protocol: StoreProtocol, keep: Keep, share: Share
 
     let (mut failed, mut hits) = (Vec::new(), 0);
     for file in files().into_iter().filter(|file| wanted(file, share)) {
+        // TiKV has no columnar replicas.
+        let is_columnar = file.file_stem().is_some_and(|name| name.to_string_lossy().starts_with("columnar"));
+        if is_columnar && protocol.target == PushdownTarget::Tikv {
+            continue;
+        }
         let cache = match keep {
             Keep::Usual => None,
             Keep::All => Some(Arc::new(ResultCache::keeping_from(Duration::ZERO))),

@@ -275,7 +275,8 @@ impl CopStats {
         Self(Detail::Rows(rows))
     }
 
-    pub(crate) fn row_counts(&self) -> Option<&OperatorRows> {
+    /// The counters given to [`Self::counting`].
+    pub fn row_counts(&self) -> Option<&OperatorRows> {
         if let Detail::Rows(rows) = &self.0 { Some(rows) } else { None }
     }
 

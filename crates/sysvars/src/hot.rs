@@ -146,6 +146,8 @@ pub struct Hot {
     pub caches_repeated_statements: bool,
     /// `tidb_session_plan_cache_size`.
     pub plan_cache_size: usize,
+    /// `tidb_allow_fallback_to_tikv`.
+    pub columnar_fallback: bool,
     /// `tidb_hnsw_ef_search`.
     pub vector_search_width: u64,
     /// What variables say of planning; the rest is the statement's to fill in.
@@ -203,6 +205,7 @@ impl Hot {
             caches_plain_plans: false,
             caches_repeated_statements: true,
             plan_cache_size: 100,
+            columnar_fallback: true,
             vector_search_width: 64,
             planner: PlannerVars::default(),
             spilling: None,
@@ -329,6 +332,7 @@ impl Hot {
             "tidb_enable_tiflash_read_for_write_stmt" => self.planner.engines_mut().columns_in_writes = on,
             "tidb_broadcast_join_threshold_count" => self.planner.engines_mut().broadcast_rows_max = number(),
             "tidb_broadcast_join_threshold_size" => self.planner.engines_mut().broadcast_bytes_max = number(),
+            "tidb_allow_fallback_to_tikv" => self.columnar_fallback = !text.is_empty(),
             "tidb_hnsw_ef_search" => self.vector_search_width = number(),
             "tidb_enable_index_merge" => self.planner.index_merge = on,
             "tidb_enable_ordered_result_mode" => self.planner.orders_results = on,

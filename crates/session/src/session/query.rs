@@ -320,6 +320,8 @@ impl Session {
         if !plan.traits.reads_one_key {
             exec.spill = self.env.db.spill_store();
         }
+        let snapshot =
+            if self.env.vars.hot.columnar_fallback { snapshot } else { snapshot.without_columnar_fallback() };
         let mut read = ReadContext::new(exec, self.env.db.client().clone(), snapshot);
         read.protocol = self.env.db.options.protocol;
         read.result_cache = (uses_result_cache && !plan.traits.scanned_tables.is_empty())

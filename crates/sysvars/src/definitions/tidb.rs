@@ -15,7 +15,6 @@ pub(super) const TIDB: &[Definition] = &[
     idle("tidb_adaptive_closest_read_threshold", Both, Int(0, BIG), "4096"),
     idle("tidb_advancer_check_point_lag_limit", Global, Kind::Duration, "48h0m0s"),
     idle("tidb_allow_batch_cop", Both, Int(0, 2), "1"),
-    idle("tidb_allow_fallback_to_tikv", Both, Text, ""),
     idle("tidb_allow_remove_auto_inc", Session, Bool, "OFF"),
     idle("tidb_allow_tiflash_cop", Both, Bool, "OFF"),
     idle("tidb_analyze_column_options", Global, Text, "ALL"),

@@ -83,6 +83,7 @@ pub(super) const WORKING: &[Definition] = &[
     var("sql_safe_updates", Both, Bool, "OFF"),
     var("sql_select_limit", Both, Unsigned(0), "18446744073709551615"),
     var("super_read_only", Global, Bool, "OFF"),
+    var("tidb_allow_fallback_to_tikv", Both, Kind::Engines(&["tiflash"]), "tiflash"),
     var("tidb_allow_mpp", Both, Bool, "ON"),
     var("tidb_auto_analyze_end_time", Global, Kind::TimeOfDay, "23:59 +0000"),
     var("tidb_auto_analyze_ratio", Global, Float(0.0, f64::MAX), "0.5"),

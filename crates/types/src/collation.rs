@@ -182,6 +182,12 @@ impl Collation {
         let text = self.significant(text);
         match self.definition().weighing {
             Weighing::Bytes => out.extend_from_slice(text),
+            Weighing::General if text.is_ascii() => {
+                out.extend(text.iter().flat_map(|byte| [0, byte.to_ascii_uppercase()]))
+            }
+            Weighing::Unicode(table @ (uca::Table::V400 | uca::Table::V520 | uca::Table::V900), 1) => {
+                uca::write_weights(uca::level(table, 0), text, out)
+            }
             Weighing::UnicodeV0 => {
                 self.each_weight(text, |weight| out.extend_from_slice(&weight.to_be_bytes()[1..]));
             }

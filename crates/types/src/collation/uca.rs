@@ -280,6 +280,32 @@ pub(super) fn compare(table: Table, levels: u8, a: &[u8], b: &[u8]) -> Ordering 
         .unwrap_or(Ordering::Equal)
 }
 
+/// Appends the big-endian weights of a level without digraphs. Runs of ASCII take a loop without calls.
+pub(super) fn write_weights(level: &Level, mut text: &[u8], out: &mut Vec<u8>) {
+    while !text.is_empty() {
+        let (start, mut count) = (out.len(), 0);
+        // The limit keeps text with little ASCII from clearing much more than it writes.
+        out.resize(start + 2 * text.len().min(64), 0);
+        for (room, byte) in out[start..].as_chunks_mut().0.iter_mut().zip(text) {
+            let Some(weight @ 1..) = level.ascii.get(usize::from(*byte)).copied() else { break };
+            *room = weight.to_be_bytes();
+            count += 1;
+        }
+        out.truncate(start + 2 * count);
+        text = &text[count..];
+        while let Some(character) = next_character(&mut text) {
+            let mut weights = level.packed(character);
+            while weights != 0 {
+                out.extend_from_slice(&(weights as u16).to_be_bytes());
+                weights >>= 16;
+            }
+            if text.first().is_some_and(u8::is_ascii) {
+                break;
+            }
+        }
+    }
+}
+
 /// Gives the weights of all levels to `take`, with 0 between the levels.
 pub(super) fn for_each(table: Table, levels: u8, text: &[u8], mut take: impl FnMut(u32)) {
     for number in 0..levels {
@@ -296,6 +322,18 @@ mod tests {
 
     fn weights(table: Table, number: u8, text: &str) -> Vec<u32> {
         Weights::new(level(table, number), text.as_bytes()).collect()
+    }
+
+    #[test]
+    fn written_weights_are_those_of_the_iterator() {
+        let text: String = ('\0'..'\u{400}').chain("a가b漢\u{1}😀z".chars()).collect();
+        for table in [Table::V400, Table::V520, Table::V900] {
+            let mut key = Vec::new();
+            write_weights(level(table, 0), text.as_bytes(), &mut key);
+            assert!(
+                weights(table, 0, &text).iter().flat_map(|weight| (*weight as u16).to_be_bytes()).eq(key)
+            );
+        }
     }
 
     /// A text, and its first weights in each table.

@@ -174,6 +174,10 @@ fn make_partial(top: &mut PhysicalPlan) -> Option<(Vec<Expr>, Vec<AggregateCall>
     ) {
         return None;
     }
+    // A later aggregation merges these anyway.
+    if node.aggregates.iter().any(|call| call.mode == AggregateMode::Partial) {
+        return None;
+    }
     let mut positions = 0..;
     let mut column = |field_type| Expr::column(positions.next().unwrap_or_default(), field_type, "partial");
     let mut merge = |call: &AggregateCall| AggregateCall {

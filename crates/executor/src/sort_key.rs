@@ -1,5 +1,7 @@
 //! ORDER BY items, and the keys that they make of rows.
 
+use std::cmp::Ordering;
+
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::buffer::BooleanBuffer;
 use arrow::datatypes::{ArrowPrimitiveType, DataType, Decimal128Type, Float64Type, Int64Type, UInt64Type};
@@ -86,7 +88,7 @@ impl SortKeys {
     pub(crate) fn not_behind(&self, chunk: Chunk, bar: &Chunk) -> Chunk {
         let Some(SortKey { expr: Expr::Column(column), order }) = self.keys.first() else { return chunk };
         let (values, bar) = (chunk.column(column.index), bar.column(column.index));
-        if values.null_count() + bar.null_count() > 0 || values.data_type() != bar.data_type() {
+        if bar.null_count() > 0 || values.data_type() != bar.data_type() {
             return chunk;
         }
         let mask = match values.data_type() {
@@ -94,7 +96,20 @@ impl SortKeys {
             DataType::UInt64 => up_to::<UInt64Type>(values, bar, *order),
             DataType::Float64 => up_to::<Float64Type>(values, bar, *order),
             DataType::Decimal128(..) => up_to::<Decimal128Type>(values, bar, *order),
+            DataType::Binary => {
+                let KeyKind::Text(collation) = self.kinds[0] else { return chunk };
+                let (values, bar) = (values.as_binary::<i32>(), bar.as_binary::<i32>().value(0));
+                let behind = if self.descending[0] { Ordering::Less } else { Ordering::Greater };
+                BooleanBuffer::collect_bool(values.len(), |row| {
+                    collation.compare(values.value(row), bar) != behind
+                })
+            }
             _ => return chunk,
+        };
+        let mask = match (values.nulls(), order) {
+            (None, _) => mask,
+            (Some(valid), SortOrder::Ascending) => &mask | &!valid.inner(),
+            (Some(valid), SortOrder::Descending) => &mask & valid.inner(),
         };
         if mask.count_set_bits() == 0 { Chunk::rows_only(0) } else { chunk.filter(&mask.into()) }
     }

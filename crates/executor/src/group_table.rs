@@ -1,19 +1,17 @@
 //! Numbers groups: rows with equal keys get equal ids, in order of first appearance.
 
+mod index;
 mod shortcut;
 mod word_keys;
 
-use std::hash::BuildHasher;
-
 use arrow::array::{ArrayRef, UInt32Array};
-use foldhash::fast::FixedState;
-use hashbrown::HashTable;
-use hashbrown::hash_table::Entry;
 use tidewater_chunk::{mask_of, take_array};
 
+use self::index::GroupIndex;
+pub(crate) use self::index::{KeyList, prefetch};
 use self::shortcut::ShortKeys;
 use self::word_keys::WordKeys;
-use crate::keys::{EncodedRows, KeyBatch, KeyKind, KeyLayout, TwoWords, hash_state};
+use crate::keys::{EncodedRows, KeyBatch, KeyKind, KeyLayout, TwoWords};
 
 /// In place of a group's number.
 const UNKNOWN: u32 = u32::MAX;
@@ -26,28 +24,27 @@ const WARM_UP_ROWS: usize = 32;
 /// The table of all groups met so far.
 pub(crate) struct GroupTable {
     kinds: Vec<KeyKind>,
-    state: FixedState,
     groups: u32,
     keys: Keys,
     rows_seen: usize,
     short: ShortKeys,
 }
 
-/// The known keys, by layout. Fixed-width keys live inside the table: one cache miss per lookup.
+/// The known keys, by layout.
 enum Keys {
     One(WordKeys),
-    Two { table: HashTable<(TwoWords, u32)> },
-    General { table: HashTable<(u64, u32)>, rows: EncodedRows },
+    Two(GroupIndex, Vec<TwoWords>),
+    General(GroupIndex, EncodedRows),
 }
 
 impl GroupTable {
     pub(crate) fn new(kinds: Vec<KeyKind>) -> GroupTable {
         let keys = match KeyLayout::of(&kinds) {
             KeyLayout::One => Keys::One(WordKeys::new()),
-            KeyLayout::Two => Keys::Two { table: HashTable::new() },
-            KeyLayout::General => Keys::General { table: HashTable::new(), rows: EncodedRows::default() },
+            KeyLayout::Two => Keys::Two(GroupIndex::default(), Vec::new()),
+            KeyLayout::General => Keys::General(GroupIndex::default(), EncodedRows::default()),
         };
-        GroupTable { kinds, state: hash_state(), groups: 0, keys, rows_seen: 0, short: ShortKeys::default() }
+        GroupTable { kinds, groups: 0, keys, rows_seen: 0, short: ShortKeys::default() }
     }
 
     pub(crate) fn kinds(&self) -> &[KeyKind] {
@@ -59,6 +56,11 @@ impl GroupTable {
         if let Keys::One(keys) = &mut self.keys {
             keys.spare_bytes = bytes;
         }
+    }
+
+    /// Whether keys are looked up in an array, without hashing.
+    pub(crate) fn is_dense(&self) -> bool {
+        matches!(&self.keys, Keys::One(keys) if keys.is_dense())
     }
 
     /// Number of groups.
@@ -78,7 +80,7 @@ impl GroupTable {
         first_rows.clear();
         let is_first = self.rows_seen == 0;
         self.rows_seen += rows;
-        let is_cached = self.rows_seen >= CACHED_ROWS_MIN && matches!(self.keys, Keys::General { .. });
+        let is_cached = self.rows_seen >= CACHED_ROWS_MIN && matches!(self.keys, Keys::General(..));
         let Some(keys) = is_cached.then(|| self.short.pack(columns, rows)).flatten() else {
             return self.look_up(columns, rows, group_ids, first_rows);
         };
@@ -108,49 +110,22 @@ impl GroupTable {
         first_rows: &mut Vec<u32>,
     ) {
         let batch = self.encode(columns, rows);
-        let state = &self.state;
         let groups = &mut self.groups;
-        let mut new_group = |row: usize| {
+        let new_group = |row: usize| {
             let id = *groups;
             *groups += 1;
             first_rows.push(row as u32);
             id
         };
-        match (&mut self.keys, &batch) {
+        match (&mut self.keys, batch) {
             (Keys::One(keys), KeyBatch::One { words, nulls }) => {
                 keys.assign(words, nulls.as_ref(), group_ids, new_group)
             }
-            (Keys::Two { table }, KeyBatch::Two { words }) => {
-                for (row, words) in words.iter().enumerate() {
-                    let entry = table.entry(
-                        state.hash_one(*words),
-                        |(known, _)| known == words,
-                        |(known, _)| state.hash_one(*known),
-                    );
-                    group_ids.push(match entry {
-                        Entry::Occupied(known) => known.get().1,
-                        Entry::Vacant(slot) => slot.insert((*words, new_group(row))).get().1,
-                    });
-                }
+            (Keys::Two(index, known), KeyBatch::Two { words }) => {
+                index.assign(known, &words, 0..rows, group_ids, new_group)
             }
-            (Keys::General { table, rows: known_rows }, KeyBatch::General { rows: keys, .. }) => {
-                for row in 0..rows {
-                    let key = keys.row(row);
-                    let hash = state.hash_one(key);
-                    let entry = table.entry(
-                        hash,
-                        |(known_hash, id)| *known_hash == hash && known_rows.row(*id as usize) == key,
-                        |(known_hash, _)| *known_hash,
-                    );
-                    let id = match entry {
-                        Entry::Occupied(known) => known.get().1,
-                        Entry::Vacant(slot) => slot.insert((hash, new_group(row))).get().1,
-                    };
-                    if id as usize == known_rows.len() {
-                        known_rows.push(key);
-                    }
-                    group_ids.push(id);
-                }
+            (Keys::General(index, known), KeyBatch::General { rows: keys, .. }) => {
+                index.assign(known, &keys, 0..rows, group_ids, new_group)
             }
             _ => unreachable!("table and batch are laid out by the same kinds"),
         }
@@ -159,21 +134,17 @@ impl GroupTable {
     /// Which rows belong to a known group.
     pub(crate) fn contains(&self, columns: &[ArrayRef], rows: usize) -> Vec<bool> {
         let batch = self.encode(columns, rows);
-        let mut hashes = Vec::new();
-        batch.hashes(&mut hashes);
-        let is_known = |(row, hash): (usize, u64)| match (&self.keys, &batch) {
+        let is_known = |row: usize| match (&self.keys, &batch) {
             (Keys::One(keys), KeyBatch::One { words, .. }) => {
                 keys.contains((!batch.has_null(row)).then_some(words[row]))
             }
-            (Keys::Two { table }, KeyBatch::Two { words }) => {
-                table.find(hash, |(known, _)| *known == words[row]).is_some()
-            }
-            (Keys::General { table, rows: known }, KeyBatch::General { rows, .. }) => {
-                table.find(hash, |(_, id)| known.row(*id as usize) == rows.row(row)).is_some()
+            (Keys::Two(index, known), KeyBatch::Two { words }) => index.contains(known, &words[row]),
+            (Keys::General(index, known), KeyBatch::General { rows, .. }) => {
+                index.contains(known, rows.row(row))
             }
             _ => unreachable!("table and batch are laid out by the same kinds"),
         };
-        hashes.into_iter().enumerate().map(is_known).collect()
+        (0..rows).map(is_known).collect()
     }
 
     pub(crate) fn encode(&self, columns: &[ArrayRef], rows: usize) -> KeyBatch {
@@ -184,10 +155,8 @@ impl GroupTable {
     pub(crate) fn memory_size(&self) -> usize {
         match &self.keys {
             Keys::One(keys) => keys.memory_size(),
-            Keys::Two { table } => table.allocation_size(),
-            Keys::General { table, rows } => {
-                table.allocation_size() + rows.memory_size() + self.short.memory_size()
-            }
+            Keys::Two(index, known) => index.memory_size() + known.capacity() * size_of::<TwoWords>(),
+            Keys::General(index, rows) => index.memory_size() + rows.memory_size() + self.short.memory_size(),
         }
     }
 }
@@ -248,18 +217,23 @@ mod tests {
     }
 
     proptest! {
-        #[test]
-        fn shortcuts_find_the_groups_of_the_table(
-            integers in batches(vec(integer(), 1)),
-            texts in batches(vec(text(), 1)),
-            pairs in batches(vec(text(), 2)),
-            mixed in batches((integer(), text()).prop_map(|(number, text)| vec![number, text])),
-        ) {
-            let text = FieldType::varchar(20).with_collation(Collation::Utf8mb4GeneralCi);
-            check(&[FieldType::int()], &integers);
-            check(std::slice::from_ref(&text), &texts);
-            check(&[text.clone(), FieldType::binary_string()], &pairs);
-            check(&[FieldType::int(), text], &mixed);
+            #[test]
+            fn shortcuts_find_the_groups_of_the_table(
+                integers in batches(vec(integer(), 1)),
+                twos in batches(vec(integer(), 2)),
+                threes in batches(vec(integer(), 3)),
+                texts in batches(vec(text(), 1)),
+                pairs in batches(vec(text(), 2)),
+                mixed in batches((integer(), text()).prop_map(|(number, text)| vec![number, text])),
+            ) {
+                let text = FieldType::varchar(20).with_collation(Collation::Utf8mb4GeneralCi);
+    check(&[FieldType::int()], &integers);
+    check(&[FieldType::int(), FieldType::int()], &twos);
+    check(&[FieldType::int(), FieldType::int(), FieldType::int()], &threes);
+    check(&[FieldType::decimal(30, 2)], &integers);
+                check(std::slice::from_ref(&text), &texts);
+                check(&[text.clone(), FieldType::binary_string()], &pairs);
+                check(&[FieldType::int(), text], &mixed);
+            }
         }
-    }
 }

@@ -22,6 +22,8 @@ use foldhash::fast::FixedState;
 use tidewater_chunk::mask_of_pairs;
 use tidewater_types::{Collation, EvalType, FieldType, JsonRef};
 
+use crate::group_table::{KeyList, prefetch};
+
 /// The fixed seed: plans must not depend on a random one.
 const HASH_SEED: u64 = 0x7469_6465;
 
@@ -292,6 +294,16 @@ impl EncodedRows {
 
     /// Equality keys.
     pub(crate) fn equality(kinds: &[KeyKind], columns: &[ArrayRef], rows: usize) -> EncodedRows {
+        if !columns.is_empty()
+            && kinds.iter().zip(columns).all(|(kind, column)| kind.is_word() && column.null_count() == 0)
+        {
+            let swapped = |column| words(column).into_iter().map(u64::swap_bytes).collect();
+            return Self::of_words(
+                &columns.iter().map(swapped).collect::<Vec<_>>(),
+                &vec![false; columns.len()],
+                rows,
+            );
+        }
         let mut out = EncodedRows {
             bytes: Vec::with_capacity(rows * 9 * columns.len() + text_bytes(columns)),
             ends: Vec::with_capacity(rows),
@@ -363,6 +375,28 @@ impl EncodedRows {
             }
         }
         EncodedRows { bytes, ends: (1..=rows).map(|row| row * width).collect() }
+    }
+}
+
+impl KeyList for EncodedRows {
+    type Key = [u8];
+
+    #[inline(always)]
+    fn key(&self, at: usize) -> &[u8] {
+        self.row(at)
+    }
+
+    #[inline]
+    fn add(&mut self, _: u32, key: &[u8]) {
+        self.push(key);
+    }
+
+    fn prefetch(&self, groups: &[u32]) {
+        let Some(last) = self.len().checked_sub(1) else { return };
+        for group in groups.iter().map(|group| last.min(*group as usize)) {
+            prefetch(&self.bytes, self.ends[group.saturating_sub(1)]);
+            prefetch(&self.bytes, self.ends[group]);
+        }
     }
 }
 
@@ -695,9 +729,14 @@ mod tests {
             let keys = |last: Option<i64>| {
                 let ints: ArrayRef = std::sync::Arc::new(Int64Array::from(vec![Some(-7), last]));
                 let reals: ArrayRef = std::sync::Arc::new(Float64Array::from(vec![-0.5, 1.0]));
-                EncodedRows::ordered(&[KeyKind::Word, KeyKind::Real], &descending, &[ints, reals], 2)
+                let (kinds, columns) = ([KeyKind::Word, KeyKind::Real], [ints, reals]);
+                [
+                    EncodedRows::ordered(&kinds, &descending, &columns, 2),
+                    EncodedRows::equality(&kinds, &columns, 2),
+                ]
+                .map(|keys| keys.row(0).to_vec())
             };
-            assert_eq!(keys(None).row(0), keys(Some(1)).row(0));
+            assert_eq!(keys(None), keys(Some(1)));
         }
     }
 }

@@ -5,7 +5,8 @@
 //! HOT: once per row of an aggregation. Keys are cut into *lanes* of one word per row, so that hashing and comparing
 //! are simple loops over one lane at a time.
 
-use arrow::array::{Array, ArrayRef, AsArray, BinaryArray};
+use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, Decimal128Array};
+use arrow::datatypes::DataType;
 use tidewater_chunk::{longest_text, map_pairs, text_word, vectorized};
 
 use super::UNKNOWN;
@@ -58,7 +59,10 @@ impl ShortKeys {
                 let mut words = match integer_words(column) {
                     Some(words) if lane == 0 => words.to_vec(),
                     Some(_) => vec![1; rows],
-                    None => text_lane(column.as_binary(), lane),
+                    None => match column.as_primitive_opt() {
+                        Some(decimals) => decimal_lane(decimals, lane),
+                        None => text_lane(column.as_binary(), lane),
+                    },
                 };
                 if let Some(valid) = column.nulls() {
                     (!valid.inner()).set_indices().for_each(|row| words[row] = 0);
@@ -136,7 +140,16 @@ fn lanes_needed(column: &ArrayRef) -> usize {
     match column.as_binary_opt() {
         Some(texts) => longest_text(texts) / 8 + 1,
         None if integer_words(column).is_some() => 1 + usize::from(column.null_count() > 0),
+        None if matches!(column.data_type(), DataType::Decimal128(..)) => 3,
         None => LANES_MAX + 1,
+    }
+}
+
+/// The last lane holds the scale, and tells 0 from NULL.
+fn decimal_lane(decimals: &Decimal128Array, lane: usize) -> Vec<u64> {
+    match lane {
+        0 | 1 => decimals.values().iter().map(|value| (value >> (64 * lane)) as u64).collect(),
+        _ => vec![decimals.scale() as u64 | 1 << 8; decimals.len()],
     }
 }
 

@@ -3,11 +3,10 @@
 //! HOT: once per row of an aggregation.
 
 use arrow::buffer::NullBuffer;
-use foldhash::fast::FixedState;
-use hashbrown::HashMap;
 
 use super::UNKNOWN;
-use crate::keys::{for_each_valid, hash_state};
+use super::index::GroupIndex;
+use crate::keys::for_each_valid;
 
 /// The array is adopted and abandoned at these ratios of the keys' range to their number. The gap between them
 /// amortizes the conversions.
@@ -23,7 +22,9 @@ pub(super) struct WordKeys {
     /// The group of each key from `origin`.
     dense: Vec<u32>,
     origin: u64,
-    hashed: HashMap<u64, u32, FixedState>,
+    hashed: GroupIndex,
+    /// The key of each group in `hashed`.
+    keys: Vec<u64>,
     null_group: Option<u32>,
     count: usize,
     min: i64,
@@ -34,11 +35,11 @@ pub(super) struct WordKeys {
 
 impl WordKeys {
     pub(super) fn new() -> Self {
-        let hashed = HashMap::with_hasher(hash_state());
         Self {
             dense: Vec::new(),
             origin: 0,
-            hashed,
+            hashed: GroupIndex::default(),
+            keys: Vec::new(),
             null_group: None,
             count: 0,
             min: i64::MAX,
@@ -50,7 +51,7 @@ impl WordKeys {
     /// Fills the empty `group_ids`, calling `new_group` with the first row of each new key.
     pub(super) fn assign(
         &mut self,
-        words: &[u64],
+        words: Vec<u64>,
         nulls: Option<&NullBuffer>,
         group_ids: &mut Vec<u32>,
         mut new_group: impl FnMut(usize) -> u32,
@@ -60,13 +61,16 @@ impl WordKeys {
         if nulls.is_none() && !group_ids.contains(&UNKNOWN) {
             return;
         }
-        self.make_room(words, nulls);
+        self.make_room(&words, nulls);
+        if !self.is_dense() {
+            return self.assign_hashed(words, nulls, group_ids, new_group);
+        }
         for (row, (word, id)) in words.iter().zip(group_ids).enumerate() {
             if nulls.is_some_and(|nulls| nulls.is_null(row)) {
                 *id = *self.null_group.get_or_insert_with(|| new_group(row));
                 continue;
             }
-            let group = self.entry(*word);
+            let group = self.dense_entry(*word);
             *id = *group;
             if *id == UNKNOWN {
                 *id = new_group(row);
@@ -76,14 +80,40 @@ impl WordKeys {
         }
     }
 
+    fn assign_hashed(
+        &mut self,
+        words: Vec<u64>,
+        nulls: Option<&NullBuffer>,
+        group_ids: &mut Vec<u32>,
+        mut new_group: impl FnMut(usize) -> u32,
+    ) {
+        group_ids.clear();
+        let runs: Vec<_> = nulls.map_or(vec![(0, words.len())], |nulls| nulls.valid_slices().collect());
+        for (start, end) in runs.into_iter().chain([(words.len(), words.len())]) {
+            if group_ids.len() < start {
+                let null_group = *self.null_group.get_or_insert_with(|| new_group(group_ids.len()));
+                group_ids.resize(start, null_group);
+            }
+            self.hashed.assign(&mut self.keys, &words, start..end, group_ids, |row| {
+                self.count += 1;
+                new_group(row)
+            });
+        }
+    }
+
+    pub(super) fn is_dense(&self) -> bool {
+        !self.dense.is_empty()
+    }
+
     pub(super) fn contains(&self, key: Option<u64>) -> bool {
         key.map_or(self.null_group.is_some(), |key| {
-            self.dense_group(key) != UNKNOWN || self.hashed.contains_key(&key)
+            self.dense_group(key) != UNKNOWN || self.hashed.contains(&self.keys, &key)
         })
     }
 
     pub(super) fn memory_size(&self) -> usize {
-        (size_of_val(&self.dense[..]) + self.hashed.allocation_size()).max(self.count * BYTES_PER_KEY_MIN)
+        (size_of_val(&self.dense[..]) + self.hashed.memory_size() + self.keys.capacity() * size_of::<u64>())
+            .max(self.count * BYTES_PER_KEY_MIN)
     }
 
     #[inline]
@@ -92,11 +122,8 @@ impl WordKeys {
     }
 
     #[inline(always)]
-    fn entry(&mut self, key: u64) -> &mut u32 {
-        match self.dense.get_mut(key.wrapping_sub(self.origin) as usize) {
-            Some(group) => group,
-            None => self.hashed.entry(key).or_insert(UNKNOWN),
-        }
+    fn dense_entry(&mut self, key: u64) -> &mut u32 {
+        &mut self.dense[key.wrapping_sub(self.origin) as usize]
     }
 
     /// Ensures that the array covers these keys, or is not used.
@@ -129,11 +156,16 @@ impl WordKeys {
             self.dense[old_min.wrapping_sub(self.origin) as usize..][..=old_span].copy_from_slice(known);
             return;
         }
-        for (key, group) in std::mem::replace(&mut self.hashed, HashMap::with_hasher(hash_state())) {
-            *self.entry(key) = group;
+        let keys = std::mem::replace(
+            &mut self.keys,
+            vec![0; if is_dense { 0 } else { self.count + usize::from(self.null_group.is_some()) }],
+        );
+        for group in std::mem::take(&mut self.hashed).groups() {
+            *self.dense_entry(keys[group as usize]) = group;
         }
         for (offset, group) in dense.into_iter().enumerate().filter(|(_, group)| *group != UNKNOWN) {
-            *self.entry(origin.wrapping_add(offset as u64)) = group;
+            self.keys[group as usize] = origin.wrapping_add(offset as u64);
+            self.hashed.insert(self.keys[group as usize], group);
         }
     }
 }

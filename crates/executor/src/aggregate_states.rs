@@ -98,6 +98,18 @@ impl AggregateStates {
         Ok(AggregateStates { states, keys: vec![Vec::new(); plan.group_by.len()], groups: 0, key_bytes: 0 })
     }
 
+    /// The results if each row is a group.
+    pub(crate) fn of_single_rows(
+        ctx: &ExecContext,
+        plan: &AggregatePlan,
+        rows: &Chunk,
+    ) -> Result<Chunk, ExecError> {
+        let keys = plan.keys(ctx, rows)?.into_iter().map(|key| vec![key]).collect();
+        let mut states = AggregateStates { keys, groups: rows.num_rows(), ..Self::new(ctx, plan)? };
+        states.update(&plan.inputs(ctx, rows)?, &(0..rows.num_rows() as u32).collect::<Vec<_>>())?;
+        states.finish(plan)
+    }
+
     pub(crate) fn groups(&self) -> usize {
         self.groups
     }

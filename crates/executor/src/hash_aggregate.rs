@@ -5,19 +5,23 @@
 //!
 //! When memory runs short the table takes no new groups. Their rows go to partitions on disk, each of which is a pass
 //! of its own afterwards. A group is whole in one pass, so no state is ever written out or merged.
+//!
+//! The first of two phases stops grouping if it finds mostly new keys, and passes each row on as a group of its own.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use arrow::array::BooleanArray;
 use async_trait::async_trait;
 use tidewater_chunk::Chunk;
-use tidewater_expr::{AggregateCall, AggregateFunction, Expr};
+use tidewater_expr::{AggregateCall, AggregateFunction, AggregateMode, Expr};
 use tidewater_types::FieldType;
 
 use crate::aggregate_states::{AggregatePlan, AggregateStates};
 use crate::context::{ChunkSizer, ExecContext};
 use crate::error::ExecError;
 use crate::group_table::GroupTable;
+use crate::handover::Handover;
 use crate::keys::KeyKind;
 use crate::memory::MemoryReservation;
 use crate::operator::{BoxedOperator, Operator};
@@ -30,6 +34,10 @@ use crate::spill::Run;
 const SPARE_MEMORY_DIVISOR: u64 = 10;
 /// Larger chunks are aggregated in slices, so that intermediate columns stay in the processor's cache.
 const SLICE_ROWS: usize = 2048;
+/// A first phase is judged once it has this many groups, and again whenever it has as many more.
+const JUDGED_GROUPS: usize = 12_000;
+/// It stops grouping if more than this percentage of the rows since the last judgement began a group.
+const NEW_GROUPS_PERCENT_MAX: usize = 70;
 
 /// Gives the aggregates' results, then the group-by columns (of each group's first row).
 ///
@@ -45,6 +53,15 @@ pub struct HashAggregate {
     spilled: Vec<(u32, Arc<Run>)>,
     done: bool,
     groups_max: usize,
+    grouping: Grouping,
+    ungrouped: VecDeque<Chunk>,
+}
+
+#[derive(PartialEq)]
+enum Grouping {
+    Required,
+    Optional,
+    Abandoned,
 }
 
 struct Output {
@@ -73,7 +90,17 @@ impl HashAggregate {
             spilled: Vec::new(),
             done: false,
             groups_max: usize::MAX,
+            grouping: Grouping::Required,
+            ungrouped: VecDeque::new(),
         })
+    }
+
+    /// Declares that a later aggregation merges the result, so that a group may come out more than once.
+    pub(crate) fn first_phase(self) -> HashAggregate {
+        // Over a network, even a small reduction is worth more than the time to find it.
+        let is_optional = Handover::current().is_some()
+            && self.plan.aggregates.iter().all(|call| call.mode != AggregateMode::Complete && !call.distinct);
+        HashAggregate { grouping: if is_optional { Grouping::Optional } else { Grouping::Required }, ..self }
     }
 
     /// Stops reading once this many groups are known, if further rows cannot change them.
@@ -110,8 +137,26 @@ impl HashAggregate {
                     pass.push(Chunk::new(columns.collect::<Result<_, _>>()?, piece.num_rows()))
                 })?;
             }
+            if self.grouping == Grouping::Optional && pass.is_futile() {
+                self.grouping = Grouping::Abandoned;
+                break;
+            }
         }
         pass.finish(&mut self.spilled)
+    }
+
+    /// The next rows of the input as groups of one row.
+    async fn next_ungrouped(&mut self) -> Result<Option<Chunk>, ExecError> {
+        while self.ungrouped.is_empty()
+            && let Some(chunk) = self.child.next().await?
+        {
+            in_pieces(chunk, |piece| {
+                self.ungrouped.push_back(AggregateStates::of_single_rows(&self.ctx, &self.plan, &piece)?);
+                Ok(())
+            })?;
+        }
+        self.memory.resize(self.ungrouped.iter().map(Chunk::memory_size).sum())?;
+        Ok(self.ungrouped.pop_front())
     }
 
     /// The groups of the next pass.
@@ -139,6 +184,8 @@ struct Pass<'a> {
     level: u32,
     /// Takes the rows of new groups once the table is full.
     overflow: Option<Partitions>,
+    judged_groups: usize,
+    unjudged_rows: usize,
 }
 
 impl<'a> Pass<'a> {
@@ -150,10 +197,32 @@ impl<'a> Pass<'a> {
     ) -> Result<Self, ExecError> {
         let table =
             GroupTable::new(plan.group_by.iter().map(|expr| KeyKind::of(expr.field_type_ref())).collect());
-        Ok(Pass { ctx, plan, memory, table, states: AggregateStates::new(ctx, plan)?, level, overflow: None })
+        Ok(Pass {
+            ctx,
+            plan,
+            memory,
+            table,
+            states: AggregateStates::new(ctx, plan)?,
+            level,
+            overflow: None,
+            judged_groups: 0,
+            unjudged_rows: 0,
+        })
+    }
+
+    /// Whether hashing has lately combined too few rows to repay its cost.
+    fn is_futile(&mut self) -> bool {
+        let groups = self.table.len() - self.judged_groups;
+        if groups < JUDGED_GROUPS || self.overflow.is_some() {
+            return false;
+        }
+        self.judged_groups += groups;
+        groups * 100 > std::mem::take(&mut self.unjudged_rows) * NEW_GROUPS_PERCENT_MAX
+            && !self.table.is_dense()
     }
 
     fn push(&mut self, mut operands: Chunk) -> Result<(), ExecError> {
+        self.unjudged_rows += operands.num_rows();
         if let Some(overflow) = &mut self.overflow {
             let key_count = self.plan.group_by.len();
             let known = BooleanArray::from(
@@ -218,6 +287,9 @@ impl Operator for HashAggregate {
             }
             self.output = None;
             self.memory.free();
+            if self.grouping == Grouping::Abandoned {
+                return self.next_ungrouped().await;
+            }
             let Some(rows) = self.next_groups().await? else { return Ok(None) };
             let rows = self.filters.apply(rows);
             self.output = Some(Output { rows, position: 0, sizer: self.ctx.chunk_sizer() });
@@ -228,6 +300,49 @@ impl Operator for HashAggregate {
         self.output = None;
         self.memory.free();
         self.spilled.clear();
+        self.ungrouped.clear();
         self.child.close().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tidewater_types::Datum;
+
+    use super::*;
+    use crate::Values;
+
+    async fn rows_of(mut operator: HashAggregate) -> Vec<Vec<Datum>> {
+        let mut rows = Vec::new();
+        operator.open().await.unwrap();
+        while let Some(chunk) = operator.next().await.unwrap() {
+            rows.extend((0..chunk.num_rows()).map(|row| chunk.row(row, operator.schema())));
+        }
+        rows
+    }
+
+    #[tokio::test]
+    async fn a_first_phase_passes_on_distinct_keys_and_the_second_merges_them() {
+        let (ctx, column) = (ExecContext::default(), |at| Expr::column(at, FieldType::int(), "c"));
+        let average = AggregateCall::new(AggregateFunction::Avg, vec![column(1)], false, &ctx.eval).unwrap();
+        let (partial, merge) = average.split(0);
+        for (run, partial_rows) in [(1, 32_000), (2, 16_000)] {
+            let group = |call: &AggregateCall| {
+                let row = |row: i64| {
+                    vec![
+                        Datum::Int((row / run % 16_000) << 20),
+                        if row % 3 == 0 { Datum::Null } else { Datum::Int(row) },
+                    ]
+                };
+                let rows = Values::from_rows(&ctx, vec![FieldType::int(); 2], (0..32_000).map(row).collect());
+                HashAggregate::new(&ctx, Box::new(rows), vec![column(0)], vec![call.clone()]).unwrap()
+            };
+            let first = Handover::default().scope(async { group(&partial).first_phase() }).await;
+            let (schema, rows) = (first.schema().to_vec(), rows_of(first).await);
+            assert_eq!(rows.len(), partial_rows);
+            let rows = Box::new(Values::from_rows(&ctx, schema, rows));
+            let second = HashAggregate::new(&ctx, rows, vec![column(2)], vec![merge.clone()]).unwrap();
+            assert!(rows_of(second).await == rows_of(group(&average)).await);
+        }
     }
 }

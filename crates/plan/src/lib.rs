@@ -24,12 +24,14 @@
 //! ```
 
 mod error;
+mod fragment;
 mod partitions;
 mod physical;
 pub mod ranges;
 mod target;
 
 pub use error::PlanError;
+pub use fragment::PlanFragment;
 pub use partitions::{Partitions, PartitionsLeft, Pruner, key_offsets, partition_map};
 pub use physical::*;
 pub use ranges::{DynamicRanges, RangeColumn, Ranges};

@@ -47,6 +47,8 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Bytes in flight before the sender waits for the receiver.
 const STREAM_WINDOW_BYTES: u32 = 2 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
+/// With the default of 16 KiB, framing dominates the cost of receiving large batches.
+const FRAME_BYTES_MAX: u32 = 1 << 20;
 
 impl ChannelOptions {
     /// The settings of connections to `host:port`, with or without a scheme in front, which the TLS setting replaces.
@@ -62,6 +64,7 @@ impl ChannelOptions {
             .tcp_nodelay(true)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .max_frame_size(FRAME_BYTES_MAX)
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)
             .keep_alive_while_idle(true);

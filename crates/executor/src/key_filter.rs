@@ -10,6 +10,7 @@
 //! function is part of the format.
 
 mod bitmap;
+mod union;
 
 use arrow::array::{Array, ArrayRef};
 use arrow::buffer::BooleanBuffer;

@@ -27,6 +27,8 @@ pub struct RuntimeStats {
     timed: AtomicUsize,
     memory: OnceLock<MemoryTracker>,
     disk: OnceLock<MemoryTracker>,
+    remote_memory: AtomicU64,
+    remote_disk: AtomicU64,
 }
 
 impl RuntimeStats {
@@ -42,12 +44,15 @@ impl RuntimeStats {
 
     /// The most bytes that it held in memory at one time.
     pub fn memory_max(&self) -> u64 {
-        self.memory.get().map_or(0, MemoryTracker::consumed_max)
+        self.memory
+            .get()
+            .map_or(0, MemoryTracker::consumed_max)
+            .max(self.remote_memory.load(Ordering::Relaxed))
     }
 
     /// The most bytes that it held in files at one time.
     pub fn disk_max(&self) -> u64 {
-        self.disk.get().map_or(0, MemoryTracker::consumed_max)
+        self.disk.get().map_or(0, MemoryTracker::consumed_max).max(self.remote_disk.load(Ordering::Relaxed))
     }
 
     /// Rows produced.
@@ -74,6 +79,12 @@ impl RuntimeStats {
     pub(crate) fn note_workers(&self, cores: usize, timed: usize) {
         self.cores.store(cores, Ordering::Relaxed);
         self.timed.store(timed, Ordering::Relaxed);
+    }
+
+    /// Raises the peaks of memory and disk to those that a remote part reported.
+    pub fn note_peaks(&self, memory_bytes: u64, disk_bytes: u64) {
+        self.remote_memory.fetch_max(memory_bytes, Ordering::Relaxed);
+        self.remote_disk.fetch_max(disk_bytes, Ordering::Relaxed);
     }
 
     /// Adds what a remote part reported.

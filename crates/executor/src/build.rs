@@ -164,6 +164,10 @@ impl<L: Leaves> Builder<L> {
         if let Some(reader) = reader {
             return Ok(reader);
         }
+        // Leaves that cannot run fragments on stores get the same rows from a single task.
+        if let Some(exchange) = plan.as_exchange() {
+            return self.build(exchange.child);
+        }
         if let Some(stage) = self.stage(plan)? {
             return Ok(stage);
         }

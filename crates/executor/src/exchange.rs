@@ -19,11 +19,13 @@
 //! without an exchange: a statement with little to do pays for no task.
 
 mod ends;
+mod receiver;
+mod sender;
+mod stable_hash;
 mod turns;
 
 use std::sync::Arc;
 
-use arrow::array::UInt32Array;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use tidewater_chunk::Chunk;
@@ -35,6 +37,9 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use self::ends::{Opened, Reached, Tracer};
+pub use self::receiver::{ChunkSource, ExchangeReceiver};
+use self::sender::Routing;
+pub use self::sender::{ChunkSink, ExchangeSender};
 pub(crate) use self::turns::divide;
 use crate::context::ExecContext;
 use crate::error::ExecError;
@@ -102,8 +107,8 @@ enum Distribution {
     ByKeys(SideKeys),
     /// A worker that has nothing to do takes the next chunks.
     InTurn,
-    /// A chunk to each in turn; this is whose turn it is.
-    Dealt(usize),
+    /// A chunk to each in turn.
+    Dealt,
     /// The input divides itself, and decides how many workers it needs.
     Shared,
 }
@@ -189,7 +194,7 @@ impl Exchange {
         // A sort takes its rows in at once and works afterwards: the first worker to start would take all of them.
         for input in self.inputs.iter_mut().filter(|_| !order.is_empty()) {
             if matches!(input.distribution, Distribution::InTurn) {
-                input.distribution = Distribution::Dealt(0);
+                input.distribution = Distribution::Dealt;
             }
         }
         Exchange { order, ..self }
@@ -312,11 +317,8 @@ impl Exchange {
             for share in &mut shares {
                 let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD);
                 senders.push(sender);
-                share.push(Box::new(Share {
-                    schema: input.operator.schema().to_vec(),
-                    chunks,
-                    is_over: false,
-                }));
+                let schema = input.operator.schema().to_vec();
+                share.push(Box::new(ExchangeReceiver::new(schema, Box::new(Share(chunks)))));
             }
             tasks.spawn(inherit(TimeSliced::new(Box::pin(distribute(
                 self.ctx.clone(),
@@ -343,7 +345,9 @@ impl Exchange {
         let mut channel = || {
             let (sender, rows) = mpsc::channel(self.workers * CHUNKS_AHEAD);
             let (schema, failure) = (self.schema.clone(), failure.clone());
-            results.push(Box::new(Results { schema, rows, failure }) as BoxedOperator);
+            results
+                .push(Box::new(ExchangeReceiver::new(schema, Box::new(Results { rows, failure })))
+                    as BoxedOperator);
             sender
         };
         let mut sender = channel();
@@ -365,55 +369,6 @@ impl Exchange {
     }
 }
 
-impl Input {
-    /// Sends each row to its worker. A worker that needs no more has closed its end.
-    async fn distribute(
-        &mut self,
-        ctx: &ExecContext,
-        workers: &[mpsc::Sender<Option<Chunk>>],
-    ) -> Result<(), ExecError> {
-        while workers.iter().any(|worker| !worker.is_closed()) {
-            ctx.kill.check()?;
-            let Some(chunk) = self.operator.next().await? else { break };
-            match &mut self.distribution {
-                Distribution::InTurn | Distribution::Shared => unreachable!("the workers read such an input"),
-                Distribution::Dealt(worker) => {
-                    let _ = workers[*worker].send(Some(chunk)).await;
-                    *worker = (*worker + 1) % workers.len();
-                }
-                Distribution::ByKeys(keys) => {
-                    for (worker, rows) in workers.iter().zip(shares(ctx, keys, &chunk, workers.len())?) {
-                        if !rows.is_empty() {
-                            let _ = worker.send(Some(chunk.take(&UInt32Array::from(rows)))).await;
-                        }
-                    }
-                }
-            }
-        }
-        Ok(())
-    }
-}
-
-/// The rows of a chunk that belong to each worker.
-fn shares(
-    ctx: &ExecContext,
-    keys: &SideKeys,
-    chunk: &Chunk,
-    workers: usize,
-) -> Result<Vec<Vec<u32>>, ExecError> {
-    let keys = keys.encode(ctx, chunk)?;
-    let mut hashes = Vec::with_capacity(chunk.num_rows());
-    keys.hashes(&mut hashes);
-    let mut shares: Vec<Vec<u32>> =
-        (0..workers).map(|_| Vec::with_capacity(2 * chunk.num_rows() / workers)).collect();
-    for (row, hash) in hashes.into_iter().enumerate() {
-        // The upper half chooses, since hash tables use the lower one. The hash of a NULL is not defined.
-        let worker = if keys.has_null(row) { 0 } else { ((hash >> 32) as usize * workers) >> 32 };
-        shares[worker].push(row as u32);
-    }
-    Ok(shares)
-}
-
 /// The task of an input.
 async fn distribute(
     ctx: ExecContext,
@@ -421,7 +376,15 @@ async fn distribute(
     workers: Vec<mpsc::Sender<Option<Chunk>>>,
     failure: Failure,
 ) {
-    match input.distribute(&ctx, &workers).await {
+    let routing = match input.distribution {
+        Distribution::InTurn | Distribution::Shared => unreachable!("the workers read such an input"),
+        Distribution::Dealt => Routing::RoundRobin,
+        Distribution::ByKeys(keys) => Routing::LocalHash(keys),
+    };
+    let sinks =
+        workers.iter().map(|worker| Box::new(ToWorker(worker.clone())) as Box<dyn ChunkSink>).collect();
+    let sender = ExchangeSender { ctx, routing, sinks };
+    match sender.send_all(&mut input.operator).await {
         Ok(()) => {
             for worker in &workers {
                 let _ = worker.send(None).await;
@@ -454,71 +417,41 @@ async fn give(
     Ok(())
 }
 
-/// What a worker gets of one input. `None` among the chunks is the input's end.
-struct Share {
-    schema: Vec<FieldType>,
-    chunks: mpsc::Receiver<Option<Chunk>>,
-    is_over: bool,
-}
+struct ToWorker(mpsc::Sender<Option<Chunk>>);
 
 #[async_trait]
-impl Operator for Share {
-    fn schema(&self) -> &[FieldType] {
-        &self.schema
-    }
-
-    async fn open(&mut self) -> Result<(), ExecError> {
+impl ChunkSink for ToWorker {
+    async fn send(&self, chunk: Chunk) -> Result<(), ExecError> {
+        let _ = self.0.send(Some(chunk)).await;
         Ok(())
     }
 
-    async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
-        if self.is_over {
-            return Ok(None);
-        }
-        match self.chunks.recv().await {
-            Some(Some(chunk)) => Ok(Some(chunk)),
-            Some(None) => {
-                self.is_over = true;
-                Ok(None)
-            }
-            // The input has failed; its own error was reported first.
-            None => Err(ExecError::InvalidPlan { reason: "an input ended early" }),
-        }
+    fn is_closed(&self) -> bool {
+        self.0.is_closed()
     }
+}
 
-    async fn close(&mut self) {
-        self.is_over = true;
-        self.chunks.close();
+/// What a worker gets of one input. `None` among the chunks is the input's end.
+struct Share(mpsc::Receiver<Option<Chunk>>);
+
+#[async_trait]
+impl ChunkSource for Share {
+    async fn receive(&mut self) -> Result<Option<Chunk>, ExecError> {
+        // An input that fails has reported its own error first.
+        self.0.recv().await.ok_or(ExecError::InvalidPlan { reason: "an input ended early" })
     }
 }
 
 /// What workers give: one of them, or all.
 struct Results {
-    schema: Vec<FieldType>,
     rows: mpsc::Receiver<Result<Chunk, Failed>>,
     failure: Failure,
 }
 
 #[async_trait]
-impl Operator for Results {
-    fn schema(&self) -> &[FieldType] {
-        &self.schema
-    }
-
-    async fn open(&mut self) -> Result<(), ExecError> {
-        Ok(())
-    }
-
-    async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
-        match self.rows.recv().await {
-            Some(Ok(chunk)) => Ok(Some(chunk)),
-            Some(Err(Failed)) => Err(self.failure.take()),
-            None => Ok(None),
-        }
-    }
-
-    async fn close(&mut self) {
-        self.rows.close();
+impl ChunkSource for Results {
+    async fn receive(&mut self) -> Result<Option<Chunk>, ExecError> {
+        self.rows.recv().await.transpose().map_err(|Failed| self.failure.take())
     }
 }
 

@@ -90,7 +90,7 @@ pub use build::{Builder, Leaves, NodeStats, Workers, WorkingRows, build_step};
 pub use context::{ChunkSizer, ExecContext};
 pub use deep::Deep;
 pub use error::ExecError;
-pub use exchange::Exchange;
+pub use exchange::{ChunkSink, ChunkSource, Exchange, ExchangeReceiver, ExchangeSender};
 pub use expand::Expand;
 pub use generate::Generate;
 pub use handover::Handover;

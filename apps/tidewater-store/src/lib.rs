@@ -13,8 +13,9 @@ use anyhow::{Context, anyhow, ensure};
 use clap::Args;
 use futures::future::BoxFuture;
 use serde_json::json;
-use tidewater_daemon::{CommonOptions, TelemetryOptions, announce, reachable, set};
+use tidewater_daemon::{CommonOptions, Size, TelemetryOptions, announce, reachable, set};
 use tidewater_kv::{EngineError, Node, NodeError, RocksEngine, VerifiedEngine};
+use tidewater_mpp::{MppConfig, MppStore};
 use tidewater_proto::{PdError, PdService};
 use tidewater_raft::{DeviceError, RocksDevice, Spools};
 use tidewater_rpc::{
@@ -30,6 +31,8 @@ pub use settings::Settings;
 
 /// How long a store that stops waits for others to lead its regions.
 const HAND_OVER_PATIENCE: Duration = Duration::from_secs(5);
+/// Room for a few pages of a scan.
+const MPP_MEMORY_MIN: Size = Size::mib(32);
 
 /// Options of the store; the names are TiKV's.
 #[derive(Debug, Clone, Args)]
@@ -60,10 +63,17 @@ pub struct Options {
     /// `location-labels` can tell. What `tidewater ctl store N label` has set stays, but for the same keys.
     #[arg(long, value_name = "KEY=VALUE,...", value_delimiter = ',', value_parser = parse_label)]
     labels: Option<Vec<(String, String)>>,
+    /// Memory for all MPP tasks together; a quarter of the machine's memory if absent.
+    #[arg(long, value_name = "SIZE")]
+    mpp_memory: Option<Size>,
 }
 
 /// Runs the store until Ctrl-C or SIGTERM.
 pub fn run(options: Options) -> anyhow::Result<()> {
+    ensure!(
+        options.mpp_memory.is_none_or(|size| size >= MPP_MEMORY_MIN),
+        "--mpp-memory must be at least {MPP_MEMORY_MIN}"
+    );
     let common = options.common.clone();
     let change = |settings: &mut Settings| {
         set(&mut settings.server.addr, options.addr);
@@ -74,6 +84,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         set(&mut settings.pd.endpoints, options.pd_endpoints);
         settings.server.labels.extend(options.labels.unwrap_or_default());
     };
+    let serve = |settings, compute, stop| serve_with(settings, options.mpp_memory, compute, stop);
     tidewater_daemon::run_with(&common, &options.telemetry, |settings| &mut settings.log, change, serve)
 }
 
@@ -108,6 +119,15 @@ fn advise<E: std::error::Error + Send + Sync + 'static>(
 /// Runs the store within a runtime until it is told to stop.
 pub fn serve(
     settings: Settings,
+    compute: Handle,
+    stop: CancellationToken,
+) -> BoxFuture<'static, anyhow::Result<()>> {
+    serve_with(settings, None, compute, stop)
+}
+
+fn serve_with(
+    settings: Settings,
+    mpp_memory: Option<Size>,
     compute: Handle,
     stop: CancellationToken,
 ) -> BoxFuture<'static, anyhow::Result<()>> {
@@ -174,11 +194,14 @@ pub fn serve(
         // Also without replicas: `tidewater check` tells a store from a standalone server by this directory.
         let spools = Spools::in_folder(folder.join("snap")).with_context(left)?;
         let raft = log.map(|log| settings.raft(Arc::new(log), spools));
+        let mut mpp = MppConfig::for_machine(&address);
+        set(&mut mpp.memory_bytes_max, mpp_memory.map(|size| size.as_u64()));
+        (mpp.spill_directory, mpp.compute) = (Some(folder.clone()), Some(compute.clone()));
         let mut config = settings.node(address.clone(), raft, compute);
         config.status_address = advertised(http, &address);
         let connector = Arc::new(GrpcConnector::new(channels));
         let is_gone = |error: &NodeError| matches!(error, NodeError::Pd(PdError::StoreTombstone { .. }));
-        let node = Node::open_in_cluster(config, Arc::new(engine), pd, connector).await;
+        let node = Node::open_in_cluster(config, Arc::new(engine), pd.clone(), connector.clone()).await;
         let node = node.map_err(advise(TAKEN_AWAY, is_gone)).with_context(left)?;
         let _ = opened.set(Arc::downgrade(&node));
         let status = status.beside(pages::pages(Arc::downgrade(&node))).beside(profile_routes());
@@ -187,7 +210,7 @@ pub fn serve(
         let status = tokio::spawn(status.run(stop.clone()));
         let serving = CancellationToken::new();
         let leaving = tokio::spawn(leave(node.clone(), stop.clone(), serving.clone()));
-        let mut routes = store_routes(node.clone());
+        let mut routes = store_routes(MppStore::new(node.clone(), pd, Some(connector), mpp));
         let router = routes.axum_router_mut();
         *router = std::mem::take(router)
             .merge(sql_peer_routes(Arc::new(TelemetryService), TelemetryService::NO_SECRET));

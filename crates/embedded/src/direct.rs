@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use tidewater_kv::Node;
 use tidewater_proto::{StoreConnector, StoreService, TransportError};
 
 /// Answers every address with the one store there is.
-pub struct DirectConnector(pub Arc<Node>);
+pub struct DirectConnector(pub Arc<dyn StoreService>);
 
 #[async_trait]
 impl StoreConnector for DirectConnector {

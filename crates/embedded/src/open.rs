@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tidewater_kv::{DiskWatch, Engine, EngineError, FolderDisk, MemoryEngine, Node, NodeConfig, NodeError};
+use tidewater_mpp::{MppConfig, MppStore};
 use tidewater_pd::{MemoryStorage, PdConfig, PlacementDriver, Storage, StorageError};
 use tidewater_proto::PdService;
 use tidewater_session::{DatabaseOptions, NewDatabase, Session, SessionOptions, TableSplit, ThreadSleeper};
@@ -124,7 +125,8 @@ impl KeyValueStore {
             Some(_) => OnePhaseCommit::WhenPossible,
         };
         let node = Node::open(store, engine, pd.clone() as Arc<dyn PdService>).await?;
-        let connector = Arc::new(DirectConnector(node.clone()));
+        let connector =
+            Arc::new(DirectConnector(MppStore::new(node.clone(), pd.clone(), None, MppConfig::new(""))));
         let config = TxnConfig { seed: options.seed, one_phase_commit, ..TxnConfig::default() };
         let client = TxnClient::new(pd.clone(), connector, config);
         // No other store could take the write.

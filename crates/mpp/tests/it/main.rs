@@ -1,0 +1,5 @@
+//! Planned queries on several stores in one thread, with time paused.
+
+mod cluster;
+mod failures;
+mod queries;

@@ -78,6 +78,14 @@ FROM information_schema.cluster_top_sql
 WHERE begin_time >= NOW() - INTERVAL ? SECOND
 GROUP BY 1, 2, 3;
 
+-- name: mppTasks
+SELECT CAST(query_id AS CHAR) AS id, UNIX_TIMESTAMP(start_time) AS started, CAST(session_id AS CHAR) AS session,
+       LEFT(digest_text, 300) AS text, fragment AS fragment, exchange_type AS exchangeType, store_id AS store,
+       state AS state, rows_sent AS rowsSent, bytes_sent AS bytesSent, elapsed_seconds AS seconds, cpu_seconds AS cpu,
+       max_memory_bytes AS memory, spilled_bytes AS spilled, error AS error
+FROM information_schema.cluster_mpp_tasks
+ORDER BY query_id DESC, LENGTH(fragment) DESC, fragment DESC, store_id;
+
 -- name: keyTraffic
 SELECT UNIX_TIMESTAMP(start_time) AS time, TIMESTAMPDIFF(SECOND, start_time, end_time) AS seconds,
        start_key AS startKey, end_key AS endKey, db_name AS db, table_name AS `table`, index_name AS `index`,

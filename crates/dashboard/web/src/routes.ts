@@ -7,6 +7,7 @@ import {
   ListChecks,
   ListOrdered,
   LockKeyhole,
+  Network,
   Server,
   SquareTerminal,
   Timer,
@@ -17,6 +18,7 @@ import { Advice } from "./pages/advice/Advice";
 import { Cluster } from "./pages/cluster/Cluster";
 import { HeatMap } from "./pages/heatmap/HeatMap";
 import { Jobs } from "./pages/Jobs";
+import { MppTasks } from "./pages/MppTasks";
 import { Overview } from "./pages/overview/Overview";
 import { Profile } from "./pages/profile/Profile";
 import { Sessions } from "./pages/sessions/Sessions";
@@ -41,6 +43,7 @@ export const ROUTES: Route[] = [
   { path: "statements", title: "Statements", icon: ListOrdered, view: Statements, section: "Workload" },
   { path: "slow-queries", title: "Slow queries", icon: Timer, view: SlowQueries },
   { path: "top-sql", title: "Top SQL", icon: Cpu, view: TopSql },
+  { path: "mpp", title: "MPP tasks", icon: Network, view: MppTasks },
   { path: "heat-map", title: "Key heat map", icon: Grid3x3, view: HeatMap },
   { path: "advice", title: "Advice", icon: Lightbulb, view: Advice },
   { path: "sessions", title: "Sessions and locks", icon: LockKeyhole, view: Sessions, section: "Operations" },

@@ -9,7 +9,7 @@ test("an account without privileges sees only its own work", async ({ page, serv
   await logIn(page, server.url, "guest", "wrong");
   await expect(page.getByRole("alert")).toContainText("Access denied");
   await logIn(page, server.url, "guest", "secret");
-  for (const name of ["Overview", "Top SQL", "Key heat map", "Jobs", "Cluster", "Profile"]) {
+  for (const name of ["Overview", "Top SQL", "MPP tasks", "Key heat map", "Jobs", "Cluster", "Profile"]) {
     await open(page, name);
     await expect(page.getByText("This page requires the PROCESS privilege")).toBeVisible();
   }

@@ -30,6 +30,9 @@ export interface Rows {
     Numbers<"time" | "rowsRead" | "rowsReturned" | "memory" | "spilled" | "cpu" | "error">;
   topSql: CpuTime & NullableText<"digest" | "text"> & Numbers<"executions">;
   topSqlHistory: CpuTime & Numbers<"time" | "seconds" | "place">;
+  mppTasks: Text<"id" | "session" | "fragment" | "exchangeType" | "state"> &
+    NullableText<"text" | "error"> &
+    Numbers<"started" | "store" | "rowsSent" | "bytesSent" | "seconds" | "cpu" | "memory" | "spilled">;
   keyTraffic: Text<"startKey" | "endKey"> &
     NullableText<"db" | "table" | "index"> &
     Numbers<"time" | "seconds" | "readKeys" | "readBytes" | "writtenKeys" | "writtenBytes">;

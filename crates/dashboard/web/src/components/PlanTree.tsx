@@ -76,6 +76,7 @@ function Description({ operator }: { operator: Operator }) {
         </Text>
         {operator.object}
         {operator.task.startsWith("cop") && <Badge color="gray">In store</Badge>}
+        {operator.task.startsWith("mpp") && <Badge color="gray">MPP</Badge>}
         {operator.name.includes("FullScan") && <Badge color="orange">Full scan</Badge>}
         {operator.details.includes("stats:pseudo") && <Badge color="yellow">No statistics</Badge>}
         {isMisestimated(operator) && <Badge color="red">Misestimated</Badge>}

@@ -38,6 +38,7 @@ SELECT plan_digest AS planDigest, schema_name AS db, MIN(digest_text) AS text, M
        MAX(plan) AS plan, SUM(exec_count) AS executions, SUM(sum_errors) AS errors,
        SUM(sum_latency) / 1e9 AS total, MAX(max_latency) / 1e9 AS longest, MAX(max_mem) AS memory,
        SUM(1e0 * avg_processed_keys * exec_count) AS rowsRead,
+       SUM(1e0 * avg_columnar_rows * exec_count) AS columnarRows,
        SUM(avg_parse_latency / 1e9 * exec_count) AS parsing, SUM(avg_compile_latency / 1e9 * exec_count) AS planning,
        SUM(avg_lock_wait_time / 1e9 * exec_count) AS lockWait, SUM(avg_commit_time / 1e9 * exec_count) AS committing,
        UNIX_TIMESTAMP(MIN(first_seen)) AS firstSeen, UNIX_TIMESTAMP(MAX(last_seen)) AS lastSeen
@@ -59,7 +60,8 @@ LIMIT 1000;
 SELECT instance AS instance, UNIX_TIMESTAMP(time) AS time, user AS user, host AS host, db AS db, digest AS digest,
        query AS text, plan AS plan, query_time AS total, parse_time AS parsing, compile_time AS planning,
        lockkeys_time AS lockWait, commit_time AS committing, process_keys AS rowsRead, result_rows AS rowsReturned,
-       mem_max AS memory, disk_max AS spilled, tidb_cpu_time + tikv_cpu_time AS cpu, error_code AS error
+       mem_max AS memory, disk_max AS spilled, tidb_cpu_time + tikv_cpu_time AS cpu, error_code AS error,
+       columnar_rows AS columnarRows
 FROM information_schema.cluster_slow_query
 WHERE time = CAST(? AS DATETIME(6)) AND conn_id = CAST(? AS UNSIGNED)
 LIMIT 1;

@@ -21,13 +21,13 @@ export interface Rows {
   statementPlans: Phases &
     Text<"text"> &
     NullableText<"planDigest" | "db" | "sample" | "plan"> &
-    Numbers<"executions" | "errors" | "longest" | "memory" | "rowsRead" | "firstSeen" | "lastSeen">;
+    Numbers<"executions" | "errors" | "longest" | "memory" | "rowsRead" | "columnarRows" | "firstSeen" | "lastSeen">;
   slowQueries: Text<"instance" | "id" | "session" | "user" | "db" | "text"> &
     Numbers<"time" | "total" | "lockWait" | "rowsRead" | "error">;
   slowQuery: Phases &
     Text<"instance" | "user" | "host" | "text"> &
     NullableText<"db" | "digest" | "plan"> &
-    Numbers<"time" | "rowsRead" | "rowsReturned" | "memory" | "spilled" | "cpu" | "error">;
+    Numbers<"time" | "rowsRead" | "columnarRows" | "rowsReturned" | "memory" | "spilled" | "cpu" | "error">;
   topSql: CpuTime & NullableText<"digest" | "text"> & Numbers<"executions">;
   topSqlHistory: CpuTime & Numbers<"time" | "seconds" | "place">;
   mppTasks: Text<"id" | "session" | "fragment" | "exchangeType" | "state"> &

@@ -48,6 +48,7 @@ export function SlowQueryDetail({ id, session }: { id: string; session: string }
                 Duration: duration(entry.total),
                 "CPU time": duration(entry.cpu),
                 "Rows read": count(entry.rowsRead),
+                "Rows from columns": count(entry.columnarRows),
                 "Rows returned": count(entry.rowsReturned),
                 "Peak memory": bytes(entry.memory),
                 "Spilled to disk": bytes(entry.spilled),

@@ -84,6 +84,7 @@ function Plans({ digest, plans }: { digest: string; plans: Plan[] }) {
     numberColumn("Count", (plan) => plan.executions, count),
     numberColumn("Mean", (plan) => plan.total / plan.executions, duration),
     numberColumn("Rows read", (plan) => plan.rowsRead / plan.executions, count),
+    numberColumn("Rows from columns", (plan) => plan.columnarRows / plan.executions, count),
     numberColumn("First seen", (plan) => plan.firstSeen, dateTime),
     numberColumn("Last seen", (plan) => plan.lastSeen, dateTime),
   ];

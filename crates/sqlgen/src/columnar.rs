@@ -203,7 +203,7 @@ impl Probe {
             report.explained += 1;
             report.from_files += usize::from(has_positive(&plan, "columnar_rows:"));
             report.from_deltas += usize::from(has_positive(&plan, "delta_rows:"));
-            report.by_mpp += usize::from(has_positive(&plan, "sent_bytes:"));
+            report.by_mpp += usize::from(has_positive(&plan, "task:{store:"));
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ use crate::bench::Server;
 use crate::{command, system};
 
 /// Each has a script of its name.
-const APPLICATIONS: [&str; 12] = [
+const APPLICATIONS: [&str; 13] = [
     "directus",
     "django",
     "flowable",
@@ -22,6 +22,7 @@ const APPLICATIONS: [&str; 12] = [
     "powerdns",
     "redmine",
     "sqlalchemy",
+    "tidb_vector_client",
     "wagtail",
     "wordpress",
 ];

@@ -93,6 +93,8 @@ enum What {
     Mpp,
     /// sysbench writes with and without a columnar replica, and the latency of point selects beside a scan.
     Htap,
+    /// Nearest-neighbor searches per second over `--rows` vectors, beside pgvector.
+    Vectors,
     /// TPC-H without columnar replicas beside MariaDB. Results are compared.
     TpchRows,
     /// Microseconds that statements of many shapes take to be planned.
@@ -132,6 +134,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         What::Growth => analytics::run("growth", &options, &program()?),
         What::Mpp => analytics::run("mpp", &options, &program()?),
         What::Htap => analytics::run("htap", &options, &program()?),
+        What::Vectors => analytics::run("vectors", &options, &program()?),
         _ if !options.script_options.is_empty() => {
             anyhow::bail!("this benchmark takes no options after `--`")
         }

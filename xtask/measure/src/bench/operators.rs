@@ -31,6 +31,7 @@ pub fn python_with_peers() -> anyhow::Result<PathBuf> {
         "install",
         "duckdb",
         "datafusion",
+        "numpy",
         "pyarrow",
         "pymysql",
         "psycopg[binary]",

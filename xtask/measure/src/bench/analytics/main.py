@@ -19,6 +19,12 @@ def run(options: Options, folder: Path) -> list[str]:
         case "htap":
             htap.run(options, folder)
             return []
+        case "vectors":
+            # Only this benchmark needs numpy and psycopg.
+            import vector_search
+
+            vector_search.run(options.program, folder, options.rows, options.runs)
+            return []
         case "mpp":
             return mpp.run(tpch, options, folder)
         case "growth":

@@ -45,13 +45,13 @@ def numbers(text: str) -> list[int]:
 def parse() -> Options:
     parser = argparse.ArgumentParser(description="Benchmarks of columnar replicas and MPP.")
     add = parser.add_argument
-    add("benchmark", choices=["tpch", "tpcds", "clicks", "growth", "mpp", "htap"])
+    add("benchmark", choices=["tpch", "tpcds", "clicks", "growth", "mpp", "htap", "vectors"])
     add("--program", type=Path, required=True, help="the tidewater binary")
     add("--generator", type=Path, help="the xtask-measure binary, which generates TPC-H")
     add("--scale", type=float, default=0.1, help="scale factor of newly generated data")
-    add = parser.add_argument_group("queries (all but htap)").add_argument
+    add = parser.add_argument_group("tpch, tpcds, clicks, growth, mpp").add_argument
     add("--queries", type=numbers, default=[], help="numbers, separated by commas (default: all)")
-    add("--runs", type=positive, default=3, help="runs of each query (default: 3)")
+    add("--runs", type=positive, default=3, help="runs of each query, also for vectors (default: 3)")
     add("--timeout", type=float, default=60, help="seconds after which a query fails (default: 60)")
     add("--set", dest="settings", action="append", default=[], metavar="NAME=VALUE", help="a session variable")
     add("--explain", type=Path, help="write EXPLAIN ANALYZE of each query into this directory")
@@ -67,13 +67,13 @@ def parse() -> Options:
     add("--seconds", type=positive, default=10, help="of each sysbench run")
     add("--turns", type=positive, default=1, help="how often the compared runs alternate")
     add("--tables", type=positive, default=4)
-    add("--rows", type=positive, default=100_000, help="of each table")
+    add("--rows", type=positive, default=100_000, help="of each table, also for vectors")
     add("--clients", type=numbers, default=[1, 16])
     options = Options(**vars(parser.parse_args()))
     if unknown := set(options.phases) - set(PHASES):
         parser.error(f"unknown phases: {', '.join(sorted(unknown))}")
     if "plans" in options.phases and (options.benchmark != "tpcds" or options.data):
         parser.error("the plans phase replaces the statistics, and runs only for tpcds without --data")
-    if options.benchmark in ("mpp", "htap") and (options.data or options.phases):
+    if options.benchmark in ("mpp", "htap", "vectors") and (options.data or options.phases):
         parser.error(f"{options.benchmark} takes neither --data nor --phases")
     return options

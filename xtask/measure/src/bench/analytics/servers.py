@@ -23,6 +23,11 @@ def free_port() -> int:
         return int(listener.getsockname()[1])
 
 
+def cpu_seconds(pid: int) -> float:
+    # The clock ID that clock_getcpuclockid(3) returns on Linux. /proc has a resolution of only 10 ms.
+    return time.clock_gettime(~pid << 3 | 2)
+
+
 def wait_until(what: str, condition: Callable[[], bool], seconds: float = 1800) -> None:
     deadline = time.monotonic() + seconds
     while not condition():
@@ -106,8 +111,7 @@ class Process:
             return probe.connect_ex(("127.0.0.1", self.port)) == 0
 
     def cpu_seconds(self) -> float:
-        # The clock ID that clock_getcpuclockid(3) returns on Linux. /proc has a resolution of only 10 ms.
-        return time.clock_gettime(~self.child.pid << 3 | 2)
+        return cpu_seconds(self.child.pid)
 
     def peak_resident_mib(self) -> int:
         return int(Path(f"/proc/{self.child.pid}/status").read_text().split("VmHWM:")[1].split()[0]) // 1024

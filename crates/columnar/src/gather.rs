@@ -9,7 +9,7 @@ use arrow::array::{
 use arrow::buffer::{BooleanBuffer, Buffer, NullBuffer, OffsetBuffer};
 use arrow::datatypes::DataType;
 use smallvec::{SmallVec, smallvec};
-use tidewater_chunk::{concat_arrays, take_array, vectorized};
+use tidewater_chunk::{concat_arrays, longest_text, take_array, vectorized};
 
 use crate::column::{BLOCK_BYTES, Codes, Column, DictionaryCodes, extend_mapped};
 
@@ -206,6 +206,13 @@ fn texts(parts: &[Part<'_>], count: usize) -> (Vec<i32>, Vec<u8>) {
             },
             Column::Plain(_) | Column::Packed(_) => positions = rows.positions(),
         }
+        if values.len() * 4 <= positions.len()
+            && let longest @ ..=BLOCK_BYTES = longest_text(values)
+        {
+            bytes.resize(end + positions.len() * longest + BLOCK_BYTES, 0);
+            end = copy_short_texts(values, &positions, &mut offsets, &mut bytes, end);
+            continue;
+        }
         bytes.resize(end + positions.iter().map(|at| span(at).len()).sum::<usize>() + BLOCK_BYTES, 0);
         let target = &mut bytes[..];
         offsets.extend(positions.iter().map(span).map(|span| {
@@ -220,6 +227,32 @@ fn texts(parts: &[Part<'_>], count: usize) -> (Vec<i32>, Vec<u8>) {
     }
     bytes.truncate(end);
     (offsets, bytes)
+}
+
+/// Copies values of at most one block to `target[end..]`, without a branch on their lengths. Returns the new end.
+#[inline(never)]
+fn copy_short_texts(
+    values: &BinaryArray,
+    positions: &[u32],
+    offsets: &mut Vec<i32>,
+    target: &mut [u8],
+    mut end: usize,
+) -> usize {
+    let padded = |at| {
+        let (value, mut block) = (values.value(at), [0; BLOCK_BYTES]);
+        block[..value.len()].copy_from_slice(value);
+        (block, value.len())
+    };
+    let blocks: Vec<_> = (0..values.len()).map(padded).collect();
+    let first = offsets.len();
+    offsets.resize(first + positions.len(), 0);
+    for (offset, at) in offsets[first..].iter_mut().zip(positions) {
+        let (block, len) = &blocks[*at as usize];
+        target[end..end + BLOCK_BYTES].copy_from_slice(block);
+        end += len;
+        *offset = end as i32;
+    }
+    end
 }
 
 fn nulls(parts: &[Part<'_>], count: usize) -> Option<NullBuffer> {
@@ -267,6 +300,7 @@ mod tests {
             [unsigned(0), unsigned(1 << 41), unsigned(u64::MAX / 400)],
             [decimals(1), decimals(100_001), decimals(1 << 70)],
             [strings(20), strings(400), flags],
+            [strings(1), strings(9), strings(400)],
         ];
         for (arrays, period) in kinds.iter().flat_map(|arrays| [2, 50, 1_000].map(|period| (arrays, period)))
         {

@@ -264,3 +264,41 @@ async fn a_large_index_is_built_beside_a_writer_and_stays() {
     assert_eq!(connection.query_one::<i64>(count, ()).await.unwrap(), changes);
     database.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_columnar_replica_survives_a_restart_and_a_restore() {
+    use tidewater_backup::{BackupOptions, RestoreOptions, backup, restore};
+    use tidewater_embedded::{KeyValueStore, OpenOptions};
+
+    let folder = tempfile::tempdir().unwrap();
+    let [original, saved, restored] = ["original", "saved", "restored"].map(|name| folder.path().join(name));
+    let database = Database::open(&original).await.unwrap();
+    for sql in [
+        "CREATE TABLE test.t (a INT)",
+        "INSERT INTO test.t VALUES (1), (2)",
+        "ALTER TABLE test.t SET COLUMNAR REPLICA 1",
+        "ALTER TABLE test.t COMPACT",
+        "INSERT INTO test.t VALUES (4)",
+    ] {
+        database.connect().unwrap().execute(sql, ()).await.unwrap();
+    }
+    backup(database.client(), &**database.client().pd(), &BackupOptions::new(&saved), &drop).await.unwrap();
+    database.close().await;
+    let target = KeyValueStore::open(OpenOptions { path: Some(restored.clone()), ..Default::default() })
+        .await
+        .unwrap();
+    restore(&target.client, &RestoreOptions::new(saved), &drop).await.unwrap();
+    drop(target);
+
+    for path in [original, restored] {
+        let database = Database::open(path).await.unwrap();
+        let mut connection = database.connect().unwrap();
+        connection.execute("SET tidb_isolation_read_engines = 'tiflash'", ()).await.unwrap();
+        assert_eq!(connection.query_one::<(i64,)>("SELECT MAX(a) FROM test.t", ()).await.unwrap(), (4,));
+        connection.execute("ALTER TABLE test.t COMPACT", ()).await.unwrap();
+        let files = "SELECT total_stable_rows, total_delta_rows FROM information_schema.tiflash_tables";
+        assert_eq!(connection.query_one::<(u64, u64)>(files, ()).await.unwrap(), (3, 0));
+        drop(connection);
+        database.close().await;
+    }
+}

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tidewater_distsql::{CopReader, ReadContext, UnionScanReader, build_lookup_reader, build_reader};
 use tidewater_executor::{BoxedOperator, ExecContext, ExecError, Leaves};
 use tidewater_expr::StoredFunction;
+use tidewater_mpp::MppStatement;
 use tidewater_planner::{self as planner, PhysicalPlan, ScanMethod};
 use tidewater_rows::{CallFunction, CallSender, LockList, LockRows};
 use tidewater_sysviews::VirtualRows;
@@ -25,6 +26,8 @@ pub(crate) struct StatementLeaves {
     /// Where calls of stored functions go.
     pub(crate) calls: Option<CallSender>,
     pub(crate) vector_search_width: u64,
+    /// Set if the statement scans a table that has a columnar replica.
+    pub(crate) mpp: Option<Arc<MppStatement>>,
 }
 
 impl Leaves for StatementLeaves {
@@ -37,6 +40,12 @@ impl Leaves for StatementLeaves {
     }
 
     fn reader(&self, plan: &PhysicalPlan) -> Result<Option<BoxedOperator>, ExecError> {
+        if let Some(mpp) = &self.mpp
+            && let Some(gather) = mpp.reader(&self.read, plan)?
+        {
+            self.read.work.iter().for_each(|work| work.mark_incomplete());
+            return Ok(Some(gather));
+        }
         match plan {
             PhysicalPlan::VirtualTableScan(node) => {
                 Ok(self.virtual_rows.as_ref().map(|rows| rows.scan(self.exec(), node)))

@@ -7,6 +7,7 @@ use tidewater_catalog::InfoSchema;
 use tidewater_codec::TimeStamp;
 use tidewater_ddl::{Ddl, Notices};
 use tidewater_distsql::StoreProtocol;
+use tidewater_mpp::MppClient;
 use tidewater_sysvars::GlobalVariables;
 use tidewater_table::{AutoIds, Sequences};
 use tidewater_txn::TxnClient;
@@ -35,6 +36,8 @@ pub struct Services {
     pub compute: Option<Handle>,
     /// The dialect of the stores.
     pub protocol: StoreProtocol,
+    /// The state that MPP queries share.
+    pub mpp: MppClient,
     sessions: Box<dyn SystemSessions>,
 }
 
@@ -55,7 +58,18 @@ impl Services {
         sessions: Box<dyn SystemSessions>,
     ) -> Self {
         let (sequences, protocol) = (Sequences::new(Arc::clone(&client)), StoreProtocol::default());
-        Self { client, ddl, auto_ids, sequences, variables, clock, compute: None, protocol, sessions }
+        Self {
+            client,
+            ddl,
+            auto_ids,
+            sequences,
+            variables,
+            clock,
+            compute: None,
+            protocol,
+            mpp: MppClient::default(),
+            sessions,
+        }
     }
 
     /// Returns the newest schema, without any session's temporary tables.

@@ -247,7 +247,7 @@ pub fn duration_secs(text: &str) -> Option<u64> {
 }
 
 /// Nanoseconds of a time span in Go's spelling.
-fn parse_duration(text: &str) -> Option<u64> {
+pub(crate) fn parse_duration(text: &str) -> Option<u64> {
     let mut total: u64 = 0;
     let mut rest = text;
     while !rest.is_empty() {

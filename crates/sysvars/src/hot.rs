@@ -148,6 +148,8 @@ pub struct Hot {
     pub plan_cache_size: usize,
     /// `tidb_allow_fallback_to_tikv`.
     pub columnar_fallback: bool,
+    /// `tidb_mpp_store_fail_ttl`.
+    pub store_fail_ttl: Duration,
     /// `tidb_hnsw_ef_search`.
     pub vector_search_width: u64,
     /// What variables say of planning; the rest is the statement's to fill in.
@@ -206,6 +208,7 @@ impl Hot {
             caches_repeated_statements: true,
             plan_cache_size: 100,
             columnar_fallback: true,
+            store_fail_ttl: Duration::ZERO,
             vector_search_width: 64,
             planner: PlannerVars::default(),
             spilling: None,
@@ -333,6 +336,9 @@ impl Hot {
             "tidb_broadcast_join_threshold_count" => self.planner.engines_mut().broadcast_rows_max = number(),
             "tidb_broadcast_join_threshold_size" => self.planner.engines_mut().broadcast_bytes_max = number(),
             "tidb_allow_fallback_to_tikv" => self.columnar_fallback = !text.is_empty(),
+            "tidb_mpp_store_fail_ttl" => {
+                self.store_fail_ttl = Duration::from_nanos(crate::check::parse_duration(text).unwrap_or(0))
+            }
             "tidb_hnsw_ef_search" => self.vector_search_width = number(),
             "tidb_enable_index_merge" => self.planner.index_merge = on,
             "tidb_enable_ordered_result_mode" => self.planner.orders_results = on,

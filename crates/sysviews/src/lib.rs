@@ -27,6 +27,7 @@ mod jobs;
 mod key_owners;
 mod key_traffic;
 mod metrics;
+mod mpp;
 mod mysql;
 mod node;
 mod peers;

@@ -82,13 +82,15 @@ impl ExplainFormat {
         format.table(names, rows)
     }
 
-    /// Returns the result of EXPLAIN ANALYZE, given the measurements by operator number.
+    /// Returns the result of EXPLAIN ANALYZE, given the measurements by operator number. `tasks` describes the tasks
+    /// of an exchange sender.
     pub fn analyzed(
         self,
         stats: &Statistics,
         plan: &PhysicalPlan,
         measured: &BTreeMap<u32, Arc<RuntimeStats>>,
         cop: &CopStats,
+        tasks: &dyn Fn(u32) -> Option<String>,
     ) -> ResultTable {
         let format = if let Layout::Operators(format) = self.0 { format } else { Format::Row };
         let mut summary = where_the_time_went(plan, measured);
@@ -97,11 +99,14 @@ impl ExplainFormat {
             .map(|row| {
                 let own = measured.get(&row.plan_id);
                 let step = cop.step(row.plan_id);
-                let (actual, info) = match (own, step) {
+                let (actual, mut info) = match (own, step) {
                     (Some(own), _) => (own.rows(), own.to_string()),
                     (None, Some(step)) => (step.rows, step_info(&row, &step, cop)),
                     (None, None) => (0, String::new()),
                 };
+                if let Some(tasks) = tasks(row.plan_id) {
+                    info = if info.is_empty() { tasks } else { format!("{info}, {tasks}") };
+                }
                 vec![
                     row.id,
                     format!("{:.2}", row.est_rows),

@@ -95,7 +95,8 @@ impl Session {
             };
             self.env.process.interrupt.interruptible(run).await.and_then(|done| done).map_err(from_exec)?;
         }
-        Ok(format.analyzed(&self.env.db.stats, &plan, &analysis.operators.lock(), &analysis.stores))
+        let tasks = |sender| analysis.mpp.lock().as_ref()?.describe(sender);
+        Ok(format.analyzed(&self.env.db.stats, &plan, &analysis.operators.lock(), &analysis.stores, &tasks))
     }
 
     pub(super) async fn create_binding(

@@ -8,6 +8,7 @@ use tidewater_distsql::{CopStats, ReadContext};
 use tidewater_executor::{BoxedOperator, ExecError, TimeSliced, Workers};
 use tidewater_expr::EvalContext;
 use tidewater_meter::Span;
+use tidewater_mpp::MppStatement;
 use tidewater_parser::ast::{self, SelectInto, Target};
 use tidewater_planner::{PhysicalPlan, Plan, PlanContext, PlanError};
 use tidewater_rows::{Hooks, LockList};
@@ -352,8 +353,10 @@ impl Session {
         // Workers read ahead, which would reorder the calls.
         let workers = if plan.traits.calls_functions { Workers::ONE } else { self.env.workers() };
         let vector_search_width = self.env.vars.hot.vector_search_width;
-        let mut builder =
-            Builder::new(StatementLeaves { read, virtual_rows, locks, calls, vector_search_width }, workers);
+        let mut builder = Builder::new(
+            StatementLeaves { read, virtual_rows, locks, calls, vector_search_width, mpp: None },
+            workers,
+        );
         builder.apply_cache_bytes = self.env.vars.hot.apply_cache_bytes;
         let execution = &self.env.statement.execution;
         if execution.plan.as_ref().is_some_and(|own| Arc::ptr_eq(own, &plan.root)) {
@@ -364,6 +367,15 @@ impl Session {
             } else if let Some(rows) = &execution.operator_rows {
                 builder.count_rows(rows.clone());
                 builder.leaves.read.cop_stats = Some(CopStats::counting(rows.clone()));
+            }
+        }
+        if plan.traits.scanned_tables.iter().any(|table| schema.columnar_replica(*table).is_some()) {
+            let mut mpp = MppStatement::new(&self.env.db.services.mpp, workers);
+            (mpp.connection_id, mpp.user) = (self.env.process.id, self.env.options.user.clone());
+            (mpp.stats, mpp.store_fail_ttl) = (builder.stats.clone(), self.env.vars.hot.store_fail_ttl);
+            builder.leaves.mpp = Some(Arc::new(mpp));
+            if let Some(analysis) = execution.analysis.as_ref().filter(|_| builder.stats.is_some()) {
+                analysis.mpp.lock().clone_from(&builder.leaves.mpp);
             }
         }
         builder

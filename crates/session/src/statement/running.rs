@@ -107,6 +107,7 @@ pub(crate) struct Execution {
 pub(crate) struct Analysis {
     pub(crate) operators: Arc<Mutex<BTreeMap<u32, Arc<RuntimeStats>>>>,
     pub(crate) stores: CopStats,
+    pub(crate) mpp: Arc<Mutex<Option<Arc<tidewater_mpp::MppStatement>>>>,
 }
 
 /// The values of `?` and their types, shared with the operators.

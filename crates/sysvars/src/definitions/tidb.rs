@@ -205,7 +205,6 @@ pub(super) const TIDB: &[Definition] = &[
     idle("tidb_metric_query_range_duration", Session, Int(10, 216_000), "60"),
     idle("tidb_metric_query_step", Session, Int(10, 216_000), "60"),
     idle("tidb_min_paging_size", Both, Int(1, BIG), "128"),
-    idle("tidb_mpp_store_fail_ttl", Both, Text, "0s"),
     idle("tidb_multi_statement_mode", Both, Enum(&["OFF", "ON", "WARN"]), "OFF"),
     idle("tidb_non_prepared_plan_cache_size", Both, Int(1, 100_000), "100"),
     idle("tidb_nontransactional_ignore_error", Both, Bool, "OFF"),

@@ -102,6 +102,7 @@ pub(super) const WORKING: &[Definition] = &[
         Kind::Engines(&["tikv", "tiflash", "tidb"]),
         "tikv,tiflash,tidb",
     ),
+    var("tidb_mpp_store_fail_ttl", Both, Kind::Duration, "0s"),
     var("tidb_opt_enable_correlation_adjustment", Both, Bool, "ON"),
     var("tidb_opt_enable_fuzzy_binding", Both, Bool, "OFF"),
     var("tidb_opt_hash_agg_cost_factor", Both, Float(0.0, f64::MAX), "1"),

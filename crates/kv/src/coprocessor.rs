@@ -31,7 +31,6 @@ mod outputs;
 mod pipeline;
 mod scan;
 mod scan_filter;
-mod segment_reader;
 mod source;
 
 use std::sync::Arc;
@@ -40,19 +39,22 @@ use std::task::Poll;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
+use tidewater_columnar::replica::{FLAG_COLUMNAR, SEARCH_WIDTH_SHIFT, ScanCounts};
 use tidewater_executor::{ExecError, Handover, MemoryTracker};
 use tidewater_meter::inherit;
 use tidewater_proto::{coprocessor, kvrpcpb, tipb};
 
+use crate::columnar::Parts;
 use crate::error::CommandError;
+use crate::mvcc::IsolationLevel;
 use answer::Answer;
 use cuts::{Cutting, Scanned, find_cuts};
 use pipeline::Pipeline;
-use scan::ScanError;
 use source::RangeSource;
 
-pub(crate) use segment_reader::CachedRegion;
-pub(crate) use source::ReadView;
+pub(crate) use outputs::Outputs;
+pub(crate) use scan::ScanError;
+pub(crate) use source::{CachedRegion, ReadView};
 
 /// Request type of plan fragments.
 pub(crate) const REQUEST_TYPE_DAG: i64 = 103;
@@ -237,6 +239,10 @@ fn prepare(
     let bounds = request.ranges.first().zip(request.ranges.last());
     let bounds = bounds
         .map(|(first, last)| coprocessor::KeyRange { start: first.start.clone(), end: last.end.clone() });
+    if dag.flags & FLAG_COLUMNAR == 0 || !bounds.as_ref().is_some_and(|bounds| may_read_files(&view, bounds))
+    {
+        view.parts = Parts::default();
+    }
     let mut source = RangeSource::new(view, request.ranges, layout.direction, layout.int_handles);
     if dag.collect_range_counts {
         source.count_ranges();
@@ -244,8 +250,9 @@ fn prepare(
     let source = Arc::new(Mutex::new(source));
     let pipeline = layout.build(ctx, &dag, Arc::clone(&source), request.paging_size)?;
     let page_rows = (request.paging_size > 0 && pipeline.is_streaming).then_some(request.paging_size);
-    // A limit may be reached early: its rows are not worth a second request.
-    let pieces_max = if pipeline.limit.is_some() { 1 } else { request.pieces_max };
+    // A limit may be reached early: its rows are not worth a second request. Each piece would repeat a vector search.
+    let is_search = dag.flags >> SEARCH_WIDTH_SHIFT != 0;
+    let pieces_max = if pipeline.limit.is_some() || is_search { 1 } else { request.pieces_max };
     if pieces_max > 1 {
         source.lock().stop_after(config.cut_after_rows);
     }
@@ -255,6 +262,20 @@ fn prepare(
         source.lock().stop_at_bytes(2 * config.page_bytes_max as u64);
     }
     Ok(Task { pipeline, dag, source, bounds, config, page_rows, pieces_max, handover: Handover::current() })
+}
+
+/// Deltas hold commits that are still being written. Only locks keep a reader from seeing those too early.
+fn may_read_files(view: &ReadView, bounds: &coprocessor::KeyRange) -> bool {
+    view.isolation == IsolationLevel::Snapshot
+        && !view.read_ts.is_max()
+        && !view.parts.overlapping(&bounds.start, &bounds.end).is_empty()
+}
+
+fn record_counts(counts: &ScanCounts) {
+    metrics::counter!("tidewater_kv_columnar_rows_total", "source" => "file").increment(counts.file_rows);
+    metrics::counter!("tidewater_kv_columnar_rows_total", "source" => "delta").increment(counts.delta_rows);
+    metrics::counter!("tidewater_kv_columnar_rows_total", "source" => "rows").increment(counts.fallback_rows);
+    metrics::counter!("tidewater_kv_columnar_skipped_blocks_total").increment(counts.skipped_blocks);
 }
 
 impl Task {
@@ -272,7 +293,11 @@ impl Task {
             chunks.push(chunk);
             self.source.lock().note_held(bytes as u64);
             if self.page_is_full(rows, bytes) {
-                break;
+                let mut source = self.source.lock();
+                if !source.has_deferred_rows {
+                    break;
+                }
+                source.stop_after(0);
             }
         }
         self.pipeline.root.close().await;
@@ -286,6 +311,9 @@ impl Task {
             pipeline: &self.pipeline,
             range_counts,
             scanned: read.processed_versions,
+            counts: (self.dag.flags & FLAG_COLUMNAR != 0)
+                .then(|| self.source.lock().counts())
+                .inspect(record_counts),
         };
         let data = answer.encode(chunks, self.handover.as_ref())?;
         self.source.lock().record_traffic(data.len() + self.handover.as_ref().map_or(0, Handover::bytes));
@@ -306,8 +334,9 @@ impl Task {
         if self.pieces_max <= 1 || source.direction() != crate::mvcc::Direction::Forward {
             return Ok(Vec::new());
         }
+        let end = &source.scanned_end();
         let scanned =
-            Scanned { first_key: source.first_key(), last_key: source.last_key(), rows: source.given() };
+            Scanned { end, first_key: source.first_key(), last_key: source.last_key(), rows: source.given() };
         let cutting = Cutting { pieces_max: self.pieces_max, piece_rows_min: self.config.piece_rows_min };
         find_cuts(source.view(), &scanned, &bounds.end, &cutting).map_err(CoprocessorError::Read)
     }
@@ -331,9 +360,7 @@ impl Task {
         let at = source.last_key();
         Some(match source.direction() {
             crate::mvcc::Direction::Forward => {
-                let mut end = at.to_vec();
-                end.push(0);
-                coprocessor::KeyRange { start: bounds.start.clone(), end: end.into() }
+                coprocessor::KeyRange { start: bounds.start.clone(), end: source.scanned_end() }
             }
             crate::mvcc::Direction::Backward => {
                 coprocessor::KeyRange { start: Bytes::copy_from_slice(at), end: bounds.end.clone() }

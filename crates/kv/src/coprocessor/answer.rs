@@ -2,6 +2,7 @@
 
 use prost::Message;
 use tidewater_chunk::{Chunk, encode_columns, encode_row, fits_columns, to_ipc};
+use tidewater_columnar::replica::ScanCounts;
 use tidewater_executor::{ExecError, Handover};
 use tidewater_proto::tipb;
 
@@ -22,6 +23,8 @@ pub(super) struct Answer<'a> {
     pub(super) range_counts: Vec<i64>,
     /// Rows that the scan read, before its filter.
     pub(super) scanned: u64,
+    /// Present if the request asked for columns.
+    pub(super) counts: Option<ScanCounts>,
 }
 
 impl Answer<'_> {
@@ -116,6 +119,12 @@ impl Answer<'_> {
                 num_iterations: stats.loops(),
                 executor_id: executor_id.clone(),
             })
+            .chain(
+                self.counts
+                    .filter(|_| self.dag.collect_execution_summaries)
+                    .into_iter()
+                    .flat_map(ScanCounts::summaries),
+            )
             .collect()
     }
 }

@@ -5,10 +5,9 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, NullArray};
 use smallvec::SmallVec;
 use tidewater_chunk::Chunk;
+use tidewater_columnar::{Column, Rows, gather};
 
-use crate::column_cache::{Column, Rows, gather};
-
-/// Rows of one segment, or of one chunk from the engine.
+/// Rows of one segment or block, or of one chunk from the engine.
 pub(super) struct Batch {
     pub(super) columns: Arc<[Arc<Column>]>,
     pub(super) rows: Rows,
@@ -17,6 +16,10 @@ pub(super) struct Batch {
 }
 
 impl Batch {
+    pub(super) fn new(columns: Arc<[Arc<Column>]>, rows: Rows) -> Self {
+        Self { bytes: columns.iter().map(|column| column.text_bytes()).sum(), columns, rows }
+    }
+
     pub(super) fn of_chunk(chunk: Chunk) -> Self {
         let (rows, bytes) = (Rows::run(0..chunk.num_rows()), chunk.memory_size());
         let columns = chunk.into_columns().into_iter().map(|array| Arc::new(Column::Plain(array))).collect();

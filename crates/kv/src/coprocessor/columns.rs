@@ -11,7 +11,7 @@ use super::CoprocessorError;
 pub(super) const HANDLE_COLUMN: ColumnId = ColumnId(-1);
 
 /// The pseudo column that holds the id of the row's table, or of its partition.
-const TABLE_COLUMN: ColumnId = ColumnId(-3);
+pub(super) const TABLE_COLUMN: ColumnId = ColumnId(-3);
 
 /// A column a scan gives.
 #[derive(Clone, Debug)]

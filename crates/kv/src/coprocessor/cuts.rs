@@ -2,11 +2,14 @@
 //!
 //! Nobody counts keys: the rest is cut evenly by the *values* of its keys, read as numbers after their common prefix.
 //! Handles and most index columns are dense enough for that; where they are not the pieces are uneven, which costs
-//! speed and nothing else.
+//! speed and nothing else. Column files know their row counts, and are cut between files or blocks.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::source::ReadView;
+use crate::columnar::Part;
 use crate::error::CommandError;
 use crate::mvcc::{DataKey, data_range, split_ts};
 use crate::{Cf, IteratorOptions};
@@ -18,6 +21,8 @@ const NUMBER_BYTES: usize = 16;
 pub(super) struct Scanned<'a> {
     pub(super) first_key: &'a [u8],
     pub(super) last_key: &'a [u8],
+    /// Exclusive.
+    pub(super) end: &'a [u8],
     pub(super) rows: u64,
 }
 
@@ -37,6 +42,9 @@ pub(super) fn find_cuts(
     if scanned.first_key.is_empty() {
         return Ok(Vec::new());
     }
+    if let parts @ [_, ..] = view.parts.overlapping(scanned.last_key, end) {
+        return Ok(cut_files(parts, scanned.end, end, cutting));
+    }
     let (lower, upper) = data_range(scanned.last_key, end);
     let mut writes = view.snapshot.iterator(Cf::Write, IteratorOptions::range(lower, Some(upper)));
     if !writes.seek_to_last()? {
@@ -44,6 +52,23 @@ pub(super) fn find_cuts(
     }
     let (last, _) = split_ts(writes.key())?;
     Ok(cut(scanned, DataKey::from_engine(last).raw().as_bytes(), cutting))
+}
+
+fn cut_files(parts: &[Arc<Part>], start: &[u8], end: &[u8], cutting: &Cutting) -> Vec<Bytes> {
+    let blocks = parts.iter().flat_map(|part| part.file.blocks());
+    let blocks = blocks.filter(|block| start <= block.start() && (end.is_empty() || block.start() < end));
+    let rows: u64 = blocks.clone().map(|block| block.rows() as u64).sum();
+    let pieces = (rows / cutting.piece_rows_min.max(1)).clamp(1, cutting.pieces_max.max(1).into());
+    // Each piece of a file filters its delta, so files stay whole if there are enough of them.
+    let keeps_files = parts.len() as u64 >= 4 * pieces;
+    let (mut cuts, mut passed) = (Vec::new(), 0);
+    for block in blocks {
+        if passed * pieces >= rows * (cuts.len() as u64 + 1) && (!keeps_files || block.first_row() == 0) {
+            cuts.push(Bytes::copy_from_slice(block.start()));
+        }
+        passed += block.rows() as u64;
+    }
+    cuts
 }
 
 fn cut(scanned: &Scanned<'_>, last: &[u8], cutting: &Cutting) -> Vec<Bytes> {
@@ -86,7 +111,7 @@ mod tests {
 
     fn cut_handles(first: u64, at: u64, rows: u64, last: u64, pieces_max: u32) -> Vec<u64> {
         let (first_key, last_key) = (key(first), key(at));
-        let scanned = Scanned { first_key: &first_key, last_key: &last_key, rows };
+        let scanned = Scanned { first_key: &first_key, last_key: &last_key, end: &[], rows };
         cut(&scanned, &key(last), &Cutting { pieces_max, piece_rows_min: 32 * 1024 })
             .iter()
             .map(|cut| u64::from_be_bytes(cut[3..].try_into().unwrap()) & !(1 << 63))
@@ -113,7 +138,7 @@ mod tests {
 
     #[test]
     fn cuts_of_texts_lie_between_and_ascend() {
-        let scanned = Scanned { first_key: b"i_aa", last_key: b"i_ab", rows: 1 << 14 };
+        let scanned = Scanned { first_key: b"i_aa", last_key: b"i_ab", end: &[], rows: 1 << 14 };
         let cuts = cut(&scanned, b"i_zebra", &Cutting { pieces_max: 8, piece_rows_min: 1 });
         assert_eq!(cuts.len(), 7);
         assert!(cuts.is_sorted());

@@ -1,16 +1,19 @@
 //! The columns that a scan gives, and how they are decoded.
 
+use std::sync::OnceLock;
+
+use arrow::array::{Array, ArrayRef};
 use prost::Message;
 use tidewater_chunk::{ColumnBuilder, RowDecoder};
 use tidewater_codec::{HandleRef, physical_key};
+use tidewater_columnar::ColumnName;
 use tidewater_proto::tipb;
-use tidewater_types::{FieldType, TimeZone, TypeCode};
+use tidewater_types::{Datum, FieldType, TimeZone, TypeCode, TypeFlags};
 
 use super::CoprocessorError;
-use super::columns::ScanColumn;
+use super::columns::{HANDLE_COLUMN, ScanColumn, TABLE_COLUMN};
 use super::index_entry::IndexDecoder;
 use super::scan::ScanError;
-use crate::column_cache::ColumnName;
 
 /// What a request scans.
 pub(super) enum Leaf {
@@ -19,12 +22,21 @@ pub(super) enum Leaf {
 }
 
 /// The outputs of a scan.
-pub(super) struct Outputs {
+pub(crate) struct Outputs {
     leaf: Leaf,
     columns: Vec<ScanColumn>,
     /// Which of the columns each output is.
     picked: Vec<usize>,
     time_zone: TimeZone,
+    /// Short reads from the engine never need them.
+    names: OnceLock<Vec<ColumnName>>,
+}
+
+/// Decodes entries into arrays that are kept.
+pub(crate) struct BlockDecoder {
+    decoder: EntryDecoder,
+    needs_keys: bool,
+    builders: Vec<ColumnBuilder>,
 }
 
 /// How entries become columns.
@@ -46,7 +58,19 @@ impl Outputs {
     /// All columns of the leaf.
     pub(super) fn new(leaf: Leaf, time_zone: TimeZone) -> Result<Self, CoprocessorError> {
         let columns = ScanColumn::parse_all(leaf.columns())?;
-        Ok(Self { leaf, picked: (0..columns.len()).collect(), columns, time_zone })
+        Ok(Self { leaf, picked: (0..columns.len()).collect(), columns, time_zone, names: OnceLock::new() })
+    }
+
+    /// The columns of a table's files: those of `scan` and the pseudo columns, in UTC.
+    pub(crate) fn of_files(mut scan: tipb::TableScan) -> Result<Self, CoprocessorError> {
+        let has_row_id = scan.primary_column_ids.is_empty() && !scan.columns.iter().any(|own| own.pk_handle);
+        for id in has_row_id.then_some(HANDLE_COLUMN).into_iter().chain([TABLE_COLUMN]) {
+            if scan.columns.iter().all(|own| own.column_id != id.0) {
+                let tp = i32::from(u8::from(TypeCode::LongLong));
+                scan.columns.push(tipb::ColumnInfo { column_id: id.0, tp, ..Default::default() });
+            }
+        }
+        Self::new(Leaf::Table(scan), TimeZone::utc())
     }
 
     /// Gives these columns only, if there are such.
@@ -93,19 +117,53 @@ impl Outputs {
         }
     }
 
-    /// What the column cache knows each output by. A column of a row stands for itself; one of an index is found by
-    /// way of the others.
-    pub(super) fn names(&self) -> Vec<ColumnName> {
+    pub(super) fn builders(&self, outputs: impl Iterator<Item = usize>, rows: usize) -> Vec<ColumnBuilder> {
+        outputs.map(|output| ColumnBuilder::new(self.field_type(output), rows)).collect()
+    }
+
+    pub(crate) fn block_decoder(&self, outputs: &[usize], rows: usize) -> BlockDecoder {
+        let decoder = self.decoder(outputs.iter().copied());
+        BlockDecoder {
+            needs_keys: decoder.needs_keys(),
+            decoder,
+            builders: self.builders(outputs.iter().copied(), rows),
+        }
+    }
+
+    /// The time zone of a TIMESTAMP output, unless that equals UTC.
+    pub(super) fn local_zone(&self, output: usize) -> Option<&TimeZone> {
+        let is_utc = || self.time_zone.offset_seconds(0) == 0 && self.time_zone.has_one_offset();
+        (self.field_type(output).code == TypeCode::Timestamp && !is_utc()).then_some(&self.time_zone)
+    }
+
+    /// The name of each output in column files; `None` for an index. These names are stored. They omit the session's
+    /// time zone, and properties that do not affect decoding, so that a new index does not make the files unusable.
+    pub(crate) fn names_in_files(&self) -> Option<Vec<ColumnName>> {
+        let Leaf::Table(scan) = &self.leaf else { return None };
+        let name = |at: &usize| {
+            let (column, mut info) = (&self.columns[*at], scan.columns[*at].clone());
+            info.flag &= (TypeFlags::UNSIGNED | TypeFlags::BINARY).bits() as i32;
+            if column.is_int_handle || column.is_table {
+                let id = if column.is_table { TABLE_COLUMN } else { HANDLE_COLUMN };
+                let flag = info.flag & TypeFlags::UNSIGNED.bits() as i32;
+                info = tipb::ColumnInfo { column_id: id.0, tp: info.tp, flag, ..Default::default() };
+            } else if let (TypeCode::Timestamp, Datum::Time(local)) =
+                (column.field_type.code, &column.default)
+            {
+                let stored = self.time_zone.local_to_timestamp(*local).ok()?;
+                info.default_val = Some(stored.packed().to_be_bytes().to_vec().into());
+            }
+            Some(ColumnName::new(&describe_row_column(scan, &info)))
+        };
+        self.picked.iter().map(name).collect()
+    }
+
+    /// The name of each output in memory. A column of a row stands for itself; one of an index is found by way of the
+    /// others.
+    pub(crate) fn names(&self) -> &[ColumnName] {
         let name = |column: &usize| {
             let mut name = match &self.leaf {
-                Leaf::Table(scan) => {
-                    let info = &scan.columns[*column];
-                    let part = scan.primary_column_ids.iter().position(|id| *id == info.column_id);
-                    let mut name = info.encode_length_delimited_to_vec();
-                    name.extend(part.map_or(u32::MAX, |part| part as u32).to_le_bytes());
-                    name.push(b'r');
-                    name
-                }
+                Leaf::Table(scan) => describe_row_column(scan, &scan.columns[*column]),
                 Leaf::Index(scan) => {
                     let mut name = (*column as u32).to_le_bytes().to_vec();
                     name.extend(scan.encode_length_delimited_to_vec());
@@ -118,7 +176,33 @@ impl Outputs {
             }
             ColumnName::new(&name)
         };
-        self.picked.iter().map(name).collect()
+        self.names.get_or_init(|| self.picked.iter().map(name).collect())
+    }
+}
+
+fn describe_row_column(scan: &tipb::TableScan, info: &tipb::ColumnInfo) -> Vec<u8> {
+    let part = scan.primary_column_ids.iter().position(|id| *id == info.column_id);
+    let mut name = info.encode_length_delimited_to_vec();
+    name.extend(part.map_or(u32::MAX, |part| part as u32).to_le_bytes());
+    name.push(b'r');
+    name
+}
+
+impl BlockDecoder {
+    pub(super) fn needs_keys(&self) -> bool {
+        self.needs_keys
+    }
+
+    #[inline]
+    pub(crate) fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), ScanError> {
+        self.decoder.decode(if self.needs_keys { key } else { &[] }, value, &mut self.builders)
+    }
+
+    pub(crate) fn finish(mut self) -> Result<Vec<ArrayRef>, ScanError> {
+        self.decoder.finish(&mut self.builders)?;
+        let mut arrays: Vec<_> = self.builders.into_iter().map(ColumnBuilder::finish).collect();
+        arrays.iter_mut().for_each(|array| array.shrink_to_fit());
+        Ok(arrays)
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tidewater_chunk::arrow_type;
 use tidewater_codec::TimeStamp;
+use tidewater_columnar::replica::FLAG_ANY_ORDER;
 use tidewater_executor::{
     BoxedOperator, ExecContext, KeyFilter, KillFlag, MemoryTracker, RuntimeFilter, RuntimeStats, build_step,
     instrument,
@@ -150,7 +151,8 @@ impl Layout {
         if limit.is_none() && page_rows >= SHORT_ROWS_FIRST as u64 && schema.iter().all(is_short) {
             ctx.initial_chunk_rows = SHORT_ROWS_FIRST;
         }
-        let demand = demand(&dag.executors[0], &mut steps, &schema, &ctx.eval)?;
+        let mut demand = demand(&dag.executors[0], &mut steps, &schema, &ctx.eval)?;
+        demand.is_unordered = dag.flags & FLAG_ANY_ORDER != 0 && !steps.iter().any(needs_order);
         let mut root: BoxedOperator = Box::new(Scan::new(&ctx, source, outputs, schema, demand));
         let mut stats = Vec::new();
         let steps = std::iter::repeat_with(|| None).take(skip).chain(steps.into_iter().map(Some));
@@ -207,6 +209,10 @@ fn demand(
         }
     }
     Ok(demand)
+}
+
+fn needs_order(step: &CopOp) -> bool {
+    matches!(step, CopOp::Aggregation { streamed: true, group_by, .. } if !group_by.is_empty())
 }
 
 fn limit_of(step: &CopOp) -> Option<u64> {

@@ -6,20 +6,20 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use tidewater_chunk::{Chunk, ColumnBuilder, RowDecodeError, arrow_type};
+use tidewater_chunk::{Chunk, RowDecodeError, arrow_type};
 use tidewater_codec::DecodeError;
 use tidewater_executor::{ChunkSizer, ExecContext, ExecError, Operator, RuntimeFilter};
 use tidewater_types::FieldType;
 
 use super::batch::{Batch, materialize};
-use super::outputs::{EntryDecoder, Outputs};
+use super::outputs::Outputs;
 use super::scan_filter::ScanFilter;
-use super::segment_reader::SegmentReader;
-use super::source::RangeSource;
+use super::source::{RangeSource, RowSource, ScanSource, columnar_source};
 use crate::error::CommandError;
 
 /// Reads after which a scan lets other tasks run.
 const READS_PER_TURN: u32 = 16;
+const BLOCKS_PER_TURN: u32 = 4;
 /// The first turn may run among the tasks that serve the network: it ends after reads of this many rows.
 const FIRST_TURN_ROWS: usize = 384;
 /// A read from the column cache is this many times as long as a full chunk, so that it covers a whole segment.
@@ -30,7 +30,7 @@ const COLLECTED_BATCHES_MAX: usize = 64;
 
 /// Why a scan stopped.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ScanError {
+pub(crate) enum ScanError {
     /// A lock in the way, or the engine failed.
     #[error(transparent)]
     Read(#[from] CommandError),
@@ -53,17 +53,16 @@ pub(super) struct Demand {
     pub(super) limit: Option<u64>,
     /// A limit may end the pipeline, so rows are passed on as soon as they are found.
     pub(super) may_end_early: bool,
+    /// Rows need not be in key order within a page.
+    pub(super) is_unordered: bool,
 }
 
 /// TableScan and IndexScan.
 pub(super) struct Scan {
     ctx: ExecContext,
     source: SharedSource,
-    outputs: Arc<Outputs>,
-    /// Created by the first read from the engine.
-    decoder: Option<EntryDecoder>,
-    /// Absent where the column cache cannot serve the request.
-    segments: Option<SegmentReader>,
+    rows: RowSource,
+    columns: Option<Box<dyn ScanSource>>,
     schema: Vec<FieldType>,
     demand: Demand,
     sizer: ChunkSizer,
@@ -81,13 +80,12 @@ impl Scan {
         demand: Demand,
     ) -> Scan {
         let outputs = Arc::new(outputs);
-        let cached = source.lock().view().cached.clone();
+        let columns = columnar_source(&source.lock(), &outputs);
         Scan {
             ctx: ctx.clone(),
             source,
-            segments: cached.map(|cached| SegmentReader::new(cached, Arc::clone(&outputs))),
-            outputs,
-            decoder: None,
+            columns,
+            rows: RowSource::new(outputs),
             schema,
             demand,
             sizer: ctx.chunk_sizer(),
@@ -99,13 +97,21 @@ impl Scan {
     /// Counts a read of `rows` rows, and tells whether other tasks should run first.
     fn ends_turn(&mut self, rows: usize) -> bool {
         self.reads += 1;
+        if self.columns.as_ref().is_some_and(|columns| columns.reads_blocks()) {
+            return self.reads % BLOCKS_PER_TURN == 1;
+        }
         let ends_first = self.first_turn_rows.take_if(|read| *read >= FIRST_TURN_ROWS).is_some();
         self.first_turn_rows = self.first_turn_rows.map(|read| read + rows);
         ends_first || self.reads.is_multiple_of(READS_PER_TURN)
     }
 
-    /// The next rows; none at the end.
-    fn read(&mut self, rows: usize) -> Result<Vec<Batch>, ScanError> {
+    fn is_finished(&self) -> bool {
+        let source = self.source.lock();
+        source.is_finished() && !source.has_deferred_rows
+    }
+
+    /// Those of the next rows that pass the filter; `None` at the end.
+    fn read(&mut self, rows: usize) -> Result<Option<Vec<Batch>>, ExecError> {
         let mut source = self.source.lock();
         let rows = self
             .demand
@@ -115,50 +121,15 @@ impl Scan {
         let (ranges, given) = (source.ranges_left(), source.given());
         let is_long = rows >= self.ctx.max_chunk_rows && !self.demand.may_end_early;
         let cached_rows = if is_long { rows * CACHED_CHUNKS } else { rows };
-        let mut segments = self.segments.as_mut().filter(|_| source.is_plain());
-        let batches = match segments.as_mut().and_then(|segments| source.read_cached(segments, cached_rows)) {
-            Some(batches) => batches,
-            None if source.is_finished() || source.is_stopped() => Vec::new(),
-            None => {
-                let decoder = self.decoder.get_or_insert_with(|| self.outputs.decoder(0..self.schema.len()));
-                decode(&mut source, decoder, &self.schema, rows)?.map(Batch::of_chunk).into_iter().collect()
-            }
+        let (demand, eval) = (&mut self.demand, &self.ctx.eval);
+        let Some(columns) = &mut self.columns else { return self.rows.read(&mut source, rows, demand, eval) };
+        let batches = match columns.read(&mut source, cached_rows, demand, eval)? {
+            None => self.rows.read(&mut source, rows, demand, eval)?,
+            batches => batches,
         };
-        if let Some(segments) = segments {
-            segments.note((source.given() - given) as usize, ranges - source.ranges_left());
-        }
+        columns.note(source.given() - given, ranges - source.ranges_left());
         Ok(batches)
     }
-
-    fn select(&mut self, mut batches: Vec<Batch>) -> Result<Option<Batch>, ExecError> {
-        // The scattered rows of a lookup are brought together first: a filter has a fixed cost per batch.
-        let batch = match &batches[..] {
-            [only] if only.rows.as_run().is_some() => batches.swap_remove(0),
-            _ => Batch::of_chunk(materialize(&batches, &[])),
-        };
-        let run = batch.rows.as_run().expect("a chunk is one run");
-        Ok(self
-            .demand
-            .filter
-            .select(&batch.columns, run, &self.ctx.eval)?
-            .map(|rows| Batch { rows, ..batch }))
-    }
-}
-
-/// Up to `rows` rows out of the engine.
-fn decode(
-    source: &mut RangeSource,
-    decoder: &mut EntryDecoder,
-    schema: &[FieldType],
-    rows: usize,
-) -> Result<Option<Chunk>, ScanError> {
-    if !decoder.needs_keys() {
-        source.leave_keys_out();
-    }
-    let mut builders: Vec<_> = schema.iter().map(|field_type| ColumnBuilder::new(field_type, rows)).collect();
-    let count = source.read(rows, |key, value| decoder.decode(key, value, &mut builders))?;
-    decoder.finish(&mut builders)?;
-    Ok((count > 0).then(|| Chunk::new(builders.into_iter().map(ColumnBuilder::finish).collect(), count)))
 }
 
 #[async_trait]
@@ -168,8 +139,8 @@ impl Operator for Scan {
     }
 
     fn push_filter(&mut self, column: usize, filter: &RuntimeFilter) {
-        // The bound of a top-N saves decoding, but only of cached rows.
-        if self.segments.is_some() && arrow_type(&self.schema[column]).is_integer() {
+        // The bound of a top-N saves decoding, but not of rows from the engine.
+        if self.columns.is_some() && arrow_type(&self.schema[column]).is_integer() {
             self.demand.filter.add_keys(column, filter.clone());
         }
     }
@@ -181,21 +152,22 @@ impl Operator for Scan {
     async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
         // All rows that were read are returned, because a page may end after any chunk.
         let (mut selected, mut count, mut bytes) = (Vec::new(), 0, 0);
-        while !self.source.lock().is_finished() {
+        while !self.is_finished() {
             self.ctx.kill.check()?;
             let rows = self.sizer.advance();
             if self.ends_turn(rows) {
                 tokio::task::yield_now().await;
             }
-            let batches = self.read(rows).map_err(ExecError::storage)?;
-            if batches.is_empty() || self.demand.filter.is_empty() {
-                selected.extend(batches);
-                break;
+            let Some(batches) = self.read(rows)? else { break };
+            if batches.is_empty() {
+                continue;
             }
-            let Some(batch) = self.select(batches)? else { continue };
-            (count, bytes) = (count + batch.rows.count(), bytes + batch.bytes);
-            selected.push(batch);
+            for batch in &batches {
+                (count, bytes) = (count + batch.rows.count(), bytes + batch.bytes);
+            }
+            selected.extend(batches);
             if count >= rows
+                || self.demand.filter.is_empty()
                 || bytes >= COLLECTED_BYTES_MAX
                 || selected.len() >= COLLECTED_BATCHES_MAX
                 || self.demand.may_end_early

@@ -12,11 +12,12 @@ use arrow::array::{Array, BooleanBufferBuilder};
 use arrow::buffer::BooleanBuffer;
 use arrow::datatypes::DataType;
 use tidewater_chunk::{Chunk, arrow_type};
+use tidewater_columnar::{Column, Rows, Zone, gather, integers};
 use tidewater_executor::RuntimeFilter;
 use tidewater_expr::{ColumnRef, EvalContext, Expr, ExprError, filter_mask};
 use tidewater_types::EvalType;
 
-use crate::column_cache::{Column, Rows, gather, integers};
+use super::batch::{Batch, materialize};
 
 /// A runtime filter that passes nearly all rows of a batch is skipped for this many batches.
 const PAUSE_BATCHES: u32 = 15;
@@ -85,19 +86,49 @@ impl ScanFilter {
         self.tests.push(Test { kind, inputs, cost: 0.0, seen: 2, passed: 1, paused: 0 });
     }
 
-    /// The rows of `run` that pass, if there are any.
+    pub(super) fn reads(&self, output: usize) -> bool {
+        self.tests.iter().any(|test| test.inputs.contains(&output))
+    }
+
+    /// Whether the zones of the outputs rule out all rows.
+    pub(super) fn excludes(&self, zone_of: &dyn Fn(usize) -> Zone) -> bool {
+        self.tests.iter().any(|test| matches!(test.inputs[..], [input] if test.excludes(zone_of(input))))
+    }
+
+    /// The rows of one or more batches that pass.
+    pub(super) fn apply(
+        &mut self,
+        mut batches: Vec<Batch>,
+        eval: &EvalContext,
+    ) -> Result<Vec<Batch>, ExprError> {
+        if self.is_empty() {
+            return Ok(batches);
+        }
+        // The scattered rows of a lookup are brought together first: a filter has a fixed cost per batch.
+        let batch = match &batches[..] {
+            [only] if only.rows.as_run().is_some() => batches.swap_remove(0),
+            _ => Batch::of_chunk(materialize(&batches, &[])),
+        };
+        let run = batch.rows.as_run().expect("a chunk is one run");
+        batches.clear();
+        batches.extend(self.select(&batch.columns, run, None, eval)?.map(|rows| Batch { rows, ..batch }));
+        Ok(batches)
+    }
+
+    /// The rows of `run` that pass, if there are any. With `kept`, only its set bits are considered.
     pub(super) fn select(
         &mut self,
         columns: &[Arc<Column>],
         run: Range<usize>,
+        mut kept: Option<BooleanBuffer>,
         eval: &EvalContext,
     ) -> Result<Option<Rows>, ExprError> {
-        if self.tests.iter().any(|test| test.excludes(columns)) {
+        if self.excludes(&|output| columns[output].zone()) {
             return Ok(None);
         }
-        self.tests.iter_mut().for_each(|test| test.cost = test.cost_in(columns));
+        self.tests.iter_mut().for_each(|test| test.cost = test.cost_in(columns, run.len()));
         self.tests.sort_by(|one, other| one.rank().total_cmp(&other.rank()));
-        let (mut kept, mut count) = (None::<BooleanBuffer>, run.len());
+        let mut count = kept.as_ref().map_or(run.len(), BooleanBuffer::count_set_bits);
         for test in &mut self.tests {
             if test.paused > 0 {
                 test.paused -= 1;
@@ -125,13 +156,11 @@ impl ScanFilter {
 }
 
 impl Test {
-    /// Whether the bounds of the segment rule out all of its rows.
-    fn excludes(&self, columns: &[Arc<Column>]) -> bool {
-        let Some(column @ Column::Packed(packed)) = self.only_input(columns) else { return false };
-        let (min, max) = packed.bounds();
+    fn excludes(&self, zone: Zone) -> bool {
+        let Some((min, max)) = zone.bounds else { return false };
         match &self.kind {
             Kind::Keys(keys) => keys.current().is_some_and(|keys| {
-                !(keys.overlaps(min, max) || (keys.keeps_nulls() && column.nulls().is_some()))
+                !(keys.overlaps(min, max) || (keys.keeps_nulls() && zone.null_count > 0))
             }),
             Kind::Conditions { range, .. } => {
                 range.as_ref().is_some_and(|own| max < *own.start() || *own.end() < min)
@@ -143,7 +172,7 @@ impl Test {
         if let [input] = self.inputs[..] { Some(&*columns[input]) } else { None }
     }
 
-    fn cost_in(&self, columns: &[Arc<Column>]) -> f64 {
+    fn cost_in(&self, columns: &[Arc<Column>], rows: usize) -> f64 {
         let of_input = |input: &usize| match &*columns[*input] {
             Column::Packed(_) => 4.0,
             Column::Plain(array) if array.data_type().is_primitive() => 2.0,
@@ -151,7 +180,9 @@ impl Test {
         };
         match (&self.kind, self.only_input(columns)) {
             (Kind::Conditions { range: Some(_), .. }, Some(Column::Packed(_))) => 1.0,
-            (Kind::Conditions { .. }, Some(Column::Dictionary(_))) => 1.5,
+            (Kind::Conditions { .. }, Some(Column::Dictionary(own))) => {
+                1.5 + 40.0 * (own.values().len() as f64 / rows as f64).min(1.0)
+            }
             _ => self.inputs.iter().map(of_input).sum(),
         }
     }

@@ -1,28 +1,53 @@
-//! Key ranges over the MVCC reader: the bytes a scan leaf decodes.
+//! Where a scan gets its rows.
 //!
-//! HOT: rows are borrowed from the scanner, nothing is copied here.
+//! All sources advance one cursor, [`RangeSource`], so a scan can change between them at any key. It asks its columnar
+//! source first, [`files`] or [`memory`], and reads [`rows`] wherever that declines.
 
-use std::collections::VecDeque;
+mod files;
+mod memory;
+mod ranges;
+mod rows;
+
 use std::sync::Arc;
 
-use bytes::Bytes;
-use tidewater_codec::{Key, TimeStamp};
-use tidewater_proto::coprocessor::KeyRange;
+use tidewater_codec::TimeStamp;
+use tidewater_executor::ExecError;
+use tidewater_expr::EvalContext;
 
 use super::batch::Batch;
-use super::hot_range::{self, INT_ROW_KEY_LEN};
-use super::loose_scan::{LooseScan, STEP_ROWS};
-use super::segment_reader::{CachedRegion, SegmentReader};
+use super::outputs::Outputs;
+use super::scan::Demand;
 use crate::Snapshot;
-use crate::error::CommandError;
-use crate::key_traffic::{Access, KeyTraffic};
-use crate::mvcc::{
-    Direction, IsolationLevel, PassableLocks, PointGetter, ScanStep, Scanner, ScannerOptions, decode_raw,
-};
+use crate::columnar::Parts;
+use crate::key_traffic::KeyTraffic;
+use crate::mvcc::{IsolationLevel, PassableLocks};
 use crate::row_cache::RowCache;
 
-/// So many point reads look for locks with one seek.
-const SURVEY_POINTS_MIN: usize = 16;
+pub(crate) use memory::CachedRegion;
+pub(super) use ranges::RangeSource;
+#[cfg(test)]
+pub(super) use ranges::is_point;
+pub(super) use rows::RowSource;
+
+pub(super) trait ScanSource: Send {
+    /// Advances the cursor by about `rows` rows, and returns those that pass the filter. Returns `None`, and consumes
+    /// nothing, if it cannot serve the cursor's position.
+    fn read(
+        &mut self,
+        cursor: &mut RangeSource,
+        rows: usize,
+        demand: &mut Demand,
+        eval: &EvalContext,
+    ) -> Result<Option<Vec<Batch>>, ExecError>;
+
+    /// Reports what the scan has read, from any source.
+    fn note(&self, _rows: u64, _ranges: usize) {}
+
+    /// Whether even the first read can take a whole block from disk.
+    fn reads_blocks(&self) -> bool {
+        false
+    }
+}
 
 /// What a request reads: a state of the engine, and which versions of it.
 #[derive(Clone)]
@@ -36,434 +61,17 @@ pub(crate) struct ReadView {
     pub(crate) hot_rows: Option<Arc<RowCache>>,
     /// The region's decoded columns, where the read may go by them.
     pub(crate) cached: Option<CachedRegion>,
+    /// The column files that belong to `snapshot`. Cleared unless the request can use them.
+    pub(crate) parts: Parts,
     /// Where to record the extent of the scan.
     pub(crate) traffic: Option<Arc<KeyTraffic>>,
 }
 
-impl ReadView {
-    fn scanner(&self, start: Vec<u8>, end: Vec<u8>, direction: Direction) -> Scanner {
-        let options = ScannerOptions {
-            start,
-            end,
-            direction,
-            read_ts: self.read_ts,
-            isolation: self.isolation,
-            passable: self.passable.clone(),
-            key_only: false,
-            fill_cache: self.fill_cache,
-        };
-        Scanner::new(&self.snapshot, options)
+/// The source to try before the rows, if any.
+pub(super) fn columnar_source(cursor: &RangeSource, outputs: &Arc<Outputs>) -> Option<Box<dyn ScanSource>> {
+    let view = Some(cursor.view()).filter(|_| cursor.is_plain())?;
+    if view.parts.is_empty() {
+        return Some(Box::new(memory::SegmentReader::new(view.cached.clone()?, Arc::clone(outputs))));
     }
-}
-
-/// Rows of many ranges, in order (or backwards).
-pub(super) struct RangeSource {
-    view: ReadView,
-    direction: Direction,
-    /// A range that begins with an integer handle and ends with the next one holds one key.
-    int_handles: bool,
-    ranges: VecDeque<KeyRange>,
-    /// Of the range being read, or of those before it.
-    scanner: Option<Scanner>,
-    /// A range is being read.
-    in_range: bool,
-    /// What is left of a range that is read from the row cache instead.
-    hot: VecDeque<hot_range::Probed>,
-    /// The first key given out.
-    first_key: Vec<u8>,
-    /// The last key given out.
-    last_key: Vec<u8>,
-    /// For keys that are being decoded.
-    key_buffer: Vec<u8>,
-    given: u64,
-    /// Whoever takes the rows of ranges does not need their keys.
-    without_keys: bool,
-    /// Rows after which it gives no more, though there may be some.
-    stop_after: u64,
-    /// Bytes held by the request at which it gives no more.
-    stop_at_bytes: u64,
-    /// Rows of each range so far, in the order of reading, if they are counted.
-    range_counts: Option<Vec<i64>>,
-    /// Which entries of an index may be left out.
-    loose: Option<LooseScan>,
-    /// The end of the range being read.
-    range_end: Bytes,
-}
-
-impl RangeSource {
-    pub(super) fn new(
-        view: ReadView,
-        ranges: Vec<KeyRange>,
-        direction: Direction,
-        int_handles: bool,
-    ) -> RangeSource {
-        let mut ranges: VecDeque<KeyRange> = ranges.into();
-        if direction == Direction::Backward {
-            ranges.make_contiguous().reverse();
-        }
-        RangeSource {
-            view,
-            direction,
-            int_handles,
-            ranges,
-            scanner: None,
-            in_range: false,
-            hot: VecDeque::new(),
-            first_key: Vec::new(),
-            last_key: Vec::new(),
-            key_buffer: Vec::new(),
-            given: 0,
-            without_keys: false,
-            stop_after: u64::MAX,
-            stop_at_bytes: u64::MAX,
-            range_counts: None,
-            loose: None,
-            range_end: Bytes::new(),
-        }
-    }
-
-    /// Which way it goes.
-    pub(super) fn direction(&self) -> Direction {
-        self.direction
-    }
-
-    /// Rows given out.
-    pub(super) fn given(&self) -> u64 {
-        self.given
-    }
-
-    /// The last key is noted only after full chunks, so the rows of a final partial chunk count for earlier keys.
-    pub(super) fn record_traffic(&self, bytes: usize) {
-        let Some(traffic) = &self.view.traffic else { return };
-        let ends = match [&self.first_key[..], &self.last_key[..]] {
-            [[], key] | [key, []] => [key, key],
-            ends => ends,
-        };
-        traffic.record(Access::Read, ends, self.given, bytes as u64);
-    }
-
-    /// The last key given out.
-    pub(super) fn last_key(&self) -> &[u8] {
-        &self.last_key
-    }
-
-    /// The first key given out; empty after point reads.
-    pub(super) fn first_key(&self) -> &[u8] {
-        &self.first_key
-    }
-
-    /// What it reads from.
-    pub(super) fn view(&self) -> &ReadView {
-        &self.view
-    }
-
-    /// Rows of ranges come with an empty key from now on.
-    pub(super) fn leave_keys_out(&mut self) {
-        self.without_keys = true;
-    }
-
-    /// Leaves out entries that an aggregation does not need.
-    pub(super) fn scan_loosely(&mut self, loose: LooseScan) {
-        self.loose = (self.direction == Direction::Forward).then_some(loose);
-    }
-
-    /// Counts the rows of each range from now on.
-    pub(super) fn count_ranges(&mut self) {
-        self.range_counts = Some(Vec::with_capacity(self.ranges.len()));
-    }
-
-    /// Rows of each range that was begun, in the order of reading; empty if they are not counted.
-    pub(super) fn range_counts(&self) -> &[i64] {
-        self.range_counts.as_deref().unwrap_or_default()
-    }
-
-    /// Gives no more after `rows` rows (a chunk's more at most).
-    pub(super) fn stop_after(&mut self, rows: u64) {
-        self.stop_after = rows;
-    }
-
-    /// Gives no more once [`Self::note_held`] tells of so many bytes.
-    pub(super) fn stop_at_bytes(&mut self, bytes: u64) {
-        self.stop_at_bytes = bytes;
-    }
-
-    /// Takes note of what the request holds, in its operators or in its answer.
-    pub(super) fn note_held(&mut self, bytes: u64) {
-        // Each request gives at least one row, or the client would never get on.
-        self.stop_after = if bytes >= self.stop_at_bytes { 1 } else { self.stop_after };
-    }
-
-    /// True when it gives no more, though something is left.
-    pub(super) fn is_stopped(&self) -> bool {
-        self.given >= self.stop_after && !self.is_finished()
-    }
-
-    /// True when nothing is left.
-    pub(super) fn is_finished(&self) -> bool {
-        !self.in_range && self.hot.is_empty() && self.ranges.is_empty()
-    }
-
-    /// Ranges that are not read to their ends.
-    pub(super) fn ranges_left(&self) -> usize {
-        self.ranges.len() + usize::from(self.in_range)
-    }
-
-    /// Whether it gives all rows in ascending order, and does not count them by ranges.
-    pub(super) fn is_plain(&self) -> bool {
-        self.direction == Direction::Forward && self.loose.is_none() && self.range_counts.is_none()
-    }
-
-    /// Up to `rows` of the next rows of a plain source, if the column cache has them.
-    pub(super) fn read_cached(&mut self, segments: &mut SegmentReader, rows: usize) -> Option<Vec<Batch>> {
-        if self.is_stopped() || !self.hot.is_empty() {
-            return None;
-        }
-        if self.in_range {
-            let start = Bytes::from([&self.last_key[..], &[0]].concat());
-            let is_left = self.range_end.is_empty() || start < self.range_end;
-            if is_left && !segments.covers(&self.view, &start) {
-                return None;
-            }
-            self.in_range = false;
-            if is_left {
-                self.ranges.push_front(KeyRange { start, end: self.range_end.clone() });
-            }
-        }
-        if !segments.covers(&self.view, &self.ranges.front()?.start) {
-            return None;
-        }
-        let batches = segments.read(&mut self.ranges, rows, &mut self.first_key, &mut self.last_key);
-        self.given += batches.iter().map(|batch| batch.rows.count() as u64).sum::<u64>();
-        (!batches.is_empty()).then_some(batches)
-    }
-
-    /// Hands up to `rows` rows to `take`.
-    pub(super) fn read<E: From<CommandError>>(
-        &mut self,
-        rows: usize,
-        mut take: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
-    ) -> Result<usize, E> {
-        let mut count = 0;
-        if self.is_stopped() {
-            return Ok(count);
-        }
-        while count < rows {
-            if !self.hot.is_empty() {
-                count += self.read_hot_range(rows - count, &mut take)?;
-                continue;
-            }
-            if !self.in_range {
-                count += self.read_points(rows - count, &mut take)?;
-                if count < rows && self.start_hot_range() {
-                    continue;
-                }
-                if count == rows || !self.start_scanner() {
-                    break;
-                }
-            }
-            let step = if self.loose.is_some() { STEP_ROWS.min(rows - count) } else { rows - count };
-            let mut read = self.read_range(step, &mut take)?;
-            if self.in_range && count + read < rows {
-                read += self.pass_run(&mut take)?;
-            }
-            if let Some(counted) = self.range_counts.as_mut().and_then(|counts| counts.last_mut()) {
-                *counted += read as i64;
-            }
-            count += read;
-        }
-        self.given += count as u64;
-        Ok(count)
-    }
-
-    /// Point ranges at the front, with one reused iterator.
-    fn read_points<E: From<CommandError>>(
-        &mut self,
-        rows: usize,
-        take: &mut impl FnMut(&[u8], &[u8]) -> Result<(), E>,
-    ) -> Result<usize, E> {
-        let mut count = 0;
-        if !self.ranges.front().is_some_and(|range| is_point(range, self.int_handles)) {
-            return Ok(count);
-        }
-        let view = &self.view;
-        let mut getter =
-            PointGetter::new(&view.snapshot, view.read_ts, view.isolation, &view.passable, view.fill_cache);
-        if let Some(last) = self
-            .ranges
-            .get(rows.min(self.ranges.len()) - 1)
-            .filter(|_| self.ranges.len() >= SURVEY_POINTS_MIN)
-        {
-            getter.survey_locks(&self.ranges[0].start, &last.start)?;
-            if let (Some(last), Direction::Forward) = (self.ranges.back(), self.direction) {
-                getter.expect_ascending(&last.end);
-            }
-        }
-        while count < rows
-            && let Some(range) = self.ranges.front()
-            && is_point(range, self.int_handles)
-        {
-            let found = getter.get(&range.start)?;
-            if let Some(value) = &found {
-                take(&range.start, value)?;
-                count += 1;
-            }
-            if let Some(counts) = &mut self.range_counts {
-                counts.push(i64::from(found.is_some()));
-            }
-            self.last_key.clear();
-            self.last_key.extend_from_slice(&range.start);
-            self.ranges.pop_front();
-        }
-        Ok(count)
-    }
-
-    /// Takes the range at the front, if it is hot.
-    fn start_hot_range(&mut self) -> bool {
-        let (Some(cache), Some(range), true) = (&self.view.hot_rows, self.ranges.front(), self.int_handles)
-        else {
-            return false;
-        };
-        let Some(mut keys) = hot_range::probe(cache, range, self.view.read_ts) else { return false };
-        if self.direction == Direction::Backward {
-            keys.reverse();
-        }
-        self.hot = keys.into();
-        self.ranges.pop_front();
-        self.range_counts.iter_mut().for_each(|counts| counts.push(0));
-        true
-    }
-
-    fn read_hot_range<E: From<CommandError>>(
-        &mut self,
-        rows: usize,
-        take: &mut impl FnMut(&[u8], &[u8]) -> Result<(), E>,
-    ) -> Result<usize, E> {
-        let view = &self.view;
-        let mut getter =
-            PointGetter::new(&view.snapshot, view.read_ts, view.isolation, &view.passable, view.fill_cache);
-        let mut count = 0;
-        while count < rows
-            && let Some(probed) = self.hot.pop_front()
-        {
-            if let Some(value) = probed.value.map_or_else(|| getter.get(&probed.key), Ok)? {
-                take(&probed.key, &value)?;
-                count += 1;
-            }
-            self.last_key.clear();
-            self.last_key.extend_from_slice(&probed.key);
-        }
-        if let Some(counted) = self.range_counts.as_mut().and_then(|counts| counts.last_mut()) {
-            *counted += count as i64;
-        }
-        Ok(count)
-    }
-
-    fn start_scanner(&mut self) -> bool {
-        let Some(range) = self.ranges.pop_front() else {
-            return false;
-        };
-        self.in_range = true;
-        self.range_end = range.end.clone();
-        if let Some(counts) = &mut self.range_counts {
-            counts.push(0);
-        }
-        let forward = self.direction == Direction::Forward;
-        if let Some(scanner) = &mut self.scanner
-            && forward
-        {
-            scanner.restart(&range.start, &range.end);
-            return true;
-        }
-        // One pair of cursors serves all ranges that follow.
-        let last = self.ranges.back().filter(|_| forward).unwrap_or(&range);
-        let mut scanner = self.view.scanner(range.start.to_vec(), last.end.to_vec(), self.direction);
-        if forward && !self.ranges.is_empty() {
-            scanner.restart(&range.start, &range.end);
-        }
-        self.scanner = Some(scanner);
-        true
-    }
-
-    /// In a long run of a loose scan: gives its last entry if that is needed, and goes on behind it.
-    fn pass_run<E: From<CommandError>>(
-        &mut self,
-        take: &mut impl FnMut(&[u8], &[u8]) -> Result<(), E>,
-    ) -> Result<usize, E> {
-        let (Some(loose), Some(scanner)) = (&mut self.loose, &mut self.scanner) else { return Ok(0) };
-        let Some(run) = loose.long_run(&self.last_key) else { return Ok(0) };
-        let mut end = Key::new(run).prefix_next().into_bytes();
-        if self.range_end.is_empty() || end[..] < self.range_end[..] {
-            scanner.restart(&end, &self.range_end);
-        } else {
-            (end, self.in_range) = (self.range_end.to_vec(), false);
-        }
-        if !loose.needs_ends {
-            return Ok(0);
-        }
-        let mut rest = self.view.scanner([&self.last_key[..], &[0]].concat(), end, Direction::Backward);
-        if rest.next()? == ScanStep::End {
-            return Ok(0);
-        }
-        let (key, value) = rest.key_and_value()?;
-        take(key, value)?;
-        key.clone_into(&mut self.last_key);
-        Ok(1)
-    }
-
-    fn read_range<E: From<CommandError>>(
-        &mut self,
-        rows: usize,
-        take: &mut impl FnMut(&[u8], &[u8]) -> Result<(), E>,
-    ) -> Result<usize, E> {
-        let Some(scanner) = &mut self.scanner else {
-            return Ok(0);
-        };
-        let (mut count, key) = (0, &mut self.key_buffer);
-        while count < rows {
-            if scanner.next()? == ScanStep::End {
-                self.in_range = false;
-                return Ok(count);
-            }
-            if self.without_keys {
-                take(&[], scanner.value())?;
-            } else {
-                let (key, value) = scanner.key_and_value()?;
-                take(key, value)?;
-            }
-            if self.first_key.is_empty() {
-                self.first_key.extend_from_slice(scanner.key()?);
-            }
-            count += 1;
-            count += scanner.take_plain(rows - count, |data_key, value| {
-                if !self.without_keys {
-                    key.clear();
-                    decode_raw(data_key, key).map_err(CommandError::from)?;
-                }
-                take(key, value)
-            })?;
-        }
-        self.last_key.clear();
-        self.last_key.extend_from_slice(scanner.key()?);
-        Ok(rows)
-    }
-}
-
-/// True for a range that can hold one key only.
-pub(super) fn is_point(range: &KeyRange, int_handles: bool) -> bool {
-    let (start, end) = (&range.start, &range.end);
-    let is_next = end.len() == start.len() + 1 && end.ends_with(&[0]) && end.starts_with(start);
-    is_next || (int_handles && start.len() == INT_ROW_KEY_LEN && is_successor(start, end))
-}
-
-/// True when `end` is `start` plus one, read as a number.
-fn is_successor(start: &Bytes, end: &Bytes) -> bool {
-    if start.len() != end.len() {
-        return false;
-    }
-    let Some(last) = start.iter().rposition(|byte| *byte != 0xff) else {
-        return false;
-    };
-    start[..last] == end[..last]
-        && start[last] + 1 == end[last]
-        && end[last + 1..].iter().all(|byte| *byte == 0)
+    Some(Box::new(files::FileSource::new(outputs)?))
 }

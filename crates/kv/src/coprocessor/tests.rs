@@ -1,4 +1,5 @@
 mod column_cache;
+mod column_files;
 
 use bytes::Bytes;
 use prost::Message;
@@ -75,6 +76,7 @@ fn view(engine: &MemoryEngine, read_ts: u64) -> ReadView {
         traffic: None,
         hot_rows: None,
         cached: None,
+        parts: Parts::default(),
         snapshot: engine.snapshot(),
         read_ts: TimeStamp::new(read_ts),
         isolation: IsolationLevel::Snapshot,

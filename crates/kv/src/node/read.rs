@@ -212,7 +212,7 @@ impl Node {
                 return wire::Response { region_error: Some(*error), ..Default::default() };
             }
         }
-        let has_versions = (request.is_cache_enabled || self.columns.is_some())
+        let has_versions = (request.is_cache_enabled || self.columns.memory.is_some())
             && !options.is_follower
             && options.isolation == IsolationLevel::Snapshot
             && self.has_versions(&region);
@@ -242,12 +242,13 @@ impl Node {
             };
         }
         let version = version.filter(|_| options.passable.resolved.is_empty() && region.version.is_quiet());
-        let snapshot = self.scheduler.engine.snapshot();
+        let (snapshot, parts) = self.columns.snapshot();
         let cached = version.and_then(|version| self.cached_region(&region, version, options.read_ts));
         let version = version.filter(|_| request.is_cache_enabled);
         let view = coprocessor::ReadView {
             snapshot,
             cached,
+            parts,
             traffic: (request.ranges.len() == 1).then(|| Arc::clone(&self.traffic)),
             hot_rows: (!options.is_follower).then(|| Arc::clone(&self.scheduler.rows)),
             read_ts: options.read_ts,
@@ -280,7 +281,8 @@ impl Node {
         read_ts: TimeStamp,
     ) -> Option<coprocessor::CachedRegion> {
         let is_exact = region.version.current() == Some(version) && region.is_current();
-        let columns = self.columns.as_ref().filter(|_| is_exact)?.open(&region.columns, version, read_ts)?;
+        let columns =
+            self.columns.memory.as_ref().filter(|_| is_exact)?.open(&region.columns, version, read_ts)?;
         Some(coprocessor::CachedRegion { region: Arc::clone(region), columns })
     }
 

@@ -5,13 +5,13 @@ use proptest::prelude::{ProptestConfig, any, prop_assert_eq, proptest};
 use tidewater_proto::metapb;
 
 use super::*;
-use crate::column_cache::ColumnCache;
+use crate::columnar::memory::MemoryTier;
 use crate::region::Region;
 
 fn cached_region(bytes_max: u64, segment_rows: usize) -> CachedRegion {
     let peers = vec![metapb::Peer { id: 2, store_id: 1, ..Default::default() }];
     let region = Arc::new(Region::new(metapb::Region { id: 1, peers, ..Default::default() }, 1).unwrap());
-    let cache = ColumnCache::new(bytes_max, segment_rows).unwrap();
+    let cache = MemoryTier::new(bytes_max, segment_rows).unwrap();
     CachedRegion { columns: cache.open(&region.columns, 1, TimeStamp::new(100)).unwrap(), region }
 }
 
@@ -20,7 +20,7 @@ async fn run_with(engine: &MemoryEngine, cached: Option<&CachedRegion>, request:
     execute(request, view, CoprocessorConfig::default(), &tokio::runtime::Handle::current()).await
 }
 
-fn between(from: i64, to: i64) -> KeyRange {
+pub(super) fn between(from: i64, to: i64) -> KeyRange {
     KeyRange { start: row_key(from).into_bytes().into(), end: row_key(to).into_bytes().into() }
 }
 

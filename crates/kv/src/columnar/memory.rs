@@ -1,8 +1,8 @@
-//! Decoded columns of regions that are read much and not written.
+//! The memory tier, or column cache: columns of tables and indexes without files, while their region is not written.
 //!
 //! A step of the engine's iterator and the decoding of a row cost several times what a filter or an aggregation does
 //! with the row. So the coprocessor keeps what it has decoded, in [`Segment`]s: some thousand adjacent keys of a table
-//! or an index, and those of their columns that requests have asked for. Scans filter the encoded [`Column`]s and
+//! or an index, and those of their columns that requests have asked for. Scans filter the encoded columns and
 //! decode the remaining rows; lookups search the keys.
 //!
 //! # When a segment holds
@@ -18,10 +18,6 @@
 //! Only a region that was not read for a minute gives way. A scan of more than fits would otherwise displace each
 //! segment before its next use.
 
-mod column;
-mod gather;
-mod segment;
-
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,10 +25,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, RwLock};
 use tidewater_codec::TimeStamp;
-
-pub(crate) use column::{Column, integers};
-pub(crate) use gather::{Rows, gather};
-pub(crate) use segment::{ColumnName, Segment, SegmentKeys};
+use tidewater_columnar::Segment;
 
 /// The segments of a region that was not read for so long may be dropped for others.
 const IDLE_MS_MIN: u64 = 60_000;
@@ -42,10 +35,12 @@ const SWEEP_INTERVAL_MS: u64 = 1_000;
 const CREDIT_SEGMENTS_MAX: u64 = 64;
 
 /// The memory of all regions' segments. Its clock is the readers' timestamps.
-pub(crate) struct ColumnCache {
+pub(crate) struct MemoryTier {
     bytes_max: u64,
     segment_rows: usize,
     bytes: AtomicU64,
+    /// The share of `bytes_max` that is left to the blocks of column files.
+    ceded: AtomicU64,
     /// Of the regions that have or had segments.
     slots: Mutex<Vec<Weak<ColumnSlot>>>,
     swept_ms: AtomicU64,
@@ -57,7 +52,7 @@ pub(crate) struct ColumnSlot(Mutex<Option<Arc<RegionColumns>>>);
 
 /// The segments of one version of a region. They do not overlap.
 pub(crate) struct RegionColumns {
-    cache: Arc<ColumnCache>,
+    cache: Arc<MemoryTier>,
     slot: Weak<ColumnSlot>,
     version: u64,
     /// By their first bounds.
@@ -67,12 +62,12 @@ pub(crate) struct RegionColumns {
     read_ms: AtomicU64,
 }
 
-impl ColumnCache {
+impl MemoryTier {
     /// `None` without memory.
     pub(crate) fn new(bytes_max: u64, segment_rows: usize) -> Option<Arc<Self>> {
-        let (bytes, slots, swept_ms) = Default::default();
+        let (bytes, ceded, slots, swept_ms) = Default::default();
         (bytes_max > 0 && segment_rows > 0)
-            .then(|| Arc::new(Self { bytes_max, segment_rows, bytes, slots, swept_ms }))
+            .then(|| Arc::new(Self { bytes_max, segment_rows, bytes, ceded, slots, swept_ms }))
     }
 
     /// The segments of a region's version, for a reader that stands above it; `None` if the version is over.
@@ -95,8 +90,29 @@ impl ColumnCache {
         (columns.version == version).then_some(columns)
     }
 
+    /// Leaves `bytes` of its memory to column files, and returns how much it uses itself.
+    pub(super) fn cede(&self, bytes: u64) -> u64 {
+        if self.ceded.swap(bytes, Ordering::Relaxed) < bytes && self.is_full() {
+            self.evict(|_| self.is_full());
+        }
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// Drops the regions with segments in a range that column files will serve.
+    pub(super) fn forget(&self, span: &super::Span) {
+        self.evict(|columns| columns.segments.read().range(span.clone()).next().is_some());
+    }
+
+    fn evict(&self, is_due: impl Fn(&RegionColumns) -> bool) {
+        let slots: Vec<_> = self.slots.lock().iter().filter_map(Weak::upgrade).collect();
+        for slot in slots {
+            let dropped = slot.0.lock().take_if(|columns| is_due(columns));
+            drop(dropped);
+        }
+    }
+
     fn is_full(&self) -> bool {
-        self.bytes.load(Ordering::Relaxed) >= self.bytes_max
+        self.bytes.load(Ordering::Relaxed) + self.ceded.load(Ordering::Relaxed) >= self.bytes_max
     }
 
     /// Whether another segment may be kept, if need be in place of those of the region that is idle for longest.
@@ -205,6 +221,8 @@ impl Drop for RegionColumns {
 
 #[cfg(test)]
 mod tests {
+    use tidewater_columnar::SegmentKeys;
+
     use super::*;
 
     fn segment(start: &str, end: &str) -> Arc<Segment> {
@@ -219,7 +237,7 @@ mod tests {
 
     #[test]
     fn segments_do_not_overlap_and_end_with_their_version() {
-        let (cache, slot) = (ColumnCache::new(1 << 20, 4).unwrap(), Arc::default());
+        let (cache, slot) = (MemoryTier::new(1 << 20, 4).unwrap(), Arc::default());
         let columns = cache.open(&slot, 7, at(1)).unwrap();
         for (start, end) in [("c", "e"), ("d", "f"), ("b", "d"), ("a", "z"), ("e", "g"), ("k", "m")] {
             columns.keep(&segment(start, end));
@@ -238,7 +256,7 @@ mod tests {
 
     #[test]
     fn only_an_idle_region_gives_way() {
-        let cache = ColumnCache::new(1, 4).unwrap();
+        let cache = MemoryTier::new(1, 4).unwrap();
         let (first, second) = (Arc::default(), Arc::default());
         let may_read = |slot, ms| {
             let columns = cache.open(slot, 1, at(ms)).unwrap();

@@ -1,23 +1,24 @@
-//! A scan's way through the column cache: rows of key ranges out of segments, and segments out of the engine.
+//! A scan's way through the memory tier: rows of key ranges out of segments, and segments out of the engine.
 //!
 //! HOT: a range inside one segment costs two searches, and nothing is decoded here.
 
-use std::cell::OnceCell;
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef};
 use bytes::Bytes;
-use tidewater_chunk::ColumnBuilder;
 use tidewater_codec::physical_key::{self, TableKeyKind};
+use tidewater_columnar::{Column, Rows, Segment, SegmentKeys};
+use tidewater_executor::ExecError;
+use tidewater_expr::EvalContext;
 use tidewater_proto::coprocessor::KeyRange;
 
-use super::batch::Batch;
-use super::outputs::Outputs;
-use super::scan::ScanError;
-use super::source::ReadView;
-use crate::column_cache::{Column, ColumnName, RegionColumns, Rows, Segment, SegmentKeys};
+use super::{RangeSource, ReadView, ScanSource};
+use crate::columnar::memory::RegionColumns;
+use crate::coprocessor::batch::Batch;
+use crate::coprocessor::outputs::Outputs;
+use crate::coprocessor::scan::{Demand, ScanError};
 use crate::error::CommandError;
 use crate::mvcc::{Direction, IsolationLevel, ScanStep, Scanner, ScannerOptions, decode_raw};
 use crate::region::Region;
@@ -41,8 +42,6 @@ pub(crate) struct CachedRegion {
 pub(super) struct SegmentReader {
     cached: CachedRegion,
     outputs: Arc<Outputs>,
-    /// Short reads of regions without segments never need them.
-    names: OnceCell<Vec<ColumnName>>,
     /// The segment that was read last.
     current: Option<Part>,
     rows_read: u64,
@@ -56,12 +55,7 @@ struct Part {
 
 impl SegmentReader {
     pub(super) fn new(cached: CachedRegion, outputs: Arc<Outputs>) -> Self {
-        Self { cached, outputs, names: OnceCell::new(), current: None, rows_read: 0 }
-    }
-
-    /// Notes what was read, from wherever.
-    pub(super) fn note(&self, rows: usize, ranges: usize) {
-        self.cached.columns.earn(rows as u64 + SEEK_ROWS * ranges as u64);
+        Self { cached, outputs, current: None, rows_read: 0 }
     }
 
     /// Whether there is a segment for a key; one is made if that is due.
@@ -71,7 +65,7 @@ impl SegmentReader {
 
     /// Takes up to `rows` rows off the front of `ranges`, as far as there are segments for them. Sets `first_key`, if
     /// it is empty, and `last_key`.
-    pub(super) fn read(
+    pub(super) fn take(
         &mut self,
         ranges: &mut VecDeque<KeyRange>,
         rows: usize,
@@ -98,13 +92,9 @@ impl SegmentReader {
                 if let Some(Batch { rows: Rows::Runs(runs), .. }) = open {
                     runs.push(first..from);
                 } else {
-                    let own = part.columns.iter().map(|column| column.text_bytes()).sum();
-                    batches.push(Batch {
-                        columns: Arc::clone(&part.columns),
-                        rows: Rows::run(first..from),
-                        bytes: own,
-                    });
-                    bytes += own;
+                    let batch = Batch::new(Arc::clone(&part.columns), Rows::run(first..from));
+                    bytes += batch.bytes;
+                    batches.push(batch);
                 }
                 if first_key.is_empty() {
                     segment.copy_key(first, first_key);
@@ -130,10 +120,6 @@ impl SegmentReader {
         batches
     }
 
-    fn names(&self) -> &[ColumnName] {
-        self.names.get_or_init(|| self.outputs.names())
-    }
-
     /// Makes the segment of a key the current one, if there is one with all outputs.
     fn enter(&mut self, key: &[u8]) -> bool {
         if self.current.as_ref().is_some_and(|part| (part.segment.start()..part.segment.end()).contains(&key))
@@ -141,7 +127,7 @@ impl SegmentReader {
             return true;
         }
         self.current = self.cached.columns.find(key).ok().and_then(|segment| {
-            let columns = segment.columns(self.names()).into_iter().collect::<Option<_>>()?;
+            let columns = segment.columns(self.outputs.names()).into_iter().collect::<Option<_>>()?;
             Some(Part { segment, columns })
         });
         self.current.is_some()
@@ -157,7 +143,7 @@ impl SegmentReader {
     }
 
     fn read_segment(&self, view: &ReadView, key: &[u8]) -> Result<Option<Part>, ScanError> {
-        let (cache, names) = (&self.cached.columns, self.names());
+        let (cache, names) = (&self.cached.columns, self.outputs.names());
         let known = cache.find(key);
         let mut columns = known.as_ref().map_or(vec![None; names.len()], |segment| segment.columns(names));
         let missing: Vec<usize> = (0..names.len()).filter(|output| columns[*output].is_none()).collect();
@@ -223,15 +209,11 @@ impl SegmentReader {
             ..ScannerOptions::default()
         };
         let mut scanner = Scanner::new(&view.snapshot, options);
-        let mut decoder = self.outputs.decoder(outputs.iter().copied());
-        let mut builders: Vec<_> = outputs
-            .iter()
-            .map(|output| ColumnBuilder::new(self.outputs.field_type(*output), rows_max))
-            .collect();
+        let mut decoder = self.outputs.block_decoder(outputs, rows_max);
         let (is_new, needs_keys) = (keys.is_some(), decoder.needs_keys());
         let mut take = |key: &[u8], value: &[u8]| {
             keys.iter_mut().for_each(|keys| keys.push(key));
-            decoder.decode(if needs_keys { key } else { &[] }, value, &mut builders)
+            decoder.push(key, value)
         };
         let (mut rows, mut bytes, mut key, mut end) = (0, 0, Vec::new(), bounds.end);
         while scanner.next()? == ScanStep::Row {
@@ -251,13 +233,23 @@ impl SegmentReader {
                 take(&key, value)
             })?;
         }
-        decoder.finish(&mut builders)?;
-        let finish = |builder: ColumnBuilder| {
-            let mut array = builder.finish();
-            array.shrink_to_fit();
-            array
-        };
-        Ok((builders.into_iter().map(finish).collect(), end))
+        Ok((decoder.finish()?, end))
+    }
+}
+
+impl ScanSource for SegmentReader {
+    fn read(
+        &mut self,
+        cursor: &mut RangeSource,
+        rows: usize,
+        demand: &mut Demand,
+        eval: &EvalContext,
+    ) -> Result<Option<Vec<Batch>>, ExecError> {
+        Ok(cursor.read_cached(self, rows).map(|batches| demand.filter.apply(batches, eval)).transpose()?)
+    }
+
+    fn note(&self, rows: u64, ranges: usize) {
+        self.cached.columns.earn(rows + SEEK_ROWS * ranges as u64);
     }
 }
 

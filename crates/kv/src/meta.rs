@@ -8,7 +8,9 @@ use crate::{Cf, Durability, Engine, EngineError, IteratorOptions, Snapshot, Writ
 
 /// The layout of everything in the data directory. Raise it when an older release could not read what a newer one
 /// writes. Format 2 is format 1 with the engine's journal, which the engine makes when it opens.
-const FORMAT_VERSION: u32 = 2;
+pub(crate) const FORMAT_VERSION: u32 = 2;
+/// Format 2 while there are columnar replicas. An older release would write rows without logging them for the files.
+pub(crate) const COLUMNAR_FORMAT_VERSION: u32 = 3;
 const FORMAT_MAGIC: &[u8] = b"tidewater-kv\0";
 
 /// The first byte of every key of this module.
@@ -42,23 +44,27 @@ pub(crate) fn check_format(engine: &dyn Engine) -> Result<(), EngineError> {
                 return Err(corrupt("there is data, but no format record"));
             }
         }
-        return put_format(engine);
+        return write_format(engine);
     };
     let version =
         record.strip_prefix(FORMAT_MAGIC).ok_or_else(|| corrupt("this is not the data of a store"))?;
     let found = u32::from_be_bytes(version.try_into().map_err(|_| corrupt("its length is wrong"))?);
     match found {
         0 => Err(corrupt("version 0 does not exist")),
-        1 => put_format(engine),
-        FORMAT_VERSION => Ok(()),
-        _ => Err(EngineError::NewerFormat { found, supported: FORMAT_VERSION }),
+        1 => write_format(engine),
+        FORMAT_VERSION | COLUMNAR_FORMAT_VERSION => Ok(()),
+        _ => Err(EngineError::NewerFormat { found, supported: COLUMNAR_FORMAT_VERSION }),
     }
 }
 
-fn put_format(engine: &dyn Engine) -> Result<(), EngineError> {
+fn write_format(engine: &dyn Engine) -> Result<(), EngineError> {
     let mut batch = WriteBatch::new();
-    batch.put(Cf::Default, FORMAT_KEY.to_vec(), [FORMAT_MAGIC, &FORMAT_VERSION.to_be_bytes()].concat());
+    put_format(&mut batch, FORMAT_VERSION);
     engine.write(batch, Durability::Sync)
+}
+
+pub(crate) fn put_format(batch: &mut WriteBatch, version: u32) {
+    batch.put(Cf::Default, FORMAT_KEY.to_vec(), [FORMAT_MAGIC, &version.to_be_bytes()].concat());
 }
 
 /// The id PD gave this store.
@@ -420,7 +426,7 @@ mod tests {
     #[test]
     fn strange_data_is_refused_and_left_alone() {
         let newer = with_record(Cf::Default, FORMAT_KEY, b"tidewater-kv\0\0\0\0\x09");
-        assert_eq!(check_format(&newer), Err(EngineError::NewerFormat { found: 9, supported: 2 }));
+        assert_eq!(check_format(&newer), Err(EngineError::NewerFormat { found: 9, supported: 3 }));
         for (cf, key, value) in [
             (Cf::Default, FORMAT_KEY, &b"something else"[..]),
             (Cf::Default, FORMAT_KEY, b"tidewater-kv\0\x01"),

@@ -56,7 +56,7 @@ use tokio::{
 
 use crate::{
     Engine,
-    column_cache::ColumnCache,
+    columnar::ColumnStore,
     config::NodeConfig,
     detector::Detector,
     diagnostics,
@@ -97,8 +97,7 @@ pub struct Node {
     pd: Arc<dyn PdService>,
     scheduler: Scheduler,
     regions: RegionTable,
-    /// `None` if it is turned off.
-    columns: Option<Arc<ColumnCache>>,
+    columns: Arc<ColumnStore>,
     compute: tokio::runtime::Handle,
     /// Splits and merges go one after the other.
     split_gate: tokio::sync::Mutex<()>,
@@ -178,6 +177,7 @@ impl Drop for Node {
         for task in self.tasks.get_mut().drain(..) {
             task.abort();
         }
+        self.columns.close();
     }
 }
 
@@ -248,6 +248,13 @@ impl StoreService for Node {
                         self.config.now_unix_s(),
                         &request.data,
                     ))
+                })
+            }
+            StoreRequest::Coprocessor(request)
+                if request.tp == tidewater_columnar::replica::Request::TYPE =>
+            {
+                Box::pin(async move {
+                    Ok(StoreResponse::Coprocessor(self.columns.control(&request.data, &self.held_regions())))
                 })
             }
             StoreRequest::PessimisticLock(request) if self.is_ready_for(request.context.as_ref()) => {

@@ -16,7 +16,7 @@ use tidewater_proto::{errorpb, kvrpcpb, metapb};
 
 use crate::{
     Cf, WriteBatch, WriteOp,
-    column_cache::ColumnSlot,
+    columnar::memory::ColumnSlot,
     concurrency::MemoryLockGuard,
     data_version::DataVersion,
     mvcc::data_range,

@@ -18,7 +18,7 @@ use super::{Node, replicas::Replicas, split::SplitError};
 use crate::{
     Cf, Durability, Engine, EngineError, IteratorOptions, WriteBatch,
     apply::ApplyStream,
-    column_cache::ColumnCache,
+    columnar::{self, ColumnStore},
     concurrency::ConcurrencyManager,
     config::NodeConfig,
     default_log,
@@ -159,7 +159,10 @@ impl Node {
             }
             let links = Arc::new(Links::new(pd.clone(), peers));
             let rows = RowCache::new(config.row_cache_bytes);
-            let stream = Arc::new(ApplyStream::new(rows.clone()));
+            let columns = ColumnStore::open(&config, engine.clone())?;
+            let mut stream = ApplyStream::new(rows.clone());
+            stream.subscribe(columns.clone());
+            let stream = Arc::new(stream);
             let regions = RegionTable::new(store_id, cluster_id);
             let moves = meta::load_moves(&*engine.snapshot())?;
             let mut loaded = Vec::new();
@@ -214,7 +217,7 @@ impl Node {
                 replicas: replicas_of(this),
                 traffic: Arc::new(KeyTraffic::new(config.now_unix_s())),
                 scheduler,
-                columns: ColumnCache::new(config.column_cache_bytes, config.column_cache_segment_rows),
+                columns,
                 config,
                 store_id,
                 pd,
@@ -301,6 +304,9 @@ impl Node {
             tokio::spawn(super::admin::heartbeats(Arc::downgrade(self), self.config.heartbeat_interval))
                 .abort_handle(),
         ];
+        let (node, columns) = (Arc::downgrade(self), Arc::downgrade(&self.columns));
+        let held = move || Some(node.upgrade()?.held_regions());
+        tasks.push(tokio::spawn(columnar::maintain(columns, self.compute.clone(), held)).abort_handle());
         let limits = self.config.read_limits();
         if limits.requests > 0 || limits.bytes > 0 {
             let watching = super::split_by_load::watch_reads(Arc::downgrade(self), limits);

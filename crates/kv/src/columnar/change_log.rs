@@ -60,6 +60,8 @@ pub(super) enum Content {
 pub(super) struct Budget {
     bytes: AtomicUsize,
     bytes_max: usize,
+    /// Counts the writes to all logs, including void ones.
+    writes: AtomicUsize,
     /// For each part. Beyond this, reading rows is faster than reading the delta.
     changes_max: usize,
 }
@@ -92,6 +94,7 @@ impl ChangeLog {
 
     /// Returns the sequence number under which to persist the changes, or `None` if the log is void.
     pub(super) fn append(&self, changes: &[Change]) -> Option<u64> {
+        self.budget.writes.fetch_add(1, Ordering::Relaxed);
         let mut state = self.state.lock();
         if self.is_void()
             || state.count + changes.len() > self.budget.changes_max
@@ -190,11 +193,15 @@ impl Change {
 
 impl Budget {
     pub(super) fn new(bytes_max: usize, changes_max: usize) -> Arc<Self> {
-        Arc::new(Self { bytes: AtomicUsize::new(0), bytes_max, changes_max })
+        Arc::new(Self { bytes: AtomicUsize::new(0), bytes_max, writes: AtomicUsize::new(0), changes_max })
     }
 
     pub(super) fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn writes(&self) -> usize {
+        self.writes.load(Ordering::Relaxed)
     }
 
     pub(super) fn pressure(&self) -> Pressure {

@@ -13,14 +13,16 @@ use tokio::time::{Duration, Instant, timeout};
 use super::build::{build, first_cut};
 use super::change_log::{ChangeLog, Pressure};
 use super::control::Catalog;
-use super::planning::{Held, Job, RETRY_DELAY, Urgency, next_job};
+use super::planning::{Held, Job, Pace, RETRY_DELAY, Urgency, next_job};
 use super::{Barrier, ColumnStore, ColumnarError, Part, Parts, records};
 use crate::{Durability, WriteBatch, WriteCost, meta};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const BARRIER_INTERVAL: Duration = Duration::from_millis(2);
-/// After a job, jobs of low and normal urgency wait for these multiples of its duration: they take 5% and 10% of a core.
+/// Jobs of low and normal urgency wait for these multiples of the last job's duration: they take 5% and 10% of a core.
 const PAUSE_FACTORS: [(Urgency, u32); 2] = [(Urgency::Low, 19), (Urgency::Normal, 9)];
+/// Jobs do not wait once tables with files have not been written for this long.
+const QUIET_AFTER: Duration = Duration::from_secs(3);
 /// Fewer pending changes are left to the next scan.
 const CATCH_UP_CHANGES_MIN: usize = 64;
 /// Blocks take about this many times as much memory as disk space.
@@ -39,6 +41,8 @@ pub(crate) struct Maintenance {
     started: Option<Started>,
     /// When the last job ended, and how long it worked.
     last_job: Option<(Instant, Duration)>,
+    /// The number of logged writes, and when it was first seen.
+    writes: Option<(usize, Instant)>,
     /// Whether the changes from before the last restart have been loaded.
     has_caught_up: bool,
     /// This store's share of [`GAUGES`]. A process can have several stores.
@@ -114,18 +118,17 @@ impl Maintenance {
     fn advance(&mut self, store: &ColumnStore, held: &Held) -> Duration {
         let began = Instant::now();
         if let Some(started) = self.started.take_if(|started| started.barrier.has_passed()) {
-            let (changes, result) = (store.change_count(), store.build_and_install(&started));
+            let (writes, result) = (store.budget.writes(), store.build_and_install(&started));
             store.end_job(&started.job, result);
             let worked = started.worked + began.elapsed();
             metrics::histogram!("tidewater_kv_columnar_build_duration_seconds").record(worked);
             self.last_job = Some((Instant::now(), worked));
             // Beside writes to the replicated tables, even urgent jobs leave half of a core.
-            let replaced: usize = started.job.replaces.iter().map(|part| part.log.count()).sum();
-            let is_quiet = store.change_count() + replaced <= changes;
+            let is_quiet = store.budget.writes() == writes;
             return if is_quiet { BARRIER_INTERVAL } else { worked.clamp(BARRIER_INTERVAL, RETRY_DELAY) };
         }
         if self.started.is_none() {
-            let Some(job) = next_job(store, held, self.urgency_min()) else { return POLL_INTERVAL };
+            let Some(job) = next_job(store, held, self.pace(store)) else { return POLL_INTERVAL };
             match store.register(&job) {
                 Ok((logs, barrier)) => {
                     self.started = Some(Started { job, logs, barrier, worked: began.elapsed() })
@@ -136,12 +139,13 @@ impl Maintenance {
         BARRIER_INTERVAL
     }
 
-    fn urgency_min(&self) -> Urgency {
+    fn pace(&mut self, store: &ColumnStore) -> Pace {
+        let writes = store.budget.writes();
+        self.writes.take_if(|(seen, _)| *seen != writes);
+        let is_quiet = self.writes.get_or_insert((writes, Instant::now())).1.elapsed() >= QUIET_AFTER;
         let is_due = |factor| self.last_job.is_none_or(|(ended, worked)| ended.elapsed() >= worked * factor);
-        PAUSE_FACTORS
-            .iter()
-            .find(|(_, factor)| is_due(*factor))
-            .map_or(Urgency::High, |(urgency, _)| *urgency)
+        let due = PAUSE_FACTORS.iter().find(|(_, factor)| is_quiet || is_due(*factor));
+        Pace { urgency_min: due.map_or(Urgency::High, |(urgency, _)| *urgency), is_quiet }
     }
 
     /// Tables that are only written never pay for their deltas.

@@ -12,7 +12,7 @@ use super::control::Table;
 use super::schema::{Schema, row_span};
 use super::{ColumnStore, Part, Span};
 
-/// The share of changed rows at which a file is rebuilt, if its table is being scanned and otherwise.
+/// The share of changed rows at which a file is rebuilt, if its table is scanned or writes have paused, and otherwise.
 const CHANGED_SHARE_SCANNED: f64 = 1.0 / 32.0;
 const CHANGED_SHARE_UNSCANNED: f64 = 1.0 / 4.0;
 /// A table counts as being scanned for this long after a scan.
@@ -42,11 +42,19 @@ pub(super) enum Urgency {
     High,
 }
 
+/// How much work maintenance can afford now.
+#[derive(Clone, Copy)]
+pub(super) struct Pace {
+    pub(super) urgency_min: Urgency,
+    /// Tables with files have not been written for a while.
+    pub(super) is_quiet: bool,
+}
+
 /// The key ranges that have a replica on this store, ascending and coalesced.
 pub(super) struct Held(Vec<Span>);
 
-/// The most valuable job of at least this urgency. Also ends the compactions that have nothing left to do.
-pub(super) fn next_job(store: &ColumnStore, held: &Held, urgency_min: Urgency) -> Option<Job> {
+/// The most valuable job that is affordable. Also ends the compactions that have nothing left to do.
+pub(super) fn next_job(store: &ColumnStore, held: &Held, pace: Pace) -> Option<Job> {
     let (parts, mut jobs) = (store.parts(), Vec::new());
     for (id, table) in &mut store.catalog.lock().tables {
         let span = row_span(*id);
@@ -58,12 +66,12 @@ pub(super) fn next_job(store: &ColumnStore, held: &Held, urgency_min: Urgency) -
         if required.is_none() {
             table.compact_below = None;
         }
-        let own = [required, delta_job(store, table, parts), merge_job(store, table, parts)];
+        let own = [required, delta_job(store, table, parts, pace), merge_job(store, table, parts)];
         if own.iter().all(Option::is_none) {
             table.failure = None;
         }
         if table.failure.as_ref().is_none_or(|(_, at)| at.elapsed() >= RETRY_DELAY) {
-            jobs.extend(own.into_iter().flatten().filter(|job| job.urgency >= urgency_min));
+            jobs.extend(own.into_iter().flatten().filter(|job| job.urgency >= pace.urgency_min));
         }
     }
     jobs.into_iter().max_by(|a, b| a.urgency.cmp(&b.urgency).then(a.benefit.total_cmp(&b.benefit)))
@@ -86,7 +94,7 @@ fn required_job(table: &Table, parts: &[Arc<Part>], held: &Held) -> Option<Job> 
 }
 
 /// Rebuilds the part with the largest delta, if that is worthwhile.
-fn delta_job(store: &ColumnStore, table: &Table, parts: &[Arc<Part>]) -> Option<Job> {
+fn delta_job(store: &ColumnStore, table: &Table, parts: &[Arc<Part>], pace: Pace) -> Option<Job> {
     let pressure = store.budget.pressure();
     // A build has a fixed cost of about one block.
     let benefit = |part: &Part| {
@@ -96,7 +104,7 @@ fn delta_job(store: &ColumnStore, table: &Table, parts: &[Arc<Part>]) -> Option<
     let (part, benefit) =
         parts.iter().map(|part| (part, benefit(part))).max_by(|a, b| a.1.total_cmp(&b.1))?;
     let (threshold, urgency) = match pressure {
-        Pressure::Low if table.is_scanned() => (CHANGED_SHARE_SCANNED, Urgency::Normal),
+        Pressure::Low if table.is_scanned() || pace.is_quiet => (CHANGED_SHARE_SCANNED, Urgency::Normal),
         Pressure::Low => (CHANGED_SHARE_UNSCANNED, Urgency::Low),
         Pressure::Elevated => (0.0, Urgency::Normal),
         Pressure::High | Pressure::Critical | Pressure::Exhausted => (0.0, Urgency::High),

@@ -396,7 +396,7 @@ pub fn build_step(ctx: &ExecContext, child: BoxedOperator, step: CopOp) -> Resul
             Box::new(StreamAggregate::new(ctx, child, group_by, aggregates)?)
         }
         CopOp::Aggregation { aggregates, group_by, streamed: false } => {
-            Box::new(HashAggregate::new(ctx, child, group_by, aggregates)?)
+            Box::new(HashAggregate::new(ctx, child, group_by, aggregates)?.first_phase())
         }
         CopOp::TopN { by, limit } => Box::new(TopN::new(ctx, child, sort_keys(&by), 0, limit)),
         CopOp::Limit(limit) => Box::new(Limit::new(ctx, child, 0, limit)),

@@ -17,6 +17,9 @@ use crate::sabotage::Sabotage;
 
 /// Where a store keeps how far it has applied its logs.
 const APPLIED_PREFIX: &[u8] = b"\x01applied";
+/// The records of a column file: this prefix, the file's 8-byte ID, and the kind of record.
+const COLUMN_FILE_PREFIX: &[u8] = b"\x01columnar1/p";
+const CHANGED_KEYS_KIND: u8 = 3;
 /// The first byte of transactional data.
 const DATA_PREFIX: u8 = b'z';
 /// Every so many writes one is carried out again, so many writes later.
@@ -100,6 +103,9 @@ impl SimEngine {
                 !Write::decode(value).is_ok_and(|record| record.write_type == WriteType::Lock)
             }
             (Some(Sabotage::LoseCommits), WriteOp::Put { cf: Cf::Write, .. }) => !number.is_multiple_of(40),
+            (Some(Sabotage::LoseChangeLog), WriteOp::Put { key, .. }) => {
+                key.strip_prefix(COLUMN_FILE_PREFIX).and_then(|rest| rest.get(8)) != Some(&CHANGED_KEYS_KIND)
+            }
             // The first record of a region is kept, because without it the cluster would never start.
             (Some(Sabotage::ForgetApplied), WriteOp::Put { cf, key, .. })
                 if key.starts_with(APPLIED_PREFIX) =>

@@ -18,7 +18,7 @@
 //! nodes, and their clients), `client` and `reader` (who works with the stores themselves, and writes it down), `world`
 //! (all of it), `incident` (what befalls it), `journal` (what did); `workload` (what is done), `history` (what was
 //! seen), `check` (whether that can be); `sabotage` (faults of our own, to see the checkers find them); [`shrink`] (a
-//! smaller run that fails, too).
+//! smaller run that fails, too). `columnar` adds columnar replicas and MPP to every third seed of a SQL workload.
 //!
 //! ```
 //! use tidewater_sim::{Options, Workload, run};
@@ -30,6 +30,7 @@
 mod check;
 mod client;
 mod clock;
+mod columnar;
 mod disk;
 mod engine;
 mod gate;
@@ -79,7 +80,7 @@ const CLIENTS: u64 = 3;
 /// What to play.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
-    /// Decides everything that is not decided here.
+    /// Decides everything that is not decided here. SQL tables have columnar replicas if it is 2 modulo 3.
     pub seed: u64,
     /// What the clients do.
     pub workload: Workload,

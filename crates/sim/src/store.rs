@@ -10,6 +10,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use tidewater_codec::Key;
 use tidewater_kv::{Node, NodeConfig, RaftSettings};
+use tidewater_mpp::{MppConfig, MppStore};
 use tidewater_proto::{
     COMMAND_NAMES, StoreConnector, StoreRequest, StoreResponse, StoreService, TransportError, command_index,
     store_commands,
@@ -19,6 +20,7 @@ use tidewater_txn::fault::{Faults, FaultyConnector};
 
 use crate::Options;
 use crate::clock::SimClock;
+use crate::columnar::Columnar;
 use crate::disk::{Disk, Trouble};
 use crate::engine::SimEngine;
 use crate::gate::Gate;
@@ -64,6 +66,8 @@ struct State {
 
 struct Running {
     node: Option<Arc<Node>>,
+    /// Receives the requests in place of `node` in runs with columnar replicas.
+    mpp: Option<Arc<MppStore>>,
     life: Life,
     death: Death,
 }
@@ -80,6 +84,7 @@ pub(crate) struct Stores {
     pub(crate) gate: Gate,
     pub(crate) replicated: bool,
     is_sql: bool,
+    pub(crate) columnar: Option<Columnar>,
     rng: Mutex<SmallRng>,
 }
 
@@ -94,6 +99,8 @@ fn log_flaw(sabotage: Option<Sabotage>) -> Option<LogFlaw> {
 impl Stores {
     pub(crate) fn new(count: usize, pds: Arc<Pds>, faults: Faults, options: &Options) -> Arc<Self> {
         let Options { seed, sabotage, replicated, .. } = *options;
+        let columnar = Columnar::of(options);
+        let count = count + columnar.map_or(0, |columnar| columnar.labeled_stores);
         let mut clocks = SmallRng::seed_from_u64(seed ^ 0xc10c);
         let mut host = |index: usize| {
             let disk = Disk::new(seed ^ (index as u64 + 1) << 44);
@@ -112,6 +119,7 @@ impl Stores {
             gate: Gate::default(),
             replicated,
             is_sql: options.workload.is_sql(),
+            columnar,
             rng: Mutex::new(SmallRng::seed_from_u64(!seed)),
         })
     }
@@ -128,7 +136,10 @@ impl Stores {
         let config = host.clock.raft_times(times);
         // Tiny, so that most snapshots need several writes.
         let raft = RaftSettings { spools, config, install_bytes_max: 300, ..RaftSettings::new(log) };
+        let is_labeled =
+            self.columnar.is_some_and(|columnar| index + columnar.labeled_stores >= self.hosts.len());
         NodeConfig {
+            labels: is_labeled.then(|| ("engine".to_owned(), "columnar".to_owned())).into_iter().collect(),
             raft: self.replicated.then_some(raft),
             address: host.address(),
             heartbeat_interval: HEARTBEAT_INTERVAL,
@@ -138,7 +149,7 @@ impl Stores {
             region_keys_split: region_keys_max / 2,
             clock: host.clock.clone(),
             bootstrap_split_keys,
-            column_cache_segment_rows: 4,
+            column_cache_segment_rows: self.columnar.map_or(4, |columnar| columnar.segment_rows),
             // Where something is broken on purpose, mending it would keep it from being found. Every other seed lets
             // groups sleep.
             consistency_check_interval: (self.sabotage.is_none() && self.seed.is_multiple_of(2))
@@ -158,7 +169,7 @@ impl Stores {
                 if state.generation != generation {
                     return;
                 }
-                state.running = Some(Running { node: None, life: life.clone(), death });
+                state.running = Some(Running { node: None, mpp: None, life: life.clone(), death });
                 (state.engine.clone(), state.log.clone(), state.spools.clone())
             };
             let config = self.node_config(index, log, spools);
@@ -171,15 +182,17 @@ impl Stores {
             let opened = tokio::select! {
                 biased;
                 () = life.ended() => return,
-                opened = Node::open_in_cluster(config, engine, pd, peers) => opened,
+                opened = Node::open_in_cluster(config, engine, pd.clone(), peers.clone()) => opened,
             };
             match opened {
                 Ok(node) => {
+                    let config = MppConfig::new(self.hosts[index].address());
+                    let mpp = self.columnar.map(|_| MppStore::new(node.clone(), pd, Some(peers), config));
                     let mut state = self.hosts[index].state.lock();
                     if state.generation == generation
                         && let Some(running) = &mut state.running
                     {
-                        running.node = Some(node);
+                        (running.node, running.mpp) = (Some(node), mpp);
                     }
                     return;
                 }
@@ -340,6 +353,10 @@ impl StoreHost {
         self.state.lock().disks_lost
     }
 
+    fn mpp(&self) -> Option<Arc<MppStore>> {
+        self.state.lock().running.as_ref()?.mpp.clone()
+    }
+
     fn running(&self) -> Option<(Arc<Node>, Life)> {
         let state = self.state.lock();
         let running = state.running.as_ref()?;
@@ -417,6 +434,10 @@ impl StoreService for Line {
         let running = self.host.running().filter(|_| self.host.disks_lost() == self.disks_lost);
         let (node, life) = running.ok_or(TransportError::Closed)?;
         meddler.arrival(&mut request, &node);
+        let service: Arc<dyn StoreService> = match self.host.mpp() {
+            Some(mpp) => mpp,
+            None => node,
+        };
         let what = COMMAND_NAMES[command_index(&request)];
         let way = (self.from, self.host.place);
         network.journal.message(way, what, &encode(&request), || brief(&request));
@@ -424,7 +445,7 @@ impl StoreService for Line {
         let mut answer = tokio::select! {
             biased;
             () = life.ended() => Err(TransportError::Closed),
-            answer = node.call(request) => answer,
+            answer = service.call(request) => answer,
             () = self.out_of_patience() => Err(TransportError::Timeout),
         };
         self.maybe_straggle(piece, &answer);

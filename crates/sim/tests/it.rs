@@ -159,6 +159,37 @@ fn play_sql_cascades_that_leave_no_orphan() {
     play_sql(SqlTable::Families);
 }
 
+/// The seeds with columnar replicas. The first two have learners on labeled stores.
+fn columnar_seeds() -> impl Iterator<Item = u64> {
+    (2..SABOTAGE_SEEDS).step_by(3)
+}
+
+#[test]
+fn columns_and_mpp_agree_with_rows() {
+    for (seed, table) in columnar_seeds().zip([SqlTable::Items, SqlTable::Accounts, SqlTable::Moves]) {
+        let report =
+            run(&replicated(seed, Workload::Sql(table))).unwrap_or_else(|failure| panic!("{failure}"));
+        assert!(report.acknowledged > 0 && report.incidents > 0, "{report:?}");
+    }
+}
+
+#[test]
+fn column_files_that_miss_changes_after_a_crash_are_found() {
+    let spared: Vec<_> =
+        Incident::ALL.into_iter().filter(|incident| *incident != Incident::StoreCrash).collect();
+    let options = |seed| Options {
+        steps: SINGLE_SQL_STEPS,
+        spared: spared.clone(),
+        sabotage: Some(Sabotage::LoseChangeLog),
+        ..Options::new(seed, Workload::Sql(SqlTable::Accounts))
+    };
+    let mut failures = columnar_seeds().filter_map(|seed| run(&options(seed)).err());
+    let failure = failures
+        .find(|failure| failure.finding.contains("but columns"))
+        .expect("the checker finds the fault");
+    play_twice(&Options { sabotage: None, ..failure.options });
+}
+
 #[test]
 fn play_replicated_registers_for_readers_while_leaders_are_cut_off() {
     play("replicated", (0..READERS_SEEDS).map(|seed| replicated(seed, Workload::Readers)));
@@ -234,7 +265,7 @@ fn beginning(sabotage: Sabotage) -> (Workload, u64) {
         Sabotage::ForgetPdLogSync => (Workload::Lists, 13),
         Sabotage::ReadWithoutLease => (Workload::Readers, 1),
         Sabotage::SkipLeaderFence => (Workload::Readers, 0),
-        Sabotage::LosePartitionCopies => (Workload::Sql(SqlTable::Moves), 5),
+        Sabotage::LosePartitionCopies => (Workload::Sql(SqlTable::Moves), 6),
         Sabotage::LoseChangeLog => (Workload::Sql(SqlTable::Moves), 7),
         Sabotage::DropLockRecords => (Workload::Registers, 0),
         _ => (Workload::Bank, 0),

@@ -11,6 +11,7 @@ use tidewater_txn::TxnKind;
 use tidewater_types::SqlError;
 
 use super::{LOOK, SqlHost, UNDETERMINED, connect, is_wrong, say};
+use crate::columnar;
 use crate::history::{History, Outcome, Value};
 use crate::life::Life;
 use crate::workload::{Change, Plan, SqlTable, Workload, id, row};
@@ -31,6 +32,7 @@ pub(crate) struct SqlWorker {
     pub(crate) table: SqlTable,
     pub(crate) rng: SmallRng,
     pub(crate) number: usize,
+    pub(crate) has_columns: bool,
 }
 
 /// A connection to a node for as long as that lives.
@@ -116,6 +118,13 @@ impl SqlWorker {
                 Ok(answer) if answer.rows.is_empty() => {}
                 Ok(answer) => self.history.accuse(format!("transaction {number}: {sql}: {:?}", answer.rows)),
                 Err(error) => self.complain(sql, &error),
+            }
+        }
+        if self.has_columns {
+            match columnar::difference(session).await {
+                Ok(None) => {}
+                Ok(Some(difference)) => self.history.accuse(format!("transaction {number}: {difference}")),
+                Err(error) => self.complain("comparing columns with rows", &error),
             }
         }
         let sql = "SELECT number FROM done";

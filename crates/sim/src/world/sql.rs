@@ -15,6 +15,7 @@ use super::{START_LOOK, WORKERS_PER_CLIENT, World};
 use crate::Options;
 use crate::check::Finding;
 use crate::clock::SimClock;
+use crate::columnar;
 use crate::history::Value;
 use crate::sql::{SchemaChanger, SqlHost, SqlWorker, calm_database, connect, insist};
 use crate::store::Stores;
@@ -51,6 +52,9 @@ impl World {
                 .await
                 .expect("a cluster to which nothing has happened yet makes tables");
         }
+        if let Some(columnar) = self.stores.columnar {
+            columnar.create(&mut session).await.expect("a healthy cluster builds columnar replicas");
+        }
         drop((session, database));
         for host in &self.sql_nodes {
             host.restart().await;
@@ -70,6 +74,7 @@ impl World {
             table,
             rng: rng(number as u64 + 1),
             number,
+            has_columns: self.stores.columnar.is_some(),
         };
         let changer = SchemaChanger {
             hosts: self.sql_nodes.clone(),
@@ -94,6 +99,13 @@ impl World {
         if has_jobs {
             wait_for_jobs(&mut session).await?;
             self.network.journal.note("all DDL jobs have finished");
+            self.read_tables(&mut session, table).await?;
+        }
+        if self.stores.columnar.is_some() {
+            columnar::wait_until_used(&mut session)
+                .await
+                .map_err(|text| Finding { text, keys: Vec::new() })?;
+            // The session now reads column files by MPP.
             self.read_tables(&mut session, table).await?;
         }
         session.close().await;

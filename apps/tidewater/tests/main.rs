@@ -6,6 +6,7 @@ mod charsets;
 mod clients;
 mod cluster_kill;
 mod cluster_process;
+mod columnar;
 mod ctl;
 mod grow;
 mod interrupt;

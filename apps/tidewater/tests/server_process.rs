@@ -65,6 +65,15 @@ impl ServerProcess {
         self.child.wait().expect("the process ended").success()
     }
 
+    /// The most memory that the process has used.
+    #[cfg(target_os = "linux")]
+    pub fn peak_resident_bytes(&self) -> usize {
+        let status =
+            std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).expect("it is running");
+        let kib = status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1);
+        kib.and_then(|kib| kib.parse::<usize>().ok()).expect("Linux reports the peak") << 10
+    }
+
     /// A connection as root.
     pub async fn connect(&self) -> Conn {
         Conn::new(self.options()).await.expect("the server accepts root")

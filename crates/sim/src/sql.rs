@@ -242,7 +242,7 @@ pub(crate) const INCONSISTENT: u16 = 8003;
 /// Nobody knows whether a commit has happened.
 const UNDETERMINED: u16 = 8501;
 /// What a client is told that nothing is wrong with: to try again, or that a schema change was quicker.
-const HARMLESS: [u16; 19] = [
+const HARMLESS: [u16; 20] = [
     9007, // a write conflict
     1213, // a deadlock
     1205, // a lock was waited for too long
@@ -254,6 +254,7 @@ const HARMLESS: [u16; 19] = [
     9005, // a region is not served
     9001, // the placement driver does not answer
     9006, // a node out of touch could not keep a snapshot from garbage collection
+    9012, // an MPP query lost a store after it had returned rows
     UNDETERMINED,
     1317, // killed
     1054, // no such column

@@ -28,6 +28,8 @@ mod reading;
 mod shared_locks;
 #[path = "it/simulation.rs"]
 mod simulation;
+#[path = "it/stores.rs"]
+mod stores;
 #[path = "it/visibility.rs"]
 mod visibility;
 #[path = "it/writing.rs"]

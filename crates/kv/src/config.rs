@@ -138,6 +138,11 @@ impl Default for NodeConfig {
 }
 
 impl NodeConfig {
+    /// Seconds since 1970.
+    pub(crate) fn raw_now(&self) -> u64 {
+        u64::try_from(self.clock.now_micros()).unwrap_or(0) / 1_000_000
+    }
+
     /// Whether the labels reserve this store for columnar learners.
     pub(crate) fn is_columnar(&self) -> bool {
         self.labels.get("engine").is_some_and(|engine| ["tiflash", "columnar"].contains(&engine.as_str()))

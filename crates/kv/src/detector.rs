@@ -5,6 +5,10 @@
 //! wait closes a circle. Reports may be lost and the graph with its store: a wait lasts a second at most before its
 //! client comes again, and is reported anew then. What nobody withdraws lapses.
 
+mod service;
+
+pub(crate) use service::{DeadlockService, report_waits};
+
 use std::{collections::VecDeque, time::Duration};
 
 use bytes::Bytes;

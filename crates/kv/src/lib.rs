@@ -25,7 +25,8 @@
 //! out data without versions; `replica` keeps copies of regions equal over stores by Raft, where the node is opened
 //! with a log for that; the leader serves. `data_version` tells whether a fragment's answer, or what `columnar` has
 //! decoded, still holds; `region` decides whether a request is meant for us, `api` and `limits` whether it may ask for
-//! that; `node` speaks the protocol.
+//! that; `node` speaks the protocol. `replicas` starts, serves and removes the Raft members of a store; `manager` splits
+//! regions and exchanges heartbeats with PD; `apply` announces every change, also to `columnar`.
 //!
 //! # What is not here
 //! Change data capture, backup. Answers are not cut by bytes: `KvScan` and
@@ -48,6 +49,7 @@ mod diagnostics;
 mod engine;
 mod error;
 mod flaws;
+mod gc;
 mod health;
 mod key_traffic;
 mod latch;
@@ -55,18 +57,23 @@ mod legacy_move;
 mod limits;
 mod links;
 mod lock_wait;
+mod manager;
 mod meta;
 mod mvcc;
 mod node;
 mod pessimistic;
 mod raw;
+mod raw_sweep;
 mod read_load;
 mod region;
 mod replica;
+mod replicas;
 mod replication;
 mod row_cache;
+mod safe_ts;
 mod scheduler;
 mod shared_locks;
+mod tasks;
 
 pub use api::ApiError;
 pub use config::{NodeConfig, RaftSettings};
@@ -85,5 +92,7 @@ pub use error::{Assertion, CommandError, ConflictReason};
 pub use flaws::Flaws;
 pub use health::{Disk, DiskSpace, DiskWatch, FolderDisk};
 pub use limits::LimitError;
+pub use manager::SplitError;
 pub use mvcc::{Direction, IsolationLevel, PassableLocks, PointGetter, ScanStep, Scanner, ScannerOptions};
-pub use node::{ConsistencyError, ConsistencyReport, Finding, Node, NodeError, ReplicaInfo, SplitError};
+pub use node::{Node, NodeError};
+pub use replicas::{ConsistencyError, ConsistencyReport, Finding, ReplicaInfo};

@@ -4,77 +4,52 @@
 
 mod admin;
 mod backdate;
-mod consistency;
 mod convert;
-mod damage;
-mod deadlocks;
 mod debug;
 mod follower;
-mod gc;
-mod hand_over;
-mod measure;
-mod merge;
-mod merge_replicas;
 mod metrics;
 mod open;
-mod operators;
 mod raw;
-mod raw_sweep;
 mod read;
 mod read_ahead;
-mod remeasure;
-mod removal;
-mod replicas;
-mod safe_ts;
-mod serving;
-mod snapshots;
-mod split;
-mod split_by_load;
 mod watch_disk;
 mod write;
 
-use std::sync::{
-    Arc, Weak,
-    atomic::{AtomicBool, AtomicUsize},
-};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
-use tidewater_codec::TimeStamp;
 use tidewater_meter::{Span, as_store, attribute_to_store};
 use tidewater_proto::{
     PdService, StoreRequest, StoreResponse, StoreService, TransportError, command_index, context_of,
     diagnosticspb, errorpb, kvrpcpb, metapb, raftpb, tikvpb,
 };
 use tidewater_types::on_heap;
-use tokio::{
-    sync::mpsc,
-    task::AbortHandle,
-    time::{Duration, Instant},
-};
+use tokio::time::{Duration, Instant};
 
 use crate::{
     Engine,
     columnar::ColumnStore,
     config::NodeConfig,
-    detector::Detector,
+    detector::DeadlockService,
     diagnostics,
+    gc::Collector,
     health::{DiskSpace, Health},
     key_traffic::KeyTraffic,
     legacy_move,
-    links::Links,
+    manager::RegionManager,
+    raw_sweep::RawSweeper,
     region::RegionTable,
+    replicas::{self, ConsistencyError, ConsistencyReport, ReplicaInfo, Replicas, may_pass},
+    safe_ts::{self, SafeTs},
     scheduler::Scheduler,
+    tasks::Tasks,
 };
 
-pub use consistency::{ConsistencyError, ConsistencyReport, Finding};
-pub(crate) use follower::FollowerView;
 pub use open::NodeError;
 #[cfg(feature = "rocksdb")]
 pub(crate) use open::check_cluster;
-pub use replicas::ReplicaInfo;
-pub use split::SplitError;
+pub(crate) use open::{Parts, approximate_bytes, current_ts};
 
 /// A storage node.
 ///
@@ -92,37 +67,24 @@ pub use split::SplitError;
 /// # }
 /// ```
 pub struct Node {
-    config: NodeConfig,
+    config: Arc<NodeConfig>,
     store_id: u64,
     pd: Arc<dyn PdService>,
-    scheduler: Scheduler,
-    regions: RegionTable,
+    scheduler: Arc<Scheduler>,
+    regions: Arc<RegionTable>,
     columns: Arc<ColumnStore>,
     compute: tokio::runtime::Handle,
-    /// Splits and merges go one after the other.
-    split_gate: tokio::sync::Mutex<()>,
-    /// Regions that grew.
-    split_checks: mpsc::UnboundedSender<u64>,
-    /// Where the next round of measurements begins.
-    measured_rounds: AtomicUsize,
-    /// The safe point garbage was last collected for.
-    gc_done: Mutex<TimeStamp>,
-    safe_ts: safe_ts::SafeTs,
-    /// How full and how slow the disk is.
-    health: Health,
-    tasks: Mutex<Vec<AbortHandle>>,
-    links: Arc<Links>,
-    /// This node's copies of regions; `None` in a standalone server.
-    replicas: Option<replicas::Replicas>,
-    /// The waits of all stores, if this one leads their detection.
-    detector: Mutex<Detector>,
-    /// For tasks that outlive a call.
-    this: Weak<Node>,
+    health: Arc<Health>,
+    /// `None` in a standalone server.
+    replicas: Option<Arc<Replicas>>,
+    manager: Arc<RegionManager>,
+    safe_ts: SafeTs,
+    collector: Arc<Collector>,
+    sweeper: Arc<RawSweeper>,
+    deadlocks: Arc<DeadlockService>,
     metrics: metrics::CommandMetrics,
     traffic: Arc<KeyTraffic>,
-    consistency: consistency::Consistency,
-    /// Others can reach it, or will in a moment.
-    is_open: AtomicBool,
+    tasks: Tasks,
 }
 
 impl Node {
@@ -170,13 +132,61 @@ impl Node {
     pub fn region_count(&self) -> usize {
         self.regions.all().len()
     }
+
+    /// The regions whose data is here, whether or not this store leads them.
+    pub fn held_regions(&self) -> Vec<metapb::Region> {
+        match &self.replicas {
+            Some(replicas) => replicas.all().iter().filter_map(|replica| replica.meta()).collect(),
+            None => self.served_regions(),
+        }
+    }
+
+    /// How many regions have a copy here.
+    pub fn replica_count(&self) -> usize {
+        self.replicas.as_deref().map_or_else(|| self.region_count(), Replicas::count)
+    }
+
+    /// How the replicas of this node are, in the order of their regions.
+    pub fn replica_infos(&self) -> Vec<ReplicaInfo> {
+        self.replicas.as_deref().map_or_else(Vec::new, Replicas::replica_infos)
+    }
+
+    /// How many replicas here are damaged and wait to be replaced.
+    pub fn damaged_count(&self) -> usize {
+        self.replicas.as_deref().map_or(0, Replicas::damaged_count)
+    }
+
+    /// How many replicas here were found to differ from most others since the node was opened.
+    pub fn mismatch_count(&self) -> usize {
+        self.replicas.as_deref().map_or(0, Replicas::mismatch_count)
+    }
+
+    /// Compares the replicas of a region that is led here. Those that differ from the majority take themselves out of
+    /// service.
+    ///
+    /// # Errors
+    /// See [`ConsistencyError`]: nothing is known then.
+    pub async fn check_consistency(&self, region_id: u64) -> Result<ConsistencyReport, ConsistencyError> {
+        self.replicas.as_ref().ok_or(ConsistencyError::NotLed(region_id))?.check_consistency(region_id).await
+    }
+
+    /// Hands the regions that are led here to other members, and waits until they have them, or for as long as given.
+    pub async fn hand_over(&self, patience: Duration) {
+        if let Some(replicas) = &self.replicas {
+            replicas.hand_over(patience).await;
+        }
+    }
+
+    /// Stops all replicas; the node serves nothing any more. Without replicas there is nothing to stop.
+    pub async fn close(&self) {
+        if let Some(replicas) = &self.replicas {
+            replicas.close().await;
+        }
+    }
 }
 
 impl Drop for Node {
     fn drop(&mut self) {
-        for task in self.tasks.get_mut().drain(..) {
-            task.abort();
-        }
         self.columns.close();
     }
 }
@@ -214,7 +224,7 @@ impl StoreService for Node {
                     let started = Instant::now();
                     let mut response = Some(self.get(&request));
                     // Dropped before anything is waited for: the future stays small.
-                    response.take_if(|response| serving::may_pass(response.region_error.as_ref()));
+                    response.take_if(|response| may_pass(response.region_error.as_ref()));
                     if let Some(response) = response {
                         let elapsed = started.elapsed();
                         attribute_to_store(elapsed);
@@ -230,7 +240,7 @@ impl StoreService for Node {
             StoreRequest::RawGet(request) => Box::pin(async move {
                 let started = Instant::now();
                 let mut response = Some(self.raw_get(&request));
-                response.take_if(|response| serving::may_pass(response.region_error.as_ref()));
+                response.take_if(|response| may_pass(response.region_error.as_ref()));
                 if let Some(response) = response {
                     self.metrics.record(command, started.elapsed());
                     return Ok(StoreResponse::RawGet(response));
@@ -302,7 +312,7 @@ impl Node {
     }
 
     fn is_ready_for(&self, context: Option<&kvrpcpb::Context>) -> bool {
-        context.is_none_or(|context| self.is_settled(context))
+        context.zip(self.replicas.as_ref()).is_none_or(|(context, replicas)| replicas.is_settled(context))
     }
 
     /// Whether a read is for the leader and needs no check of its timestamp.
@@ -310,10 +320,10 @@ impl Node {
         !follower::may_follow(context) && !self.is_ahead(read_ts) && convert::check_isolation(context).is_ok()
     }
 
-    /// See [`Self::until_served`]. Boxed, for it is seldom needed, and the futures of reads are to stay small.
+    /// See [`Replicas::until_served`]. Boxed, for it is seldom needed, and the futures of reads are to stay small.
     fn await_service<'n>(&'n self, context: Option<&'n kvrpcpb::Context>) -> BoxFuture<'n, ()> {
-        match context {
-            Some(context) => Box::pin(self.until_served(context)),
+        match context.zip(self.replicas.as_ref()) {
+            Some((context, replicas)) => Box::pin(replicas.until_served(context)),
             None => Box::pin(std::future::ready(())),
         }
     }
@@ -323,7 +333,7 @@ impl Node {
         // Who asks for the past at a follower holds others up while the leader is asked, and had better come again.
         let is_hurried = matches!(&request, StoreRequest::ReadIndex(request) if request.start_ts == 0);
         let waits = |context: &kvrpcpb::Context| {
-            !is_hurried && !follower::may_follow(Some(context)) && !self.is_settled(context)
+            !is_hurried && !follower::may_follow(Some(context)) && !self.is_ready_for(Some(context))
         };
         if context.is_some_and(waits) {
             self.await_service(context).await;
@@ -345,7 +355,7 @@ impl Node {
             };
         }
         if let Some(read_ts) = safe_ts::stale_read_ts(&request) {
-            self.refresh_safe_ts(read_ts).await;
+            self.safe_ts.refresh(read_ts).await;
         }
         match request {
             StoreRequest::Get(request) => StoreResponse::Get(self.get(&request)),
@@ -385,7 +395,7 @@ impl Node {
                 StoreResponse::UnsafeDestroyRange(self.unsafe_destroy_range(request).await)
             }
             StoreRequest::SplitRegion(request) => {
-                StoreResponse::SplitRegion(self.split_region(request).await)
+                StoreResponse::SplitRegion(self.manager.split_region(request).await)
             }
             StoreRequest::RawGet(request) => StoreResponse::RawGet(self.raw_get(&request)),
             StoreRequest::RawBatchGet(request) => {
@@ -415,20 +425,31 @@ impl Node {
             StoreRequest::RawChecksum(request) => {
                 StoreResponse::RawChecksum(raw::answer(self.raw_checksum(&request)))
             }
-            StoreRequest::StoreSafeTs(_) => StoreResponse::StoreSafeTs(self.store_safe_ts().await),
+            StoreRequest::StoreSafeTs(_) => StoreResponse::StoreSafeTs(self.safe_ts.store_safe_ts().await),
             StoreRequest::MvccGetByKey(request) => {
                 StoreResponse::MvccGetByKey(self.mvcc_get_by_key(&request))
             }
             StoreRequest::GetLockWaitInfo(_) => StoreResponse::GetLockWaitInfo(self.lock_wait_info()),
             StoreRequest::InstallRegion(_) => unreachable!("`call` responds to it"),
             StoreRequest::ReadIndex(request) => StoreResponse::ReadIndex(self.read_index(request).await),
-            StoreRequest::CheckMerge(request) => StoreResponse::CheckMerge(self.check_merge(&request).await),
-            StoreRequest::CheckHash(request) => StoreResponse::CheckHash(self.check_hash(&request)),
+            StoreRequest::CheckMerge(request) => StoreResponse::CheckMerge(match &self.replicas {
+                Some(replicas) => replicas.check_merge(&request).await,
+                None => Default::default(),
+            }),
+            StoreRequest::CheckHash(request) => StoreResponse::CheckHash(
+                self.replicas.as_ref().map(|replicas| replicas.check_hash(&request)).unwrap_or_default(),
+            ),
             StoreRequest::Raft(request) => {
-                let response = self.raft(request).await;
+                let response = match &self.replicas {
+                    Some(replicas) => replicas.raft(request).await,
+                    None => {
+                        let message = "this store replicates nothing".to_owned();
+                        replicas::refusal(raftpb::refusal::Reason::Malformed, message)
+                    }
+                };
                 StoreResponse::Raft(raftpb::Response { is_full: self.health.is_full(), ..response })
             }
-            StoreRequest::Deadlock(request) => StoreResponse::Deadlock(self.detect(&request)),
+            StoreRequest::Deadlock(request) => StoreResponse::Deadlock(self.deadlocks.detect(&request)),
             StoreRequest::Empty(request) => {
                 StoreResponse::Empty(tikvpb::BatchCommandsEmptyResponse { test_id: request.test_id })
             }

@@ -39,7 +39,7 @@ use parking_lot::Mutex;
 use tidewater_proto::metapb;
 use tidewater_raft::Group;
 
-use crate::node::FollowerView;
+use crate::replicas::FollowerView;
 
 /// Between looks at whether a replica that is to go is still being changed.
 const RETIRE_LOOK: Duration = Duration::from_millis(5);

@@ -78,7 +78,7 @@ impl Node {
                 Err(EngineError::Failed { operation: "ingest a sorted run", reason: error.to_string() })
             }),
         });
-        self.request_split_check(&region);
+        self.manager.request_split_check(&region);
         kvrpcpb::PrewriteResponse { backdated: true, ..Default::default() }
     }
 }

@@ -1,12 +1,8 @@
 //! Opening a node: its format, its identity, its regions, its background tasks.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, AtomicUsize, Ordering},
-};
+use std::sync::{Arc, atomic::Ordering};
 
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
 use tidewater_codec::{DecodeError, TimeStamp};
 use tidewater_proto::{
     PdError, PdService, StoreConnector, StoreRequest, StoreResponse, TransportError, kvrpcpb, metapb, pdpb,
@@ -14,7 +10,7 @@ use tidewater_proto::{
 use tidewater_raft::{DeviceError, StartError};
 use tokio::sync::mpsc;
 
-use super::{Node, replicas::Replicas, split::SplitError};
+use super::Node;
 use crate::{
     Cf, Durability, Engine, EngineError, IteratorOptions, WriteBatch,
     apply::ApplyStream,
@@ -22,17 +18,23 @@ use crate::{
     concurrency::ConcurrencyManager,
     config::NodeConfig,
     default_log,
-    detector::Reports,
+    detector::{DeadlockService, Reports, report_waits},
+    gc::{Collector, follow_safe_point},
     health::Health,
     key_traffic::KeyTraffic,
     links::Links,
+    manager::{RegionManager, SplitError},
     meta,
     mvcc::data_range,
     raw::all_raw,
+    raw_sweep::{RawSweeper, sweep_regularly},
     region::{Region, RegionTable},
-    replica::finish_installations,
+    replica::{Unfinished, finish_installations},
+    replicas::Replicas,
     row_cache::RowCache,
+    safe_ts::SafeTs,
     scheduler::Scheduler,
+    tasks::Tasks,
 };
 
 /// A clock that is further off the placement driver's is wrong, and one that is a little off is worth a word.
@@ -41,9 +43,6 @@ const CLOCK_DISTANCE_FINE: std::time::Duration = std::time::Duration::from_secs(
 /// How long a store is asked at its former address whether it runs there still. A machine that is there, without the
 /// store, says so at once.
 const TWIN_PATIENCE: std::time::Duration = std::time::Duration::from_secs(1);
-/// Between looks at whether the first region has elected itself.
-const ELECTION_LOOK: std::time::Duration = std::time::Duration::from_millis(5);
-const ELECTION_WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(5);
 /// How long a columnar store waits for the first ordinary store.
 const BOOTSTRAP_WAIT_SECONDS: u32 = 15;
 
@@ -124,6 +123,19 @@ pub enum NodeError {
     Replicated,
 }
 
+/// What the components of a node are built from. Each keeps only the parts that it uses.
+#[derive(Clone)]
+pub(crate) struct Parts {
+    pub config: Arc<NodeConfig>,
+    pub store_id: u64,
+    pub pd: Arc<dyn PdService>,
+    pub scheduler: Arc<Scheduler>,
+    pub regions: Arc<RegionTable>,
+    pub compute: tokio::runtime::Handle,
+    pub health: Arc<Health>,
+    pub links: Arc<Links>,
+}
+
 impl Node {
     /// Opens a node over an engine and joins the cluster of `pd`; the first node of a cluster makes its first region.
     ///
@@ -164,32 +176,16 @@ impl Node {
             stream.subscribe(columns.clone());
             let stream = Arc::new(stream);
             let regions = RegionTable::new(store_id, cluster_id);
-            let moves = meta::load_moves(&*engine.snapshot())?;
-            let mut loaded = Vec::new();
-            let mut replicated = Vec::new();
             let mut unfinished = Vec::new();
-            if let Some(raft) = &config.raft {
-                unfinished = finish_installations(&*engine, &stream, &raft.spools, raft.install_bytes_max)?;
+            match &config.raft {
+                Some(raft) => {
+                    unfinished =
+                        finish_installations(&*engine, &stream, &raft.spools, raft.install_bytes_max)?
+                }
+                None => regions.install(load_local_regions(&*engine, store_id)?),
             }
-            for meta in meta::load_regions(&*engine.snapshot())? {
-                if config.raft.is_some() {
-                    replicated.push(meta);
-                    continue;
-                }
-                if meta::load_applied(&*engine, meta.id)?.is_some() {
-                    return Err(NodeError::Replicated);
-                }
-                let region = Region::new(meta, store_id)?;
-                region.load.bytes.store(approximate_bytes(&*engine, &region), Ordering::Relaxed);
-                if moves.iter().any(|(id, _)| *id == region.id()) {
-                    region.close();
-                }
-                loaded.push(Arc::new(region));
-            }
-            regions.install(loaded);
             // Reads served before a restart are forgotten, but none was at a timestamp that did not exist yet.
             let now = current_ts(&*pd).await?;
-            let (split_checks, requested) = mpsc::unbounded_channel();
             let compute = config.compute.clone().unwrap_or_else(tokio::runtime::Handle::current);
             let now = if config.flaws.forgets_reads { TimeStamp::ZERO } else { now };
             let concurrency = match config.flaws.ignores_memory_locks {
@@ -197,67 +193,57 @@ impl Node {
                 false => ConcurrencyManager::new(now),
             };
             let scheduler = Scheduler::new(engine, concurrency, rows, stream, config.clock.clone())?;
-            let mut events = None;
-            let mut failure = None;
-            let raft = config.raft.clone();
-            let mut replicas_of = |this: &std::sync::Weak<Self>| {
-                let opened = raft.as_ref().map(|settings| Replicas::new(store_id, settings, this.clone()));
-                match opened.transpose() {
-                    Ok(opened) => opened.map(|(replicas, received)| {
-                        events = Some(received);
-                        replicas
-                    }),
-                    Err(error) => {
-                        failure = Some(error);
-                        None
-                    }
-                }
-            };
-            let node = Arc::new_cyclic(|this| Self {
-                replicas: replicas_of(this),
-                traffic: Arc::new(KeyTraffic::new(config.now_unix_s())),
-                scheduler,
-                columns,
-                config,
-                store_id,
-                pd,
-                regions,
-                compute,
-                split_gate: tokio::sync::Mutex::new(()),
-                split_checks,
-                measured_rounds: AtomicUsize::new(0),
-                gc_done: Mutex::new(TimeStamp::ZERO),
-                health: Health::default(),
-                safe_ts: super::safe_ts::SafeTs::default(),
-                tasks: Mutex::default(),
-                links,
-                detector: Mutex::default(),
-                this: this.clone(),
-                metrics: super::metrics::CommandMetrics::new(),
-                consistency: super::consistency::Consistency::default(),
-                is_open: AtomicBool::new(false),
-            });
-            if let Some(error) = failure {
-                return Err(error);
-            }
-            if let Some(events) = events {
-                node.start_replicas(replicated, unfinished, events).await?;
-            }
-            node.split_at_bootstrap().await?;
-            node.start_tasks(requested);
+            let (config, scheduler, regions) = (Arc::new(config), Arc::new(scheduler), Arc::new(regions));
+            let parts =
+                Parts { config, store_id, pd, scheduler, regions, compute, health: Arc::default(), links };
+            let node = Self::assemble(parts, columns, unfinished).await?;
+            node.manager.split_at_bootstrap().await?;
+            node.start_tasks();
             // Callers that did not ask for Raft expect the regions to be served on return.
-            let deadline = tokio::time::Instant::now() + ELECTION_WAIT_MAX;
-            while has_default_log
-                && node.region_count()
-                    < node.held_regions().iter().filter(|region| region.peers.len() == 1).count()
-                && tokio::time::Instant::now() < deadline
-            {
-                tokio::time::sleep(ELECTION_LOOK).await;
+            if has_default_log {
+                node.manager.await_sole_voters().await;
             }
-            node.is_open.store(true, Ordering::Release);
-            node.report().await;
+            node.manager.open(&node.tasks).await;
             Ok(node)
         })
+    }
+
+    async fn assemble(
+        parts: Parts,
+        columns: Arc<ColumnStore>,
+        unfinished: Vec<Unfinished>,
+    ) -> Result<Arc<Self>, NodeError> {
+        let (tasks, (report, reports)) = (Tasks::default(), mpsc::unbounded_channel());
+        let replicas = match &parts.config.raft {
+            Some(raft) => Some(Replicas::open(&parts, raft, unfinished, report, &tasks).await?),
+            None => None,
+        };
+        let deadlocks = DeadlockService::new(&parts);
+        if parts.links.has_peers() {
+            let (listener, events) = mpsc::unbounded_channel();
+            parts.scheduler.waits.listen(listener);
+            tasks.spawn(report_waits(Arc::downgrade(&deadlocks), Reports::new(events)));
+        }
+        let Parts { config, store_id, pd, scheduler, regions, compute, health, .. } = parts.clone();
+        Ok(Arc::new(Self {
+            manager: RegionManager::start(&parts, replicas.clone(), reports, &tasks),
+            safe_ts: SafeTs::new(&parts),
+            collector: Collector::new(&parts),
+            sweeper: RawSweeper::new(&parts),
+            traffic: Arc::new(KeyTraffic::new(config.now_unix_s())),
+            metrics: super::metrics::CommandMetrics::new(),
+            config,
+            store_id,
+            pd,
+            scheduler,
+            regions,
+            compute,
+            health,
+            columns,
+            replicas,
+            deadlocks,
+            tasks,
+        }))
     }
 
     /// [`Self::open`], for a cluster of several stores, which `peers` reaches.
@@ -272,85 +258,50 @@ impl Node {
         Self::open_with(config, engine, pd, Some(peers)).await
     }
 
-    /// Splits the first region of a new cluster as the settings say; after a crash in between, when the node opens
-    /// again.
-    async fn split_at_bootstrap(&self) -> Result<(), NodeError> {
-        let engine = &self.scheduler.engine;
-        if !meta::is_split_pending(&**engine)? {
-            return Ok(());
-        }
-        if !self.config.bootstrap_split_keys.is_empty() {
-            // The first region has one member, which elects itself.
-            while self.regions.all().is_empty() {
-                tokio::time::sleep(ELECTION_LOOK).await;
-            }
-            self.split_everywhere(&self.config.bootstrap_split_keys).await?;
-        }
-        let mut batch = WriteBatch::new();
-        meta::delete_split_pending(&mut batch);
-        Ok(engine.write(batch, Durability::Sync)?)
-    }
-
-    fn start_tasks(self: &Arc<Self>, split_checks: mpsc::UnboundedReceiver<u64>) {
-        // Tasks hold the node weakly: it closes when its owner drops it.
-        let mut tasks = vec![
-            tokio::spawn(super::metrics::publish_regularly(Arc::downgrade(self))).abort_handle(),
-            tokio::spawn(super::split::check_splits(
-                Arc::downgrade(self),
-                split_checks,
-                self.config.split_check_delay,
-            ))
-            .abort_handle(),
-            tokio::spawn(super::admin::heartbeats(Arc::downgrade(self), self.config.heartbeat_interval))
-                .abort_handle(),
-        ];
+    fn start_tasks(self: &Arc<Self>) {
+        let tasks = &self.tasks;
+        tasks.spawn(super::metrics::publish_regularly(Arc::downgrade(self)));
         let (node, columns) = (Arc::downgrade(self), Arc::downgrade(&self.columns));
         let held = move || Some(node.upgrade()?.held_regions());
-        tasks.push(tokio::spawn(columnar::maintain(columns, self.compute.clone(), held)).abort_handle());
-        let limits = self.config.read_limits();
-        if limits.requests > 0 || limits.bytes > 0 {
-            let watching = super::split_by_load::watch_reads(Arc::downgrade(self), limits);
-            tasks.push(tokio::spawn(watching).abort_handle());
-        }
+        tasks.spawn(columnar::maintain(columns, self.compute.clone(), held));
         if let Some(interval) = self.config.gc_poll_interval {
-            tasks.push(
-                tokio::spawn(super::gc::follow_safe_point(Arc::downgrade(self), interval)).abort_handle(),
-            );
-        }
-        if self.links.has_peers() {
-            let (listener, events) = mpsc::unbounded_channel();
-            self.scheduler.waits.listen(listener);
-            let reports = super::deadlocks::report_waits(Arc::downgrade(self), Reports::new(events));
-            tasks.push(tokio::spawn(reports).abort_handle());
+            tasks.spawn(follow_safe_point(Arc::downgrade(&self.collector), interval));
         }
         if let Some(watched) = self.config.disk.clone() {
-            let watching = super::watch_disk::watch_space(Arc::downgrade(self), watched);
-            tasks.push(tokio::spawn(watching).abort_handle());
-        }
-        if self.replicas.is_some() {
-            let watching = super::watch_disk::watch_latency(Arc::downgrade(self));
-            tasks.push(tokio::spawn(watching).abort_handle());
-            tasks.push(tokio::spawn(super::damage::watch_engine(Arc::downgrade(self))).abort_handle());
-        }
-        if let (true, Some(interval)) = (self.replicas.is_some(), self.config.consistency_check_interval) {
-            let checks = super::consistency::check_regularly(Arc::downgrade(self), interval);
-            tasks.push(tokio::spawn(checks).abort_handle());
+            tasks.spawn(super::watch_disk::watch_space(Arc::downgrade(self), watched));
         }
         if let Some(interval) = self.config.raw_sweep_interval {
-            let sweep = super::raw_sweep::sweep_regularly(Arc::downgrade(self), interval);
-            tasks.push(tokio::spawn(sweep).abort_handle());
+            tasks.spawn(sweep_regularly(Arc::downgrade(&self.sweeper), interval));
         }
-        self.tasks.lock().extend(tasks);
     }
 }
 
+/// Loads the regions of a standalone server.
+fn load_local_regions(engine: &dyn Engine, store_id: u64) -> Result<Vec<Arc<Region>>, NodeError> {
+    let moves = meta::load_moves(&*engine.snapshot())?;
+    let mut loaded = Vec::new();
+    for meta in meta::load_regions(&*engine.snapshot())? {
+        if meta::load_applied(engine, meta.id)?.is_some() {
+            return Err(NodeError::Replicated);
+        }
+        let region = Region::new(meta, store_id)?;
+        region.load.bytes.store(approximate_bytes(engine, &region), Ordering::Relaxed);
+        // Another store may own it.
+        if moves.iter().any(|(id, _)| *id == region.id()) {
+            region.close();
+        }
+        loaded.push(Arc::new(region));
+    }
+    Ok(loaded)
+}
+
 /// A timestamp of this moment.
-pub(super) async fn current_ts(pd: &dyn PdService) -> Result<TimeStamp, PdError> {
+pub(crate) async fn current_ts(pd: &dyn PdService) -> Result<TimeStamp, PdError> {
     let now = pd.timestamps(1).await?;
     Ok(TimeStamp::compose(now.physical.unsigned_abs(), now.logical.unsigned_abs()))
 }
 
-pub(super) fn approximate_bytes(engine: &dyn Engine, region: &Region) -> u64 {
+pub(crate) fn approximate_bytes(engine: &dyn Engine, region: &Region) -> u64 {
     let size = |(lower, upper): &(Vec<u8>, Vec<u8>)| {
         [Cf::Write, Cf::Default].map(|cf| engine.approximate_size(cf, lower, upper)).iter().sum::<u64>()
     };

@@ -154,16 +154,11 @@ impl Node {
         })
     }
 
-    /// Seconds since 1970.
-    pub(super) fn raw_now(&self) -> u64 {
-        u64::try_from(self.config.clock.now_micros()).unwrap_or(0) / 1_000_000
-    }
-
     /// Reads one key. HOT: one read of the engine, the value is not copied.
     pub(super) fn raw_get(&self, request: &kvrpcpb::RawGetRequest) -> kvrpcpb::RawGetResponse {
         let read = || {
             let stored = self.raw_stored(request.context.as_ref(), &request.cf, &request.key)?;
-            Ok(match (visible(stored.as_ref(), self.raw_now())?, &stored) {
+            Ok(match (visible(stored.as_ref(), self.config.raw_now())?, &stored) {
                 (Some(entry), Some(stored)) => {
                     kvrpcpb::RawGetResponse { value: stored.slice_ref(entry.value), ..Default::default() }
                 }
@@ -193,7 +188,7 @@ impl Node {
     ) -> Result<kvrpcpb::RawBatchGetResponse, RawError> {
         let target = self.raw_target(request.context.as_ref(), &request.cf)?;
         target.check_keys(request.context.as_ref(), request.keys.iter().map(|key| &key[..]))?;
-        let (snapshot, now) = (self.scheduler.engine.snapshot(), self.raw_now());
+        let (snapshot, now) = (self.scheduler.engine.snapshot(), self.config.raw_now());
         let mut pairs = Vec::with_capacity(request.keys.len());
         for key in &request.keys {
             let stored = snapshot.get(Cf::Default, &target.space.engine_key(key))?;
@@ -212,7 +207,7 @@ impl Node {
         request: &kvrpcpb::RawGetKeyTtlRequest,
     ) -> Result<kvrpcpb::RawGetKeyTtlResponse, RawError> {
         let stored = self.raw_stored(request.context.as_ref(), &request.cf, &request.key)?;
-        let now = self.raw_now();
+        let now = self.config.raw_now();
         Ok(match visible(stored.as_ref(), now)? {
             Some(entry) => kvrpcpb::RawGetKeyTtlResponse { ttl: entry.ttl(now), ..Default::default() },
             None => kvrpcpb::RawGetKeyTtlResponse { not_found: true, ..Default::default() },
@@ -259,7 +254,7 @@ impl Node {
         target.check_keys(context, pairs.iter().map(|(key, _, _)| *key))?;
         self.check_room(context)?;
         self.config.limits().check(pairs.iter().map(|(key, value, _)| (*key, *value)))?;
-        let now = self.raw_now();
+        let now = self.config.raw_now();
         let mut batch = WriteBatch::new();
         let mut keys = Vec::with_capacity(pairs.len());
         let mut expires_at = 0;
@@ -313,7 +308,7 @@ impl Node {
     ) -> Result<(), RawError> {
         let latches = self.scheduler.latches.acquire(keys.iter().map(|key| &key[..])).await;
         let written = self.scheduler.write_raw(region, batch, expires_at, latches).await;
-        self.request_split_check(region);
+        self.manager.request_split_check(region);
         Ok(written?)
     }
 
@@ -341,7 +336,7 @@ impl Node {
             limit: request.limit,
             bytes_max: if request.with_expiry { PAGE_BYTES } else { usize::MAX },
             key_only: request.key_only,
-            now: self.raw_now(),
+            now: self.config.raw_now(),
         };
         let (mut kvs, mut expires_at) = (Vec::new(), Vec::new());
         let snapshot = self.scheduler.engine.snapshot();
@@ -369,7 +364,7 @@ impl Node {
             limit: request.each_limit,
             bytes_max: usize::MAX,
             key_only: request.key_only,
-            now: self.raw_now(),
+            now: self.config.raw_now(),
         };
         let snapshot = self.scheduler.engine.snapshot();
         let mut kvs = Vec::new();
@@ -395,7 +390,7 @@ impl Node {
         self.config.limits().check([(&request.key[..], &request.value[..])])?;
         let key = target.space.engine_key(&request.key);
         let latches = self.scheduler.latches.acquire(std::iter::once(&key[..])).await;
-        let now = self.raw_now();
+        let now = self.config.raw_now();
         let stored = self.scheduler.engine.get(Cf::Default, &key)?;
         let previous = match (visible(stored.as_ref(), now)?, &stored) {
             (Some(entry), Some(stored)) => Some(stored.slice_ref(entry.value)),
@@ -414,7 +409,7 @@ impl Node {
                 entry.expires_at
             };
             let written = self.scheduler.write_raw(&target.region, batch, expires_at, latches).await;
-            self.request_split_check(&target.region);
+            self.manager.request_split_check(&target.region);
             written?;
         }
         Ok(kvrpcpb::RawCasResponse {
@@ -434,7 +429,7 @@ impl Node {
             return Err(RawError::Algorithm { algorithm });
         }
         let target = self.raw_target(request.context.as_ref(), "")?;
-        let (snapshot, now) = (self.scheduler.engine.snapshot(), self.raw_now());
+        let (snapshot, now) = (self.scheduler.engine.snapshot(), self.config.raw_now());
         let mut response = kvrpcpb::RawChecksumResponse::default();
         for range in &request.ranges {
             let range = target.clamp(request.context.as_ref(), &range.start_key, &range.end_key)?;

@@ -1,13 +1,8 @@
 //! Looks at the disk, and what follows from it.
 
-use std::sync::{Arc, Weak};
+use std::sync::Weak;
 
-use tidewater_proto::{
-    errorpb, kvrpcpb,
-    raftpb::{self, request::Body},
-};
-use tidewater_raft::Membership;
-use tokio::{sync::watch, time::Instant};
+use tidewater_proto::{errorpb, kvrpcpb};
 
 use super::Node;
 use crate::{
@@ -48,41 +43,6 @@ pub(super) async fn watch_space(node: Weak<Node>, watched: DiskWatch) {
         }
         drop(node);
         tokio::time::sleep(LOOK_INTERVAL).await;
-    }
-}
-
-/// Measures small synced writes to the Raft log until the node is gone.
-pub(super) async fn watch_latency(node: Weak<Node>) {
-    // One probe at a time is under way; as long as it is, its age counts.
-    let (answers, mut answered) = watch::channel(0_u64);
-    let answers = Arc::new(answers);
-    for number in 1.. {
-        let since = Instant::now();
-        {
-            let Some(node) = node.upgrade() else { return };
-            let Some(replicas) = &node.replicas else { return };
-            let answers = answers.clone();
-            let node = node.this.clone();
-            replicas.probe_log(move |result| match (result, node.upgrade()) {
-                (Ok(()), _) => drop(answers.send(number)),
-                (Err(error), Some(node)) => node.health.note_failure(error.to_string()),
-                (Err(_), None) => {}
-            });
-        }
-        loop {
-            let is_over =
-                tokio::time::timeout(LOOK_INTERVAL, answered.wait_for(|last| *last >= number)).await.is_ok();
-            let latency = since.elapsed();
-            let Some(node) = node.upgrade() else { return };
-            if node.health.note_probe(latency) {
-                tracing::warn!(?latency, "the disk is slow: the store should lead nothing");
-            }
-            if is_over {
-                drop(node);
-                tokio::time::sleep(LOOK_INTERVAL.saturating_sub(latency)).await;
-                break;
-            }
-        }
     }
 }
 
@@ -129,7 +89,9 @@ impl Node {
                 format!("the disk of store {} is nearly full, {available} MiB are left", self.store_id);
             (vec![self.store_id], reason)
         } else {
-            let full = self.full_majority(context.map_or(0, |context| context.region_id));
+            let region_id = context.map_or(0, |context| context.region_id);
+            let full =
+                self.replicas.as_ref().map_or_else(Vec::new, |replicas| replicas.full_majority(region_id));
             if full.is_empty() {
                 return Ok(());
             }
@@ -143,31 +105,5 @@ impl Node {
             disk_full: Some(errorpb::DiskFull { store_id, reason }),
             ..Default::default()
         }))
-    }
-
-    /// The other stores of a region that are full, if without them there is no majority.
-    fn full_majority(&self, region_id: u64) -> Vec<u64> {
-        let full = self.health.full_peers();
-        let replica = self.replicas.as_ref().filter(|_| !full.is_empty()).and_then(|all| all.get(region_id));
-        let Some(replica) = replica else { return Vec::new() };
-        let Membership { voters, members } = replica.group.status().membership;
-        let has_room = |peer: &&u64| members.get(peer).is_some_and(|store_id| !full.contains(store_id));
-        if voters.iter().all(|voters| voters.iter().filter(has_room).count() * 2 > voters.len()) {
-            return Vec::new();
-        }
-        // They tell how they are in answers, and nobody asks them anything while nothing is written.
-        tokio::spawn(async move { replica.group.ask_the_others().await });
-        members.into_values().filter(|store_id| full.contains(store_id)).collect()
-    }
-
-    /// Why a message between members is refused while the disk is full: entries when nothing fits in any more, and
-    /// snapshots before.
-    pub(super) fn lacks_room_for(&self, request: &raftpb::Request) -> Option<String> {
-        let is_refused = match &request.body {
-            Some(Body::Append(append)) => !append.entries.is_empty() && self.health.is_exhausted(),
-            Some(Body::Snapshot(piece)) => piece.number == 0 && self.health.is_full(),
-            _ => false,
-        };
-        is_refused.then(|| format!("the disk of store {} is full", self.store_id))
     }
 }

@@ -47,7 +47,7 @@ impl Node {
         command: &C,
     ) -> Result<C::Answer, CommandError> {
         let answer = self.scheduler.run(region, command).await;
-        self.request_split_check(region);
+        self.manager.request_split_check(region);
         answer
     }
 
@@ -133,7 +133,7 @@ impl Node {
             && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
         let waiting = if may_block { Waiting::MayBlock } else { Waiting::Asleep };
         let answer = self.scheduler.run_across(&regions, &command, waiting).await;
-        regions.iter().for_each(|region| self.request_split_check(region));
+        regions.iter().for_each(|region| self.manager.request_split_check(region));
         let answer = try_command!(answer);
         let mut errors: Vec<_> = answer.locked.iter().map(CommandError::to_key_error).collect();
         if is_pessimistic && !request.guarded {

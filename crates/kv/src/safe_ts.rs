@@ -6,27 +6,31 @@
 //! then on commit above `T`; those that commit on the driver's do so, too, unless their locks were there already. So
 //! `safe_ts` is `T`, or lies before the oldest lock.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tidewater_codec::{
     StartTs, TimeStamp,
     mvcc::{Lock, LockType},
 };
-use tidewater_proto::{StoreRequest, errorpb, kvrpcpb};
-use tokio::time::Instant;
+use tidewater_proto::{PdService, StoreRequest, kvrpcpb};
+use tokio::time::{Duration, Instant};
 
-use super::{Node, convert, follower::ReadAt, open::current_ts};
 use crate::{
     Cf, IteratorOptions,
-    commands::read::ReadOptions,
     error::CommandError,
-    mvcc::{IsolationLevel, data_range},
-    region::RegionError,
+    mvcc::data_range,
+    node::{Parts, current_ts},
+    region::RegionTable,
+    scheduler::Scheduler,
 };
 
 /// What the node knows about stale reads.
-#[derive(Default)]
-pub(super) struct SafeTs {
+pub(crate) struct SafeTs {
+    pd: Arc<dyn PdService>,
+    scheduler: Arc<Scheduler>,
+    regions: Arc<RegionTable>,
+    age_max: Duration,
     ts: AtomicU64,
     /// The arrivals of regions until then: later ones may have brought older locks.
     arrivals: AtomicU64,
@@ -34,12 +38,12 @@ pub(super) struct SafeTs {
     found: tokio::sync::Mutex<Option<Instant>>,
 }
 
-pub(super) fn is_stale(context: Option<&kvrpcpb::Context>) -> bool {
+pub(crate) fn is_stale(context: Option<&kvrpcpb::Context>) -> bool {
     context.is_some_and(|context| context.stale_read)
 }
 
 /// The timestamp of a stale read.
-pub(super) fn stale_read_ts(request: &StoreRequest) -> Option<u64> {
+pub(crate) fn stale_read_ts(request: &StoreRequest) -> Option<u64> {
     let (context, read_ts) = match request {
         StoreRequest::Get(request) => (&request.context, request.version),
         StoreRequest::BatchGet(request) => (&request.context, request.version),
@@ -50,69 +54,46 @@ pub(super) fn stale_read_ts(request: &StoreRequest) -> Option<u64> {
     is_stale(context.as_ref()).then_some(read_ts)
 }
 
-impl Node {
-    pub(super) fn safe_ts(&self) -> u64 {
+impl SafeTs {
+    pub(crate) fn new(parts: &Parts) -> Self {
+        let Parts { config, pd, scheduler, regions, .. } = parts.clone();
+        let (ts, arrivals, found) = Default::default();
+        Self { pd, scheduler, regions, age_max: config.safe_ts_age_max, ts, arrivals, found }
+    }
+
+    pub(crate) fn get(&self) -> u64 {
         // In this order: the timestamp was stored first.
-        let arrivals = self.safe_ts.arrivals.load(Ordering::SeqCst);
+        let arrivals = self.arrivals.load(Ordering::SeqCst);
         match arrivals == self.regions.arrivals() {
-            true => self.safe_ts.ts.load(Ordering::SeqCst),
+            true => self.ts.load(Ordering::SeqCst),
             false => 0,
         }
     }
 
-    /// How a request reads, if it may.
-    pub(super) fn read_options(
-        &self,
-        region: &ReadAt,
-        context: Option<&kvrpcpb::Context>,
-        version: u64,
-    ) -> Result<ReadOptions, RegionError> {
-        let options = convert::read_options(context, version);
-        if let Some(options) = region.follower_options(options.clone()) {
-            return Ok(options);
-        }
-        if !is_stale(context) {
-            return Ok(options);
-        }
-        let safe_ts = self.safe_ts();
-        if version <= safe_ts {
-            return Ok(ReadOptions { isolation: IsolationLevel::ReadCommitted, ..options });
-        }
-        Err(Box::new(errorpb::Error {
-            message: format!("stale reads are served up to {safe_ts}, not at {version}"),
-            data_is_not_ready: Some(errorpb::DataIsNotReady {
-                region_id: region.id(),
-                peer_id: region.peer.id,
-                safe_ts,
-            }),
-            ..Default::default()
-        }))
-    }
-
-    pub(super) async fn store_safe_ts(&self) -> kvrpcpb::StoreSafeTsResponse {
-        self.refresh_safe_ts(u64::MAX).await;
-        kvrpcpb::StoreSafeTsResponse { safe_ts: self.safe_ts() }
+    pub(crate) async fn store_safe_ts(&self) -> kvrpcpb::StoreSafeTsResponse {
+        self.refresh(u64::MAX).await;
+        kvrpcpb::StoreSafeTsResponse { safe_ts: self.get() }
     }
 
     /// Raises `safe_ts` if a read at `read_ts` needs that and the last time was not a moment ago.
-    pub(super) async fn refresh_safe_ts(&self, read_ts: u64) {
-        if read_ts <= self.safe_ts() {
+    pub(crate) async fn refresh(&self, read_ts: u64) {
+        if read_ts <= self.get() {
             return;
         }
-        let mut found = self.safe_ts.found.lock().await;
+        let mut found = self.found.lock().await;
         let arrivals = self.regions.arrivals();
-        let is_outdated = self.safe_ts.arrivals.load(Ordering::SeqCst) != arrivals;
-        let is_young = found.is_some_and(|found| found.elapsed() < self.config.safe_ts_age_max);
-        if read_ts <= self.safe_ts() || (is_young && !is_outdated) {
+        let is_outdated = self.arrivals.load(Ordering::SeqCst) != arrivals;
+        let is_young = found.is_some_and(|found| found.elapsed() < self.age_max);
+        if read_ts <= self.get() || (is_young && !is_outdated) {
             return;
         }
         match current_ts(&*self.pd).await {
             Ok(now) => match self.oldest_lock_after(now) {
                 Ok(oldest) => {
                     let safe = oldest.map_or(now, |oldest| oldest.0.prev()).min(now);
-                    let known = if is_outdated { 0 } else { self.safe_ts.ts.load(Ordering::SeqCst) };
-                    self.safe_ts.ts.store(known.max(safe.into_inner()), Ordering::SeqCst);
-                    self.safe_ts.arrivals.store(arrivals, Ordering::SeqCst);
+                    let known = if is_outdated { 0 } else { self.ts.load(Ordering::SeqCst) };
+                    self.ts.store(known.max(safe.into_inner()), Ordering::SeqCst);
+                    self.arrivals.store(arrivals, Ordering::SeqCst);
                     *found = Some(Instant::now());
                 }
                 Err(error) => {

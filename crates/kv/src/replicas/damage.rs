@@ -18,7 +18,7 @@ use tidewater_proto::{metapb, pdpb};
 use tidewater_raft::{Membership, Role};
 use tokio::time::sleep;
 
-use super::{Node, NodeError, hand_over::successor};
+use super::{NodeError, Replicas, Report, hand_over::successor};
 use crate::{
     Durability, EngineError, WriteBatch,
     meta::{self, Damage},
@@ -79,20 +79,20 @@ impl Damages {
 }
 
 /// Whenever the engine has met damaged data, finds out whose it is, until the node is gone.
-pub(super) async fn watch_engine(node: Weak<Node>) {
+pub(super) async fn watch_engine(replicas: Weak<Replicas>) {
     let mut seen = 0;
     loop {
         sleep(ENGINE_LOOK).await;
-        let Some(node) = node.upgrade() else { return };
-        if node.scheduler.engine.corruptions() == seen {
+        let Some(replicas) = replicas.upgrade() else { return };
+        if replicas.scheduler.engine.corruptions() == seen {
             continue;
         }
         tracing::error!(
             "the engine has met damaged data: all replicas are read to find out which are concerned"
         );
-        node.read_all_replicas().await;
+        replicas.read_all_replicas().await;
         // Reading has met it again.
-        seen = node.scheduler.engine.corruptions();
+        seen = replicas.scheduler.engine.corruptions();
     }
 }
 
@@ -101,16 +101,14 @@ fn has_other_voter(members: &Membership, peer_id: u64) -> bool {
     members.voters.iter().flatten().any(|voter| *voter != peer_id)
 }
 
-impl Node {
-    /// How many replicas here are damaged and wait to be replaced.
-    pub fn damaged_count(&self) -> usize {
-        self.replicas.as_ref().map_or(0, |replicas| replicas.damages.lock().known.len())
+impl Replicas {
+    pub(crate) fn damaged_count(&self) -> usize {
+        self.damages.lock().known.len()
     }
 
     /// Takes a replica out of service for good.
     pub(super) fn take_out(&self, region_id: u64, reason: String) {
-        let Some(replicas) = &self.replicas else { return };
-        let Some(replica) = replicas.get(region_id) else { return };
+        let Some(replica) = self.get(region_id) else { return };
         let peer_id = replica.group.peer_id();
         if replica.shape.lock().is_damaged {
             return;
@@ -139,16 +137,12 @@ impl Node {
             tracing::error!(%error, region = region_id, "the damage is not noted");
         }
         self.give_leadership_away(replica);
-        // The placement driver may be long in coming.
-        if let Some(node) = self.this.upgrade() {
-            tokio::spawn(async move { node.report_store().await });
-        }
+        self.report(Report::Store);
     }
 
     fn note_damage(&self, damage: Damage, activity: Activity) -> Result<(), EngineError> {
-        let Some(replicas) = &self.replicas else { return Ok(()) };
         let damaged = Damaged { peer_id: damage.peer_id, activity };
-        replicas.damages.lock().known.insert(damage.region_id, damaged);
+        self.damages.lock().known.insert(damage.region_id, damaged);
         let mut batch = WriteBatch::new();
         meta::put_damage(&mut batch, &damage);
         self.scheduler.engine.write(batch, Durability::Sync)
@@ -156,13 +150,12 @@ impl Node {
 
     /// A replica that runs was found damaged before, or has become so with another one.
     pub(super) fn keep_out(&self, replica: &Arc<Replica>) {
-        let Some(replicas) = &self.replicas else { return };
         let (region_id, peer_id) = (replica.group.id(), replica.group.peer_id());
         replica.shape.lock().is_damaged = true;
         self.stop_serving(region_id);
         replica.group.stand_down();
         let damaged = Damaged { peer_id, activity: Activity::Runs };
-        replicas.damages.lock().known.insert(region_id, damaged);
+        self.damages.lock().known.insert(region_id, damaged);
         self.give_leadership_away(replica.clone());
     }
 
@@ -187,16 +180,16 @@ impl Node {
 
     /// As long as a damaged replica leads nobody is served: another one has to.
     fn give_leadership_away(&self, replica: Arc<Replica>) {
-        let node = self.this.clone();
+        let replicas = self.this.clone();
         tokio::spawn(async move {
             while replica.group.status().role == Role::Leader {
-                let Some(node) = node.upgrade() else { return };
+                let Some(replicas) = replicas.upgrade() else { return };
                 if let Some(peer_id) = successor(&replica.group)
-                    && let Err(error) = node.transfer_region(&replica.group, peer_id).await
+                    && let Err(error) = replicas.transfer_region(&replica.group, peer_id).await
                 {
                     tracing::info!(region = replica.group.id(), %error, "a damaged replica still leads");
                 }
-                drop(node);
+                drop(replicas);
                 sleep(HAND_OVER_PAUSE).await;
             }
         });
@@ -204,11 +197,10 @@ impl Node {
 
     /// Removes damaged replicas whose peers are no members any more, as the placement driver says. Those that run hear
     /// of it by themselves, unless their members have stopped.
-    pub(super) async fn bury_damaged(&self) {
-        let Some(replicas) = &self.replicas else { return };
-        let damaged = replicas.damages.lock().all();
+    pub(crate) async fn bury_damaged(&self) {
+        let damaged = self.damages.lock().all();
         for (region_id, peer_id) in damaged {
-            if replicas.get(region_id).is_some() {
+            if self.get(region_id).is_some() {
                 self.ask_about_removal(region_id).await;
                 continue;
             }
@@ -226,8 +218,7 @@ impl Node {
     }
 
     async fn read_all_replicas(self: &Arc<Self>) {
-        let Some(replicas) = &self.replicas else { return };
-        for replica in replicas.all() {
+        for replica in self.all() {
             let Some(region) = replica.meta() else { continue };
             let region_id = region.id;
             let snapshot = self.scheduler.engine.snapshot();

@@ -6,34 +6,34 @@ use std::time::Duration;
 use tidewater_codec::Key;
 use tokio::time::Instant;
 
-use super::Node;
+use super::RegionManager;
 use crate::read_load::ReadLimits;
 
 /// Between looks at what is read.
 const LOOK: Duration = Duration::from_secs(1);
 
 /// Looks at all regions regularly, until the node is gone.
-pub(super) async fn watch_reads(node: Weak<Node>, limits: ReadLimits) {
+pub(super) async fn watch_reads(manager: Weak<RegionManager>, limits: ReadLimits) {
     let mut last = Instant::now();
     loop {
         tokio::time::sleep(LOOK).await;
-        let Some(node) = node.upgrade() else { return };
+        let Some(manager) = manager.upgrade() else { return };
         let since = last.elapsed();
         last = Instant::now();
         let busy =
-            node.regions.find_all(|region| Some((region.id(), region.load.reads.look(limits, since)?)));
+            manager.regions.find_all(|region| Some((region.id(), region.load.reads.look(limits, since)?)));
         for (region_id, key) in busy {
-            let node = node.clone();
-            tokio::spawn(async move { node.split_busy(region_id, key).await });
+            let manager = manager.clone();
+            tokio::spawn(async move { manager.split_busy(region_id, key).await });
         }
     }
 }
 
-impl Node {
+impl RegionManager {
     async fn split_busy(self: Arc<Self>, region_id: u64, key: Key) {
         match self.split(region_id, &[key]).await {
             Ok(parts) if parts.len() > 1 => {
-                tracing::info!(region = region_id, "the region is read much and was cut");
+                tracing::info!(region = region_id, "split hot region");
                 metrics::counter!("tidewater_kv_region_split_by_load_total").increment(1);
             }
             Ok(_) => {}

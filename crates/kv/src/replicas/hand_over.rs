@@ -11,7 +11,7 @@ use futures::future::join_all;
 use tidewater_raft::{Group, GroupError};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Node;
+use super::Replicas;
 use crate::{
     latch::LatchGuard,
     region::Region,
@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// A member that has been silent for this long does not count when a change needs a majority.
-pub(super) const SILENCE_MAX: Duration = Duration::from_secs(2);
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(2);
 /// Between looks at whether others lead what was handed over.
 const HAND_OVER_LOOK: Duration = Duration::from_millis(100);
 /// Whoever takes a region over may be this many entries behind.
@@ -62,12 +62,12 @@ impl Drop for Pause {
     }
 }
 
-impl Node {
+impl Replicas {
     /// Hands the leadership of a region to another one of its members: the only way to do so.
     ///
     /// # Errors
     /// See [`Group::transfer_leader`].
-    pub(super) async fn transfer_region(&self, group: &Group, peer_id: u64) -> Result<(), GroupError> {
+    pub(crate) async fn transfer_region(&self, group: &Group, peer_id: u64) -> Result<(), GroupError> {
         let served = self.regions.get(group.id()).and_then(|region| Some((region.lead.clone()?, region)));
         let Some((lead, region)) = served.filter(|(lead, _)| lead.may_read()) else {
             return group.transfer_leader(peer_id).await;
@@ -100,8 +100,7 @@ impl Node {
         latches
     }
 
-    /// Hands the regions that are led here to other members, and waits until they have them, or for as long as given.
-    pub async fn hand_over(&self, patience: Duration) {
+    pub(crate) async fn hand_over(&self, patience: Duration) {
         let deadline = Instant::now() + patience;
         loop {
             let led = self.regions.all().into_iter().filter_map(|region| region.lead.clone());

@@ -16,7 +16,7 @@ use tidewater_proto::{PdError, kvrpcpb, metapb, pdpb};
 use tokio::sync::mpsc;
 
 use super::{
-    Node,
+    RegionManager,
     measure::{Measured, PieceSize, measure},
 };
 use crate::{
@@ -68,7 +68,7 @@ pub enum SplitError {
 
 /// Checks regions that grew, a while after they did, until the node is gone.
 pub(super) async fn check_splits(
-    node: Weak<Node>,
+    manager: Weak<RegionManager>,
     mut requested: mpsc::UnboundedReceiver<u64>,
     delay: Duration,
 ) {
@@ -78,15 +78,15 @@ pub(super) async fn check_splits(
             tokio::time::sleep(delay).await;
         }
         for region_id in grown.drain(..) {
-            let Some(node) = node.upgrade() else { return };
-            node.check_split(region_id).await;
+            let Some(manager) = manager.upgrade() else { return };
+            manager.check_split(region_id).await;
         }
     }
 }
 
-impl Node {
+impl RegionManager {
     /// Queues a region for a split check if it may have grown too large.
-    pub(super) fn request_split_check(&self, region: &Region) {
+    pub(crate) fn request_split_check(&self, region: &Region) {
         let load = &region.load;
         if load.replaced.load(Ordering::SeqCst) {
             // The write began before a split: its keys went to some of the parts, which did not count them.
@@ -114,8 +114,8 @@ impl Node {
     async fn check_split(self: Arc<Self>, region_id: u64) {
         let Some(region) = self.regions.get(region_id) else { return };
         // Measuring reads the whole region: work for the compute runtime, not for the one that answers requests.
-        let (node, measured) = (self.clone(), region.clone());
-        let measuring = self.compute.spawn(async move { node.find_split_keys(&measured) });
+        let (manager, measured) = (self.clone(), region.clone());
+        let measuring = self.compute.spawn(async move { manager.find_split_keys(&measured) });
         let keys = match measuring.await {
             Ok(Ok(keys)) => keys,
             Ok(Err(error)) => {
@@ -185,8 +185,8 @@ impl Node {
                 order.keys.iter().map(decode).collect::<Result<Vec<_>, _>>()?
             }
             policy => {
-                let (node, region) = (self.clone(), region.clone());
-                let middle = self.compute.spawn(async move { node.find_middle(&region, policy) });
+                let (manager, region) = (self.clone(), region.clone());
+                let middle = self.compute.spawn(async move { manager.find_middle(&region, policy) });
                 let middle = middle.await.map_err(|error| unmeasured(error.to_string()))?;
                 middle.map_err(|error| unmeasured(error.to_string()))?.into_iter().collect()
             }
@@ -298,13 +298,13 @@ impl Node {
     /// Parts report themselves again a moment after the split: whoever asked for it may want them elsewhere, and they
     /// would not hear of it before their next regular report.
     fn report_parts_later(&self, metas: &[metapb::Region]) {
-        let (node, ids) = (self.this.clone(), metas.iter().map(|meta| meta.id).collect::<Vec<_>>());
+        let (manager, ids) = (self.this.clone(), metas.iter().map(|meta| meta.id).collect::<Vec<_>>());
         tokio::spawn(async move {
             tokio::time::sleep(SECOND_REPORT).await;
             for id in ids {
-                let Some(node) = node.upgrade() else { return };
-                if let Some(part) = node.regions.get(id) {
-                    node.report_region(&part).await;
+                let Some(manager) = manager.upgrade() else { return };
+                if let Some(part) = manager.regions.get(id) {
+                    manager.report_region(&part).await;
                 }
             }
         });
@@ -340,7 +340,7 @@ impl Node {
         }
     }
 
-    pub(super) async fn split_region(
+    pub(crate) async fn split_region(
         &self,
         request: kvrpcpb::SplitRegionRequest,
     ) -> kvrpcpb::SplitRegionResponse {

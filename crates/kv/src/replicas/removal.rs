@@ -11,7 +11,7 @@ use std::{
 
 use tidewater_proto::{metapb, pdpb};
 
-use super::{Node, NodeError};
+use super::{NodeError, Replicas};
 use crate::{
     Cf, Durability, WriteBatch, apply::RegionEvent, legacy_move, meta, region::Region, replica::Replica,
     replication::WriteError,
@@ -23,29 +23,31 @@ const STALE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const STALE_CHECKS_MAX: usize = 64;
 
 /// Asks the placement driver about replicas that hear no leader, until the node is gone.
-pub(super) async fn check_stale_replicas(node: Weak<Node>) {
+pub(super) async fn check_stale_replicas(replicas: Weak<Replicas>) {
     let mut next_region_id = 0;
     loop {
         tokio::time::sleep(STALE_CHECK_INTERVAL).await;
-        let Some(due) = node.upgrade().map(|node| node.unled_regions(next_region_id)) else { return };
+        let Some(due) = replicas.upgrade().map(|replicas| replicas.unled_regions(next_region_id)) else {
+            return;
+        };
         next_region_id = due.get(STALE_CHECKS_MAX - 1).map_or(0, |last| last + 1);
         for region_id in due {
-            let Some(node) = node.upgrade() else { return };
-            node.ask_about_removal(region_id).await;
+            let Some(replicas) = replicas.upgrade() else { return };
+            replicas.ask_about_removal(region_id).await;
         }
     }
 }
 
 /// Finds out who owns a region whose move was interrupted before an upgrade: see [`legacy_move`].
-pub(super) async fn decide_move(node: Weak<Node>, region: metapb::Region, receiver: metapb::Peer) {
+pub(super) async fn decide_move(replicas: Weak<Replicas>, region: metapb::Region, receiver: metapb::Peer) {
     let mut pause = legacy_move::OFFER_LIFETIME;
     loop {
         tokio::time::sleep(std::mem::replace(&mut pause, STALE_CHECK_INTERVAL)).await;
-        let Some(node) = node.upgrade() else { return };
-        match legacy_move::has_moved(&*node.pd, &node.links, &region, receiver).await {
+        let Some(replicas) = replicas.upgrade() else { return };
+        match legacy_move::has_moved(&*replicas.pd, &replicas.links, &region, receiver).await {
             Ok(has_moved) => {
-                if let Err(error) = node.end_move(&region, has_moved).await {
-                    node.health.note_failure(error.to_string());
+                if let Err(error) = replicas.end_move(&region, has_moved).await {
+                    replicas.health.note_failure(error.to_string());
                 }
                 return;
             }
@@ -61,7 +63,7 @@ fn is_unled(replica: &Replica) -> bool {
     replica.group.is_unled_for(STALE_CHECK_INTERVAL) && !replica.group.has_lease()
 }
 
-impl Node {
+impl Replicas {
     /// Removes a replica with its data: its peer, which has a smaller id than `before`, is not a member any more.
     /// Nothing happens while there is a replica of the region `unless`, which may have taken the data over.
     pub(super) async fn destroy_replica(
@@ -70,19 +72,18 @@ impl Node {
         before: u64,
         unless: Option<u64>,
     ) -> Result<(), NodeError> {
-        let Some(replicas) = &self.replicas else { return Ok(()) };
-        let _lives = replicas.lives.lock().await;
-        if unless.is_some_and(|other| replicas.get(other).is_some()) {
+        let _lives = self.lives.lock().await;
+        if unless.is_some_and(|other| self.get(other).is_some()) {
             return Ok(());
         }
-        let replica = replicas.get(region_id);
+        let replica = self.get(region_id);
         let engine = &self.scheduler.engine;
         let stored = meta::load_applied(&**engine, region_id)?.map(|(peer_id, _)| peer_id);
         let own = replica.as_ref().map(|replica| replica.group.peer_id()).or(stored);
-        let own = own.or_else(|| replicas.damages.lock().idle_peer(region_id));
+        let own = own.or_else(|| self.damages.lock().idle_peer(region_id));
         let Some(own) = own.filter(|own| *own < before) else { return Ok(()) };
         self.stop_serving(region_id);
-        replicas.raft.stop(region_id).await;
+        self.raft.stop(region_id).await;
         if let Some(replica) = &replica {
             replica.retire().await;
         }
@@ -102,9 +103,9 @@ impl Node {
         if let Some(region) = region {
             self.delete_data(region)?;
         }
-        replicas.raft.remove(region_id).await?;
-        replicas.table.write().remove(&region_id);
-        replicas.damages.lock().forget(region_id);
+        self.raft.remove(region_id).await?;
+        self.table.write().remove(&region_id);
+        self.damages.lock().forget(region_id);
         tracing::info!(region = region_id, "the replica was removed");
         Ok(())
     }
@@ -122,8 +123,7 @@ impl Node {
 
     /// Deletes or starts the sender's copy. The record of the move goes last, so a crash repeats the decision.
     async fn end_move(self: &Arc<Self>, region: &metapb::Region, has_moved: bool) -> Result<(), NodeError> {
-        let Some(replicas) = &self.replicas else { return Ok(()) };
-        let _lives = replicas.lives.lock().await;
+        let _lives = self.lives.lock().await;
         let mut batch = WriteBatch::new();
         if has_moved {
             self.delete_data(region.clone())?;
@@ -135,25 +135,23 @@ impl Node {
         if !has_moved {
             self.start_stored(region.clone()).await?;
         }
-        replicas.undecided.lock().remove(&region.id);
+        self.undecided.lock().remove(&region.id);
         tracing::info!(region = region.id, has_moved, "interrupted region move decided");
         Ok(())
     }
 
     /// Removes what is left of a replica whose region is a part of another one here.
     pub(super) async fn bury(&self, region_id: u64) -> Result<(), NodeError> {
-        let Some(replicas) = &self.replicas else { return Ok(()) };
-        let _lives = replicas.lives.lock().await;
-        replicas.raft.stop(region_id).await;
-        replicas.table.write().remove(&region_id);
+        let _lives = self.lives.lock().await;
+        self.raft.stop(region_id).await;
+        self.table.write().remove(&region_id);
         // Its log is what it would be made of again if the merge were not durable.
         self.sync().await.map_err(WriteError::into_engine_error)?;
-        Ok(replicas.raft.remove(region_id).await?)
+        Ok(self.raft.remove(region_id).await?)
     }
 
     fn unled_regions(&self, from_region_id: u64) -> Vec<u64> {
-        let Some(replicas) = &self.replicas else { return Vec::new() };
-        let table = replicas.table.read();
+        let table = self.table.read();
         let unled = table.range(from_region_id..).filter(|(_, replica)| is_unled(replica));
         unled.map(|(region_id, _)| *region_id).take(STALE_CHECKS_MAX).collect()
     }
@@ -161,27 +159,27 @@ impl Node {
     /// Stops a replica that has got no snapshot, as a restart would. It has no epoch to compare with the placement
     /// driver's, so it may still be a member: its vote stays, and the next message to it starts it again.
     async fn stop_uninitialized(&self, replica: &Arc<Replica>) -> Result<(), NodeError> {
-        let (Some(replicas), Some(node)) = (&self.replicas, self.this.upgrade()) else { return Ok(()) };
+        let Some(replicas) = self.this.upgrade() else { return Ok(()) };
         let region_id = replica.group.id();
-        let _lives = replicas.lives.lock().await;
-        let is_current = replicas.get(region_id).is_some_and(|current| Arc::ptr_eq(&current, replica));
-        let is_installing = replicas.arrivals.lock().is_installing(region_id);
+        let _lives = self.lives.lock().await;
+        let is_current = self.get(region_id).is_some_and(|current| Arc::ptr_eq(&current, replica));
+        let is_installing = self.arrivals.lock().is_installing(region_id);
         if !is_current || is_installing || replica.meta().is_some() || !is_unled(replica) {
             return Ok(());
         }
-        replicas.raft.stop(region_id).await;
+        self.raft.stop(region_id).await;
         replica.retire().await;
-        replicas.table.write().remove(&region_id);
+        self.table.write().remove(&region_id);
         // A snapshot may have been installed while the member stopped.
         match replica.meta() {
-            Some(region) => node.start_stored(region).await,
+            Some(region) => replicas.start_stored(region).await,
             None => Ok(()),
         }
     }
 
     /// Asks the placement driver whether a replica was removed, and destroys it if so.
     pub(super) async fn ask_about_removal(&self, region_id: u64) {
-        let Some(replica) = self.replicas.as_ref().and_then(|replicas| replicas.get(region_id)) else {
+        let Some(replica) = self.get(region_id) else {
             return;
         };
         let is_uninitialized = {

@@ -9,7 +9,7 @@ use std::sync::{Arc, atomic::Ordering};
 
 use tidewater_proto::{metapb, pdpb};
 
-use super::Node;
+use super::RegionManager;
 use crate::{
     Durability, EngineError, WriteBatch, apply::RegionEvent, meta, region::Region, replica::merged_region,
     replication::WriteError,
@@ -25,14 +25,14 @@ enum MergeError {
     Outdated,
 }
 
-impl Node {
+impl RegionManager {
     /// Carries out an order to merge, in the background.
     pub(super) fn obey_merge(&self, source: &Arc<Region>, order: &pdpb::Merge) {
-        let (Some(node), Some(target)) = (self.this.upgrade(), order.target.clone()) else { return };
+        let (Some(manager), Some(target)) = (self.this.upgrade(), order.target.clone()) else { return };
         let source = source.clone();
         tokio::spawn(async move {
             let (from, into) = (source.id(), target.id);
-            match node.merge(&source, &target).await {
+            match manager.merge(&source, &target).await {
                 Ok(()) => {
                     tracing::info!(region = from, into, "the region was merged");
                     metrics::counter!("tidewater_kv_region_merge_total").increment(1);
@@ -79,7 +79,7 @@ impl Node {
 
 impl Region {
     /// What two regions of this node become.
-    pub(super) fn join(
+    pub(crate) fn join(
         meta: metapb::Region,
         store_id: u64,
         parts: &[&Arc<Self>],

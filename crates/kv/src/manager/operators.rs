@@ -5,8 +5,8 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tidewater_proto::pdpb;
 use tidewater_raft::{Group, GroupError, Membership, Role};
 
-use super::{Node, hand_over::SILENCE_MAX, replicas::Event};
-use crate::{region::Region, replica::Lead};
+use super::RegionManager;
+use crate::{region::Region, replica::Lead, replicas::SILENCE_MAX};
 
 /// How long a leader looks after a new member, and how often; later, regular reports tell.
 const NEWCOMER_PATIENCE: Duration = Duration::from_secs(60);
@@ -14,7 +14,7 @@ const NEWCOMER_LOOK: Duration = Duration::from_millis(50);
 /// A learner that is this many entries behind, at most, may vote.
 const PROMOTION_LAG: u64 = 128;
 
-impl Node {
+impl RegionManager {
     /// Carries out the command in a heartbeat response, if there is one, in the background.
     pub(super) fn obey(&self, region: &Arc<Region>, order: &pdpb::RegionHeartbeatResponse) {
         match (&region.lead, &order.merge) {
@@ -36,23 +36,23 @@ impl Node {
         if !changes && merges_into.is_none() {
             return;
         }
-        let Some(node) = self.this.upgrade() else { return };
-        if !node.replicas.as_ref().is_some_and(|replicas| replicas.busy.lock().insert(region_id)) {
+        let (Some(manager), Some(replicas)) = (self.this.upgrade(), self.replicas.clone()) else { return };
+        if !replicas.busy.lock().insert(region_id) {
             return;
         }
         tokio::spawn(async move {
-            let current = node.regions.get(region_id).filter(|region| is_about(&order, region));
+            let current = manager.regions.get(region_id).filter(|region| is_about(&order, region));
             let mut newcomer = None;
             let carried_out = match (current, &merges_into, &order.split_region) {
                 (None, ..) => Ok(()),
                 (Some(_), Some(target), _) => {
-                    node.prepare_merge(region_id, target).await.map_err(|error| error.to_string())
+                    replicas.prepare_merge(region_id, target).await.map_err(|error| error.to_string())
                 }
                 (Some(region), None, Some(split)) => {
-                    node.split_as_ordered(&region, split).await.map_err(|error| error.to_string())
+                    manager.split_as_ordered(&region, split).await.map_err(|error| error.to_string())
                 }
                 (Some(_), None, None) => match successor {
-                    Some(successor) => node.transfer_region(&group, successor.id).await,
+                    Some(successor) => replicas.transfer_region(&group, successor.id).await,
                     None => change_members(&group, &order).await.map(|added| newcomer = added),
                 }
                 .map_err(|error| error.to_string()),
@@ -63,12 +63,11 @@ impl Node {
                     tracing::info!(region = region_id, ?order, error, "an order was not carried out")
                 }
             }
-            let Some(replicas) = &node.replicas else { return };
             replicas.busy.lock().remove(&region_id);
             if let Some(newcomer) = newcomer {
                 // Its promotion need not wait for the next regular report.
                 wait_for_newcomer(&group, newcomer).await;
-                let _ = replicas.events.send(Event::Changed(region_id));
+                replicas.note_changed(region_id);
             }
         });
     }

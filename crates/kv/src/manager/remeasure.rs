@@ -7,11 +7,10 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use super::{
-    Node,
+    RegionManager,
     measure::{Measured, PieceSize, measure},
-    open::approximate_bytes,
 };
-use crate::{error::CommandError, region::Region};
+use crate::{error::CommandError, node::approximate_bytes, region::Region};
 
 /// Regions looked at with one heart beat, and entries read in them.
 const REGIONS_PER_ROUND: usize = 256;
@@ -20,7 +19,7 @@ const ENTRIES_PER_ROUND: u64 = 250_000;
 const SMALL_BYTES_MAX: u64 = 32 << 20;
 const SMALL_KEYS_MAX: u64 = 250_000;
 
-impl Node {
+impl RegionManager {
     /// Measures some of the regions that need it.
     pub(super) async fn measure_some(self: &Arc<Self>) {
         let needy: Vec<_> =
@@ -30,15 +29,15 @@ impl Node {
         }
         // Another part each time: some may be too large to be ever measured.
         let first = self.measured_rounds.fetch_add(REGIONS_PER_ROUND, Ordering::Relaxed) % needy.len();
-        let node = self.clone();
+        let manager = self.clone();
         let measuring = self.compute.spawn(async move {
             let mut entries = 0;
             for region in needy.iter().cycle().skip(first).take(REGIONS_PER_ROUND.min(needy.len())) {
-                match node.remeasure(region) {
+                match manager.remeasure(region) {
                     Ok(read) => {
                         entries += read;
                         // Whoever led it before did not come to cutting it, or it is a large part of a larger one.
-                        node.request_split_check(region);
+                        manager.request_split_check(region);
                     }
                     Err(error) => tracing::warn!(%error, region = region.id(), "a region was not measured"),
                 }
@@ -110,7 +109,7 @@ impl crate::region::RegionLoad {
     }
 
     /// All or most of the region was removed at once.
-    pub(super) fn note_emptied(&self) {
+    pub(crate) fn note_emptied(&self) {
         self.keys_removed.fetch_add(self.keys.load(Ordering::Relaxed).max(1), Ordering::Relaxed);
     }
 

@@ -1,37 +1,55 @@
 //! The life of this node's replicas: which run, which are led here, which come and go.
 
+mod consistency;
+mod damage;
+mod disk;
+mod follower;
+mod hand_over;
+mod merge;
+mod removal;
+mod serving;
+mod snapshots;
+mod ties;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Weak},
     time::Duration,
 };
 
-use async_trait::async_trait;
 use futures::StreamExt;
 use parking_lot::{Mutex, RwLock};
 use tidewater_codec::DecodeError;
 use tidewater_proto::{
-    StoreRequest, StoreResponse, metapb,
-    raftpb::{self, request::Body},
+    PdService, metapb,
+    raftpb::{self, refusal::Reason, request::Body},
 };
-use tidewater_raft::{
-    Applied, DeviceError, Observer, Position, RaftNode, Role, SendError, SnapshotCounts, StartError, Status,
-    Transport,
-};
+use tidewater_raft::{Applied, DeviceError, Position, RaftNode, Role, SnapshotCounts, StartError};
 use tokio::sync::mpsc;
 
-use super::{
-    Node, NodeError,
+use self::{
+    consistency::Consistency,
     damage::Damages,
-    follower::FollowerView,
     removal::{check_stale_replicas, decide_move},
     snapshots::{Arrivals, have_common_keys},
+    ties::{StoreTransport, Ties},
 };
 use crate::{
-    Durability, EngineError, RaftSettings, WriteBatch, meta,
-    region::Region,
-    replica::{HashTask, Hooks, RegionMachine, Replica, Shape, Unfinished, members_of},
+    Durability, NodeConfig, NodeError, RaftSettings, WriteBatch,
+    health::Health,
+    links::Links,
+    meta,
+    node::Parts,
+    region::RegionTable,
+    replica::{RegionMachine, Replica, Shape, Unfinished, members_of},
+    scheduler::Scheduler,
+    tasks::Tasks,
 };
+
+pub use consistency::{ConsistencyError, ConsistencyReport, Finding};
+pub(crate) use follower::{FollowerRead, FollowerView, not_ready};
+pub(crate) use hand_over::SILENCE_MAX;
+pub(crate) use serving::may_pass;
 
 /// Parts of regions that become replicas at the same time.
 const PARTS_UNDER_WAY: usize = 64;
@@ -42,29 +60,46 @@ const SPLIT_PATIENCE: Duration = Duration::from_millis(300);
 const REMOVAL_PATIENCE: Duration = Duration::from_secs(5);
 
 /// All replicas of a node.
-pub(super) struct Replicas {
-    pub(super) raft: Arc<RaftNode>,
-    pub(super) table: RwLock<BTreeMap<u64, Arc<Replica>>>,
-    pub(super) events: mpsc::UnboundedSender<Event>,
+pub(crate) struct Replicas {
+    config: Arc<NodeConfig>,
+    store_id: u64,
+    pd: Arc<dyn PdService>,
+    scheduler: Arc<Scheduler>,
+    regions: Arc<RegionTable>,
+    compute: tokio::runtime::Handle,
+    health: Arc<Health>,
+    links: Arc<Links>,
+    this: Weak<Self>,
+    reports: mpsc::UnboundedSender<Report>,
+    pub consistency: Consistency,
+    raft: Arc<RaftNode>,
+    table: RwLock<BTreeMap<u64, Arc<Replica>>>,
+    events: mpsc::UnboundedSender<Event>,
     /// Members come and go one after the other: never may two work on one log.
-    pub(super) lives: tokio::sync::Mutex<()>,
+    lives: tokio::sync::Mutex<()>,
     /// Told when there is another one in the table.
     begun: tokio::sync::Notify,
     /// Regions for which an order is being carried out: the placement driver repeats what it does not see done.
-    pub(super) busy: Mutex<BTreeSet<u64>>,
+    pub busy: Mutex<BTreeSet<u64>>,
     /// Regions whose merge is being brought to its end, one way or the other.
-    pub(super) merging: Mutex<BTreeSet<u64>>,
+    merging: Mutex<BTreeSet<u64>>,
     /// Regions that may have moved away before an upgrade. They hold their keys but do not run.
-    pub(super) undecided: Mutex<BTreeMap<u64, metapb::Region>>,
+    undecided: Mutex<BTreeMap<u64, metapb::Region>>,
     /// Snapshots that come.
-    pub(super) arrivals: Arc<Mutex<Arrivals>>,
+    arrivals: Arc<Mutex<Arrivals>>,
     /// Those that are not to be used.
-    pub(super) damages: Mutex<Damages>,
+    damages: Mutex<Damages>,
     install_bytes_max: usize,
 }
 
+/// A heartbeat that should not wait for its regular time.
+pub(crate) enum Report {
+    Store,
+    Region(u64),
+}
+
 /// What happened to a replica, for the task that has time to act on it.
-pub(super) enum Event {
+enum Event {
     /// The region was cut: these are its parts, of which the first has its id.
     Cut(Vec<metapb::Region>),
     /// This peer of the region is not among the members any more.
@@ -79,169 +114,6 @@ pub(super) enum Event {
     Absorbed(u64),
     /// Its data is not what it should be, for this reason.
     Damaged(u64, String),
-}
-
-/// Connects a replica's machine and member with the node.
-struct Ties {
-    node: Weak<Node>,
-    region_id: u64,
-    peer_id: u64,
-}
-
-impl Ties {
-    fn send(&self, event: Event) {
-        if let Some(node) = self.node.upgrade()
-            && let Some(replicas) = &node.replicas
-        {
-            // The receiver lives as long as the node.
-            let _ = replicas.events.send(event);
-        }
-    }
-}
-
-impl Hooks for Ties {
-    fn reached(&self, term: u64) {
-        if let Some(node) = self.node.upgrade() {
-            node.stop_serving_before(self.region_id, term);
-        }
-    }
-
-    fn split(&self, parts: &[metapb::Region]) {
-        let Some(node) = self.node.upgrade() else { return };
-        if let Some(own) = parts.first() {
-            node.reshape_served(own, parts.len());
-        }
-        self.send(Event::Cut(parts.to_vec()));
-    }
-
-    fn reshaped(&self, region: &metapb::Region) {
-        let Some(node) = self.node.upgrade() else { return };
-        node.reshape_served(region, 1);
-        self.send(Event::Changed(region.id));
-    }
-
-    fn removed(&self) {
-        let Some(node) = self.node.upgrade() else { return };
-        node.stop_serving(self.region_id);
-        self.send(Event::Removed(self.region_id, self.peer_id));
-    }
-
-    fn installed(&self, region: &metapb::Region) {
-        tracing::info!(region = region.id, "the replica has everything another one had");
-    }
-
-    fn merge_prepared(&self, region: &metapb::Region) {
-        let Some(node) = self.node.upgrade() else { return };
-        if node.suspend(region) {
-            self.send(Event::Merging(region.id));
-        }
-    }
-
-    fn merge_rolled_back(&self, region: &metapb::Region) {
-        let Some(node) = self.node.upgrade() else { return };
-        node.reshape_served(region, 1);
-        self.send(Event::Changed(region.id));
-    }
-
-    fn absorbed(&self, region: &metapb::Region, source_id: u64) {
-        let Some(node) = self.node.upgrade() else { return };
-        node.join_served(region, source_id);
-        if let Some(replicas) = &node.replicas {
-            replicas.damages.lock().forget(source_id);
-            if let Some(replica) = replicas.get(region.id).filter(|replica| replica.shape.lock().is_damaged) {
-                node.keep_out(&replica);
-            }
-        }
-        self.send(Event::Absorbed(source_id));
-        self.send(Event::Changed(region.id));
-    }
-
-    fn hash(&self, task: HashTask) {
-        if let Some(node) = self.node.upgrade() {
-            node.begin_hashing(task);
-        }
-    }
-
-    fn verify_hash(&self, index: u64, hash: u64) {
-        if let Some(node) = self.node.upgrade() {
-            node.verify_hash(self.region_id, index, hash);
-        }
-    }
-
-    fn damaged(&self, reason: &str) {
-        self.send(Event::Damaged(self.region_id, reason.to_owned()));
-    }
-
-    fn engine_failed(&self, error: &EngineError) {
-        if let Some(node) = self.node.upgrade() {
-            node.health.note_failure(error.to_string());
-        }
-    }
-
-    fn served(&self) -> Option<Arc<Region>> {
-        self.node.upgrade()?.regions.get(self.region_id)
-    }
-
-    fn replica(&self, region_id: u64) -> Option<Arc<Replica>> {
-        self.node.upgrade()?.replicas.as_ref()?.get(region_id)
-    }
-
-    fn overlapping(&self, region: &metapb::Region) -> Vec<Arc<Replica>> {
-        let node = self.node.upgrade();
-        let replicas = node.as_ref().and_then(|node| node.replicas.as_ref());
-        replicas.map_or_else(Vec::new, |replicas| replicas.overlapping(region))
-    }
-}
-
-impl Observer for Ties {
-    fn status_changed(&self, status: &Status) {
-        let Some(node) = self.node.upgrade() else { return };
-        if status.role == Role::Leader {
-            // Not by way of the other events, some of which take long.
-            tokio::spawn(node.begin_leading(self.region_id, status.term));
-            return;
-        }
-        node.stop_serving(self.region_id);
-        let replica = node.replicas.as_ref().and_then(|replicas| replicas.get(self.region_id));
-        if let Some(replica) = replica.filter(|_| status.leader.is_some()) {
-            node.forget_locks_of(&replica);
-        }
-    }
-
-    fn maybe_removed(&self) {
-        self.send(Event::MaybeRemoved(self.region_id));
-    }
-}
-
-/// Messages of members go as commands to other stores.
-struct StoreTransport(Weak<Node>);
-
-#[async_trait]
-impl Transport for StoreTransport {
-    async fn send(&self, request: raftpb::Request) -> Result<raftpb::Response, SendError> {
-        let gone = || SendError("this store is closing".to_owned());
-        let failed = |error: &dyn std::fmt::Display| SendError(error.to_string());
-        let store_id = request.to_store;
-        let link = {
-            let node = self.0.upgrade().ok_or_else(gone)?;
-            node.links.get(store_id).await.map_err(|error| failed(&error))?
-        };
-        match link.call(StoreRequest::Raft(request)).await {
-            Ok(StoreResponse::Raft(response)) => {
-                if let Some(node) = self.0.upgrade() {
-                    node.health.note_peer(store_id, response.is_full);
-                }
-                Ok(response)
-            }
-            Ok(_) => Err(SendError("another answer than Raft's".to_owned())),
-            Err(error) => {
-                if let Some(node) = self.0.upgrade() {
-                    node.links.forget(store_id);
-                }
-                Err(failed(&error))
-            }
-        }
-    }
 }
 
 /// A replica, for operators.
@@ -271,20 +143,32 @@ pub struct ReplicaInfo {
     pub is_asleep: bool,
 }
 
-/// The receiving end of the events of a node's replicas.
-pub(super) struct Events(mpsc::UnboundedReceiver<Event>);
-
 impl Replicas {
-    pub(super) fn new(
-        store_id: u64,
+    /// Starts the stored replicas and their background tasks.
+    pub(crate) async fn open(
+        parts: &Parts,
         settings: &RaftSettings,
-        node: Weak<Node>,
-    ) -> Result<(Self, Events), NodeError> {
-        let transport = Arc::new(StoreTransport(node));
-        let RaftSettings { device, config, spools, install_bytes_max } = settings.clone();
-        let raft = RaftNode::new(store_id, config, device, spools, transport)?;
+        unfinished: Vec<Unfinished>,
+        reports: mpsc::UnboundedSender<Report>,
+        tasks: &Tasks,
+    ) -> Result<Arc<Self>, NodeError> {
+        let Parts { config, store_id, pd, scheduler, regions, compute, health, links } = parts.clone();
+        let transport = Arc::new(StoreTransport { links: Arc::downgrade(&links), health: health.clone() });
+        let RaftSettings { device, config: raft_config, spools, install_bytes_max } = settings.clone();
+        let raft = RaftNode::new(store_id, raft_config, device, spools, transport)?;
         let (events, received) = mpsc::unbounded_channel();
-        let replicas = Self {
+        let opened = Arc::new_cyclic(|this| Self {
+            config,
+            store_id,
+            pd,
+            scheduler,
+            regions,
+            compute,
+            health,
+            links,
+            this: this.clone(),
+            reports,
+            consistency: Consistency::default(),
             raft: Arc::new(raft),
             table: RwLock::default(),
             events,
@@ -296,12 +180,28 @@ impl Replicas {
             arrivals: Arc::default(),
             damages: Mutex::default(),
             install_bytes_max,
-        };
-        Ok((replicas, Events(received)))
+        });
+        opened.start(unfinished, received, tasks).await?;
+        Ok(opened)
+    }
+
+    fn report(&self, report: Report) {
+        // The receiver lives as long as the node.
+        let _ = self.reports.send(report);
+    }
+
+    /// Reports a region to PD after the events that are queued.
+    pub(crate) fn note_changed(&self, region_id: u64) {
+        let _ = self.events.send(Event::Changed(region_id));
+    }
+
+    /// The region and peer of each damaged replica.
+    pub(crate) fn damaged_peers(&self) -> Vec<(u64, u64)> {
+        self.damages.lock().all()
     }
 
     /// Writes something to the log's device that changes nothing; `done` is called when it is durable.
-    pub(super) fn probe_log(&self, done: impl FnOnce(Result<(), DeviceError>) + Send + 'static) {
+    fn probe_log(&self, done: impl FnOnce(Result<(), DeviceError>) + Send + 'static) {
         self.raft.probe(done);
     }
 
@@ -329,40 +229,37 @@ impl Replicas {
         tokio::time::timeout(SPLIT_PATIENCE, begins).await.is_ok()
     }
 
-    pub(super) fn snapshot_counts(&self) -> SnapshotCounts {
+    pub(crate) fn snapshot_counts(&self) -> SnapshotCounts {
         self.raft.snapshot_counts()
     }
 
-    pub(super) fn all(&self) -> Vec<Arc<Replica>> {
+    pub(crate) fn all(&self) -> Vec<Arc<Replica>> {
         self.table.read().values().cloned().collect()
     }
 
-    pub(super) fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.table.read().len()
     }
 
-    pub(super) fn get(&self, region_id: u64) -> Option<Arc<Replica>> {
+    pub(crate) fn get(&self, region_id: u64) -> Option<Arc<Replica>> {
         self.table.read().get(&region_id).cloned()
     }
 
     /// The replicas of other regions that hold keys of this one.
-    pub(super) fn overlapping(&self, region: &metapb::Region) -> Vec<Arc<Replica>> {
+    fn overlapping(&self, region: &metapb::Region) -> Vec<Arc<Replica>> {
         let overlaps = |other: metapb::Region| other.id != region.id && have_common_keys(&other, region);
         let table = self.table.read();
         table.values().filter(|replica| replica.meta().is_some_and(overlaps)).cloned().collect()
     }
-}
 
-impl Node {
-    /// Starts the replicas that are stored here, and what looks after them.
-    pub(super) async fn start_replicas(
+    async fn start(
         self: &Arc<Self>,
-        stored: Vec<metapb::Region>,
         unfinished: Vec<Unfinished>,
-        events: Events,
+        events: mpsc::UnboundedReceiver<Event>,
+        tasks: &Tasks,
     ) -> Result<(), NodeError> {
-        let Some(replicas) = &self.replicas else { return Ok(()) };
-        if replicas.raft.is_device_empty()? && meta::has_applied_entries(&*self.scheduler.engine, &stored)? {
+        let stored = meta::load_regions(&*self.scheduler.engine.snapshot())?;
+        if self.raft.is_device_empty()? && meta::has_applied_entries(&*self.scheduler.engine, &stored)? {
             return Err(NodeError::LogMissing);
         }
         for Unfinished { region_id, peer_id, reason } in &unfinished {
@@ -379,28 +276,30 @@ impl Node {
                 && meta::load_applied(&*self.scheduler.engine, region_id)?.is_none()
             {
                 skipped.insert(region_id);
-                replicas.undecided.lock().insert(region_id, region.clone());
+                self.undecided.lock().insert(region_id, region.clone());
                 moves.push(decide_move(Arc::downgrade(self), region.clone(), receiver));
             }
         }
         self.start_all_stored(stored, skipped).await?;
-        moves.into_iter().for_each(|deciding| drop(tokio::spawn(deciding)));
-        let node = Arc::downgrade(self);
+        moves.into_iter().for_each(|deciding| tasks.spawn(deciding));
+        let replicas = Arc::downgrade(self);
         let leaders = Box::new(move |region_id| {
-            let replica = node.upgrade()?.replicas.as_ref()?.get(region_id)?;
+            let replica = replicas.upgrade()?.get(region_id)?;
             let leader = replica.group.status().leader;
             Some(replica.meta()?.peers.into_iter().find(|peer| Some(peer.id) == leader))
         });
         self.regions.set_followed(leaders);
-        let tasks = [
-            tokio::spawn(follow_events(Arc::downgrade(self), events)),
-            tokio::spawn(check_stale_replicas(Arc::downgrade(self))),
-            tokio::spawn(RaftNode::watch_idleness(Arc::downgrade(&replicas.raft))),
-            tokio::spawn(RaftNode::watch_stores(Arc::downgrade(&replicas.raft))),
-            tokio::spawn(RaftNode::watch_snapshots(Arc::downgrade(&replicas.raft))),
-            tokio::spawn(RaftNode::watch_logs(Arc::downgrade(&replicas.raft))),
-        ];
-        self.tasks.lock().extend(tasks.iter().map(|task| task.abort_handle()));
+        tasks.spawn(follow_events(self.this.clone(), events));
+        tasks.spawn(check_stale_replicas(self.this.clone()));
+        tasks.spawn(RaftNode::watch_idleness(Arc::downgrade(&self.raft)));
+        tasks.spawn(RaftNode::watch_stores(Arc::downgrade(&self.raft)));
+        tasks.spawn(RaftNode::watch_snapshots(Arc::downgrade(&self.raft)));
+        tasks.spawn(RaftNode::watch_logs(Arc::downgrade(&self.raft)));
+        tasks.spawn(disk::watch_latency(self.this.clone()));
+        tasks.spawn(damage::watch_engine(self.this.clone()));
+        if let Some(interval) = self.config.consistency_check_interval {
+            tasks.spawn(consistency::check_regularly(self.this.clone(), interval));
+        }
         Ok(())
     }
 
@@ -437,7 +336,7 @@ impl Node {
     }
 
     /// Starts a replica that is stored here; one that cannot be started is left where it is, if there are others.
-    pub(super) async fn start_stored(self: &Arc<Self>, region: metapb::Region) -> Result<(), NodeError> {
+    async fn start_stored(self: &Arc<Self>, region: metapb::Region) -> Result<(), NodeError> {
         let region_id = region.id;
         let started = match self.found_replica(&region).await {
             Ok(()) => self.start_replica(region_id, Some(region.clone())).await,
@@ -460,12 +359,10 @@ impl Node {
     /// Makes sure that a stored region has a log and knows how far it has applied it: a region that had one copy until
     /// now begins so, and one that was cut out of another before a crash.
     async fn found_replica(&self, region: &metapb::Region) -> Result<(), NodeError> {
-        let Some(replicas) = &self.replicas else { return Ok(()) };
         let engine = &self.scheduler.engine;
         match meta::load_applied(&**engine, region.id)? {
             Some((_, applied)) if applied.position > Some(Position::ORIGIN) => {
-                let (logged, end) =
-                    (meta::load_logged(&**engine, region.id)?, replicas.raft.log_end(region.id)?);
+                let (logged, end) = (meta::load_logged(&**engine, region.id)?, self.raft.log_end(region.id)?);
                 let end = end.unwrap_or_default();
                 return match end < logged {
                     true => Err(NodeError::LogCutShort { region_id: region.id, logged, end }),
@@ -482,7 +379,7 @@ impl Node {
                 engine.write(batch, Durability::Sync)?;
             }
         }
-        Ok(replicas.raft.create_origin(region.id).await?)
+        Ok(self.raft.create_origin(region.id).await?)
     }
 
     async fn start_replica(
@@ -490,12 +387,11 @@ impl Node {
         region_id: u64,
         region: Option<metapb::Region>,
     ) -> Result<(), NodeError> {
-        let Some(replicas) = &self.replicas else { return Ok(()) };
         let engine = &*self.scheduler.engine;
         let Some((peer_id, _)) = meta::load_applied(engine, region_id)? else { return Ok(()) };
         if meta::load_tombstone(engine, region_id)?.is_some_and(|gone| gone >= peer_id) {
             // It was removed, and the process ended before its remains were.
-            let _ = replicas.events.send(Event::Removed(region_id, peer_id));
+            let _ = self.events.send(Event::Removed(region_id, peer_id));
             return Ok(());
         }
         self.start_member(region_id, peer_id, region).await
@@ -507,7 +403,6 @@ impl Node {
         peer_id: u64,
         region: Option<metapb::Region>,
     ) -> Result<(), NodeError> {
-        let Some(replicas) = &self.replicas else { return Ok(()) };
         let engine = self.scheduler.engine.clone();
         let applied = match region {
             Some(_) => {
@@ -515,7 +410,7 @@ impl Node {
             }
             None => Applied::default(),
         };
-        let ties = Arc::new(Ties { node: self.this.clone(), region_id, peer_id });
+        let ties = Arc::new(Ties { replicas: self.this.clone(), region_id, peer_id });
         let merging_into = meta::load_merging(&*engine, region_id)?;
         let damage = meta::load_damage(&*engine, region_id)?;
         let is_damaged = damage.is_some_and(|damage| damage.peer_id == peer_id);
@@ -532,13 +427,13 @@ impl Node {
             hooks: ties.clone(),
             applied,
             logged: 0,
-            install_bytes_max: replicas.install_bytes_max,
+            install_bytes_max: self.install_bytes_max,
         };
-        let group = replicas.raft.start(region_id, peer_id, Box::new(machine), ties).await?;
+        let group = self.raft.start(region_id, peer_id, Box::new(machine), ties).await?;
         let (follower, hashed) = (FollowerView::default(), Mutex::default());
         let replica = Arc::new(Replica { group, shape, is_absorbed, follower, hashed });
-        replicas.table.write().insert(region_id, replica.clone());
-        replicas.begun.notify_waiters();
+        self.table.write().insert(region_id, replica.clone());
+        self.begun.notify_waiters();
         if replica.shape.lock().is_damaged {
             self.keep_out(&replica);
         }
@@ -550,10 +445,8 @@ impl Node {
         Ok(())
     }
 
-    /// How the replicas of this node are, in the order of their regions.
-    pub fn replica_infos(&self) -> Vec<ReplicaInfo> {
-        let Some(replicas) = &self.replicas else { return Vec::new() };
-        let all: Vec<_> = replicas.table.read().iter().map(|(id, replica)| (*id, replica.clone())).collect();
+    pub(crate) fn replica_infos(&self) -> Vec<ReplicaInfo> {
+        let all: Vec<_> = self.table.read().iter().map(|(id, replica)| (*id, replica.clone())).collect();
         let info = |(region_id, replica): (u64, Arc<Replica>)| {
             let status = replica.group.status();
             ReplicaInfo {
@@ -573,41 +466,17 @@ impl Node {
         all.into_iter().map(info).collect()
     }
 
-    /// The regions whose data is here, whether or not this store leads them.
-    pub fn held_regions(&self) -> Vec<metapb::Region> {
-        match &self.replicas {
-            Some(replicas) => replicas.all().iter().filter_map(|replica| replica.meta()).collect(),
-            None => self.served_regions(),
-        }
-    }
-
-    /// How many regions have a copy here.
-    pub fn replica_count(&self) -> usize {
-        self.replicas.as_ref().map_or_else(|| self.region_count(), Replicas::count)
-    }
-
-    /// Stops all replicas; the node serves nothing any more. Without replicas there is nothing to stop.
-    pub async fn close(&self) {
-        if let Some(replicas) = &self.replicas {
-            replicas.raft.stop_all().await;
-            self.regions.all().iter().for_each(|region| self.stop_serving(region.id()));
-        }
+    pub(crate) async fn close(&self) {
+        self.raft.stop_all().await;
+        self.regions.all().iter().for_each(|region| self.stop_serving(region.id()));
     }
 
     /// A message between members.
-    pub(super) async fn raft(&self, request: raftpb::Request) -> raftpb::Response {
-        use raftpb::refusal::Reason;
-        let refusal = |reason: Reason, message: String| raftpb::Response {
-            body: Some(raftpb::response::Body::Refusal(raftpb::Refusal { reason: reason.into(), message })),
-            ..Default::default()
-        };
-        let Some(replicas) = &self.replicas else {
-            return refusal(Reason::Malformed, "this store replicates nothing".to_owned());
-        };
+    pub(crate) async fn raft(&self, request: raftpb::Request) -> raftpb::Response {
         if let Some(reason) = self.lacks_room_for(&request) {
             return refusal(Reason::NotReady, reason);
         }
-        if replicas.undecided.lock().contains_key(&request.group_id) {
+        if self.undecided.lock().contains_key(&request.group_id) {
             return refusal(Reason::NotReady, "an earlier move of the region is undecided".to_owned());
         }
         if let Some(Body::Snapshot(piece)) = &request.body {
@@ -615,7 +484,7 @@ impl Node {
                 Ok(None) => {}
                 Ok(Some(landing)) => {
                     // It goes on if the one who asked goes away.
-                    let raft = replicas.raft.clone();
+                    let raft = self.raft.clone();
                     let landed = tokio::spawn(async move {
                         let response = raft.handle(request).await;
                         drop(landing);
@@ -626,9 +495,9 @@ impl Node {
                 Err((reason, message)) => return refusal(reason, message),
             }
         }
-        let known = replicas.get(request.group_id);
+        let known = self.get(request.group_id);
         let comes_after = |replica: &Arc<Replica>| replica.group.peer_id() < request.to_peer;
-        let idle = replicas.damages.lock().idle_peer(request.group_id);
+        let idle = self.damages.lock().idle_peer(request.group_id);
         let has_predecessor =
             known.as_ref().map_or(idle.is_some_and(|idle| idle < request.to_peer), comes_after);
         if matches!(request.body, Some(Body::Append(_))) && has_predecessor {
@@ -647,29 +516,27 @@ impl Node {
         // Members that got all of a region in a snapshot know nothing of parts that were split off before: without
         // their votes nobody might ever lead such a part.
         let may_create = matches!(request.body, Some(Body::Append(_) | Body::Vote(_)));
-        if is_new && may_create && request.to_store == self.store_id && !replicas.awaits_part(&request).await
-        {
+        if is_new && may_create && request.to_store == self.store_id && !self.awaits_part(&request).await {
             let tombstone = meta::load_tombstone(&*self.scheduler.engine, request.group_id);
             match tombstone {
                 Ok(tombstone) if tombstone.is_none_or(|gone| gone < request.to_peer) => {}
                 Ok(_) => return refusal(Reason::ReceiverRemoved, "the peer was removed".to_owned()),
                 Err(error) => return refusal(Reason::NotReady, error.to_string()),
             }
-            if let Some(node) = self.this.upgrade()
-                && let Err(error) = node.create_empty(request.group_id, request.to_peer).await
+            if let Some(replicas) = self.this.upgrade()
+                && let Err(error) = replicas.create_empty(request.group_id, request.to_peer).await
             {
                 tracing::warn!(%error, region = request.group_id, "a replica was not created");
             }
         }
-        replicas.raft.handle(request).await
+        self.raft.handle(request).await
     }
 
     /// A member that has nothing yet: somebody leads its group and will send a snapshot.
     async fn create_empty(self: &Arc<Self>, region_id: u64, peer_id: u64) -> Result<(), NodeError> {
-        let Some(replicas) = &self.replicas else { return Ok(()) };
-        let _lives = replicas.lives.lock().await;
+        let _lives = self.lives.lock().await;
         // A region that is stored here, or was cut out of another a moment ago, is about to start with what it has.
-        let is_known = replicas.get(region_id).is_some()
+        let is_known = self.get(region_id).is_some()
             || meta::load_applied(&*self.scheduler.engine, region_id)?.is_some();
         if is_known {
             return Ok(());
@@ -677,14 +544,14 @@ impl Node {
         // The log of a peer that was removed is still here if the store stopped, or its disk failed, before the log
         // went, too. Its successor has none of what those entries build on. A log with votes and no entries counts as
         // empty, and stays: votes are promises.
-        if !replicas.raft.is_log_empty(region_id)? {
+        if !self.raft.is_log_empty(region_id)? {
             // Of a peer that was removed there is a tombstone, which was durable before its log went. Without one this
             // is the log of a member that lives, and whose region a power failure has taken back: it comes with the log
             // of the region that it was cut out of.
             if meta::load_tombstone(&*self.scheduler.engine, region_id)?.is_none() {
                 return Ok(());
             }
-            replicas.raft.remove(region_id).await?;
+            self.raft.remove(region_id).await?;
         }
         // What was removed was another peer's: this one has promised nobody anything, or its vote is still here.
         self.start_member(region_id, peer_id, None).await
@@ -693,15 +560,14 @@ impl Node {
     /// Regions that were cut out of others become replicas of their own: all at once, for each waits for the log's
     /// device.
     async fn begin_parts(self: &Arc<Self>, cuts: Vec<Vec<metapb::Region>>) {
-        let Some(replicas) = &self.replicas else { return };
-        let _lives = replicas.lives.lock().await;
+        let _lives = self.lives.lock().await;
         let parts = cuts.iter().flat_map(|cut| {
             let [whole, parts @ ..] = &cut[..] else { return Vec::new() };
             let is_led = self.regions.get(whole.id).is_some();
             parts.iter().map(|part| (part, is_led)).collect()
         });
         let begin = async |(part, is_led): (&metapb::Region, bool)| {
-            if let Err(error) = self.begin_part(replicas, part, is_led).await {
+            if let Err(error) = self.begin_part(part, is_led).await {
                 tracing::error!(%error, region = part.id, "a part of a split region has no replica here");
             }
         };
@@ -710,54 +576,54 @@ impl Node {
 
     async fn begin_part(
         self: &Arc<Self>,
-        replicas: &Replicas,
+
         part: &metapb::Region,
         whole_is_led: bool,
     ) -> Result<(), NodeError> {
-        if let Some(existing) = replicas.get(part.id) {
+        if let Some(existing) = self.get(part.id) {
             if existing.meta().is_some() {
                 return Ok(());
             }
             // It was created by a message from another member, and has nothing yet: what is needed is here now.
-            replicas.raft.stop(part.id).await;
-            replicas.table.write().remove(&part.id);
+            self.raft.stop(part.id).await;
+            self.table.write().remove(&part.id);
         }
         let engine = &self.scheduler.engine;
         let Some(stored) = meta::load_region(&**engine, part.id)? else { return Ok(()) };
         self.found_replica(&stored).await?;
         self.start_replica(part.id, Some(stored)).await?;
         // Nobody leads it yet, and everybody knows who would: the one where the whole was led.
-        if let (true, Some(replica)) = (whole_is_led, replicas.get(part.id)) {
+        if let (true, Some(replica)) = (whole_is_led, self.get(part.id)) {
             let _ = replica.group.campaign().await;
         }
         Ok(())
     }
 }
 
-async fn follow_events(node: Weak<Node>, mut events: Events) {
+async fn follow_events(replicas: Weak<Replicas>, mut events: mpsc::UnboundedReceiver<Event>) {
     let mut asked = BTreeMap::new();
     let mut next = None;
     while let Some(event) = match next.take() {
         Some(event) => Some(event),
-        None => events.0.recv().await,
+        None => events.recv().await,
     } {
-        let Some(node) = node.upgrade() else { return };
+        let Some(replicas) = replicas.upgrade() else { return };
         match event {
             Event::Cut(parts) => {
                 // Those that have come meanwhile begin together.
                 let mut cuts = vec![parts];
                 while next.is_none() {
-                    match events.0.try_recv() {
+                    match events.try_recv() {
                         Ok(Event::Cut(parts)) => cuts.push(parts),
                         Ok(other) => next = Some(other),
                         Err(_) => break,
                     }
                 }
-                node.begin_parts(cuts).await;
+                replicas.begin_parts(cuts).await;
             }
             Event::Removed(region_id, peer_id) => {
                 // A later peer may be here by now.
-                if let Err(error) = node.destroy_replica(region_id, peer_id + 1, None).await {
+                if let Err(error) = replicas.destroy_replica(region_id, peer_id + 1, None).await {
                     tracing::error!(%error, region = region_id, "a removed replica is still here");
                 }
             }
@@ -767,23 +633,24 @@ async fn follow_events(node: Weak<Node>, mut events: Events) {
                 if is_due {
                     asked.insert(region_id, now);
                     // The placement driver may be long in coming, and parts of regions cannot wait.
-                    tokio::spawn(async move { node.ask_about_removal(region_id).await });
+                    tokio::spawn(async move { replicas.ask_about_removal(region_id).await });
                 }
             }
             Event::Merging(region_id) => {
-                tokio::spawn(node.finish_merge(region_id));
+                tokio::spawn(replicas.finish_merge(region_id));
             }
             Event::Absorbed(region_id) => {
-                if let Err(error) = node.bury(region_id).await {
+                if let Err(error) = replicas.bury(region_id).await {
                     tracing::error!(%error, region = region_id, "the log of a merged region is still here");
                 }
             }
-            Event::Damaged(region_id, reason) => node.take_out(region_id, reason),
-            Event::Changed(region_id) => {
-                if let Some(region) = node.regions.get(region_id) {
-                    tokio::spawn(async move { node.report_region(&region).await });
-                }
-            }
+            Event::Damaged(region_id, reason) => replicas.take_out(region_id, reason),
+            Event::Changed(region_id) => replicas.report(Report::Region(region_id)),
         }
     }
+}
+
+pub(crate) fn refusal(reason: Reason, message: String) -> raftpb::Response {
+    let refusal = raftpb::Refusal { reason: reason.into(), message };
+    raftpb::Response { body: Some(raftpb::response::Body::Refusal(refusal)), ..Default::default() }
 }

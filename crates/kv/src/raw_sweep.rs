@@ -3,16 +3,20 @@
 //! A sweep reads all raw data, so it happens only when something has expired, and never takes more than a small part of
 //! the time.
 
-use std::{sync::Weak, time::Duration};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use tokio::time::Instant;
 
-use super::Node;
 use crate::{
-    Cf, Durability, IteratorOptions, WriteBatch,
+    Cf, Durability, IteratorOptions, NodeConfig, WriteBatch,
+    node::Parts,
     raw::{RawEntry, all_raw, visible},
-    region::Region,
+    region::{Region, RegionTable},
     replication::WriteError,
+    scheduler::Scheduler,
 };
 
 /// Entries looked at before others get their turn.
@@ -21,25 +25,36 @@ const ENTRIES_PER_BATCH: usize = 4096;
 const PAUSE_PER_SWEEP: u32 = 20;
 
 /// Sweeps regularly until the node is gone.
-pub(super) async fn sweep_regularly(node: Weak<Node>, interval: Duration) {
+pub(crate) async fn sweep_regularly(sweeper: Weak<RawSweeper>, interval: Duration) {
     let mut pause = interval;
     loop {
         tokio::time::sleep(pause).await;
-        let Some(node) = node.upgrade() else { return };
+        let Some(sweeper) = sweeper.upgrade() else { return };
         let started = Instant::now();
-        if let Err(error) = node.sweep_raw().await {
+        if let Err(error) = sweeper.sweep_raw().await {
             let error = error.into_engine_error();
             tracing::warn!(%error, "the sweep of expired raw data failed");
             // What it did not come to is not noted.
-            node.scheduler.raw_expiry.note(1);
+            sweeper.scheduler.raw_expiry.note(1);
         }
         pause = interval.max(started.elapsed() * PAUSE_PER_SWEEP);
     }
 }
 
-impl Node {
+pub(crate) struct RawSweeper {
+    config: Arc<NodeConfig>,
+    scheduler: Arc<Scheduler>,
+    regions: Arc<RegionTable>,
+}
+
+impl RawSweeper {
+    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+        let Parts { config, scheduler, regions, .. } = parts.clone();
+        Arc::new(Self { config, scheduler, regions })
+    }
+
     async fn sweep_raw(&self) -> Result<(), WriteError> {
-        if !self.scheduler.raw_expiry.begin_search(self.raw_now()) {
+        if !self.scheduler.raw_expiry.begin_search(self.config.raw_now()) {
             return Ok(());
         }
         let (mut lower, upper) = all_raw();
@@ -55,7 +70,7 @@ impl Node {
     }
 
     fn find_expired(&self, lower: &[u8], upper: &[u8]) -> Result<Batch, crate::EngineError> {
-        let now = self.raw_now();
+        let now = self.config.raw_now();
         let options = IteratorOptions {
             fill_cache: false,
             ..IteratorOptions::range(lower.to_vec(), Some(upper.to_vec()))
@@ -79,7 +94,7 @@ impl Node {
 
     /// Keys of replicated regions are removed by those who lead them.
     async fn delete_expired(&self, mut keys: Vec<Vec<u8>>) -> Result<(), WriteError> {
-        if !self.is_replicated() {
+        if self.config.raft.is_none() {
             return self.delete_expired_in(None, &keys).await;
         }
         for region in self.regions.all() {
@@ -94,7 +109,7 @@ impl Node {
 
     async fn delete_expired_in(&self, region: Option<&Region>, keys: &[Vec<u8>]) -> Result<(), WriteError> {
         let latches = self.scheduler.latches.acquire(keys.iter().map(|key| &key[..])).await;
-        let now = self.raw_now();
+        let now = self.config.raw_now();
         let mut batch = WriteBatch::new();
         for key in keys {
             // Somebody may have written it in the meantime.

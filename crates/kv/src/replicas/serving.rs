@@ -18,10 +18,11 @@ use tidewater_proto::{errorpb, kvrpcpb, metapb};
 use tidewater_raft::Role;
 use tokio::time::Instant;
 
-use super::{Node, open::current_ts, replicas::Event};
+use super::{Event, Replicas, Report};
 use crate::{
     apply::RegionEvent,
     mvcc::{DataKey, PessimisticChange},
+    node::{approximate_bytes, current_ts},
     region::Region,
     replica::{HandedLocks, Lead, Replica},
 };
@@ -42,7 +43,7 @@ const SERVICE_LOOKS: (Duration, Duration) = (Duration::from_millis(1), Duration:
 const FIRST_TERM: u64 = 1;
 
 /// Whether a refusal is of the kind that may be over in a moment.
-pub(super) fn may_pass(error: Option<&errorpb::Error>) -> bool {
+pub(crate) fn may_pass(error: Option<&errorpb::Error>) -> bool {
     error.is_some_and(|error| error.not_leader.is_some() || error.stale_command.is_some())
 }
 
@@ -56,9 +57,9 @@ enum Standing {
     Between,
 }
 
-impl Node {
+impl Replicas {
     /// Waits while a region is led here and cannot be served yet, or at the moment; not for long.
-    pub(super) async fn until_served(&self, context: &kvrpcpb::Context) {
+    pub(crate) async fn until_served(&self, context: &kvrpcpb::Context) {
         let deadline = Instant::now() + SERVICE_PATIENCE;
         let mut pause = SERVICE_LOOKS.0;
         let mut has_asked = false;
@@ -81,12 +82,11 @@ impl Node {
     }
 
     /// Whether a request for a region gets an answer that a moment's patience will not change.
-    pub(super) fn is_settled(&self, context: &kvrpcpb::Context) -> bool {
+    pub(crate) fn is_settled(&self, context: &kvrpcpb::Context) -> bool {
         matches!(self.standing(context), Standing::Settled)
     }
 
     fn standing(&self, context: &kvrpcpb::Context) -> Standing {
-        let Some(replicas) = &self.replicas else { return Standing::Settled };
         if let Some(region) = self.regions.get(context.region_id) {
             let standing = match &region.lead {
                 Some(lead) if lead.may_read() && region.is_open() => return Standing::Settled,
@@ -100,7 +100,7 @@ impl Node {
                 Err(_) => Standing::Settled,
             };
         }
-        let is_coming = replicas.get(context.region_id).is_some_and(|replica| {
+        let is_coming = self.get(context.region_id).is_some_and(|replica| {
             let shape = replica.shape.lock();
             let is_servable = shape.region.is_some() && !shape.is_damaged;
             drop(shape);
@@ -116,7 +116,7 @@ impl Node {
             status.role == Role::Leader && status.term == term
         };
         loop {
-            let Some(replica) = self.replicas.as_ref().and_then(|replicas| replicas.get(region_id)) else {
+            let Some(replica) = self.get(region_id) else {
                 return;
             };
             if !leads(&replica) {
@@ -142,10 +142,10 @@ impl Node {
             }
         };
         self.raise_fence(now);
-        let replica = self.replicas.as_ref().and_then(|replicas| replicas.get(region_id));
+        let replica = self.get(region_id);
         let Some(replica) = replica.filter(|replica| leads(replica)) else { return };
         if let Some(region) = self.serve(&replica, term) {
-            self.report_region(&region).await;
+            self.report(Report::Region(region.id()));
         }
     }
 
@@ -183,11 +183,11 @@ impl Node {
         };
         let is_careless = self.config.flaws.reads_without_lease;
         region.lead = Some(Lead { group: replica.group.clone(), term, is_careless });
-        let bytes = super::open::approximate_bytes(&*self.scheduler.engine, &region);
+        let bytes = approximate_bytes(&*self.scheduler.engine, &region);
         region.load.bytes.store(bytes, std::sync::atomic::Ordering::Relaxed);
         if known.merging_into.is_some() {
             region.close();
-            let _ = self.replicas.as_ref().map(|replicas| replicas.events.send(Event::Merging(region.id())));
+            let _ = self.events.send(Event::Merging(region.id()));
         }
         let region = Arc::new(region);
         if term > FIRST_TERM {

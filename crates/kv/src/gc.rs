@@ -5,14 +5,16 @@ use std::{
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tidewater_codec::TimeStamp;
-use tidewater_proto::{kvrpcpb, pdpb};
+use tidewater_proto::{PdService, pdpb};
 
-use super::{Node, try_command, try_region};
 use crate::{
     commands::gc::{GcKeys, find_garbage},
     error::CommandError,
-    region::Region,
+    node::Parts,
+    region::{Region, RegionTable},
+    scheduler::Scheduler,
 };
 
 /// Keys collected under one set of latches.
@@ -21,26 +23,33 @@ const KEYS_PER_BATCH: usize = 256;
 const VERSIONS_PER_BATCH: usize = 20_000;
 
 /// Collects garbage whenever the safe point has moved, until the node is gone.
-pub(super) async fn follow_safe_point(node: Weak<Node>, interval: Duration) {
+pub(crate) async fn follow_safe_point(collector: Weak<Collector>, interval: Duration) {
     loop {
         tokio::time::sleep(interval).await;
-        let Some(node) = node.upgrade() else { return };
-        match node.pd.get_gc_safe_point(pdpb::GetGcSafePointRequest::default()).await {
-            Ok(answer) => node.collect_all(TimeStamp::new(answer.safe_point)).await,
+        let Some(collector) = collector.upgrade() else { return };
+        match collector.pd.get_gc_safe_point(pdpb::GetGcSafePointRequest::default()).await {
+            Ok(answer) => collector.collect_all(TimeStamp::new(answer.safe_point)).await,
             Err(error) => tracing::warn!(%error, "the safe point is not known"),
         }
     }
 }
 
-impl Node {
-    pub(super) async fn gc_region(&self, request: kvrpcpb::GcRequest) -> kvrpcpb::GcResponse {
-        let region = try_region!(self.regions.check(request.context.as_ref()));
-        try_command!(self.collect(&region, TimeStamp::new(request.safe_point)).await);
-        kvrpcpb::GcResponse::default()
+pub(crate) struct Collector {
+    pd: Arc<dyn PdService>,
+    scheduler: Arc<Scheduler>,
+    regions: Arc<RegionTable>,
+    /// The last safe point for which all regions were collected.
+    done: Mutex<TimeStamp>,
+}
+
+impl Collector {
+    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+        let Parts { pd, scheduler, regions, .. } = parts.clone();
+        Arc::new(Self { pd, scheduler, regions, done: Mutex::new(TimeStamp::ZERO) })
     }
 
     async fn collect_all(&self, safe_point: TimeStamp) {
-        if safe_point <= *self.gc_done.lock() {
+        if safe_point <= *self.done.lock() {
             return;
         }
         let mut is_done = true;
@@ -52,11 +61,15 @@ impl Node {
             }
         }
         if is_done {
-            *self.gc_done.lock() = safe_point;
+            *self.done.lock() = safe_point;
         }
     }
 
-    async fn collect(&self, region: &Arc<Region>, safe_point: TimeStamp) -> Result<usize, CommandError> {
+    pub(crate) async fn collect(
+        &self,
+        region: &Arc<Region>,
+        safe_point: TimeStamp,
+    ) -> Result<usize, CommandError> {
         self.scheduler.concurrency.note_collection(safe_point);
         let started = tokio::time::Instant::now();
         let (mut lower, upper) = region.data_range();

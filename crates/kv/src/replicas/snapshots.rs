@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use parking_lot::Mutex;
 use tidewater_proto::{metapb, raftpb, raftpb::refusal::Reason};
 
-use super::Node;
+use super::Replicas;
 use crate::replica::first_piece_region;
 
 /// The regions of which snapshots are here, in whole or in part.
@@ -59,14 +59,13 @@ impl Arrivals {
     }
 }
 
-impl Node {
+impl Replicas {
     /// Whether a piece of a snapshot may be taken. With the last one the answer has to be kept until it is installed.
     pub(super) async fn admit_snapshot(
         &self,
         region_id: u64,
         piece: &raftpb::SnapshotPiece,
     ) -> Result<Option<Landing>, (Reason, String)> {
-        let Some(replicas) = &self.replicas else { return Ok(None) };
         if piece.number > 0 && !piece.is_last {
             return Ok(None);
         }
@@ -79,23 +78,23 @@ impl Node {
                 let region = first_piece_region(&piece.data).filter(|region| region.id == region_id);
                 let region =
                     region.ok_or((Reason::Malformed, "the snapshot has no region, or another".to_owned()))?;
-                replicas.arrivals.lock().coming.insert(region_id, region.clone());
+                self.arrivals.lock().coming.insert(region_id, region.clone());
                 region
             }
-            _ => match replicas.arrivals.lock().coming.get(&region_id) {
+            _ => match self.arrivals.lock().coming.get(&region_id) {
                 Some(region) => region.clone(),
                 // It is not on its way: the first piece is wanted.
                 None => return Ok(None),
             },
         };
-        let mut idle = replicas.damages.lock().idle_regions();
-        idle.extend(replicas.undecided.lock().values().cloned());
+        let mut idle = self.damages.lock().idle_regions();
+        idle.extend(self.undecided.lock().values().cloned());
         let in_the_way = |other: &&metapb::Region| other.id != region_id && have_common_keys(other, &region);
         if let Some(other) = idle.iter().find(in_the_way) {
             let reason = format!("region {} here holds keys of the region and is not running", other.id);
             return Err((Reason::NotReady, reason));
         }
-        for other in replicas.overlapping(&region) {
+        for other in self.overlapping(&region) {
             if !self.is_taken_in(&other, &region).await {
                 let reason = format!(
                     "region {} here holds keys of the region, it has not applied a split or a merge yet",
@@ -107,7 +106,7 @@ impl Node {
         if !piece.is_last {
             return Ok(None);
         }
-        let landing = Arrivals::land(&replicas.arrivals, &region);
+        let landing = Arrivals::land(&self.arrivals, &region);
         landing.map_err(|other| (Reason::NotReady, format!("region {other} is being installed here")))
     }
 }

@@ -14,9 +14,10 @@ use tidewater_proto::{StoreRequest, StoreResponse, metapb, pdpb, regionpb};
 use tidewater_raft::GroupError;
 use tokio::time::{Instant, sleep};
 
-use super::{Node, hand_over::SILENCE_MAX, open::current_ts, replicas::Event};
+use super::{Event, Replicas, hand_over::SILENCE_MAX};
 use crate::{
     Durability, WriteBatch, meta,
+    node::current_ts,
     region::Region,
     replica::{
         Lead, Replica, encode_abort_merge, encode_commit_merge, encode_prepare_merge, encode_rollback_merge,
@@ -35,7 +36,7 @@ const LAG_MAX: u64 = 16;
 
 /// Why a merge was not begun.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum MergeRefusal {
+pub(crate) enum MergeRefusal {
     #[error("the regions are not as the placement driver believes")]
     Outdated,
     #[error("not all members are there and well")]
@@ -77,9 +78,9 @@ fn are_all_well(lead: &Lead) -> bool {
         && lead.group.silent_members(SILENCE_MAX).is_empty()
 }
 
-impl Node {
+impl Replicas {
     /// Begins to merge a region that is led here into its neighbor; what follows goes on by itself.
-    pub(super) async fn prepare_merge(
+    pub(crate) async fn prepare_merge(
         &self,
         source_id: u64,
         target: &metapb::Region,
@@ -101,19 +102,18 @@ impl Node {
         if !are_all_well(&lead) || !are_all_well(&target_lead) {
             return Err(MergeRefusal::Unwell);
         }
-        let busy = self.replicas.as_ref().map(|replicas| &replicas.busy).ok_or(MergeRefusal::Outdated)?;
-        if !busy.lock().insert(target.id()) {
+        if !self.busy.lock().insert(target.id()) {
             return Err(MergeRefusal::Busy);
         }
         let command = encode_prepare_merge(&source.meta, target.meta.clone());
         let prepared = propose(&lead, source_id, command, Box::new(|_| ())).await;
-        busy.lock().remove(&target.id());
+        self.busy.lock().remove(&target.id());
         prepared.map_err(MergeRefusal::Write)
     }
 
     /// Gives the leadership of a region to the store where another one is led.
     async fn follow_leader(&self, lead: &Lead, target_id: u64) -> Result<(), GroupError> {
-        let target = self.replicas.as_ref().and_then(|replicas| replicas.get(target_id));
+        let target = self.get(target_id);
         let Some(target) = target else { return Ok(()) };
         let members = target.group.status().membership.members;
         let store_id = target.group.status().leader.and_then(|leader| members.get(&leader).copied());
@@ -181,8 +181,7 @@ impl Node {
 
     /// Brings the merge of a prepared region to an end, as long as it is led here.
     pub(super) async fn finish_merge(self: Arc<Self>, source_id: u64) {
-        let Some(replicas) = &self.replicas else { return };
-        if !replicas.merging.lock().insert(source_id) {
+        if !self.merging.lock().insert(source_id) {
             return;
         }
         let deadline = Instant::now() + READY_PATIENCE;
@@ -192,16 +191,16 @@ impl Node {
                 Progress::Again(pause) => sleep(pause).await,
             }
         }
-        replicas.merging.lock().remove(&source_id);
+        self.merging.lock().remove(&source_id);
         // Leadership may have come back a moment ago, and found this still at work.
-        let is_open = replicas.get(source_id).is_some_and(|replica| replica.merging_into().is_some());
+        let is_open = self.get(source_id).is_some_and(|replica| replica.merging_into().is_some());
         if is_open && self.regions.get(source_id).is_some() {
-            let _ = replicas.events.send(Event::Merging(source_id));
+            let _ = self.events.send(Event::Merging(source_id));
         }
     }
 
     async fn go_on_merging(&self, source_id: u64, deadline: Instant) -> Progress {
-        let Some(replica) = self.replicas.as_ref().and_then(|replicas| replicas.get(source_id)) else {
+        let Some(replica) = self.get(source_id) else {
             return Progress::Over;
         };
         let Some(wanted) = replica.merging_into() else { return Progress::Over };
@@ -263,7 +262,7 @@ impl Node {
         let command = encode_rollback_merge(&source.meta);
         match propose(lead, source.id(), command, Box::new(|_| ())).await {
             Ok(()) => {
-                tracing::info!(region = source.id(), "the region goes on by itself");
+                tracing::info!(region = source.id(), "region merge rolled back");
                 Progress::Over
             }
             Err(_) => Progress::Again(READY_LOOK),
@@ -273,7 +272,7 @@ impl Node {
     /// Whether this store has no replica of the target any more, and the placement driver, which hears of the target,
     /// still knows the source.
     async fn is_target_lost(&self, source: &Region, wanted: &metapb::Region) -> bool {
-        if self.replicas.as_ref().is_none_or(|replicas| replicas.get(wanted.id).is_some()) {
+        if self.get(wanted.id).is_some() {
             return false;
         }
         self.owner_by_pd(&source.meta).await.is_some_and(|owner| owner.id == source.id())
@@ -303,7 +302,7 @@ impl Node {
     }
 
     /// Whether this store's replica of a region is prepared to become a part of another one, for good.
-    pub(super) async fn check_merge(
+    pub(crate) async fn check_merge(
         &self,
         request: &regionpb::CheckMergeRequest,
     ) -> regionpb::CheckMergeResponse {
@@ -315,7 +314,7 @@ impl Node {
                 && shape.merging_into.is_some()
                 && shape.region.as_ref().map(version_of) == Some(request.version)
         };
-        let replica = self.replicas.as_ref().and_then(|replicas| replicas.get(request.region_id));
+        let replica = self.get(request.region_id);
         let is_read = self.regions.get(request.region_id).is_some_and(|region| !region.is_drained());
         if !replica.is_some_and(|replica| is_prepared(&replica)) || is_read {
             return regionpb::CheckMergeResponse::default();

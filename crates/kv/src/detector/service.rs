@@ -3,14 +3,15 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prost::Message;
 use tidewater_proto::deadlock::{DeadlockRequest, DeadlockRequestType, DeadlockResponse, WaitForEntry};
 use tidewater_proto::diagnosticspb::LockWait;
-use tidewater_proto::{StoreRequest, StoreResponse, StoreService, pdpb};
+use tidewater_proto::{PdService, StoreRequest, StoreResponse, StoreService, pdpb};
 use tokio::time::Instant;
 
-use super::Node;
-use crate::detector::{Reports, edge};
+use super::{Detector, Reports, edge};
+use crate::{links::Links, lock_wait::LockWaits, node::Parts};
 
 /// How long it is believed that the same store leads.
 const LEADER_TRUST: Duration = Duration::from_secs(5);
@@ -22,11 +23,11 @@ enum Leader {
 }
 
 /// Reports waits until the node is gone.
-pub(super) async fn report_waits(node: Weak<Node>, mut reports: Reports) {
+pub(crate) async fn report_waits(service: Weak<DeadlockService>, mut reports: Reports) {
     let mut leader: Option<(Instant, Leader)> = None;
     while let Some(mut request) = reports.next().await {
-        let Some(node) = node.upgrade() else { return };
-        let waits = &node.scheduler.waits;
+        let Some(service) = service.upgrade() else { return };
+        let waits = &service.waits;
         // The victim's store records the whole cycle, but knows only its own waits.
         if request.tp() == DeadlockRequestType::Detect
             && let Some(entry) = &mut request.entry
@@ -34,11 +35,11 @@ pub(super) async fn report_waits(node: Weak<Node>, mut reports: Reports) {
             entry.resource_group_tag = waits.describe(&edge(entry)).encode_to_vec().into();
         }
         if leader.as_ref().is_none_or(|(since, _)| since.elapsed() > LEADER_TRUST) {
-            leader = node.detection_leader().await.map(|found| (Instant::now(), found));
+            leader = service.detection_leader().await.map(|found| (Instant::now(), found));
         }
         let answer = match &leader {
             None => continue,
-            Some((_, Leader::Myself)) => node.detect(&request),
+            Some((_, Leader::Myself)) => service.detect(&request),
             Some((_, Leader::Other(store))) => match store.call(StoreRequest::Deadlock(request)).await {
                 Ok(StoreResponse::Deadlock(answer)) => answer,
                 Ok(_) | Err(_) => {
@@ -58,8 +59,22 @@ pub(super) async fn report_waits(node: Weak<Node>, mut reports: Reports) {
     }
 }
 
-impl Node {
-    pub(super) fn detect(&self, request: &DeadlockRequest) -> DeadlockResponse {
+pub(crate) struct DeadlockService {
+    store_id: u64,
+    pd: Arc<dyn PdService>,
+    links: Arc<Links>,
+    waits: Arc<LockWaits>,
+    /// The waits of all stores, if this one leads their detection.
+    detector: Mutex<Detector>,
+}
+
+impl DeadlockService {
+    pub(crate) fn new(parts: &Parts) -> Arc<Self> {
+        let Parts { store_id, pd, links, scheduler, .. } = parts.clone();
+        Arc::new(Self { store_id, pd, links, waits: scheduler.waits.clone(), detector: Mutex::default() })
+    }
+
+    pub(crate) fn detect(&self, request: &DeadlockRequest) -> DeadlockResponse {
         self.detector.lock().handle(request)
     }
 

@@ -33,7 +33,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{Node, replicas::Event};
+use super::{Event, Replicas};
 use crate::{
     EngineError,
     region::Region,
@@ -56,7 +56,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// What a node knows for comparing its replicas.
-pub(super) struct Consistency {
+pub(crate) struct Consistency {
     /// One at a time is hashed.
     turn: Arc<Semaphore>,
     waiting: AtomicUsize,
@@ -86,7 +86,7 @@ impl Default for Consistency {
 
 impl Consistency {
     /// Notes that a range is removed here, whatever others do.
-    pub(super) fn note_destroyed(&self, lower: &[u8], upper: &[u8]) {
+    pub(crate) fn note_destroyed(&self, lower: &[u8], upper: &[u8]) {
         let mut destroyed = self.destroyed.lock();
         destroyed.retain(|each| each.when.elapsed() < UNSETTLED);
         destroyed.push(Destroyed { lower: lower.to_vec(), upper: upper.to_vec(), when: Instant::now() });
@@ -163,10 +163,10 @@ pub enum ConsistencyError {
 }
 
 /// Compares the regions that are led here with their other replicas, each once in `interval`, until the node is gone.
-pub(super) async fn check_regularly(node: Weak<Node>, interval: Duration) {
+pub(super) async fn check_regularly(replicas: Weak<Replicas>, interval: Duration) {
     let mut checked: BTreeMap<u64, Instant> = BTreeMap::new();
     loop {
-        let Some(regions) = node.upgrade().map(|node| node.regions.all()) else { return };
+        let Some(regions) = replicas.upgrade().map(|replicas| replicas.regions.all()) else { return };
         let led: HashSet<_> = regions.iter().map(|region| region.id()).collect();
         checked.retain(|id, _| led.contains(id));
         // Spread over the interval, so that no two are due at the same time.
@@ -183,20 +183,18 @@ pub(super) async fn check_regularly(node: Weak<Node>, interval: Duration) {
             continue;
         }
         checked.insert(region_id, now);
-        let Some(node) = node.upgrade() else { return };
-        if let Err(error) = node.check_consistency(region_id).await {
+        let Some(replicas) = replicas.upgrade() else { return };
+        if let Err(error) = replicas.check_consistency(region_id).await {
             tracing::info!(%error, region = region_id, "the replicas were not compared");
         }
     }
 }
 
-impl Node {
-    /// Compares the replicas of a region that is led here. Those that differ from the majority take themselves out of
-    /// service.
-    ///
-    /// # Errors
-    /// See [`ConsistencyError`]: nothing is known then.
-    pub async fn check_consistency(&self, region_id: u64) -> Result<ConsistencyReport, ConsistencyError> {
+impl Replicas {
+    pub(crate) async fn check_consistency(
+        &self,
+        region_id: u64,
+    ) -> Result<ConsistencyReport, ConsistencyError> {
         let region = self.regions.get(region_id).filter(|region| region.is_open());
         let lead = region.as_ref().and_then(|region| region.lead.clone());
         let (Some(region), Some(lead)) = (region, lead) else {
@@ -231,8 +229,7 @@ impl Node {
         Ok(report)
     }
 
-    /// How many replicas here were found to differ from most others since the node was opened.
-    pub fn mismatch_count(&self) -> usize {
+    pub(crate) fn mismatch_count(&self) -> usize {
         self.consistency.mismatches.load(Ordering::Relaxed)
     }
 
@@ -271,8 +268,8 @@ impl Node {
     }
 
     /// What this store's replica has found at an entry.
-    pub(super) fn check_hash(&self, request: &regionpb::CheckHashRequest) -> regionpb::CheckHashResponse {
-        let replica = self.replicas.as_ref().and_then(|replicas| replicas.get(request.region_id));
+    pub(crate) fn check_hash(&self, request: &regionpb::CheckHashRequest) -> regionpb::CheckHashResponse {
+        let replica = self.get(request.region_id);
         let hashed = replica.map(|replica| *replica.hashed.lock()).unwrap_or_default();
         let (state, hash) = match hashed.state {
             _ if hashed.index != request.index => (regionpb::HashState::Unknown, 0),
@@ -286,7 +283,7 @@ impl Node {
 
     /// Hashes a replica as it is after an entry, beside everything else.
     pub(super) fn begin_hashing(&self, task: HashTask) {
-        let Some(replica) = self.replicas.as_ref().and_then(|replicas| replicas.get(task.region.id)) else {
+        let Some(replica) = self.get(task.region.id) else {
             return;
         };
         let Ok(region) = Region::new(task.region.clone(), self.store_id) else { return };
@@ -301,14 +298,14 @@ impl Node {
             return;
         }
         self.consistency.waiting.fetch_add(1, Ordering::Relaxed);
-        let (turn, node) = (self.consistency.turn.clone(), self.this.clone());
+        let (turn, replicas) = (self.consistency.turn.clone(), self.this.clone());
         self.compute.spawn(async move {
             let turn = turn.acquire_owned().await;
             let found = task.run().await;
             drop(turn);
-            let Some(node) = node.upgrade() else { return };
-            node.consistency.waiting.fetch_sub(1, Ordering::Relaxed);
-            node.end_hashing(&replica, task.index, found);
+            let Some(replicas) = replicas.upgrade() else { return };
+            replicas.consistency.waiting.fetch_sub(1, Ordering::Relaxed);
+            replicas.end_hashing(&replica, task.index, found);
         });
     }
 
@@ -339,7 +336,7 @@ impl Node {
 
     /// The majority has found this at that entry.
     pub(super) fn verify_hash(&self, region_id: u64, index: u64, hash: u64) {
-        let Some(replica) = self.replicas.as_ref().and_then(|replicas| replicas.get(region_id)) else {
+        let Some(replica) = self.get(region_id) else {
             return;
         };
         let compared = {
@@ -368,9 +365,7 @@ impl Node {
     }
 
     fn report_damage(&self, region_id: u64, reason: String) {
-        if let Some(replicas) = &self.replicas {
-            let _ = replicas.events.send(Event::Damaged(region_id, reason));
-        }
+        let _ = self.events.send(Event::Damaged(region_id, reason));
     }
 }
 

@@ -1,0 +1,188 @@
+//! Admits reads at followers and learners, once they have applied everything that the read may see.
+
+use std::{sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use tidewater_proto::{StoreRequest, StoreResponse, errorpb, kvrpcpb};
+use tidewater_raft::Role;
+use tokio::time::{Instant, timeout};
+
+use super::Replicas;
+use crate::{
+    region::{Region, RegionError, not_leader},
+    replica::Replica,
+};
+
+/// How long a read waits for the log.
+const APPLY_PATIENCE: Duration = Duration::from_millis(500);
+
+/// A learner waits longer, because its fallback is a scan of rows on the leader.
+const LEARNER_APPLY_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a replica waits for the leader's read index.
+const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A follower's region for one read.
+#[derive(Clone)]
+pub(crate) struct FollowerRead {
+    pub region: Arc<Region>,
+    replica: Arc<Replica>,
+    /// The snapshots that had been installed when it began.
+    rebuilds: u64,
+    /// Nothing can appear at or below the read's timestamp, whatever locks say.
+    pub is_stale: bool,
+}
+
+/// What a replica knows without leading.
+#[derive(Default)]
+pub(crate) struct FollowerView {
+    /// The region as last read.
+    region: Mutex<Option<Arc<Region>>>,
+    /// One question at a time.
+    safe: tokio::sync::Mutex<SafeUntil>,
+}
+
+/// Up to where a replica serves stale reads.
+#[derive(Debug, Clone, Copy, Default)]
+struct SafeUntil {
+    /// The region's version when the leader said so.
+    version: u64,
+    ts: u64,
+    /// The index that has to be applied.
+    index: u64,
+    asked: Option<Instant>,
+}
+
+impl FollowerRead {
+    /// Whether the replica is still what it was when the read began.
+    pub(crate) fn holds(&self) -> bool {
+        let shape = self.replica.shape.lock();
+        shape.rebuilds == self.rebuilds
+            && !shape.is_damaged
+            && shape.region.as_ref().and_then(|region| region.region_epoch) == self.region.meta.region_epoch
+    }
+}
+
+pub(crate) fn not_ready(region_id: u64, reason: impl ToString) -> RegionError {
+    let reason = reason.to_string();
+    Box::new(errorpb::Error {
+        message: reason.clone(),
+        read_index_not_ready: Some(errorpb::ReadIndexNotReady { reason, region_id }),
+        ..Default::default()
+    })
+}
+
+impl Replicas {
+    pub(crate) async fn admit(
+        &self,
+        replica: Arc<Replica>,
+        context: &kvrpcpb::Context,
+        read_ts: u64,
+        ranges: Vec<kvrpcpb::KeyRange>,
+    ) -> Result<FollowerRead, RegionError> {
+        self.regions.check_cluster(context)?;
+        let rebuilds = replica.shape.lock().rebuilds;
+        let region = self.followed_region(&replica)?;
+        self.regions.check_identity(&region, context)?;
+        match context.stale_read {
+            true => self.wait_until_safe(&replica, &region, read_ts).await?,
+            false => {
+                let asked = self.ask_leader(&replica, &region, read_ts, ranges).await?;
+                wait_for_index(&replica, asked.read_index).await?;
+            }
+        }
+        Ok(FollowerRead { region, replica, rebuilds, is_stale: context.stale_read })
+    }
+
+    /// The region of a replica, as applied.
+    fn followed_region(&self, replica: &Replica) -> Result<Arc<Region>, RegionError> {
+        let region_id = replica.group.id();
+        let (meta, is_merging) = {
+            let shape = replica.shape.lock();
+            (shape.region.clone().filter(|_| !shape.is_damaged), shape.merging_into.is_some())
+        };
+        let meta = meta
+            .filter(|_| !is_merging)
+            .ok_or_else(|| not_ready(region_id, "the replica has nothing to read"))?;
+        let mut known = replica.follower.region.lock();
+        match &*known {
+            Some(region) if region.meta.region_epoch == meta.region_epoch => Ok(region.clone()),
+            _ => {
+                let region = Region::new(meta, self.store_id).map_err(|error| not_ready(region_id, error))?;
+                Ok(known.insert(Arc::new(region)).clone())
+            }
+        }
+    }
+
+    async fn ask_leader(
+        &self,
+        replica: &Replica,
+        region: &Region,
+        start_ts: u64,
+        ranges: Vec<kvrpcpb::KeyRange>,
+    ) -> Result<kvrpcpb::ReadIndexResponse, RegionError> {
+        let leader = replica.group.status().leader;
+        let leader = region.meta.peers.iter().find(|peer| Some(peer.id) == leader);
+        let leader = leader.ok_or_else(|| not_leader(region.id(), None))?;
+        let context = kvrpcpb::Context {
+            region_id: region.id(),
+            region_epoch: region.meta.region_epoch,
+            peer: Some(*leader),
+            ..Default::default()
+        };
+        let request = kvrpcpb::ReadIndexRequest { context: Some(context), start_ts, ranges };
+        let link = self.links.get(leader.store_id).await.map_err(|error| not_ready(region.id(), error))?;
+        let response = timeout(READ_INDEX_TIMEOUT, link.call(StoreRequest::ReadIndex(request))).await;
+        match response.map_err(|_| not_ready(region.id(), "the read index request timed out"))? {
+            Ok(StoreResponse::ReadIndex(answer)) => match (answer.region_error, &answer.locked) {
+                (Some(error), _) => Err(Box::new(error)),
+                (None, Some(_)) => Err(not_ready(region.id(), "a commit is under way there")),
+                (None, None) => Ok(kvrpcpb::ReadIndexResponse { region_error: None, ..answer }),
+            },
+            Ok(_) => Err(not_ready(region.id(), "the leader answered with something else")),
+            Err(error) => Err(not_ready(region.id(), error)),
+        }
+    }
+
+    /// Waits until this replica can tell everything up to a timestamp, or knows that it cannot for now.
+    async fn wait_until_safe(
+        &self,
+        replica: &Replica,
+        region: &Region,
+        read_ts: u64,
+    ) -> Result<(), RegionError> {
+        let version = region.meta.region_epoch.map_or(0, |epoch| epoch.version);
+        let mut safe = replica.follower.safe.lock().await;
+        let is_safe = |safe: &SafeUntil| safe.version == version && read_ts <= safe.ts;
+        let is_due = safe.asked.is_none_or(|asked| asked.elapsed() >= self.config.safe_ts_age_max);
+        if !is_safe(&safe) && (is_due || safe.version != version) {
+            safe.asked = Some(Instant::now());
+            let answer = self.ask_leader(replica, region, 0, Vec::new()).await?;
+            *safe = SafeUntil { version, ts: answer.safe_ts, index: answer.read_index, ..*safe };
+        }
+        if !is_safe(&safe) {
+            return Err(Box::new(errorpb::Error {
+                message: format!("stale reads are served up to {}, not at {read_ts}", safe.ts),
+                data_is_not_ready: Some(errorpb::DataIsNotReady {
+                    region_id: region.id(),
+                    peer_id: region.peer.id,
+                    safe_ts: safe.ts,
+                }),
+                ..Default::default()
+            }));
+        }
+        let index = safe.index;
+        drop(safe);
+        wait_for_index(replica, index).await
+    }
+}
+
+async fn wait_for_index(replica: &Replica, index: u64) -> Result<(), RegionError> {
+    let is_learner = replica.group.status().role == Role::Learner;
+    let limit = if is_learner { LEARNER_APPLY_TIMEOUT } else { APPLY_PATIENCE };
+    match timeout(limit, replica.group.wait_applied(index)).await {
+        Ok(()) => Ok(()),
+        Err(_) => {
+            Err(not_ready(replica.group.id(), format!("the replica has not come to entry {index} in time")))
+        }
+    }
+}

@@ -1,6 +1,6 @@
 //! Feeds the change logs from the apply stream.
 //!
-//! HOT: a commit costs a binary search for each key. Nothing is decoded, and only deletions of versions read the engine.
+//! HOT: a commit costs a binary search for each key. No row is decoded, and only deletions of versions read the engine.
 
 use std::sync::Arc;
 

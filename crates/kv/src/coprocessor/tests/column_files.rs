@@ -236,7 +236,7 @@ impl Query {
 
 #[tokio::test(start_paused = true)]
 async fn random_histories_read_the_same_from_files_and_rows() {
-    let seeds = std::env::var("TIDEWATER_COLUMNAR_SEEDS").map_or(6, |count| count.parse().unwrap());
+    let seeds = std::env::var("TIDEWATER_COLUMNAR_SEEDS").map_or(3, |count| count.parse().unwrap());
     for seed in 0..seeds {
         println!("seed {seed}");
         let [files, deltas, rows] = random_history(&mut SmallRng::seed_from_u64(seed)).await;

@@ -23,6 +23,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("tidewater-expr", 3),
     ("tidewater-catalog", 4),
     ("tidewater-columnar", 4),
+    ("tidewater-vector", 4),
     ("tidewater-stats", 4),
     ("tidewater-plan", 5),
     ("tidewater-executor", 6),

@@ -115,6 +115,20 @@ pub struct TableStatus {
     /// Why the most recent build failed; empty after a success. Builds are retried.
     #[prost(string, tag = "9")]
     pub last_error: String,
+    /// The declared vector indexes.
+    #[prost(message, repeated, tag = "15")]
+    pub vector_indexes: Vec<VectorIndexStatus>,
+}
+
+/// How far a vector index has been built on one store.
+#[derive(Clone, PartialEq, Message)]
+pub struct VectorIndexStatus {
+    /// The index.
+    #[prost(message, required, tag = "1")]
+    pub index: VectorIndexSpec,
+    /// The rows of the files that have it.
+    #[prost(uint64, tag = "2")]
+    pub rows: u64,
 }
 
 /// Where a columnar scan found its rows, before filtering.

@@ -29,6 +29,7 @@ mod part;
 mod planning;
 mod records;
 mod schema;
+mod vector_index;
 
 use std::io;
 use std::ops::Range;
@@ -72,6 +73,7 @@ pub(crate) struct ColumnStore {
     /// `None` if it is turned off.
     pub(crate) memory: Option<Arc<MemoryTier>>,
     blocks: Arc<BlockCache>,
+    vector_indexes: Arc<vector_index::IndexCache>,
     /// Shared by `memory` and `blocks`.
     cache_bytes: usize,
     block_rows: usize,
@@ -146,6 +148,7 @@ impl ColumnStore {
             disk: config.disk.clone(),
             memory: MemoryTier::new(config.column_cache_bytes, config.column_cache_segment_rows),
             blocks: BlockCache::new(cache_bytes),
+            vector_indexes: vector_index::IndexCache::new(cache_bytes),
             cache_bytes,
             block_rows,
             budget: Budget::new(cache_bytes.max(DELTA_BYTES_MIN), 2 * FILE_BLOCKS * block_rows),

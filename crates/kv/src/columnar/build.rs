@@ -1,4 +1,4 @@
-//! Writes column files from the newest committed rows. Memory is bounded by one block.
+//! Writes column files from the newest committed rows. Memory is bounded by one block and the file's vector indexes.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,6 +11,7 @@ use tidewater_columnar::{FileWriter, SegmentKeys};
 use super::change_log::ChangeLog;
 use super::records::{self, PartRecord};
 use super::schema::Schema;
+use super::vector_index::IndexWriter;
 use super::{BLOCK_BYTES_MAX, ColumnStore, ColumnarError, Part, Span};
 use crate::mvcc::{DataKey, WriteRef, data_range, decode_raw, split_ts};
 use crate::{Cf, EngineError, EngineIterator, IteratorOptions, Snapshot};
@@ -46,8 +47,10 @@ pub(super) fn build(
     let name = records::file_name(table_id, log.id);
     let mut writer = FileWriter::create(&*store.storage, &name, &span.start, schema.names.clone())?;
     let (all, mut row_bytes) = ((0..schema.names.len()).collect::<Vec<_>>(), 0);
+    let mut indexes = IndexWriter::new(schema)?;
+    let is_cancelled = || log.is_void() || store.is_closed.load(Ordering::SeqCst);
     loop {
-        if log.is_void() || store.is_closed.load(Ordering::SeqCst) {
+        if is_cancelled() {
             return Err(ColumnarError::Outdated);
         }
         let mut decoder = schema.outputs.block_decoder(&all, store.block_rows);
@@ -65,10 +68,12 @@ pub(super) fn build(
         }
         let arrays = decoder.finish()?;
         writer.add_block(keys, &arrays)?;
+        indexes.add_block(&arrays, &is_cancelled)?;
         row_bytes += bytes as u64;
     }
     let (newest_ts, fingerprint) = (rows.newest_ts.into_inner(), schema.fingerprint);
     let record = PartRecord { table_id, newest_ts, fingerprint, row_bytes, start: span.start.clone() };
+    indexes.finish(&mut writer)?;
     writer.finish(&span.end, &record.encode_to_vec())?;
     let file = store.open_file(log.id, &record)?;
     Ok(Part::new(store, record, file, Arc::clone(log)))

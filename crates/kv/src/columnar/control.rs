@@ -148,6 +148,7 @@ impl ColumnStore {
             bytes: own().map(|part| part.file.bytes()).sum(),
             rows: own().map(|part| part.file.rows() as u64).sum(),
             delta_rows: own().map(|part| part.log.count() as u64).sum(),
+            vector_indexes: super::vector_index::statuses(&table.schema, own()),
             is_compacting: table.compact_below.is_some(),
             last_error: table.failure.as_ref().map(|(message, _)| message.clone()).unwrap_or_default(),
         }

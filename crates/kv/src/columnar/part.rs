@@ -10,6 +10,7 @@ use tidewater_columnar::ColumnFile;
 use super::change_log::{Change, ChangeLog, Content, Pressure};
 use super::delta::{Delta, DeltaView, Resolved};
 use super::records::PartRecord;
+use super::vector_index::PartIndexes;
 use super::{ColumnStore, ColumnarError, is_held};
 use crate::coprocessor::Outputs;
 use crate::mvcc::{DataKey, IsolationLevel, PassableLocks, PointGetter};
@@ -17,6 +18,7 @@ use crate::{Cf, Engine};
 
 pub(crate) struct Part {
     pub(crate) file: ColumnFile,
+    pub(crate) vector_indexes: PartIndexes,
     pub(super) record: PartRecord,
     pub(super) log: Arc<ChangeLog>,
     /// Set by scans and cleared by maintenance.
@@ -37,7 +39,8 @@ impl Part {
         log: Arc<ChangeLog>,
     ) -> Self {
         let (engine, delta) = (Arc::downgrade(&store.engine), Mutex::new(Delta::new(store.block_rows)));
-        Self { file, record, log, was_read: AtomicBool::new(false), engine, delta }
+        let vector_indexes = store.vector_indexes.for_part(log.id);
+        Self { file, vector_indexes, record, log, was_read: AtomicBool::new(false), engine, delta }
     }
 
     /// What a scan must apply to the file. The caller has taken its snapshot, and checks the locks in it.

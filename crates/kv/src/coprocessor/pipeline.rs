@@ -153,6 +153,7 @@ impl Layout {
         }
         let mut demand = demand(&dag.executors[0], &mut steps, &schema, &ctx.eval)?;
         demand.is_unordered = dag.flags & FLAG_ANY_ORDER != 0 && !steps.iter().any(needs_order);
+        demand.nearest = super::source::Nearest::of(dag.flags, &steps, &ctx.eval).map(Arc::new);
         let mut root: BoxedOperator = Box::new(Scan::new(&ctx, source, outputs, schema, demand));
         let mut stats = Vec::new();
         let steps = std::iter::repeat_with(|| None).take(skip).chain(steps.into_iter().map(Some));

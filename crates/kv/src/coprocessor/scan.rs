@@ -55,6 +55,8 @@ pub(super) struct Demand {
     pub(super) may_end_early: bool,
     /// Rows need not be in key order within a page.
     pub(super) is_unordered: bool,
+    /// Only the rows nearest to a vector are needed.
+    pub(super) nearest: Option<Arc<super::source::Nearest>>,
 }
 
 /// TableScan and IndexScan.

@@ -23,6 +23,7 @@ use crate::key_traffic::KeyTraffic;
 use crate::mvcc::{IsolationLevel, PassableLocks};
 use crate::row_cache::RowCache;
 
+pub(super) use files::Nearest;
 pub(crate) use memory::CachedRegion;
 pub(super) use ranges::RangeSource;
 #[cfg(test)]

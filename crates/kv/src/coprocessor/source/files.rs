@@ -7,6 +7,7 @@
 //! HOT: a full scan reads no keys, and loads a column only for blocks in which rows pass the filter.
 
 mod open_part;
+mod vector_search;
 mod window;
 
 use std::sync::Arc;
@@ -21,8 +22,10 @@ use crate::coprocessor::batch::{Batch, materialize};
 use crate::coprocessor::outputs::Outputs;
 use crate::coprocessor::scan::Demand;
 use open_part::{BlockError, OpenPart};
+use vector_search::Candidates;
 use window::ChangedRows;
 
+pub(crate) use vector_search::Nearest;
 pub(super) use window::Window;
 
 pub(super) struct FileSource {
@@ -73,7 +76,13 @@ impl FileSource {
         demand: &mut Demand,
         eval: &EvalContext,
     ) -> Result<Vec<Batch>, BlockError> {
-        let open = self.open.as_ref().expect("the caller has entered a part");
+        let open = self.open.as_mut().expect("the caller has entered a part");
+        if open.candidates.is_none()
+            && let Some(candidates) = Candidates::find(open, cursor.ranges_mut(), demand, eval)?
+        {
+            cursor.counts.index_searches += u64::from(candidates.are_from_index());
+            open.candidates = Some(candidates);
+        }
         let window = Window::new(open, cursor.ranges_mut())?;
         let is_skipped = window.rows > 0 && open.is_excluded(window.block, demand);
         let stable = if is_skipped || window.rows == 0 { None } else { open.select(&window, demand, eval)? };

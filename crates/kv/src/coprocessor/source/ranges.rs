@@ -249,10 +249,7 @@ impl RangeSource {
         if self.first_key.is_empty() {
             self.first_key.clone_from(&self.last_key);
         }
-        self.ranges.drain(..window.ranges);
-        if window.ends_inside_range {
-            self.ranges[0].start = window.end.clone();
-        }
+        window.remove_from(&mut self.ranges);
         self.window_end = Some(window.end.clone());
         let (stable, changed) = (window.rows as u64, window.changed.rows.len() as u64);
         self.counts.file_rows += stable;

@@ -11,6 +11,7 @@ use tidewater_columnar::{Column, ColumnName, Rows, Zone, gather};
 use tidewater_expr::{EvalContext, ExprError};
 use tidewater_types::{Time, TimeZone};
 
+use super::vector_search::Candidates;
 use super::window::{ChangedRows, Window};
 use crate::columnar::{ColumnarError, DeltaView, Part};
 use crate::coprocessor::ReadView;
@@ -26,6 +27,8 @@ const OFFSET_SECONDS_MAX: i32 = 26 * 3600;
 pub(super) struct OpenPart {
     pub(super) part: Arc<Part>,
     pub(super) delta: DeltaView,
+    /// The result of a vector search, which replaces the filter.
+    pub(super) candidates: Option<Candidates>,
     /// For each output, its position in the file, and the time zone to convert it to.
     columns: Vec<(usize, Option<TimeZone>)>,
     /// Stands for a column that has not been loaded.
@@ -59,6 +62,7 @@ impl OpenPart {
             part: Arc::clone(part),
             columns,
             delta: part.delta(outputs, view.read_ts)?,
+            candidates: None,
             absent: Arc::new(Column::Plain(Arc::new(NullArray::new(0)))),
             unlocked: start.to_vec()..end_of_unlocked(view, start, end)?,
         })
@@ -84,8 +88,10 @@ impl OpenPart {
         demand: &mut Demand,
         eval: &EvalContext,
     ) -> Result<Option<Batch>, BlockError> {
-        let mut columns = vec![Arc::clone(&self.absent); self.columns.len()];
-        self.load(window.block, &mut columns, |output| demand.filter.reads(output))?;
+        if let Some(candidates) = &self.candidates {
+            return Ok(candidates.select(self, window)?);
+        }
+        let mut columns = self.columns(window.block, |output| demand.filter.reads(output))?;
         let Some(rows) = demand.filter.select(&columns, window.run.clone(), window.visible.clone(), eval)?
         else {
             return Ok(None);
@@ -118,6 +124,22 @@ impl OpenPart {
             }
         }
         Ok(batches)
+    }
+
+    /// The position of an output among the columns of the file.
+    pub(super) fn position(&self, output: usize) -> usize {
+        self.columns[output].0
+    }
+
+    /// The outputs of a block, with placeholders for those that are not wanted.
+    pub(super) fn columns(
+        &self,
+        block: usize,
+        is_wanted: impl Fn(usize) -> bool,
+    ) -> io::Result<Vec<Arc<Column>>> {
+        let mut columns = vec![Arc::clone(&self.absent); self.columns.len()];
+        self.load(block, &mut columns, is_wanted)?;
+        Ok(columns)
     }
 
     fn load(

@@ -82,6 +82,14 @@ impl Window {
         Ok(window)
     }
 
+    /// Removes the keys that it covers from the ranges for which it was made.
+    pub(crate) fn remove_from(&self, ranges: &mut VecDeque<KeyRange>) {
+        ranges.drain(..self.ranges);
+        if self.ends_inside_range {
+            ranges[0].start = self.end.clone();
+        }
+    }
+
     fn mask(&mut self, runs: &[Range<usize>], replaced: &[usize]) {
         self.run = runs[0].start..runs[runs.len() - 1].end;
         self.rows = runs.iter().map(Range::len).sum::<usize>() - replaced.len();

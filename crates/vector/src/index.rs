@@ -5,6 +5,7 @@ use std::io;
 use arrow_buffer::BooleanBuffer;
 use tidewater_types::vector::Metric;
 
+use crate::Search;
 use crate::graph::{self, CONNECTIVITY, FORMAT_VERSION, NULL_NODE};
 
 /// USearch needs a context for each concurrent search. Further searches fall back to a scan.
@@ -22,17 +23,6 @@ pub struct Index {
     metric: Metric,
     rows: usize,
     members: Vec<[u32; 2]>,
-}
-
-/// A request for the rows nearest to a vector.
-#[derive(Clone, Copy, Debug)]
-pub struct Search<'a> {
-    /// The vector.
-    pub query: &'a [f32],
-    /// The number of rows wanted.
-    pub limit: usize,
-    /// `ef`: the number of candidates that the search keeps. It is raised to twice the limit.
-    pub width: usize,
 }
 
 impl Index {

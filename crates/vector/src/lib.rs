@@ -8,9 +8,31 @@
 //! * **Equal input gives equal bytes.** The crate starts no thread, reads no clock and does no I/O.
 //! * **Rows are never removed.** The caller masks them in each search.
 
+#[cfg(feature = "hnsw")]
 mod builder;
+#[cfg(not(feature = "hnsw"))]
+#[expect(missing_docs, reason = "the items are documented where they are implemented")]
+mod disabled;
+#[cfg(feature = "hnsw")]
 mod graph;
+#[cfg(feature = "hnsw")]
 mod index;
 
-pub use builder::IndexBuilder;
-pub use index::{Index, Search};
+#[cfg(not(feature = "hnsw"))]
+pub use disabled::{Index, IndexBuilder};
+#[cfg(feature = "hnsw")]
+pub use {builder::IndexBuilder, index::Index};
+
+/// Whether this build has the `hnsw` feature, without which indexes can be neither built nor loaded.
+pub const IS_ENABLED: bool = cfg!(feature = "hnsw");
+
+/// A request for the rows nearest to a vector.
+#[derive(Clone, Copy, Debug)]
+pub struct Search<'a> {
+    /// The vector.
+    pub query: &'a [f32],
+    /// The number of rows wanted.
+    pub limit: usize,
+    /// `ef`: the number of candidates that the search keeps. It is raised to twice the limit.
+    pub width: usize,
+}

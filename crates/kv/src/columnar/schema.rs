@@ -21,7 +21,7 @@ impl Schema {
         let outputs = Outputs::of_files(spec.scan.clone())?;
         let names = outputs.names_in_files().unwrap_or_default();
         let columns = names.iter().map(|name| name.description().to_vec());
-        let items = columns.chain(spec.vector_indexes.iter().map(Message::encode_to_vec));
+        let items = columns.chain(super::vector_index::buildable(&spec).iter().map(Message::encode_to_vec));
         // A sum, so that reordering columns rebuilds nothing.
         let fingerprint = items.map(|item| xxhash_rust::xxh3::xxh3_64(&item)).fold(0, u64::wrapping_add);
         Ok(Self { spec, outputs, names, fingerprint })

@@ -7,10 +7,10 @@ use arrow::array::{ArrayRef, AsArray};
 use foldhash::fast::FixedState;
 use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{OptionsBuilder, Weighter};
-use tidewater_columnar::replica::{VectorIndexSpec, VectorIndexStatus};
+use tidewater_columnar::replica::{TableSpec, VectorIndexSpec, VectorIndexStatus};
 use tidewater_columnar::{ColumnFile, ColumnName, FileWriter};
 use tidewater_types::vector::{self, Metric};
-use tidewater_vector::{Index, IndexBuilder};
+use tidewater_vector::{IS_ENABLED, Index, IndexBuilder};
 
 use super::schema::Schema;
 use super::{ColumnarError, Part};
@@ -51,7 +51,7 @@ impl IndexWriter {
             })?;
             IndexBuilder::new(index.metric, spec.dimensions as usize).map(|builder| (index, builder))
         };
-        schema.spec.vector_indexes.iter().map(start).collect::<io::Result<_>>().map(Self)
+        buildable(&schema.spec).iter().map(start).collect::<io::Result<_>>().map(Self)
     }
 
     /// Indexing a block takes seconds, so cancellation is checked for each row.
@@ -124,7 +124,9 @@ impl PartIndexes {
     ) -> io::Result<Option<Arc<Index>>> {
         let id = (self.part_id, attachment_name(&file.column_names()[column], metric));
         let load = || Index::load(file.attachment(&id.1)?.unwrap_or_default()).map(Arc::new);
-        file.has_attachment(&id.1).then(|| self.cache.0.get_or_insert_with(&id, load)).transpose()
+        (IS_ENABLED && file.has_attachment(&id.1))
+            .then(|| self.cache.0.get_or_insert_with(&id, load))
+            .transpose()
     }
 }
 
@@ -132,6 +134,11 @@ impl Drop for PartIndexes {
     fn drop(&mut self) {
         self.cache.0.retain(|(part_id, _), _| *part_id != self.part_id);
     }
+}
+
+/// The declared indexes, or none in a build without the `hnsw` feature.
+pub(super) fn buildable(table: &TableSpec) -> &[VectorIndexSpec] {
+    if IS_ENABLED { &table.vector_indexes } else { &[] }
 }
 
 /// How many rows of a table's parts each declared index covers.
@@ -145,7 +152,7 @@ pub(super) fn statuses<'p>(
         let indexed = files.iter().filter(|file| file.has_attachment(&attachment));
         Some(VectorIndexStatus { index: spec.clone(), rows: indexed.map(|file| file.rows() as u64).sum() })
     };
-    schema.spec.vector_indexes.iter().filter_map(status).collect()
+    buildable(&schema.spec).iter().filter_map(status).collect()
 }
 
 fn attachment_name(column: &ColumnName, metric: Metric) -> Vec<u8> {

@@ -2,7 +2,7 @@
 //!
 //! That release moved a single-copy region by recording the move, sending the data and then deleting its own copy. The
 //! move took effect when the receiver stored the region's record. A sender that still has the record of a move cannot
-//! tell whether its copy is stale, so the region becomes a Raft group here only after the receiver has denied having it.
+//! tell whether its copy is stale, so the region becomes a Raft group here only after the receiver denies having it.
 //!
 //! This release accepts no such move, but tells a sender of either release the outcome of an earlier one.
 

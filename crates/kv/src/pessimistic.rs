@@ -7,7 +7,7 @@
 //!
 //! So a lock may always be lost, and must never be kept too long: a transaction that finds its own does not look
 //! whether somebody has written the key. Of replicated regions there are locks here only for keys that no other store
-//! can have led since they were locked: see `node::serving`.
+//! can have led since they were locked: see `replicas::serving`.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},

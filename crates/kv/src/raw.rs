@@ -12,7 +12,7 @@
 //!
 //! # Expiry
 //! An entry whose time has come is invisible at once, to everything that reads here. A sweep removes it some time later
-//! (`node/raw_sweep.rs`).
+//! (`raw_sweep`).
 
 use std::{
     str::FromStr,

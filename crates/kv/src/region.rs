@@ -41,7 +41,7 @@ pub(crate) struct Region {
     pub version: Arc<DataVersion>,
     /// What the column cache keeps of that state.
     pub columns: Arc<ColumnSlot>,
-    /// The replica it is served by; `None` if this is the only copy.
+    /// The replica it is served by; `None` in a standalone server.
     pub lead: Option<Lead>,
     /// Whether the table has a region with these boundaries still. Shared with those before and after it that differ in
     /// their peers only.

@@ -104,7 +104,7 @@ pub enum OperatorError {
         /// Its id.
         region_id: u64,
     },
-    /// Regions of this cluster have one copy each and move whole.
+    /// No region is known to be a Raft group, as in a standalone server.
     #[error("regions are not replicated: start the placement driver with max-replicas above 1")]
     NotReplicated,
     /// Something is under way with the region.

@@ -310,7 +310,7 @@ impl RegionManager {
         });
     }
 
-    /// A split of the only copy.
+    /// A split in a standalone server.
     async fn split_alone(&self, region: &Arc<Region>, metas: &[metapb::Region]) -> Result<(), EngineError> {
         let mut batch = WriteBatch::new();
         for meta in metas {

@@ -20,7 +20,7 @@ type Wanted = (Range<Key>, u32, Vec<String>);
 
 impl TxnClient {
     /// Replaces all rules for columnar learners. Each entry is a bounded key range that overlaps no other, a number of
-    /// learners, and location labels. The number is capped at that of the columnar stores, so repeat the call regularly.
+    /// learners, and location labels. The number is capped at that of the columnar stores, so call this regularly.
     pub async fn place_columnar_learners(&self, ranges: &[Wanted]) -> Result<(), TxnError> {
         let count_max = self.columnar_stores().await?.len().min(LEARNERS_MAX) as u32;
         let wanted = ranges.iter().filter(|(_, count, _)| count_max.min(*count) > 0).cloned().collect();

@@ -22,12 +22,18 @@ use tidewater_types::{ErrorCode, SqlError};
 use crate::PlanInput;
 
 /// Beside those that begin with `tidb_opt_`, the variables that plans depend on.
-const PLAN_VARIABLES: [&str; 9] = [
+const PLAN_VARIABLES: &[&str] = &[
     "collation_connection",
     "sql_mode",
     "sql_select_limit",
+    "tidb_allow_mpp",
+    "tidb_broadcast_join_threshold_count",
+    "tidb_broadcast_join_threshold_size",
     "tidb_enable_index_merge",
     "tidb_enable_ordered_result_mode",
+    "tidb_enable_tiflash_read_for_write_stmt",
+    "tidb_enforce_mpp",
+    "tidb_isolation_read_engines",
     "tidewater_opt_disabled_rules",
     "tidewater_opt_search_groups",
     "tidewater_opt_search_time",
@@ -48,6 +54,9 @@ struct Replay {
     /// Tables, then views before those that read them: the database, and the statement.
     objects: Vec<(String, String)>,
     statistics: Vec<Value>,
+    /// The positions in `objects` of the tables with an available columnar replica.
+    #[serde(default)]
+    columnar: BTreeSet<usize>,
 }
 
 /// The session into which a file is loaded.
@@ -95,6 +104,9 @@ pub fn dump_replay(input: &PlanInput<'_>, statement: &Statement) -> Result<Resul
             if table.is_view() { (Rights::SHOW_VIEW, "SHOW VIEW") } else { (Rights::SELECT, "SELECT") };
         session.privileges().check_table(name, table.name.lower(), right, verb)?;
         replay.databases.insert(show_create_database(home, true));
+        if planned.schema.columnar_replica(table.id).is_some_and(|replica| replica.available) {
+            replay.columnar.insert(replay.objects.len());
+        }
         replay.objects.push((
             name.to_owned(),
             match table.is_view() {
@@ -152,9 +164,16 @@ async fn create_replayed(target: &mut dyn ReplayTarget, replay: &Replay) -> Resu
         Statement::CreateView(create) => !create.or_replace,
         _ => false,
     };
-    for (database, sql) in &replay.objects {
+    for (position, (database, sql)) in replay.objects.iter().enumerate() {
         run_replayed(target, &format!("USE {}", quote_identifier(database, '`')), |_| true).await?;
-        run_replayed(target, sql, only_defines).await?;
+        // With IF NOT EXISTS, a file could name a table that it did not create.
+        if let Statement::CreateTable(create) = run_replayed(target, sql, only_defines).await?
+            && !create.if_not_exists
+            && replay.columnar.contains(&position)
+        {
+            run_replayed(target, &format!("ALTER TABLE {} SET TIFLASH REPLICA 1", create.name), |_| true)
+                .await?;
+        }
     }
     Ok(())
 }
@@ -163,7 +182,7 @@ async fn run_replayed(
     target: &mut dyn ReplayTarget,
     sql: &str,
     is_allowed: fn(&Statement) -> bool,
-) -> Result<(), SqlError> {
+) -> Result<Statement, SqlError> {
     let mut statement = parse_one(sql, &Default::default()).map_err(|error| error.to_sql_error())?.statement;
     if !is_allowed(&statement) {
         return Err(not_a_replay(&"it has a statement that does more than define"));
@@ -172,7 +191,8 @@ async fn run_replayed(
         // A file must not choose whose rights a view has.
         create.definer = None;
     }
-    target.run_replayed(&statement, sql).await
+    target.run_replayed(&statement, sql).await?;
+    Ok(statement)
 }
 
 fn concerns_plans(variable: &str) -> bool {

@@ -39,6 +39,17 @@ async fn a_replay_gives_the_same_plan_on_an_empty_server() {
     assert_eq!(values(&mut there, "SHOW TABLES").await, "t v");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_replay_includes_columnar_replicas() {
+    let (mut here, mut there) = (root(&open(Regions::One).await), root(&open(Regions::One).await));
+    must(&mut here, "CREATE TABLE t (a INT); ALTER TABLE t SET TIFLASH REPLICA 1; ALTER TABLE t COMPACT")
+        .await;
+    must(&mut here, "SET tidb_isolation_read_engines = 'tiflash'").await;
+    let file = values(&mut here, "PLAN REPLAYER DUMP EXPLAIN SELECT a FROM t").await;
+    load(&mut there, "PLAN REPLAYER LOAD 'file'", &file).await.unwrap();
+    assert!(values(&mut there, "ALTER TABLE t COMPACT; EXPLAIN SELECT a FROM t").await.contains("[tiflash]"));
+}
+
 #[tokio::test]
 async fn dumped_statistics_load_again() {
     let mut session = with_view().await;

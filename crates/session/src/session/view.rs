@@ -8,7 +8,7 @@ use tidewater_catalog::InfoSchema;
 use tidewater_checks::SessionView;
 use tidewater_codec::TableId;
 use tidewater_parser::ast;
-use tidewater_planner::{PlannerVars, VariableScope};
+use tidewater_planner::{PlannerVars, PushdownTarget, VariableScope};
 use tidewater_statement::{Names, ResultTable};
 use tidewater_sysvars::{self as variables, GlobalVariables, Scope, SessionVariables, VariableId};
 use tidewater_sysviews::ShowSession;
@@ -95,6 +95,8 @@ impl PlanView for Session {
             ..self.env.vars.hot.planner.clone()
         };
         vars.engines_mut().has_remote_stores = self.env.db.ddl().is_one_of_several();
+        // A backup can bring the record of a replica to TiKV stores.
+        vars.engines_mut().reads_columns &= self.env.db.options.protocol.target == PushdownTarget::Tidewater;
         vars
     }
 

@@ -1,5 +1,8 @@
 //! Scans of columnar replicas return what scans of rows return.
 
+#[cfg(feature = "hnsw")]
+mod vector_search;
+
 use std::collections::BTreeMap;
 
 use rand::rngs::SmallRng;

@@ -42,6 +42,7 @@ mod statements;
 mod sys;
 mod table;
 mod transactions;
+mod vector_indexes;
 mod view;
 
 pub use filter::Filter;

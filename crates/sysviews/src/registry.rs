@@ -19,6 +19,7 @@ const FAMILIES: &[fn() -> Vec<VirtualTable>] = &[
     crate::deadlocks::tables,
     crate::jobs::tables,
     crate::columnar::tables,
+    crate::vector_indexes::tables,
     crate::mpp::tables,
     crate::metrics::tables,
     crate::key_traffic::tables,

@@ -55,7 +55,7 @@ impl Index {
         self.bytes.len() + size_of_val(&self.members[..]) + self.graph.size() * NODE_OVERHEAD_BYTES
     }
 
-    /// Returns the numbers of the approximately nearest allowed rows, in ascending order. `allowed` has one bit per row.
+    /// Returns the approximately nearest allowed rows, in ascending order. `allowed` has one bit per row.
     ///
     /// The result includes ties, and all allowed rows whose distance is NULL, since these sort first. `None` means that
     /// the caller must scan the allowed rows: that is cheaper, the query does not fit, or too few rows were reached.

@@ -25,7 +25,7 @@ proptest! {
     #[test]
     fn distances_match_their_definitions(pairs in vec((-99_i8..99, -99_i8..99), 0..100)) {
         let (a, b): (Vec<f32>, Vec<f32>) = pairs.iter().map(|(x, y)| (f32::from(*x), f32::from(*y))).unzip();
-        let sum = |term: fn(f64, f64) -> f64| pairs.iter().map(|(x, y)| term(f64::from(*x), f64::from(*y))).sum::<f64>();
+        let sum = |term: fn(f64, f64) -> f64| pairs.iter().map(|&(x, y)| term(x.into(), y.into())).sum::<f64>();
         prop_assert_eq!(Metric::L1.distance(&a, &b), Some(sum(|x, y| (x - y).abs())));
         prop_assert_eq!(Metric::L2.distance(&a, &b), Some(sum(|x, y| (x - y) * (x - y)).sqrt()));
         prop_assert_eq!(Metric::NegativeInnerProduct.distance(&a, &b), Some(-sum(|x, y| x * y)));

@@ -1,6 +1,6 @@
 """Nearest-neighbor search beside pgvector, each at the narrowest search width that reaches the target recall.
 
-Needs `numpy` and `psycopg`, and on PATH a PostgreSQL with pgvector, such as conda-forge's package `pgvector`.
+Needs `numpy` and `psycopg`, and on PATH a PostgreSQL with pgvector, such as conda-forge's `postgresql` and `pgvector`.
 """
 
 import os
@@ -90,7 +90,7 @@ def measure(system: System, workload: Workload, runs: int) -> float:
         system.run(f"SET {system.width_variable} = {width}")
         if once()[2] >= RECALL:
             wall, cpu, recall = min(once() for _ in range(runs))
-            print(f"{system.name}: width {width}, recall {recall:.3f}, {1 / wall:.0f}/s, {cpu * 1e3:.2f} ms of CPU each")
+            print(f"{system.name}: width {width}, recall {recall:.3f}, {1 / wall:.0f}/s, {cpu * 1e3:.2f} ms CPU each")
             return 1 / wall
     raise RuntimeError(f"{system.name} does not reach a recall of {RECALL}")
 

@@ -89,7 +89,7 @@ pub struct Options {
     /// How many client processes there are, of two workers each.
     pub clients: u64,
     /// Whether five stores keep three replicas of each region, and a placement driver of three members looks after
-    /// them; or three stores keep one copy of each, which moves, and the driver is alone.
+    /// them. If not, the seed chooses a standalone store or three stores with one copy, and the driver is alone.
     pub replicated: bool,
     /// Incidents that do not happen.
     pub spared: Vec<Incident>,

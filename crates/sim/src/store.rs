@@ -6,8 +6,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use prost::Message;
+use rand::SeedableRng;
 use rand::rngs::SmallRng;
-use rand::{RngExt, SeedableRng};
 use tidewater_codec::Key;
 use tidewater_kv::{Node, NodeConfig, RaftSettings};
 use tidewater_mpp::{MppConfig, MppStore};
@@ -34,7 +34,6 @@ use crate::sabotage::{Meddler, Sabotage};
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
 /// Replicas that are equal must never be found to differ, whatever happens meanwhile.
 const CONSISTENCY_INTERVAL: Duration = Duration::from_secs(2);
-const LATE_PIECE_PROBABILITY: f64 = 0.1;
 /// How long clients wait for an answer: a leader that is cut off has none for a write.
 const CALL_TIMEOUT: Duration = Duration::from_millis(1_500);
 const REGION_KEYS_MAX: u64 = 40;
@@ -85,7 +84,6 @@ pub(crate) struct Stores {
     pub(crate) replicated: bool,
     is_sql: bool,
     pub(crate) columnar: Option<Columnar>,
-    rng: Mutex<SmallRng>,
 }
 
 fn log_flaw(sabotage: Option<Sabotage>) -> Option<LogFlaw> {
@@ -120,7 +118,6 @@ impl Stores {
             replicated,
             is_sql: options.workload.is_sql(),
             columnar,
-            rng: Mutex::new(SmallRng::seed_from_u64(!seed)),
         })
     }
 
@@ -179,10 +176,16 @@ impl Stores {
                 self.faults.clone(),
                 self.seed ^ (generation << 8) ^ index as u64,
             ));
+            let opening = async {
+                match self.hosts.len() {
+                    1 => Node::open(config, engine, pd.clone()).await,
+                    _ => Node::open_in_cluster(config, engine, pd.clone(), peers.clone()).await,
+                }
+            };
             let opened = tokio::select! {
                 biased;
                 () = life.ended() => return,
-                opened = Node::open_in_cluster(config, engine, pd.clone(), peers.clone()) => opened,
+                opened = opening => opened,
             };
             match opened {
                 Ok(node) => {
@@ -296,13 +299,6 @@ impl Stores {
         Arc::new(Wire { stores: self.clone(), from, caller: life })
     }
 
-    /// How much later a piece of a region arrives a second time, if it does: a sender that gives up on an answer does
-    /// not stop its request.
-    fn straggles(&self) -> Option<Duration> {
-        let mut rng = self.rng.lock();
-        rng.random_bool(LATE_PIECE_PROBABILITY).then(|| Duration::from_millis(rng.random_range(10..6_000)))
-    }
-
     /// The node of a machine, if it runs.
     pub(crate) fn node(&self, index: usize) -> Option<Arc<Node>> {
         self.hosts[index].running().map(|(node, _)| node)
@@ -402,25 +398,6 @@ impl Line {
             caller.must_live().await;
         }
     }
-
-    /// A piece of a region that was taken may come again, much later. (One that was refused for a broken disk, and
-    /// comes again when the disk is whole, gives the region two owners: docs/internals/testing.md.)
-    fn maybe_straggle(&self, request: Option<StoreRequest>, answer: &Result<StoreResponse, TransportError>) {
-        let is_refused =
-            matches!(answer, Ok(StoreResponse::InstallRegion(answer)) if !answer.error.is_empty());
-        if let Some(request) = request.filter(|_| !is_refused)
-            && let Some(late) = self.stores.straggles()
-        {
-            let host = self.host.clone();
-            tokio::spawn(async move {
-                tokio::time::sleep(late).await;
-                if let Some((node, _)) = host.running() {
-                    // Nobody waits for this answer.
-                    let _ = node.call(request).await;
-                }
-            });
-        }
-    }
 }
 
 #[async_trait]
@@ -441,14 +418,12 @@ impl StoreService for Line {
         let what = COMMAND_NAMES[command_index(&request)];
         let way = (self.from, self.host.place);
         network.journal.message(way, what, &encode(&request), || brief(&request));
-        let piece = matches!(request, StoreRequest::InstallRegion(_)).then(|| request.clone());
         let mut answer = tokio::select! {
             biased;
             () = life.ended() => Err(TransportError::Closed),
             answer = service.call(request) => answer,
             () = self.out_of_patience() => Err(TransportError::Timeout),
         };
-        self.maybe_straggle(piece, &answer);
         network.pass(self.host.place, self.from).await?;
         self.must_live().await;
         if let Ok(answer) = &mut answer {

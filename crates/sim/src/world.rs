@@ -89,11 +89,16 @@ fn faults(rng: &mut SmallRng, workload: Workload) -> Faults {
 
 impl World {
     pub(crate) fn new(options: &Options) -> Self {
-        let count = if options.replicated { REPLICATED_STORES } else { STORES };
+        let count = match options.replicated {
+            true => REPLICATED_STORES,
+            false if options.seed % 3 == 1 => STORES,
+            // A standalone server, which commits without Raft.
+            false => 1,
+        };
         Self::with_stores(count, options)
     }
 
-    fn with_stores(count: usize, options: &Options) -> Self {
+    pub(crate) fn with_stores(count: usize, options: &Options) -> Self {
         let mut rng = SmallRng::seed_from_u64(options.seed);
         let is_bad = !options.spared.contains(&Incident::BadNetwork);
         let drawn = faults(&mut rng, options.workload);

@@ -23,7 +23,7 @@ impl Connection for Client {
 #[tokio::test(start_paused = true)]
 async fn random_queries_agree_on_rows_columns_and_mpp() {
     let usual = Options::new(2, Workload::Sql(SqlTable::Items));
-    let world = World::new(&Options { clients: 0, spared: Incident::ALL.to_vec(), ..usual });
+    let world = World::with_stores(3, &Options { clients: 0, spared: Incident::ALL.to_vec(), ..usual });
     world.start().await;
     let database = calm_database(world.calm_client()).await.unwrap();
     let mut sessions = [(); 3].map(|()| Client(connect(&database).unwrap()));

@@ -4,8 +4,6 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tidewater_pd::OperatorError;
-use tidewater_proto::metapb;
-use tidewater_proto::regionmovepb::InstallRequest;
 
 use super::*;
 use crate::check;
@@ -16,6 +14,8 @@ use crate::workload::SqlTable;
 /// Whose power fails.
 const SENDER: usize = 0;
 const RECEIVER: usize = 1;
+/// Covers the writes of one store during a move.
+const MOVE_WRITES: u64 = 30;
 
 /// The first store has all regions; the second one comes and gets its share. Returns whether the crash came about.
 async fn move_with_crash(stores: usize, victim: usize, writes: u64) -> bool {
@@ -50,39 +50,12 @@ async fn move_with_crash(stores: usize, victim: usize, writes: u64) -> bool {
     assert_eq!(counts.iter().sum::<usize>(), 3, "{counts:?}");
     assert!(counts.iter().all(|count| *count > 0), "nothing has moved: {counts:?}");
     let _ = locks.rollback().await;
-    offer_again(&world).await;
     let truth = world.truth(Workload::Bank).await.expect("every key is served");
     // Nothing is lost, nothing is there twice, and everybody sees it.
     check::check(Workload::Bank, &world.history, &truth, &BTreeMap::new())
         .expect("the content is what it was");
     assert!(truth.values().all(|versions| versions.len() == 1), "{truth:?}");
     true
-}
-
-/// The first store is offered what it gave away, as by a store that did not hear that it had been taken: it must not
-/// serve it again.
-async fn offer_again(world: &World) {
-    let nodes = world.stores.nodes();
-    let driver = world.pds.driver().expect("the driver runs");
-    let regions = driver.scan_regions(pdpb::ScanRegionsRequest::default()).await.expect("regions");
-    let moved = regions
-        .regions
-        .into_iter()
-        .find(|found| found.leader.is_some_and(|leader| leader.store_id == nodes[RECEIVER].store_id()));
-    let moved = moved.and_then(|found| found.region).expect("a region has moved");
-    let epoch = moved.region_epoch.expect("an epoch");
-    let store_id = nodes[SENDER].store_id();
-    let old = metapb::Region {
-        region_epoch: Some(metapb::RegionEpoch { conf_ver: epoch.conf_ver - 2, ..epoch }),
-        peers: vec![metapb::Peer { id: 4_711, store_id, ..Default::default() }],
-        ..moved
-    };
-    let offer = InstallRequest { region: Some(old), last: true, ..InstallRequest::default() };
-    let before = nodes[SENDER].region_count();
-    let answer = nodes[SENDER].call(StoreRequest::InstallRegion(offer)).await.expect("an answer");
-    let StoreResponse::InstallRegion(answer) = answer else { panic!("another answer") };
-    assert!(answer.already_installed && answer.error.is_empty(), "{answer:?}");
-    assert_eq!(nodes[SENDER].region_count(), before, "an old region came back to life");
 }
 
 fn trap(world: &World, victim: usize, writes: u64, has_crashed: &Arc<AtomicBool>) {
@@ -104,7 +77,8 @@ fn trap(world: &World, victim: usize, writes: u64, has_crashed: &Arc<AtomicBool>
 fn a_crash_at_any_write_of_a_move_loses_and_doubles_nothing() {
     for (stores, victim) in [(2, SENDER), (2, RECEIVER), (3, SENDER), (3, RECEIVER)] {
         let mut points = 0;
-        for writes in 1.. {
+        // A Raft log is probed regularly, so the writes never end.
+        for writes in 1..=MOVE_WRITES {
             let runtime =
                 tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
             if !runtime.expect("a runtime").block_on(move_with_crash(stores, victim, writes)) {

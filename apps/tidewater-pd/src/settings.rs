@@ -77,7 +77,7 @@ pub struct Schedule {
     pub replica_schedule_limit: usize,
     /// Leaders of hot regions that change stores at the same time.
     pub hot_region_schedule_limit: usize,
-    /// Unreplicated regions that leave one store, or come to it, within a minute; 0 leaves regions where they are.
+    /// Single-copy regions that leave one store, or come to it, within a minute; 0 leaves regions where they are.
     pub store_limit: u32,
     /// A store not heard of for this long is given up: its regions get copies elsewhere.
     pub max_store_down_time: Span,

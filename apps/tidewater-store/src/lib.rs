@@ -53,7 +53,7 @@ pub struct Options {
     /// Folder of the data; made when missing.
     #[arg(long, short = 's')]
     data_dir: Option<PathBuf>,
-    /// Whether regions are replicated by Raft; the same for all stores of a cluster.
+    /// Whether regions have more than one copy; must match the placement driver.
     #[arg(long)]
     replicated: Option<bool>,
     /// Addresses of the placement driver's members.
@@ -153,12 +153,8 @@ fn serve_with(
         let engine = VerifiedEngine::new(folder.join("kv"));
         let engine = engine.map_err(advise(DAMAGED, is_damaged)).with_context(left)?;
         engine.check_cluster(&*pd).await.with_context(left)?;
-        if settings.raftstore.replicated {
-            engine.check_raft_log(&folder.join("raft")).with_context(left)?;
-            spare_memory();
-        } else if engine.needs_raft_log().with_context(left)? {
-            return Err(NodeError::Replicated).with_context(left);
-        }
+        engine.check_raft_log(&folder.join("raft")).with_context(left)?;
+        spare_memory();
         // The pages are there before what they tell of: the placement driver is told where they are.
         let opened = Arc::new(OnceLock::<Weak<Node>>::new());
         let pages = {
@@ -191,12 +187,11 @@ fn serve_with(
             StatusServer::bind(&settings.server.status_addr(), settings.security.clone(), pages).await?;
         let http = status.local_addr()?;
         let (engine, log) = open_files(engine, &settings).with_context(left)?;
-        // Also without replicas: `tidewater check` tells a store from a standalone server by this directory.
         let spools = Spools::in_folder(folder.join("snap")).with_context(left)?;
-        let raft = log.map(|log| settings.raft(Arc::new(log), spools));
         let mut mpp = MppConfig::for_machine(&address);
         set(&mut mpp.memory_bytes_max, mpp_memory.map(|size| size.as_u64()));
         (mpp.spill_directory, mpp.compute) = (Some(folder.clone()), Some(compute.clone()));
+        let raft = Some(settings.raft(Arc::new(log), spools));
         let mut config = settings.node(address.clone(), raft, compute);
         config.status_address = advertised(http, &address);
         let connector = Arc::new(GrpcConnector::new(channels));
@@ -232,16 +227,11 @@ fn serve_with(
     })
 }
 
-/// Opens the engine and, with replicas, the Raft log. An existing log comes first, because it can still refuse the
+/// Opens the engine and the Raft log. An existing log comes first, because it can still refuse the
 /// start. A new log comes last, because a log without an engine counts as damage.
-fn open_files(
-    engine: VerifiedEngine,
-    settings: &Settings,
-) -> anyhow::Result<(RocksEngine, Option<RocksDevice>)> {
+fn open_files(engine: VerifiedEngine, settings: &Settings) -> anyhow::Result<(RocksEngine, RocksDevice)> {
     let open_log = || {
-        let log =
-            settings.raftstore.replicated.then(|| RocksDevice::open(settings.storage.data_dir.join("raft")));
-        log.transpose()
+        RocksDevice::open(settings.storage.data_dir.join("raft"))
             .map_err(advise(DAMAGED, |error: &DeviceError| matches!(error, DeviceError::Corrupt { .. })))
     };
     if engine.is_empty() {
@@ -251,8 +241,7 @@ fn open_files(
     Ok((engine.open(&settings.engine())?, log))
 }
 
-/// A store that keeps regions in another way than the placement driver thinks would get orders that it cannot carry
-/// out, and nobody would tell.
+/// Refuses a cluster with more or less redundancy than the operator of this store expects.
 async fn check_copies(pd: &dyn PdService, is_replicated: bool) -> anyhow::Result<()> {
     let config = pd.get_cluster_config(Default::default()).await?;
     ensure!(

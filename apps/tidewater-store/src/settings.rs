@@ -120,8 +120,7 @@ pub struct Split {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
 pub struct Raftstore {
-    /// Whether regions are replicated by Raft. All stores of a cluster, and the placement driver, have to agree.
-    /// Without it every region has one copy, which moves between the stores.
+    /// Whether regions have more than one copy. Must match the placement driver. A single copy uses Raft too.
     pub replicated: bool,
     /// A leader that has nothing to say says so this often.
     pub raft_heartbeat_interval: Span,

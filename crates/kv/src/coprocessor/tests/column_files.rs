@@ -417,3 +417,37 @@ async fn damaged_files_are_rebuilt_and_dropped_ones_are_deleted() {
         "only the declaration and the format remain"
     );
 }
+
+#[cfg(feature = "rocksdb")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn scans_agree_beside_a_writer_and_the_background_task() {
+    let directory = tempfile::tempdir().unwrap();
+    let open = || Arc::new(crate::RocksEngine::open(directory.path()).unwrap());
+    let store = Arc::new(Store::loaded(open()));
+    let (columns, compute) = (Arc::downgrade(&store.columns), tokio::runtime::Handle::current());
+    let task = tokio::spawn(crate::columnar::maintain(columns, compute, || Some(vec![Default::default()])));
+    let (mut rng, mut now) = (SmallRng::seed_from_u64(1), 100);
+    while now < 4_000 || store.status().is_compacting {
+        let batches: Vec<_> = (1..20)
+            .map(|at| {
+                commit(
+                    [rng.random_range(0..ROWS)],
+                    now + 2 * at,
+                    Some(row(now as i64 / 100, 20 * at as usize)),
+                )
+            })
+            .collect();
+        let shared = Arc::clone(&store);
+        let writer = std::thread::spawn(move || batches.into_iter().for_each(|batch| shared.write(batch)));
+        if now < 4_000 {
+            store.compact();
+        }
+        store.sources(now).await;
+        writer.join().unwrap();
+        now += 100;
+    }
+    task.abort();
+    store.columns.close();
+    drop(store);
+    assert!(Store::open(open(), None).sources(now).await[0] > 0);
+}

@@ -302,3 +302,56 @@ async fn a_columnar_replica_survives_a_restart_and_a_restore() {
         database.close().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_columnar_replica_needs_disk_space() {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    use tidewater_kv::{Disk, DiskSpace, DiskWatch};
+
+    const RESERVE_BYTES: u64 = 1 << 20;
+    struct Spare(AtomicU64);
+    impl Disk for Spare {
+        fn space(&self) -> Option<DiskSpace> {
+            Some(DiskSpace { total: 1 << 30, available: RESERVE_BYTES + self.0.load(Ordering::Relaxed) })
+        }
+    }
+
+    let spare = Arc::new(Spare(AtomicU64::new(1 << 28)));
+    let mut options = tidewater_embedded::OpenOptions::default();
+    options.store.disk = Some(DiskWatch { disk: spare.clone(), reserve_bytes: RESERVE_BYTES });
+    let database = Database::open_with(options).await.unwrap();
+    let mut connection = database.connect().unwrap();
+    connection.execute("CREATE TABLE test.t AS SELECT REPEAT('x', 10000) AS a", ()).await.unwrap();
+    for (bytes, error) in [(100, Some(1021)), (1 << 28, None)] {
+        spare.0.store(bytes, Ordering::Relaxed);
+        let result = connection.session().execute("ALTER TABLE test.t SET COLUMNAR REPLICA 1").await;
+        assert_eq!(result.err().map(|error| error.code), error);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_embedded_store_runs_mpp_tasks_on_columns() {
+    let (_database, mut connection) = database().await;
+    for sql in [
+        "USE test",
+        "CREATE TABLE t (id INT PRIMARY KEY, a INT) PARTITION BY HASH (id) PARTITIONS 2",
+        "INSERT INTO t VALUES (1, 7), (2, 7), (3, 8)",
+        "ALTER DATABASE test SET COLUMNAR REPLICA 1",
+        "ALTER TABLE t COMPACT",
+        "SET tidb_isolation_read_engines = 'tiflash', tidb_enforce_mpp = ON",
+        "ANALYZE TABLE t",
+        "ADMIN CHECK TABLE t",
+    ] {
+        connection.execute(sql, ()).await.expect(sql);
+    }
+    let query = "SELECT COUNT(*) FROM t x JOIN t y USING (a)";
+    assert_eq!(connection.query_one::<(i64,)>(query, ()).await.unwrap(), (5,));
+    let explain = format!("EXPLAIN ANALYZE FORMAT = 'tree' {query}");
+    let (plan,) = connection.query_one::<(String,)>(&explain, ()).await.unwrap();
+    assert!(plan.contains("task:{store:") && plan.contains("columnar_rows:3,"), "{plan}");
+    connection.execute("BEGIN", ()).await.unwrap();
+    connection.execute("UPDATE t SET a = 7 WHERE a = 8", ()).await.unwrap();
+    assert_eq!(connection.query_one::<(i64,)>(query, ()).await.unwrap(), (9,));
+}

@@ -53,6 +53,35 @@ async fn a_snapshot_is_unaffected_by_later_writes_and_splits() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn queries_beside_steady_commits_see_whole_transactions() {
+    let sql = "SELECT g, COUNT(DISTINCT id) FROM t GROUP BY g";
+    let cluster = Cluster::start().await;
+    let expected = cluster.query(&cluster.context().await, sql).await.unwrap();
+    // Each transaction swaps two rows in different regions, which leaves all counts as they were.
+    let swap_forever = async |id: i64| {
+        loop {
+            let (mut txn, keys) =
+                (cluster.client.begin(Default::default()).await.unwrap(), [id, ROWS - id].map(row_key));
+            let values = [txn.get(&keys[1]).await, txn.get(&keys[0]).await];
+            keys.into_iter()
+                .zip(values)
+                .for_each(|(key, value)| txn.put(key, value.unwrap().unwrap()).unwrap());
+            txn.commit().await.unwrap();
+        }
+    };
+    let read = async {
+        for _ in 0..10 {
+            assert_eq!(cluster.query(&cluster.context().await, sql).await.unwrap(), expected);
+        }
+    };
+    tokio::select! {
+        _ = futures::future::join_all((1..=10).map(swap_forever)) => unreachable!(),
+        result = tokio::time::timeout(std::time::Duration::from_secs(2), read) => result.expect("no starvation"),
+    }
+    assert!(cluster.mpp.tasks().iter().all(|task| task.state == "finished"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn warnings_and_errors_of_tasks_reach_the_statement() {
     let cluster = Cluster::start().await;
     let mut ctx = cluster.context().await;

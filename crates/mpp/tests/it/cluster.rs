@@ -82,7 +82,7 @@ impl Cluster {
                 address: address.to_owned(),
                 labels: BTreeMap::from_iter((address != "0").then(|| ("engine".into(), "columnar".into()))),
                 raft: Some(RaftSettings::new(Arc::new(MemoryDevice::default()))),
-                heartbeat_interval: Duration::from_secs(1),
+                heartbeat_interval: Duration::from_millis(500),
                 clock: clock.clone(),
                 ..NodeConfig::default()
             };
@@ -165,7 +165,7 @@ async fn create_table(client: &TxnClient) -> InfoSchema {
     let started = Instant::now();
     while client.columnar_placement(range.clone()).await.unwrap().iter().any(|(_, stores)| stores.len() < 3) {
         assert!(started.elapsed() < Duration::from_secs(120), "the learners were not placed");
-        sleep(Duration::from_secs(1)).await;
+        sleep(Duration::from_millis(100)).await;
     }
     let (mut schema, mut replica) = (InfoSchemaBuilder::new(), ColumnarReplica::new(3));
     (replica.available, replica.store_count) = (true, 3);

@@ -11,10 +11,10 @@ use tokio::time::sleep;
 
 use crate::cluster::{Cluster, Network};
 
-const JOIN: &str = "SELECT /*+ SHUFFLE_JOIN(a, b) */ a.id, b.id FROM t a JOIN t b ON a.g = b.id";
+pub const JOIN: &str = "SELECT /*+ SHUFFLE_JOIN(a, b) */ a.id, b.id FROM t a JOIN t b ON a.g = b.id";
 
 /// Reads the first rows of a result that is far larger than all buffers.
-async fn begin_large_result(cluster: &Cluster, ctx: &ReadContext) -> BoxedOperator {
+pub async fn begin_large_result(cluster: &Cluster, ctx: &ReadContext) -> BoxedOperator {
     ctx.exec.memory.set_quota(4 << 20);
     let mut operator = cluster.gather(ctx, "SELECT a.id, b.id FROM t a, t b");
     operator.open().await.unwrap();
@@ -55,8 +55,12 @@ async fn a_store_that_is_lost_at_any_moment_causes_a_retry_or_an_error() {
 #[tokio::test(start_paused = true)]
 async fn a_store_that_is_lost_after_the_first_row_causes_an_error() {
     let cluster = Cluster::start().await;
-    let mut operator = begin_large_result(&cluster, &cluster.context().await).await;
+    let operator = begin_large_result(&cluster, &cluster.context().await).await;
     cluster.network.0.lock().remove("2");
+    assert_fails(operator).await;
+}
+
+pub async fn assert_fails(mut operator: BoxedOperator) {
     loop {
         match operator.next().await {
             Ok(chunk) => assert!(chunk.is_some(), "a short result"),

@@ -1,4 +1,5 @@
 //! The tests of the library, as one binary.
 
+mod cluster;
 mod embedded;
 mod random;

@@ -1,56 +1,87 @@
-//! Random queries on rows, on column files on disk, and by MPP, with real threads.
+//! Random queries on rows, on column files and by MPP. `TIDEWATER_SEED` selects another case.
 
-use tidewater_embedded::{Connection, Database, Datum, Error, OpenOptions};
-use tidewater_sqlgen::{ColumnarCase, ColumnarReport, Outcome, Rows, Value};
+use std::sync::Arc;
+
+use tidewater_embedded::{Database, OpenOptions, Session, SqlError, StatementResult};
+use tidewater_kv::NodeConfig;
+use tidewater_session::{SessionOptions, on_growing_stack};
+use tidewater_sqlgen::{ColumnarCase, ColumnarReport, Connection, Outcome, Rows, Value};
+
+use crate::cluster::{self, COLUMNAR_STORES};
 
 /// The rows of the largest table, and `column_cache_segment_rows`, which is half a block.
 const SIZES: [(u32, usize); 4] = [(300, 4), (600, 64), (2_500, 600), (10_000, 4_096)];
+const ROUNDS: u32 = 8;
 
-struct Client(Connection);
+#[tokio::test(flavor = "multi_thread")]
+async fn results_agree_with_files_on_disk() {
+    let (folder, (case, _, segment_rows)) = (tempfile::tempdir().unwrap(), case(1));
+    let mut options = OpenOptions { path: Some(folder.path().join("data")), ..OpenOptions::default() };
+    options.store.column_cache_segment_rows = segment_rows;
+    let database = Database::open_with(options).await.unwrap();
+    check(database.sql(), case).await;
+    database.close().await;
+}
+
+/// One store receives every row of an exchange, so only several can show that rows are partitioned wrongly.
+#[tokio::test(start_paused = true)]
+async fn results_agree_across_stores() {
+    let (case, rows, column_cache_segment_rows) = case(0);
+    let (region_keys_max, region_keys_split) = (rows, rows / 3);
+    let store = || NodeConfig {
+        column_cache_segment_rows,
+        region_keys_max,
+        region_keys_split,
+        ..NodeConfig::default()
+    };
+    let report = check(&cluster::start(store).await, case.with_replicas(COLUMNAR_STORES)).await;
+    assert!(report.across_stores > 0);
+}
+
+/// Returns a case and its entry of [`SIZES`].
+fn case(default_seed: u64) -> (ColumnarCase, u64, usize) {
+    let seed = std::env::var("TIDEWATER_SEED").map_or(default_seed, |seed| seed.parse().expect("a number"));
+    let (rows, segment_rows) = SIZES[seed as usize % SIZES.len()];
+    (ColumnarCase::new(seed, rows, ROUNDS), rows.into(), segment_rows)
+}
+
+async fn check(node: &Arc<tidewater_session::Database>, case: ColumnarCase) -> ColumnarReport {
+    let root = || SessionOptions { user: "root".into(), database: Some("test".into()), ..Default::default() };
+    let mut report = ColumnarReport::default();
+    case.run(&mut [(); 3].map(|()| Client(node.session(root()).unwrap())), &mut report).await;
+    eprintln!("{report}");
+    assert!(report.differences.is_empty() && report.is_conclusive());
+    report
+}
+
+struct Client(Session);
 
 impl Client {
-    async fn texts(&mut self, sql: &str) -> Result<Rows, Error> {
-        let (mut rows, mut texts) = (self.0.query(sql, ()).await?, Rows::new());
-        while let Some(row) = rows.next().await? {
-            let text = |at: usize| row.column::<Option<Datum>>(at).unwrap().map(|value| value.to_string());
-            texts.push((0..row.fields().len()).map(text).collect());
+    async fn texts(&mut self, sql: &str) -> Result<Rows, SqlError> {
+        let mut texts = Rows::new();
+        if let StatementResult::Rows(mut records) = self.0.execute(sql).await? {
+            let types: Vec<_> = records.fields().iter().map(|field| field.field_type.clone()).collect();
+            while let Some(chunk) = records.next().await? {
+                for row in (0..chunk.num_rows()).map(|at| chunk.row(at, &types)) {
+                    texts.push(
+                        row.iter().map(|value| (!value.is_null()).then(|| value.to_string())).collect(),
+                    );
+                }
+            }
         }
         Ok(texts)
     }
 }
 
-impl tidewater_sqlgen::Connection for Client {
+impl Connection for Client {
     async fn run(&mut self, sql: &str) -> Outcome {
-        let result = self.texts(sql).await;
-        // The interleaving cannot be replayed, so a failed test shows it.
+        let result = on_growing_stack(Box::pin(self.texts(sql))).await;
+        // The seed does not determine the interleaving, so a failed test shows it.
         eprintln!("{sql}; -- {:?}", result.as_ref().map(Vec::len).map_err(ToString::to_string));
-        result.map_err(|error| if let Error::Sql(error) = error { error.code } else { 0 })
+        result.map_err(|error| error.code)
     }
 
     async fn run_prepared(&mut self, _: &str, _: &[Value]) -> Outcome {
         unreachable!("a columnar case prepares no statements")
     }
-}
-
-/// `TIDEWATER_SEEDS=7,8,9` selects other seeds.
-#[tokio::test(flavor = "multi_thread")]
-async fn rows_columns_and_mpp_agree() {
-    let mut report = ColumnarReport::default();
-    for seed in std::env::var("TIDEWATER_SEEDS").as_deref().unwrap_or("0,1").split(',') {
-        let seed: usize = seed.parse().expect("seeds are numbers");
-        let (folder, (rows, segment_rows)) = (tempfile::tempdir().unwrap(), SIZES[seed % SIZES.len()]);
-        let mut options = OpenOptions { path: Some(folder.path().join("data")), ..OpenOptions::default() };
-        options.store.column_cache_segment_rows = segment_rows;
-        let database = Database::open_with(options).await.unwrap();
-        let mut sessions = [(); 3].map(|()| Client(database.connect().unwrap()));
-        for session in &mut sessions {
-            session.texts("USE test").await.unwrap();
-        }
-        ColumnarCase::new(seed as u64, rows, 8).run(&mut sessions, &mut report).await;
-        assert!(report.differences.is_empty(), "seed {seed}: {report}");
-        drop(sessions);
-        database.close().await;
-    }
-    eprintln!("{report}");
-    assert!(report.is_conclusive());
 }

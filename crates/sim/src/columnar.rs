@@ -1,8 +1,5 @@
 //! Runs of SQL workloads in which the tables have columnar replicas, and the comparison of these with the rows.
 
-#[cfg(test)]
-mod tests;
-
 use std::time::Duration;
 
 use tidewater_session::Session;

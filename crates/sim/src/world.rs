@@ -98,7 +98,7 @@ impl World {
         Self::with_stores(count, options)
     }
 
-    pub(crate) fn with_stores(count: usize, options: &Options) -> Self {
+    fn with_stores(count: usize, options: &Options) -> Self {
         let mut rng = SmallRng::seed_from_u64(options.seed);
         let is_bad = !options.spared.contains(&Incident::BadNetwork);
         let drawn = faults(&mut rng, options.workload);

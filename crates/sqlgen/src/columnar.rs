@@ -32,6 +32,7 @@ pub struct ColumnarCase {
     seed: u64,
     rows: u32,
     rounds: u32,
+    replicas: usize,
 }
 
 /// What one or more [`ColumnarCase`]s have found and exercised.
@@ -52,6 +53,8 @@ pub struct ColumnarReport {
     pub from_deltas: usize,
     /// Explained queries that ran MPP tasks.
     pub by_mpp: usize,
+    /// Explained queries that ran MPP tasks on more than one store.
+    pub across_stores: usize,
     /// Successful concurrent writes.
     pub writes: usize,
     /// Successful concurrent schema changes.
@@ -61,7 +64,13 @@ pub struct ColumnarReport {
 impl ColumnarCase {
     /// The largest table has about `rows` rows. Each round runs several queries and writes beside one schema change.
     pub fn new(seed: u64, rows: u32, rounds: u32) -> Self {
-        Self { seed, rows, rounds }
+        Self { seed, rows, rounds, replicas: 1 }
+    }
+
+    /// Requests this many replicas instead of one, which spreads the scans of small tables over labeled stores.
+    #[must_use]
+    pub fn with_replicas(self, replicas: usize) -> Self {
+        Self { replicas, ..self }
     }
 
     /// Adds to the report, and stops after the first round with a difference. The sessions share an empty database.
@@ -82,7 +91,7 @@ impl ColumnarCase {
         let [reader, writer, changer] = sessions;
         let random = &mut Xoshiro256PlusPlus::seed_from_u64(self.seed);
         let (tables, known) = (Tables::any(random, self.rows), report.differences.len());
-        for statement in tables.setup(random) {
+        for statement in tables.setup(random, self.replicas) {
             require(changer, &statement).await?;
         }
         for _ in 0..self.rounds {
@@ -134,7 +143,9 @@ impl fmt::Display for ColumnarReport {
         write!(
             f,
             "{compared} queries compared and {skipped} skipped beside {writes} writes and {schema_changes} schema \
-             changes; of {explained} explained, {from_files} read files, {from_deltas} read deltas, {by_mpp} used MPP"
+             changes; of {explained} explained, {from_files} read files, {from_deltas} read deltas, {by_mpp} used MPP \
+             ({} on several stores)",
+            self.across_stores
         )?;
         self.differences.iter().try_for_each(|difference| write!(f, "\n{difference}"))
     }
@@ -153,7 +164,8 @@ impl Probe {
         let broadcast_max = pick(random, &[0, 100_000_000]);
         let settings = format!(
             "SET time_zone = '{}', tidb_executor_concurrency = {}, tidb_max_chunk_size = {}, \
-             tidb_broadcast_join_threshold_count = {broadcast_max}, tidb_broadcast_join_threshold_size = {broadcast_max}",
+             tidb_broadcast_join_threshold_count = {broadcast_max}, \
+             tidb_broadcast_join_threshold_size = {broadcast_max}",
             pick(random, &["+00:00", "+05:30", "-08:00"]),
             random.random_range(1..=3),
             pick(random, &[32, 1024, 1024]),
@@ -203,7 +215,10 @@ impl Probe {
             report.explained += 1;
             report.from_files += usize::from(has_positive(&plan, "columnar_rows:"));
             report.from_deltas += usize::from(has_positive(&plan, "delta_rows:"));
-            report.by_mpp += usize::from(has_positive(&plan, "task:{store:"));
+            let tasks =
+                plan.iter().flatten().flatten().map(|cell| cell.matches("task:{store:").count()).max();
+            report.by_mpp += usize::from(tasks > Some(0));
+            report.across_stores += usize::from(tasks > Some(1));
         }
         Ok(())
     }

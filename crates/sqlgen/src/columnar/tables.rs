@@ -61,14 +61,16 @@ impl Tables {
         random.random_range(0..self.rows[table] + SMALL_ROWS / 4)
     }
 
-    pub(super) fn setup(&self, random: &mut impl Rng) -> Vec<String> {
+    pub(super) fn setup(&self, random: &mut impl Rng, replicas: usize) -> Vec<String> {
         let mut statements = Vec::new();
         for (table, rows) in self.tables.iter().zip(self.rows) {
             let number = table.number;
             let partitioning = if chance(random, 40) { *pick(random, PARTITIONINGS) } else { "" };
             statements.push(format!("{} {partitioning}", table.create()));
-            let mut steps =
-                [self.fill(random, number, 0, rows), format!("ALTER TABLE t{number} SET COLUMNAR REPLICA 1")];
+            let mut steps = [
+                self.fill(random, number, 0, rows),
+                format!("ALTER TABLE t{number} SET COLUMNAR REPLICA {replicas}"),
+            ];
             steps.rotate_left(usize::from(chance(random, 30)));
             statements.extend(steps);
             statements.extend(chance(random, 50).then(|| format!("ANALYZE TABLE t{number}")));
@@ -84,7 +86,7 @@ impl Tables {
         match random.random_range(0..8) {
             0 => format!("DELETE FROM t{table} WHERE {rows}"),
             1 => format!("UPDATE t{table} SET id = {} WHERE id = {first}", self.any_id(random, table)),
-            2 => format!("UPDATE t{table} SET w = w + 1, extra = NULL WHERE {rows}"),
+            2 => format!("UPDATE t{table} SET {} WHERE {rows}", pick(random, &["w = w + 1", "extra = NULL"])),
             3 | 4 => self.fill(random, table, first, count),
             _ => format!("UPDATE t{table} SET c{at} = {} WHERE {rows}", values(random, self.types[at])),
         }

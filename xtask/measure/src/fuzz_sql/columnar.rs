@@ -18,8 +18,12 @@ pub(super) struct ColumnarOptions {
     #[arg(long, conflicts_with_all = ["clients", "quota_mib"])]
     pub(super) columnar: bool,
     /// Rows of the largest table.
-    #[arg(long, default_value_t = 20_000, requires = "columnar", value_parser = clap::value_parser!(u32).range(..=1_000_000))]
+    #[arg(long, default_value_t = 20_000, requires = "columnar")]
+    #[arg(value_parser = clap::value_parser!(u32).range(..=1_000_000))]
     rows: u32,
+    /// Columnar replicas of each table.
+    #[arg(long = "replicas", default_value_t = 1, requires = "ports")]
+    count: usize,
     /// Use the running SQL nodes at these ports of 127.0.0.1. This replaces their database `fuzz`.
     #[arg(long, value_delimiter = ',', requires = "columnar", conflicts_with = "program")]
     pub(super) ports: Vec<u16>,
@@ -32,7 +36,10 @@ pub(super) async fn run(options: &Options, ports: &[u16]) -> anyhow::Result<()> 
         Client::in_new_database(ports[0]).await?.disconnect().await?;
         let mut clients = Client::several(ports, 3).await?;
         let sessions = clients.first_chunk_mut().context("too few connections")?;
-        ColumnarCase::new(seed, options.replicas.rows, ROUNDS).run(sessions, &mut report).await;
+        ColumnarCase::new(seed, options.replicas.rows, ROUNDS)
+            .with_replicas(options.replicas.count)
+            .run(sessions, &mut report)
+            .await;
         for difference in report.differences.drain(..) {
             found += 1;
             println!("seed {seed}: {difference}\n");

@@ -233,6 +233,9 @@ impl ReadContext {
                 _ => {}
             }
         }
+        if counts.file_rows > 0 {
+            tidewater_meter::record(|usage| usage.columnar_rows += counts.file_rows);
+        }
     }
 }
 

@@ -38,6 +38,8 @@ usage! {
     keys_read,
     /// Rows read from tables and indexes. An index entry and its row count once.
     rows_examined,
+    /// Rows that scans took from column files, including blocks that zone maps ruled out.
+    columnar_rows,
     /// Keys locked before commit.
     keys_locked,
     /// Keys committed.

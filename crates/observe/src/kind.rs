@@ -1,8 +1,8 @@
 //! Types of statements, as MySQL's `Com_*` counters distinguish them.
 
 use tidewater_parser::ast::{
-    Command, ExplainTarget, GrantLevel, HandlerStatement, InsertSource, MaintainVerb, ProgramKind, ShowKind,
-    Statement, TableRef,
+    ColumnarCommand, Command, ExplainTarget, GrantLevel, HandlerStatement, InsertSource, MaintainVerb,
+    ProgramKind, ShowKind, Statement, TableRef,
 };
 
 macro_rules! kinds {
@@ -65,6 +65,8 @@ impl StatementKind {
             Command::Statement(statement) => Self::of(statement),
             Command::ShowProfile(_) => Self::ShowProfile,
             Command::ShowReplicas => Self::ShowReplicas,
+            Command::Columnar(ColumnarCommand::SetDatabase(..)) => Self::AlterDb,
+            Command::Columnar(_) => Self::AlterTable,
             _ => Self::AdminCommands,
         }
     }

@@ -34,8 +34,8 @@ macro_rules! measures {
     };
 }
 
-// Summary files store these by position, so a change requires a new format version. Tools expect the first four in
-// this order in the slow log.
+// Summary files store these by position, so new ones go at the end. Tools expect the first four in this order in
+// the slow log.
 measures! { |record|
     /// The whole statement.
     Latency "Query_time" = record.cost.total_nanos,
@@ -101,11 +101,34 @@ measures! { |record|
     PlanFromCache "Plan_from_cache" = u64::from(record.plan_from_cache),
     /// 1 if a binding applied.
     PlanFromBinding "Plan_from_binding" = u64::from(record.plan_from_binding),
+    /// Rows taken from column files.
+    ColumnarRows "Columnar_rows" = record.usage.columnar_rows,
 }
 
 /// One value for each [`Measure`], which is the index.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Measures(pub(crate) [u64; Measure::ALL.len()]);
+
+// These traits cannot be derived for arrays of more than 32 elements.
+impl Default for Measures {
+    fn default() -> Self {
+        Self([0; Measure::ALL.len()])
+    }
+}
+
+impl Serialize for Measures {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(&self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for Measures {
+    /// Measures that an older file lacks are zero.
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let stored = Vec::<u64>::deserialize(deserializer)?;
+        Ok(Self(std::array::from_fn(|index| stored.get(index).copied().unwrap_or(0))))
+    }
+}
 
 impl Measures {
     /// Returns the time that was not spent parsing, planning, waiting for locks or committing.

@@ -52,6 +52,7 @@ pub(super) fn slow_query() -> VirtualTable {
         .seconds("KV_total", measure(Measure::RequestTime))
         .number("Result_rows", measure(Measure::RowsSent))
         .number("Rows_examined", measure(Measure::RowsExamined))
+        .number("Columnar_rows", measure(Measure::ColumnarRows))
         .number("Affected_rows", measure(Measure::RowsAffected))
         .number("Prepared", |query| query.sample.is_prepared.into())
         .number("Succ", |query| (query.error_code == 0).into())

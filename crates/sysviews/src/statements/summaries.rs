@@ -19,6 +19,7 @@ const MEASURES: &[(&str, Measure)] = &[
     ("LOCK_WAIT_TIME", Measure::LockWait),
     ("BACKOFF_TIME", Measure::BackoffTime),
     ("PROCESSED_KEYS", Measure::KeysRead),
+    ("COLUMNAR_ROWS", Measure::ColumnarRows),
     ("PREWRITE_TIME", Measure::Prewrite),
     ("COMMIT_TIME", Measure::Commit),
     ("GET_COMMIT_TS_TIME", Measure::CommitTimestamp),

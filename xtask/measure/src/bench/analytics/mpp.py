@@ -23,6 +23,7 @@ class Cluster:
         self.program, self.folder, self.processes = options.program, folder, processes
         keys = round(REGION_KEYS_PER_SCALE * options.scale)
         self.store_settings = f"[coprocessor]\nregion-split-keys = {keys}\nregion-max-keys = {keys * 3 // 2}\n"
+        self.store_settings += "[raftstore]\nreplicated = false\n"
         place = ["--data-dir", folder / "pd", "--client-urls", "http://127.0.0.1:{port}"]
         self.pd = f"127.0.0.1:{self._start('pd', PD_SETTINGS, 'pd', '--max-replicas', 1, *place).port}"
         self.row_store = self._start_store("rows")

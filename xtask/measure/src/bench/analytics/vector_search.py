@@ -15,7 +15,6 @@ from pathlib import Path
 import numpy as np
 import psycopg
 from numpy.typing import NDArray
-
 from servers import Client, Rows, cpu_seconds, free_port, standalone
 
 DIMENSIONS = 128

@@ -17,6 +17,9 @@ const CREATE: &str = "CREATE TABLE test.t (id INT PRIMARY KEY, v INT, s TEXT)";
 const REPLICATE: &str = "ALTER TABLE test.t SET COLUMNAR REPLICA 1";
 const ONLY_FILES: &str = "delta_rows:0, fallback_rows:0";
 
+/// Receives a file and its contents.
+type Damage = fn(&Path, Vec<u8>) -> std::io::Result<()>;
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_has_every_commit_after_sigkill() {
     let folder = tempfile::tempdir().unwrap();
@@ -61,7 +64,7 @@ async fn a_damaged_file_is_rebuilt_while_queries_read_rows() {
     let mut server = ServerProcess::start(folder.path());
     let expected = create_replicated(&mut server.connect().await, 900).await;
     // The first is found by a scan, the others when the file is opened.
-    let damages: [fn(&Path, Vec<u8>) -> std::io::Result<()>; 3] = [
+    let damages: [Damage; 3] = [
         |file, mut bytes| {
             let middle = bytes.len() / 2;
             bytes[middle] ^= 1;

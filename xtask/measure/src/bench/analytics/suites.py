@@ -77,6 +77,9 @@ class Suite(ABC):
                 file = f"{folder}/rows.tsv"
                 duck.execute(f"COPY {table} TO ? (DELIMITER '\t', NULL '\\N', HEADER false, QUOTE '')", [file])
                 client.run(f"LOAD DATA LOCAL INFILE %s INTO TABLE {table}", file)
+            # Below scale 0.01, for example, TPC-H has duplicate keys.
+            if client.cursor.rowcount != len(duck.table(table)):
+                raise SystemExit(f"rows of {table} were skipped: {client.run('SHOW WARNINGS LIMIT 1')}")
         for statement in self.indexes():
             client.run(statement)
         for table in client.tables():

@@ -44,7 +44,7 @@ class System:
     cpu_seconds: Callable[[], float]
     build: list[str]
     width_variable: str
-    distance: str
+    search: str
 
 
 def literal(vector: Vectors) -> str:
@@ -75,7 +75,7 @@ def load(system: System, workload: Workload) -> None:
 
 def measure(system: System, workload: Workload, runs: int) -> float:
     """Returns the queries per second of one client."""
-    template = f"SELECT id FROM items ORDER BY {system.distance} LIMIT {NEIGHBORS}"
+    template = f"{system.search} LIMIT {NEIGHBORS}"
     statements = [template.format(query) for query in workload.queries]
 
     def once() -> tuple[float, float, float]:
@@ -98,8 +98,8 @@ def tidewater(program: Path, folder: Path, workload: Workload, runs: int) -> flo
     def system() -> System:
         build = ["CREATE VECTOR INDEX nearest ON items ((VEC_L2_DISTANCE(v)))", "ALTER TABLE items COMPACT"]
         client = Client(server.port, "vectors")
-        distance = "VEC_L2_DISTANCE(v, '{}')"
-        return System("Tidewater", client.run, server.cpu_seconds, build, "tidb_hnsw_ef_search", distance)
+        search = "SELECT SQL_NO_CACHE id FROM items ORDER BY VEC_L2_DISTANCE(v, '{}')"
+        return System("Tidewater", client.run, server.cpu_seconds, build, "tidb_hnsw_ef_search", search)
 
     with standalone(program, folder) as server:
         Client(server.port).run("CREATE DATABASE vectors")
@@ -136,7 +136,8 @@ def pgvector(folder: str, workload: Workload, runs: int) -> float:
             ((name,),) = execute("SELECT 'pgvector ' || extversion FROM pg_extension WHERE extname = 'vector'")
             build = ["CREATE INDEX ON items USING hnsw (v vector_l2_ops)", "VACUUM ANALYZE items"]
             backend = connection.info.backend_pid
-            system = System(name, execute, lambda: cpu_seconds(backend), build, "hnsw.ef_search", "v <-> '{}'")
+            search = "SELECT id FROM items ORDER BY v <-> '{}'"
+            system = System(name, execute, lambda: cpu_seconds(backend), build, "hnsw.ef_search", search)
             load(system, workload)
             return measure(system, workload, runs)
     finally:

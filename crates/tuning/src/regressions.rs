@@ -311,15 +311,31 @@ impl Drop for Watch {
 impl Kept {
     fn plan(&self, input: &PlanInput<'_>, planned: &Planned, statement: &ast::Statement) -> Option<Plan> {
         let quiet = input.quiet_eval();
-        let plan =
-            |cx: PlanContext<'_>| planner::plan(statement, &PlanContext { stats: self, eval: &quiet, ..cx });
+        let plan = |cx: PlanContext<'_>| {
+            let stats = Reverted { kept: self, current: cx.stats };
+            planner::plan(statement, &PlanContext { stats: &stats, eval: &quiet, ..cx })
+        };
         input.with_context(&planned.schema, plan).ok()
     }
 }
 
-impl StatsProvider for Kept {
+/// Former statistics, with the current sizes of the tables that had none.
+struct Reverted<'a> {
+    kept: &'a Kept,
+    current: &'a dyn StatsProvider,
+}
+
+impl StatsProvider for Reverted<'_> {
+    fn written_rows(&self, table: TableId) -> u64 {
+        // The first ANALYZE resets the counter, and its row count takes over.
+        let current = self.current.table_stats(table);
+        let analyzed =
+            if self.table_stats(table).pseudo && !current.pseudo { current.row_count as u64 } else { 0 };
+        analyzed.saturating_add(self.current.written_rows(table))
+    }
+
     fn table_stats(&self, table: TableId) -> Arc<TableStats> {
-        self.0.get(&table).cloned().unwrap_or_else(|| Arc::new(TableStats::pseudo()))
+        self.kept.0.get(&table).cloned().unwrap_or_else(|| Arc::new(TableStats::pseudo()))
     }
 }
 

@@ -13,7 +13,8 @@ use tidewater_catalog::{ColumnarReplica, DbInfo, TableInfo};
 use tidewater_codec::TableId;
 use tidewater_columnar::replica::Request;
 use tidewater_ddl::DdlError;
-use tidewater_parser::ast::{AlterAction, ColumnarCommand, Ident, ObjectName, ReplicaSetting};
+use tidewater_parser::ast::{AlterAction, ColumnarCommand, Command, Ident, ObjectName, ReplicaSetting};
+use tidewater_parser::{ParserOptions, parse_command};
 use tidewater_statement::StatementContext;
 use tidewater_statement::error::{from_ddl, from_exec, unsupported};
 use tidewater_types::{ErrorCode, SqlError, Warning};
@@ -69,12 +70,19 @@ async fn attempt(
 
 /// Returns the command for `SET TIFLASH REPLICA` in a stored program, where it is parsed as an action of ALTER TABLE.
 pub(crate) fn command_of(
+    cx: &StatementContext,
     table: &ObjectName,
     actions: &[AlterAction],
+    sql: &str,
 ) -> Result<Option<ColumnarCommand>, SqlError> {
     match actions {
         [AlterAction::TiFlashReplica(count)] => {
-            let mut setting = ReplicaSetting::default();
+            // The action has no field for the labels, so they come from the text.
+            let parsed = parse_command(sql, &ParserOptions { sql_mode: cx.eval.sql_mode });
+            let mut setting = match parsed.map(|parsed| parsed.command) {
+                Ok(Command::Columnar(ColumnarCommand::SetTable(_, setting))) => setting,
+                _ => ReplicaSetting::default(),
+            };
             setting.count = *count;
             Ok(Some(ColumnarCommand::SetTable(table.clone(), setting)))
         }

@@ -66,7 +66,7 @@ pub async fn define(
     sql: &str,
 ) -> Result<Outcome, SqlError> {
     if let Statement::AlterTable(alter) = statement
-        && let Some(command) = command_of(&alter.table, &alter.actions)?
+        && let Some(command) = command_of(cx, &alter.table, &alter.actions, sql)?
     {
         return on_heap(|| run_columnar(cx, host, &command)).await;
     }

@@ -25,7 +25,7 @@ use crate::{Cf, EngineIterator, IteratorOptions, Snapshot, error::CommandError};
 /// Versions of one key that are passed one by one before the cursor seeks.
 const STEPS_BEFORE_SEEK: usize = 8;
 
-/// After every so many keys without a row, the scan asks the engine whether it can skip more.
+/// The number of consecutive deleted keys after which the scan asks the engine for a span to skip.
 const DEAD_KEYS_BEFORE_SKIP: usize = 4;
 /// A scan that has stepped over this many in a row reports them to the engine.
 const DEAD_KEYS_REPORTED_MIN: usize = 32;

@@ -337,7 +337,7 @@ fn same_code(types: &[&FieldType]) -> FieldType {
         {
             return common_int(types);
         }
-        EvalType::String => return common_string(types),
+        EvalType::String if !merged.is_vector() => return common_string(types),
         _ => {}
     }
     for ft in &types[1..] {

@@ -305,7 +305,6 @@ impl CopStats {
                 num_produced_rows: step.rows,
                 num_iterations: step.loops,
                 time_processed_ns: tidewater_meter::nanos(step.time),
-                ..Summary::default()
             });
             summaries.extend(counts.summaries());
         }

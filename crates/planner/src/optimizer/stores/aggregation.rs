@@ -10,7 +10,11 @@ use crate::logical::{Aggregation, Logical};
 use crate::optimizer::Optimizer;
 use crate::optimizer::aggregation::merge_partials;
 use crate::optimizer::distribution::column_id;
-use crate::optimizer::reader::Task;
+use crate::optimizer::reader::{Node, Task};
+
+/// A reader aggregates each piece of a scan separately. With more groups than this, a piece combines few rows, so the
+/// first phase runs above the reader, over all rows of the task.
+const READER_GROUPS_MAX: f64 = 10_000.0;
 
 impl Optimizer<'_> {
     pub(super) fn aggregations_on_stores(
@@ -30,13 +34,17 @@ impl Optimizer<'_> {
                 "The agg can not push down to the MPP side, the MPP_{phases}PHASE_AGG() hint is invalid"
             ));
         }
-        let Some(input) = input else { return Ok(Vec::new()) };
+        let Some(mut input) = input else { return Ok(Vec::new()) };
         let mut candidates = Vec::new();
         if can_split && hint != Some(Phases::One) {
             let (partial, mut merge) = if is_stored_in_groups(agg) {
                 self.partial_aggregation(input, agg, groups, Priced::StreamAgg)
             } else {
                 let rows = (groups * self.mpp.tasks()).min(input.rows().max(1.0));
+                if groups > READER_GROUPS_MAX && matches!(input.node, Node::Reader(_)) {
+                    let cost = input.cost_at_root();
+                    input = Task::root(input.close(), cost);
+                }
                 self.partial_aggregation(input, agg, rows, Priced::HashAgg)
             };
             merge.streamed = false;

@@ -103,6 +103,14 @@ impl Scatterer {
             return Plan::Wait;
         };
         let hand = deal(ctx, view);
+        let lacks_stores = hand.dealt.iter().any(|dealt| {
+            let stores = ctx.cluster.stores.values().filter(|record| dealt.wanted.accepts(&record.store));
+            stores.count() < dealt.wanted.count
+        });
+        // Such a region cannot get its missing peers, so waiting would only delay the client.
+        if lacks_stores {
+            return Plan::Stay(layout_of(view), leader);
+        }
         if running.count() >= RUNNING_MAX || !view.is_settled() || !hand.is_whole() {
             return Plan::Wait;
         }

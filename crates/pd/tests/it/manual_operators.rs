@@ -182,6 +182,16 @@ fn unknown_regions_are_not_scattered_and_unwell_ones_wait() {
 }
 
 #[test]
+fn scattering_does_not_wait_with_fewer_stores_than_replicas() {
+    let mut fake = still(1, 2);
+    fake.round();
+    assert_eq!(fake.pd.scatter_regions([1_000], "").unwrap(), Vec::<u64>::new());
+    fake.round();
+    let request = pdpb::GetOperatorRequest { region_id: 1_000, ..Default::default() };
+    assert_ne!(now(fake.pd.get_operator(request)).unwrap().status(), pdpb::OperatorStatus::Running);
+}
+
+#[test]
 fn any_cluster_comes_to_rest_after_scattering() {
     for seed in 1..=16 {
         let zones = ["a", "b", "c", "a", "b", "c"];

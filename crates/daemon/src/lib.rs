@@ -36,6 +36,9 @@ pub use telemetry::TelemetryOptions;
 
 /// How long tasks may go on after the stop.
 const NETWORK_PATIENCE: Duration = Duration::from_secs(1);
+/// How long cancelled compute tasks may take to end. One may hold the last reference to RocksDB, which aborts if it is
+/// closed while the process exits.
+const COMPUTE_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Threads of a runtime, of which most exist only while statements compute.
 const THREADS_MAX: usize = 16 * 1024;
@@ -192,7 +195,7 @@ pub fn serve_with<F: Future<Output = anyhow::Result<()>>>(
         telemetry.export_during(Box::pin(work(compute.handle().clone(), stop))).await
     });
     network.shutdown_timeout(NETWORK_PATIENCE);
-    compute.shutdown_background();
+    compute.shutdown_timeout(COMPUTE_SHUTDOWN_TIMEOUT);
     outcome
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use tidewater_kv::{Engine, MemoryEngine, Node, NodeConfig};
+use tidewater_mpp::{MppConfig, MppStore};
 use tidewater_pd::{MemoryStorage, PdConfig, PlacementDriver};
 use tidewater_proto::{PdService, StoreConnector, StoreService, TransportError};
 use tidewater_rpc::{
@@ -42,7 +43,7 @@ pub enum Regions {
 }
 
 /// A store in this process.
-pub struct Direct(pub Arc<Node>);
+pub struct Direct(pub Arc<dyn StoreService>);
 
 #[async_trait]
 impl StoreConnector for Direct {
@@ -107,7 +108,7 @@ pub async fn open_behind(
             // Tables of a few rows get into the column cache, in several segments.
             let config = NodeConfig { column_cache_segment_rows: 3, ..NodeConfig::default() };
             let node = Node::open(config, engine, pd.clone() as Arc<dyn PdService>).await.expect("node");
-            let direct = Arc::new(Direct(node));
+            let direct = Arc::new(Direct(MppStore::new(node, pd.clone(), None, MppConfig::new(""))));
             match regions {
                 Regions::Faulty => (pd, Arc::new(FaultyConnector::new(direct, Faults::default(), 1))),
                 _ => (pd, direct),
@@ -162,8 +163,10 @@ async fn remote_cluster(
             ..NodeConfig::default()
         };
         let engine = Arc::new(MemoryEngine::new());
+        let mpp = MppConfig::new(&config.address);
         let node = Node::open_in_cluster(config, engine, pd.clone(), connector.clone()).await.expect("node");
-        tokio::spawn(server.run(store_routes(node), CancellationToken::new()));
+        let store = MppStore::new(node, pd.clone(), Some(connector.clone()), mpp);
+        tokio::spawn(server.run(store_routes(store), CancellationToken::new()));
     }
     (pd, connector)
 }

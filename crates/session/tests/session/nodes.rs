@@ -102,14 +102,14 @@ impl Cluster {
 
     /// A way to the keys that passes the SQL layer.
     pub(crate) fn client(&self) -> TxnClient {
-        TxnClient::new(self.pd.clone(), Arc::new(Direct(Arc::clone(&self.store))), TxnConfig::default())
+        TxnClient::new(self.pd.clone(), Arc::new(Direct(self.store.clone())), TxnConfig::default())
     }
 
     /// Opens one more SQL node.
     pub(crate) async fn sql(&self, number: u64) -> Sql {
         let seed = self.seed * 16 + number;
         loop {
-            let direct = Arc::new(Direct(Arc::clone(&self.store)));
+            let direct = Arc::new(Direct(self.store.clone()));
             let network = Arc::new(FaultyConnector::new(direct, self.faults.clone(), seed));
             let plugged = watch::Sender::new(true);
             let cable = Arc::new(Cable { inner: network, plugged: plugged.clone() });

@@ -48,7 +48,8 @@ impl Columnar {
             let sql = format!("ALTER TABLE {table} SET COLUMNAR REPLICA {}", self.labeled_stores.max(1));
             insist(session, &sql).await.map_err(|error| format!("{sql}: {error}"))?;
         }
-        wait_until_used(session).await
+        let sql = "SELECT IF(available, 'ready', 'building') FROM information_schema.tiflash_replica";
+        poll(session, ROWS, sql, |states| states.matches("ready").count() == 2).await
     }
 }
 
@@ -75,14 +76,27 @@ pub(crate) async fn difference(session: &mut Session) -> Result<Option<String>, 
 
 /// Stores fall back to rows, and MPP to local execution, without an error. On a healthy cluster that must end.
 pub(crate) async fn wait_until_used(session: &mut Session) -> Result<(), String> {
+    // The scan of an empty table reports no counters.
+    let is_used = |plan: &str| {
+        plan.contains("sent_bytes:") && plan.split("fallback_rows:").skip(1).all(|rest| rest.starts_with('0'))
+    };
+    poll(session, MPP, &format!("EXPLAIN ANALYZE {JOIN}"), is_used).await
+}
+
+async fn poll(
+    session: &mut Session,
+    settings: &str,
+    query: &str,
+    is_done: fn(&str) -> bool,
+) -> Result<(), String> {
     let deadline = Instant::now() + READY_TIMEOUT;
     loop {
-        let plan = format!("{:?}", read(session, MPP, &format!("EXPLAIN ANALYZE {JOIN}")).await);
-        if plan.contains("sent_bytes:") && plan.matches("fallback_rows:0").count() == 2 {
+        let result = format!("{:?}", read(session, settings, query).await);
+        if is_done(&result) {
             return Ok(());
         }
         if Instant::now() > deadline {
-            return Err(format!("column files or MPP are not used: {plan}"));
+            return Err(format!("column files or MPP are not used: {query}: {result}"));
         }
         sleep(POLL_INTERVAL).await;
     }

@@ -102,6 +102,13 @@ impl SqlWorker {
         let began = self.history.tick();
         let Some(number) = self.begin(session, kind, began).await else { return };
         self.linger().await;
+        if self.has_columns {
+            match columnar::difference(session).await {
+                Ok(None) => {}
+                Ok(Some(difference)) => self.history.accuse(format!("transaction {number}: {difference}")),
+                Err(error) => self.complain("comparing columns with rows", &error),
+            }
+        }
         let mut ways = vec![self.table.read()];
         ways.extend(self.table.detours());
         // The first one reads all there is before the detours do.
@@ -118,13 +125,6 @@ impl SqlWorker {
                 Ok(answer) if answer.rows.is_empty() => {}
                 Ok(answer) => self.history.accuse(format!("transaction {number}: {sql}: {:?}", answer.rows)),
                 Err(error) => self.complain(sql, &error),
-            }
-        }
-        if self.has_columns {
-            match columnar::difference(session).await {
-                Ok(None) => {}
-                Ok(Some(difference)) => self.history.accuse(format!("transaction {number}: {difference}")),
-                Err(error) => self.complain("comparing columns with rows", &error),
             }
         }
         let sql = "SELECT number FROM done";

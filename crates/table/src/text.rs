@@ -48,7 +48,7 @@ fn is_shown_as_in_results(field_type: &FieldType) -> bool {
         // A plain FLOAT shows fewer digits than it has, and defaults are kept as such text.
         TypeCode::Float => field_type.decimals >= 0,
         TypeCode::Double | TypeCode::Year => true,
-        _ => field_type.flags.contains(TypeFlags::ZEROFILL),
+        _ => field_type.flags.contains(TypeFlags::ZEROFILL) || field_type.is_vector(),
     }
 }
 

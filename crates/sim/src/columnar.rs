@@ -77,8 +77,11 @@ pub(crate) async fn difference(session: &mut Session) -> Result<Option<String>, 
 /// Stores fall back to rows, and MPP to local execution, without an error. On a healthy cluster that must end.
 pub(crate) async fn wait_until_used(session: &mut Session) -> Result<(), String> {
     // The scan of an empty table reports no counters.
+    let ledger = insist(session, "SELECT 1 FROM done LIMIT 1").await.map_err(|error| error.to_string())?;
     let is_used = |plan: &str| {
-        plan.contains("sent_bytes:") && plan.split("fallback_rows:").skip(1).all(|rest| rest.starts_with('0'))
+        plan.contains("sent_bytes:")
+            && (ledger.rows.is_empty() || plan.contains("columnar_rows:"))
+            && plan.split("fallback_rows:").skip(1).all(|rest| rest.starts_with('0'))
     };
     poll(session, MPP, &format!("EXPLAIN ANALYZE {JOIN}"), is_used).await
 }
@@ -87,7 +90,7 @@ async fn poll(
     session: &mut Session,
     settings: &str,
     query: &str,
-    is_done: fn(&str) -> bool,
+    is_done: impl Fn(&str) -> bool,
 ) -> Result<(), String> {
     let deadline = Instant::now() + READY_TIMEOUT;
     loop {

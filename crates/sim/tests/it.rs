@@ -335,12 +335,12 @@ fn unconfirmed_shared_locks_are_found() {
 #[test]
 fn a_failure_is_made_smaller() {
     let options =
-        |seed| Options { sabotage: Some(Sabotage::ApplyTwice), ..Options::new(seed, Workload::Bank) };
+        |seed| Options { sabotage: Some(Sabotage::ReadLatest), ..Options::new(seed, Workload::Bank) };
     // Shrinking repeats a run many times, so only the seeds with a standalone store are tried.
     let failure = (0..SABOTAGE_SEEDS)
         .step_by(3)
         .find_map(|seed| run(&options(seed)).err())
-        .expect("what is applied twice brings money back that was spent");
+        .expect("reads that ignore their snapshot are found");
     let options = failure.options.clone();
     let (smallest, runs) = shrink(failure);
     let Options { steps, clients, spared, .. } = &smallest.options;

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tidewater_pd::OperatorError;
 
 use super::*;
-use crate::check;
 use crate::sabotage::Sabotage;
-use crate::sql::{connect, say};
+use crate::sql::{calm_database, connect, insist, say};
 use crate::workload::SqlTable;
+use crate::{check, columnar};
 
 /// Whose power fails.
 const SENDER: usize = 0;
@@ -183,4 +183,53 @@ fn a_new_leader_commits_above_the_reads_of_the_old_one() {
     play(None).expect("the write is above the read");
     let finding = play(Some(Sabotage::SkipLeaderFence)).expect_err("the write is below the read");
     assert!(finding.text.starts_with("read "), "{}", finding.text);
+}
+
+/// Random runs may compare rows with rows, because stores fall back to them. Here the files must serve after each fault.
+async fn read_column_files_after_faults(seed: u64) {
+    let (workload, outage) = (Workload::Sql(SqlTable::Accounts), Duration::from_millis(700));
+    let options =
+        Options { clients: 1, spared: Incident::ALL.into(), ..Options::new(seed, workload).replicated() };
+    let world = World::new(&options);
+    world.start().await;
+    world.open(workload).await;
+    let database = calm_database(world.calm_client()).await.expect("a node");
+    let session = &mut connect(&database).expect("a session");
+    let learners = REPLICATED_STORES..world.stores.hosts.len();
+    assert!(!learners.is_empty(), "the seed has labeled stores");
+    for (number, incident) in
+        [Incident::Partition, Incident::Split, Incident::StoreCrash].into_iter().enumerate()
+    {
+        for learner in learners.clone() {
+            match incident {
+                // The learners miss the next commits, but still receive queries.
+                Incident::Partition => {
+                    let ways =
+                        (0..REPLICATED_STORES).map(|voter| (Place::Store(voter), Place::Store(learner)));
+                    world.network.cut(ways.collect(), outage);
+                }
+                Incident::StoreCrash => world.stores.crash_for(learner, outage),
+                _ => drop(insist(session, &format!("SPLIT TABLE t BY ({learner})")).await.expect("a split")),
+            }
+        }
+        for sql in [
+            format!("REPLACE INTO done VALUES ({number})"),
+            format!("UPDATE t SET v = 0 WHERE id = {number}"),
+        ] {
+            insist(session, &sql).await.expect("learners do not block writes");
+        }
+        assert_eq!(columnar::difference(session).await.expect("results"), None, "during {incident:?}");
+        columnar::wait_until_used(session).await.expect("the files serve again");
+        assert_eq!(columnar::difference(session).await.expect("results"), None, "after {incident:?}");
+    }
+}
+
+#[test]
+fn learners_read_column_files_after_lag_splits_and_crashes() {
+    // Changes stay in the delta with seed 5, and cause rebuilds with seed 2.
+    for seed in [5, 2] {
+        tidewater_raft::seed_randomness(Some(seed));
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+        runtime.expect("a runtime").block_on(read_column_files_after_faults(seed));
+    }
 }

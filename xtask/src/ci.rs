@@ -8,7 +8,7 @@ use anyhow::Context;
 use clap::Args;
 
 use crate::totals::Totals;
-use crate::{command, dashboard, monitoring, rocksdb, system, tidy};
+use crate::{command, dashboard, monitoring, python, rocksdb, system, tidy};
 
 /// What to run.
 #[derive(Args)]
@@ -32,6 +32,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     steps.time("format", || command::run(command::cargo().args(["fmt", "--all", "--check"])))?;
     steps.time("tidy", tidy::run)?;
     steps.time("dashboard sources", dashboard::check)?;
+    steps.time("Python scripts", python::check)?;
     let library = if options.unity_rocksdb {
         steps.time("RocksDB", || rocksdb::environment(None))
     } else {

@@ -9,6 +9,7 @@ mod dashboard;
 mod measure;
 mod metrics;
 mod monitoring;
+mod python;
 mod run;
 mod sim;
 mod sources;
@@ -37,6 +38,8 @@ enum Task {
     Rocksdb,
     /// Check the floor plan, READMEs, licences, banned calls and links.
     Tidy,
+    /// Check the format, lints and types of the Python scripts.
+    Python,
     /// Print the size and test figures of this code base, or of another one.
     Metrics(metrics::Options),
     /// Build, check or test the dashboard's web pages.
@@ -71,6 +74,7 @@ fn main() -> anyhow::Result<()> {
         Task::Ci(options) => ci::run(&options),
         Task::Api(options) => api::run(&options),
         Task::Rocksdb => rocksdb::build(None).map(|folder| println!("{}", folder.display())),
+        Task::Python => python::check(),
         Task::Tidy => tidy::run(),
         Task::Metrics(options) => metrics::run(&options),
         Task::Dashboard(options) => dashboard::run(&options),

@@ -44,6 +44,12 @@ pub fn ensure_postgresql() -> anyhow::Result<()> {
     ensure(&[Package { name: "postgresql", present: || Path::new("/usr/lib/postgresql").exists() }])
 }
 
+/// Makes sure that Python can create virtual environments.
+pub fn ensure_python() -> anyhow::Result<()> {
+    let present = || command::output(Command::new("python3").args(["-c", "import ensurepip"])).is_ok();
+    ensure(&[Package { name: "python3-venv", present }])
+}
+
 /// Makes sure that Node.js and npm are installed.
 pub fn ensure_node() -> anyhow::Result<()> {
     ensure(&[

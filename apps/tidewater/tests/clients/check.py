@@ -109,8 +109,8 @@ def logins(driver, port):
 def types(conn):
     cursor = conn.cursor()
     cursor.execute(
-        "CREATE TABLE every (id INT PRIMARY KEY, u BIGINT UNSIGNED, d DECIMAL(20,4), f DOUBLE, day DATE, at DATETIME(6),"
-        " span TIME, b VARBINARY(300), t TEXT, j JSON)"
+        "CREATE TABLE every (id INT PRIMARY KEY, u BIGINT UNSIGNED, d DECIMAL(20,4), f DOUBLE, day DATE,"
+        " at DATETIME(6), span TIME, b VARBINARY(300), t TEXT, j JSON)"
     )
     row = (
         1,
@@ -150,7 +150,7 @@ def transactions(driver, conn, other):
     conn.rollback()
     cursor.execute("UPDATE account SET balance = 1 WHERE id = 1")
     rival.execute("UPDATE account SET balance = 2 WHERE id = 2")
-    outcomes = []
+    outcomes: list[int | None] = []
 
     def cross():
         try:

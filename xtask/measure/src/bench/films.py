@@ -92,42 +92,46 @@ def rows():
 def condition(table, data, dice):
     """A condition on a table, with the values of one of its rows."""
     row = dice.choice(data[table])
-    return dice.choice({
-        "kind": lambda: [f"kind.label = '{row[1]}'"],
-        "role": lambda: [f"role.label = '{row[1]}'"],
-        "film": lambda: [
-            f"film.made = {row[2]}",
-            f"film.made BETWEEN {row[2] - 5} AND {row[2]}",
-            f"film.votes > {row[3] * 20}",
-            f"film.votes = {row[3]}",
-            f"film.minutes < {row[4]}",
-            f"film.country = '{row[5]}'",
-            f"film.title LIKE '{row[7][:2]}%'",
-        ],
-        "person": lambda: [
-            f"person.born = {row[1]}" if row[1] else "person.born IS NULL",
-            f"person.city = {row[3]}",
-            f"person.name LIKE '{row[4][:3]}%'",
-        ],
-        "company": lambda: [f"company.country = '{row[1]}'", f"company.founded < {row[2]}"],
-        "keyword": lambda: [f"keyword.topic = {row[1]}", f"keyword.word = '{row[2]}'"],
-        "credit": lambda: [f"credit.billing = {row[4]}", f"credit.billing > {row[4]}"],
-        "production": lambda: [f"production.stake > {row[3]}"],
-        "tag": lambda: [f"tag.id < {row[0]}"],
-        "review": lambda: [f"review.stars = {row[2]}", f"review.written = {row[3]}"],
-    }[table]())
+    return dice.choice(
+        {
+            "kind": lambda: [f"kind.label = '{row[1]}'"],
+            "role": lambda: [f"role.label = '{row[1]}'"],
+            "film": lambda: [
+                f"film.made = {row[2]}",
+                f"film.made BETWEEN {row[2] - 5} AND {row[2]}",
+                f"film.votes > {row[3] * 20}",
+                f"film.votes = {row[3]}",
+                f"film.minutes < {row[4]}",
+                f"film.country = '{row[5]}'",
+                f"film.title LIKE '{row[7][:2]}%'",
+            ],
+            "person": lambda: [
+                f"person.born = {row[1]}" if row[1] else "person.born IS NULL",
+                f"person.city = {row[3]}",
+                f"person.name LIKE '{row[4][:3]}%'",
+            ],
+            "company": lambda: [f"company.country = '{row[1]}'", f"company.founded < {row[2]}"],
+            "keyword": lambda: [f"keyword.topic = {row[1]}", f"keyword.word = '{row[2]}'"],
+            "credit": lambda: [f"credit.billing = {row[4]}", f"credit.billing > {row[4]}"],
+            "production": lambda: [f"production.stake > {row[3]}"],
+            "tag": lambda: [f"tag.id < {row[0]}"],
+            "review": lambda: [f"review.stars = {row[2]}", f"review.written = {row[3]}"],
+        }[table]()
+    )
 
 
 def pair(data, dice):
     """A table, and conditions on two of its columns that go together."""
     film, person, credit = (dice.choice(data[table]) for table in ("film", "person", "credit"))
-    return dice.choice([
-        ("film", f"film.country = '{film[5]}' AND film.lang = {film[6]}"),
-        ("film", f"film.kind_id = {film[1]} AND film.minutes BETWEEN {film[4] - 5} AND {film[4] + 5}"),
-        ("film", f"film.made < {film[2]} AND film.minutes > {film[4]}"),
-        ("person", f"person.country = '{person[2]}' AND person.city = {person[3]}"),
-        ("credit", f"credit.role_id = {credit[3]} AND credit.billing > {credit[4]}"),
-    ])
+    return dice.choice(
+        [
+            ("film", f"film.country = '{film[5]}' AND film.lang = {film[6]}"),
+            ("film", f"film.kind_id = {film[1]} AND film.minutes BETWEEN {film[4] - 5} AND {film[4] + 5}"),
+            ("film", f"film.made < {film[2]} AND film.minutes > {film[4]}"),
+            ("person", f"person.country = '{person[2]}' AND person.city = {person[3]}"),
+            ("credit", f"credit.role_id = {credit[3]} AND credit.billing > {credit[4]}"),
+        ]
+    )
 
 
 class Join:
@@ -143,8 +147,11 @@ class Join:
     @staticmethod
     def links(table, others):
         """The equalities by which a table can be joined to others; none if it is one of them."""
-        found = [f"{own}.{column} = {key}.id" for own, column, key in REFERENCES
-                 if (own == table and key in others) or (key == table and own in others)]
+        found = [
+            f"{own}.{column} = {key}.id"
+            for own, column, key in REFERENCES
+            if (own == table and key in others) or (key == table and own in others)
+        ]
         of_film = [own for own, _, key in REFERENCES if key == "film"]
         if table in of_film:
             found += [f"{table}.film_id = {other}.film_id" for other in others if other in of_film]
@@ -152,8 +159,9 @@ class Join:
 
     def text(self, items, order=None, keyword="JOIN"):
         order = order or self.tables
-        joins = "".join(f" {keyword} {table} ON {self.links(table, order[:at])[0]}"
-                        for at, table in enumerate(order) if at)
+        joins = "".join(
+            f" {keyword} {table} ON {self.links(table, order[:at])[0]}" for at, table in enumerate(order) if at
+        )
         where = " AND ".join(self.conditions[table] for table in order if table in self.conditions)
         return f"SELECT {items} FROM {order[0]}{joins}" + (f" WHERE {where}" if where else "")
 
@@ -168,5 +176,6 @@ class Join:
         if not parts:
             return self.text("COUNT(*)", tables)
         product = " * ".join(f"{table}.n" for table in tables if table in keys)
-        return f"SELECT COALESCE(SUM({product}), 0) FROM {parts[0]}" + "".join(f" JOIN {part} USING (film)"
-                                                                              for part in parts[1:])
+        return f"SELECT COALESCE(SUM({product}), 0) FROM {parts[0]}" + "".join(
+            f" JOIN {part} USING (film)" for part in parts[1:]
+        )

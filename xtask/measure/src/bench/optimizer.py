@@ -17,12 +17,13 @@ import subprocess
 import sys
 import tempfile
 import time
+from abc import ABC, abstractmethod
+from typing import Any
 
 import duckdb
+import films
 import psycopg
 import pymysql
-
-import films
 
 JOIN_QUERIES, ESTIMATES_OF_A_KIND = 60, 200
 # Larger joins would measure the executor only.
@@ -45,13 +46,22 @@ def postgresql():
         options = f"-p {port} -h 127.0.0.1 -k {folder} -c shared_buffers=1GB -c work_mem=64MB -c random_page_cost=1.1"
         run([f"{programs}/pg_ctl", "-D", "data", "-l", "log", "-w", "-o", options, "start"])
         try:
-            yield psycopg.connect(host="127.0.0.1", port=port, user="bench", dbname="postgres", autocommit=True,
-                                  prepare_threshold=None)
+            yield psycopg.connect(
+                host="127.0.0.1", port=port, user="bench", dbname="postgres", autocommit=True, prepare_threshold=None
+            )
         finally:
             run([f"{programs}/pg_ctl", "-D", "data", "-m", "immediate", "stop"])
 
 
-class System:
+class System(ABC):
+    ANALYZE: str
+    TIME_LIMIT: str
+    cursor: Any
+
+    @abstractmethod
+    def copy(self, table, file):
+        """Loads a tab-separated file into a table."""
+
     def run(self, sql):
         self.cursor.execute(sql)
         return self.cursor.fetchall() if self.cursor.description else None
@@ -94,8 +104,9 @@ class Tidewater(System):
     COUNT = "SQL_NO_CACHE COUNT(*)"
 
     def __init__(self, port):
-        self.cursor = pymysql.connect(host="127.0.0.1", port=port, user="root", local_infile=True,
-                                      autocommit=True).cursor()
+        self.cursor = pymysql.connect(
+            host="127.0.0.1", port=port, user="root", local_infile=True, autocommit=True
+        ).cursor()
         self.run("CREATE DATABASE IF NOT EXISTS films COLLATE utf8mb4_bin")
         self.run("USE films")
 
@@ -189,7 +200,8 @@ def good_orders(join, count):
 
 
 def join_queries(data, count):
-    dice, found = random.Random(3), []
+    dice = random.Random(3)
+    found: list[films.Join] = []
     while len(found) < JOIN_QUERIES:
         join = films.Join(3 + len(found) % 5, data, dice)
         if 0 < count(join.count_text()) <= JOIN_ROWS_MAX:

@@ -70,7 +70,7 @@ def run(suite: Suite, options: Options, folder: Path) -> list[str]:
             comparison.explain(phase, cluster.sql, list(comparison.measure(phase, cluster.sql, 1)))
             before = cluster.counters()
             comparison.measure(phase, cluster.sql, options.runs)
-            used = [(new - old) / options.runs for new, old in zip(cluster.counters(), before)]
+            used = [(new - old) / options.runs for new, old in zip(cluster.counters(), before, strict=True)]
             plans, fallbacks, mib, sql, rows, *stores = used
             figures = " | ".join(f"{figure:.2f}" for figure in (max(stores), sum(stores), rows, sql, mib))
             print(f"| {count} | {figures} | {plans:g} | {fallbacks:g} |")

@@ -7,11 +7,12 @@ import tempfile
 from abc import ABC, abstractmethod
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TypeAlias
 
 import duckdb
 from servers import Client
 
-Duck = duckdb.DuckDBPyConnection
+Duck: TypeAlias = duckdb.DuckDBPyConnection
 HERE = Path(__file__).resolve().parent
 ROW_ID = "_tidb_rowid"
 

@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TypeAlias
 
 import numpy as np
 import psycopg
@@ -27,7 +28,7 @@ RECALL = 0.95
 WIDTHS = (10, 20, 24, 28, 32, 40, 48, 56, 64, 80, 100, 128, 160, 200, 300, 400, 800)
 BATCH_ROWS = 1000
 
-Vectors = NDArray[np.float32]
+Vectors: TypeAlias = NDArray[np.float32]
 
 
 @dataclass(frozen=True)
@@ -82,7 +83,9 @@ def measure(system: System, workload: Workload, runs: int) -> float:
         cpu, wall = system.cpu_seconds(), time.perf_counter()
         answers = [system.run(statement) for statement in statements]
         wall, cpu = time.perf_counter() - wall, system.cpu_seconds() - cpu
-        hits = sum(len(exact & {int(key) for (key,) in rows}) for exact, rows in zip(workload.neighbors, answers))
+        hits = sum(
+            len(exact & {int(key) for (key,) in rows}) for exact, rows in zip(workload.neighbors, answers, strict=True)
+        )
         return wall / QUERIES, cpu / QUERIES, hits / (QUERIES * NEIGHBORS)
 
     for width in WIDTHS:

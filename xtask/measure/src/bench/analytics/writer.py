@@ -25,7 +25,7 @@ def random_updates(suite: Suite, duck: Duck, client: Client) -> list[str]:
     """Every row of the updated tables is equally likely."""
     sizes = [len(duck.table(update.table)) for update in suite.updates]
     updates = []
-    for update, size in zip(suite.updates, sizes):
+    for update, size in zip(suite.updates, sizes, strict=True):
         count = min(size, SAMPLE_ROWS * size // sum(sizes))
         if update.key == (ROW_ID,):
             first = int(client.number(f"SELECT MIN({ROW_ID}) FROM {update.table}"))

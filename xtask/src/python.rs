@@ -1,0 +1,26 @@
+//! `cargo xtask python`: checks the format, lints and types of the Python scripts.
+
+use std::process::Command;
+
+use crate::{command, system};
+
+/// Pinned, because new releases add checks.
+const TOOLS: [&str; 2] = ["ruff==0.17.8", "mypy==2.5.0"];
+
+/// Runs Ruff and mypy, from a virtual environment in the target directory.
+pub fn check() -> anyhow::Result<()> {
+    let environment = command::target_dir().join("python-lint");
+    if !environment.join("bin/pip").exists() {
+        system::ensure_python()?;
+        command::run(Command::new("python3").args(["-m", "venv"]).arg(&environment))?;
+    }
+    let tool = |name: &str| {
+        let mut tool = Command::new(environment.join("bin").join(name));
+        tool.current_dir(command::workspace_root());
+        tool
+    };
+    command::run(tool("pip").args(["install", "--quiet", "--disable-pip-version-check"]).args(TOOLS))?;
+    command::run(tool("ruff").args(["format", "--check"]))?;
+    command::run(tool("ruff").arg("check"))?;
+    command::run(&mut tool("mypy"))
+}

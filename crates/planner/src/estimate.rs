@@ -1,5 +1,7 @@
 //! How many rows a logical plan gives, and how many of them a condition keeps.
 
+mod groups;
+mod spans;
 mod table;
 
 use std::cell::RefCell;
@@ -41,10 +43,12 @@ pub(crate) struct Estimator<'a> {
     ndv: BTreeMap<u64, f64>,
     /// The analyzed table and its column that a column's values come from.
     origins: BTreeMap<u64, (Arc<TableStats>, ColumnId)>,
+    /// The same for columns above operators that may change how frequent the values are.
+    spans: BTreeMap<u64, (Arc<TableStats>, ColumnId)>,
     /// Columns with extended statistics, and how many different combinations they have.
     combinations: Vec<(Vec<u64>, f64)>,
-    /// Rows by node, where the plan does not change any more: nodes are told apart by their places in memory.
-    rows: Option<RefCell<HashMap<*const Logical, f64>>>,
+    /// Rows by the address of the node. A plan must not change while its estimator is in use.
+    rows: RefCell<HashMap<*const Logical, f64>>,
 }
 
 impl<'a> Estimator<'a> {
@@ -54,20 +58,21 @@ impl<'a> Estimator<'a> {
             ndv: BTreeMap::new(),
             origins: BTreeMap::new(),
             combinations: Vec::new(),
-            rows: None,
+            spans: BTreeMap::new(),
+            rows: RefCell::default(),
         }
     }
 
     /// For a finished plan, whose nodes are each estimated once.
     pub(crate) fn of_finished(plan: &Logical, eval: &'a EvalContext) -> Self {
-        let mut estimator = Estimator { rows: Some(RefCell::default()), ..Estimator::new(eval) };
+        let mut estimator = Estimator::new(eval);
         estimator.note_columns(plan);
         estimator
     }
 
     /// Takes a node of a finished plan to give so many rows, before anything above it is estimated.
     pub(crate) fn assume_rows(&self, plan: &Logical, rows: f64) {
-        self.rows.iter().for_each(|known| _ = known.borrow_mut().insert(std::ptr::from_ref(plan), rows));
+        self.rows.borrow_mut().insert(std::ptr::from_ref(plan), rows);
     }
 
     /// Notes the distinct values of all columns below.
@@ -101,6 +106,7 @@ impl<'a> Estimator<'a> {
             }
             Logical::Projection { exprs, schema, .. } => {
                 for (expr, column) in exprs.iter().zip(schema) {
+                    self.inherit_span(expr, column);
                     let ndv = self.expr_ndv(expr);
                     if let Some(ndv) = ndv {
                         self.ndv.insert(column.unique_id, ndv);
@@ -117,6 +123,7 @@ impl<'a> Estimator<'a> {
             }
             Logical::Aggregation(agg) => {
                 for (expr, column) in &agg.group_by {
+                    self.inherit_span(expr, column);
                     // In groups no value is more frequent than another.
                     self.origins.remove(&column.unique_id);
                     if let Some(ndv) = self.expr_ndv(expr) {
@@ -126,10 +133,16 @@ impl<'a> Estimator<'a> {
             }
             Logical::WorkingTable { ndv, .. } => self.ndv.extend(ndv.iter().copied()),
             Logical::Union { children, schema } => {
+                let operands = Vec::from_iter(children.iter().map(Logical::schema));
                 for (position, column) in schema.iter().enumerate() {
-                    let of = |child: &Logical| self.column_ndv(child.schema().get(position)?.unique_id);
-                    if let Some(sum) = children.iter().filter_map(of).reduce(|sum, ndv| sum + ndv) {
-                        self.ndv.insert(column.unique_id, sum);
+                    let own = Vec::from_iter(operands.iter().filter_map(|operand| operand.get(position)));
+                    // Operands with overlapping ranges, such as sales and returns, mostly have the same values.
+                    let is_shared = self.spans_overlap(&own);
+                    let counts = own.iter().filter_map(|own| self.column_ndv(own.unique_id));
+                    let ndv = counts.reduce(|all, own| if is_shared { all.max(own) } else { all + own });
+                    self.ndv.extend(ndv.map(|ndv| (column.unique_id, ndv)));
+                    if is_shared {
+                        self.inherit_span(&Expr::Column(own[0].clone()), column);
                     }
                 }
             }
@@ -159,10 +172,7 @@ impl<'a> Estimator<'a> {
 
     /// The rows a plan gives.
     pub(crate) fn rows(&self, plan: &Logical) -> f64 {
-        let Some(known) = &self.rows else {
-            return deeper(|| self.rows_here(plan));
-        };
-        let place = std::ptr::from_ref(plan);
+        let (known, place) = (&self.rows, std::ptr::from_ref(plan));
         if let Some(rows) = known.borrow().get(&place) {
             return *rows;
         }
@@ -182,7 +192,7 @@ impl<'a> Estimator<'a> {
             }
             Logical::Aggregation(agg) => {
                 let keys: Vec<&Expr> = agg.group_by.iter().map(|(expr, _)| expr).collect();
-                self.group_rows(&keys, self.rows(&agg.child))
+                self.groups(&agg.child, &keys)
             }
             Logical::Join(join) => self.join_rows(join, self.rows(&join.left), self.rows(&join.right)),
             Logical::Union { children, .. } => children.iter().map(|child| self.rows(child)).sum(),
@@ -212,11 +222,7 @@ impl<'a> Estimator<'a> {
             self.combinations.iter().filter(|(ids, _)| are_keys(ids)).max_by_key(|(ids, _)| ids.len());
         let others = keys.iter().filter(|key| counted.is_none_or(|(ids, _)| !is_among(key, ids)));
         let others = others.map(|key| self.expr_ndv(key).unwrap_or(rows * DEFAULT_SELECTIVITY).max(1.0));
-        let mut groups = 1.0f64;
-        for (position, ndv) in counted.map(|(_, ndv)| *ndv).into_iter().chain(others).enumerate() {
-            // Keys correlate: each further one counts for less (as TiDB and SQL Server do, by square roots).
-            groups *= if position == 0 { ndv } else { ndv.powf(1.0 / (position as f64 + 1.0)) };
-        }
+        let groups = damped_product(counted.map(|(_, ndv)| *ndv).into_iter().chain(others));
         let largest = keys.iter().filter_map(|key| self.expr_ndv(key)).fold(1.0, f64::max);
         groups.max(largest).min(rows).max(if rows > 0.0 { 1.0 } else { 0.0 })
     }
@@ -430,6 +436,11 @@ fn source_ndv(source: &DataSource, scan: &ScanColumn) -> f64 {
             source.stats.ndv(info.columns[*offset].id, unique)
         }
     }
+}
+
+/// Keys correlate: each further one counts for less (as TiDB and SQL Server do, by roots).
+fn damped_product(values: impl IntoIterator<Item = f64>) -> f64 {
+    (1u32..).zip(values).map(|(position, ndv)| ndv.powf(1.0 / f64::from(position))).product()
 }
 
 /// The share of rows that fulfil one of the alternatives, as if these were independent.

@@ -17,11 +17,45 @@ pub(crate) const CELL_ROWS_MAX: usize = 2048;
 const RANGES_MAX: usize = 64;
 /// Rows that lie late in an order count if chance would put them there less often than this.
 const CHANCE_MAX: f64 = 0.001;
+/// Fewer rows do not show which values of a column go with a range of another.
+const SPAN_ROWS_MIN: usize = 12;
 
 /// A column, the ranges that conditions leave of it, and its type.
 pub type Restriction<'t> = (ColumnId, Vec<KeyRange>, &'t FieldType);
 
 impl ColumnStats {
+    /// Returns the key bytes of the lowest and the highest value.
+    pub fn span(&self) -> Option<[&[u8]; 2]> {
+        let buckets = &self.histogram.buckets;
+        let ends =
+            buckets.first().map(|own| &own.lower).into_iter().chain(buckets.last().map(|own| &own.upper));
+        let values = ends.chain(self.top_n.iter().map(|top| &top.value)).map(Vec::as_slice);
+        Some([values.clone().min()?, values.max()?])
+    }
+
+    /// Takes the rows in which `key`, a column of the same table, is within `span`, and returns the share of the table
+    /// that lies between their lowest and highest value of this column. It is near 1 for independent columns, and 1
+    /// where the sample cannot tell.
+    pub fn share_spanned_by(&self, key: &ColumnStats, span: [&[u8]; 2]) -> f64 {
+        let is_selected = key.cells_within(span);
+        let rows = self
+            .cells()
+            .zip(key.cells())
+            .filter(|(own, key)| *own > 0 && is_selected.get(*key) == Some(&true));
+        let bounds: Vec<_> = rows.map(|(own, _)| self.bounds(own)).collect();
+        let own = bounds.iter().copied().reduce(|all, own| [all[0].min(own[0]), all[1].max(own[1])]);
+        let Some(own) = own.filter(|_| bounds.len() >= SPAN_ROWS_MIN) else { return 1.0 };
+        let is_inside = self.cells_within(own);
+        let inside = self.cells().filter(|cell| is_inside.get(*cell) == Some(&true)).count();
+        inside.max(1) as f64 / self.cells().filter(|cell| *cell > 0).count() as f64
+    }
+
+    /// For each cell, whether it begins within the span.
+    fn cells_within(&self, [low, high]: [&[u8]; 2]) -> Vec<bool> {
+        let cells = 0..=self.top_n.len() + self.histogram.buckets.len();
+        cells.map(|cell| (low..=high).contains(&self.bounds(cell)[0])).collect()
+    }
+
     /// The cell of a value's key bytes, as it is stored.
     pub(crate) fn cell(&self, value: Option<&[u8]>) -> [u8; 2] {
         let cell = value.map_or(0, |value| {

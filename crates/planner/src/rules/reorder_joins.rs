@@ -12,14 +12,17 @@
 mod chain;
 mod graph;
 mod memo;
+mod used_keys;
 
+use tidewater_expr::Expr;
 use tidewater_types::deeper;
 
 use self::chain::Chain;
 use self::graph::Graph;
 use super::RuleContext;
 use crate::PlanError;
-use crate::logical::Logical;
+use crate::estimate::Estimator;
+use crate::logical::{Logical, With};
 use crate::optimizer::Required;
 use crate::trace::TraceStep;
 
@@ -40,6 +43,10 @@ fn reorder(
     cx: &mut RuleContext<'_>,
 ) -> Result<Logical, PlanError> {
     cx.eval.check_killed()?;
+    if let Logical::With(with) = &mut plan {
+        deeper(|| reorder_with(with, cx))?;
+        return Ok(plan);
+    }
     let Some(mut chain) = Chain::of(&mut plan) else {
         let wanted = wanted_below(&plan, wanted);
         for child in plan.children_mut() {
@@ -59,6 +66,37 @@ fn reorder(
         trace.push(TraceStep { name: "join_order", text });
     }
     chain.build(&found.tree, &graph, cx.eval)
+}
+
+/// The readers of a shared table are ordered by its final estimates. The binder's were made before any rewriting.
+fn reorder_with(with: &mut With, cx: &mut RuleContext<'_>) -> Result<(), PlanError> {
+    let mut rest = &mut with.tables[..];
+    while let Some(((number, table), later)) = rest.split_first_mut() {
+        *table = reorder(table.take(), None, cx)?;
+        let estimator = Estimator::of_finished(table, cx.eval);
+        let values = Vec::from_iter(
+            table.schema().into_iter().map(|own| estimator.groups(table, &[&Expr::Column(own)])),
+        );
+        for reader in later.iter_mut().map(|(_, reader)| reader).chain([&mut with.child]) {
+            set_estimates(reader, *number, estimator.rows(table), &values);
+        }
+        rest = later;
+    }
+    with.child = reorder(with.child.take(), None, cx)?;
+    Ok(())
+}
+
+/// Updates the scans of a shared table. `values` has the number of distinct values of each of its columns.
+fn set_estimates(plan: &mut Logical, number: u64, row_count: f64, values: &[f64]) {
+    if let Logical::WorkingTable { table, schema, positions, rows, ndv, .. } = plan
+        && *table == number
+    {
+        *rows = row_count;
+        *ndv = schema.iter().zip(positions).map(|(column, at)| (column.unique_id, values[*at])).collect();
+    }
+    plan.children_mut()
+        .into_iter()
+        .for_each(|child| deeper(|| set_estimates(child, number, row_count, values)));
 }
 
 /// What a limit at or above a node wants of its input.

@@ -7,6 +7,7 @@ use tidewater_plan::JoinKind;
 use tidewater_types::FieldType;
 
 use super::chain::Chain;
+use super::used_keys::UsedKeys;
 use super::{Set, members};
 use crate::PlanError;
 use crate::cost_factors::{CostFactors, Priced};
@@ -34,6 +35,7 @@ pub(super) struct Graph {
     /// The leaves that conditions name, and the share of rows that these keep.
     pub(super) edges: Vec<(Set, f64)>,
     classes: Vec<Class>,
+    used_keys: Vec<UsedKeys>,
     /// The share of all rows that a limit takes, if there is one, and whether it takes them in an order.
     pub(super) wanted: Option<(f64, bool)>,
     factors: CostFactors,
@@ -104,6 +106,7 @@ impl Graph {
             graph.nodes.push(Node { rows, attached, avoids_hash, ..Node::default() });
         }
         let keys = graph.add_conditions(chain, &estimator);
+        graph.used_keys = UsedKeys::of(chain, &graph, &estimator);
         if chain.leaves.len() > 2 {
             graph.price_leaves(chain, &keys, wanted, Optimizer::of_tables(estimator, cx.vars, cx.budget))?;
         }
@@ -280,6 +283,7 @@ impl Graph {
         let of_edges = self.edges.iter().filter(|(needs, _)| needs & !set == 0).map(|(_, share)| *share);
         let of_classes = self.classes.iter().filter(|class| (class.set & set).count_ones() > 1);
         let factors = of_leaves.chain(of_edges).chain(of_classes.map(|class| class.share(set)));
+        let factors = factors.chain(self.used_keys.iter().map(|used| used.factor(set)));
         let rows =
             if set.count_ones() > 16 { factors.map(f64::ln).sum::<f64>().exp() } else { factors.product() };
         if rows.is_nan() { 1.0 } else { rows.clamp(1.0, 1e100) }

@@ -16,6 +16,7 @@ use crate::PlanError;
 use crate::cost_factors::Priced;
 use crate::expr_tools::same;
 use crate::logical::{Aggregation as LogicalAggregation, Logical};
+use crate::rules::merging_parts;
 
 /// Entries that a loose scan reads of a group.
 const LOOSE_GROUP_ROWS: f64 = 128.0;
@@ -129,8 +130,9 @@ impl Optimizer<'_> {
             return merge_partials(partial, merge, groups, schema);
         }
         let rows = task.rows();
-        let total = task.cost_at_root()
-            + cost::hash_aggregate(rows, groups, agg.aggregates.len()) * self.factor(Priced::HashAgg);
+        let texts = agg.group_by.iter().filter(|(_, key)| key.field_type.is_string()).count();
+        let work = cost::hash_aggregate(rows, groups, agg.aggregates.len()) + cost::text_keys(rows, texts);
+        let total = task.cost_at_root() + work * self.factor(Priced::HashAgg);
         let input = task.spread.clone();
         grouping_task(whole(task, agg, groups, schema), &input, total)
     }
@@ -153,13 +155,16 @@ impl Optimizer<'_> {
         };
         for (call, _) in &agg.aggregates {
             // A call that merges the results of a pushed-down aggregation does so in both phases.
-            let (mode, types) = match call.mode {
-                AggregateMode::Final => (AggregateMode::Final, vec![call.field_type.clone()]),
-                _ => (AggregateMode::Partial, call.partial_types()),
+            let types = if call.mode == AggregateMode::Final {
+                let parts = merging_parts(call);
+                aggregates.extend(parts.iter().map(|part| bind_call(part, &input)));
+                parts.into_iter().map(|part| part.field_type).collect()
+            } else {
+                aggregates.push(AggregateCall { mode: AggregateMode::Partial, ..bind_call(call, &input) });
+                call.partial_types()
             };
             let args = types.into_iter().map(|own| output(self.new_column(own))).collect();
             merge.calls.push(AggregateCall { mode: AggregateMode::Final, args, ..call.clone() });
-            aggregates.push(AggregateCall { mode, ..bind_call(call, &input) });
         }
         merge.keys.extend(agg.group_by.iter().map(|(_, column)| output(column.clone())));
         let group_by = bind_all(agg.group_by.iter().map(|(expr, _)| expr.clone()).collect(), &input);

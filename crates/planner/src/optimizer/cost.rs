@@ -34,7 +34,7 @@ pub(crate) const FRAGMENT: f64 = 10_000.0;
 
 /// The share of a column scan's `rows` that a hash join pays for, given the runtime filter from its `other` input.
 pub(crate) fn filtered_share(rows: f64, other: f64, output: f64) -> f64 {
-    if rows <= other { 1.0 } else { ((output.max(other) + columnar(rows)) / rows).min(1.0) }
+    if rows <= other { 1.0 } else { ((output.max(other) + replica_rows(rows)) / rows).min(1.0) }
 }
 
 /// Bringing rows from a store.
@@ -102,6 +102,11 @@ pub(crate) fn merge_join(rows: f64, output: f64) -> f64 {
 /// Grouping by hash.
 pub(crate) fn hash_aggregate(rows: f64, groups: f64, aggregates: usize) -> f64 {
     rows * (0.6 + 0.15 * aggregates as f64) + groups
+}
+
+/// What text keys add to a grouping: they are hashed and compared byte by byte.
+pub(crate) fn text_keys(rows: f64, keys: usize) -> f64 {
+    rows * 0.6 * keys as f64
 }
 
 /// Sending rows to workers by their keys, or merging those of several.

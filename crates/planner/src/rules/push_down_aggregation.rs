@@ -6,21 +6,26 @@
 //! meet the same rows of the other side.
 
 mod rollup;
+mod split;
 mod union;
 
 use std::collections::BTreeSet;
 
-use tidewater_expr::{AggregateCall, AggregateFunction as Function, AggregateMode, ColumnRef, Expr};
+use tidewater_expr::{AggregateCall, AggregateFunction as Function, ColumnRef, EvalContext, Expr};
 use tidewater_plan::JoinKind;
 
+use self::split::Split;
+pub(crate) use self::union::merging_parts;
 use super::{Alternative, RuleContext, apply_below};
 use crate::PlanError;
 use crate::estimate::Estimator;
-use crate::expr_tools::{collect_columns, covered_by, groups_identical_values, never_fails};
+use crate::expr_tools::{collect_columns, groups_identical_values};
 use crate::logical::{Aggregation, Logical};
 
 /// Smaller groups are not offered. Each piece of a scan is grouped separately, and would find few duplicates.
 const ROWS_PER_GROUP_MIN: f64 = 8.0;
+/// The same for the rows of other operators, which are grouped together.
+const JOINED_ROWS_PER_GROUP_MIN: f64 = 3.0;
 
 /// Groups early wherever that is correct, if the session asks for it.
 pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
@@ -30,8 +35,9 @@ pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logic
     if let Logical::Aggregation(agg) = &mut plan {
         union::group_operands(agg, cx);
         rollup::group_input(agg, cx);
-        let found =
-            [true, false].into_iter().find_map(|is_left| Some((is_left, keys_of_side(agg, is_left)?)));
+        let found = [true, false]
+            .into_iter()
+            .find_map(|is_left| Some((is_left, keys_of_side(agg, is_left, cx.eval)?)));
         if let Some((is_left, keys)) = found {
             group_side(agg, is_left, keys, cx);
         }
@@ -55,8 +61,8 @@ pub(super) fn offer<'p>(
     };
     let sides = [&join.left, &join.right];
     let grouped = |side: usize| {
-        let keys =
-            keys_of_side(agg, side == 0).filter(|keys| has_few_groups(sides[side], keys, estimator))?;
+        let keys = keys_of_side(agg, side == 0, cx.eval)
+            .filter(|keys| has_few_groups(sides[side], keys, estimator))?;
         let mut form = agg.clone();
         group_side(&mut form, side == 0, keys, cx);
         let inputs = vec![(vec![0, side, 0], sides[side]), (vec![0, 1 - side], sides[1 - side])];
@@ -73,12 +79,13 @@ pub(super) fn has_few_groups<'k>(
 ) -> bool {
     let rows = estimator.rows(plan);
     // As if the keys were independent: too many groups cost a chance, too few cost time.
-    let groups = keys.into_iter().map(|key| estimator.group_rows(&[&Expr::Column(key.clone())], rows));
-    groups.product::<f64>() * ROWS_PER_GROUP_MIN <= rows
+    let groups = keys.into_iter().map(|key| estimator.groups(plan, &[&Expr::Column(key.clone())]));
+    let is_scan = matches!(plan, Logical::DataSource(_));
+    groups.product::<f64>() * (if is_scan { ROWS_PER_GROUP_MIN } else { JOINED_ROWS_PER_GROUP_MIN }) <= rows
 }
 
 /// The columns by which a side of the join below can be grouped first.
-fn keys_of_side(agg: &Aggregation, is_left: bool) -> Option<Vec<ColumnRef>> {
+fn keys_of_side(agg: &Aggregation, is_left: bool, eval: &EvalContext) -> Option<Vec<ColumnRef>> {
     let Logical::Join(join) = &agg.child else { return None };
     let (side, keeps_it) =
         if is_left { (&join.left, JoinKind::LeftOuter) } else { (&join.right, JoinKind::RightOuter) };
@@ -86,14 +93,20 @@ fn keys_of_side(agg: &Aggregation, is_left: bool) -> Option<Vec<ColumnRef>> {
         return None;
     }
     let own = side.column_ids();
-    let (moved, staying): (Vec<_>, Vec<_>) =
-        agg.aggregates.iter().map(|(call, _)| call).partition(|call| moves(call, &own));
-    if moved.is_empty() || !staying.iter().all(|call| ignores_repeats(call)) {
+    let (mut staying, mut has_part) = (Vec::new(), false);
+    for (call, _) in &agg.aggregates {
+        match Split::of(call, &own, eval) {
+            Some(_) => has_part = true,
+            None if ignores_repeats(call) => staying.extend(call.inputs()),
+            None => return None,
+        }
+    }
+    if !has_part && !agg.aggregates.is_empty() {
         return None;
     }
     let mut needed = BTreeSet::new();
     let keys = agg.group_by.iter().map(|(key, _)| key);
-    for expr in keys.chain(&join.conditions).chain(staying.into_iter().flat_map(AggregateCall::inputs)) {
+    for expr in keys.chain(&join.conditions).chain(staying) {
         if !expr.is_deterministic() {
             return None;
         }
@@ -102,13 +115,6 @@ fn keys_of_side(agg: &Aggregation, is_left: bool) -> Option<Vec<ColumnRef>> {
     let mut keys = side.schema();
     keys.retain(|column| needed.contains(&column.unique_id));
     (!keys.is_empty() && keys.iter().all(groups_identical_values)).then_some(keys)
-}
-
-/// Whether the side with these columns can work out a part of an aggregate, in one column.
-fn moves(call: &AggregateCall, own: &BTreeSet<u64>) -> bool {
-    matches!(call.function, Function::Count | Function::Sum | Function::Min | Function::Max)
-        && !call.distinct
-        && call.inputs().all(|input| covered_by(input, own) && never_fails(input))
 }
 
 /// Whether it does not matter how often a row comes.
@@ -121,10 +127,10 @@ fn group_side(agg: &mut Aggregation, is_left: bool, keys: Vec<ColumnRef>, cx: &m
     let side = if is_left { &mut join.left } else { &mut join.right };
     let own = side.column_ids();
     let mut aggregates = Vec::new();
-    for (call, _) in agg.aggregates.iter_mut().filter(|(call, _)| moves(call, &own)) {
-        let part = cx.new_column(call.field_type.clone());
-        aggregates.push((call.clone(), part.clone()));
-        (call.mode, call.args) = (AggregateMode::Final, vec![Expr::Column(part)]);
+    for (call, _) in &mut agg.aggregates {
+        if let Some(split) = Split::of(call, &own, cx.eval) {
+            split.apply(call, &mut aggregates, cx);
+        }
     }
     let group_by = keys.into_iter().map(|key| (Expr::Column(key.clone()), key)).collect();
     side.replace_with(|child| Logical::Aggregation(Box::new(Aggregation { child, group_by, aggregates })));

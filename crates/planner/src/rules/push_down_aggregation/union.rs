@@ -103,7 +103,8 @@ fn can_inline(exprs: &[Expr], schema: &[ColumnRef]) -> bool {
 /// The aggregates whose results are the partial state of `call`.
 pub(super) fn parts_of(call: &AggregateCall, eval: &EvalContext) -> Option<Vec<AggregateCall>> {
     let part = |function| AggregateCall::new(function, call.args.clone(), false, eval).ok();
-    let parts = match call.function {
+    let mut parts = match call.function {
+        _ if call.mode == AggregateMode::Final => return Some(merging_parts(call)),
         _ if call.distinct || call.mode != AggregateMode::Complete || !call.can_split() => return None,
         Function::Count | Function::Sum | Function::Min | Function::Max | Function::FirstRow => {
             vec![call.clone()]
@@ -112,9 +113,30 @@ pub(super) fn parts_of(call: &AggregateCall, eval: &EvalContext) -> Option<Vec<A
         _ => return None,
     };
     let state = call.partial_types();
+    // A sum of quotients has more digits than it displays.
+    if let (Some(sum), Some(own), Function::Sum | Function::Avg) =
+        (parts.last_mut(), state.last(), call.function)
+    {
+        sum.field_type = own.clone();
+    }
     let fits = parts.len() == state.len()
         && parts.iter().zip(&state).all(|(part, own)| is_same_form(&part.field_type, own));
     fits.then_some(parts)
+}
+
+/// For a call that merges the results of [`parts_of`]: the calls that merge some of these into the same form.
+pub(crate) fn merging_parts(call: &AggregateCall) -> Vec<AggregateCall> {
+    let part = |function, arg: &Expr| AggregateCall {
+        function,
+        field_type: arg.field_type(),
+        args: vec![arg.clone()],
+        ..call.clone()
+    };
+    match (call.function, &call.args[..]) {
+        (Function::Avg, [count, sum]) => vec![part(Function::Count, count), part(Function::Sum, sum)],
+        (Function::Sum, [sum]) => vec![part(Function::Sum, sum)],
+        _ => vec![call.clone()],
+    }
 }
 
 /// An operand without its projection, which would keep the grouping from the stores, and the values of its columns.

@@ -37,7 +37,9 @@ const NESTED_MARGIN: f64 = 2.0;
 
 /// Lookups beyond those of a short statement cost this much more in a table with a columnar replica. They compete with
 /// the transactions that the replica is meant to spare, and writes keep their rows out of the caches.
-const REPLICA_SURCHARGE: f64 = 2.0;
+const REPLICA_SURCHARGE: f64 = 3.0;
+/// The cost of the lookups of a short statement: about a hundred keys.
+const SHORT_LOOKUPS_COST: f64 = 3000.0;
 
 /// What it costs to look up one key of a table.
 #[derive(Clone, Copy, Debug)]
@@ -78,7 +80,7 @@ impl Lookup {
         // Frequent keys of one side are often frequent on the other.
         let matched = (keys * self.rows).max(output * keys / outer.max(1.0));
         let read = keys * self.key_cost + matched * self.row_cost + cost::REQUEST;
-        let read = read + (read - cost::ROW_PRICED_MAX).max(0.0) * self.surcharge;
+        let read = read + (read - SHORT_LOOKUPS_COST).max(0.0) * self.surcharge;
         read + outer * 0.5 + cost::hash_join(matched, outer, output)
     }
 }

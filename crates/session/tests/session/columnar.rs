@@ -100,7 +100,9 @@ async fn every_collation_reads_the_same_from_columns() {
     let mut session = root(&open(Regions::One).await);
     let names = values(&mut session, "SELECT collation_name FROM information_schema.collations").await;
     let kinds: Vec<_> = names.split(' ').map(|name| format!("VARCHAR(5) COLLATE `{name}`")).collect();
-    let columns: Vec<_> = kinds.iter().map(|kind| (kind.as_str(), ["'A '", "'a'", "'B'"])).collect();
+    let step = if std::env::var_os("TIDEWATER_FULL_TESTS").is_some() { 1 } else { 11 };
+    let columns: Vec<_> =
+        kinds.iter().step_by(step).map(|kind| (kind.as_str(), ["'A '", "'a'", "'B'"])).collect();
     check_columns(&mut session, &columns).await;
 }
 

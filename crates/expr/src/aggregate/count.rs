@@ -22,22 +22,22 @@ struct Count {
 impl Aggregator for Count {
     fn update(&mut self, args: &[ArrayRef], group_ids: &[u32], groups: usize) -> Result<(), ExprError> {
         self.resize(groups);
+        let counts = &mut self.counts[..];
         if self.merges {
-            let partial = args[0].as_primitive::<Int64Type>();
-            for (row, group) in group_ids.iter().enumerate() {
-                self.counts[*group as usize] += partial.value(row);
+            for (group, count) in group_ids.iter().zip(args[0].as_primitive::<Int64Type>().values()) {
+                counts[*group as usize] += count;
             }
             return Ok(());
         }
         if args.iter().all(|arg| arg.null_count() == 0) {
             for group in group_ids {
-                self.counts[*group as usize] += 1;
+                counts[*group as usize] += 1;
             }
             return Ok(());
         }
         let nulls = args.iter().fold(None, |nulls, arg| NullBuffer::union(nulls.as_ref(), arg.nulls()));
         for (group, is_valid) in group_ids.iter().zip(nulls.iter().flatten()) {
-            self.counts[*group as usize] += i64::from(is_valid);
+            counts[*group as usize] += i64::from(is_valid);
         }
         Ok(())
     }
@@ -48,6 +48,7 @@ impl Aggregator for Count {
             args[0].as_primitive::<Int64Type>().values().iter().sum()
         } else {
             match args {
+                [] => rows as i64,
                 [one] => (rows - one.null_count()) as i64,
                 many => (0..rows).filter(|row| many.iter().all(|arg| arg.is_valid(*row))).count() as i64,
             }

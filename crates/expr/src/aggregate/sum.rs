@@ -1,12 +1,12 @@
-//! SUM and AVG: 128-bit sums for integers and decimals, doubles for the rest.
+//! SUM and AVG: exact sums for integers and decimals, doubles for the rest.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, Float64Array, Int64Array};
+use arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, Float64Array, Int64Array};
 use arrow::buffer::NullBuffer;
 use arrow::datatypes::{DataType, Decimal128Type, Decimal256Type, Float64Type, Int64Type, UInt64Type};
-use tidewater_chunk::DecimalVec;
+use tidewater_chunk::{DECIMAL128_DIGITS, DecimalVec, mask_of, vectorized};
 use tidewater_types::{Decimal, EvalType, FieldType, MAX_PRECISION};
 
 use super::{AggregateCall, AggregateFunction, AggregateMode, Aggregator};
@@ -62,8 +62,8 @@ pub(super) fn aggregator(call: &AggregateCall, _ctx: &EvalContext) -> Box<dyn Ag
             average,
             merges,
             is_small: true,
-            sums: Vec::new(),
-            counts: Vec::new(),
+            states: Vec::new(),
+            carries: Vec::new(),
             wide: HashMap::new(),
         })
     } else {
@@ -81,21 +81,42 @@ struct DecimalSum {
     merges: bool,
     /// No value has been negative or too large for [`Self::add_small`].
     is_small: bool,
-    sums: Vec<i128>,
-    /// Rows that were not NULL.
-    counts: Vec<i64>,
-    /// What no longer fitted into `sums`, by group; looked up by group only.
+    states: Vec<State>,
+    /// What did not fit into `states`, up to the last group that has any.
+    carries: Vec<i128>,
+    /// What did not fit into `carries`; looked up by group only.
     wide: HashMap<u32, Decimal>,
 }
 
-impl DecimalSum {
+/// Within one cache line, since with many groups each line that a row touches is a miss.
+#[derive(Clone, Copy, Default)]
+struct State {
+    sum: i64,
+    /// Rows that were not NULL.
+    count: i64,
+}
+
+impl State {
     #[inline(always)]
+    fn try_add(&mut self, value: i128) -> bool {
+        let sum = i64::try_from(value).ok().and_then(|value| self.sum.checked_add(value));
+        sum.map(|sum| self.sum = sum).is_some()
+    }
+}
+
+impl DecimalSum {
     fn add(&mut self, group: u32, value: i128) -> Result<(), ExprError> {
-        let sum = &mut self.sums[group as usize];
-        match sum.checked_add(value) {
-            Some(total) => *sum = total,
+        if self.states[group as usize].try_add(value) {
+            return Ok(());
+        }
+        if self.carries.len() <= group as usize {
+            self.carries.resize(group as usize + 1, 0);
+        }
+        let carry = &mut self.carries[group as usize];
+        match carry.checked_add(value) {
+            Some(total) => *carry = total,
             None => {
-                let carried = std::mem::replace(sum, value);
+                let carried = std::mem::replace(carry, value);
                 self.add_wide(group, Decimal::from_i128(carried, self.scale))?;
             }
         }
@@ -109,76 +130,60 @@ impl DecimalSum {
         Ok(())
     }
 
-    /// Adds a column, one group per row.
-    fn add_column(
-        &mut self,
-        array: &ArrayRef,
-        group: impl Fn(usize) -> u32,
-        rows: usize,
-        count: bool,
-    ) -> Result<(), ExprError> {
+    /// Adds a column, one group per row. Each value increases the count of its group by `count`.
+    fn add_column(&mut self, array: &ArrayRef, group_ids: &[u32], count: i64) -> Result<(), ExprError> {
         let nulls = array.nulls();
-        match array.data_type() {
+        let value: &dyn Fn(usize) -> Option<Decimal> = match *array.data_type() {
             DataType::Int64 => {
-                let values = array.as_primitive::<Int64Type>().values();
-                for_valid_rows(nulls, rows, |row| {
-                    self.add(group(row), i128::from(values[row]))?;
-                    self.counts[group(row) as usize] += i64::from(count);
-                    Ok(())
-                })?;
+                return self.add_values(array.as_primitive::<Int64Type>().values(), nulls, group_ids, count);
             }
             DataType::UInt64 => {
-                let values = array.as_primitive::<UInt64Type>().values();
-                for_valid_rows(nulls, rows, |row| {
-                    self.add(group(row), i128::from(values[row]))?;
-                    self.counts[group(row) as usize] += i64::from(count);
-                    Ok(())
-                })?;
+                return self.add_values(array.as_primitive::<UInt64Type>().values(), nulls, group_ids, count);
             }
-            DataType::Decimal128(_, scale) if *scale as u8 == self.scale && nulls.is_none() => {
-                let values = &array.as_primitive::<Decimal128Type>().values()[..rows];
-                // Slices of its own keep the loop from reading the vectors' addresses again after each store.
-                let (sums, counts) = (&mut self.sums[..], &mut self.counts[..]);
-                let mut added = 0;
-                for (row, value) in values.iter().enumerate() {
-                    let group = group(row) as usize;
-                    let Some(sum) = sums[group].checked_add(*value) else { break };
-                    (sums[group], added) = (sum, row + 1);
-                    counts[group] += i64::from(count);
-                }
-                for (row, value) in values.iter().enumerate().skip(added) {
-                    self.add(group(row), *value)?;
-                    self.counts[group(row) as usize] += i64::from(count);
-                }
+            DataType::Decimal128(_, scale) if scale as u8 == self.scale => {
+                return self.add_values(
+                    array.as_primitive::<Decimal128Type>().values(),
+                    nulls,
+                    group_ids,
+                    count,
+                );
             }
-            DataType::Decimal128(_, scale) if *scale as u8 == self.scale => {
-                let values = array.as_primitive::<Decimal128Type>().values();
-                for_valid_rows(nulls, rows, |row| {
-                    self.add(group(row), values[row])?;
-                    self.counts[group(row) as usize] += i64::from(count);
-                    Ok(())
-                })?;
-            }
-            DataType::Decimal128(_, scale) => {
-                let (values, scale) = (array.as_primitive::<Decimal128Type>().values(), *scale as u8);
-                for_valid_rows(nulls, rows, |row| {
-                    self.add_wide(group(row), Decimal::from_i128(values[row], scale))?;
-                    self.counts[group(row) as usize] += i64::from(count);
-                    Ok(())
-                })?;
-            }
+            DataType::Decimal128(_, scale) => &move |row| {
+                Some(Decimal::from_i128(array.as_primitive::<Decimal128Type>().value(row), scale as u8))
+            },
             DataType::Decimal256(_, scale) => {
-                let (values, scale) = (array.as_primitive::<Decimal256Type>().values(), *scale as u8);
-                for_valid_rows(nulls, rows, |row| {
-                    let value = Decimal::from_i256(values[row], scale).ok_or_else(too_large)?;
-                    self.add_wide(group(row), value)?;
-                    self.counts[group(row) as usize] += i64::from(count);
-                    Ok(())
-                })?;
+                &move |row| Decimal::from_i256(array.as_primitive::<Decimal256Type>().value(row), scale as u8)
             }
             _ => return Err(ExprError::Malformed { what: "argument of SUM" }),
+        };
+        for (row, group) in group_ids.iter().enumerate().filter(|(row, _)| array.is_valid(*row)) {
+            self.add_wide(*group, value(row).ok_or_else(too_large)?)?;
+            self.states[*group as usize].count += count;
         }
         Ok(())
+    }
+
+    fn add_values<T: Copy + Into<i128>>(
+        &mut self,
+        values: &[T],
+        nulls: Option<&NullBuffer>,
+        group_ids: &[u32],
+        count: i64,
+    ) -> Result<(), ExprError> {
+        let (states, values, mut large) = (&mut self.states[..], &values[..group_ids.len()], Vec::new());
+        for_valid_rows(
+            nulls,
+            group_ids.len(),
+            #[inline(always)]
+            |row| {
+                let state = &mut states[group_ids[row] as usize];
+                state.count += count;
+                if !state.try_add(values[row].into()) {
+                    large.push(row);
+                }
+            },
+        );
+        large.into_iter().try_for_each(|row| self.add(group_ids[row], values[row].into()))
     }
 
     /// Adds the leading blocks of a column whose values are small, for few groups. Returns the number of rows added.
@@ -214,10 +219,10 @@ impl DecimalSum {
                 break;
             }
             for (group, total) in
-                totals[..self.sums.len()].iter().map(|banks| banks.iter().sum::<u64>()).enumerate()
+                totals[..self.states.len()].iter().map(|banks| banks.iter().sum::<u64>()).enumerate()
             {
                 self.add(group as u32, (total >> COUNT_BITS).into())?;
-                self.counts[group] += (total % (1 << COUNT_BITS)) as i64;
+                self.states[group].count += (total % (1 << COUNT_BITS)) as i64;
             }
             added += values.len();
         }
@@ -228,7 +233,7 @@ impl DecimalSum {
     fn add_all(&mut self, array: &ArrayRef, rows: usize) -> Result<bool, ExprError> {
         let total = match array.data_type() {
             DataType::Int64 if array.null_count() == 0 => {
-                array.as_primitive::<Int64Type>().values().iter().map(|v| i128::from(*v)).sum::<i128>()
+                array.as_primitive::<Int64Type>().values().chunks(1 << 30).map(sum_of_halves).sum()
             }
             DataType::Decimal128(_, scale) if *scale as u8 == self.scale && array.null_count() == 0 => {
                 let values = array.as_primitive::<Decimal128Type>().values();
@@ -242,49 +247,90 @@ impl DecimalSum {
             _ => return Ok(false),
         };
         self.add(0, total)?;
-        self.counts[0] += rows as i64;
+        self.states[0].count += rows as i64;
         Ok(true)
     }
 
+    /// The sum, if 128 bits suffice.
+    #[inline]
+    fn narrow_total(&self, group: usize) -> Option<i128> {
+        let carry = self.carries.get(group).copied().unwrap_or(0);
+        carry.checked_add(self.states[group].sum.into()).filter(|_| self.wide.is_empty())
+    }
+
     fn total(&self, group: usize) -> Result<Decimal, ExprError> {
-        let narrow = Decimal::from_i128(self.sums[group], self.scale);
-        match self.wide.get(&(group as u32)) {
-            Some(wide) => wide.checked_add(narrow).map_err(|_| too_large()),
-            None => Ok(narrow),
-        }
+        let decimal = |value| Decimal::from_i128(value, self.scale);
+        let others = [self.carries.get(group).copied().map(decimal), self.wide.get(&(group as u32)).copied()];
+        let sum = decimal(self.states[group].sum.into());
+        others
+            .into_iter()
+            .flatten()
+            .try_fold(sum, |sum, other| sum.checked_add(other).map_err(|_| too_large()))
+    }
+
+    fn nulls(&self) -> Option<NullBuffer> {
+        Some(NullBuffer::new(mask_of(&self.states, |state| state.count > 0)))
+            .filter(|nulls| nulls.null_count() > 0)
     }
 
     /// The average at the result's scale, rounded away from zero at a half, if 64 bits suffice to compute it.
-    fn small_average(&self, group: usize) -> Option<i64> {
-        let factor = 10_i64.checked_pow(self.result_scale.checked_sub(self.scale)?.into())?;
-        let sum =
-            i64::try_from(self.sums[group]).ok().filter(|_| self.wide.is_empty())?.checked_mul(factor)?;
-        sum.checked_add(self.counts[group] / 2 * sum.signum())?.checked_div(self.counts[group])
+    #[inline]
+    fn small_average(&self, group: usize, factor: i64) -> Option<i64> {
+        let (sum, count) =
+            (i64::try_from(self.narrow_total(group)?).ok()?.checked_mul(factor)?, self.states[group].count);
+        sum.checked_add(count / 2 * sum.signum())?.checked_div(count)
     }
 
     fn sums_column(&self) -> Result<ArrayRef, ExprError> {
-        let mut values = DecimalVec::new(self.scale, self.sums.len());
-        for group in 0..self.sums.len() {
-            if self.wide.is_empty() {
-                values.push_i128(self.sums[group]);
-            } else {
-                values.push(self.total(group)?);
+        if self.carries.is_empty() && self.wide.is_empty() {
+            let sums = Decimal128Array::new(
+                self.states.iter().map(|state| i128::from(state.sum)).collect(),
+                self.nulls(),
+            );
+            return Ok(Arc::new(
+                sums.with_data_type(DataType::Decimal128(DECIMAL128_DIGITS, self.scale as i8)),
+            ));
+        }
+        let mut values = DecimalVec::new(self.scale, self.states.len());
+        for group in 0..self.states.len() {
+            match self.narrow_total(group) {
+                Some(sum) => values.push_i128(sum),
+                None => values.push(self.total(group)?),
             }
         }
-        Ok(values.finish(seen(&self.counts)))
+        Ok(values.finish(self.nulls()))
     }
 }
 
 #[inline(always)]
-fn for_valid_rows(
-    nulls: Option<&NullBuffer>,
-    rows: usize,
-    visit: impl FnMut(usize) -> Result<(), ExprError>,
-) -> Result<(), ExprError> {
+fn for_valid_rows(nulls: Option<&NullBuffer>, rows: usize, mut visit: impl FnMut(usize)) {
     match nulls {
-        Some(nulls) => nulls.valid_indices().take_while(|row| *row < rows).try_for_each(visit),
-        None => (0..rows).try_for_each(visit),
+        Some(nulls) => {
+            for row in nulls.inner().slice(0, rows).set_indices() {
+                visit(row);
+            }
+        }
+        None => {
+            for row in 0..rows {
+                visit(row);
+            }
+        }
     }
+}
+
+/// Summing the 32-bit halves separately needs no carry, so the loop is vectorized.
+fn sum_of_halves(values: &[i64]) -> i128 {
+    vectorized(
+        &mut [(); 0],
+        #[inline(always)]
+        |_| {
+            let (mut high, mut low) = (0, 0);
+            for value in values {
+                (high, low) = (high + (value >> 32), low + i64::from(*value as u32));
+            }
+            (i128::from(high) << 32) + i128::from(low)
+        },
+    )
 }
 
 fn too_large() -> ExprError {
@@ -305,12 +351,12 @@ impl Aggregator for DecimalSum {
         self.resize(groups);
         let rows = group_ids.len();
         if self.merges && self.average {
-            add_counts(&mut self.counts, &args[0], group_ids);
-            return self.add_column(&args[1], |row| group_ids[row], rows, false);
+            for_each_count(&args[0], group_ids, |group, count| self.states[group].count += count);
+            return self.add_column(&args[1], group_ids, 0);
         }
         let values = &args[0];
         let is_small =
-            self.is_small && self.sums.len() <= FEW_GROUPS.min(rows / 8) && values.null_count() == 0;
+            self.is_small && self.states.len() <= FEW_GROUPS.min(rows / 8) && values.null_count() == 0;
         let added = match values.data_type() {
             DataType::Int64 if is_small => {
                 self.add_small(&values.as_primitive::<Int64Type>().values()[..rows], group_ids)?
@@ -324,7 +370,7 @@ impl Aggregator for DecimalSum {
             return Ok(());
         }
         let (values, group_ids) = (values.slice(added, rows - added), &group_ids[added..]);
-        self.add_column(&values, |row| group_ids[row], rows - added, true)
+        self.add_column(&values, group_ids, 1)
     }
 
     fn update_all(&mut self, args: &[ArrayRef], rows: usize) -> Result<(), ExprError> {
@@ -336,9 +382,8 @@ impl Aggregator for DecimalSum {
     }
 
     fn resize(&mut self, groups: usize) {
-        if self.sums.len() < groups {
-            self.sums.resize(groups, 0);
-            self.counts.resize(groups, 0);
+        if self.states.len() < groups {
+            self.states.resize(groups, State::default());
         }
     }
 
@@ -355,16 +400,18 @@ impl Aggregator for DecimalSum {
                 return Ok(result);
             }
         }
-        let mut values = DecimalVec::new(self.result_scale, self.sums.len());
-        for group in 0..self.sums.len() {
+        let factor =
+            self.result_scale.checked_sub(self.scale).and_then(|digits| 10_i64.checked_pow(digits.into()));
+        let mut values = DecimalVec::new(self.result_scale, self.states.len());
+        for group in 0..self.states.len() {
             if self.average
-                && let Some(average) = self.small_average(group)
+                && let Some(average) = factor.and_then(|factor| self.small_average(group, factor))
             {
                 values.push_i128(average.into());
                 continue;
             }
             let total = self.total(group)?;
-            let count = self.counts[group];
+            let count = self.states[group].count;
             values.push(match (self.average, count) {
                 (true, 0) => Decimal::ZERO,
                 (true, _) => total
@@ -373,7 +420,7 @@ impl Aggregator for DecimalSum {
                 (false, _) => total.rescale(MAX_PRECISION, self.result_scale).map_err(|_| too_large())?,
             });
         }
-        Ok(values.finish(seen(&self.counts)))
+        Ok(values.finish(self.nulls()))
     }
 
     fn finish_partial(&mut self) -> Result<Vec<ArrayRef>, ExprError> {
@@ -381,21 +428,17 @@ impl Aggregator for DecimalSum {
         if !self.average {
             return Ok(vec![sums]);
         }
-        Ok(vec![Arc::new(Int64Array::from(std::mem::take(&mut self.counts))), sums])
+        Ok(vec![Arc::new(Int64Array::from_iter_values(self.states.iter().map(|state| state.count))), sums])
     }
 
     fn memory_size(&self) -> usize {
-        self.sums.capacity() * 16 + self.counts.capacity() * 8 + self.wide.len() * 64
+        (self.states.capacity() + self.carries.capacity()) * 16 + self.wide.len() * 64
     }
 }
 
-fn add_counts(counts: &mut [i64], partial: &ArrayRef, group_ids: &[u32]) {
-    let partial = partial.as_primitive::<Int64Type>();
-    for (row, group) in group_ids.iter().enumerate() {
-        if partial.is_valid(row) {
-            counts[*group as usize] += partial.value(row);
-        }
-    }
+fn for_each_count(partial: &ArrayRef, group_ids: &[u32], mut add: impl FnMut(usize, i64)) {
+    let counts = &partial.as_primitive::<Int64Type>().values()[..];
+    for_valid_rows(partial.nulls(), group_ids.len(), |row| add(group_ids[row] as usize, counts[row]));
 }
 
 /// Sums of doubles.
@@ -414,13 +457,20 @@ impl Aggregator for DoubleSum {
         let merging = self.merges && self.average;
         let array = if merging { &args[1] } else { &args[0] };
         let Some(values) = array.as_primitive_opt::<Float64Type>() else { return Ok(()) };
-        for (row, group) in group_ids.iter().enumerate().filter(|(row, _)| values.is_valid(*row)) {
-            let value = values.value(row);
-            self.sums[*group as usize] += self.unit.map_or(value, |unit| as_stored_by_mysql(value, unit));
-            self.counts[*group as usize] += i64::from(!merging);
-        }
+        let (sums, counts, values, unit) =
+            (&mut self.sums[..], &mut self.counts[..], &values.values()[..], self.unit);
+        for_valid_rows(
+            array.nulls(),
+            group_ids.len(),
+            #[inline(always)]
+            |row| {
+                let (group, value) = (group_ids[row] as usize, values[row]);
+                sums[group] += unit.map_or(value, |unit| as_stored_by_mysql(value, unit));
+                counts[group] += i64::from(!merging);
+            },
+        );
         if merging {
-            add_counts(&mut self.counts, &args[0], group_ids);
+            for_each_count(&args[0], group_ids, |group, count| self.counts[group] += count);
         }
         Ok(())
     }
@@ -456,5 +506,33 @@ impl Aggregator for DoubleSum {
 
     fn memory_size(&self) -> usize {
         (self.sums.capacity() + self.counts.capacity()) * 8
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sums_beyond_64_bits_are_exact() {
+        let values = [i64::MAX, i64::MIN, i64::MAX, i64::MIN, -5, 7, i64::MAX];
+        let (ctx, column) =
+            (EvalContext::default(), [Arc::new(Int64Array::from(values.to_vec())) as ArrayRef]);
+        let call = AggregateCall::new(
+            AggregateFunction::Sum,
+            vec![Expr::column(0, FieldType::int(), "c")],
+            false,
+            &ctx,
+        );
+        let mut sums = aggregator(&call.unwrap(), &ctx);
+        sums.update_all(&column, values.len()).unwrap();
+        sums.update(&column, &[1, 2, 1, 2, 1, 2, 1], 4).unwrap();
+        let (high, low) = (3 * i128::from(i64::MAX) - 5, 2 * i128::from(i64::MIN) + 7);
+        assert!(sums.finish().unwrap().as_primitive::<Decimal128Type>().iter().eq([
+            Some(high + low),
+            Some(high),
+            Some(low),
+            None
+        ]));
     }
 }

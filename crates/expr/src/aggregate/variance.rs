@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, Float64Array, Int64Array};
 use arrow::datatypes::{Float64Type, Int64Type};
+use tidewater_chunk::MAX_CHUNK_ROWS;
 
 use super::{AggregateCall, AggregateFunction, AggregateMode, Aggregator};
 use crate::error::ExprError;
@@ -25,6 +26,15 @@ struct State {
 }
 
 impl State {
+    /// Takes two passes without a division per value. Returns `None` if that overflows.
+    fn of(values: &[f64]) -> Option<Self> {
+        // Relative to the first value, so that equal values have a variance of exactly zero.
+        let mean =
+            values[0] + values.iter().map(|value| value - values[0]).sum::<f64>() / values.len() as f64;
+        let squares: f64 = values.iter().map(|value| (value - mean) * (value - mean)).sum();
+        squares.is_finite().then_some(Self { count: values.len() as i64, mean, squares })
+    }
+
     fn add(&mut self, value: f64) {
         self.count += 1;
         let delta = value - self.mean;
@@ -34,6 +44,10 @@ impl State {
 
     fn merge(&mut self, other: State) {
         if other.count == 0 {
+            return;
+        }
+        if self.count == 0 {
+            *self = other;
             return;
         }
         let count = self.count + other.count;
@@ -83,6 +97,21 @@ impl Aggregator for Variance {
         Ok(())
     }
 
+    fn update_all(&mut self, args: &[ArrayRef], rows: usize) -> Result<(), ExprError> {
+        // Ordinary chunks keep to MySQL's order of operations, and so to its last digits.
+        let is_long = rows > MAX_CHUNK_ROWS && !self.merges && args[0].null_count() == 0;
+        let Some(state) = args[0]
+            .as_primitive_opt::<Float64Type>()
+            .filter(|_| is_long)
+            .and_then(|values| State::of(values.values()))
+        else {
+            return self.update(args, &vec![0; rows], 1);
+        };
+        self.resize(1);
+        self.states[0].merge(state);
+        Ok(())
+    }
+
     fn resize(&mut self, groups: usize) {
         if self.states.len() < groups {
             self.states.resize(groups, State::default());
@@ -113,5 +142,19 @@ impl Aggregator for Variance {
 
     fn memory_size(&self) -> usize {
         self.states.capacity() * size_of::<State>()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn two_passes_agree_with_one() {
+        let (values, mut expected): (Vec<_>, _) =
+            ((0..3_000).map(|row| 1e6 + f64::from(row % 17)).collect(), State::default());
+        values.iter().for_each(|value| expected.add(*value));
+        assert!((State::of(&values).unwrap().squares / expected.squares - 1.0).abs() < 1e-9);
+        assert_eq!(State::of(&[0.1; 3_000]).unwrap().squares, 0.0);
     }
 }

@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
-use arrow::array::{BinaryBuilder, Int64Array};
+use arrow::array::{Array, BinaryArray, BinaryBuilder, Int64Array};
 use base64::engine::general_purpose::{GeneralPurpose, PAD};
+use tidewater_chunk::text_word;
 use tidewater_types::{Collation, Datum, EvalType, FieldType};
 
 use crate::error::{COLUMN_BYTES_MAX, ExprError};
 use crate::expr::Expr;
 use crate::kernels;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel, VARIADIC};
-use crate::value::Value;
+use crate::value::{Strings, Value};
 
 pub(crate) const FUNCTIONS: &[FunctionDef] = &[
     FunctionDef::new("concat", 1, VARIADIC, infer_concat, Kernel::Strict(concat)),
@@ -312,7 +313,31 @@ fn bit_length(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
 
 fn char_length(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
     let bytewise = counts_bytes(call, 0);
-    measure(call, args, |text| count_chars(text, bytewise))
+    match args[0].strings() {
+        Strings::Column(texts) if !bytewise && call.rows > 1 => Ok(kernels::ints(char_lengths(texts))),
+        _ => measure(call, args, |text| count_chars(text, bytewise)),
+    }
+}
+
+/// Counts the continuation bytes of the whole column a word at a time, so that no branch depends on a row.
+fn char_lengths(texts: &BinaryArray) -> Int64Array {
+    const ONES: u64 = u64::MAX / 0xff;
+    let continuations = |word: u64| ((word >> 7 & !word >> 6 & ONES).wrapping_mul(ONES) >> 56) as u32;
+    let offsets = texts.value_offsets();
+    let data = &texts.value_data()[offsets[0] as usize..offsets[texts.len()] as usize];
+    let (mut before, mut count) = (vec![0; data.len() / 8 + 1], 0);
+    for (before, word) in before[1..].iter_mut().zip(data.as_chunks().0) {
+        count += continuations(u64::from_le_bytes(*word));
+        *before = count;
+    }
+    let mut previous = 0;
+    let lengths = offsets[1..].iter().map(|end| {
+        let end = (end - offsets[0]) as usize;
+        let chars =
+            end as i64 - i64::from(before[end / 8] + continuations(text_word(data, end / 8 * 8, end)));
+        chars - std::mem::replace(&mut previous, chars)
+    });
+    Int64Array::new(lengths.collect(), texts.nulls().cloned())
 }
 
 /// Position 1 is the first character, -1 the last; 0 is nowhere.
@@ -324,7 +349,14 @@ type Cut = fn(text: &[u8], numbers: [i64; 2], bytewise: bool) -> &[u8];
 
 fn cut(call: &CallContext<'_>, args: &[Value], part: Cut) -> Result<Value, ExprError> {
     let (texts, bytewise) = (args[0].strings(), counts_bytes(call, 0));
+    let signed = [1, 2].map(|index| match args.get(index) {
+        Some(Value::Array(array)) => array.as_any().downcast_ref::<Int64Array>(),
+        _ => None,
+    });
     let number = |index: usize, row: usize| {
+        if let Some(numbers) = signed[index - 1] {
+            return numbers.is_valid(row).then(|| numbers.value(row));
+        }
         let of = |datum: &Datum| (!datum.is_null()).then(|| int(datum));
         match args.get(index) {
             None => Some(i64::MAX),
@@ -400,7 +432,9 @@ fn map_case<I: ExactSizeIterator<Item = char>>(
                 let mut mapped = map(c);
                 if mapped.len() == 1 { mapped.next().filter(|c| charset.has(*c)).unwrap_or(c) } else { c }
             };
-            Datum::Bytes(text.chars().map(one).collect::<String>().into_bytes())
+            let mut mapped = String::with_capacity(text.len());
+            mapped.extend(text.chars().map(|c| if c.is_ascii() { c } else { one(c) }));
+            Datum::Bytes(map_ascii(mapped.as_bytes()))
         }
         _ => Datum::Bytes(text.to_vec()),
     }

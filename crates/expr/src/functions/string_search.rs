@@ -1,14 +1,17 @@
 //! Strings: finding one in another, comparing, replacing.
 
+use arrow::array::Int64Builder;
 use tidewater_types::{Collation, Datum, EvalType, FieldType, TypeCode};
 
 use super::string::{bytes, char_offset, count_chars, counts_bytes, int};
 use crate::error::ExprError;
 use crate::expr::Expr;
+use crate::kernels;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel, VARIADIC};
+use crate::value::Value;
 
 pub(crate) const FUNCTIONS: &[FunctionDef] = &[
-    FunctionDef::new("instr", 2, 2, infer_find, Kernel::Strict(instr)),
+    FunctionDef::new("instr", 2, 2, infer_find, Kernel::Vector(instr)),
     FunctionDef::new("locate", 2, 3, infer_find, Kernel::Strict(locate)),
     FunctionDef::new("replace", 3, 3, infer_replace, Kernel::Strict(replace)),
     // text, characters to replace, characters to put for them
@@ -17,6 +20,8 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = &[
     FunctionDef::new("field", 2, VARIADIC, infer_field, Kernel::Row(field)),
     FunctionDef::new("find_in_set", 2, 2, infer_find, Kernel::Strict(find_in_set)),
 ];
+
+const SHORT_TEXT_BYTES: usize = 128;
 
 fn infer_find(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.cast_each(&[EvalType::String, EvalType::String, EvalType::Int]);
@@ -54,7 +59,7 @@ fn infer_field(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 
 /// The position (from 1) of the first place from character `from` on where the text goes on as `needle` does.
 fn find(haystack: &[u8], needle: &[u8], collation: Collation, from: usize, bytewise: bool) -> i64 {
-    if from > count_chars(haystack, bytewise) {
+    if from > 0 && from > count_chars(haystack, bytewise) {
         return 0;
     }
     let skipped = char_offset(haystack, from, bytewise);
@@ -67,6 +72,15 @@ fn find(haystack: &[u8], needle: &[u8], collation: Collation, from: usize, bytew
 fn find_within(haystack: &[u8], needle: &[u8], collation: Collation) -> Option<usize> {
     // Printable ASCII differs in case only, if in anything.
     let is_plain = |text: &[u8]| text.iter().all(|byte| matches!(byte, b' '..=b'~'));
+    // Preparing a searcher takes longer than trying each occurrence of the first byte in a short text.
+    if let ([first, ..], ..SHORT_TEXT_BYTES) = (needle, haystack.len()) {
+        if collation.is_bin() {
+            return memchr::memchr_iter(*first, haystack).find(|at| haystack[*at..].starts_with(needle));
+        }
+        if collation.is_case_insensitive() && is_plain(haystack) && is_plain(needle) {
+            return haystack.windows(needle.len()).position(|window| window.eq_ignore_ascii_case(needle));
+        }
+    }
     if collation.is_bin() {
         return memchr::memmem::find(haystack, needle);
     }
@@ -81,8 +95,19 @@ fn bytewise(call: &CallContext<'_>) -> bool {
     counts_bytes(call, 0) || counts_bytes(call, 1)
 }
 
-fn instr(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    Ok(Datum::Int(find(bytes(&args[0]), bytes(&args[1]), call.call.collation, 0, bytewise(call))))
+fn instr(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
+    let (haystacks, needles, bytewise) = (args[0].strings(), args[1].strings(), bytewise(call));
+    let mut positions = Int64Builder::with_capacity(call.rows);
+    for row in 0..call.rows {
+        let texts = haystacks.get(row).zip(needles.get(row));
+        if texts.is_some_and(|(haystack, _)| haystack.len() >= SHORT_TEXT_BYTES) {
+            call.eval.check_killed()?;
+        }
+        positions.append_option(
+            texts.map(|(haystack, needle)| find(haystack, needle, call.call.collation, 0, bytewise)),
+        );
+    }
+    Ok(kernels::ints(positions.finish()))
 }
 
 fn locate(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {

@@ -24,8 +24,12 @@ fn functions_of_a_column_equal_those_of_each_constant() {
     let like = |pattern: &str| call("like", vec![text.clone(), Expr::string(pattern)]);
     let length = call("length", vec![text.clone()]);
     let tail = call("substring", vec![text.clone(), Expr::int(-2), length.clone()]);
-    let others =
-        [call("in", vec![length, Expr::int(0), Expr::int(4)]), call("case", vec![like("%aa%"), tail])];
+    let others = [
+        call("char_length", vec![text.clone()]),
+        call("instr", vec![text.clone(), Expr::string("éa")]),
+        call("in", vec![length, Expr::int(0), Expr::int(4)]),
+        call("case", vec![like("%aa%"), tail]),
+    ];
     for expr in ["%ba%", "%é%aa%", "%aa%b"].map(like).into_iter().chain(others) {
         let all = expr.eval(&ctx, &chunk).unwrap();
         for row in 0..ROWS {

@@ -7,10 +7,12 @@ use std::collections::HashMap;
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, BinaryArray};
+use arrow::array::{Array, ArrayRef, ArrowNativeTypeOp, AsArray, BinaryArray, NullBufferBuilder};
 use arrow::buffer::{BooleanBuffer, Buffer, NullBuffer};
 use arrow::datatypes::{DataType, Decimal128Type, Int64Type, UInt64Type};
 use tidewater_chunk::vectorized;
+
+use crate::gather::{Rows, gather};
 
 /// Short strings are copied as one block of this size.
 pub(crate) const BLOCK_BYTES: usize = 16;
@@ -65,6 +67,15 @@ pub struct Zone {
     pub null_count: usize,
     /// The size of its strings when decoded.
     pub text_bytes: usize,
+}
+
+impl Zone {
+    /// The least and the greatest value of a packed column of this type, which must not be all NULL.
+    pub fn extremes(&self, data_type: &DataType) -> Option<Column> {
+        let (min, max) = self.bounds?;
+        let codes = Codes::U64(vec![0, (max - min) as u64]);
+        Some(Column::Packed(Packed { data_type: data_type.clone(), nulls: None, min, max, shift: 0, codes }))
+    }
 }
 
 impl Column {
@@ -158,6 +169,40 @@ impl Packed {
         (self.min, self.max)
     }
 
+    /// The number of values that its codes can stand for, if the codes have at most 16 bits.
+    pub fn domain_size(&self) -> Option<usize> {
+        let last = u16::try_from((self.max - self.min) >> self.shift).ok()?;
+        matches!(self.codes, Codes::U8(_) | Codes::U16(_)).then_some(usize::from(last) + 1)
+    }
+
+    /// These values in ascending order, followed by NULL. They need not occur, nor be valid dates.
+    pub fn domain(&self) -> Option<ArrayRef> {
+        let size = self.domain_size()?;
+        let mut valid = NullBufferBuilder::new_with_len(size);
+        valid.append_null();
+        let codes = Codes::U32((0..size as u32 + 1).collect());
+        let domain = Self { data_type: self.data_type.clone(), nulls: valid.finish(), codes, ..*self };
+        Some(gather(&[(&Column::Packed(domain), &Rows::run(0..size + 1))]))
+    }
+
+    /// Which of `rows` have one of the values of [`Self::domain`] that `wanted` marks.
+    ///
+    /// # Panics
+    /// If it has no domain.
+    pub fn among(&self, wanted: &BooleanBuffer, rows: Range<usize>) -> BooleanBuffer {
+        let (values, valid) = (wanted.slice(0, wanted.len() - 1), self.nulls.as_ref());
+        let mask = match &self.codes {
+            Codes::U8(codes) => among(&codes[rows.clone()], &values),
+            Codes::U16(codes) => among(&codes[rows.clone()], &values),
+            Codes::U32(_) | Codes::U64(_) => panic!("wide codes have no domain"),
+        };
+        match valid.map(|valid| valid.inner().slice(rows.start, rows.len())) {
+            Some(valid) if wanted.value(values.len()) => &mask | &!&valid,
+            Some(valid) => &mask & &valid,
+            None => mask,
+        }
+    }
+
     /// Which of `rows` have a value in `wanted`. The codes are not read if the bounds decide.
     pub fn within(&self, wanted: &RangeInclusive<i128>, rows: Range<usize>) -> BooleanBuffer {
         let (low, high) = (self.min.max(*wanted.start()), self.max.min(*wanted.end()));
@@ -227,27 +272,36 @@ impl Dictionary {
 
     /// Which of `rows` have one of the [`Self::values`] that `wanted` marks.
     pub fn among(&self, wanted: &BooleanBuffer, rows: Range<usize>) -> BooleanBuffer {
-        let codes = match &self.codes {
-            DictionaryCodes::U8(codes) => &codes[rows],
-            DictionaryCodes::U16(codes) => {
-                let table: Vec<bool> = wanted.iter().collect();
-                return mask_of_codes(&codes[rows], |code| table[usize::from(code)]);
-            }
-        };
-        let listed: Vec<u8> = wanted.set_indices().map(|code| code as u8).collect();
-        match listed[..] {
-            [] => BooleanBuffer::new_unset(codes.len()),
-            _ if listed.len() == wanted.len() => BooleanBuffer::new_set(codes.len()),
-            // Comparisons are vectorised; table lookups are not.
-            _ if listed.len() <= 4 => {
-                let [a, b, c, d] = [0, 1, 2, 3].map(|at| listed[at % listed.len()]);
-                mask_of_codes(codes, move |code| (code == a) | (code == b) | (code == c) | (code == d))
-            }
-            _ => {
-                let mut table = [false; 256];
-                listed.iter().for_each(|code| table[usize::from(*code)] = true);
-                mask_of_codes(codes, |code| table[usize::from(code)])
-            }
+        match &self.codes {
+            DictionaryCodes::U8(codes) => among(&codes[rows], wanted),
+            DictionaryCodes::U16(codes) => among(&codes[rows], wanted),
+        }
+    }
+}
+
+/// Which codes are positions of set bits.
+fn among<C: ArrowNativeTypeOp>(codes: &[C], wanted: &BooleanBuffer) -> BooleanBuffer {
+    // Comparisons are vectorised; table lookups are not.
+    const RUNS_MAX: usize = 4;
+    let runs: Vec<_> = wanted.set_slices().take(RUNS_MAX + 1).collect();
+    match runs[..] {
+        [] => BooleanBuffer::new_unset(codes.len()),
+        [(0, end)] if end == wanted.len() => BooleanBuffer::new_set(codes.len()),
+        _ if runs.len() <= RUNS_MAX => {
+            let [a, b, c, d] = std::array::from_fn(|at| {
+                let (start, end) = runs[at % runs.len()];
+                (C::usize_as(start), C::usize_as(end - 1 - start))
+            });
+            mask_of_codes(codes, move |code| {
+                let is_in = |(first, width): (C, C)| code.sub_wrapping(first) <= width;
+                is_in(a) | is_in(b) | is_in(c) | is_in(d)
+            })
+        }
+        _ => {
+            let mut table = vec![false; wanted.len()];
+            wanted.set_indices().for_each(|code| table[code] = true);
+            let table = &table[..];
+            mask_of_codes(codes, move |code| table.get(code.as_usize()) == Some(&true))
         }
     }
 }
@@ -339,6 +393,21 @@ mod tests {
         for count in 0..=8 {
             let found = dictionary.among(&BooleanBuffer::collect_bool(8, |code| code < count), 5..79);
             assert!(found.iter().eq((5..79).map(|row| row % 8 < count)), "{count}");
+        }
+    }
+
+    #[test]
+    fn conditions_on_the_domain_find_the_rows() {
+        for (count, modulus, keeps_null) in
+            [(1, 2, true), (256, 100, false), (256, 3, true), (700, 300, true), (700, 7, false)]
+        {
+            let values: Int64Array =
+                (0..2_000).map(|row| (row % 11 > 0).then_some((row % count - 9) * 4)).collect();
+            let (packed, passes) = (Packed::encode(&values).unwrap(), |value: Option<i64>| {
+                value.map_or(keeps_null, |value| value / 4 % modulus != 0)
+            });
+            let wanted = packed.domain().unwrap().as_primitive::<Int64Type>().iter().map(passes).collect();
+            assert!(packed.among(&wanted, 3..2_000).iter().eq(values.iter().skip(3).map(passes)));
         }
     }
 }

@@ -4,7 +4,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use arrow::array::{
-    Array, ArrayRef, AsArray, BinaryArray, BooleanBufferBuilder, Decimal128Array, Int64Array, UInt64Array,
+    Array, ArrayRef, AsArray, BinaryArray, BooleanBufferBuilder, Decimal128Array, DictionaryArray,
+    Int64Array, UInt16Array, UInt64Array,
 };
 use arrow::buffer::{BooleanBuffer, Buffer, NullBuffer, OffsetBuffer};
 use arrow::datatypes::DataType;
@@ -12,6 +13,9 @@ use smallvec::{SmallVec, smallvec};
 use tidewater_chunk::{concat_arrays, longest_text, take_array, vectorized};
 
 use crate::column::{BLOCK_BYTES, Codes, Column, DictionaryCodes, extend_mapped};
+
+/// Strings up to this length are copied without a call.
+const COPY_BYTES: usize = 64;
 
 /// Rows of one segment.
 pub enum Rows {
@@ -126,6 +130,28 @@ pub fn gather(parts: &[Part<'_>]) -> ArrayRef {
     }
 }
 
+/// The rows of a dictionary column as an Arrow dictionary with 16-bit keys, if it has at most half as many values.
+pub fn gather_codes(parts: &[Part<'_>]) -> Option<ArrayRef> {
+    let dictionaries =
+        parts.iter().map(|(column, _)| if let Column::Dictionary(own) = column { Some(own) } else { None });
+    let dictionaries = dictionaries.collect::<Option<SmallVec<[_; 4]>>>()?;
+    let count: usize = parts.iter().map(|(_, rows)| rows.count()).sum();
+    if dictionaries.iter().map(|own| own.values.len()).sum::<usize>() > (count / 2).min(u16::MAX.into()) {
+        return None;
+    }
+    let (mut keys, mut first) = (Vec::with_capacity(count), 0);
+    for (dictionary, (_, rows)) in dictionaries.iter().zip(parts) {
+        match &dictionary.codes {
+            DictionaryCodes::U8(codes) => rows.append(codes, &mut keys, move |code| first + u16::from(code)),
+            DictionaryCodes::U16(codes) => rows.append(codes, &mut keys, move |code| first + code),
+        }
+        first += dictionary.values.len() as u16;
+    }
+    let values = concat_arrays(&dictionaries.iter().map(|own| own.values.as_ref()).collect::<Vec<_>>());
+    // SAFETY: each code is a position in its dictionary, which is checked when a block is read.
+    Some(Arc::new(unsafe { DictionaryArray::new_unchecked(UInt16Array::from(keys), values) }))
+}
+
 fn numbers(parts: &[Part<'_>], count: usize, data_type: &DataType) -> ArrayRef {
     let nulls = nulls(parts, count);
     if let DataType::Decimal128(..) = data_type {
@@ -213,13 +239,13 @@ fn texts(parts: &[Part<'_>], count: usize) -> (Vec<i32>, Vec<u8>) {
             end = copy_short_texts(values, &positions, &mut offsets, &mut bytes, end);
             continue;
         }
-        bytes.resize(end + positions.iter().map(|at| span(at).len()).sum::<usize>() + BLOCK_BYTES, 0);
+        bytes.resize(end + positions.iter().map(|at| span(at).len()).sum::<usize>() + COPY_BYTES, 0);
         let target = &mut bytes[..];
         offsets.extend(positions.iter().map(span).map(|span| {
             let len = span.len();
-            match (source[span.start..].first_chunk::<BLOCK_BYTES>(), target[end..].first_chunk_mut()) {
-                (Some(block), Some(room)) if len <= BLOCK_BYTES => *room = *block,
-                _ => target[end..end + len].copy_from_slice(&source[span]),
+            match (source[span.start..].first_chunk::<COPY_BYTES>(), target[end..].first_chunk_mut()) {
+                (Some(block), Some(room)) if len <= COPY_BYTES => *room = *block,
+                _ => copy_long_text(&source[span], &mut target[end..end + len]),
             }
             end += len;
             end as i32
@@ -227,6 +253,12 @@ fn texts(parts: &[Part<'_>], count: usize) -> (Vec<i32>, Vec<u8>) {
     }
     bytes.truncate(end);
     (offsets, bytes)
+}
+
+/// Not inlined, so that the compiler does not merge it with the copy of fixed length.
+#[inline(never)]
+fn copy_long_text(text: &[u8], target: &mut [u8]) {
+    target.copy_from_slice(text);
 }
 
 /// Copies values of at most one block to `target[end..]`, without a branch on their lengths. Returns the new end.
@@ -311,6 +343,11 @@ mod tests {
                 let [first, second] = pair.map(|array| Column::encode(Arc::clone(array)));
                 assert_eq!(&gather(&[(&first, &rows)]), &one);
                 assert_eq!(&gather(&[(&first, &rows), (&second, &rows)]), &concat_arrays(&[&*one, &*other]));
+                if let Some(codes) = gather_codes(&[(&first, &rows), (&second, &rows)]) {
+                    let codes = codes.as_any_dictionary();
+                    let values = arrow::compute::take(codes.values(), codes.keys(), None).unwrap();
+                    assert_eq!(&values, &concat_arrays(&[&*one, &*other]));
+                }
             }
         }
     }

@@ -30,6 +30,6 @@ mod storage;
 pub use cache::BlockCache;
 pub use column::{Column, Dictionary, Packed, Zone, integers};
 pub use file::{BLOCK_ROWS, Block, ColumnFile, FILE_ROWS, FileWriter};
-pub use gather::{Rows, gather};
+pub use gather::{Rows, gather, gather_codes};
 pub use segment::{ColumnName, Segment, SegmentKeys};
 pub use storage::{DirectoryStorage, MemoryStorage, PendingFile, Storage, StoredFile};

@@ -98,13 +98,13 @@ impl KeyFilter {
     }
 
     /// Passes NULL and the values up to `max`.
-    pub(crate) fn at_most(max: i128) -> Self {
+    pub fn at_most(max: i128) -> Self {
         Header { kind: Kind::Range, keeps_nulls: true, min: i64::MIN.into(), max, keys: u64::MAX }
             .into_range()
     }
 
     /// Passes the values from `min`.
-    pub(crate) fn at_least(min: i128) -> Self {
+    pub fn at_least(min: i128) -> Self {
         Header { kind: Kind::Range, keeps_nulls: false, min, max: u64::MAX.into(), keys: u64::MAX }
             .into_range()
     }
@@ -149,6 +149,19 @@ impl KeyFilter {
         min <= max
             && (self.header.kind != Kind::Bitmap
                 || self.words()[word_of(min)..=word_of(max)].iter().any(|word| *word != [0; 8]))
+    }
+
+    /// Returns the bounds if every value between them passes.
+    pub fn as_range(&self) -> Option<(i128, i128)> {
+        let (min, max) = self.bounds()?;
+        let is_full = match (self.header.kind, self.words()) {
+            (Kind::Bitmap, [whole @ .., last, _]) => {
+                whole.iter().all(|word| *word == [u8::MAX; 8])
+                    && i128::from(u64::from_le_bytes(*last).trailing_ones()) > (max - min) % 64
+            }
+            (kind, _) => kind == Kind::Range,
+        };
+        is_full.then_some((min, max))
     }
 
     /// Whether NULL passes.
@@ -282,5 +295,15 @@ mod tests {
     fn truncated_filters_are_rejected() {
         let encoded = KeyFilter::of_columns(&[array(&[1, 300])]).unwrap().encode();
         assert!((0..encoded.len()).all(|length| KeyFilter::decode(encoded.slice(..length)).is_none()));
+    }
+
+    #[test]
+    fn only_consecutive_keys_are_a_range() {
+        for (count, gap) in [(3, 1), (64, 62), (65, 63), (200, 7)] {
+            let mut keys: Vec<i128> = (5..5 + count).collect();
+            assert_eq!(KeyFilter::of_columns(&[array(&keys)]).unwrap().as_range(), Some((5, 4 + count)));
+            keys.remove(gap);
+            assert_eq!(KeyFilter::of_columns(&[array(&keys)]).unwrap().as_range(), None);
+        }
     }
 }

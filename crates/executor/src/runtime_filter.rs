@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use arrow::array::ArrayRef;
+use arrow::buffer::BooleanBuffer;
 use parking_lot::Mutex;
 use tidewater_chunk::Chunk;
 use tidewater_expr::Expr;
@@ -15,25 +17,56 @@ use crate::aggregate_states::AggregatePlan;
 use crate::key_filter::KeyFilter;
 use crate::keys::KeyKind;
 use crate::operator::Operator;
+use crate::sort_key::SortBound;
 
 /// A filter that its producer may tighten while the query runs. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct RuntimeFilter(Arc<Mutex<Option<KeyFilter>>>);
+pub struct RuntimeFilter(Arc<Mutex<Option<Test>>>);
+
+#[derive(Clone, Debug)]
+enum Test {
+    Keys(KeyFilter),
+    /// Has no encoded form, so only a scan in the same pipeline can apply it.
+    Bound(SortBound),
+}
 
 impl RuntimeFilter {
     /// Wraps a filter that is already complete.
     pub fn new(filter: KeyFilter) -> Self {
-        Self(Arc::new(Mutex::new(Some(filter))))
+        Self(Arc::new(Mutex::new(Some(Test::Keys(filter)))))
     }
 
-    /// Returns `None` while all rows pass.
+    /// The filter for an integer or temporal column. Returns `None` while there is none.
     pub fn current(&self) -> Option<KeyFilter> {
-        self.0.lock().clone()
+        match &*self.0.lock() {
+            Some(Test::Keys(keys)) => Some(keys.clone()),
+            Some(Test::Bound(_)) | None => None,
+        }
+    }
+
+    /// Whether it can reject any row yet.
+    pub fn is_set(&self) -> bool {
+        self.0.lock().is_some()
+    }
+
+    /// Returns the rows that pass, for a column of any type.
+    pub fn mask(&self, column: &ArrayRef) -> BooleanBuffer {
+        let test = self.0.lock().clone();
+        let mask = test.and_then(|test| match test {
+            Test::Keys(keys) => Some(keys.mask(column)),
+            Test::Bound(bound) => bound.mask(column),
+        });
+        mask.unwrap_or_else(|| BooleanBuffer::new_set(column.len()))
     }
 
     /// `filter` must reject everything that the current one rejects.
     pub(crate) fn tighten(&self, filter: KeyFilter) {
-        *self.0.lock() = Some(filter);
+        *self.0.lock() = Some(Test::Keys(filter));
+    }
+
+    /// Like [`Self::tighten`], for a column that [`KeyFilter`] does not support.
+    pub(crate) fn tighten_to(&self, bound: SortBound) {
+        *self.0.lock() = Some(Test::Bound(bound));
     }
 }
 

@@ -11,7 +11,7 @@ use tidewater_expr::Expr;
 use crate::buffer::HeldRows;
 use crate::context::ExecContext;
 use crate::error::ExecError;
-use crate::keys::{EncodedRows, KeyKind};
+use crate::keys::{EncodedRows, KeyKind, ordered_words};
 use crate::pieces::in_pieces;
 
 /// ASC or DESC.
@@ -86,38 +86,71 @@ impl SortKeys {
 
     /// Leaves out rows that their first key alone puts behind the one row of `bar`, where that needs no encoding.
     pub(crate) fn not_behind(&self, chunk: Chunk, bar: &Chunk) -> Chunk {
-        let Some(SortKey { expr: Expr::Column(column), order }) = self.keys.first() else { return chunk };
-        let (values, bar) = (chunk.column(column.index), bar.column(column.index));
-        if bar.null_count() > 0 || values.data_type() != bar.data_type() {
+        let Some(mask) = self.bound_of(bar).and_then(|(column, bound)| bound.mask(chunk.column(column)))
+        else {
             return chunk;
-        }
-        let mask = match values.data_type() {
-            DataType::Int64 => up_to::<Int64Type>(values, bar, *order),
-            DataType::UInt64 => up_to::<UInt64Type>(values, bar, *order),
-            DataType::Float64 => up_to::<Float64Type>(values, bar, *order),
-            DataType::Decimal128(..) => up_to::<Decimal128Type>(values, bar, *order),
-            DataType::Binary => {
-                let KeyKind::Text(collation) = self.kinds[0] else { return chunk };
-                let (values, bar) = (values.as_binary::<i32>(), bar.as_binary::<i32>().value(0));
-                let behind = if self.descending[0] { Ordering::Less } else { Ordering::Greater };
-                BooleanBuffer::collect_bool(values.len(), |row| {
-                    collation.compare(values.value(row), bar) != behind
-                })
-            }
-            _ => return chunk,
-        };
-        let mask = match (values.nulls(), order) {
-            (None, _) => mask,
-            (Some(valid), SortOrder::Ascending) => &mask | &!valid.inner(),
-            (Some(valid), SortOrder::Descending) => &mask & valid.inner(),
         };
         if mask.count_set_bits() == 0 { Chunk::rows_only(0) } else { chunk.filter(&mask.into()) }
+    }
+
+    /// The column of the first key, and its value in the one row of `bar`.
+    pub(crate) fn bound_of(&self, bar: &Chunk) -> Option<(usize, SortBound)> {
+        let SortKey { expr: Expr::Column(column), order } = self.keys.first()? else { return None };
+        let value = bar.column(column.index).clone();
+        Some((column.index, SortBound { value, kind: self.kinds[0].clone(), order: *order }))
+    }
+
+    /// Removes rows that their first key alone puts behind `count` others, where that needs no encoding.
+    pub(crate) fn leading(&self, chunk: Chunk, count: usize) -> Chunk {
+        let Some(SortKey { expr: Expr::Column(column), .. }) = self.keys.first() else { return chunk };
+        let Some(words) = ordered_words(chunk.column(column.index)) else { return chunk };
+        let flip = if self.descending[0] { u64::MAX } else { 0 };
+        let last = *words.clone().select_nth_unstable_by_key(count - 1, |word| word ^ flip).1 ^ flip;
+        chunk.filter(&mask_of(&words, move |word| word ^ flip <= last).into())
     }
 
     /// The values to sort a chunk by.
     fn columns(&self, ctx: &ExecContext, chunk: &Chunk) -> Result<Vec<ArrayRef>, ExecError> {
         let column = |key: &SortKey| Ok(key.expr.eval(&ctx.eval, chunk)?);
         self.keys.iter().map(column).collect()
+    }
+}
+
+/// The last value of a sort key that is still wanted.
+#[derive(Clone, Debug)]
+pub(crate) struct SortBound {
+    value: ArrayRef,
+    kind: KeyKind,
+    order: SortOrder,
+}
+
+impl SortBound {
+    /// The values that do not sort after it, or `None` if their type cannot be compared without encoding.
+    pub(crate) fn mask(&self, values: &ArrayRef) -> Option<BooleanBuffer> {
+        let (bar, order) = (&self.value, self.order);
+        if bar.null_count() > 0 || values.data_type() != bar.data_type() {
+            return None;
+        }
+        let mask = match values.data_type() {
+            DataType::Int64 => up_to::<Int64Type>(values, bar, order),
+            DataType::UInt64 => up_to::<UInt64Type>(values, bar, order),
+            DataType::Float64 => up_to::<Float64Type>(values, bar, order),
+            DataType::Decimal128(..) => up_to::<Decimal128Type>(values, bar, order),
+            DataType::Binary => {
+                let KeyKind::Text(collation) = self.kind else { return None };
+                let (values, bar) = (values.as_binary::<i32>(), bar.as_binary::<i32>().value(0));
+                let behind = if order == SortOrder::Descending { Ordering::Less } else { Ordering::Greater };
+                BooleanBuffer::collect_bool(values.len(), |row| {
+                    collation.compare(values.value(row), bar) != behind
+                })
+            }
+            _ => return None,
+        };
+        Some(match (values.nulls(), order) {
+            (None, _) => mask,
+            (Some(valid), SortOrder::Ascending) => &mask | &!valid.inner(),
+            (Some(valid), SortOrder::Descending) => &mask & valid.inner(),
+        })
     }
 }
 

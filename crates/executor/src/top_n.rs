@@ -1,8 +1,7 @@
 //! TopN: the first rows of an order without sorting, or holding, the rest.
 //!
 //! Rows collect in a buffer of a few times N; when it is full only the N smallest stay, and the largest of these
-//! becomes the bar a later row must be under to be looked at again. After a few thousand rows nearly all input fails at
-//! the bar.
+//! becomes the bar a later row must be under to be looked at again. Soon nearly all input fails at the bar.
 //!
 //! Where N rows do not fit into memory, a sort that spills and a limit take over.
 
@@ -10,6 +9,7 @@ use arrow::array::{AsArray, BooleanArray};
 use arrow::datatypes::{DataType, Int64Type, UInt64Type};
 use async_trait::async_trait;
 use tidewater_chunk::Chunk;
+use tidewater_expr::Expr;
 use tidewater_types::FieldType;
 
 use crate::buffer::{ChunkBuffer, OrderedOutput};
@@ -26,7 +26,7 @@ use crate::spill::RunWriter;
 use crate::values::Values;
 
 /// Rows the buffer may hold beyond N before it is cut back.
-const SLACK_ROWS_MIN: usize = 4096;
+const SLACK_ROWS_MIN: usize = 128;
 
 /// `ORDER BY .. LIMIT offset, count`.
 pub struct TopN {
@@ -39,8 +39,8 @@ pub struct TopN {
     buffer: ChunkBuffer,
     /// The largest of the N smallest rows so far, and its key.
     bar: Option<(Chunk, Vec<u8>)>,
-    /// The column of the first key, and the filter that tells the leaves its value in the bar.
-    bound: Option<(usize, RuntimeFilter)>,
+    /// Tells the leaves the first key of the bar.
+    bound: Option<RuntimeFilter>,
     /// Without it the child gives the result.
     output: Option<OrderedOutput>,
     done: bool,
@@ -66,8 +66,10 @@ impl TopN {
 
     async fn collect(&mut self) -> Result<(), ExecError> {
         let capacity = self.wanted.saturating_add(self.wanted.max(SLACK_ROWS_MIN));
+        let mut rows_read = 0;
         while let Some(chunk) = self.child.next().await? {
             self.ctx.kill.check()?;
+            rows_read += chunk.num_rows();
             let chunk = self.under_the_bar(chunk)?;
             if chunk.is_empty() {
                 continue;
@@ -80,7 +82,9 @@ impl TopN {
                 self.cut_back()?;
             }
             self.buffer.push(chunk)?;
-            if self.buffer.rows() > capacity {
+            // A first bar saves more than it costs as soon as the input proves long.
+            let wants_bar = self.bar.is_none() && self.buffer.rows() >= self.wanted && rows_read > capacity;
+            if self.buffer.rows() > capacity || wants_bar {
                 self.cut_back()?;
             }
         }
@@ -110,13 +114,14 @@ impl TopN {
     }
 
     fn under_the_bar(&self, chunk: Chunk) -> Result<Chunk, ExecError> {
-        let Some((row, bar)) = &self.bar else {
-            return Ok(chunk);
+        let mut chunk = match &self.bar {
+            Some((row, _)) => self.keys.not_behind(chunk, row),
+            None => chunk,
         };
-        let chunk = self.keys.not_behind(chunk, row);
-        if chunk.is_empty() {
-            return Ok(chunk);
+        if chunk.num_rows() / 2 > self.wanted.max(SLACK_ROWS_MIN) {
+            chunk = self.keys.leading(chunk, self.wanted);
         }
+        let Some((_, bar)) = self.bar.as_ref().filter(|_| !chunk.is_empty()) else { return Ok(chunk) };
         let keys = self.keys.encode(&self.ctx, &chunk)?;
         // A row equal to the bar comes after the rows that are already here.
         let mask: Vec<bool> = (0..keys.len()).map(|row| keys.row(row) < bar.as_slice()).collect();
@@ -135,8 +140,12 @@ impl TopN {
     }
 
     fn publish_bound(&self) {
-        let (Some((column, filter)), Some((bar, _))) = (&self.bound, &self.bar) else { return };
-        let bar = bar.column(*column);
+        let (Some(filter), Some((bar, _))) = (&self.bound, &self.bar) else { return };
+        let Some((column, bound)) = self.keys.bound_of(bar) else { return };
+        if filterable_column(&self.keys.items()[0].expr).is_none() {
+            return filter.tighten_to(bound);
+        }
+        let bar = bar.column(column);
         let value = match bar.data_type() {
             _ if bar.is_null(0) => return,
             DataType::Int64 => bar.as_primitive::<Int64Type>().value(0).into(),
@@ -160,11 +169,10 @@ impl Operator for TopN {
         if self.wanted == 0 {
             return Ok(());
         }
-        if let Some(column) = self.keys.items().first().and_then(|key| filterable_column(&key.expr))
+        if let Some(SortKey { expr: Expr::Column(column), .. }) = self.keys.items().first()
             && can_skip_rows(self.keys.items().iter().map(|key| &key.expr))
         {
-            let (_, filter) = self.bound.insert((column, RuntimeFilter::default()));
-            self.child.push_filter(column, filter);
+            self.child.push_filter(column.index, self.bound.insert(RuntimeFilter::default()));
         }
         self.child.open().await
     }

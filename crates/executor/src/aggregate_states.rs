@@ -1,16 +1,17 @@
 //! The aggregates of one GROUP BY: evaluates their inputs, feeds their states, and collects output columns.
 
-use std::sync::Arc;
+use std::collections::VecDeque;
 
-use arrow::array::{Array, ArrayRef, UInt32Array};
-use tidewater_chunk::{Chunk, concat_arrays, take_array};
-use tidewater_expr::{AggregateCall, AggregateMode, Aggregator, Expr};
+use arrow::array::{ArrayRef, UInt32Array};
+use tidewater_chunk::Chunk;
+use tidewater_expr::{AggregateCall, AggregateFunction, AggregateMode, Aggregator, Expr};
 use tidewater_types::FieldType;
 
 use crate::context::ExecContext;
 use crate::distinct_args::DistinctArgs;
 use crate::error::ExecError;
 use crate::memory::MemoryReservation;
+use crate::take::take_rows;
 
 /// What an aggregation computes; shared by its hash and stream forms.
 pub(crate) struct AggregatePlan {
@@ -21,7 +22,16 @@ pub(crate) struct AggregatePlan {
 }
 
 impl AggregatePlan {
-    pub(crate) fn new(group_by: Vec<Expr>, aggregates: Vec<AggregateCall>) -> AggregatePlan {
+    pub(crate) fn new(group_by: Vec<Expr>, mut aggregates: Vec<AggregateCall>) -> AggregatePlan {
+        // COUNT(*) needs no column of ones.
+        for call in &mut aggregates {
+            if call.function == AggregateFunction::Count
+                && call.mode != AggregateMode::Final
+                && !call.distinct
+            {
+                call.args.retain(|arg| !matches!(arg, Expr::Literal { value, .. } if !value.is_null()));
+            }
+        }
         let mut schema = Vec::new();
         for call in &aggregates {
             match call.mode {
@@ -81,7 +91,7 @@ type State = (Box<dyn Aggregator>, Option<Box<DistinctArgs>>);
 pub(crate) struct AggregateStates {
     states: Vec<State>,
     /// Key columns of the groups' first rows, in pieces.
-    keys: Vec<Vec<ArrayRef>>,
+    keys: Vec<Chunk>,
     groups: usize,
     key_bytes: usize,
 }
@@ -95,7 +105,7 @@ impl AggregateStates {
                 None => (call.aggregator(&ctx.eval)?, None),
             });
         }
-        Ok(AggregateStates { states, keys: vec![Vec::new(); plan.group_by.len()], groups: 0, key_bytes: 0 })
+        Ok(AggregateStates { states, keys: Vec::new(), groups: 0, key_bytes: 0 })
     }
 
     /// The results if each row is a group.
@@ -104,7 +114,7 @@ impl AggregateStates {
         plan: &AggregatePlan,
         rows: &Chunk,
     ) -> Result<Chunk, ExecError> {
-        let keys = plan.keys(ctx, rows)?.into_iter().map(|key| vec![key]).collect();
+        let keys = vec![Chunk::new(plan.keys(ctx, rows)?, rows.num_rows())];
         let mut states = AggregateStates { keys, groups: rows.num_rows(), ..Self::new(ctx, plan)? };
         states.update(&plan.inputs(ctx, rows)?, &(0..rows.num_rows() as u32).collect::<Vec<_>>())?;
         states.finish(plan)
@@ -121,11 +131,9 @@ impl AggregateStates {
             return;
         }
         let rows = UInt32Array::from(first_rows.to_vec());
-        for (pieces, key) in self.keys.iter_mut().zip(keys) {
-            let piece = take_array(key, &rows);
-            self.key_bytes += piece.get_buffer_memory_size();
-            pieces.push(piece);
-        }
+        let keys: Vec<_> = keys.iter().map(|key| take_rows(key, &rows)).collect();
+        self.key_bytes += keys.iter().map(|key| key.get_buffer_memory_size()).sum::<usize>();
+        self.keys.push(Chunk::new(keys, rows.len()));
     }
 
     /// Makes the one group of an aggregation without GROUP BY.
@@ -179,6 +187,10 @@ impl AggregateStates {
 
     /// The results, one row per group.
     pub(crate) fn finish(self, plan: &AggregatePlan) -> Result<Chunk, ExecError> {
+        Ok(self.into_groups(plan)?.take(usize::MAX))
+    }
+
+    pub(crate) fn into_groups(self, plan: &AggregatePlan) -> Result<Groups, ExecError> {
         let mut columns: Vec<ArrayRef> = Vec::with_capacity(plan.schema.len());
         for ((mut state, _), call) in self.states.into_iter().zip(&plan.aggregates) {
             state.resize(self.groups);
@@ -187,10 +199,45 @@ impl AggregateStates {
                 AggregateMode::Complete | AggregateMode::Final => columns.push(state.finish()?),
             }
         }
-        for pieces in &self.keys {
-            let pieces: Vec<&dyn Array> = pieces.iter().map(Arc::as_ref).collect();
-            columns.push(concat_arrays(&pieces));
+        Ok(Groups { results: Chunk::new(columns, self.groups), keys: self.keys.into() })
+    }
+}
+
+/// Finished groups. Their keys are joined a few pieces at a time, so that they are never in memory twice.
+pub(crate) struct Groups {
+    results: Chunk,
+    keys: VecDeque<Chunk>,
+}
+
+impl Groups {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.results.is_empty()
+    }
+
+    pub(crate) fn memory_size(&self) -> usize {
+        self.keys.iter().chain([&self.results]).map(Chunk::memory_size).sum()
+    }
+
+    /// Removes up to `rows` groups.
+    pub(crate) fn take(&mut self, rows: usize) -> Chunk {
+        let rows = rows.min(self.results.num_rows());
+        let (mut pieces, mut missing) = (Vec::new(), rows);
+        while missing > 0
+            && let Some(mut piece) = self.keys.pop_front()
+        {
+            if piece.num_rows() > missing {
+                self.keys.push_front(piece.slice(missing, piece.num_rows() - missing));
+                piece = piece.slice(0, missing);
+            }
+            missing -= piece.num_rows();
+            pieces.push(piece);
         }
-        Ok(Chunk::new(columns, self.groups))
+        let mut columns = self.results.slice(0, rows).into_columns();
+        columns.extend(Chunk::concat(&pieces).into_columns());
+        self.results = match self.results.num_rows() - rows {
+            0 => Chunk::rows_only(0),
+            left => self.results.slice(rows, left),
+        };
+        Chunk::new(columns, rows)
     }
 }

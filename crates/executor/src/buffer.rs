@@ -8,12 +8,13 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef, BinaryArray, NullArray, UInt32Array, new_empty_array};
 use arrow::compute::interleave;
 use arrow::datatypes::DataType;
-use tidewater_chunk::{Chunk, concat_arrays, longest_text, take_array};
+use tidewater_chunk::{Chunk, concat_arrays, longest_text};
 
 use crate::context::{ChunkSizer, ExecContext};
 use crate::error::ExecError;
 use crate::kill::KillFlag;
 use crate::memory::MemoryReservation;
+use crate::take::take_rows;
 
 /// Full chunks of a segment.
 const SEGMENT_CHUNKS: usize = 256;
@@ -252,7 +253,7 @@ impl HeldRows {
 
 /// Returns the rows at these positions. Columns marked in `unread` are replaced by placeholders without a type.
 pub(crate) fn take_columns(chunk: &Chunk, positions: &UInt32Array, unread: &[bool]) -> Chunk {
-    gather(chunk.num_columns(), positions.len(), unread, &|index| take_array(chunk.column(index), positions))
+    gather(chunk.num_columns(), positions.len(), unread, &|index| take_rows(chunk.column(index), positions))
 }
 
 fn gather(width: usize, rows: usize, unread: &[bool], take: &dyn Fn(usize) -> ArrayRef) -> Chunk {

@@ -1,17 +1,20 @@
 //! Numbers groups: rows with equal keys get equal ids, in order of first appearance.
 
+mod combinations;
 mod index;
 mod shortcut;
 mod word_keys;
 
 use arrow::array::{ArrayRef, UInt32Array};
-use tidewater_chunk::{mask_of, take_array};
+use tidewater_chunk::mask_of;
 
+pub(crate) use self::combinations::{CombinationFinder, Combinations, decoded};
 use self::index::GroupIndex;
 pub(crate) use self::index::{KeyList, prefetch};
 use self::shortcut::ShortKeys;
 use self::word_keys::WordKeys;
 use crate::keys::{EncodedRows, KeyBatch, KeyKind, KeyLayout, TwoWords};
+use crate::take::take_rows;
 
 /// In place of a group's number.
 const UNKNOWN: u32 = u32::MAX;
@@ -28,6 +31,7 @@ pub(crate) struct GroupTable {
     keys: Keys,
     rows_seen: usize,
     short: ShortKeys,
+    finder: CombinationFinder,
 }
 
 /// The known keys, by layout.
@@ -44,7 +48,14 @@ impl GroupTable {
             KeyLayout::Two => Keys::Two(GroupIndex::default(), Vec::new()),
             KeyLayout::General => Keys::General(GroupIndex::default(), EncodedRows::default()),
         };
-        GroupTable { kinds, groups: 0, keys, rows_seen: 0, short: ShortKeys::default() }
+        GroupTable {
+            kinds,
+            groups: 0,
+            keys,
+            rows_seen: 0,
+            short: ShortKeys::default(),
+            finder: CombinationFinder::default(),
+        }
     }
 
     pub(crate) fn kinds(&self) -> &[KeyKind] {
@@ -76,6 +87,21 @@ impl GroupTable {
         group_ids: &mut Vec<u32>,
         first_rows: &mut Vec<u32>,
     ) {
+        let Some(found) = (!self.is_dense()).then(|| self.finder.find(columns, rows)).flatten() else {
+            return self.assign_each(columns, rows, group_ids, first_rows);
+        };
+        self.assign_each(&found.values(columns), found.firsts.len(), group_ids, first_rows);
+        first_rows.iter_mut().for_each(|row| *row = found.firsts.value(*row as usize));
+        *group_ids = found.spread(group_ids);
+    }
+
+    fn assign_each(
+        &mut self,
+        columns: &[ArrayRef],
+        rows: usize,
+        group_ids: &mut Vec<u32>,
+        first_rows: &mut Vec<u32>,
+    ) {
         group_ids.clear();
         first_rows.clear();
         let is_first = self.rows_seen == 0;
@@ -92,7 +118,7 @@ impl GroupTable {
             let missed: Vec<u32> =
                 mask_of(group_ids, |id| id == UNKNOWN).set_indices_u32().take(rows_max).collect();
             let (missed, mut ids, mut firsts) = (UInt32Array::from(missed), Vec::new(), Vec::new());
-            let columns: Vec<_> = columns.iter().map(|column| take_array(column, &missed)).collect();
+            let columns: Vec<_> = columns.iter().map(|column| take_rows(column, &missed)).collect();
             self.look_up(&columns, missed.len(), &mut ids, &mut firsts);
             first_rows.extend(firsts.into_iter().map(|at| missed.value(at as usize)));
             for (row, id) in missed.values().iter().zip(ids) {

@@ -8,19 +8,22 @@
 //!
 //! The first of two phases stops grouping if it finds mostly new keys, and passes each row on as a group of its own.
 
+mod repeated_keys;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use arrow::array::BooleanArray;
+use arrow::array::{ArrayRef, BooleanArray};
 use async_trait::async_trait;
 use tidewater_chunk::Chunk;
 use tidewater_expr::{AggregateCall, AggregateFunction, AggregateMode, Expr};
 use tidewater_types::FieldType;
 
-use crate::aggregate_states::{AggregatePlan, AggregateStates};
+use self::repeated_keys::RepeatedKeys;
+use crate::aggregate_states::{AggregatePlan, AggregateStates, Groups};
 use crate::context::{ChunkSizer, ExecContext};
 use crate::error::ExecError;
-use crate::group_table::GroupTable;
+use crate::group_table::{GroupTable, decoded};
 use crate::handover::Handover;
 use crate::keys::KeyKind;
 use crate::memory::MemoryReservation;
@@ -65,8 +68,7 @@ enum Grouping {
 }
 
 struct Output {
-    rows: Chunk,
-    position: usize,
+    groups: Groups,
     sizer: ChunkSizer,
 }
 
@@ -112,7 +114,7 @@ impl HashAggregate {
         HashAggregate { groups_max, ..self }
     }
 
-    async fn aggregate(&mut self) -> Result<Chunk, ExecError> {
+    async fn aggregate(&mut self) -> Result<Groups, ExecError> {
         if self.plan.group_by.is_empty() {
             let mut states = AggregateStates::new(&self.ctx, &self.plan)?;
             states.add_only_group();
@@ -124,21 +126,32 @@ impl HashAggregate {
                     states.charge(&self.ctx, &mut self.memory, 0)
                 })?;
             }
-            return states.finish(&self.plan);
+            return states.into_groups(&self.plan);
         }
         let mut pass = Pass::new(&self.ctx, &self.plan, &mut self.memory, 0)?;
+        let mut repeated = RepeatedKeys::new(&self.plan);
+        self.child.allow_dictionaries(repeated.dictionary_columns());
         while pass.table.len() < self.groups_max
             && let Some(chunk) = self.child.next().await?
         {
             self.ctx.kill.check()?;
-            for start in (0..chunk.num_rows()).step_by(SLICE_ROWS) {
-                in_pieces(chunk.slice(start, SLICE_ROWS.min(chunk.num_rows() - start)), |piece| {
-                    let columns = self.plan.operands().map(|expr| expr.eval(&self.ctx.eval, &piece));
-                    pass.push(Chunk::new(columns.collect::<Result<_, _>>()?, piece.num_rows()))
-                })?;
+            match repeated.find(&self.ctx, &self.plan, &chunk).filter(|_| pass.overflow.is_none()) {
+                Some((keys, found)) => {
+                    let groups = pass.assign(&keys, found.firsts.len());
+                    pass.push_grouped(&chunk, &found.spread(&groups))?;
+                }
+                None => in_slices(
+                    &Chunk::new(chunk.columns().iter().map(decoded).collect(), chunk.num_rows()),
+                    |piece| {
+                        let columns = self.plan.operands().map(|expr| expr.eval(&self.ctx.eval, &piece));
+                        pass.push(Chunk::new(columns.collect::<Result<_, _>>()?, piece.num_rows()))
+                    },
+                )?,
             }
+            self.child.allow_dictionaries(repeated.dictionary_columns());
             if self.grouping == Grouping::Optional && pass.is_futile() {
                 self.grouping = Grouping::Abandoned;
+                self.child.allow_dictionaries(&[]);
                 break;
             }
         }
@@ -160,7 +173,7 @@ impl HashAggregate {
     }
 
     /// The groups of the next pass.
-    async fn next_groups(&mut self) -> Result<Option<Chunk>, ExecError> {
+    async fn next_groups(&mut self) -> Result<Option<Groups>, ExecError> {
         if !std::mem::replace(&mut self.done, true) {
             return self.aggregate().await.map(Some);
         }
@@ -172,6 +185,14 @@ impl HashAggregate {
         }
         pass.finish(&mut self.spilled).map(Some)
     }
+}
+
+fn in_slices(chunk: &Chunk, mut work: impl FnMut(Chunk) -> Result<(), ExecError>) -> Result<(), ExecError> {
+    let rows = chunk.num_rows();
+    let step = rows.div_ceil(rows.div_ceil(SLICE_ROWS).max(1)).max(1);
+    (0..rows)
+        .step_by(step)
+        .try_for_each(|start| in_pieces(chunk.slice(start, step.min(rows - start)), &mut work))
 }
 
 /// Aggregates as many groups as memory has room for.
@@ -233,11 +254,32 @@ impl<'a> Pass<'a> {
             operands = operands.filter(&known);
         }
         let (keys, inputs) = self.plan.split(&operands);
-        let (mut group_ids, mut first_rows) = (Vec::with_capacity(operands.num_rows()), Vec::new());
-        self.table.offer_memory(self.ctx.memory.room() / SPARE_MEMORY_DIVISOR);
-        self.table.assign(keys, operands.num_rows(), &mut group_ids, &mut first_rows);
-        self.states.add_groups(keys, &first_rows);
+        let group_ids = self.assign(keys, operands.num_rows());
         self.states.update(&inputs, &group_ids)?;
+        self.charge()
+    }
+
+    /// Aggregates rows of the input whose groups are known.
+    fn push_grouped(&mut self, rows: &Chunk, mut group_ids: &[u32]) -> Result<(), ExecError> {
+        self.unjudged_rows += rows.num_rows();
+        in_slices(rows, |piece| {
+            let (own, rest) = group_ids.split_at(piece.num_rows());
+            self.states.update(&self.plan.inputs(self.ctx, &piece)?, own)?;
+            group_ids = rest;
+            self.charge()
+        })
+    }
+
+    /// The group of each key, which is added if it is new.
+    fn assign(&mut self, keys: &[ArrayRef], rows: usize) -> Vec<u32> {
+        let (mut group_ids, mut first_rows) = (Vec::with_capacity(rows), Vec::new());
+        self.table.offer_memory(self.ctx.memory.room() / SPARE_MEMORY_DIVISOR);
+        self.table.assign(keys, rows, &mut group_ids, &mut first_rows);
+        self.states.add_groups(keys, &first_rows);
+        group_ids
+    }
+
+    fn charge(&mut self) -> Result<(), ExecError> {
         self.states.charge(self.ctx, self.memory, self.table.memory_size())?;
         // Table and states grow by doubling.
         if self.overflow.is_none() && self.ctx.must_spill(self.memory, 2 * self.memory.bytes() as usize) {
@@ -247,15 +289,12 @@ impl<'a> Pass<'a> {
         Ok(())
     }
 
-    fn finish(self, spilled: &mut Vec<(u32, Arc<Run>)>) -> Result<Chunk, ExecError> {
+    fn finish(self, spilled: &mut Vec<(u32, Arc<Run>)>) -> Result<Groups, ExecError> {
         if let Some(overflow) = self.overflow {
             spilled.extend(overflow.finish()?.into_iter().map(|run| (self.level + 1, run)));
         }
-        if self.table.len() == 0 {
-            return Ok(Chunk::empty(&self.plan.schema));
-        }
         drop(self.table);
-        let groups = self.states.finish(self.plan)?;
+        let groups = self.states.into_groups(self.plan)?;
         self.memory.resize(groups.memory_size())?;
         Ok(groups)
     }
@@ -279,20 +318,21 @@ impl Operator for HashAggregate {
         loop {
             self.ctx.kill.check()?;
             if let Some(output) = &mut self.output
-                && output.position < output.rows.num_rows()
+                && !output.groups.is_empty()
             {
-                let rows = output.sizer.advance().min(output.rows.num_rows() - output.position);
-                output.position += rows;
-                return Ok(Some(output.rows.slice(output.position - rows, rows)));
+                let rows = self.filters.apply(output.groups.take(output.sizer.advance()));
+                if rows.is_empty() {
+                    continue;
+                }
+                return Ok(Some(rows));
             }
             self.output = None;
             self.memory.free();
             if self.grouping == Grouping::Abandoned {
                 return self.next_ungrouped().await;
             }
-            let Some(rows) = self.next_groups().await? else { return Ok(None) };
-            let rows = self.filters.apply(rows);
-            self.output = Some(Output { rows, position: 0, sizer: self.ctx.chunk_sizer() });
+            let Some(groups) = self.next_groups().await? else { return Ok(None) };
+            self.output = Some(Output { groups, sizer: self.ctx.chunk_sizer() });
         }
     }
 
@@ -343,6 +383,37 @@ mod tests {
             let rows = Box::new(Values::from_rows(&ctx, schema, rows));
             let second = HashAggregate::new(&ctx, rows, vec![column(2)], vec![merge.clone()]).unwrap();
             assert!(rows_of(second).await == rows_of(group(&average)).await);
+        }
+    }
+
+    #[tokio::test]
+    async fn dictionary_keys_give_the_groups_and_warnings_of_plain_keys() {
+        use arrow::array::{BinaryArray, DictionaryArray, Int64Array, UInt16Array};
+
+        let text = FieldType::varchar(9).with_collation(tidewater_types::Collation::Utf8mb4GeneralCi);
+        let values = Arc::new(BinaryArray::from_opt_vec(vec![Some(b"a"), None, Some(b"A "), Some(b"1")]));
+        let codes = UInt16Array::from_iter_values((0..5_000).map(|row| row % 7 % 4));
+        let dictionary: ArrayRef = Arc::new(DictionaryArray::new(codes, values));
+        let column = Expr::column(0, text.clone(), "c");
+        for key in [column.clone(), tidewater_expr::build_cast(column, FieldType::int())] {
+            let mut results = Vec::new();
+            for keys in [decoded(&dictionary), dictionary.clone()] {
+                let ctx = ExecContext::default();
+                let rows = Chunk::new(vec![keys, Arc::new(Int64Array::from_iter_values(0..5_000))], 5_000);
+                let rows = Values::new(
+                    &ctx,
+                    vec![text.clone(), FieldType::int()],
+                    vec![rows.clone(), rows.slice(1, 9)],
+                );
+                let number = Expr::column(1, FieldType::int(), "n");
+                let sum = AggregateCall::new(AggregateFunction::Sum, vec![number], false, &ctx.eval).unwrap();
+                let groups =
+                    rows_of(HashAggregate::new(&ctx, Box::new(rows), vec![key.clone()], vec![sum]).unwrap())
+                        .await;
+                assert_eq!(groups.len(), 3);
+                results.push((groups, ctx.eval.warnings.count()));
+            }
+            assert_eq!(results[0], results[1]);
         }
     }
 }

@@ -341,8 +341,8 @@ impl JoinCore {
         let keys = self.probe_keys.encode(&self.ctx, &chunk)?;
         let matches = built.table.first_matches(&keys);
         let matched = vec![false; chunk.num_rows()];
-        let pairs_max =
-            rows_per_chunk(built.table.rows.rows_per_chunk(self.ctx.max_chunk_rows), row_bytes_max(&chunk));
+        let rows_max = self.ctx.max_chunk_rows.max(chunk.num_rows());
+        let pairs_max = rows_per_chunk(built.table.rows.rows_per_chunk(rows_max), row_bytes_max(&chunk));
         Ok(Probe { chunk, keys, matches, row: 0, matched, pairs_max })
     }
 

@@ -9,7 +9,7 @@ use tidewater_types::{Collation, EvalType, FieldType};
 
 use crate::context::ExecContext;
 use crate::error::ExecError;
-use crate::keys::{EncodedRows, KeyBatch, KeyKind};
+use crate::keys::{EncodedRows, KeyBatch, KeyKind, hash_keys};
 
 /// What NULL means in a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,12 +123,18 @@ impl SideKeys {
         2 * chunk.project(&read).memory_size() + size_of::<usize>() * chunk.num_rows()
     }
 
+    fn columns(&self, ctx: &ExecContext, chunk: &Chunk) -> Result<Vec<ArrayRef>, ExecError> {
+        self.exprs.iter().map(|expr| Ok(expr.eval(&ctx.eval, chunk)?)).collect()
+    }
+
+    /// Hashes that are equal for equal keys of either side.
+    pub(crate) fn hashes(&self, ctx: &ExecContext, chunk: &Chunk) -> Result<Vec<u64>, ExecError> {
+        Ok(hash_keys(&self.kinds, &self.columns(ctx, chunk)?, chunk.num_rows()))
+    }
+
     /// The keys of a chunk of this side.
     pub(crate) fn encode(&self, ctx: &ExecContext, chunk: &Chunk) -> Result<KeyBatch, ExecError> {
-        let mut columns: Vec<ArrayRef> = Vec::with_capacity(self.exprs.len());
-        for expr in &self.exprs {
-            columns.push(expr.eval(&ctx.eval, chunk)?);
-        }
+        let columns = self.columns(ctx, chunk)?;
         if !self.null_equal.contains(&true) {
             return Ok(KeyBatch::encode(&self.kinds, &columns, chunk.num_rows()));
         }

@@ -7,6 +7,9 @@
 //! Equality keys: two rows have equal bytes exactly if MySQL calls the values equal (collation, `-0 = 0`,
 //! `1.0 = 1.00`). Ordered keys: byte order is the ORDER BY order (NULL first when ascending).
 
+mod equality;
+mod text;
+
 use std::hash::BuildHasher;
 use std::ops::Range;
 
@@ -22,6 +25,7 @@ use foldhash::fast::FixedState;
 use tidewater_chunk::mask_of_pairs;
 use tidewater_types::{Collation, EvalType, FieldType, JsonRef};
 
+pub(crate) use self::equality::hash_keys;
 use crate::group_table::{KeyList, prefetch};
 
 /// The fixed seed: plans must not depend on a random one.
@@ -304,30 +308,7 @@ impl EncodedRows {
                 rows,
             );
         }
-        let mut out = EncodedRows {
-            bytes: Vec::with_capacity(rows * 9 * columns.len() + text_bytes(columns)),
-            ends: Vec::with_capacity(rows),
-        };
-        let columns: Vec<Column<'_>> = columns.iter().map(Column::of).collect();
-        if let ([KeyKind::Text(collation)], [Column::Bytes(array)]) = (kinds, columns.as_slice()) {
-            for row in 0..rows {
-                if array.is_null(row) {
-                    out.bytes.push(0);
-                } else {
-                    out.bytes.push(1);
-                    write_text_key(*collation, array.value(row), &mut out.bytes);
-                }
-                out.ends.push(out.bytes.len());
-            }
-            return out;
-        }
-        for row in 0..rows {
-            for (kind, column) in kinds.iter().zip(&columns) {
-                column.write_equality(kind, row, &mut out.bytes);
-            }
-            out.ends.push(out.bytes.len());
-        }
-        out
+        equality::encode(kinds, columns, rows)
     }
 
     /// Ordered keys; `descending[i]` turns column `i` around.
@@ -455,6 +436,7 @@ impl<'a> Column<'a> {
         }
     }
 
+    /// For the values that [`equality`] has no faster way to encode.
     fn write_equality(&self, kind: &KeyKind, row: usize, out: &mut Vec<u8>) {
         if self.is_null(row) {
             out.push(0);
@@ -497,7 +479,6 @@ impl<'a> Column<'a> {
                 let length_at = out.len();
                 out.extend_from_slice(&[0; 4]);
                 match kind {
-                    KeyKind::Text(collation) => write_text_key(*collation, array.value(row), out),
                     KeyKind::Json => write_json_key(array.value(row), out),
                     _ => out.extend_from_slice(array.value(row)),
                 }

@@ -78,6 +78,7 @@ mod sort_key;
 mod sort_order;
 mod spill;
 mod stream_aggregate;
+mod take;
 mod time_slice;
 mod top_n;
 mod union_all;

@@ -17,6 +17,9 @@ pub trait Operator: Send {
     fn schema(&self) -> &[FieldType];
     /// Permits the operator to omit rows whose value in `column` fails the filter. Called before `open`.
     fn push_filter(&mut self, _column: usize, _filter: &RuntimeFilter) {}
+    /// Permits the operator to return these columns, and no others, as Arrow dictionaries with 16-bit keys that are
+    /// never NULL. May be called before any `next`.
+    fn allow_dictionaries(&mut self, _columns: &[usize]) {}
     /// Prepares the operator and its children; called once before the first `next`.
     async fn open(&mut self) -> Result<(), ExecError>;
     /// Divides the work among at most `workers` open operators, which replace this one and together return its rows

@@ -123,6 +123,10 @@ impl Operator for Instrumented {
         self.inner.push_filter(column, filter);
     }
 
+    fn allow_dictionaries(&mut self, columns: &[usize]) {
+        self.inner.allow_dictionaries(columns);
+    }
+
     async fn open(&mut self) -> Result<(), ExecError> {
         let start = Instant::now();
         let result = self.inner.open().await;

@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 
 use super::divide;
 use super::stable_hash::stable_hashes;
+use crate::buffer::take_columns;
 use crate::join_spec::SideKeys;
 use crate::{BoxedOperator, ExecContext, ExecError, TimeSliced};
 
@@ -84,13 +85,7 @@ impl ExchangeSender {
                     self.sinks[turn].send(chunk).await?;
                     turn = (turn + 1) % self.sinks.len();
                 }
-                Routing::LocalHash(keys) => {
-                    let keys = keys.encode(&self.ctx, &chunk)?;
-                    keys.hashes(&mut hashes);
-                    // The hash of a NULL is not defined.
-                    (0..hashes.len()).filter(|row| keys.has_null(*row)).for_each(|row| hashes[row] = 0);
-                    self.scatter(&chunk, &hashes).await?;
-                }
+                Routing::LocalHash(keys) => self.scatter(&chunk, &keys.hashes(&self.ctx, &chunk)?).await?,
                 Routing::StableHash(keys) => {
                     stable_hashes(&self.ctx, keys, &chunk, &mut hashes)?;
                     self.scatter(&chunk, &hashes).await?;
@@ -103,7 +98,7 @@ impl ExchangeSender {
     async fn scatter(&self, chunk: &Chunk, hashes: &[u64]) -> Result<(), ExecError> {
         for (sink, rows) in self.sinks.iter().zip(partition(hashes, self.sinks.len())) {
             if !rows.is_empty() {
-                sink.send(chunk.take(&UInt32Array::from(rows))).await?;
+                sink.send(take_columns(chunk, &UInt32Array::from(rows), &[])).await?;
             }
         }
         Ok(())

@@ -16,6 +16,7 @@ use crate::read_ahead::ReadAhead;
 
 /// Chunks that a worker takes at once: to wait for another costs as much as to filter a chunk.
 const CHUNKS_PER_TURN: usize = 16;
+const ROWS_PER_TURN: usize = 16 * 1024;
 
 /// Divides an open operator among at most `workers` open ones. Returns one if there are few rows.
 pub(crate) async fn divide(
@@ -55,13 +56,14 @@ impl Source {
     /// Returns no chunks at the end.
     async fn take(&mut self) -> Result<Vec<Chunk>, ExecError> {
         let Some(mut input) = self.input.take() else { return Ok(Vec::new()) };
-        let mut chunks = Vec::with_capacity(CHUNKS_PER_TURN);
-        while chunks.len() < CHUNKS_PER_TURN {
+        let (mut chunks, mut rows) = (Vec::with_capacity(CHUNKS_PER_TURN), 0);
+        while chunks.len() < CHUNKS_PER_TURN && rows < ROWS_PER_TURN {
             self.ctx.kill.check()?;
             let Some(chunk) = input.next().await? else {
                 input.close().await;
                 return Ok(chunks);
             };
+            rows += chunk.num_rows();
             chunks.push(chunk);
         }
         self.input = Some(input);

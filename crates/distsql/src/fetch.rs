@@ -45,6 +45,8 @@ const PAGE_ROWS_FIRST: u64 = 8 * 1024;
 const PAGE_ROWS_FIRST_ORDERED: u64 = 512;
 /// Pages grow to this; the store also stops at its bound in bytes.
 const PAGE_ROWS_MAX: u64 = 64 * 1024;
+/// Rows of a columnar replica cost so little that their chunks are this many times longer, and pages grow faster.
+const COLUMNAR_SIZE_FACTOR: usize = 4;
 /// Not less is asked for, whatever the hint: the round trip costs more.
 const PAGE_ROWS_MIN: u64 = 64;
 /// With fewer rows wanted than this, one region after the other is asked.
@@ -209,7 +211,7 @@ impl Fetch {
     }
 
     fn take_in(&mut self, page: Page) -> Result<(), ExecError> {
-        let max_rows = self.shared.ctx.exec.max_chunk_rows.max(1);
+        let max_rows = self.shared.ctx.exec.max_chunk_rows.max(1).saturating_mul(self.shared.size_factor());
         for chunk in page.chunks {
             self.memory.grow(chunk.memory_size())?;
             // Equal slices leave no tiny remainder.
@@ -259,7 +261,7 @@ impl Fetch {
 
 /// Sends one request and reads its answer.
 async fn fetch_page(shared: Arc<Shared>, request: Bytes, pending: Pending) -> Result<Page, ExecError> {
-    let page_rows = (pending.page_rows * 2).min(PAGE_ROWS_MAX);
+    let page_rows = (pending.page_rows * 2 * shared.size_factor() as u64).min(PAGE_ROWS_MAX);
     let cached = shared.ctx.cached.as_deref();
     let slot = cached.and_then(|cached| cached.of_page(&request, &pending.task, pending.page_rows));
     // The table cache keeps encoded pages.
@@ -343,6 +345,10 @@ async fn ask_store(
 }
 
 impl Shared {
+    fn size_factor(&self) -> usize {
+        if self.accounting.columnar_scan.is_some() { COLUMNAR_SIZE_FACTOR } else { 1 }
+    }
+
     /// A copy of a response that contains its rows, if they are few enough for the result cache.
     fn complete(&self, data: &Bytes, handover: &Handover) -> Option<Bytes> {
         let mut response = tipb::SelectResponse::decode(data.clone())

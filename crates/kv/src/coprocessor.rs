@@ -138,7 +138,7 @@ pub(crate) async fn execute(
         let running = checksum::run(request, view);
         return AbortOnDrop(compute.spawn(inherit(running))).join().await.unwrap_or_else(error_response);
     }
-    let result = match prepare(request, view, config) {
+    let result = match prepare(request, view, config, compute.metrics().num_workers()) {
         Err(error) => Err(error),
         Ok(task) => {
             let mut running = Box::pin(task.run());
@@ -219,6 +219,7 @@ fn prepare(
     request: coprocessor::Request,
     mut view: ReadView,
     config: CoprocessorConfig,
+    threads: usize,
 ) -> Result<Task, CoprocessorError> {
     match request.tp {
         REQUEST_TYPE_DAG => {}
@@ -243,6 +244,11 @@ fn prepare(
     {
         view.parts = Parts::default();
     }
+    let pieces_max = if view.parts.is_empty() {
+        request.pieces_max
+    } else {
+        cuts::file_pieces(request.pieces_max, threads)
+    };
     let mut source = RangeSource::new(view, request.ranges, layout.direction, layout.int_handles);
     if dag.collect_range_counts {
         source.count_ranges();
@@ -252,7 +258,7 @@ fn prepare(
     let page_rows = (request.paging_size > 0 && pipeline.is_streaming).then_some(request.paging_size);
     // A limit may be reached early: its rows are not worth a second request. Each piece would repeat a vector search.
     let is_search = dag.flags >> SEARCH_WIDTH_SHIFT != 0;
-    let pieces_max = if pipeline.limit.is_some() || is_search { 1 } else { request.pieces_max };
+    let pieces_max = if pipeline.limit.is_some() || is_search { 1 } else { pieces_max };
     if pieces_max > 1 {
         source.lock().stop_after(config.cut_after_rows);
     }

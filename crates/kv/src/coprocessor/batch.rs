@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, NullArray};
 use smallvec::SmallVec;
 use tidewater_chunk::Chunk;
-use tidewater_columnar::{Column, Rows, gather};
+use tidewater_columnar::{Column, Rows, gather, gather_codes};
 
 /// Rows of one segment or block, or of one chunk from the engine.
 pub(super) struct Batch {
@@ -29,14 +29,19 @@ impl Batch {
 
 /// Decodes one or more batches into a chunk. The columns in `unread` become placeholders without values.
 pub(super) fn materialize(batches: &[Batch], unread: &[usize]) -> Chunk {
+    materialize_except(batches, unread, &[])
+}
+
+/// Like [`materialize`], but the columns in `undecoded` may become Arrow dictionaries.
+pub(super) fn materialize_except(batches: &[Batch], unread: &[usize], undecoded: &[usize]) -> Chunk {
     let count = batches.iter().map(|batch| batch.rows.count()).sum();
     let column = |output: usize| -> ArrayRef {
         if unread.contains(&output) {
             return Arc::new(NullArray::new(count));
         }
-        gather(
-            &batches.iter().map(|batch| (&*batch.columns[output], &batch.rows)).collect::<SmallVec<[_; 4]>>(),
-        )
+        let parts: SmallVec<[_; 4]> =
+            batches.iter().map(|batch| (&*batch.columns[output], &batch.rows)).collect();
+        undecoded.contains(&output).then(|| gather_codes(&parts)).flatten().unwrap_or_else(|| gather(&parts))
     };
     Chunk::new((0..batches[0].columns.len()).map(column).collect(), count)
 }

@@ -16,6 +16,8 @@ use crate::{Cf, IteratorOptions};
 
 /// Bytes of a key that are read as a number.
 const NUMBER_BYTES: usize = 16;
+/// Clients permit enough pieces for about this many threads.
+const THREADS_ASSUMED: usize = 6;
 
 /// What a scan has seen of its ranges.
 pub(super) struct Scanned<'a> {
@@ -30,6 +32,13 @@ pub(super) struct Scanned<'a> {
 pub(super) struct Cutting {
     pub(super) pieces_max: u32,
     pub(super) piece_rows_min: u64,
+}
+
+/// How many of the pieces that a client permits are worth making of column files.
+///
+/// These pieces are even and quickly read, so the fixed cost of a request matters more than having spare ones.
+pub(super) fn file_pieces(pieces_max: u32, threads: usize) -> u32 {
+    pieces_max.div_ceil((THREADS_ASSUMED / threads.max(2)).max(1) as u32)
 }
 
 /// Keys between the last scanned one and `end` that make pieces of about the same size; none if the rest is short.

@@ -9,7 +9,7 @@ use tidewater_executor::{
     BoxedOperator, ExecContext, KeyFilter, KillFlag, MemoryTracker, RuntimeFilter, RuntimeStats, build_step,
     instrument,
 };
-use tidewater_expr::{AggregateCall, EvalContext, Expr, pushdown};
+use tidewater_expr::{AggregateCall, AggregateFunction, EvalContext, Expr, pushdown};
 use tidewater_plan::{CopOp, SampleSpec, SortItem};
 use tidewater_proto::tipb;
 use tidewater_types::{EvalType, FieldType, SqlMode, TimeZone};
@@ -154,6 +154,9 @@ impl Layout {
         let mut demand = demand(&dag.executors[0], &mut steps, &schema, &ctx.eval)?;
         demand.is_unordered = dag.flags & FLAG_ANY_ORDER != 0 && !steps.iter().any(needs_order);
         demand.nearest = super::source::Nearest::of(dag.flags, &steps, &ctx.eval).map(Arc::new);
+        demand.top = super::source::TopRows::of(&steps);
+        demand.extremes = (demand.filter.is_empty() && steps.first().is_some_and(needs_only_extremes))
+            .then(|| schema.iter().map(arrow_type).collect());
         let mut root: BoxedOperator = Box::new(Scan::new(&ctx, source, outputs, schema, demand));
         let mut stats = Vec::new();
         let steps = std::iter::repeat_with(|| None).take(skip).chain(steps.into_iter().map(Some));
@@ -210,6 +213,16 @@ fn demand(
         }
     }
     Ok(demand)
+}
+
+fn needs_only_extremes(step: &CopOp) -> bool {
+    let is_extreme = |call: &AggregateCall| {
+        matches!(
+            (call.function, &call.args[..]),
+            (AggregateFunction::Min | AggregateFunction::Max, [Expr::Column(_)])
+        )
+    };
+    matches!(step, CopOp::Aggregation { group_by, aggregates, .. } if group_by.is_empty() && aggregates.iter().all(is_extreme))
 }
 
 fn needs_order(step: &CopOp) -> bool {

@@ -4,17 +4,18 @@
 
 use std::sync::Arc;
 
+use arrow::datatypes::DataType;
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use tidewater_chunk::{Chunk, RowDecodeError, arrow_type};
+use tidewater_chunk::{Chunk, RowDecodeError};
 use tidewater_codec::DecodeError;
 use tidewater_executor::{ChunkSizer, ExecContext, ExecError, Operator, RuntimeFilter};
 use tidewater_types::FieldType;
 
-use super::batch::{Batch, materialize};
+use super::batch::{Batch, materialize_except};
 use super::outputs::Outputs;
 use super::scan_filter::ScanFilter;
-use super::source::{RangeSource, RowSource, ScanSource, columnar_source};
+use super::source::{RangeSource, RowSource, ScanSource, TopRows, columnar_source};
 use crate::error::CommandError;
 
 /// Reads after which a scan lets other tasks run.
@@ -57,6 +58,10 @@ pub(super) struct Demand {
     pub(super) is_unordered: bool,
     /// Only the rows nearest to a vector are needed.
     pub(super) nearest: Option<Arc<super::source::Nearest>>,
+    /// Only the first rows of an order are needed.
+    pub(super) top: Option<TopRows>,
+    /// Only the least and the greatest value of each output are needed. These are their types.
+    pub(super) extremes: Option<Vec<DataType>>,
 }
 
 /// TableScan and IndexScan.
@@ -66,7 +71,10 @@ pub(super) struct Scan {
     rows: RowSource,
     columns: Option<Box<dyn ScanSource>>,
     schema: Vec<FieldType>,
+    outputs: Arc<Outputs>,
     demand: Demand,
+    /// The outputs that may be returned as dictionaries.
+    undecoded: Vec<usize>,
     sizer: ChunkSizer,
     reads: u32,
     /// `None` after the first turn.
@@ -87,7 +95,9 @@ impl Scan {
             ctx: ctx.clone(),
             source,
             columns,
-            rows: RowSource::new(outputs),
+            rows: RowSource::new(Arc::clone(&outputs)),
+            outputs,
+            undecoded: Vec::new(),
             schema,
             demand,
             sizer: ctx.chunk_sizer(),
@@ -125,6 +135,11 @@ impl Scan {
         let cached_rows = if is_long { rows * CACHED_CHUNKS } else { rows };
         let (demand, eval) = (&mut self.demand, &self.ctx.eval);
         let Some(columns) = &mut self.columns else { return self.rows.read(&mut source, rows, demand, eval) };
+        if let Some(top) = demand.top.take().filter(|_| columns.reads_blocks())
+            && let Some(bound) = top.bound(&mut source, &self.outputs, demand, eval)
+        {
+            demand.filter.add_keys(top.column, RuntimeFilter::new(bound));
+        }
         let batches = match columns.read(&mut source, cached_rows, demand, eval)? {
             None => self.rows.read(&mut source, rows, demand, eval)?,
             batches => batches,
@@ -142,9 +157,13 @@ impl Operator for Scan {
 
     fn push_filter(&mut self, column: usize, filter: &RuntimeFilter) {
         // The bound of a top-N saves decoding, but not of rows from the engine.
-        if self.columns.is_some() && arrow_type(&self.schema[column]).is_integer() {
+        if self.columns.is_some() {
             self.demand.filter.add_keys(column, filter.clone());
         }
+    }
+
+    fn allow_dictionaries(&mut self, columns: &[usize]) {
+        columns.clone_into(&mut self.undecoded);
     }
 
     async fn open(&mut self) -> Result<(), ExecError> {
@@ -177,7 +196,8 @@ impl Operator for Scan {
                 break;
             }
         }
-        Ok((!selected.is_empty()).then(|| materialize(&selected, &self.demand.unread)))
+        Ok((!selected.is_empty())
+            .then(|| materialize_except(&selected, &self.demand.unread, &self.undecoded)))
     }
 
     async fn close(&mut self) {}

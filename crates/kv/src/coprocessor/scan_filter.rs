@@ -3,7 +3,7 @@
 //! A scan takes over the leading conditions of the selection above it that can neither fail nor warn, and the runtime
 //! filters of joins and top-Ns. Their order is therefore free: it follows their cost and the share of rows that they
 //! have rejected so far. Comparisons with constants run on packed codes or are decided by a segment's bounds, and a
-//! condition on a dictionary column is evaluated once for each distinct value.
+//! condition on a dictionary or a small range of numbers is evaluated once for each possible value.
 
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use arrow::array::{Array, BooleanBufferBuilder};
 use arrow::buffer::BooleanBuffer;
 use arrow::datatypes::DataType;
 use tidewater_chunk::{Chunk, arrow_type};
-use tidewater_columnar::{Column, Rows, Zone, gather, integers};
+use tidewater_columnar::{Column, Packed, Rows, Zone, gather, integers};
 use tidewater_executor::RuntimeFilter;
 use tidewater_expr::{ColumnRef, EvalContext, Expr, ExprError, filter_mask};
 use tidewater_types::EvalType;
@@ -23,6 +23,7 @@ use super::batch::{Batch, materialize};
 const PAUSE_BATCHES: u32 = 15;
 /// Fewer rows say too little about a runtime filter.
 const JUDGED_ROWS_MIN: usize = 256;
+const ROWS_PER_DOMAIN_VALUE_MIN: usize = 4;
 
 #[derive(Default)]
 pub(super) struct ScanFilter {
@@ -33,6 +34,8 @@ struct Test {
     kind: Kind,
     /// The outputs of the scan that it reads.
     inputs: Vec<usize>,
+    /// False for conditions on dates, since the values between two dates are not all valid.
+    accepts_any_value: bool,
     /// The relative cost per row in the current segment.
     cost: f64,
     seen: usize,
@@ -83,7 +86,10 @@ impl ScanFilter {
     }
 
     fn add(&mut self, kind: Kind, inputs: Vec<usize>) {
-        self.tests.push(Test { kind, inputs, cost: 0.0, seen: 2, passed: 1, paused: 0 });
+        let has_date = |condition: &Expr| condition.contains(&|expr| expr.field_type_ref().is_time());
+        let accepts_any_value =
+            !matches!(&kind, Kind::Conditions { conditions, .. } if conditions.iter().any(has_date));
+        self.tests.push(Test { kind, inputs, accepts_any_value, cost: 0.0, seen: 2, passed: 1, paused: 0 });
     }
 
     pub(super) fn reads(&self, output: usize) -> bool {
@@ -130,6 +136,9 @@ impl ScanFilter {
         self.tests.sort_by(|one, other| one.rank().total_cmp(&other.rank()));
         let mut count = kept.as_ref().map_or(run.len(), BooleanBuffer::count_set_bits);
         for test in &mut self.tests {
+            if matches!(&test.kind, Kind::Keys(keys) if !keys.is_set()) {
+                continue;
+            }
             if test.paused > 0 {
                 test.paused -= 1;
                 continue;
@@ -172,17 +181,32 @@ impl Test {
         if let [input] = self.inputs[..] { Some(&*columns[input]) } else { None }
     }
 
+    /// The values that pass, if they are a range and no NULL of this column passes.
+    fn range_in(&self, column: &Column) -> Option<RangeInclusive<i128>> {
+        match &self.kind {
+            Kind::Conditions { range, .. } => range.clone(),
+            Kind::Keys(keys) => {
+                let keys = keys.current().filter(|keys| !keys.keeps_nulls() || column.nulls().is_none())?;
+                keys.as_range().map(|(min, max)| min..=max)
+            }
+        }
+    }
+
+    fn uses_domain(&self, packed: &Packed, rows: usize) -> bool {
+        self.accepts_any_value
+            && packed.domain_size().is_some_and(|size| size * ROWS_PER_DOMAIN_VALUE_MIN <= rows)
+    }
+
     fn cost_in(&self, columns: &[Arc<Column>], rows: usize) -> f64 {
         let of_input = |input: &usize| match &*columns[*input] {
             Column::Packed(_) => 4.0,
             Column::Plain(array) if array.data_type().is_primitive() => 2.0,
             Column::Plain(_) | Column::Dictionary(_) => 40.0,
         };
-        match (&self.kind, self.only_input(columns)) {
-            (Kind::Conditions { range: Some(_), .. }, Some(Column::Packed(_))) => 1.0,
-            (Kind::Conditions { .. }, Some(Column::Dictionary(own))) => {
-                1.5 + 40.0 * (own.values().len() as f64 / rows as f64).min(1.0)
-            }
+        match self.only_input(columns) {
+            Some(column @ Column::Packed(_)) if self.range_in(column).is_some() => 1.0,
+            Some(Column::Packed(packed)) if self.uses_domain(packed, rows) => 1.5,
+            Some(Column::Dictionary(own)) => 1.5 + 40.0 * (own.values().len() as f64 / rows as f64).min(1.0),
             _ => self.inputs.iter().map(of_input).sum(),
         }
     }
@@ -210,11 +234,19 @@ impl Test {
         run: Range<usize>,
         eval: &EvalContext,
     ) -> Result<BooleanBuffer, ExprError> {
-        match (&self.kind, self.only_input(columns)) {
-            (Kind::Conditions { range: Some(range), .. }, Some(Column::Packed(packed))) => {
-                Ok(packed.within(range, run))
+        if let Some(column @ Column::Packed(packed)) = self.only_input(columns) {
+            if let Some(range) = self.range_in(column) {
+                return Ok(packed.within(&range, run));
             }
-            (_, Some(Column::Dictionary(own))) if own.values().len() < run.len() => {
+            if self.uses_domain(packed, run.len())
+                && let Some(domain) = packed.domain()
+            {
+                let count = domain.len();
+                return Ok(packed.among(&self.evaluate(&Chunk::new(vec![domain], count), eval)?, run));
+            }
+        }
+        match self.only_input(columns) {
+            Some(Column::Dictionary(own)) if own.values().len() < run.len() => {
                 let values = Chunk::new(vec![Arc::clone(own.values())], own.values().len());
                 Ok(own.among(&self.evaluate(&values, eval)?, run))
             }
@@ -247,10 +279,7 @@ impl Test {
     fn evaluate(&self, inputs: &Chunk, eval: &EvalContext) -> Result<BooleanBuffer, ExprError> {
         Ok(match &self.kind {
             Kind::Conditions { conditions, .. } => filter_mask(conditions, eval, inputs)?.into_parts().0,
-            Kind::Keys(keys) => match keys.current() {
-                Some(keys) => keys.mask(inputs.column(0).as_ref()),
-                None => BooleanBuffer::new_set(inputs.num_rows()),
-            },
+            Kind::Keys(keys) => keys.mask(inputs.column(0)),
         })
     }
 }

@@ -7,6 +7,7 @@ mod files;
 mod memory;
 mod ranges;
 mod rows;
+mod top_rows;
 
 use std::sync::Arc;
 
@@ -29,6 +30,7 @@ pub(super) use ranges::RangeSource;
 #[cfg(test)]
 pub(super) use ranges::is_point;
 pub(super) use rows::RowSource;
+pub(super) use top_rows::TopRows;
 
 pub(super) trait ScanSource: Send {
     /// Advances the cursor by about `rows` rows, and returns those that pass the filter. Returns `None`, and consumes

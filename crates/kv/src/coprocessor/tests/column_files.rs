@@ -2,6 +2,7 @@
 
 #[cfg(feature = "hnsw")]
 mod vector_search;
+mod zones;
 
 use std::collections::BTreeMap;
 

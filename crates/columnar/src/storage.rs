@@ -15,7 +15,7 @@ pub trait Storage: Send + Sync {
     /// Begins a file that will replace any file of this name when it is published.
     fn create(&self, name: &str) -> io::Result<Box<dyn PendingFile>>;
 
-    /// Opens a file. It stays readable after it is removed or replaced.
+    /// Opens a file. After it is removed or replaced, reads return its old contents or fail.
     fn open(&self, name: &str) -> io::Result<Box<dyn StoredFile>>;
 
     /// Removes a file durably, if it exists.

@@ -2,21 +2,32 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use rustix::io::Errno;
+use rustix::process::{Resource, getrlimit};
 use tidewater_disk::{create_private_directory, create_private_file};
 
 use super::{PendingFile, Storage, StoredFile, check_name};
 
 const PENDING_PREFIX: &str = ".pending-";
 const WRITE_BUFFER_BYTES: usize = 256 << 10;
+/// The rest of the process's limit is left to connections and the row store.
+const DESCRIPTOR_LIMIT_DIVISOR: u64 = 16;
 
-/// Files in a directory that nothing else writes to. Each open file holds one descriptor.
+/// Files in a directory that nothing else writes to.
+///
+/// Open files hold at most a sixteenth of the descriptors that the process may have. Further files are opened for each
+/// read, which fails with [`io::ErrorKind::ResourceBusy`] if no descriptor is free.
 pub struct DirectoryStorage {
     path: PathBuf,
     pending_ids: AtomicU64,
+    /// Cloned for each descriptor that is held.
+    descriptors: Arc<()>,
+    descriptors_max: u64,
 }
 
 struct Pending {
@@ -27,14 +38,25 @@ struct Pending {
 }
 
 struct Stored {
-    file: File,
+    access: Access,
     size: u64,
+}
+
+enum Access {
+    Held { file: File, _counted: Arc<()> },
+    ByPath { path: PathBuf, inode: u64 },
 }
 
 impl DirectoryStorage {
     /// Removes the unfinished files of an earlier process. The directory is created with the first file.
     pub fn new(path: &Path) -> io::Result<Self> {
-        let storage = Self { path: std::path::absolute(path)?, pending_ids: 0.into() };
+        let storage = Self {
+            path: std::path::absolute(path)?,
+            pending_ids: 0.into(),
+            descriptors: Arc::default(),
+            descriptors_max: getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
+                / DESCRIPTOR_LIMIT_DIVISOR,
+        };
         for name in storage.entries()?.iter().filter(|name| name.starts_with(PENDING_PREFIX)) {
             fs::remove_file(path.join(name))?;
         }
@@ -64,8 +86,15 @@ impl Storage for DirectoryStorage {
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn StoredFile>> {
-        let file = File::open(self.path_of(name)?)?;
-        Ok(Box::new(Stored { size: file.metadata()?.len(), file }))
+        let path = self.path_of(name)?;
+        let file = File::open(&path)?;
+        let metadata = file.metadata()?;
+        let access = if Arc::strong_count(&self.descriptors) as u64 <= self.descriptors_max {
+            Access::Held { file, _counted: Arc::clone(&self.descriptors) }
+        } else {
+            Access::ByPath { path, inode: metadata.ino() }
+        };
+        Ok(Box::new(Stored { access, size: metadata.len() }))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
@@ -115,6 +144,40 @@ impl StoredFile for Stored {
     }
 
     fn read_at(&self, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
-        self.file.read_exact_at(bytes, offset)
+        match &self.access {
+            Access::Held { file, .. } => file.read_exact_at(bytes, offset),
+            Access::ByPath { path, inode } => reopen(path, *inode)?.read_exact_at(bytes, offset),
+        }
+    }
+}
+
+fn reopen(path: &Path, inode: u64) -> io::Result<File> {
+    let file = File::open(path).map_err(|error| match Errno::from_io_error(&error) {
+        Some(Errno::MFILE | Errno::NFILE) => io::Error::new(io::ErrorKind::ResourceBusy, error),
+        _ => error,
+    })?;
+    if file.metadata()?.ino() != inode {
+        return Err(io::Error::new(io::ErrorKind::NotFound, "the file has been replaced"));
+    }
+    Ok(file)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_beyond_the_descriptor_limit_are_read_by_path() -> io::Result<()> {
+        let directory = tempfile::tempdir()?;
+        let storage = DirectoryStorage { descriptors_max: 1, ..DirectoryStorage::new(directory.path())? };
+        storage.write("file", b"old")?;
+        let (held, by_path, mut bytes) = (storage.open("file")?, storage.open("file")?, [0; 2]);
+        by_path.read_at(1, &mut bytes)?;
+        assert_eq!(&bytes, b"ld");
+        storage.write("file", b"new")?;
+        held.read_at(0, &mut bytes)?;
+        assert_eq!(&bytes, b"ol");
+        assert_eq!(by_path.read_at(0, &mut bytes).unwrap_err().kind(), io::ErrorKind::NotFound);
+        Ok(())
     }
 }

@@ -26,10 +26,12 @@ mod maintenance;
 pub(crate) mod memory;
 mod observer;
 mod part;
+mod past;
 mod planning;
 mod records;
 mod schema;
 mod vector_index;
+mod warm_start;
 
 use std::io;
 use std::ops::Range;
@@ -178,10 +180,18 @@ impl ColumnStore {
         (self.engine.snapshot(), layout.parts.clone())
     }
 
-    /// Cancels a running build and waits for it, so that the engine can be opened again.
+    /// Cancels a running build and waits for it, so that the engine can be opened again. Saves the deltas.
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Ordering::SeqCst);
-        drop(self.working.lock());
+        let _working = self.working.lock();
+        if self.engine.directory().is_some() {
+            warm_start::save(self);
+        }
+    }
+
+    #[cfg(all(test, feature = "rocksdb"))]
+    pub(crate) fn pending_changes_and_cached_bytes(&self) -> (usize, usize) {
+        (self.parts().iter().map(|part| part.log.pending_count()).sum(), self.blocks.bytes())
     }
 
     fn recover(&self, id: u64, stored: StoredPart) -> Result<Option<Part>, EngineError> {
@@ -192,7 +202,9 @@ impl ColumnStore {
             Ok(file) => {
                 let log = ChangeLog::new(id, file.start().to_vec()..file.end().to_vec(), &self.budget);
                 log.restore(stored.changes, stored.next_sequence);
-                Ok(Some(Part::new(self, record, file, log)))
+                let part = Part::new(self, record, file, log);
+                warm_start::restore(&part, stored.warm_state);
+                Ok(Some(part))
             }
             Err(error) => {
                 part::report_damage(&name, &error);

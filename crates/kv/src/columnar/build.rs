@@ -9,6 +9,7 @@ use tidewater_codec::mvcc::WriteType;
 use tidewater_columnar::{FileWriter, SegmentKeys};
 
 use super::change_log::ChangeLog;
+use super::past::LatestCommits;
 use super::records::{self, PartRecord};
 use super::schema::Schema;
 use super::vector_index::IndexWriter;
@@ -18,6 +19,19 @@ use crate::{Cf, EngineError, EngineIterator, IteratorOptions, Snapshot};
 
 /// A file may be this full, so that a few inserted rows do not split it.
 const FILL_MAX: f64 = 1.25;
+/// After this many old versions of a key, a seek passes the rest.
+const OLD_VERSIONS_MAX: usize = 16;
+
+/// Whether the rows of these parts fit into one file. This saves the scan of [`first_cut`] when few have changed.
+pub(super) fn fit_one_file(store: &ColumnStore, parts: &[Arc<Part>]) -> bool {
+    let fill = |part: &Arc<Part>| {
+        let (rows, changes) = (part.file.rows(), part.log.count());
+        // The log knows the size of a long row only after a scan has loaded it, hence the limit on the changes.
+        (changes <= rows / 8)
+            .then(|| store.fill(rows + changes, part.record.row_bytes as usize + part.log.bytes()))
+    };
+    !parts.is_empty() && parts.iter().map(fill).sum::<Option<f64>>().is_some_and(|fill| fill < FILL_MAX)
+}
 
 /// Where the first file of a range should end.
 pub(super) fn first_cut(store: &ColumnStore, span: &Span) -> Result<Vec<u8>, ColumnarError> {
@@ -44,6 +58,7 @@ pub(super) fn build(
 ) -> Result<Part, ColumnarError> {
     let (span, table_id) = (&log.span, schema.table_id());
     let mut rows = NewestRows::new(&*store.engine.snapshot(), span)?;
+    rows.latest = Some(LatestCommits::default());
     let name = records::file_name(table_id, log.id);
     let mut writer = FileWriter::create(&*store.storage, &name, &span.start, schema.names.clone())?;
     let (all, mut row_bytes) = ((0..schema.names.len()).collect::<Vec<_>>(), 0);
@@ -74,6 +89,7 @@ pub(super) fn build(
     let (newest_ts, fingerprint) = (rows.newest_ts.into_inner(), schema.fingerprint);
     let record = PartRecord { table_id, newest_ts, fingerprint, row_bytes, start: span.start.clone() };
     indexes.finish(&mut writer)?;
+    rows.latest.map_or(Ok(()), |latest| latest.attach_to(&mut writer))?;
     writer.finish(&span.end, &record.encode_to_vec())?;
     let file = store.open_file(log.id, &record)?;
     Ok(Part::new(store, record, file, Arc::clone(log)))
@@ -91,6 +107,9 @@ struct NewestRows {
     key: Vec<u8>,
     row: Vec<u8>,
     newest_ts: TimeStamp,
+    latest: Option<LatestCommits>,
+    /// The versions of `settled` that have been passed.
+    old_versions: usize,
 }
 
 impl NewestRows {
@@ -101,13 +120,27 @@ impl NewestRows {
         let [mut writes, values] = [Cf::Write, Cf::Default].map(|cf| snapshot.iterator(cf, options.clone()));
         writes.seek(&lower)?;
         let (settled, key, row) = Default::default();
-        Ok(Self { writes, values, settled, key, row, newest_ts: TimeStamp::ZERO })
+        Ok(Self {
+            writes,
+            values,
+            settled,
+            key,
+            row,
+            newest_ts: TimeStamp::ZERO,
+            latest: None,
+            old_versions: 0,
+        })
     }
 
     fn next(&mut self) -> Result<Option<KeyAndRow<'_>>, ColumnarError> {
         while self.writes.valid() {
             let is_row = self.take_version()?;
-            self.writes.next()?;
+            if self.old_versions < OLD_VERSIONS_MAX {
+                self.writes.next()?;
+            } else {
+                self.old_versions = 0;
+                self.writes.seek(&[&self.settled[..], &[0xff; 9]].concat())?;
+            }
             if is_row {
                 return Ok(Some((&self.key, &self.row)));
             }
@@ -119,18 +152,23 @@ impl NewestRows {
     fn take_version(&mut self) -> Result<bool, ColumnarError> {
         let (key, commit_ts) = split_ts(self.writes.key())?;
         if key == self.settled {
+            self.old_versions += 1;
             return Ok(false);
         }
         let write = WriteRef::parse(self.writes.value())?;
-        if matches!(write.write_type, WriteType::Put | WriteType::Delete) {
-            key.clone_into(&mut self.settled);
-            self.newest_ts = self.newest_ts.max(commit_ts);
-        }
-        if write.write_type != WriteType::Put {
+        if matches!(write.write_type, WriteType::Lock | WriteType::Rollback) {
             return Ok(false);
         }
+        key.clone_into(&mut self.settled);
+        (self.newest_ts, self.old_versions) = (self.newest_ts.max(commit_ts), 0);
         self.key.clear();
         decode_raw(key, &mut self.key)?;
+        if let Some(latest) = &mut self.latest {
+            latest.add(&self.key, commit_ts);
+        }
+        if write.write_type == WriteType::Delete {
+            return Ok(false);
+        }
         let row = match write.short_value {
             Some(row) => row,
             None => long_value(&mut *self.values, &DataKey::from_engine(key).with_ts(write.start_ts.0))?,

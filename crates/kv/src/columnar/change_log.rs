@@ -14,7 +14,7 @@ use super::Span;
 use crate::mvcc::data_range;
 
 /// The memory of a change without its key and row, in the log or in the delta.
-const CHANGE_BYTES: usize = 96;
+pub(super) const CHANGE_BYTES: usize = 96;
 
 pub(super) struct ChangeLog {
     pub(super) id: u64,

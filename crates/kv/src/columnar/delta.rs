@@ -11,6 +11,7 @@ use tidewater_codec::TimeStamp;
 use tidewater_columnar::{Column, ColumnFile, ColumnName};
 
 use super::change_log::ChangeLog;
+use super::warm_start::SavedVersion;
 use super::{BLOCK_BYTES_MAX, ColumnarError};
 use crate::coprocessor::Outputs;
 
@@ -21,7 +22,7 @@ pub(super) struct Delta {
     /// Ordered by key, then by timestamp, then by arrival.
     versions: Arc<Vec<Version>>,
     blocks: Vec<Block>,
-    block_rows: usize,
+    pub(super) block_rows: usize,
 }
 
 #[derive(Clone)]
@@ -86,15 +87,48 @@ impl Delta {
                     (block.first_row() + found.unwrap_or_else(|| keys.seek(&key, 0)), found.is_some())
                 }
             };
-            let row_bytes = row.as_ref().map_or(0, Bytes::len) as u32;
-            let slot = row.map(|row| self.push(&key, row));
-            added.push(Version { key, commit_ts, position: position as u32, replaces, slot, row_bytes });
+            added.push(self.store((key, commit_ts, row), position as u32, replaces));
         }
+        self.insert(added);
+        Ok(())
+    }
+
+    /// The keys of the versions at exactly this timestamp.
+    pub(super) fn keys_at(&self, commit_ts: TimeStamp) -> Vec<Arc<[u8]>> {
+        let versions = self.versions.iter().filter(|version| version.commit_ts == commit_ts);
+        versions.map(|version| Arc::clone(&version.key)).collect()
+    }
+
+    pub(super) fn saved(&self) -> Vec<SavedVersion> {
+        let saved = |version: &Version| SavedVersion {
+            key: version.key.to_vec(),
+            commit_ts: version.commit_ts.into_inner(),
+            position: version.position,
+            replaces: version.replaces,
+            row: version.slot.map(|slot| self.blocks[slot.block as usize].rows[slot.row as usize].1.clone()),
+        };
+        self.versions.iter().map(saved).collect()
+    }
+
+    pub(super) fn restore(&mut self, saved: Vec<SavedVersion>) {
+        let version = |SavedVersion { key, commit_ts, position, replaces, row }| {
+            self.store((key.into(), TimeStamp::new(commit_ts), row), position, replaces)
+        };
+        let added = saved.into_iter().map(version).collect();
+        self.insert(added);
+    }
+
+    fn store(&mut self, (key, commit_ts, row): Resolved, position: u32, replaces: bool) -> Version {
+        let row_bytes = row.as_ref().map_or(0, Bytes::len) as u32;
+        let slot = row.map(|row| self.push(&key, row));
+        Version { key, commit_ts, position, replaces, slot, row_bytes }
+    }
+
+    fn insert(&mut self, added: Vec<Version>) {
         let versions = Arc::make_mut(&mut self.versions);
         versions.extend(added);
         // The stable sort merges two ascending runs. Positions decide most comparisons without reading the keys.
         versions.sort_by(|a, b| (a.position, &a.key, a.commit_ts).cmp(&(b.position, &b.key, b.commit_ts)));
-        Ok(())
     }
 
     fn push(&mut self, key: &Arc<[u8]>, row: Bytes) -> Slot {
@@ -164,14 +198,17 @@ impl Block {
 
 impl DeltaView {
     /// For each key in `start..end` that has changed by the scan's timestamp, the version that it sees, in key order.
+    /// Each bound comes with its [`Version::position`], which spares the search a cache miss for each key.
     pub(crate) fn visible<'a>(
         &'a self,
-        start: &[u8],
-        end: &[u8],
+        start: (u32, &[u8]),
+        end: (u32, &[u8]),
     ) -> impl Iterator<Item = &'a Version> + use<'a> {
-        let rest = &self.versions[self.versions.partition_point(|version| *version.key < *start)..];
+        let rest = &self.versions
+            [self.versions.partition_point(|version| (version.position, &*version.key) < start)..];
+        let is_inside = |version: &Version| (version.position, &*version.key) < end;
         let count = match rest.first() {
-            Some(first) if *first.key < *end => rest.partition_point(|version| *version.key < *end),
+            Some(first) if is_inside(first) => rest.partition_point(is_inside),
             _ => 0,
         };
         rest[..count]

@@ -10,11 +10,11 @@ use tidewater_proto::metapb;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::{Duration, Instant, timeout};
 
-use super::build::{build, first_cut};
+use super::build::{build, first_cut, fit_one_file};
 use super::change_log::{ChangeLog, Pressure};
 use super::control::Catalog;
 use super::planning::{Held, Job, Pace, RETRY_DELAY, Urgency, next_job};
-use super::{Barrier, ColumnStore, ColumnarError, Part, Parts, records};
+use super::{Barrier, ColumnStore, ColumnarError, Part, Parts, records, warm_start};
 use crate::{Durability, WriteBatch, WriteCost, meta};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -45,6 +45,8 @@ pub(crate) struct Maintenance {
     writes: Option<(usize, Instant)>,
     /// Whether the changes from before the last restart have been loaded.
     has_caught_up: bool,
+    /// The recovered parts whose columns are still to be preloaded. `None` before the first step.
+    cold: Option<Vec<Arc<Part>>>,
     /// This store's share of [`GAUGES`]. A process can have several stores.
     published: [f64; 5],
 }
@@ -111,6 +113,10 @@ impl Maintenance {
             }
         };
         self.catch_up(store);
+        store.parts().iter().for_each(|part| part.expire_past());
+        let cold = self.cold.get_or_insert_with(|| store.parts().to_vec());
+        warm_start::preload(store, cold);
+        let pause = if cold.is_empty() { pause } else { pause.min(BARRIER_INTERVAL) };
         self.measure(store);
         (self.started.is_some() || !store.restore_format()).then_some(pause)
     }
@@ -215,7 +221,8 @@ impl ColumnStore {
     fn register(&self, job: &Job) -> Result<(Vec<Arc<ChangeLog>>, Barrier), ColumnarError> {
         let (mut logs, mut rest) = (Vec::new(), job.span.clone());
         while !rest.is_empty() && (logs.is_empty() || !job.replaces.is_empty()) {
-            let end = first_cut(self, &rest)?;
+            let end =
+                if fit_one_file(self, &job.replaces) { rest.end.clone() } else { first_cut(self, &rest)? };
             let span = std::mem::replace(&mut rest.start, end.clone())..end;
             logs.push(ChangeLog::new(self.next_id.fetch_add(1, Ordering::SeqCst), span, &self.budget));
         }

@@ -3,18 +3,20 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use tidewater_codec::TimeStamp;
 use tidewater_columnar::ColumnFile;
 
-use super::change_log::{Change, ChangeLog, Content, Pressure};
+use super::change_log::{CHANGE_BYTES, Change, ChangeLog, Content, Pressure};
 use super::delta::{Delta, DeltaView, Resolved};
+use super::past::{self, PastDeltas, PastId};
 use super::records::PartRecord;
 use super::vector_index::PartIndexes;
 use super::{ColumnStore, ColumnarError, is_held};
 use crate::coprocessor::Outputs;
 use crate::mvcc::{DataKey, IsolationLevel, PassableLocks, PointGetter};
-use crate::{Cf, Engine};
+use crate::{Cf, Engine, Snapshot};
 
 pub(crate) struct Part {
     pub(crate) file: ColumnFile,
@@ -24,7 +26,10 @@ pub(crate) struct Part {
     /// Set by scans and cleared by maintenance.
     pub(super) was_read: AtomicBool,
     engine: Weak<dyn Engine>,
-    delta: Mutex<Delta>,
+    pub(super) delta: Mutex<Delta>,
+    past: Mutex<PastDeltas>,
+    /// For each column of the file, whether a scan has asked for it.
+    columns_read: Vec<AtomicBool>,
 }
 
 /// The parts of all tables, in key order. They do not overlap.
@@ -40,21 +45,51 @@ impl Part {
     ) -> Self {
         let (engine, delta) = (Arc::downgrade(&store.engine), Mutex::new(Delta::new(store.block_rows)));
         let vector_indexes = store.vector_indexes.for_part(log.id);
-        Self { file, vector_indexes, record, log, was_read: AtomicBool::new(false), engine, delta }
+        let columns_read = file.column_names().iter().map(|_| AtomicBool::new(false)).collect();
+        let (was_read, past) = Default::default();
+        Self { file, vector_indexes, record, log, was_read, engine, delta, past, columns_read }
     }
 
     /// What a scan must apply to the file. The caller has taken its snapshot, and checks the locks in it.
     pub(crate) fn delta(&self, outputs: &Outputs, read_ts: TimeStamp) -> Result<DeltaView, ColumnarError> {
         self.was_read.store(true, Ordering::Relaxed);
-        if read_ts.into_inner() < self.record.newest_ts {
-            return Err(ColumnarError::Outdated);
-        }
         if self.log.budget.pressure() == Pressure::Exhausted && self.log.count() > 0 {
             return Err(ColumnarError::DeltaFull);
         }
         let mut delta = self.delta.lock();
         self.absorb(&mut delta, read_ts)?;
-        delta.view(&self.log, outputs, read_ts)
+        let file_ts = TimeStamp::new(self.record.newest_ts);
+        if read_ts >= file_ts {
+            return delta.view(&self.log, outputs, read_ts);
+        }
+        let (late, mut undo) = (delta.keys_at(file_ts), Delta::new(delta.block_rows));
+        drop(delta);
+        let id = PastId { read_ts, late_commits: late.len() };
+        self.past.lock().view(id, &self.log, outputs, |account| {
+            let rows = self.past_rows(late, read_ts, account)?;
+            undo.extend(&self.file, rows).inspect_err(|error| self.mark_damaged(error))?;
+            Ok(undo)
+        })
+    }
+
+    /// Has a column of the file preloaded after a restart.
+    pub(crate) fn note_read(&self, column: usize) {
+        if let Some(is_read) = self.columns_read.get(column) {
+            is_read.store(true, Ordering::Relaxed);
+        }
+    }
+
+    pub(super) fn read_columns(&self) -> impl Iterator<Item = usize> {
+        (0..self.columns_read.len()).filter(|column| self.columns_read[*column].load(Ordering::Relaxed))
+    }
+
+    /// Frees the deltas of old snapshots that are no longer read, or all of them if memory is short.
+    pub(super) fn expire_past(&self) {
+        match self.past.try_lock() {
+            Some(mut past) if self.log.budget.pressure() > Pressure::Low => *past = PastDeltas::default(),
+            Some(mut past) => past.expire(),
+            None => {}
+        }
     }
 
     /// Does ahead of time what the next scan would have to.
@@ -64,9 +99,9 @@ impl Part {
         }
     }
 
-    /// Has the part rebuilt after its file could not be read.
+    /// Has the part rebuilt after its file could not be read, unless it has been replaced or the error is temporary.
     pub(crate) fn mark_damaged(&self, error: &std::io::Error) {
-        if !self.log.is_void() {
+        if self.log.is_current() && error.kind() != std::io::ErrorKind::ResourceBusy {
             report_damage(self.file.name(), error);
             self.log.void("error");
         }
@@ -95,8 +130,38 @@ impl Part {
             }
         }
         self.log.put_back(left);
-        delta.extend(&self.file, resolved).inspect_err(|error| self.mark_damaged(error))?;
+        delta.extend(&self.file, resolved).inspect_err(|error| {
+            self.mark_damaged(error);
+            // The changes are lost even if the file is intact.
+            self.log.void("error");
+        })?;
         result
+    }
+
+    /// The rows that may differ between the file and an older snapshot. `keys` are those of late commits.
+    fn past_rows(
+        &self,
+        mut keys: Vec<Arc<[u8]>>,
+        read_ts: TimeStamp,
+        account: &ChangeLog,
+    ) -> Result<Vec<Resolved>, ColumnarError> {
+        let newer = past::keys_after(&self.file, read_ts).inspect_err(|error| self.mark_damaged(error))?;
+        keys.extend(newer.ok_or(ColumnarError::Outdated)?);
+        keys.sort_unstable();
+        keys.dedup();
+        if keys.len() > past::keys_max(self.file.rows()) {
+            return Err(ColumnarError::Outdated);
+        }
+        let snapshot = self.snapshot()?;
+        let resolve = |key: Arc<[u8]>| {
+            if self.log.budget.pressure() > Pressure::Low {
+                return Err(ColumnarError::DeltaFull);
+            }
+            let row = self.read_row(&snapshot, &key, read_ts)?;
+            account.account(CHANGE_BYTES + key.len() + row.as_ref().map_or(0, Bytes::len), 0);
+            Ok((key, read_ts, row))
+        };
+        keys.into_iter().map(resolve).collect()
     }
 
     /// Returns `None` if the row must come from the engine, which does not have it yet.
@@ -113,21 +178,35 @@ impl Part {
             return Err(ColumnarError::DeltaFull);
         }
         let is_being_written = is_held(&change.write);
-        let snapshot = self.engine.upgrade().ok_or(ColumnarError::Outdated)?.snapshot();
+        let snapshot = self.snapshot()?;
         if is_being_written
             && snapshot.get(Cf::Write, &DataKey::from_raw(&key).with_ts(change.commit_ts))?.is_none()
         {
             return Ok(None);
         }
         // A version that GC has removed reads as a deletion. Either it was one, or a later change supersedes it.
+        let row = self.read_row(&snapshot, &key, ts)?;
+        self.log.account(row.as_ref().map_or(0, Bytes::len), 0);
+        Ok(Some((key, ts, row)))
+    }
+
+    fn snapshot(&self) -> Result<Arc<dyn Snapshot>, ColumnarError> {
+        Ok(self.engine.upgrade().ok_or(ColumnarError::Outdated)?.snapshot())
+    }
+
+    fn read_row(
+        &self,
+        snapshot: &Arc<dyn Snapshot>,
+        key: &[u8],
+        ts: TimeStamp,
+    ) -> Result<Option<Bytes>, ColumnarError> {
         let none = PassableLocks::default();
-        let row = PointGetter::new(&snapshot, ts, IsolationLevel::ReadCommitted, &none, true).get(&key)?;
+        let row = PointGetter::new(snapshot, ts, IsolationLevel::ReadCommitted, &none, true).get(key)?;
         // Otherwise the range may have been deleted before the row was read.
         if !self.log.is_current() {
             return Err(ColumnarError::Outdated);
         }
-        self.log.account(row.as_ref().map_or(0, |row| row.len()), 0);
-        Ok(Some((key, ts, row)))
+        Ok(row)
     }
 }
 

@@ -6,6 +6,7 @@
 //! \x01columnar1/p id 1            the file itself, if the engine has no directory
 //! \x01columnar1/p id 2            the part is void
 //! \x01columnar1/p id 3 sequence   the keys and commit timestamps of one write
+//! \x01columnar1/p id 4            WarmState, as of the last clean shutdown
 //! ```
 //!
 //! The `1` is the format version. The void mark has its own key because a writer may set it before the builder has
@@ -17,6 +18,7 @@ use prost::Message;
 use tidewater_codec::{Pairs, TimeStamp};
 
 use super::change_log::Change;
+use super::warm_start::WarmState;
 use crate::{Cf, Durability, Engine, EngineError, IteratorOptions, Snapshot, WriteBatch};
 
 pub(super) const DECLARATION_KEY: &[u8] = b"\x01columnar1/d";
@@ -26,6 +28,7 @@ const RECORD: u8 = 0;
 const FILE: u8 = 1;
 const VOID: u8 = 2;
 const CHANGES: u8 = 3;
+const WARM_STATE: u8 = 4;
 /// Commits wait for the engine while a batch of deletions is written.
 const DELETIONS_PER_BATCH: usize = 512;
 
@@ -55,6 +58,7 @@ pub(super) struct StoredPart {
     pub(super) is_void: bool,
     pub(super) changes: Vec<Change>,
     pub(super) next_sequence: u64,
+    pub(super) warm_state: WarmState,
 }
 
 pub(super) fn file_name(table_id: i64, id: u64) -> String {
@@ -72,6 +76,10 @@ pub(super) fn put_changes(batch: &mut WriteBatch, id: u64, sequence: u64, change
     let mut pairs = Pairs::with_capacity(48 * changes.len());
     changes.iter().for_each(|change| pairs.push(&change.key, &change.commit_ts.into_inner().to_be_bytes()));
     batch.put(Cf::Default, key(id, CHANGES, &sequence.to_be_bytes()), pairs.into_bytes());
+}
+
+pub(super) fn put_warm_state(batch: &mut WriteBatch, id: u64, state: &WarmState) {
+    batch.put(Cf::Default, key(id, WARM_STATE, &[]), state.encode_to_vec());
 }
 
 /// A batch after which recovery ignores these parts.
@@ -119,6 +127,7 @@ impl StoredPart {
                         .push(Change::stored(key, TimeStamp::new(u64::from_be_bytes(ts.try_into().ok()?))));
                 }
             }
+            [WARM_STATE] => self.warm_state = WarmState::decode(value).ok()?,
             _ => return None,
         }
         Some(())

@@ -115,6 +115,9 @@ impl ScanSource for FileSource {
             // Released first, so that the delta can grow in place.
             self.open = None;
             let Some(open) = self.enter(cursor) else { return Ok(None) };
+            if demand.nearest.is_none() {
+                (0..self.names.len()).for_each(|output| open.part.note_read(open.position(output)));
+            }
             self.open = Some(open);
         }
         let batches = match self.read_window(cursor, demand, eval) {

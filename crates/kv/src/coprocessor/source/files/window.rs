@@ -59,18 +59,21 @@ impl Window {
             }
             let range_end = (!range.end.is_empty()).then(|| start.max(&range.end));
             end = range_end.map_or(limit, |own| own.min(limit));
-            for version in open.delta.visible(start, end) {
+            let first = seek(start, runs.last().map_or(0, |run| run.end))?;
+            let mut last = seek(end, first)?;
+            for version in
+                open.delta.visible((first_row + first as u32, start), (first_row + last as u32, end))
+            {
+                let position = version.position - first_row;
                 if window.changed.is_full() {
-                    end = &version.key;
+                    (end, last) = (&version.key[..], position as usize);
                     break;
                 }
-                let position = version.position - first_row;
                 replaced.extend(version.replaces.then_some(position as usize));
                 window.changed.rows.extend(version.slot.map(|slot| (slot, position)));
                 window.changed.bytes += version.row_bytes as usize;
             }
-            let first = seek(start, runs.last().map_or(0, |run| run.end))?;
-            runs.push(first..seek(end, first)?);
+            runs.push(first..last);
             if range_end != Some(end) {
                 window.ends_inside_range = true;
                 break;

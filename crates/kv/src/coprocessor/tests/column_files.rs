@@ -330,6 +330,51 @@ async fn files_and_changes_survive_gc_and_a_crash() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_rebuilt_file_serves_older_snapshots() {
+    let mut store = Store::loaded(Arc::new(MemoryEngine::new()));
+    (0..40).for_each(|at| store.write(commit([-1, 5], 50 + 2 * at, Some(row(at as i64, 300)))));
+    store.write(commit([7], 200, None));
+    store.compact();
+    store.step(10);
+    assert_eq!(store.sources(200).await, [300, 0, 0]);
+    assert_eq!(store.sources(60).await, [298, 3, 0]);
+    assert_eq!(store.sources(40).await, [298, 2, 0]);
+    // A transaction can commit long after it has received its timestamp.
+    store.write(commit([9], 35, None));
+    assert_eq!(store.sources(40).await, [297, 2, 0]);
+    assert_eq!(store.sources(10).await, [0, 0, 0]);
+    store.write(commit(10..40, 300, None));
+    store.compact();
+    store.step(10);
+    assert!(store.sources(250).await[2] > 0, "too many commits to undo");
+}
+
+#[cfg(feature = "rocksdb")]
+#[tokio::test(start_paused = true)]
+async fn a_clean_shutdown_saves_changed_rows_and_the_columns_in_use() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = Arc::new(crate::RocksEngine::open(directory.path()).unwrap());
+    let store = Store::loaded(engine.clone());
+    store.write(commit([5, 900], 30, Some(row(7, 300))));
+    store.write(commit([100], 30, None));
+    let _never_written = store.announce(commit([150], 50, None));
+    store.sources(40).await;
+    store.columns.close();
+
+    let mut store = Store::open(engine.clone(), None);
+    assert_eq!(store.columns.pending_changes_and_cached_bytes(), (0, 0));
+    store.step(1);
+    assert!(store.columns.pending_changes_and_cached_bytes().1 > 0);
+    assert_eq!(store.sources(60).await, [298, 2, 0]);
+    store.write(commit([5], 70, None));
+
+    // After a crash, the saved state lacks the last change.
+    let store = Store::open(engine, None);
+    assert_eq!(store.columns.pending_changes_and_cached_bytes(), (1, 0));
+    assert_eq!([store.sources(60).await, store.sources(80).await], [[298, 2, 0], [298, 1, 0]]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn locks_block_or_are_read_through_as_in_rows() {
     let store = Store::loaded(Arc::new(MemoryEngine::new()));
     let mut batch = commit([200], 30, Some(row(1, 1)));

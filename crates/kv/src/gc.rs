@@ -21,6 +21,10 @@ use crate::{
 const KEYS_PER_BATCH: usize = 256;
 /// Versions looked at before others get their turn.
 const VERSIONS_PER_BATCH: usize = 20_000;
+/// A background round pauses after a batch with little garbage, so that its search takes under a tenth of a core.
+const SEARCH_PAUSE: Duration = Duration::from_millis(50);
+/// Limits the delay of a round on a large store.
+const ROUND_PAUSES_MAX: Duration = Duration::from_secs(180);
 
 /// Collects garbage whenever the safe point has moved, until the node is gone.
 pub(crate) async fn follow_safe_point(collector: Weak<Collector>, interval: Duration) {
@@ -52,10 +56,10 @@ impl Collector {
         if safe_point <= *self.done.lock() {
             return;
         }
-        let mut is_done = true;
+        let (mut is_done, mut pauses_left) = (true, ROUND_PAUSES_MAX);
         for region in self.regions.all() {
             // One that was split or moved meanwhile keeps nobody else from it.
-            if let Err(error) = self.collect(&region, safe_point).await {
+            if let Err(error) = self.collect_paced(&region, safe_point, &mut pauses_left).await {
                 tracing::warn!(%error, region = region.id(), "garbage collection failed");
                 is_done = false;
             }
@@ -70,6 +74,16 @@ impl Collector {
         region: &Arc<Region>,
         safe_point: TimeStamp,
     ) -> Result<usize, CommandError> {
+        let mut pauses_left = Duration::ZERO;
+        self.collect_paced(region, safe_point, &mut pauses_left).await
+    }
+
+    async fn collect_paced(
+        &self,
+        region: &Arc<Region>,
+        safe_point: TimeStamp,
+        pauses_left: &mut Duration,
+    ) -> Result<usize, CommandError> {
         self.scheduler.concurrency.note_collection(safe_point);
         let started = tokio::time::Instant::now();
         let (mut lower, upper) = region.data_range();
@@ -80,6 +94,7 @@ impl Collector {
             let garbage =
                 find_garbage(&snapshot, &lower, &upper, safe_point, KEYS_PER_BATCH, VERSIONS_PER_BATCH)?;
             drop(snapshot);
+            let is_sparse = garbage.keys.len() < KEYS_PER_BATCH;
             if !garbage.keys.is_empty() {
                 deleted += self.scheduler.run(region, &GcKeys { keys: garbage.keys, safe_point }).await?;
             }
@@ -91,7 +106,12 @@ impl Collector {
                     return Ok(deleted);
                 }
             }
-            tokio::task::yield_now().await;
+            if is_sparse && let Some(rest) = pauses_left.checked_sub(SEARCH_PAUSE) {
+                *pauses_left = rest;
+                tokio::time::sleep(SEARCH_PAUSE).await;
+            } else {
+                tokio::task::yield_now().await;
+            }
         }
     }
 }

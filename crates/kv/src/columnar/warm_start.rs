@@ -1,7 +1,7 @@
 //! Carries the work that scans have done on a part across a clean shutdown.
 //!
 //! Loading a change costs a random read of the engine and the keys of a block, which the first query would wait for.
-//! The saved state is only a cache: the change log decides which versions exist, so an old or missing state is harmless.
+//! The saved state is only a cache: the change log decides which versions exist, so a stale state is harmless.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -207,7 +207,7 @@ impl Query {
             let extra =
                 tipb::DagRequest { flags, time_zone_name: self.time_zone.into(), ..Default::default() };
             request.data = [request.data.to_vec(), extra.encode_to_vec()].concat().into();
-            request.pieces_max = 3;
+            request.pieces_max = 9;
             let config = CoprocessorConfig { cut_after_rows: 150, piece_rows_min: 8, ..Default::default() };
             let page = execute(request, view.clone(), config, &tokio::runtime::Handle::current()).await;
             if let Some(lock) = page.locked {
@@ -217,7 +217,7 @@ impl Query {
             all.extend(rows(&page, &types).iter().map(|row| format!("{row:?}")));
             let Some(scanned) = page.range else { break };
             assert!(
-                page.cuts.len() < 3
+                page.cuts.len() < 9
                     && page.cuts.is_sorted()
                     && page.cuts.iter().all(|cut| *cut > scanned.end)
             );

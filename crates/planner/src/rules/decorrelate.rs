@@ -13,6 +13,7 @@ use tidewater_plan::JoinKind;
 use tidewater_types::{TypeFlags, deeper};
 
 use super::outer_to_inner::is_null_with;
+use super::push_down_filter::factor_alternatives;
 use super::{RuleContext, apply_below};
 use crate::PlanError;
 use crate::expr_tools::{call, correlated_ids, covered_by, has_columns, in_collation, substitute, truth};
@@ -27,6 +28,14 @@ pub(crate) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logic
                 && !matches!(join.subquery, Some(SubqueryHint::Apply | SubqueryHint::Uncacheable)) =>
         {
             decorrelate(*join, cx)
+        }
+        // An equality with an outer column that every alternative repeats can become a join key.
+        Logical::Selection { child, mut conditions }
+            if conditions.iter().any(|own| own.as_call("or").is_some() && own.is_correlated())
+                && conditions.iter().all(Expr::is_deterministic) =>
+        {
+            factor_alternatives(&mut conditions, cx.eval)?;
+            Ok(child.filtered(conditions))
         }
         other => Ok(other),
     }

@@ -51,7 +51,18 @@ fn is_key(agg: &Aggregation, value: Option<&Expr>) -> bool {
             _ => None,
         })
         .collect();
-    agg.child.unique_keys().iter().any(|key| key.is_subset(&keys))
+    let mut rows = &agg.child;
+    while let Logical::Selection { child, .. } = rows {
+        rows = child;
+    }
+    let unique = match (rows, value) {
+        // Aggregates skip NULLs, so these may repeat.
+        (Logical::DataSource(source), Some(Expr::Column(value))) => {
+            source.unique_keys_where(&|id| id == value.unique_id)
+        }
+        _ => rows.unique_keys(),
+    };
+    unique.iter().any(|key| key.is_subset(&keys))
 }
 
 /// What the aggregates are over one row, then the keys; `None` if one of them is not known.

@@ -1,5 +1,6 @@
 //! An order that a join, a union or a grouping takes in does not come out again: no need to make it.
 
+use tidewater_expr::WindowCall;
 use tidewater_types::deeper;
 
 use super::RuleContext;
@@ -18,6 +19,16 @@ fn visit(plan: &mut Logical) {
     match plan {
         Logical::Join(_) | Logical::Union { .. } | Logical::Aggregation(_) | Logical::Sort { .. } => {
             plan.children_mut().into_iter().for_each(strip);
+        }
+        // Other functions would show in which order the peers arrive.
+        Logical::Window(window)
+            if !window.order_by.is_empty()
+                && window
+                    .calls
+                    .iter()
+                    .all(|(call, _)| matches!(call, WindowCall::Rank | WindowCall::DenseRank)) =>
+        {
+            strip(&mut window.child)
         }
         _ => {}
     }

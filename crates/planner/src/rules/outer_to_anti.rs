@@ -1,4 +1,4 @@
-//! `t LEFT JOIN u ON .. WHERE u.x IS NULL`, where `x` is never NULL in a row of u: the rows of t without a match.
+//! `t LEFT JOIN u ON .. WHERE u.x IS NULL`, where `x` is never NULL in a match: the rows of t without a match.
 //!
 //! An anti semi join stops at the first match and keeps nothing of u. Only when nothing above reads u's columns.
 
@@ -8,7 +8,7 @@ use tidewater_expr::Expr;
 use tidewater_plan::JoinKind;
 use tidewater_types::deeper;
 
-use super::RuleContext;
+use super::{RuleContext, rejects_nulls};
 use crate::PlanError;
 use crate::expr_tools::{as_call, collect_columns, correlated_ids};
 use crate::logical::{Join, Logical};
@@ -79,5 +79,10 @@ fn is_padding_test(condition: &Expr, join: &Join) -> bool {
     let Some(("isnull", [Expr::Column(column)])) = as_call(condition) else {
         return false;
     };
-    join.right.schema().iter().any(|own| own.unique_id == column.unique_id && own.field_type.is_not_null())
+    let is_compared =
+        join.conditions.iter().any(|own| rejects_nulls(own, &BTreeSet::from([column.unique_id])));
+    join.right
+        .schema()
+        .iter()
+        .any(|own| own.unique_id == column.unique_id && (is_compared || own.field_type.is_not_null()))
 }

@@ -6,9 +6,39 @@
 use std::collections::BTreeSet;
 
 use tidewater_expr::Expr;
+use tidewater_plan::JoinKind;
 use tidewater_types::deeper;
 
 use crate::expr_tools::{as_call, truth};
+use crate::logical::{Join, Logical};
+
+/// Makes an outer join an inner one if these conditions above it reject its padded rows.
+pub(super) fn convert(join: &mut Join, conditions: &[Expr]) {
+    let padded = match join.kind {
+        _ if conditions.is_empty() => return,
+        JoinKind::LeftOuter => join.right.column_ids(),
+        JoinKind::RightOuter => join.left.column_ids(),
+        _ => return,
+    };
+    if conditions.iter().any(|condition| rejects_nulls(condition, &padded)) {
+        join.kind = JoinKind::Inner;
+    }
+}
+
+/// The same for the joins in one side of an inner join, whose conditions cannot move there.
+pub(super) fn convert_below(side: &mut Logical, conditions: &[Expr]) {
+    if let Logical::Join(join) = side
+        && !join.apply
+    {
+        convert(join, conditions);
+        if join.kind != JoinKind::RightOuter {
+            deeper(|| convert_below(&mut join.left, conditions));
+        }
+        if matches!(join.kind, JoinKind::Inner | JoinKind::RightOuter) {
+            deeper(|| convert_below(&mut join.right, conditions));
+        }
+    }
+}
 
 /// Whether the condition is false or NULL when all `columns` are NULL.
 pub(crate) fn rejects_nulls(condition: &Expr, columns: &BTreeSet<u64>) -> bool {

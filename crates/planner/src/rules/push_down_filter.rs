@@ -11,7 +11,7 @@ use tidewater_expr::{EvalContext, Expr};
 use tidewater_plan::JoinKind;
 use tidewater_types::deeper;
 
-use super::outer_to_inner::rejects_nulls;
+use super::outer_to_inner::{convert, convert_below};
 use super::simplify::simplify_expr;
 use super::{RuleContext, empty};
 use crate::PlanError;
@@ -188,15 +188,7 @@ fn clean(conditions: Vec<Expr>, ctx: &EvalContext) -> Vec<Expr> {
 fn push_join(mut join: Join, mut conditions: Vec<Expr>, ctx: &EvalContext) -> Result<Logical, PlanError> {
     let left_ids = join.left.column_ids();
     let right_ids = join.right.column_ids();
-    match join.kind {
-        JoinKind::LeftOuter if conditions.iter().any(|condition| rejects_nulls(condition, &right_ids)) => {
-            join.kind = JoinKind::Inner;
-        }
-        JoinKind::RightOuter if conditions.iter().any(|condition| rejects_nulls(condition, &left_ids)) => {
-            join.kind = JoinKind::Inner;
-        }
-        _ => {}
-    }
+    convert(&mut join, &conditions);
     let (mut left, mut right, mut above) = (Vec::new(), Vec::new(), Vec::new());
     match join.kind {
         JoinKind::Inner => {
@@ -294,6 +286,10 @@ fn push_join(mut join: Join, mut conditions: Vec<Expr>, ctx: &EvalContext) -> Re
             }
         }
     }
+    if matches!(join.kind, JoinKind::Inner | JoinKind::Semi) && !join.conditions.is_empty() {
+        convert_below(&mut join.left, &join.conditions);
+        convert_below(&mut join.right, &join.conditions);
+    }
     join.left = push(join.left, left, ctx)?;
     join.right = push(join.right, right, ctx)?;
     if join.kind == JoinKind::Inner && (is_empty(&join.left) || is_empty(&join.right)) {
@@ -307,7 +303,7 @@ fn is_empty(plan: &Logical) -> bool {
 }
 
 /// `(x and p) or (x and q)` is `x and (p or q)`.
-fn factor_alternatives(conditions: &mut Vec<Expr>, ctx: &EvalContext) -> Result<(), PlanError> {
+pub(super) fn factor_alternatives(conditions: &mut Vec<Expr>, ctx: &EvalContext) -> Result<(), PlanError> {
     let mut all = Vec::new();
     for condition in std::mem::take(conditions) {
         let alternatives = alternatives_of(&condition);

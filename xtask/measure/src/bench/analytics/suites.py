@@ -140,8 +140,14 @@ class Tpcds(Suite):
 
     def queries(self, duck: Duck) -> dict[int, str]:
         """All except the two with FULL OUTER JOIN, which MySQL's dialect lacks."""
+        portable = (
+            (r"\s+NULLS\s+(FIRST|LAST)", ""),
+            (r"\bAS returns\b", "AS returns_"),
+            # DuckDB divides in floating point and rounds 23 / 40 to 0.57. This moves Q78's ratios off such ties.
+            (r"ss_qty\*1\.00\b", "ss_qty*1.000000001"),
+        )
         return {
-            number: rewritten(text, (r"\s+NULLS\s+(FIRST|LAST)", ""), (r"\bAS returns\b", "AS returns_"))
+            number: rewritten(text, *portable)
             for number, text in self._with_extension(duck).execute("FROM tpcds_queries()").fetchall()
             if not re.search(r"FULL\s+OUTER", text, re.IGNORECASE)
         }

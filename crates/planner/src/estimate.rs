@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use tidewater_codec::ColumnId;
-use tidewater_expr::{ColumnRef, EvalContext, Expr};
+use tidewater_expr::{AggregateFunction, ColumnRef, EvalContext, Expr};
 use tidewater_plan::{JoinKind, ScanColumn};
 use tidewater_stats::{
     DEFAULT_SELECTIVITY, JoinedColumn, PSEUDO_EQUAL_RATE, PSEUDO_LESS_RATE, TableStats, equal_share,
@@ -122,6 +122,14 @@ impl<'a> Estimator<'a> {
                 self.ndv.insert(expand.kept.unique_id, 1.0);
             }
             Logical::Aggregation(agg) => {
+                for (call, column) in &agg.aggregates {
+                    use AggregateFunction::{FirstRow, Max, Min};
+                    if let (FirstRow | Min | Max, [value]) = (call.function, &call.args[..])
+                        && let Some(ndv) = self.expr_ndv(value)
+                    {
+                        self.ndv.insert(column.unique_id, ndv);
+                    }
+                }
                 for (expr, column) in &agg.group_by {
                     self.inherit_span(expr, column);
                     // In groups no value is more frequent than another.

@@ -3,7 +3,7 @@
 //! One that is named once is bound in the place of its name, like a derived table. One that is named more often is
 //! bound once, and a [`With`] node around its query computes its rows for all places. Were it bound anew for each, a
 //! chain of tables that each read the one before twice would cost 2^n. Only one that passes on many rows of a
-//! single table is, so that each place has that table's indexes.
+//! single table, or a join that multiplies rows, is: each place then has the tables' indexes and its own filters.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -235,17 +235,26 @@ impl Binder<'_> {
         Ok(Bound { plan, columns })
     }
 
-    /// Whether it only passes on many rows of one table. A copy of them saves little, and has no indexes.
+    /// Whether it only passes on many rows of one table, or joins tables into more rows than they have. A copy of them
+    /// saves little, and has no indexes.
     fn is_large_and_plain(&self, plan: &Logical) -> bool {
-        let mut is_plain = true;
+        let (mut is_plain, mut has_join, mut stored) = (true, false, 0.0);
         plan.for_each(&mut |node| {
             is_plain &= node.exprs().into_iter().all(Expr::is_deterministic)
                 && match node {
-                    Logical::DataSource(source) => !source.stats.pseudo,
+                    Logical::DataSource(source) => {
+                        stored += source.stats.row_count;
+                        !source.stats.pseudo
+                    }
+                    Logical::Join(join) => {
+                        has_join = true;
+                        !join.apply
+                    }
                     node => matches!(node, Logical::Selection { .. } | Logical::Projection { .. }),
                 };
         });
-        is_plain && Estimator::of_finished(plan, self.cx.eval).rows(plan) >= INLINED_ROWS_MIN
+        let rows_min = INLINED_ROWS_MIN + if has_join { stored } else { 0.0 };
+        is_plain && Estimator::of_finished(plan, self.cx.eval).rows(plan) >= rows_min
     }
 
     /// Keeps a table for all places that read it.

@@ -22,7 +22,7 @@ pub(super) struct Split {
 impl Split {
     /// Returns `None` unless the side with the columns `own` can compute the parts.
     pub(super) fn of(whole: &AggregateCall, own: &BTreeSet<u64>, eval: &EvalContext) -> Option<Self> {
-        let is_own = |input: &Expr| covered_by(input, own) && never_fails(dividend(input).unwrap_or(input));
+        let is_own = |input: &Expr| covered_by(input, own) && can_move(input);
         let parts = match (whole.function, &whole.args[..]) {
             (Function::Min | Function::Max | Function::Count | Function::Sum | Function::Avg, args)
                 if args.iter().all(is_own) =>
@@ -91,6 +91,16 @@ impl Split {
 fn is_same_call(one: &AggregateCall, other: &AggregateCall) -> bool {
     (one.function, one.mode, &one.field_type) == (other.function, other.mode, &other.field_type)
         && matches!((&one.args[..], &other.args[..]), ([one], [other]) if same(one, other))
+}
+
+/// Whether an argument may be computed for rows that the join would drop.
+fn can_move(arg: &Expr) -> bool {
+    match as_call(arg) {
+        Some(("case" | "if", args)) => args
+            .iter()
+            .all(|own| !own.field_type_ref().is_string() && (own.is_harmless() || never_fails(own))),
+        _ => never_fails(dividend(arg).unwrap_or(arg)),
+    }
 }
 
 /// The dividend of a division that cannot fail.

@@ -35,6 +35,8 @@ pub(super) struct Graph {
     /// The leaves that conditions name, and the share of rows that these keep.
     pub(super) edges: Vec<(Set, f64)>,
     classes: Vec<Class>,
+    /// Pairs of leaves with several equalities, and by how much these are less selective than independent ones.
+    composite_keys: Vec<(Set, f64)>,
     used_keys: Vec<UsedKeys>,
     /// The share of all rows that a limit takes, if there is one, and whether it takes them in an order.
     pub(super) wanted: Option<(f64, bool)>,
@@ -198,19 +200,36 @@ impl Graph {
             }
             let joined: BTreeSet<u64> =
                 shared().flat_map(|(_, columns)| columns).map(|(_, own)| own.unique_id).collect();
-            let keyed = [one, other].into_iter().filter_map(|leaf| {
-                let plan = &chain.leaves[leaf].plan;
-                let all = if let Logical::DataSource(source) = plan {
-                    source.stats.row_count
-                } else {
-                    self.nodes[leaf].rows
-                };
-                plan.unique_keys().iter().any(|key| key.is_subset(&joined)).then_some(all.max(1.0))
-            });
-            let Some(keys) = keyed.reduce(f64::max) else { continue };
+            let size = |leaf: usize| match &chain.leaves[leaf].plan {
+                Logical::DataSource(source) => source.stats.row_count.max(1.0),
+                _ => self.nodes[leaf].rows,
+            };
+            let has_key = |leaf: &usize| {
+                chain.leaves[*leaf].plan.unique_keys().iter().any(|key| key.is_subset(&joined))
+            };
+            let declared = [one, other].into_iter().filter(has_key).map(size).reduce(f64::max);
+            // Large tables often declare no keys. The columns still have no more combinations than there are rows.
+            let assumed = Some(size(one).max(size(other))).filter(|rows| *rows > cost::ROW_PRICED_MAX);
+            let Some(keys) = declared.or(assumed) else { continue };
             let independent: f64 = shared().map(|(class, _)| class.share(pair)).product();
-            self.edges.push((pair, (1.0 / keys / independent).max(1.0)));
+            self.composite_keys.push((pair, (1.0 / keys / independent).max(1.0)));
         }
+        self.composite_keys.sort_by(|one, other| other.1.total_cmp(&one.1));
+    }
+
+    /// The corrections for composite keys within a set. Of three leaves that share a key, only two pairs count.
+    fn key_factors(&self, set: Set) -> impl Iterator<Item = f64> {
+        let mut linked: Vec<Set> = Vec::new();
+        self.composite_keys.iter().filter(move |(pair, _)| pair & !set == 0).filter_map(
+            move |&(pair, factor)| {
+                let is_new = linked.iter().all(|leaves| pair & !leaves != 0);
+                let merged = linked
+                    .extract_if(.., |leaves| *leaves & pair != 0)
+                    .fold(pair, |all, leaves| all | leaves);
+                linked.push(merged);
+                is_new.then_some(factor)
+            },
+        )
     }
 
     fn price_leaves(
@@ -283,7 +302,8 @@ impl Graph {
         let of_edges = self.edges.iter().filter(|(needs, _)| needs & !set == 0).map(|(_, share)| *share);
         let of_classes = self.classes.iter().filter(|class| (class.set & set).count_ones() > 1);
         let factors = of_leaves.chain(of_edges).chain(of_classes.map(|class| class.share(set)));
-        let factors = factors.chain(self.used_keys.iter().map(|used| used.factor(set)));
+        let factors =
+            factors.chain(self.key_factors(set)).chain(self.used_keys.iter().map(|used| used.factor(set)));
         let rows =
             if set.count_ones() > 16 { factors.map(f64::ln).sum::<f64>().exp() } else { factors.product() };
         if rows.is_nan() { 1.0 } else { rows.clamp(1.0, 1e100) }

@@ -271,3 +271,15 @@ async fn many_partitions_are_coarser_than_their_table() {
         assert_eq!(column(&mut session, &sql, 0).await.len(), buckets);
     }
 }
+
+#[tokio::test]
+async fn a_filter_on_a_calendar_selects_from_the_days_in_use() {
+    let mut session = orders().await;
+    let calendar = "CREATE TABLE days AS SELECT id AS n, id DIV 100 AS season, id % 10 AS shift FROM t";
+    must(&mut session, &format!("{calendar}; ANALYZE TABLE days")).await;
+    // Each keeps a tenth of the orders, but only the second keeps a tenth of the days.
+    for condition in ["season = 3", "shift = 3"] {
+        let rows = estimate(&mut session, &format!("t JOIN days ON n = zip WHERE {condition}")).await;
+        assert!((500.0..1200.0).contains(&rows), "{condition}: {rows}");
+    }
+}

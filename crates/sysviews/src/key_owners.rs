@@ -1,6 +1,7 @@
 //! Mapping storage keys to tables, indexes and column values.
 
 use std::ops::Range;
+use std::sync::OnceLock;
 
 use serde_json::json;
 use tidewater_catalog::{IndexInfo, InfoSchema, PartitionDefinition, TableInfo};
@@ -10,7 +11,11 @@ use tidewater_codec::{Handle, Key, PhysicalTableId};
 use tidewater_types::{Collation, Datum, FieldType};
 
 /// The ranges of all tables and indexes, disjoint and in key order.
-pub(crate) struct Owners<'s>(Vec<Owner<'s>>);
+pub(crate) struct Owners<'s> {
+    schema: &'s InfoSchema,
+    /// Built on first use, because the lock tables are polled often and are mostly empty.
+    sorted: OnceLock<Vec<Owner<'s>>>,
+}
 
 /// The rows of a table or partition, or one of its indexes.
 pub(crate) struct Owner<'s> {
@@ -24,6 +29,10 @@ pub(crate) struct Owner<'s> {
 
 impl<'s> Owners<'s> {
     pub(crate) fn new(schema: &'s InfoSchema) -> Self {
+        Self { schema, sorted: OnceLock::new() }
+    }
+
+    fn list(schema: &'s InfoSchema) -> Vec<Owner<'s>> {
         let mut owners = Vec::new();
         for database in schema.databases().map(|database| database.name.as_str()) {
             for table in schema.tables(database).filter(|table| table.is_base_table()) {
@@ -45,12 +54,13 @@ impl<'s> Owners<'s> {
         }
         owners.sort_by(|one, other| one.range.start.cmp(&other.range.start));
         owners.dedup_by(|one, other| one.range == other.range);
-        Self(owners)
+        owners
     }
 
     /// Returns those that overlap a range of encoded keys. An empty end is unbounded.
     pub(crate) fn within(&self, start: &[u8], end: &[u8]) -> &[Owner<'s>] {
-        let rest = &self.0[self.0.partition_point(|owner| owner.range.end[..] <= *start)..];
+        let all = self.sorted.get_or_init(|| Self::list(self.schema));
+        let rest = &all[all.partition_point(|owner| owner.range.end[..] <= *start)..];
         &rest[..rest.partition_point(|owner| end.is_empty() || owner.range.start[..] < *end)]
     }
 

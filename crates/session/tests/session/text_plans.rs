@@ -1,8 +1,11 @@
 //! Text statements behave the same whether their syntax trees and plans are cached or not.
 
+use std::time::Duration;
+
 use tidewater_session::Session;
 
 use crate::harness::{Answer, Regions, account, code, open, root, run};
+use crate::nodes::{Cluster, calm, simulate};
 
 const NUMBERS: &[&str] =
     &["1", "69", "-1", "0", "300", "9223372036854775807", "2.0", "1.5", "'1'", "'-1'", "'300'", "'1x'"];
@@ -127,4 +130,47 @@ async fn a_shared_plan_respects_the_state_of_each_session() {
         run(second, change).await.unwrap();
         assert_eq!([value(second, query).await, value(first, query).await], [own, other], "{change}");
     }
+}
+
+#[test]
+fn a_cached_plan_follows_changes_on_another_node() {
+    simulate(1, async {
+        let cluster = Cluster::new(1, calm()).await;
+        let (here, there) = tokio::join!(cluster.sql(1), cluster.sql(2));
+        let admin = &mut there.session();
+        let setup = "CREATE TABLE t (a INT, KEY (a)); INSERT INTO t VALUES (1);
+            CREATE USER guest; GRANT SELECT ON t TO guest";
+        run(admin, setup).await.unwrap();
+        // Schema changes are visible at once, privileges after a reload. The clock is simulated.
+        let reload = || tokio::time::sleep(Duration::from_secs(2));
+        reload().await;
+        let guest = &mut account(&here.database, "guest");
+        let query = "SELECT * FROM test.t WHERE a > 0 ORDER BY a";
+        let cache = async |session: &mut Session| {
+            for _ in 0..4 {
+                value(session, query).await;
+            }
+            assert!(is_cached(session, query).await);
+        };
+        for (change, expected) in [
+            ("ALTER TABLE t DROP KEY a; INSERT INTO t VALUES (2)", "1 2"),
+            ("ALTER TABLE t ADD b INT DEFAULT 7", "1 7 2 7"),
+            ("TRUNCATE t; INSERT INTO t VALUES (3, 4)", "3 4"),
+            ("CREATE TABLE u SELECT 5 AS a; RENAME TABLE t TO former, u TO t", "5"),
+        ] {
+            cache(guest).await;
+            run(admin, change).await.unwrap();
+            assert_eq!(value(guest, query).await, expected, "{change}");
+        }
+        cache(guest).await;
+        run(admin, "REVOKE SELECT ON t FROM guest").await.unwrap();
+        reload().await;
+        assert_eq!(code(guest, query).await, 1142);
+        run(admin, "GRANT SELECT ON t TO guest").await.unwrap();
+        reload().await;
+        cache(guest).await;
+        run(admin, "DROP TABLE t").await.unwrap();
+        assert_eq!(code(guest, query).await, 1146);
+        tokio::join!(here.database.close(), there.database.close());
+    });
 }

@@ -1,6 +1,6 @@
 //! Statements whose operators run in several workers give what one worker gives.
 
-use crate::harness::{Regions, open, root};
+use crate::harness::{Answer, Regions, open, root, run};
 use crate::nodes::{must, values};
 
 /// More rows than an exchange only collects; `k` has NULLs, and `name` equal texts in two cases.
@@ -60,4 +60,22 @@ async fn workers_change_no_answer() {
     assert!(measured.contains("cores:3"), "{measured}");
     must(&mut session, "SET tidb_executor_concurrency = 1").await;
     assert!(shared == values(&mut session, ordered).await);
+}
+
+#[tokio::test]
+async fn distinct_stops_reading_at_its_limit() {
+    let database = open(Regions::One).await;
+    let session = &mut root(&database);
+    let setup = "CREATE TABLE t (a INT PRIMARY KEY);
+        INSERT INTO t WITH RECURSIVE s (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s WHERE n < 200) SELECT n FROM s";
+    run(session, setup).await.unwrap();
+    for (limit, returned, joined) in
+        [("3", 3, 3..=5_000), ("2, 8", 8, 10..=5_000), ("11", 10, 40_000..=40_000)]
+    {
+        let sql = format!("EXPLAIN ANALYZE SELECT DISTINCT (x.a + y.a) % 10 FROM t x, t y LIMIT {limit}");
+        let Ok(Answer::Rows(plan)) = run(session, &sql).await else { panic!("{sql} returns no plan") };
+        let rows =
+            |name: &str| plan.iter().find(|row| row[0].contains(name)).unwrap()[2].parse::<u32>().unwrap();
+        assert!(rows("Limit") == returned && joined.contains(&rows("Join")), "{plan:#?}");
+    }
 }

@@ -301,14 +301,19 @@ impl Node {
         respond: impl Fn(F::Output) -> StoreResponse + Send + 'n,
     ) -> BoxFuture<'n, Result<StoreResponse, TransportError>> {
         let (mut work, mut running) = (on_heap(make), None);
-        Box::pin(as_store(std::future::poll_fn(move |cx| {
-            let (span, started) =
-                running.get_or_insert_with(|| (Span::start(metrics::SPAN_NAMES[command]), Instant::now()));
-            let response = std::task::ready!(std::pin::pin!(span.around(work.as_mut())).poll(cx));
-            self.metrics.record(command, started.elapsed());
-            drop(std::mem::take(span));
+        Box::pin(std::future::poll_fn(move |cx| {
+            let now = Instant::now();
+            let (poll, ended) = as_store(now, || {
+                let (span, _) =
+                    running.get_or_insert_with(|| (Span::start(metrics::SPAN_NAMES[command]), now));
+                std::pin::pin!(span.around(work.as_mut())).poll(cx)
+            });
+            let response = std::task::ready!(poll);
+            if let Some((_span, started)) = running.take() {
+                self.metrics.record(command, ended - started);
+            }
             std::task::Poll::Ready(Ok(respond(response)))
-        })))
+        }))
     }
 
     fn is_ready_for(&self, context: Option<&kvrpcpb::Context>) -> bool {

@@ -24,7 +24,8 @@ pub(crate) enum Precision {
 
 pub(crate) struct CpuClock {
     started: Instant,
-    read_at: Instant,
+    /// When the last reading becomes too old. Comparing instants is much cheaper than subtracting them.
+    reading_expires: Instant,
     /// The last reading plus everything charged since.
     charged_until_ns: u64,
 }
@@ -32,32 +33,38 @@ pub(crate) struct CpuClock {
 impl CpuClock {
     pub(crate) fn new() -> Self {
         let now = Instant::now();
-        Self { started: now, read_at: now, charged_until_ns: thread_cpu_ns() }
+        Self { started: now, reading_expires: now + READING_AGE_MAX, charged_until_ns: thread_cpu_ns() }
     }
 
-    pub(crate) fn start(&mut self, now: Instant, precision: Precision) {
+    #[inline]
+    pub(crate) fn start(&mut self, now: Instant) {
         self.started = now;
-        let age = now - self.read_at;
-        if age > READING_AGE_MAX || (precision == Precision::Exact && !age.is_zero()) {
-            (self.read_at, self.charged_until_ns) = (now, thread_cpu_ns());
+        if now > self.reading_expires {
+            self.read(now);
         }
     }
 
-    pub(crate) fn elapsed(&self, now: Instant) -> Duration {
-        now - self.started
+    #[inline]
+    pub(crate) fn started(&self) -> Instant {
+        self.started
     }
 
     /// Ends the interval and returns its CPU time.
-    pub(crate) fn stop(&mut self, now: Instant, precision: Precision) -> u64 {
-        let elapsed = self.elapsed(now);
+    #[inline]
+    pub(crate) fn stop(&mut self, elapsed: Duration, precision: Precision) -> u64 {
         if elapsed < SHORT_INTERVAL && precision == Precision::Bounded {
             self.charged_until_ns += nanos(elapsed);
             return nanos(elapsed);
         }
+        self.read(self.started + elapsed).min(nanos(elapsed))
+    }
+
+    /// Returns the CPU time that was not charged since the last reading.
+    #[cold]
+    fn read(&mut self, now: Instant) -> u64 {
         let reading = thread_cpu_ns();
-        let uncharged = reading.saturating_sub(self.charged_until_ns);
-        (self.read_at, self.charged_until_ns) = (now, reading);
-        uncharged.min(nanos(elapsed))
+        self.reading_expires = now + READING_AGE_MAX;
+        reading.saturating_sub(std::mem::replace(&mut self.charged_until_ns, reading))
     }
 }
 

@@ -21,11 +21,15 @@ mod cpu;
 mod meter;
 mod scope;
 mod span;
+mod store_cpu;
 mod usage;
 
-pub use meter::{Meter, RequestTag, Timer, current_tag, record, record_read};
-pub use scope::{Metered, as_store, attribute_to_store, blocking, checkpoint, inherit, unmetered};
+pub use meter::{Meter, RequestTag, Timer, current_tag, record, record_read, record_store_cpu};
+pub use scope::{
+    Metered, as_store, attribute_to_store, blocking, checkpoint, inherit, poll_start, unmetered,
+};
 pub use span::{
     Destination, Span, SpanRecord, SpanSink, Trace, current_trace, in_span, install_sink, sample_trace,
 };
+pub use store_cpu::CpuByStore;
 pub use usage::{ReadKind, TableRead, Usage, nanos};

@@ -2,15 +2,13 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
-use crate::cpu::Precision;
-use crate::scope::{Scope, publish, with_scope};
+use crate::scope::{Scope, publish_at, with_scope};
 use crate::span::Collector;
-use crate::{Metered, Span, SpanRecord, TableRead, Trace, Usage, nanos};
+use crate::{CpuByStore, Metered, Span, SpanRecord, TableRead, Trace, Usage, nanos};
 
 /// Further tables and indexes of a statement count only in its totals.
 const TABLE_READS_MAX: usize = 256;
@@ -34,12 +32,18 @@ pub(crate) struct State {
     pub collector: Option<Box<Collector>>,
     tag: RequestTag,
     reads: Vec<TableRead>,
+    stores: CpuByStore,
 }
 
 impl Meter {
     /// Makes this meter current while `future` is polled.
     pub fn run<F: Future>(&self, future: F) -> Metered<F> {
-        Metered::new(future, Some(Scope::new(self.clone())))
+        self.clone().into_run(future)
+    }
+
+    /// Like [`Self::run`], for a caller that already has a clone.
+    pub fn into_run<F: Future>(self, future: F) -> Metered<F> {
+        Metered::new(future, Some(Scope::new(self)))
     }
 
     /// Resets the counters for a new statement. Tasks of earlier statements no longer count.
@@ -48,6 +52,7 @@ impl Meter {
         state.statement += 1;
         state.usage = Usage::default();
         state.reads.clear();
+        state.stores.clear();
         state.tag = tag;
     }
 
@@ -63,9 +68,14 @@ impl Meter {
 
     /// Passes the counters and the table reads to `reader`, which must not use this meter.
     pub fn read<T>(&self, reader: impl FnOnce(&Usage, &[TableRead]) -> T) -> T {
-        publish(Duration::ZERO, Precision::Bounded);
+        self.read_at(Instant::now(), |usage, reads, _| reader(usage, reads))
+    }
+
+    /// Like [`Self::read`], with the CPU time by store, for a caller that has just read the clock.
+    pub fn read_at<T>(&self, now: Instant, reader: impl FnOnce(&Usage, &[TableRead], &CpuByStore) -> T) -> T {
+        publish_at(now);
         let state = self.state();
-        reader(&state.usage, &state.reads)
+        reader(&state.usage, &state.reads, &state.stores)
     }
 
     /// Collects spans until [`Self::finish_trace`]. An unfinished trace is discarded.
@@ -127,6 +137,14 @@ pub fn current_tag() -> Option<RequestTag> {
 #[inline]
 pub fn record(update: impl FnOnce(&mut Usage)) {
     with_state(|state| update(&mut state.usage));
+}
+
+/// Adds the CPU time that a store has reported to the current statement.
+pub fn record_store_cpu(store_id: u64, nanos: u64) {
+    with_state(|state| {
+        state.usage.store_cpu_ns += nanos;
+        state.stores.add(store_id, nanos);
+    });
 }
 
 /// Adds a read to the current statement, including its `rows_examined`.

@@ -17,7 +17,7 @@ use crate::{Meter, nanos};
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(10);
 
 thread_local! {
-    static THREAD: RefCell<Thread> = RefCell::new(Thread { scope: None, clock: CpuClock::new(), store_ns: 0 });
+    static THREAD: RefCell<Thread> = RefCell::new(Thread { scope: None, clock: CpuClock::new(), store_ns: 0, in_store_since: None });
 }
 
 pin_project_lite::pin_project! {
@@ -28,28 +28,14 @@ pin_project_lite::pin_project! {
         future: F,
         // Holds the outer scope during a poll.
         scope: Option<Scope>,
-        mode: Mode,
-    }
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Mode {
-    Scoped,
-    Transparent,
-    /// The first poll takes the scope, so that it includes the spans that callers wrap around the future.
-    Store,
-}
-
-impl Mode {
-    fn of(scope: Option<&Scope>) -> Self {
-        if scope.is_some() { Self::Scoped } else { Self::Transparent }
+        is_scoped: bool,
     }
 }
 
 impl<F> Metered<F> {
     /// Without a scope, the future runs in that of its caller.
     pub(crate) fn new(future: F, scope: Option<Scope>) -> Self {
-        Self { future, mode: Mode::of(scope.as_ref()), scope }
+        Self { future, is_scoped: scope.is_some(), scope }
     }
 }
 
@@ -58,11 +44,7 @@ impl<F: Future> Future for Metered<F> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         let this = self.project();
-        if *this.mode == Mode::Store {
-            *this.scope = with_scope(|scope| Scope { is_store: true, ..scope.for_task() });
-            *this.mode = Mode::of(this.scope.as_ref());
-        }
-        let _entered = (*this.mode == Mode::Scoped).then(|| Entered::new(this.scope));
+        let _entered = this.is_scoped.then(|| Entered::new(this.scope));
         this.future.poll(cx)
     }
 }
@@ -72,17 +54,31 @@ pub fn inherit<F>(future: F) -> Metered<F> {
     Metered::new(future, with_scope(Scope::for_task))
 }
 
-/// Counts the CPU time of a future as store time of the statement that first polls it.
-pub fn as_store<F>(future: F) -> Metered<F> {
-    Metered { future, scope: None, mode: Mode::Store }
+/// Counts synchronous work, and the tasks that [`inherit`] from it, as store time. Returns its result and its end.
+///
+/// `now` is the current time. A store times its requests anyway, so this adds no clock reads.
+#[inline]
+pub fn as_store<T>(now: Instant, work: impl FnOnce() -> T) -> (T, Instant) {
+    let has_entered = THREAD.with_borrow_mut(|thread| thread.enter_store(now));
+    let (result, ended) = (work(), Instant::now());
+    if has_entered {
+        THREAD.with_borrow_mut(|thread| thread.leave_store(ended));
+    }
+    (result, ended)
+}
+
+/// The current time for code at the very start of a metered poll, which has just read the clock.
+#[inline]
+pub fn poll_start() -> Instant {
+    THREAD.with_borrow(|thread| if thread.scope.is_some() { thread.clock.started() } else { Instant::now() })
 }
 
 /// Runs a future without a current meter.
 pub fn unmetered<F>(future: F) -> Metered<F> {
-    Metered { future, scope: None, mode: Mode::Scoped }
+    Metered { future, scope: None, is_scoped: true }
 }
 
-/// A cheaper [`as_store`] for synchronous work that has just ended and that the caller has timed anyway.
+/// Like [`as_store`], for work that has just ended and has started no tasks.
 #[inline]
 pub fn attribute_to_store(elapsed: Duration) {
     THREAD.with_borrow_mut(|thread| {
@@ -106,14 +102,24 @@ pub fn checkpoint() {
 }
 
 /// Charges the current interval if it has lasted for `elapsed_min`.
-pub(crate) fn publish(elapsed_min: Duration, precision: Precision) {
+fn publish(elapsed_min: Duration, precision: Precision) {
     THREAD.with_borrow_mut(|thread| {
         if thread.scope.is_some()
             && let now = Instant::now()
-            && thread.clock.elapsed(now) >= elapsed_min
+            && now - thread.clock.started() >= elapsed_min
         {
             thread.charge(now, precision);
-            thread.clock.start(now, precision);
+            thread.clock.start(now);
+        }
+    });
+}
+
+/// Charges the current interval up to `now`.
+pub(crate) fn publish_at(now: Instant) {
+    THREAD.with_borrow_mut(|thread| {
+        if thread.scope.is_some() {
+            thread.charge(now, Precision::Bounded);
+            thread.clock.start(now);
         }
     });
 }
@@ -156,6 +162,8 @@ struct Thread {
     clock: CpuClock,
     /// Elapsed time of the current interval that was attributed to the store.
     store_ns: u64,
+    /// The start of the store time that `store_ns` lacks. Present while the scope is that of a store.
+    in_store_since: Option<Instant>,
 }
 
 impl Thread {
@@ -163,17 +171,37 @@ impl Thread {
         let now = Instant::now();
         self.charge(now, Precision::Bounded);
         std::mem::swap(&mut self.scope, scope);
+        self.in_store_since = self.scope.as_ref().is_some_and(|scope| scope.is_store).then_some(now);
         if self.scope.is_some() {
-            self.clock.start(now, Precision::Bounded);
+            self.clock.start(now);
+        }
+    }
+
+    /// Returns false if there is no scope, or it already is that of a store.
+    #[inline]
+    fn enter_store(&mut self, now: Instant) -> bool {
+        let Some(scope) = self.scope.as_mut().filter(|scope| !scope.is_store) else { return false };
+        (scope.is_store, self.in_store_since) = (true, Some(now));
+        true
+    }
+
+    fn leave_store(&mut self, now: Instant) {
+        if let (Some(scope), Some(since)) = (&mut self.scope, self.in_store_since.take()) {
+            scope.is_store = false;
+            self.store_ns += nanos(now - since);
         }
     }
 
     fn charge(&mut self, now: Instant, precision: Precision) {
         let Some(scope) = &self.scope else { return };
-        let cpu_ns = self.clock.stop(now, precision);
+        if let Some(since) = &mut self.in_store_since {
+            self.store_ns += nanos(now - std::mem::replace(since, now));
+        }
+        let elapsed = now - self.clock.started();
+        let cpu_ns = self.clock.stop(elapsed, precision);
         // The store reads from disk, so time off the CPU is deducted from its part first.
-        let outside_ns = nanos(self.clock.elapsed(now)).saturating_sub(std::mem::take(&mut self.store_ns));
-        let sql_ns = if scope.is_store { 0 } else { cpu_ns.min(outside_ns) };
+        let outside_ns = nanos(elapsed).saturating_sub(std::mem::take(&mut self.store_ns));
+        let sql_ns = cpu_ns.min(outside_ns);
         scope.with_state(|state| {
             state.usage.sql_cpu_ns += sql_ns;
             state.usage.store_cpu_ns += cpu_ns - sql_ns;

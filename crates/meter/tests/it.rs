@@ -45,15 +45,44 @@ fn store_cpu_is_visible_during_a_poll_and_counted_once() {
                 std::thread::yield_now();
             }
         });
-        let compute = async {
+        let compute = || {
             while !watcher.is_finished() {
                 checkpoint();
             }
         };
-        block_on(meter.run(async { as_store(compute).await }));
+        block_on(meter.run(async { as_store(Instant::now(), compute) }));
     });
     let usage = meter.usage();
     assert!(usage.sql_cpu_ns < 10_000_000 && usage.store_cpu_ns <= nanos(started.elapsed()), "{usage:?}");
+}
+
+#[test]
+fn store_time_ends_with_the_request_but_covers_its_tasks() {
+    let meter = Meter::default();
+    let compute = async || {
+        let (before, mut used) = (meter.usage(), Usage::default());
+        while used.sql_cpu_ns + used.store_cpu_ns < 1_000_000 {
+            used = meter.usage().since(&before);
+        }
+        used
+    };
+    block_on(meter.run(async {
+        let (task, _) = as_store(Instant::now(), || inherit(compute()));
+        assert_eq!(compute().await.store_cpu_ns, 0);
+        assert_eq!(task.await.sql_cpu_ns, 0);
+        assert_eq!(compute().await.store_cpu_ns, 0);
+    }));
+}
+
+#[test]
+fn the_busiest_stores_are_listed_and_all_are_summed() {
+    let meter = Meter::default();
+    let sums =
+        || meter.read_at(Instant::now(), |usage, _, stores| (usage.store_cpu_ns, stores.total_nanos()));
+    block_on(meter.run(async { (1..=40).chain([40, 1]).for_each(|id| record_store_cpu(id, id)) }));
+    assert_eq!(sums(), ((1..=41).sum(), (9..=40).sum::<u64>() + 40));
+    meter.begin(RequestTag::default());
+    assert_eq!(sums(), (0, 0));
 }
 
 #[test]
@@ -69,8 +98,8 @@ fn spans_form_a_bounded_tree() {
     let meter = Meter::default();
     meter.start_trace(Trace::new(7, 0, 1_000, Destination::Caller));
     let root = meter.span("root");
-    let leaves = async { (0..20_000).for_each(|_| drop(Span::start("leaf"))) };
-    block_on(meter.run(async { in_span("child", as_store(leaves)).await }));
+    let leaves = || (0..20_000).for_each(|_| drop(Span::start("leaf")));
+    block_on(meter.run(async { in_span("child", async { as_store(Instant::now(), leaves) }).await }));
     drop(root);
     let spans = meter.finish_trace();
     let [.., leaf, child, root] = &spans[..] else { panic!("{spans:?}") };

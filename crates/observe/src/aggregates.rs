@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tidewater_sysvars::GlobalRecording;
 use tidewater_types::SqlError;
 
-use crate::buffer::{Buffer, Executions};
+use crate::buffer::Buffer;
 use crate::history::History;
 use crate::summary::{Period, Summaries};
 use crate::table_usage::Tables;
@@ -59,7 +59,7 @@ impl Aggregates {
     pub fn add(&mut self, buffer: Buffer) {
         self.tables.add(buffer.tables);
         for (key, executions) in buffer.statements {
-            let Executions { mut client, totals, .. } = *executions;
+            let (mut client, totals, stores) = executions.into_totals();
             self.unreported.add(&totals.sum);
             if self.settings.summaries && key.summary.statement != 0 {
                 self.summaries.add(&key.summary, &totals);
@@ -70,7 +70,7 @@ impl Aggregates {
                 let statement =
                     sample.map(|sample| (key.summary.statement, &*sample.digest, &*sample.digest_text));
                 let (sql_nanos, store_nanos) = (totals.sum[Measure::SqlCpu], totals.sum[Measure::StoreCpu]);
-                let usage = CpuUsage { count: totals.count, sql_nanos, store_nanos };
+                let usage = CpuUsage { count: totals.count, sql_nanos, store_nanos, stores };
                 self.top_sql.add(statement, totals.first_micros..=totals.last_micros, usage);
             }
             if self.clients.len() >= CLIENT_ROWS_MAX && !self.clients.contains_key(&client) {

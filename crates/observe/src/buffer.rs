@@ -8,7 +8,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use foldhash::fast::FixedState;
 use parking_lot::{Mutex, MutexGuard};
+use tidewater_meter::CpuByStore;
 
+use crate::histogram::PendingLatencies;
 use crate::plan_traits::PlanTraits;
 use crate::summary::SummaryKey;
 use crate::table_usage::UsageByPath;
@@ -31,6 +33,10 @@ impl Buffers {
         static THREADS: AtomicUsize = AtomicUsize::new(0);
         thread_local!(static INDEX: usize = THREADS.fetch_add(1, Ordering::Relaxed) % BUFFERS);
         self.0[INDEX.with(|index| *index)].0.lock()
+    }
+
+    pub fn take_tables(&self) -> impl Iterator<Item = UsageByPath> {
+        self.0.iter().map(|buffer| std::mem::take(&mut buffer.0.lock().tables))
     }
 
     pub fn take_all(&self) -> impl Iterator<Item = Buffer> {
@@ -69,9 +75,12 @@ impl BufferKey {
 }
 
 pub(crate) struct Executions {
-    pub client: ClientKey,
-    pub plan: PlanTraits,
-    pub totals: Totals,
+    client: ClientKey,
+    plan: PlanTraits,
+    /// Lacks the plan counts and the pending latencies.
+    totals: Totals,
+    latencies: PendingLatencies,
+    stores: CpuByStore,
 }
 
 impl Executions {
@@ -81,11 +90,23 @@ impl Executions {
             client: (Some((user.to_owned(), host.to_owned())), record.statement.kind),
             plan: record.plan.map(PlanTraits::of).unwrap_or_default(),
             totals: Totals::default(),
+            latencies: PendingLatencies::default(),
+            stores: CpuByStore::default(),
         })
     }
 
     pub fn record(&mut self, record: &StatementRecord<'_>) -> PlanTraits {
-        self.totals.record(record, &self.plan.counts);
+        self.totals.record_measures(record);
+        self.latencies.record(record.cost.total_nanos, &mut self.totals.latencies);
+        if let Some(stores) = record.cpu_by_store {
+            self.stores.merge(stores);
+        }
         self.plan
+    }
+
+    pub fn into_totals(mut self) -> (ClientKey, Totals, CpuByStore) {
+        self.latencies.flush(&mut self.totals.latencies);
+        self.totals.plans = self.plan.counts.times(self.totals.count);
+        (self.client, self.totals, self.stores)
     }
 }

@@ -21,12 +21,6 @@ impl Histogram {
             .map(move |&(bucket, count)| (bucket, start(bucket.into())..start(u64::from(bucket) + 1), count))
     }
 
-    pub(crate) fn record(&mut self, nanos: u64) {
-        let micros = nanos / 1000;
-        let shift = (micros | 8).ilog2() - 3;
-        self.add(u8::try_from(8 * u64::from(shift) + (micros >> shift)).unwrap_or(u8::MAX), 1);
-    }
-
     pub(crate) fn merge(&mut self, other: &Self) {
         other.0.iter().for_each(|&(bucket, count)| self.add(bucket, count));
     }
@@ -43,6 +37,31 @@ impl Histogram {
     }
 }
 
+/// Latencies on their way into a [`Histogram`]. Searching its buckets misses the cache, so that is done in batches.
+#[derive(Default)]
+pub(crate) struct PendingLatencies {
+    buckets: [u8; 32],
+    count: usize,
+}
+
+impl PendingLatencies {
+    #[inline]
+    pub(crate) fn record(&mut self, nanos: u64, histogram: &mut Histogram) {
+        if self.count >= self.buckets.len() {
+            self.flush(histogram);
+        }
+        let micros = nanos / 1000;
+        let shift = (micros | 8).ilog2() - 3;
+        self.buckets[self.count] = u8::try_from(8 * u64::from(shift) + (micros >> shift)).unwrap_or(u8::MAX);
+        self.count += 1;
+    }
+
+    #[cold]
+    pub(crate) fn flush(&mut self, histogram: &mut Histogram) {
+        self.buckets[..std::mem::take(&mut self.count)].iter().for_each(|bucket| histogram.add(*bucket, 1));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -50,9 +69,11 @@ mod tests {
     #[test]
     fn a_value_lies_in_its_narrow_bucket() {
         for nanos in (0..40_000).step_by(500).chain((10..44).map(|power| 1 << power)) {
-            let mut histogram = Histogram::default();
-            histogram.record(nanos);
-            let (_, range, _) = histogram.buckets().next().unwrap();
+            let (mut histogram, mut pending) = (Histogram::default(), PendingLatencies::default());
+            (0..70).for_each(|_| pending.record(nanos, &mut histogram));
+            pending.flush(&mut histogram);
+            let (_, range, count) = histogram.buckets().next().unwrap();
+            assert_eq!(count, 70);
             assert!(range.contains(&nanos) && range.end - range.start <= (nanos / 8).max(1000), "{nanos}");
         }
     }

@@ -30,6 +30,18 @@ macro_rules! measures {
             pub(crate) fn of($record: &StatementRecord<'_>) -> Self {
                 Self([$($value,)*])
             }
+
+            /// Adds a statement to sums and maximums. Most of its measures are zero and touch neither.
+            #[inline]
+            pub(crate) fn accumulate($record: &StatementRecord<'_>, sum: &mut Self, max: &mut Self) {
+                $(
+                    let (measure, value) = (Measure::$measure, $value);
+                    if value != 0 {
+                        sum[measure] = sum[measure].wrapping_add(value);
+                        max[measure] = max[measure].max(value);
+                    }
+                )*
+            }
         }
     };
 }

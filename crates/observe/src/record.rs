@@ -5,7 +5,7 @@
 use std::pin::Pin;
 
 use tidewater_codec::TableId;
-use tidewater_meter::{TableRead, Usage};
+use tidewater_meter::{CpuByStore, TableRead, Usage};
 use tidewater_plan::PhysicalPlan;
 use tidewater_sysvars::Recording;
 use tidewater_types::{Datum, FieldType, SqlError};
@@ -83,6 +83,8 @@ pub struct StatementRecord<'a> {
     pub error: Option<&'a SqlError>,
     /// What the layers below the session measured.
     pub usage: Usage,
+    /// The stores on which it used CPU time.
+    pub cpu_by_store: Option<&'a CpuByStore>,
     /// The tables and indexes that it read.
     pub reads: &'a [TableRead],
     /// The rows that it changed. Each change must be reported in one record only.

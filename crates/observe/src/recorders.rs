@@ -341,7 +341,9 @@ impl Recorders {
     pub fn status(&self, session: Option<&SessionRecorder>) -> Vec<(String, String)> {
         let mut lines =
             self.status.lock().lines(session.map(|session| &*session.counters), self.clock.now_micros());
-        let tables = &self.collect().tables;
+        // Monitoring tools poll the status. Statements stay buffered, because buffering them again is expensive.
+        let tables = &mut self.aggregates.lock().tables;
+        self.buffers.take_tables().for_each(|recent| tables.add(recent));
         let more = [
             ("Open_tables", tables.count()),
             ("Opened_tables", tables.opened),

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use tidewater_meter::CpuByStore;
 use tidewater_parser::Normalized;
 use tidewater_types::SqlMode;
 
@@ -37,7 +38,7 @@ pub struct TopStatement {
 }
 
 /// CPU time and the executions that ended.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CpuUsage {
     /// Executions that ended in the interval.
@@ -46,10 +47,28 @@ pub struct CpuUsage {
     pub sql_nanos: u64,
     /// CPU time on stores.
     pub store_nanos: u64,
+    /// The part of `store_nanos` whose store is known.
+    pub stores: CpuByStore,
 }
 
 impl CpuUsage {
-    fn add(&mut self, other: Self) {
+    /// The time of a store in this process, and of stores that did not fit in `stores`.
+    pub fn unlisted_store_nanos(&self) -> u64 {
+        self.store_nanos.saturating_sub(self.stores.total_nanos())
+    }
+
+    /// Removes a share of each time. The store time is summed from its parts, so that rounding keeps them consistent.
+    fn split_off(&mut self, share: impl Fn(u64) -> u64) -> Self {
+        let (sql_nanos, unlisted_nanos) = (share(self.sql_nanos), share(self.unlisted_store_nanos()));
+        let stores = self.stores.split_off(share);
+        let store_nanos = unlisted_nanos + stores.total_nanos();
+        self.sql_nanos -= sql_nanos;
+        self.store_nanos = self.store_nanos.saturating_sub(store_nanos);
+        Self { count: 0, sql_nanos, store_nanos, stores }
+    }
+
+    fn add(&mut self, other: &Self) {
+        self.stores.merge(&other.stores);
         self.count += other.count;
         self.sql_nanos += other.sql_nanos;
         self.store_nanos += other.store_nanos;
@@ -72,8 +91,15 @@ impl RunningStatement {
             fingerprint: tidewater_parser::fingerprint(sql, sql_mode),
             label: text::digest(sql, sql_mode),
             start_micros,
-            usage: CpuUsage { count: 0, sql_nanos, store_nanos },
+            usage: CpuUsage { count: 0, sql_nanos, store_nanos, ..CpuUsage::default() },
         }
+    }
+
+    /// Names the stores that its store time was spent on.
+    #[must_use]
+    pub fn on_stores(mut self, stores: CpuByStore) -> Self {
+        self.usage.stores = stores;
+        self
     }
 }
 
@@ -102,18 +128,13 @@ impl TopSql {
             let length = self.bucket_micros(time);
             let begin = time - time.rem_euclid(length);
             let next = begin + length;
-            let mut part = rest;
-            if next <= end {
-                let share =
-                    |nanos: u64| (u128::from(nanos) * (next - time) as u128 / (end - time) as u128) as u64;
-                part = CpuUsage {
-                    count: 0,
-                    sql_nanos: share(rest.sql_nanos),
-                    store_nanos: share(rest.store_nanos),
-                };
-                rest.sql_nanos -= part.sql_nanos;
-                rest.store_nanos -= part.store_nanos;
-            }
+            let part = if next <= end {
+                rest.split_off(|nanos| {
+                    (u128::from(nanos) * (next - time) as u128 / (end - time) as u128) as u64
+                })
+            } else {
+                std::mem::take(&mut rest)
+            };
             let bucket = self.buckets.entry(begin).or_default();
             bucket.add(statement, part);
             if next <= end - FINE_MICROS {
@@ -125,7 +146,7 @@ impl TopSql {
 
     pub fn add_running(&mut self, running: &RunningStatement, now_micros: i64) {
         let identity = (running.fingerprint, &*running.label.digest, &*running.label.text);
-        self.add(Some(identity), running.start_micros..=now_micros, running.usage);
+        self.add(Some(identity), running.start_micros..=now_micros, running.usage.clone());
     }
 
     /// Trims, merges and drops buckets as they age.
@@ -136,7 +157,7 @@ impl TopSql {
             self.buckets.append(&mut aged.split_off(&fine_from));
             for (begin, fine) in aged {
                 let coarse = self.buckets.entry(begin - begin.rem_euclid(COARSE_MICROS)).or_default();
-                coarse.others.add(fine.others);
+                coarse.others.add(&fine.others);
                 for (fingerprint, label, usage) in fine.statements {
                     coarse.add(Some((fingerprint, &label.digest, &label.text)), usage);
                 }
@@ -182,9 +203,9 @@ impl TopSql {
 
 impl Bucket {
     fn add(&mut self, statement: Option<Identity<'_>>, usage: CpuUsage) {
-        let Some((fingerprint, digest, text)) = statement else { return self.others.add(usage) };
+        let Some((fingerprint, digest, text)) = statement else { return self.others.add(&usage) };
         match self.statements.binary_search_by_key(&fingerprint, |entry| entry.0) {
-            Ok(index) => self.statements[index].2.add(usage),
+            Ok(index) => self.statements[index].2.add(&usage),
             Err(index) => {
                 let label = Normalized {
                     digest: digest.to_owned(),
@@ -203,7 +224,7 @@ impl Bucket {
             self.statements.select_nth_unstable_by_key(count, |(.., usage)| {
                 Reverse(usage.sql_nanos + usage.store_nanos)
             });
-            self.statements.drain(count..).for_each(|(.., usage)| self.others.add(usage));
+            self.statements.drain(count..).for_each(|(.., usage)| self.others.add(&usage));
             self.statements.sort_unstable_by_key(|entry| entry.0);
             self.statements.shrink_to_fit();
         }

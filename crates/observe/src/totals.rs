@@ -55,14 +55,11 @@ impl Totals {
         }
     }
 
-    pub(crate) fn record(&mut self, record: &StatementRecord<'_>, plan: &PlanCounts) {
-        let measures = Measures::of(record);
+    /// Adds an execution to everything but `latencies` and `plans`.
+    pub(crate) fn record_measures(&mut self, record: &StatementRecord<'_>) {
         self.extend_bounds(record.cost.total_nanos, record.statement.start_micros, record.end_micros());
         self.count += 1;
-        self.sum.add(&measures);
-        self.max.raise_to(&measures);
-        self.latencies.record(record.cost.total_nanos);
-        self.plans.add(plan);
+        Measures::accumulate(record, &mut self.sum, &mut self.max);
     }
 
     fn extend_bounds(&mut self, latency_nanos: u64, first_micros: i64, last_micros: i64) {
@@ -87,6 +84,10 @@ macro_rules! plan_counts {
         impl PlanCounts {
             pub(crate) fn of(facts: &PlanFacts) -> Self {
                 Self { $($field: facts.$field.into(),)* }
+            }
+
+            pub(crate) fn times(&self, executions: u64) -> Self {
+                Self { $($field: self.$field * executions,)* }
             }
 
             fn add(&mut self, other: &Self) {

@@ -16,8 +16,8 @@ use tidewater_proto::{RequestCost, StoreRequest, StoreResponse, StoreService, Tr
 /// Beyond this, the oldest unfetched spans are dropped.
 const RETAINED_SPANS_MAX: usize = 10_000;
 
-/// Adds the current statement's tag to a request that has none.
-pub(crate) fn tag_request(request: &mut StoreRequest) {
+/// Adds the current statement's tag to a request that has none. Returns the ID of the store if it did.
+pub(crate) fn tag_request(request: &mut StoreRequest) -> Option<u64> {
     let context = match request {
         StoreRequest::Get(request) => &mut request.context,
         StoreRequest::BatchGet(request) => &mut request.context,
@@ -26,10 +26,10 @@ pub(crate) fn tag_request(request: &mut StoreRequest) {
         StoreRequest::PessimisticLock(request) => &mut request.context,
         StoreRequest::Prewrite(request) => &mut request.context,
         StoreRequest::Commit(request) => &mut request.context,
-        _ => return,
+        _ => return None,
     };
     let context = context.as_mut().filter(|context| context.resource_group_tag.is_empty());
-    let (Some(context), Some(tag)) = (context, current_tag()) else { return };
+    let (context, tag) = (context?, current_tag()?);
     let trace = current_trace().map(|trace| TraceContext {
         id: Some(trace.trace_id.into()),
         parent_span_id: trace.parent_span_id,
@@ -38,15 +38,18 @@ pub(crate) fn tag_request(request: &mut StoreRequest) {
     });
     let tag = Tag { fingerprint: Some(tag.fingerprint), connection_id: tag.connection_id, trace };
     context.resource_group_tag = tag.encode_to_vec().into();
+    Some(context.peer?.store_id)
 }
 
 /// Charges the cost that a response reports to the current statement.
-pub(crate) fn charge_response(response: &mut StoreResponse) {
-    if let Some(cost) = RequestCost::detach(response) {
-        tidewater_meter::record(|usage| {
-            usage.store_cpu_ns += cost.cpu_ns;
-            usage.lock_wait_ns += cost.lock_wait_ns;
-        });
+pub(crate) fn charge_response(store_id: Option<u64>, response: &mut StoreResponse) {
+    let Some(cost) = RequestCost::detach(response) else { return };
+    match store_id {
+        Some(store_id) => tidewater_meter::record_store_cpu(store_id, cost.cpu_ns),
+        None => tidewater_meter::record(|usage| usage.store_cpu_ns += cost.cpu_ns),
+    }
+    if cost.lock_wait_ns > 0 {
+        tidewater_meter::record(|usage| usage.lock_wait_ns += cost.lock_wait_ns);
     }
 }
 

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use tidewater_accounts::Accounts;
 use tidewater_codec::TableId;
-use tidewater_meter::Usage;
+use tidewater_meter::{CpuByStore, Usage};
 use tidewater_observe::SessionRecorder;
 use tidewater_parser::Normalized;
 use tidewater_statement::Row;
@@ -74,6 +74,9 @@ pub struct SessionInfo {
     /// What the running or last statement has used.
     #[serde(skip)]
     pub usage: Usage,
+    /// The stores on which it has used CPU time.
+    #[serde(skip)]
+    pub cpu_by_store: CpuByStore,
     /// The session's counters and profiles.
     #[serde(skip)]
     pub recorder: Option<Arc<SessionRecorder>>,

@@ -25,7 +25,8 @@ use crate::{Privilege, Source, VirtualTable};
 
 pub(crate) fn tables() -> Vec<VirtualTable> {
     let mut tables = summaries::tables();
-    tables.extend([logs::slow_query(), top_sql::table(), table_usage::index_usage(), profiles::table()]);
+    tables.extend([logs::slow_query(), table_usage::index_usage(), profiles::table()]);
+    tables.extend(top_sql::tables());
     tables.extend(truncatable().iter().map(|(table, _)| table.clone()));
     tables
 }

@@ -3,7 +3,7 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
-use tidewater_meter::{ReadKind, TableRead};
+use tidewater_meter::{CpuByStore, ReadKind, TableRead};
 use tidewater_observe::Client;
 
 use crate::{Node, SECOND};
@@ -53,11 +53,14 @@ fn distinct_statements_stay_under_32_mib() {
     let node = Node::new();
     node.set("general_log", "ON");
     node.set("tidb_stmt_summary_max_stmt_count", "32767");
+    let mut stores = CpuByStore::default();
+    (1..100).for_each(|id| stores.add(id, SECOND));
     for number in 0..DISTINCT_STATEMENTS {
         let (sql, user) = (format!("savepoint s{number:060}"), number.to_string());
         let reads = [1, 2, 3].map(|index| TableRead::new(number, Some(index), ReadKind::Range, 1, 1));
         let mut record = node.record(&sql, if number % 8 == 0 { SECOND } else { 1000 });
         (record.statement.client, record.reads) = (Client::new(1, &user, "::1"), &reads);
+        (record.usage.store_cpu_ns, record.cpu_by_store) = (stores.total_nanos(), Some(&stores));
         node.report(&record);
         if number % 100 == 0 {
             node.recorders.tick();

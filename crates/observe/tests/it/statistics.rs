@@ -123,6 +123,28 @@ fn top_sql_spreads_cpu_time_and_keeps_its_total() {
 }
 
 #[test]
+fn top_sql_keeps_the_time_of_each_store() {
+    let (node, mut stores) = (Node::new(), tidewater_meter::CpuByStore::default());
+    stores.add(1, 1000);
+    stores.add(4, 77);
+    for number in 0..30 {
+        let sql = format!("do c{number}");
+        let mut record = node.record(&sql, 7 * SECOND);
+        (record.usage.store_cpu_ns, record.cpu_by_store) = (1077, Some(&stores));
+        node.report(&record);
+    }
+    for seconds in [0, 2 * 3600] {
+        node.wait(seconds);
+        let mut sum = tidewater_meter::CpuByStore::default();
+        for row in node.recorders.top_sql(&(i64::MIN..=i64::MAX), &[]) {
+            assert_eq!(row.usage.store_nanos, row.usage.stores.total_nanos());
+            sum.merge(&row.usage.stores);
+        }
+        assert_eq!(Vec::from_iter(sum.iter()), [(1, 30_000), (4, 2310)]);
+    }
+}
+
+#[test]
 fn only_counters_work_while_recording_is_off() {
     let node = Node::new();
     for state in ["ON", "OFF", "ON"] {

@@ -217,7 +217,7 @@ async fn watch(store: Weak<GrpcStore>) {
 #[async_trait]
 impl StoreService for GrpcStore {
     async fn call(&self, mut request: StoreRequest) -> Result<StoreResponse, TransportError> {
-        tag_request(&mut request);
+        let store_id = tag_request(&mut request);
         let (command, started) = (command_index(&request), Instant::now());
         let answer = async {
             match request {
@@ -240,7 +240,7 @@ impl StoreService for GrpcStore {
         let register = || metrics::histogram!("tidewater_rpc_request_duration_seconds", "command" => name);
         self.durations[command].get_or_init(register).record(started.elapsed());
         match &mut result {
-            Ok(response) => charge_response(response),
+            Ok(response) => charge_response(store_id, response),
             Err(_) => {
                 metrics::counter!("tidewater_rpc_request_failures_total", "command" => name).increment(1)
             }

@@ -46,8 +46,10 @@ async fn a_remote_store_reports_cpu_spans_and_traffic() {
     let usage = meter.usage();
     assert_eq!((usage.requests, usage.keys_written, usage.keys_read), (4, 5, 3));
     assert!(usage.store_cpu_ns > 0 && usage.store_cpu_ns < usage.request_ns, "{usage:?}");
+    let stores = meter.read_at(tokio::time::Instant::now(), |_, _, stores| Vec::from_iter(stores.iter()));
 
     let slices = client.key_traffic(Duration::from_secs(600)).await.unwrap().items;
+    assert_eq!(stores, [(slices[0].0, usage.store_cpu_ns)]);
     let ranges = slices.iter().flat_map(|(_, slice)| &slice.ranges);
     assert_eq!(
         ranges.fold((0, 0), |sum, range| (sum.0 + range.written_keys, sum.1 + range.read_keys)),

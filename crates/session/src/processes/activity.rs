@@ -131,7 +131,8 @@ pub(crate) fn session_info(process: &Process) -> SessionInfo {
     session.state = info.state.into_owned();
     session.statement = info.statement;
     session.last_statement = last;
-    session.usage = process.meter.usage();
+    (session.usage, session.cpu_by_store) =
+        process.meter.read_at(tokio::time::Instant::now(), |usage, _, stores| (*usage, stores.clone()));
     session.recorder.clone_from(&process.recorder);
     session.statement_count = process.statement_count();
     session.memory_bytes = process.memory.consumed();

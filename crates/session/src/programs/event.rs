@@ -118,7 +118,7 @@ async fn run_event(
     let running = RunningStatement::begin(state.env, request);
     let mut result = running.admit(&[]).await;
     if result.is_ok() {
-        result = metered(meter.as_ref(), run_program(session, invocation)).await.map(drop);
+        result = metered(meter, run_program(session, invocation)).await.map(drop);
     }
     running.finish(result.as_ref().err());
     result

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use tidewater_meter::{Destination, Trace};
+use tidewater_meter::{Destination, Trace, poll_start};
 use tidewater_observe::{Origin, StatementKind};
 use tidewater_parser::ast::{Command, Statement};
 use tidewater_statement::{ResultTable, WarningList};
@@ -57,8 +57,9 @@ impl Session {
             return None;
         }
         let meter = self.env.reset_meter();
+        let is_metered = meter.is_some();
         let run = async {
-            let received = Instant::now();
+            let received = if is_metered { poll_start() } else { Instant::now() };
             let is_first = batch.position == 0;
             let recognized = (!self.env.internal).then(|| batch.recognize_next(&self.plans, &self.env.vars));
             if let Some(known) = recognized.flatten() {
@@ -94,7 +95,7 @@ impl Session {
             let work = parsed.as_ref().map_or_else(Work::Refused, |parsed| (&parsed.command).into());
             Some(self.run(request, work, Arguments::default()).await)
         };
-        let result = metered(meter.as_ref(), std::pin::pin!(run)).await;
+        let result = metered(meter, std::pin::pin!(run)).await;
         if matches!(result, Some(Err(_))) {
             batch.end();
         }
@@ -111,7 +112,7 @@ impl Session {
         let (prepared, arguments) = self.prepared.bind(id, params)?;
         let meter = self.env.reset_meter();
         let run = self.run_prepared(&prepared, Origin::Prepared, 0, arguments);
-        metered(meter.as_ref(), std::pin::pin!(run)).await
+        metered(meter, std::pin::pin!(run)).await
     }
 
     async fn run_prepared(
@@ -121,7 +122,14 @@ impl Session {
         nesting_level: u32,
         arguments: Arguments,
     ) -> Result<StatementResult, SqlError> {
-        let request = Request::new(Arc::clone(&prepared.text), StatementKind::of_command(&prepared.command));
+        // Only the binary protocol enters here directly.
+        let starts_poll = origin == Origin::Prepared && self.env.statement.is_metered;
+        let received = if starts_poll { poll_start() } else { Instant::now() };
+        let request = Request::received_at(
+            received,
+            Arc::clone(&prepared.text),
+            StatementKind::of_command(&prepared.command),
+        );
         let request = Request { fingerprint: prepared.fingerprint, origin, nesting_level, ..request };
         let mut outer = prepared.enter_database(&mut self.env.current_db);
         // If this future is dropped, the next command restores the client's database.

@@ -10,7 +10,7 @@ use futures::future::Either;
 use parking_lot::Mutex;
 use tidewater_distsql::CopStats;
 use tidewater_executor::{OperatorRows, RuntimeStats};
-use tidewater_meter::{Destination, Meter, Metered, RequestTag, Span, TableRead, Trace, Usage};
+use tidewater_meter::{CpuByStore, Destination, Meter, Metered, RequestTag, Span, TableRead, Trace, Usage};
 use tidewater_observe::{
     Admission, Client, Cost, Origin, StatementDetails, StatementInfo, StatementKind, StatementObserver,
     StatementRecord, TableWrites,
@@ -210,8 +210,8 @@ impl RunningStatement {
     }
 
     /// The meter for work that continues after the statement has returned its result.
-    pub(crate) fn meter(&self) -> Option<&Meter> {
-        (self.is_metered && self.is_current()).then_some(&self.observers.process.meter)
+    pub(crate) fn meter(&self) -> Option<Meter> {
+        (self.is_metered && self.is_current()).then(|| self.observers.process.meter.clone())
     }
 
     /// Makes success the outcome unless an error follows. A client need not read all rows.
@@ -244,7 +244,7 @@ impl RunningStatement {
         info
     }
 
-    fn report(&self, error: Option<&SqlError>, usage: &Usage, reads: &[TableRead]) {
+    fn report(&self, error: Option<&SqlError>, usage: &Usage, reads: &[TableRead], stores: &CpuByStore) {
         let execution = &self.execution;
         let mut record = StatementRecord::default();
         record.statement = self.info(execution);
@@ -258,6 +258,7 @@ impl RunningStatement {
         record.error = error;
         record.usage = *usage;
         record.reads = reads;
+        record.cpu_by_store = Some(stores);
         record.writes = &execution.writes;
         record.cost = execution.cost;
         if let Some(watch) = &execution.watch {
@@ -271,7 +272,8 @@ impl Drop for RunningStatement {
     fn drop(&mut self) {
         let interrupted = || Err(SqlError::with(ErrorCode::QueryInterrupted, &[]));
         let error = self.outcome.take().unwrap_or_else(interrupted).err();
-        let (process, elapsed) = (&self.observers.process, self.request.received.elapsed());
+        let (process, now) = (&self.observers.process, Instant::now());
+        let elapsed = now - self.request.received;
         let cost = &mut self.execution.cost;
         cost.total_nanos = elapsed.as_nanos() as u64;
         cost.parse_nanos = self.request.parse_time.as_nanos() as u64;
@@ -283,10 +285,10 @@ impl Drop for RunningStatement {
             }
         }
         if !self.is_current() {
-            return self.report(error.as_ref(), &Usage::default(), &[]);
+            return self.report(error.as_ref(), &Usage::default(), &[], &CpuByStore::default());
         }
         self.execution.cost.memory_bytes = process.statement_memory.consumed_max();
-        process.meter.read(|usage, reads| self.report(error.as_ref(), usage, reads));
+        process.meter.read_at(now, |usage, reads, stores| self.report(error.as_ref(), usage, reads, stores));
         process.end_statement(self.start_micros + elapsed.as_micros() as i64);
         if process.meter.is_traced() {
             if let Some(error) = &error {
@@ -299,9 +301,9 @@ impl Drop for RunningStatement {
 }
 
 /// Runs `work` under a meter, if there is one.
-pub(crate) fn metered<F: Future>(meter: Option<&Meter>, work: F) -> Either<Metered<F>, F> {
+pub(crate) fn metered<F: Future>(meter: Option<Meter>, work: F) -> Either<Metered<F>, F> {
     match meter {
-        Some(meter) => Either::Left(meter.run(work)),
+        Some(meter) => Either::Left(meter.into_run(work)),
         None => Either::Right(work),
     }
 }

@@ -14,6 +14,7 @@ async fn the_statements_of_other_users_require_process() {
     root.query("DO 'private'; DO 1 + 'private'").await.unwrap();
     for (sql, expected) in [
         ("SELECT * FROM information_schema.top_sql", 1227),
+        ("SELECT * FROM information_schema.cluster_top_sql_by_store", 1227),
         ("ADMIN SHOW SLOW RECENT 1", 1227),
         ("SELECT * FROM mysql.slow_log", 1142),
         ("SELECT * FROM performance_schema.events_statements_summary_by_digest", 1142),

@@ -7,7 +7,7 @@ use tidewater_proto::{SqlPeerConnector, SqlPeerService, TransportError};
 use tidewater_session::{Database, Session};
 use tokio::task::JoinHandle;
 
-use crate::harness::{account, code, root, run};
+use crate::harness::{Regions, account, code, open, root, run};
 use crate::nodes::{Cluster, calm, simulate, values};
 
 /// Reaches one node, at the status address `up`.
@@ -185,4 +185,16 @@ fn failed_rounds_of_background_jobs_are_counted() {
             until(&mut session, &status, "1").await;
         }
     });
+}
+
+#[tokio::test]
+async fn top_sql_names_the_store_of_a_standalone_server() {
+    let database = open(Regions::One).await;
+    let sql = "CREATE TABLE t (a INT); INSERT INTO t VALUES (1);
+        SELECT SUM(own.store_cpu_time) > 0, MIN(own.store_cpu_time = total.store_cpu_time)
+        FROM information_schema.cluster_top_sql_by_store own
+        JOIN information_schema.tikv_store_status USING (store_id)
+        JOIN information_schema.top_sql total USING (begin_time, digest)
+        WHERE own.digest_text LIKE 'insert%'";
+    assert_eq!(values(&mut root(&database), sql).await, "1 1");
 }

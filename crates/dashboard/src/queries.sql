@@ -80,6 +80,20 @@ FROM information_schema.cluster_top_sql
 WHERE begin_time >= NOW() - INTERVAL ? SECOND
 GROUP BY 1, 2, 3;
 
+-- name: topSqlByStore
+SELECT store_id AS store, digest AS digest, SUM(store_cpu_time) AS storeCpu
+FROM information_schema.cluster_top_sql_by_store
+WHERE begin_time >= NOW() - INTERVAL ? SECOND
+GROUP BY store_id, digest
+ORDER BY storeCpu DESC;
+
+-- name: topSqlStoreHistory
+SELECT UNIX_TIMESTAMP(begin_time) AS time, interval_seconds AS seconds, IFNULL(FIND_IN_SET(digest, ?), 0) AS place,
+       0 AS sqlCpu, SUM(store_cpu_time) AS storeCpu
+FROM information_schema.cluster_top_sql_by_store
+WHERE begin_time >= NOW() - INTERVAL ? SECOND AND store_id = ?
+GROUP BY 1, 2, 3;
+
 -- name: mppTasks
 SELECT CAST(query_id AS CHAR) AS id, UNIX_TIMESTAMP(start_time) AS started, CAST(session_id AS CHAR) AS session,
        LEFT(digest_text, 300) AS text, fragment AS fragment, exchange_type AS exchangeType, store_id AS store,

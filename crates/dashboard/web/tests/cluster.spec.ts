@@ -29,6 +29,14 @@ test("drain a store, then stop a store and SQL nodes", async ({ page, processes 
     GROUP BY 1 HAVING SUM(status = 'NORMAL' AND NOT is_learner) < 3`;
   await expect.poll(async () => (await client.query(underReplicated))[0]).toEqual([]);
 
+  await client.query("SELECT COUNT(*) AS on_a_store FROM mysql.user");
+  await open(page, "Top SQL");
+  const busiest = card(page, "CPU by store").getByRole("row", { name: "on_a_store" }).getByRole("cell").first();
+  await page.getByLabel("Component").selectOption({ label: `Store ${await busiest.innerText()}` });
+  await expect(card(page, "CPU by statement").getByRole("link", { name: "on_a_store" })).toBeVisible();
+  await expect(page.getByRole("link", { name: "on_this_node" })).toBeHidden();
+  await page.screenshot({ path: test.info().outputPath("top-sql.png") });
+
   await open(page, "Cluster");
   const row = card(page, "Stores").getByRole("row", { name: address });
   await row.getByRole("button", { name: "Drain" }).click();

@@ -30,6 +30,8 @@ export interface Rows {
     Numbers<"time" | "rowsRead" | "columnarRows" | "rowsReturned" | "memory" | "spilled" | "cpu" | "error">;
   topSql: CpuTime & NullableText<"digest" | "text"> & Numbers<"executions">;
   topSqlHistory: CpuTime & Numbers<"time" | "seconds" | "place">;
+  topSqlByStore: NullableNumbers<"store"> & NullableText<"digest"> & Numbers<"storeCpu">;
+  topSqlStoreHistory: Rows["topSqlHistory"];
   mppTasks: Text<"id" | "session" | "fragment" | "exchangeType" | "state"> &
     NullableText<"text" | "error"> &
     Numbers<"started" | "store" | "rowsSent" | "bytesSent" | "seconds" | "cpu" | "memory" | "spilled">;
@@ -78,6 +80,8 @@ interface ParameterLists {
   slowQuery: [id: string, session: string];
   topSql: [seconds: number];
   topSqlHistory: [digests: string, seconds: number];
+  topSqlByStore: [seconds: number];
+  topSqlStoreHistory: [digests: string, seconds: number, store: number];
   keyTraffic: [seconds: number];
   regions: [search: string];
   tables: [database: string];

@@ -1,4 +1,4 @@
-import { Group, SegmentedControl } from "@mantine/core";
+import { Group, NativeSelect } from "@mantine/core";
 import { Cpu } from "lucide-react";
 import { useLiveRows } from "../api/queries";
 import type { CpuTime, Rows } from "../api/rows";
@@ -19,10 +19,31 @@ const CHARTED_STATEMENTS = 6;
 const BARS_MAX = 120;
 
 export function TopSql() {
-  const where = useChoice("cpu", { all: "All", sqlCpu: "SQL nodes", storeCpu: "Stores" });
-  const cpu = (row: CpuTime) => (where.value === "all" ? row.sqlCpu + row.storeCpu : row[where.value]);
   const query = useLiveRows("topSql", [useRange()]);
-  const statements = [...(query.data?.rows ?? [])].sort((a, b) => cpu(b) - cpu(a));
+  const storeQuery = useLiveRows("topSqlByStore", [useRange()]);
+  const byStore = groupBy(storeQuery.data?.rows ?? [], (row) => row.store);
+  const stores = [...byStore.keys()].filter((id) => id !== null).sort((a, b) => a - b);
+  const where = useChoice<string>("cpu", {
+    all: "SQL nodes and stores",
+    sqlCpu: "SQL nodes",
+    storeCpu: "All stores",
+    ...Object.fromEntries(stores.map((id) => [`store${id}`, `Store ${id}`])),
+  });
+  const store = stores.find((id) => where.value === `store${id}`);
+  const cpu = (row: CpuTime) =>
+    where.value === "sqlCpu" ? row.sqlCpu : row.storeCpu + (where.value === "all" ? row.sqlCpu : 0);
+  const byDigest = new Map(query.data?.rows.map((row) => [row.digest, row]));
+  const statementsOn = (id: number | null) =>
+    (byStore.get(id) ?? []).flatMap(({ digest, storeCpu }) => {
+      const statement = byDigest.get(digest);
+      return statement ? [{ ...statement, storeCpu }] : [];
+    });
+  const statements = (store ? statementsOn(store) : [...byDigest.values()]).sort((a, b) => cpu(b) - cpu(a));
+  const storeTotals = [...byStore].map(([id, rows]) => ({
+    id,
+    cpu: sum(rows, (row) => row.storeCpu),
+    top: statementsOn(id).find((row) => row.digest),
+  }));
   const top = statements.filter((row) => row.digest).slice(0, CHARTED_STATEMENTS);
   const total = sum(statements, cpu);
   const color = (row: Statement) => (top.includes(row) ? seriesColor(top.indexOf(row)) : OTHER_COLOR);
@@ -45,7 +66,7 @@ export function TopSql() {
       render: (row) => <ShareBar share={cpu(row) / total} label={percent(cpu(row) / total)} color={color(row)} />,
     },
     numberColumn("SQL node CPU", (row) => row.sqlCpu, duration),
-    numberColumn("Store CPU", (row) => row.storeCpu, duration),
+    numberColumn(store ? `Store ${store} CPU` : "Store CPU", (row) => row.storeCpu, duration),
     numberColumn("Count", (row) => row.executions, count),
     numberColumn("Per execution", (row) => (row.executions ? cpu(row) / row.executions : null), duration),
   ];
@@ -60,7 +81,14 @@ export function TopSql() {
         <Card
           title="CPU by statement"
           description="Cores in use"
-          actions={<SegmentedControl aria-label="Component" {...where} />}
+          actions={
+            <NativeSelect
+              size="xs"
+              aria-label="Component"
+              {...where}
+              onChange={(event) => where.onChange(event.target.value)}
+            />
+          }
         >
           <Loaded
             query={query}
@@ -72,10 +100,18 @@ export function TopSql() {
           >
             {() => (
               <>
-                <History top={top} cpu={cpu} />
+                <History top={top} cpu={cpu} store={store} />
                 <DataTable rows={statements} columns={columns} noun="statement" />
               </>
             )}
+          </Loaded>
+        </Card>
+        <Card title="CPU by store">
+          <Loaded
+            query={storeQuery}
+            empty={<Empty icon={Cpu} title="No store has reported CPU time in this time range" />}
+          >
+            {() => <StoreTotals stores={storeTotals.sort((a, b) => b.cpu - a.cpu)} />}
           </Loaded>
         </Card>
       </RequireProcess>
@@ -83,10 +119,36 @@ export function TopSql() {
   );
 }
 
-function History({ top, cpu }: { top: Statement[]; cpu: (row: CpuTime) => number }) {
+interface StoreTotal {
+  id: number | null;
+  cpu: number;
+  top: Statement | undefined;
+}
+
+function StoreTotals({ stores }: { stores: StoreTotal[] }) {
+  const total = sum(stores, (store) => store.cpu);
+  const columns: Column<StoreTotal>[] = [
+    { title: "Store", value: (store) => store.id ?? "Others" },
+    {
+      title: "Most expensive statement",
+      wide: true,
+      value: ({ top }) => top?.text ?? null,
+      render: ({ top }) => top && <StatementLink {...top} />,
+    },
+    numberColumn("Share", (store) => store.cpu / total, percent),
+    numberColumn("CPU", (store) => store.cpu, duration),
+  ];
+  return <DataTable rows={stores} columns={columns} pageSize={10} />;
+}
+
+function History({ top, cpu, store }: { top: Statement[]; store: number | undefined; cpu: (row: CpuTime) => number }) {
   // Sorted, so that a change of rank does not change the query.
   const digests = top.map((row) => row.digest).sort();
-  const { data, error } = useLiveRows("topSqlHistory", [digests.join(), useRange()]);
+  const parameters: [string, number] = [digests.join(), useRange()];
+  const { data, error } = useLiveRows(
+    store ? "topSqlStoreHistory" : "topSqlHistory",
+    store ? [...parameters, store] : parameters,
+  );
   if (error && !data) return <Failure error={error} />;
   const rows = data?.rows ?? [];
   const [first, last, finest] = [

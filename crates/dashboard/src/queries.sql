@@ -25,13 +25,14 @@ SELECT digest AS digest, schema_name AS db, LEFT(MIN(digest_text), 400) AS text,
        SUM(sum_latency) / 1e9 AS total, SUM(sum_latency) / 1e9 / SUM(exec_count) AS mean,
        MAX(max_latency) / 1e9 AS longest, SUM(sum_errors) AS errors,
        SUM(1e0 * avg_processed_keys * exec_count) / SUM(exec_count) AS rowsRead,
-       SUM(1e0 * avg_result_rows * exec_count) / SUM(exec_count) AS rowsReturned
+       SUM(1e0 * avg_result_rows * exec_count) / SUM(exec_count) AS rowsReturned,
+       ROUND(1e0 * SUM(sum_latency) / GREATEST(SUM(SUM(sum_latency)) OVER (), 1), 4) AS share
 FROM information_schema.cluster_statements_summary_history
 WHERE last_seen >= NOW() - INTERVAL ? SECOND
   AND LOCATE(LOWER(?), LOWER(REPLACE(REPLACE(CONCAT_WS(';', schema_name, digest_text), '`', ''), ' ', ''))) > 0
 GROUP BY digest, schema_name
 ORDER BY total DESC
-LIMIT 3000;
+LIMIT ?;
 
 -- name: statementPlans
 SELECT plan_digest AS planDigest, schema_name AS db, MIN(digest_text) AS text, MAX(query_sample_text) AS sample,

@@ -221,7 +221,7 @@ async fn every_page_query_runs_and_is_not_recorded() {
         root.ok(&format!("queries/{name}"), json!(vec!["60"; sql.matches('?').count()])).await;
     }
     assert!(root.ok("queries/databases", json!([])).await["rows"].as_array().unwrap().len() > 1);
-    let recorded = root.ok("queries/statements", json!([3600, ""])).await["rows"].clone();
+    let recorded = root.ok("queries/statements", json!([3600, "", 5])).await["rows"].clone();
     assert_eq!(recorded.as_array().unwrap().len(), 1, "only the SET: {recorded}");
 }
 

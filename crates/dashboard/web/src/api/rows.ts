@@ -17,7 +17,7 @@ export interface Rows {
     Numbers<"time" | "seconds" | "statements" | "errors" | "connections"> &
     NullableNumbers<"p50" | "p99" | "cpu" | "cores" | "memory" | "memoryLimit" | "diskUsed" | "diskFree">;
   statements: NullableText<"digest" | "db" | "text"> &
-    Numbers<"executions" | "total" | "mean" | "longest" | "errors" | "rowsRead" | "rowsReturned">;
+    Numbers<"executions" | "total" | "mean" | "longest" | "errors" | "rowsRead" | "rowsReturned" | "share">;
   statementPlans: Phases &
     Text<"text"> &
     NullableText<"planDigest" | "db" | "sample" | "plan"> &
@@ -74,7 +74,7 @@ export interface Rows {
 
 interface ParameterLists {
   load: [seconds: number];
-  statements: [seconds: number, search: string];
+  statements: [seconds: number, search: string, limit: number];
   statementPlans: [seconds: number, digest: string];
   slowQueries: [seconds: number, search: string, order: "latest" | "slowest"];
   slowQuery: [id: string, session: string];

@@ -6,9 +6,10 @@ import { DataTable, numberColumn, type Column } from "../../components/DataTable
 import { ShareBar } from "../../components/layout";
 import { SqlLine } from "../../components/Sql";
 import { Empty, Loaded } from "../../components/states";
-import { sum } from "../../lib/collections";
 import { count, digestText, duration } from "../../lib/format";
 import { link, useRange } from "../../lib/location";
+
+const STATEMENTS_MAX = 3000;
 
 /** A row without a digest sums the statements that the server no longer keeps apart. */
 export function StatementLink({
@@ -30,8 +31,7 @@ export function StatementLink({
 }
 
 export function StatementTable({ search, top }: { search: string; top?: number }) {
-  const query = useLiveRows("statements", [useRange(), search.replace(/[`\s]/g, "")]);
-  const all = sum(query.data?.rows ?? [], (row) => row.total);
+  const query = useLiveRows("statements", [useRange(), search.replace(/[`\s]/g, ""), top ?? STATEMENTS_MAX]);
   const columns: Column<Rows["statements"]>[] = [
     { title: "Statement", wide: true, value: (row) => row.text, render: (row) => <StatementLink {...row} /> },
     { title: "Database", value: (row) => row.db },
@@ -39,7 +39,7 @@ export function StatementTable({ search, top }: { search: string; top?: number }
       title: "Total time",
       numeric: true,
       value: (row) => row.total,
-      render: (row) => <ShareBar share={row.total / all} label={duration(row.total)} />,
+      render: (row) => <ShareBar share={row.share} label={duration(row.total)} />,
     },
     numberColumn("Count", (row) => row.executions, count),
     numberColumn("Mean", (row) => row.mean, duration),
@@ -64,7 +64,7 @@ export function StatementTable({ search, top }: { search: string; top?: number }
   );
   return (
     <Loaded query={query} empty={empty}>
-      {(rows) => <DataTable rows={rows.slice(0, top)} columns={columns} noun={top ? undefined : "statement"} />}
+      {(rows) => <DataTable rows={rows} columns={columns} noun={top ? undefined : "statement"} />}
     </Loaded>
   );
 }

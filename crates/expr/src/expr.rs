@@ -612,7 +612,7 @@ pub fn filter_mask(exprs: &[Expr], ctx: &EvalContext, chunk: &Chunk) -> Result<B
 }
 
 /// One condition as a mask without NULLs.
-fn eval_mask(expr: &Expr, ctx: &EvalContext, chunk: &Chunk) -> Result<BooleanBuffer, ExprError> {
+pub(crate) fn eval_mask(expr: &Expr, ctx: &EvalContext, chunk: &Chunk) -> Result<BooleanBuffer, ExprError> {
     let value = expr.eval_value(ctx, chunk)?;
     let mask = truth(&value, expr.field_type_ref(), chunk.num_rows());
     Ok(match mask.nulls().map(NullBuffer::inner) {

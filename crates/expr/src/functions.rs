@@ -27,6 +27,7 @@ mod masking;
 mod math;
 mod misc;
 mod number_format;
+mod overlay;
 mod password;
 mod plan_text;
 mod random;

@@ -234,6 +234,7 @@ pub fn repeat(datum: &Datum, field_type: &FieldType, rows: usize) -> ArrayRef {
         (Datum::UInt(value), DataType::UInt64) => Arc::new(UInt64Array::from_value(*value, rows)),
         (Datum::Time(value), DataType::UInt64) => Arc::new(UInt64Array::from_value(value.packed(), rows)),
         (Datum::Double(value), DataType::Float64) => Arc::new(Float64Array::from_value(*value, rows)),
+        (Datum::Null, data_type) if rows > 1 => arrow::array::new_null_array(&data_type, rows),
         (_, DataType::Decimal128(..)) if rows > 1 => {
             tidewater_chunk::take_array(&repeat(datum, field_type, 1), &vec![0; rows].into())
         }

@@ -404,16 +404,28 @@ fn compare_column(
     let constant = significant(collation, constant);
     let rows = column.len();
     let bits = match op {
-        Op::Eq | Op::NullEq => BooleanBuffer::collect_bool(rows, |i| {
-            let value = column.value(i);
-            value == constant || (value.len() > constant.len() && significant(collation, value) == constant)
-        }),
-        Op::Ne => BooleanBuffer::collect_bool(rows, |i| significant(collation, column.value(i)) != constant),
+        Op::Eq | Op::NullEq => equal_texts(column, constant, collation),
+        Op::Ne => !&equal_texts(column, constant, collation),
         _ => BooleanBuffer::collect_bool(rows, |i| {
             op.holds(significant(collation, column.value(i)).cmp(constant))
         }),
     };
     BooleanArray::new(bits, column.nulls().cloned())
+}
+
+/// Decides most rows by their length and first eight bytes, without a branch that depends on the result.
+fn equal_texts(column: &arrow::array::BinaryArray, constant: &[u8], collation: Collation) -> BooleanBuffer {
+    let (data, offsets) = (column.value_data(), column.value_offsets());
+    let head = tidewater_chunk::text_word(constant, 0, constant.len());
+    BooleanBuffer::collect_bool(column.len(), |row| {
+        let (start, end) = (offsets[row] as usize, offsets[row + 1] as usize);
+        let is_alike =
+            (end - start == constant.len()) & (tidewater_chunk::text_word(data, start, end) == head);
+        if data.get(end.wrapping_sub(1)) == Some(&b' ') || (constant.len() > size_of::<u64>() && is_alike) {
+            return significant(collation, &data[start..end]) == constant;
+        }
+        is_alike
+    })
 }
 
 fn infer_strcmp(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {

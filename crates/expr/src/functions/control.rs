@@ -158,6 +158,9 @@ pub(super) fn narrow<'c>(chunk: &'c Chunk, rows: &[u32], reader: &Expr) -> Cow<'
 }
 
 fn case(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError> {
+    if let Some(array) = super::overlay::case(call, chunk)? {
+        return Ok(Value::Array(array));
+    }
     let args = &call.call.args;
     let (branches, otherwise) =
         if args.len() % 2 == 1 { args.split_at(args.len() - 1) } else { (&args[..], &[][..]) };
@@ -209,13 +212,18 @@ fn infer_coalesce(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 fn coalesce(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError> {
     let mut open: Vec<u32> = (0..call.rows as u32).collect();
     let mut merge = Merge::new(call.rows);
-    for arg in &call.call.args {
+    for (position, arg) in call.call.args.iter().enumerate() {
         if open.is_empty() {
             break;
         }
         let array = arg.eval(call.eval, &narrow(chunk, &open, arg))?;
         if open.len() == call.rows && array.null_count() == 0 {
             return Ok(Value::Array(array));
+        }
+        if position == 0
+            && let Some(filled) = super::overlay::coalesce(call, chunk, &array)
+        {
+            return Ok(Value::Array(filled));
         }
         if array.null_count() == array.len() {
             continue;

@@ -18,19 +18,28 @@ fn functions_of_a_column_equal_those_of_each_constant() {
     let ctx = EvalContext::default();
     let (text, chunk) = column(FieldType::varchar(20), |row| match row % 11 {
         0 => Datum::Null,
-        _ => Datum::from(&*(0..row % 7).map(|at| ['a', 'b', 'é', 'a'][(row >> at) % 4]).collect::<String>()),
+        _ => Datum::from(&*(0..row % 7).map(|at| ['a', 'b', 'é', ' '][(row >> at) % 4]).collect::<String>()),
     });
     let call = |name: &str, args: Vec<Expr>| build_function(name, args, &ctx).unwrap();
     let like = |pattern: &str| call("like", vec![text.clone(), Expr::string(pattern)]);
     let length = call("length", vec![text.clone()]);
     let tail = call("substring", vec![text.clone(), Expr::int(-2), length.clone()]);
+    let choices = [
+        call("case", vec![like("a%"), length.clone()]),
+        call("case", vec![like("a%"), Expr::null(), like("%b%"), like("%a"), Expr::int(7)]),
+        call("coalesce", vec![length.clone(), like("a%"), Expr::int(-1)]),
+    ];
+    let equalities =
+        ["", "a", "éb ", "ébébéb"].map(|other| call("eq", vec![text.clone(), Expr::string(other)]));
     let others = [
         call("char_length", vec![text.clone()]),
         call("instr", vec![text.clone(), Expr::string("éa")]),
         call("in", vec![length, Expr::int(0), Expr::int(4)]),
         call("case", vec![like("%aa%"), tail]),
     ];
-    for expr in ["%ba%", "%é%aa%", "%aa%b"].map(like).into_iter().chain(others) {
+    for expr in
+        ["%ba%", "%é%aa%", "%aa%b"].map(like).into_iter().chain(others).chain(choices).chain(equalities)
+    {
         let all = expr.eval(&ctx, &chunk).unwrap();
         for row in 0..ROWS {
             let value = Expr::literal(chunk.datum(row, 0, text.field_type_ref()), text.field_type());

@@ -160,17 +160,16 @@ impl GroupTable {
     /// Which rows belong to a known group.
     pub(crate) fn contains(&self, columns: &[ArrayRef], rows: usize) -> Vec<bool> {
         let batch = self.encode(columns, rows);
-        let is_known = |row: usize| match (&self.keys, &batch) {
+        match (&self.keys, &batch) {
             (Keys::One(keys), KeyBatch::One { words, .. }) => {
-                keys.contains((!batch.has_null(row)).then_some(words[row]))
+                (0..rows).map(|row| keys.contains((!batch.has_null(row)).then_some(words[row]))).collect()
             }
-            (Keys::Two(index, known), KeyBatch::Two { words }) => index.contains(known, &words[row]),
-            (Keys::General(index, known), KeyBatch::General { rows, .. }) => {
-                index.contains(known, rows.row(row))
+            (Keys::Two(index, known), KeyBatch::Two { words }) => index.contains_each(known, words, rows),
+            (Keys::General(index, known), KeyBatch::General { rows: keys, .. }) => {
+                index.contains_each(known, keys, rows)
             }
             _ => unreachable!("table and batch are laid out by the same kinds"),
-        };
-        (0..rows).map(is_known).collect()
+        }
     }
 
     pub(crate) fn encode(&self, columns: &[ArrayRef], rows: usize) -> KeyBatch {

@@ -570,15 +570,13 @@ fn two_words(columns: &[ArrayRef]) -> Vec<TwoWords> {
     let mut out: Vec<TwoWords> = left.into_iter().zip(right).map(|(left, right)| (left, right, 0)).collect();
     for (bit, column) in columns.iter().enumerate() {
         if let Some(nulls) = column.logical_nulls() {
-            for (row, words) in out.iter_mut().enumerate() {
-                if nulls.is_null(row) {
-                    // The slot of a NULL holds anything.
-                    match bit {
-                        0 => words.0 = 0,
-                        _ => words.1 = 0,
-                    }
-                    words.2 |= 1 << bit;
+            for row in (!nulls.inner()).set_indices() {
+                // The slot of a NULL holds anything.
+                match bit {
+                    0 => out[row].0 = 0,
+                    _ => out[row].1 = 0,
                 }
+                out[row].2 |= 1 << bit;
             }
         }
     }

@@ -197,3 +197,38 @@ impl Operator for TopN {
         self.child.close().await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tidewater_types::{Collation, Datum};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_bound_passes_the_result_and_few_other_rows() {
+        let ctx = ExecContext::default();
+        let text = FieldType::varchar(9).with_collation(Collation::Utf8mb4GeneralCi);
+        let schema = vec![FieldType::int(), FieldType::double(), text];
+        let row = |at: i64| {
+            vec![
+                Datum::Int(at),
+                Datum::Double(at as f64),
+                Datum::from(&*format!("{}{at:03}", ["a", "A"][at as usize % 2])),
+            ]
+        };
+        let input =
+            || Values::from_rows(&ctx, schema.clone(), (0..1_000).map(|at| row(at * 7 % 1_000)).collect());
+        let all = Chunk::concat(&crate::collect(&mut input()).await.unwrap());
+        for (column, field_type) in schema.iter().enumerate() {
+            for (order, expected) in [(SortOrder::Ascending, [1, 2]), (SortOrder::Descending, [998, 997])] {
+                let key = SortKey { expr: Expr::column(column, field_type.clone(), "c"), order };
+                let mut top = TopN::new(&ctx, Box::new(input()), vec![key], 1, 2);
+                let rows = Chunk::concat(&crate::collect(&mut top).await.unwrap());
+                assert_eq!([0, 1].map(|at| rows.row(at, &schema)), expected.map(row));
+                let passed =
+                    |rows: &Chunk| top.bound.as_ref().unwrap().mask(rows.column(column)).count_set_bits();
+                assert_eq!((passed(&rows), passed(&all)), (2, 3));
+            }
+        }
+    }
+}

@@ -99,6 +99,17 @@ impl GroupIndex {
         self.len > 0 && self.probe(tag_of(key), |group| known.key(group as usize) == key).is_ok()
     }
 
+    /// Whether each of the first `rows` keys is in the index.
+    pub(super) fn contains_each<L: KeyList>(&self, known: &L, keys: &L, rows: usize) -> Vec<bool> {
+        const AHEAD: usize = 16;
+        let tags: Vec<u32> = (0..rows).map(|row| tag_of(keys.key(row))).collect();
+        let is_known = |row: usize| {
+            prefetch(&self.buckets, self.home(tags[(row + AHEAD).min(rows - 1)]));
+            self.len > 0 && self.probe(tags[row], |group| known.key(group as usize) == keys.key(row)).is_ok()
+        };
+        (0..rows).map(is_known).collect()
+    }
+
     /// Adds a key that is not in the index.
     pub(super) fn insert(&mut self, key: u64, group: u32) {
         self.reserve(1);

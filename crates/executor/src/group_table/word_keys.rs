@@ -58,7 +58,12 @@ impl WordKeys {
     ) {
         // A loop without stores to the table, in which the processor overlaps cache misses.
         group_ids.extend(words.iter().map(|word| self.dense_group(*word)));
-        if nulls.is_none() && !group_ids.contains(&UNKNOWN) {
+        if let Some(valid) = nulls {
+            (!valid.inner())
+                .set_indices()
+                .for_each(|row| group_ids[row] = self.null_group.unwrap_or(UNKNOWN));
+        }
+        if !group_ids.contains(&UNKNOWN) {
             return;
         }
         self.make_room(&words, nulls);

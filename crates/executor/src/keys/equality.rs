@@ -101,7 +101,7 @@ impl<'a> Field<'a> {
             Self::Texts(keys) => {
                 let span = keys.spans[row].clone();
                 let start = match u8::try_from(span.len() + 1) {
-                    Ok(tag @ ..LONG_TEXT) => put(tag, [], out),
+                    Ok(tag) if tag != LONG_TEXT => put(tag, [], out),
                     _ => put(LONG_TEXT, (span.len() as u64).to_le_bytes(), out),
                 };
                 start + copy_padded(&keys.data, span, &mut out[start..])

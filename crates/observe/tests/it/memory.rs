@@ -62,6 +62,9 @@ fn distinct_statements_stay_under_32_mib() {
         (record.statement.client, record.reads) = (Client::new(1, &user, "::1"), &reads);
         (record.usage.store_cpu_ns, record.cpu_by_store) = (stores.total_nanos(), Some(&stores));
         node.report(&record);
+        // The first half fills a day of coarse Top SQL intervals, and the second an hour of fine ones.
+        let hours = if number < DISTINCT_STATEMENTS / 2 { 24 } else { 1 };
+        node.clock.advance_micros(hours * 3_600_000_000 / (DISTINCT_STATEMENTS / 2));
         if number % 100 == 0 {
             node.recorders.tick();
         }

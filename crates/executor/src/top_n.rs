@@ -227,7 +227,8 @@ mod tests {
                 assert_eq!([0, 1].map(|at| rows.row(at, &schema)), expected.map(row));
                 let passed =
                     |rows: &Chunk| top.bound.as_ref().unwrap().mask(rows.column(column)).count_set_bits();
-                assert_eq!((passed(&rows), passed(&all)), (2, 3));
+                assert_eq!(passed(&rows), 2);
+                assert!(passed(&all) <= 3 + SLACK_ROWS_MIN);
             }
         }
     }

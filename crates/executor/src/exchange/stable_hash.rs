@@ -8,7 +8,8 @@
 //! | Integer, date, time | Its 64 bits |
 //! | FLOAT, DOUBLE | The bits of the DOUBLE, with 0 for -0 |
 //! | DECIMAL | The low 64 bits of its digits without trailing fractional zeros, so 5.00 has the form of 5 |
-//! | String, JSON | Its equality key under the collation |
+//! | String | The byte 1 and its sort key under the collation |
+//! | JSON | Its equality key |
 
 use arrow::array::{ArrayRef, AsArray};
 use arrow::datatypes::{Decimal128Type, Decimal256Type};
@@ -31,6 +32,18 @@ pub(super) fn stable_hashes(
     hashes.resize(chunk.num_rows(), 0);
     for key in keys {
         let column = key.eval(&ctx.eval, chunk)?;
+        if let (KeyKind::Text(collation), Some(texts)) =
+            (KeyKind::of(key.field_type_ref()), column.as_binary_opt::<i32>())
+        {
+            let mut form = vec![1];
+            for (hash, text) in hashes.iter_mut().zip(texts) {
+                let Some(text) = text else { continue };
+                form.truncate(1);
+                collation.write_sort_key(text, &mut form);
+                *hash = xxh3_64_with_seed(&form, *hash);
+            }
+            continue;
+        }
         let forms = match decimal_forms(&column) {
             Some(words) => KeyBatch::One { words, nulls: column.logical_nulls() },
             None => KeyBatch::encode(&[KeyKind::of(key.field_type_ref())], &[column], chunk.num_rows()),

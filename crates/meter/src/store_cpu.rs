@@ -1,11 +1,11 @@
 //! CPU time by store.
 
 /// Bounds the memory of each statement and of each Top SQL entry.
-const STORES_MAX: usize = 32;
+const STORES_MAX: usize = 16;
 
 /// The part of [`Usage::store_cpu_ns`](crate::Usage::store_cpu_ns) that stores have reported in responses.
 ///
-/// It lists at most 32 stores. A further one replaces the store with the least time if it has more.
+/// It lists at most 16 stores. A further one replaces the store with the least time if it has more.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CpuByStore(Vec<(u64, u64)>);
 

@@ -80,7 +80,7 @@ fn the_busiest_stores_are_listed_and_all_are_summed() {
     let sums =
         || meter.read_at(Instant::now(), |usage, _, stores| (usage.store_cpu_ns, stores.total_nanos()));
     block_on(meter.run(async { (1..=40).chain([40, 1]).for_each(|id| record_store_cpu(id, id)) }));
-    assert_eq!(sums(), ((1..=41).sum(), (9..=40).sum::<u64>() + 40));
+    assert_eq!(sums(), ((1..=41).sum(), (25..=40).sum::<u64>() + 40));
     meter.begin(RequestTag::default());
     assert_eq!(sums(), (0, 0));
 }

@@ -6,6 +6,7 @@ mod disk;
 mod follower;
 mod hand_over;
 mod merge;
+mod read_indexes;
 mod removal;
 mod serving;
 mod snapshots;

@@ -8,6 +8,7 @@ use tidewater_raft::Role;
 use tokio::time::{Instant, timeout};
 
 use super::Replicas;
+use super::read_indexes::{ReadIndexes, ScanScope};
 use crate::{
     region::{Region, RegionError, not_leader},
     replica::Replica,
@@ -39,6 +40,7 @@ pub(crate) struct FollowerView {
     region: Mutex<Option<Arc<Region>>>,
     /// One question at a time.
     safe: tokio::sync::Mutex<SafeUntil>,
+    read_indexes: Mutex<ReadIndexes>,
 }
 
 /// Up to where a replica serves stale reads.
@@ -85,6 +87,10 @@ impl Replicas {
         self.regions.check_identity(&region, context)?;
         match context.stale_read {
             true => self.wait_until_safe(&replica, &region, read_ts).await?,
+            false if replica.group.status().role == Role::Learner => {
+                let index = self.shared_read_index(&replica, &region, read_ts, ranges).await?;
+                wait_for_index(&replica, index).await?;
+            }
             false => {
                 let asked = self.ask_leader(&replica, &region, read_ts, ranges).await?;
                 wait_for_index(&replica, asked.read_index).await?;
@@ -111,6 +117,24 @@ impl Replicas {
                 Ok(known.insert(Arc::new(region)).clone())
             }
         }
+    }
+
+    /// Learners serve long scans, of which only the first page needs to ask the leader.
+    async fn shared_read_index(
+        &self,
+        replica: &Replica,
+        region: &Region,
+        read_ts: u64,
+        ranges: Vec<kvrpcpb::KeyRange>,
+    ) -> Result<u64, RegionError> {
+        let region_version = region.meta.region_epoch.map_or(0, |epoch| epoch.version);
+        let scope = ScanScope { region_version, read_ts, ranges };
+        if let Some(index) = replica.follower.read_indexes.lock().find(&scope) {
+            return Ok(index);
+        }
+        let index = self.ask_leader(replica, region, read_ts, scope.ranges.clone()).await?.read_index;
+        replica.follower.read_indexes.lock().insert(scope, index);
+        Ok(index)
     }
 
     async fn ask_leader(

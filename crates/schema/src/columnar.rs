@@ -220,6 +220,12 @@ pub(crate) async fn check_request(
     if estimate.is_empty() {
         return Ok(());
     }
+    let full = ColumnarStatus::full_stores(&cx.services).await?;
+    // While any store has room, the replica can become available with fewer copies.
+    if let Some(error) = full.first().filter(|_| full.len() >= topology.dedicated.len()) {
+        return Err(error.clone());
+    }
+    full.into_iter().for_each(|error| warn(cx, error.message));
     let mut responses = Vec::new();
     for (store, response) in
         ask_all(&cx.services, &topology.all, &Request { estimate, ..Request::default() }).await

@@ -45,9 +45,10 @@ pub(crate) async fn load<'s>(
 
 async fn replicas(source: Source) -> Result<Vec<Row>, SqlError> {
     let (tables, status) = load(&source, ["TABLE_SCHEMA", "TABLE_NAME"]).await?;
-    let mut rows = Vec::new();
+    let (mut rows, mut is_complete) = (Vec::new(), true);
     for ((database, table), replica) in tables {
         let progress = status.progress(&source.node.services, table, replica).await?;
+        is_complete &= progress >= 1.0;
         rows.push(vec![
             text(database.name.as_str()),
             text(table.name.as_str()),
@@ -57,6 +58,11 @@ async fn replicas(source: Source) -> Result<Vec<Row>, SqlError> {
             Datum::Int(replica.available.into()),
             Datum::Double((progress * 100.0).floor() / 100.0),
         ]);
+    }
+    if !is_complete {
+        for error in ColumnarStatus::full_stores(&source.node.services).await? {
+            source.warn(error.message);
+        }
     }
     Ok(rows)
 }

@@ -138,10 +138,15 @@ impl PlacementDriver {
             .get(&request.store_id)
             .ok_or(PdError::StoreNotFound { store_id: request.store_id })?;
         let ctx = plans.coordinator.context(&plans.config, &cluster, self.clock.now_micros());
+        let mut stats = record.stats.clone();
+        if let Some(stats) = &mut stats {
+            // A store sets the flag when its disk is full. Only PD knows the lower limit for new peers.
+            stats.is_busy |= !ctx.has_space(stats);
+        }
         Ok(pdpb::GetStoreResponse {
             header: self.header(),
             store: Some(record.store.clone()),
-            stats: record.stats.clone(),
+            stats,
             statistics: Some(self.statistics_of(&ctx, record)),
         })
     }

@@ -144,17 +144,18 @@ impl<'a> Context<'a> {
         let labels = &self.replication.location_labels;
         let has_labels = !self.replication.strictly_match_labels
             || labels.iter().all(|key| label_of(store, key).is_some());
-        // A store that does not tell its capacity has no limit.
-        let has_space = stats.capacity == 0
-            || stats.available.saturating_mul(100)
-                >= stats.capacity.saturating_mul(self.config.free_percent_min);
         let snapshots = stats.receiving_snap_count.saturating_add(stats.applying_snap_count);
         self.is_healthy(store_id)
             && !self.is_slow(store_id)
             && has_labels
-            && has_space
+            && self.has_space(stats)
             && !stats.is_busy
             && snapshots < self.config.store_snapshots_max
+    }
+
+    /// Whether a store has enough free space for new peers. One that does not report its capacity has no limit.
+    pub(crate) fn has_space(&self, stats: &tidewater_proto::pdpb::StoreStats) -> bool {
+        stats.available.saturating_mul(100) >= stats.capacity.saturating_mul(self.config.free_percent_min)
     }
 
     /// How far a store is from others, in sum, by these labels.

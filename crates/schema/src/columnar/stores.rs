@@ -58,6 +58,19 @@ impl ColumnarStatus {
         &self.failures
     }
 
+    /// Returns an error for each dedicated store that gets no learners because it is low on disk space.
+    pub async fn full_stores(services: &Services) -> Result<Vec<SqlError>, SqlError> {
+        let error = |store| {
+            let message = format!(
+                "Disk full: store {store} is low on disk space and gets no new columnar replicas; free some space, \
+                 add a store, or raise PD's low-space-ratio"
+            );
+            SqlError::new(ErrorCode::DiskFull, message)
+        };
+        let stores = services.client.full_columnar_stores().await.map_err(|error| from_txn(&error))?;
+        Ok(stores.into_iter().map(error).collect())
+    }
+
     /// The files of a table or partition on each store, with the store's id.
     pub fn files(&self, table: PhysicalTableId) -> impl Iterator<Item = (u64, &TableStatus)> {
         self.tables.range((table.0, 0)..=(table.0, u64::MAX)).map(|((_, store), status)| (*store, status))

@@ -46,6 +46,17 @@ impl TxnClient {
         }
     }
 
+    /// The columnar stores on which PD places no learners because they are low on disk space.
+    pub async fn full_columnar_stores(&self) -> Result<Vec<u64>, TxnError> {
+        let mut full = Vec::new();
+        for store_id in self.columnar_stores().await? {
+            let request = pdpb::GetStoreRequest { store_id, ..Default::default() };
+            let stats = self.pd().get_store(request).await.map_err(TxnError::Pd)?.stats;
+            full.extend(stats.filter(|stats| stats.is_busy).map(|_| store_id));
+        }
+        Ok(full)
+    }
+
     /// Splits a range by region and returns the stores that can serve each part from columns: its caught-up columnar
     /// learners, or its leader if the cluster has no columnar stores.
     pub async fn columnar_placement(

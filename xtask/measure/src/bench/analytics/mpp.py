@@ -4,26 +4,24 @@ The processes share one machine, so the measure is the CPU time of the busiest s
 holds the rows. Every columnar store has a replica of every table, so the result does not depend on PD's balancing.
 """
 
+import os
+import shutil
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 
 from comparison import Comparison, open_duckdb
 from options import Options
-from servers import Client, Process
-from suites import Suite
+from servers import SETTLING_SECONDS, Client, Process
+from suites import Duck, Suite
 
 PD_SETTINGS = "[schedule]\nstore-limit = 6000\nmerge-schedule-limit = 0\nlow-space-ratio = 0.99\n"
-# Regions are the unit of distribution. This gives lineitem about 40 of them at any scale.
-REGION_KEYS_PER_SCALE = 150_000
+STORE_SETTINGS = "[raftstore]\nreplicated = false\n"
 
 
 class Cluster:
     def __init__(self, options: Options, folder: Path, processes: ExitStack) -> None:
         self.program, self.folder, self.processes = options.program, folder, processes
-        keys = round(REGION_KEYS_PER_SCALE * options.scale)
-        self.store_settings = f"[coprocessor]\nregion-split-keys = {keys}\nregion-max-keys = {keys * 3 // 2}\n"
-        self.store_settings += "[raftstore]\nreplicated = false\n"
         place = ["--data-dir", folder / "pd", "--client-urls", "http://127.0.0.1:{port}"]
         self.pd = f"127.0.0.1:{self._start('pd', PD_SETTINGS, 'pd', '--max-replicas', 1, *place).port}"
         self.row_store = self._start_store("rows")
@@ -36,9 +34,11 @@ class Cluster:
 
     def _start_store(self, name: str, *options: str) -> Process:
         addresses = ["--addr", "127.0.0.1:{port}", "--status-addr", "127.0.0.1:{status}", "--pd", self.pd]
-        store = self._start(name, self.store_settings, "store", "--data-dir", self.folder / name, *addresses, *options)
-        store.wait_until_idle(3)
-        return store
+        return self._start(name, STORE_SETTINGS, "store", "--data-dir", self.folder / name, *addresses, *options)
+
+    def wait_until_idle(self, seconds: float) -> None:
+        for store in [self.row_store, *self.columnar_stores]:
+            store.wait_until_idle(seconds)
 
     def _start(self, name: str, settings: str, *arguments: object) -> Process:
         file = self.folder / f"{name}.toml"
@@ -54,23 +54,53 @@ class Cluster:
         ]
 
 
+def link_or_copy(source: str, target: str) -> None:
+    """Clusters share their immutable files."""
+    (os.link if source.endswith((".sst", ".col")) else shutil.copy2)(source, target)
+
+
+def prepare(suite: Suite, options: Options, duck: Duck, folder: Path, count: int) -> Path:
+    """Returns the directory of a loaded cluster with `count` columnar stores. It grows from a copy of a smaller one."""
+    *smaller, target = (folder / f"stores-{number}" for number in range(count + 1))
+    if target.exists():
+        return target
+    unfinished = folder / "unfinished"
+    shutil.rmtree(unfinished, ignore_errors=True)
+    if source := next(filter(Path.exists, reversed(smaller)), None):
+        shutil.copytree(source, unfinished, copy_function=link_or_copy)
+    unfinished.mkdir(exist_ok=True)
+    with ExitStack() as processes:
+        cluster = Cluster(options, unfinished, processes)
+        if not source:
+            suite.load(duck, Client(cluster.sql.port))
+            cluster.wait_until_idle(SETTLING_SECONDS)
+        cluster.grow(count)
+        cluster.wait_until_idle(3)
+        Client(cluster.sql.port, suite.name).set_replicas(count)
+        cluster.wait_until_idle(SETTLING_SECONDS)
+    return unfinished.rename(target)
+
+
 def run(suite: Suite, options: Options, folder: Path) -> list[str]:
     options = replace(options, settings=["tidb_enforce_mpp = ON", *options.settings])
-    with open_duckdb(suite, options, folder) as duck, ExitStack() as processes:
-        comparison, cluster = Comparison(suite, options, duck), Cluster(options, folder, processes)
-        suite.load(duck, Client(cluster.sql.port))
+    folder.mkdir(parents=True, exist_ok=True)
+    with open_duckdb(suite, options, folder) as duck:
+        comparison = Comparison(suite, options, duck)
         print("CPU seconds and exchanged data for one run of all queries\n")
         print("| stores | busiest store | all stores | row store | SQL node | MiB | MPP plans | fallbacks |")
         print("| --- " * 8 + "|")
         for count in sorted(options.stores):
             phase = f"stores-{count}"
-            cluster.grow(count)
-            Client(cluster.sql.port, suite.name).set_replicas(count)
-            # This run fills the caches.
-            comparison.explain(phase, cluster.sql, list(comparison.measure(phase, cluster.sql, 1)))
-            before = cluster.counters()
-            comparison.measure(phase, cluster.sql, options.runs)
-            used = [(new - old) / options.runs for new, old in zip(cluster.counters(), before, strict=True)]
+            with ExitStack() as processes:
+                cluster = Cluster(options, prepare(suite, options, duck, folder, count), processes)
+                cluster.grow(count)
+                Client(cluster.sql.port, suite.name).set_replicas(count)
+                # This run fills the caches.
+                comparison.explain(phase, cluster.sql, list(comparison.measure(phase, cluster.sql, 1)))
+                cluster.wait_until_idle(1)
+                before = cluster.counters()
+                comparison.measure(phase, cluster.sql, options.runs)
+                used = [(new - old) / options.runs for new, old in zip(cluster.counters(), before, strict=True)]
             plans, fallbacks, mib, sql, rows, *stores = used
             figures = " | ".join(f"{figure:.2f}" for figure in (max(stores), sum(stores), rows, sql, mib))
             print(f"| {count} | {figures} | {plans:g} | {fallbacks:g} |")

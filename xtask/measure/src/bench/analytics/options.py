@@ -56,8 +56,8 @@ def parse() -> Options:
     add("--set", dest="settings", action="append", default=[], metavar="NAME=VALUE", help="a session variable")
     add("--explain", type=Path, help="write EXPLAIN ANALYZE of each query into this directory")
     add("--duckdb-in-memory", action="store_true", help="copy DuckDB's tables from its file into memory")
-    add = parser.add_argument_group("tpch, tpcds, clicks, growth").add_argument
     add("--data", type=Path, help="keep the databases in this directory, and reuse them if they exist")
+    add = parser.add_argument_group("tpch, tpcds, clicks, growth").add_argument
     add("--phases", type=lambda text: text.split(","), default=[], help=f"some of {','.join(PHASES)}")
     add("--rate", type=positive, default=1000, help="updates per second in the writes phase (default: 1000)")
     add("--memory-mib", type=positive, help="memory limit of both systems (growth: 4096)")
@@ -74,6 +74,8 @@ def parse() -> Options:
         parser.error(f"unknown phases: {', '.join(sorted(unknown))}")
     if "plans" in options.phases and (options.benchmark != "tpcds" or options.data):
         parser.error("the plans phase replaces the statistics, and runs only for tpcds without --data")
-    if options.benchmark in ("mpp", "htap", "vectors") and (options.data or options.phases):
+    if options.benchmark == "mpp" and options.phases:
+        parser.error("mpp does not take --phases")
+    if options.benchmark in ("htap", "vectors") and (options.data or options.phases):
         parser.error(f"{options.benchmark} takes neither --data nor --phases")
     return options

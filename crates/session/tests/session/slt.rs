@@ -106,6 +106,9 @@ fn check_all(regions: Regions, protocol: StoreProtocol, keep: Keep, share: Share
                 let session = root(&connect);
                 async move { Ok(Client(session)) }
             });
+            if regions == Regions::Faulty {
+                runner.add_label("bad_network");
+            }
             let result = runner.run_file_async(&file).await;
             database.close().await;
             result

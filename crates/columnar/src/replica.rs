@@ -25,6 +25,9 @@ pub struct Request {
     /// Physical tables for [`Response::required_bytes`].
     #[prost(int64, repeated, tag = "3")]
     pub estimate: Vec<i64>,
+    /// Asks only for the [`Response::block_starts`] within a range. The other parts are then ignored.
+    #[prost(message, optional, tag = "4")]
+    pub blocks_in: Option<KeyRange>,
 }
 
 impl Request {
@@ -83,6 +86,9 @@ pub struct Response {
     /// An estimate of the additional space that the files of [`Request::estimate`] need, from this store's rows.
     #[prost(uint64, tag = "4")]
     pub required_bytes: u64,
+    /// The first keys of the blocks, in ascending order, or an even sample of them if they are very many.
+    #[prost(bytes = "vec", repeated, tag = "5")]
+    pub block_starts: Vec<Vec<u8>>,
 }
 
 /// The files of a physical table on one store.

@@ -1,12 +1,13 @@
 //! Control requests to the columnar replicas of stores.
 
+use bytes::Bytes;
 use prost::Message;
 use tidewater_catalog::TableInfo;
 use tidewater_columnar::replica::{Request, Response, TableSpec, VectorIndexSpec};
 use tidewater_executor::ExecContext;
 use tidewater_plan::ScanColumn;
 use tidewater_proto::{StoreRequest, StoreResponse, coprocessor, tipb};
-use tidewater_txn::TxnClient;
+use tidewater_txn::{Region, TxnClient};
 use tidewater_types::TimeZone;
 
 use crate::dag::{primary_column_ids, scan_column};
@@ -33,6 +34,21 @@ pub fn columnar_specs(table: &TableInfo) -> Result<Vec<TableSpec>, ReadError> {
         vector_indexes: indexes.clone(),
     });
     Ok(specs.collect())
+}
+
+/// Returns the first keys of the blocks that a store's column files have in a region, in ascending order.
+pub async fn columnar_block_starts(
+    client: &TxnClient,
+    store: u64,
+    region: &Region,
+) -> Result<Vec<Bytes>, ReadError> {
+    let range = region.range();
+    let [start, end] = [range.start.as_bytes(), range.end.as_bytes()].map(Bytes::copy_from_slice);
+    let request = Request { blocks_in: Some(coprocessor::KeyRange { start, end }), ..Request::default() };
+    let mut starts = control_columnar(client, store, &request).await?.block_starts;
+    // Ranges cut at unordered keys would overlap, so do not rely on the store.
+    starts.sort_unstable();
+    Ok(starts.into_iter().map(Bytes::from).collect())
 }
 
 /// Sends a control request to one store, without retrying.

@@ -40,7 +40,7 @@ mod unpartitioned;
 mod work;
 
 pub use build::{build_lookup_reader, build_reader};
-pub use columnar::{columnar_specs, control_columnar};
+pub use columnar::{columnar_block_starts, columnar_specs, control_columnar};
 pub use context::{
     AnswerEncoding, CopStats, CopStepStats, DirtyCopy, DirtyRows, IndexSearch, KeyLocker, ReadContext,
     StoreProtocol,

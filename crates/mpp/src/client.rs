@@ -1,6 +1,7 @@
 //! The SQL node's side: dispatching, retrying and observing queries.
 
 mod attempt;
+mod blocks;
 mod gather;
 mod history;
 mod placement;
@@ -17,6 +18,7 @@ use tidewater_executor::{BoxedOperator, ExecError, NodeStats, Workers};
 use tidewater_plan::PhysicalPlan;
 use tokio::time::Instant;
 
+use self::blocks::BlockCache;
 use self::gather::Gather;
 use self::history::History;
 pub use self::history::TaskRecord;
@@ -28,6 +30,7 @@ pub struct MppClient(Arc<ClientState>);
 #[derive(Default)]
 struct ClientState {
     history: Mutex<History>,
+    blocks: BlockCache,
     /// When each store last failed.
     failures: Mutex<BTreeMap<u64, Instant>>,
 }

@@ -36,7 +36,7 @@ pub(crate) fn encode(
             },
         };
         let nodes = fragment.nodes.iter().map(|node| encoder.node(node)).collect::<Result<_>>()?;
-        encoded.push(wire::Fragment { sender, nodes, is_single: encoder.is_single });
+        encoded.push(wire::Fragment { sender, nodes, is_single: encoder.is_single, stores: Vec::new() });
     }
     Ok((encoded, encoder.scans))
 }

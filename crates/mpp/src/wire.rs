@@ -2,8 +2,8 @@
 //!
 //! A request travels as a coprocessor request without a region, which TiKV and older stores refuse.
 
+mod eval_settings;
 pub(crate) mod plan;
-mod session;
 
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ use prost::{Message, Oneof};
 use tidewater_proto::{StoreRequest, StoreResponse, coprocessor, tipb};
 use tidewater_txn::TxnClient;
 
-pub(crate) use self::session::Session;
+pub(crate) use self::eval_settings::EvalSettings;
 use crate::error::MppError;
 
 /// The type of the coprocessor requests that carry a [`Request`].
 pub(crate) const REQUEST_TYPE: i64 = 1100;
 /// Stores refuse other versions. Raise it for any change that an older store must not ignore, and if the hash changes.
-pub(crate) const VERSION: u32 = 1;
+pub(crate) const VERSION: u32 = 2;
 /// Longer than any wait within a store.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -106,7 +106,7 @@ pub(crate) struct Dispatch {
     #[prost(uint64, tag = "6")]
     pub statement_id: u64,
     #[prost(message, required, tag = "7")]
-    pub session: Session,
+    pub eval: EvalSettings,
     #[prost(uint64, tag = "8")]
     pub memory_bytes_max: u64,
     /// Absent if the statement must not spill.
@@ -135,7 +135,7 @@ pub(crate) struct Dispatch {
 impl Dispatch {
     /// The stores that run a fragment.
     pub(crate) fn stores_of(&self, fragment: u32) -> &[u64] {
-        if self.fragments[fragment as usize].is_single { &self.stores[..1] } else { &self.stores }
+        &self.fragments[fragment as usize].stores
     }
 }
 

@@ -37,6 +37,8 @@ const UNAVAILABLE: &str = "no columnar replica is available, and fallback to the
 pub struct ColumnarRoute {
     /// The store of a columnar learner, or else of the leader.
     pub store_id: u64,
+    /// All stores that could run it equally well, including that one, in an order that is stable for the region.
+    pub candidates: Vec<u64>,
     /// The region and its ranges.
     pub task: RegionTask,
 }
@@ -77,7 +79,8 @@ impl TxnClient {
         let (mut routes, mut counts) = (Vec::new(), BTreeMap::<u64, usize>::new());
         for task in cluster.split_ranges(ranges, &mut backoff).await? {
             let stores = cluster.usable_learners(&task.region).await.into_iter().map(|peer| peer.store_id);
-            let learner = stores.min_by_key(|id| counts.get(id).copied());
+            let mut candidates = Vec::from_iter(stores);
+            let learner = candidates.iter().copied().min_by_key(|id| counts.get(id).copied());
             if learner.is_none()
                 && !snapshot.allows_columnar_fallback()
                 && cluster.has_learners(&task.region).await?
@@ -87,7 +90,8 @@ impl TxnClient {
             }
             let store_id = learner.unwrap_or(task.region.leader_store());
             *counts.entry(store_id).or_default() += 1;
-            routes.push(ColumnarRoute { store_id, task });
+            candidates.extend(learner.is_none().then_some(store_id));
+            routes.push(ColumnarRoute { store_id, candidates, task });
         }
         Ok(routes)
     }

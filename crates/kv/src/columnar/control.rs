@@ -18,6 +18,7 @@ use crate::{Cf, Durability, Engine, EngineError, WriteBatch, meta};
 
 /// Sizes are estimates, so an incomplete replica reports no more than this.
 const INCOMPLETE_PROGRESS_MAX: f64 = 0.99;
+const BLOCK_STARTS_MAX: usize = 1024;
 
 #[derive(Default)]
 pub(super) struct Catalog {
@@ -90,6 +91,9 @@ impl ColumnStore {
 
     fn serve(&self, request: &[u8], held: &Held) -> Result<Response, ControlError> {
         let request = Request::decode(request)?;
+        if let Some(range) = &request.blocks_in {
+            return Ok(Response { block_starts: block_starts(&self.parts(), range), ..Response::default() });
+        }
         let mut catalog = self.catalog.lock();
         if let Some(declaration) = request.declaration.filter(|new| new.version >= catalog.version) {
             self.declare(&mut catalog, &declaration)?;
@@ -107,6 +111,7 @@ impl ColumnStore {
             tables: catalog.tables.values().map(|table| self.status(table, &parts, held)).collect(),
             available_bytes: self.available_bytes(),
             required_bytes: missing.map(|span| self.stored_bytes(&span)).sum(),
+            block_starts: Vec::new(),
         })
     }
 
@@ -153,6 +158,14 @@ impl ColumnStore {
             last_error: table.failure.as_ref().map(|(message, _)| message.clone()).unwrap_or_default(),
         }
     }
+}
+
+fn block_starts(parts: &Parts, range: &coprocessor::KeyRange) -> Vec<Vec<u8>> {
+    let (start, end) = (&range.start[..], &range.end[..]);
+    let blocks = parts.overlapping(start, end).iter().flat_map(|part| part.file.blocks());
+    let blocks = blocks.filter(|block| start <= block.start() && (end.is_empty() || block.start() < end));
+    let step = blocks.clone().count().div_ceil(BLOCK_STARTS_MAX).max(1);
+    blocks.step_by(step).map(|block| block.start().to_vec()).collect()
 }
 
 fn usable(parts: &Parts, table_id: i64) -> impl Iterator<Item = &Arc<Part>> {

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::placement::{Placement, place};
+use super::placement::{Placement, place, stores_of};
 use super::{MppClient, MppStatement, TaskRecord};
 use crate::encode::encode;
 use crate::error::MppError;
@@ -46,10 +46,13 @@ impl Attempt {
         fragments: &[PlanFragment<'_>],
         failed: &BTreeSet<u64>,
     ) -> Result<Option<(Self, Inbox)>, MppError> {
-        let (encoded, scans) = encode(ctx, fragments)?;
-        let placement = place(ctx, &scans, failed).await?;
+        let (mut encoded, scans) = encode(ctx, fragments)?;
+        let placement = place(ctx, &statement.client.0.blocks, &scans, failed).await?;
         if placement.is_empty() {
             return Ok(None);
+        }
+        for fragment in &mut encoded {
+            fragment.stores = stores_of(fragment, &placement);
         }
         let query_id = ctx.client.current_timestamp().await?.into_inner();
         let dispatch = Dispatch {
@@ -112,7 +115,7 @@ fn settings(statement: &MppStatement, ctx: &ReadContext, query_id: u64) -> Dispa
     Dispatch {
         read_ts: ctx.snapshot.ts().into_inner(),
         statement_id: *statement.state.id.get_or_init(|| query_id),
-        session: wire::Session::of(&ctx.exec.eval),
+        eval: wire::EvalSettings::of(&ctx.exec.eval),
         memory_bytes_max: ctx.exec.memory.room().saturating_add(ctx.exec.memory.consumed()),
         disk_bytes_max: ctx.exec.spill.as_ref().map(|spill| spill.disk.room()),
         join_workers: joins as u32,

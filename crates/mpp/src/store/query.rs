@@ -72,8 +72,7 @@ impl Query {
             client.snapshot(StartTs(TimeStamp::new(dispatch.read_ts))).with_preferred_store(*store_id);
         let snapshot =
             if dispatch.may_read_row_stores { snapshot } else { snapshot.without_columnar_fallback() };
-        let mut exec =
-            ExecContext::new(dispatch.session.to_context()?, ticket.memory.clone(), KillFlag::new());
+        let mut exec = ExecContext::new(dispatch.eval.to_context()?, ticket.memory.clone(), KillFlag::new());
         exec.spill.clone_from(&ticket.spill);
         let mut read = ReadContext::new(exec, client.clone(), snapshot);
         (read.scan_concurrency, read.cop_stats) =
@@ -97,7 +96,7 @@ impl Query {
         let mut work = Vec::new();
         // Senders come first, so that receivers find their outboxes.
         for (position, fragment) in dispatch.fragments.iter().enumerate().rev() {
-            if !fragment.is_single || dispatch.position == 0 {
+            if fragment.stores.contains(store_id) {
                 work.push(query.add_task(dispatch, position)?);
             }
         }
@@ -154,14 +153,15 @@ impl Query {
         let mut later = (0..).zip(&dispatch.fragments).skip(parent + 1);
         let found = later.find(|(_, fragment)| fragment.sender.receiver_id == receiver_id);
         let (fragment, _) = found.ok_or_else(|| MppError::invalid("a receiver has no sender"))?;
-        let upstream = |(position, store_id): (u32, &u64)| {
-            let link = match self.tasks.get(&fragment).filter(|_| position == dispatch.position) {
+        let own_store = dispatch.stores[dispatch.position as usize];
+        let upstream = |store_id: &u64| {
+            let link = match self.tasks.get(&fragment).filter(|_| *store_id == own_store) {
                 Some(task) => Link::SameStore(Arc::clone(&task.outbox)),
                 None => Link::Remote(self.read.client.clone()),
             };
             Upstream::new(link, *store_id, self.id, StreamId { fragment, receiver: dispatch.position })
         };
-        Ok((0..).zip(dispatch.stores_of(fragment)).map(upstream).collect())
+        Ok(dispatch.stores_of(fragment).iter().map(upstream).collect())
     }
 
     pub(super) fn spawn(&mut self, runtime: &Handle, work: Work) {

@@ -24,9 +24,12 @@ pub(crate) struct Fragment {
     pub sender: ExchangeSender,
     #[prost(message, repeated, tag = "2")]
     pub nodes: Vec<Node>,
-    /// Whether only the first store runs it.
+    /// Whether its inputs are gathered on the first store.
     #[prost(bool, tag = "3")]
     pub is_single: bool,
+    /// The stores that run it.
+    #[prost(uint64, repeated, tag = "4")]
+    pub stores: Vec<u64>,
 }
 
 #[derive(Clone, Message)]

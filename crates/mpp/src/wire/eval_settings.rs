@@ -8,7 +8,7 @@ use crate::decode::collation;
 use crate::error::MppError;
 
 #[derive(Clone, Message)]
-pub(crate) struct Session {
+pub(crate) struct EvalSettings {
     #[prost(string, tag = "1")]
     pub time_zone: String,
     #[prost(uint64, tag = "2")]
@@ -33,7 +33,7 @@ pub(crate) struct Session {
     pub default_week_format: u32,
 }
 
-impl Session {
+impl EvalSettings {
     pub(crate) fn of(eval: &EvalContext) -> Self {
         Self {
             time_zone: eval.time_zone.name().to_owned(),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tidewater_distsql::{CopStats, ReadContext};
-use tidewater_meter::{ReadKind, TableRead, record, record_read};
+use tidewater_meter::{ReadKind, TableRead, nanos, record, record_read, record_store_cpu};
 use tidewater_plan::{PhysicalPlan, PlanFragment};
 use tidewater_types::{Warning, WarningLevel};
 
@@ -18,6 +18,9 @@ pub(super) fn apply(
     summary: Summary,
 ) {
     record_usage(fragments, &summary.reports);
+    for task in &summary.tasks {
+        record_store_cpu(task.store_id, nanos(task.cpu_time));
+    }
     record_operators(statement, ctx, &summary);
     if statement.stats.is_some() {
         statement.state.tasks.lock().extend(summary.tasks);
@@ -39,7 +42,6 @@ pub(super) fn apply(
 fn record_usage(fragments: &[PlanFragment<'_>], reports: &[Report]) {
     record(|usage| {
         for task in reports.iter().flat_map(|report| &report.tasks) {
-            usage.store_cpu_ns += task.cpu_ns;
             usage.keys_read += task.keys_read;
             usage.spill_bytes += task.spilled_bytes;
         }

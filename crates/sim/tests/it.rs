@@ -253,9 +253,10 @@ fn beginning(sabotage: Sabotage) -> (Workload, u64) {
     match sabotage {
         Sabotage::ForgetSync => (Workload::Bank, 4),
         Sabotage::LosePrewrites => (Workload::Bank, 1),
-        Sabotage::ForgetReads => (Workload::Readers, 4),
+        Sabotage::RepeatTimestamps => (Workload::Bank, 2),
+        Sabotage::ForgetReads => (Workload::Readers, 6),
         Sabotage::SkipMemoryLocks => (Workload::Lists, 0),
-        Sabotage::DropRollbacks => (Workload::Index, 3),
+        Sabotage::DropRollbacks => (Workload::Index, 11),
         Sabotage::LoseWindow => (Workload::Index, 3),
         Sabotage::ApplyTwice => (Workload::Bank, 1),
         Sabotage::SnapshotWithoutLocks => (Workload::Index, 4),

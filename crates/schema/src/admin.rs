@@ -4,7 +4,7 @@ use tidewater_accounts::{Privileges, Rights};
 use tidewater_parser::ast::Admin;
 use tidewater_statement::error::{from_ddl, unsupported};
 use tidewater_statement::{ResultTable, StatementContext, text};
-use tidewater_types::{ErrorCode, SqlError};
+use tidewater_types::{ErrorCode, SqlError, Warning};
 
 use crate::maintain::check_indexes;
 use crate::repair_index::{Repair, repair_index};
@@ -63,7 +63,11 @@ pub async fn run_admin(cx: &StatementContext, admin: &Admin) -> Result<Option<Re
         Admin::ShowDdl | Admin::ShowDdlJobs { .. } | Admin::ChecksumTable(_) | Admin::ShowNextRowId(_) => {
             Err(unsupported("this ADMIN statement"))
         }
-        Admin::Other(_) => Ok(None),
+        Admin::Other(words) => {
+            let message = format!("ADMIN {} has no effect in Tidewater", words.to_uppercase());
+            cx.warnings.push(Warning::new(ErrorCode::NotSupportedYet, message));
+            Ok(None)
+        }
     }
 }
 

@@ -5,6 +5,7 @@
 //! of the session come before the global ones, which are rows of `mysql.bind_info`. A binding whose
 //! tables are all written `*.name` holds in any database.
 
+mod capture;
 mod from_history;
 mod hints;
 
@@ -133,6 +134,24 @@ impl NewBinding {
         }
         Ok(Self { bound, plan_digest: None })
     }
+
+    fn row(&self, cx: &StatementContext, database: Option<&str>, source: &str) -> [String; 11] {
+        let Self { bound, plan_digest } = self;
+        let now = cx.vars.hot.time_zone.local_time(cx.services.clock.now_micros()).format(3);
+        [
+            bound.text.clone(),
+            compact(&bound.statement.to_string(), false),
+            database.unwrap_or_default().to_owned(),
+            "enabled".to_owned(),
+            now.clone(),
+            now,
+            cx.vars.hot.client_charset.name().to_owned(),
+            cx.vars.by_name("collation_connection").to_owned(),
+            source.to_owned(),
+            bound.digest.clone(),
+            plan_digest.clone().unwrap_or_default(),
+        ]
+    }
 }
 
 impl SessionBindings {
@@ -180,21 +199,8 @@ impl SessionBindings {
         scope: BindingScope,
         new: NewBinding,
     ) -> Result<(), SqlError> {
-        let NewBinding { bound, plan_digest } = new;
-        let now = cx.vars.hot.time_zone.local_time(cx.services.clock.now_micros()).format(3);
-        let row = [
-            bound.text,
-            compact(&bound.statement.to_string(), false),
-            cx.current_db.as_deref().unwrap_or_default().to_owned(),
-            "enabled".to_owned(),
-            now.clone(),
-            now,
-            cx.vars.hot.client_charset.name().to_owned(),
-            cx.vars.by_name("collation_connection").to_owned(),
-            if plan_digest.is_some() { "history" } else { "manual" }.to_owned(),
-            bound.digest.clone(),
-            plan_digest.unwrap_or_default(),
-        ];
+        let source = if new.plan_digest.is_some() { "history" } else { "manual" };
+        let (row, bound) = (new.row(cx, cx.current_db.as_deref(), source), new.bound);
         match scope {
             BindingScope::Session => {
                 self.own
@@ -276,15 +282,24 @@ impl GlobalBindings {
         Ok(())
     }
 
-    /// Runs a statement that ends in a list of values.
     async fn change(&self, services: &Services, start: &str, values: &[String]) -> Result<(), SqlError> {
-        let sql = format!("{start} ({})", vec!["?"; values.len()].join(", "));
-        let values: Vec<_> = values.iter().cloned().map(Some).collect();
-        services.system_sql()?.execute(&sql, &values).await?;
+        execute_with_values(services, start, values).await?;
+        self.publish(services).await
+    }
+
+    /// Makes all nodes read the global bindings again.
+    async fn publish(&self, services: &Services) -> Result<(), SqlError> {
         // They are loaded with the accounts.
         services.notify(|notices| notices.accounts += 1).await?;
         self.reload(services).await
     }
+}
+
+/// Runs a statement that ends in a list of values.
+async fn execute_with_values(services: &Services, start: &str, values: &[String]) -> Result<(), SqlError> {
+    let sql = format!("{start} ({})", vec!["?"; values.len()].join(", "));
+    let values: Vec<_> = values.iter().cloned().map(Some).collect();
+    services.system_sql()?.execute(&sql, &values).await
 }
 
 fn digests_of(cx: &StatementContext, target: &BindingTarget) -> Vec<String> {

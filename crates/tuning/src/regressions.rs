@@ -67,6 +67,8 @@ struct History {
     state: State,
     /// The plans that the query has had, the newest last.
     plans: Vec<SeenPlan>,
+    /// ADMIN CAPTURE BINDINGS has bound or skipped the query.
+    is_dismissed: bool,
 }
 
 #[derive(Clone, Copy)]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::{FutureExt, TryFutureExt};
 use tidewater_analyze::AutoAnalyzer;
 use tidewater_schema::{ColumnarSync, PlacementSync, TtlScheduler};
+use tidewater_tuning::GlobalBindings;
 use tokio::runtime::Handle;
 
 use super::Scope::{EveryNode, Owner};
@@ -96,6 +97,13 @@ pub(crate) fn start(database: &Arc<Database>) {
             schedule: Schedule::Every(AutoAnalyzer::INTERVAL),
             scope: EveryNode,
             run: |db, analyzer| analyze::round(analyzer, db).boxed(),
+        }
+        .start(database, compute);
+        Job::<()> {
+            name: "capture_bindings",
+            schedule: Schedule::Every(Duration::from_secs(10)),
+            scope: EveryNode,
+            run: |db, _| GlobalBindings::capture_if_enabled(&db.services).boxed(),
         }
         .start(database, compute);
         Job::<()> {

@@ -4,6 +4,7 @@ use tidewater_parser::ast::{Admin, Expr, Show, ShowFilter, Statement};
 use tidewater_planner as planner;
 use tidewater_statement::{ResultTable, StatementContext};
 use tidewater_sysviews::{self as sysviews, VirtualRows};
+use tidewater_tuning::PlanInput;
 use tidewater_txn::Snapshot;
 use tidewater_types::SqlError;
 
@@ -39,6 +40,13 @@ impl Session {
                 Ok(Some(table))
             }
             Admin::ShowDdl => sysviews::ddl_status(&cx.services).await.map(Some),
+            Admin::Other(words) if words == "capture bindings" => {
+                let (input, plans) = (PlanInput::new(self, &cx.eval, &[]), &self.env.db.plans);
+                plans.bindings().capture(cx, &input, plans.regressions()).await.map(|()| None)
+            }
+            Admin::Other(words) if words == "reload bindings" => {
+                self.env.db.plans.bindings().reload(&cx.services).await.map(|()| None)
+            }
             _ => tidewater_schema::run_admin(cx, admin).await,
         }
     }

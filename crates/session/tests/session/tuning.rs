@@ -101,6 +101,24 @@ async fn a_binding_from_history_brings_a_plan_back() {
 }
 
 #[tokio::test]
+async fn repeated_queries_without_hints_are_captured_once() {
+    let session = &mut fill(root(&open(Regions::One).await)).await;
+    let query = "SELECT t.city FROM t JOIN t u ON u.a = t.other WHERE t.a < 5";
+    let hints = format!("EXPLAIN FORMAT = 'hint' {query}");
+    must(session, "SET tidb_opt_index_join_cost_factor = 1e9; SELECT MIN(city) FROM t").await;
+    let first = values(session, &hints).await;
+    for sql in [query, "SELECT /*+ MAX_EXECUTION_TIME(60000) */ MAX(city) FROM t"].repeat(2) {
+        must(session, sql).await;
+    }
+    must(session, "SET tidb_opt_index_join_cost_factor = 1; ADMIN CAPTURE BINDINGS").await;
+    assert_eq!(values(session, "SELECT source FROM mysql.bind_info").await, "capture");
+    assert_eq!(values(session, &hints).await, first);
+    must(session, &format!("DROP GLOBAL BINDING FOR {query}; ADMIN CAPTURE BINDINGS")).await;
+    assert_ne!(values(session, &hints).await, first);
+    assert!(values(session, "ADMIN EVOLVE BINDINGS; SHOW WARNINGS").await.contains("has no effect"));
+}
+
+#[tokio::test]
 async fn sessions_share_plans_but_not_rights_or_temporary_tables() {
     let database = open(Regions::One).await;
     let mut first = fill(root(&database)).await;

@@ -33,7 +33,6 @@ pub(super) const TIDB: &[Definition] = &[
     idle("tidb_batch_pending_tiflash_count", Both, Int(0, U32), "4000"),
     idle("tidb_build_sampling_stats_concurrency", Both, Int(1, 256), "2"),
     idle("tidb_build_stats_concurrency", Both, Int(1, 256), "2"),
-    idle("tidb_capture_plan_baselines", Global, Bool, "OFF"),
     idle("tidb_cb_pd_metadata_error_rate_threshold_ratio", Global, Float(0.0, 1.0), "0"),
     idle("tidb_cdc_write_source", Session, Int(0, 15), "0"),
     idle("tidb_check_mb4_value_in_utf8", Global, Bool, "ON"),

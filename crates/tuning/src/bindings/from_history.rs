@@ -66,7 +66,7 @@ async fn recorded_sample(services: &Services, digest: &str) -> Result<Option<Pla
 }
 
 /// The query with those hints of the plan that its outermost block can follow.
-fn with_hints_of(input: &PlanInput<'_>, seen: &PlanSample) -> Result<Statement, SqlError> {
+pub(super) fn with_hints_of(input: &PlanInput<'_>, seen: &PlanSample) -> Result<Statement, SqlError> {
     let parse = |sql: &str| {
         parse_one(sql, &ParserOptions { sql_mode: input.eval.sql_mode }).map_err(|error| error.to_sql_error())
     };

@@ -33,6 +33,19 @@ pub(crate) struct PlanSample {
     pub(crate) types: Vec<FieldType>,
 }
 
+/// The most frequent plan of a repeated query.
+pub(crate) struct CaptureCandidate {
+    pub(crate) sample: PlanSample,
+    query: Arc<Query>,
+}
+
+impl CaptureCandidate {
+    /// Excludes the query from later captures, so that a dropped binding does not return.
+    pub(crate) fn dismiss(self) {
+        self.query.history.lock().is_dismissed = true;
+    }
+}
+
 impl Watch {
     pub(crate) fn note_plan(&self, input: &PlanInput<'_>, plan: &Plan, fingerprint: u64, sql: &str) {
         let bytes =
@@ -92,6 +105,16 @@ impl Regressions {
                 .find(|sample| sample.digest == plan_digest)
                 .cloned()
         })
+    }
+
+    pub(crate) fn capture_candidates(&self, limit: usize) -> Vec<CaptureCandidate> {
+        let candidate = |query: &Arc<Query>| {
+            let history = query.history.lock();
+            let seen = history.plans.iter().max_by_key(|seen| seen.runs)?;
+            (seen.runs > 1 && !history.is_dismissed)
+                .then(|| CaptureCandidate { sample: seen.sample.clone(), query: Arc::clone(query) })
+        };
+        self.queries().iter().filter_map(candidate).take(limit).collect()
     }
 
     pub(super) fn queries(&self) -> Vec<Arc<Query>> {

@@ -659,8 +659,6 @@ impl Group {
         if own > vote {
             return self.wanted(Some(wire::vote(&own)), 0);
         }
-        // The leader may be asleep, and a member without data that hears no leader is stopped.
-        self.note_led();
         match self.receiver.take(&piece) {
             Taken::Wanted(number) => self.wanted(piece.vote, number),
             Taken::Busy(reason) => refusal(Reason::NotReady, reason),

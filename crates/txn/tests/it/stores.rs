@@ -238,7 +238,7 @@ async fn a_sleeping_leader_completes_an_interrupted_and_slow_snapshot() {
     *stores.network.snapshot_piece_delay.lock() = Duration::from_secs(60);
     stores.client.place_columnar_learners(&[(table(), 2, Vec::new())]).await.unwrap();
     sleep(Duration::from_secs(60)).await;
-    *stores.network.snapshot_piece_delay.lock() = Duration::from_secs(3);
+    *stores.network.snapshot_piece_delay.lock() = Duration::from_secs(8);
     stores.await_regions(COLUMNAR, [1, 1]).await;
 }
 

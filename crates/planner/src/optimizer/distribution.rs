@@ -21,7 +21,7 @@ use crate::logical::Logical;
 pub(super) const SHARED_ROWS_MIN: f64 = 1_000.0;
 
 /// With so many rows in a group it costs less to merge the groups of all workers than to distribute rows by their keys.
-const ROWS_PER_GROUP_MIN: f64 = 16.0;
+const ROWS_PER_GROUP_MIN: f64 = 64.0;
 
 /// Operators of one stage, which call each other on one piece of stack.
 const STAGE_OPERATORS_MAX: usize = 8;

@@ -28,14 +28,6 @@ const CATCH_UP_CHANGES_MIN: usize = 64;
 /// Blocks take about this many times as much memory as disk space.
 const BLOCK_EXPANSION: u64 = 4;
 
-const GAUGES: [&str; 5] = [
-    "tidewater_kv_columnar_files",
-    "tidewater_kv_columnar_file_bytes",
-    "tidewater_kv_columnar_delta_rows",
-    "tidewater_kv_columnar_delta_bytes",
-    "tidewater_kv_column_cache_bytes",
-];
-
 #[derive(Default)]
 pub(crate) struct Maintenance {
     started: Option<Started>,
@@ -47,7 +39,7 @@ pub(crate) struct Maintenance {
     has_caught_up: bool,
     /// The recovered parts whose columns are still to be preloaded. `None` before the first step.
     cold: Option<Vec<Arc<Part>>>,
-    /// This store's share of [`GAUGES`]. A process can have several stores.
+    /// This store's share of the gauges. A process can have several stores.
     published: [f64; 5],
 }
 
@@ -189,8 +181,15 @@ impl Maintenance {
     }
 
     fn publish(&mut self, values: [f64; 5]) {
-        for ((name, value), published) in GAUGES.into_iter().zip(values).zip(&mut self.published) {
-            metrics::gauge!(name).increment(value - std::mem::replace(published, value));
+        let gauges = [
+            metrics::gauge!("tidewater_kv_columnar_files"),
+            metrics::gauge!("tidewater_kv_columnar_file_bytes"),
+            metrics::gauge!("tidewater_kv_columnar_delta_rows"),
+            metrics::gauge!("tidewater_kv_columnar_delta_bytes"),
+            metrics::gauge!("tidewater_kv_column_cache_bytes"),
+        ];
+        for ((gauge, value), published) in gauges.into_iter().zip(values).zip(&mut self.published) {
+            gauge.increment(value - std::mem::replace(published, value));
         }
     }
 }

@@ -91,6 +91,10 @@ impl Merge {
 
     /// The rows with these numbers have the values of `array`, one each.
     pub(super) fn add(&mut self, rows: &[u32], array: arrow::array::ArrayRef) {
+        // Rows without a part are NULL. In TiKV's dialect, a NULL constant lacks the scale of the other branches.
+        if array.null_count() == array.len() {
+            return;
+        }
         let part = self.parts.len() as u32;
         for (position, row) in rows.iter().enumerate() {
             self.sources[*row as usize] = (part, position as u32);

@@ -17,7 +17,8 @@ use crate::{Meter, nanos};
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(10);
 
 thread_local! {
-    static THREAD: RefCell<Thread> = RefCell::new(Thread { scope: None, clock: CpuClock::new(), store_ns: 0, in_store_since: None });
+    static THREAD: RefCell<Thread> =
+        RefCell::new(Thread { scope: None, clock: CpuClock::new(), store_ns: 0, in_store_since: None });
 }
 
 pin_project_lite::pin_project! {

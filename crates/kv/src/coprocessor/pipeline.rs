@@ -222,7 +222,8 @@ fn needs_only_extremes(step: &CopOp) -> bool {
             (AggregateFunction::Min | AggregateFunction::Max, [Expr::Column(_)])
         )
     };
-    matches!(step, CopOp::Aggregation { group_by, aggregates, .. } if group_by.is_empty() && aggregates.iter().all(is_extreme))
+    matches!(step, CopOp::Aggregation { group_by, aggregates, .. }
+        if group_by.is_empty() && aggregates.iter().all(is_extreme))
 }
 
 fn needs_order(step: &CopOp) -> bool {

@@ -10,7 +10,7 @@
 //!
 //! A parent requires a [`Layout`] of its input. Each operator offers candidates, an exchange is added to those whose
 //! [`Placement`] does not satisfy the layout, and the cheapest wins. The SQL node requires [`Layout::Single`] and is
-//! itself that single task. An operator without candidates runs on the SQL node, and its inputs are searched separately.
+//! itself that single task. An operator without candidates runs on the SQL node; its inputs are searched separately.
 //!
 //! Costs in this module are the work of all tasks together. Work that cannot be shared counts once for each task.
 

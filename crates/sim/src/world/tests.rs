@@ -185,7 +185,7 @@ fn a_new_leader_commits_above_the_reads_of_the_old_one() {
     assert!(finding.text.starts_with("read "), "{}", finding.text);
 }
 
-/// Random runs may compare rows with rows, because stores fall back to them. Here the files must serve after each fault.
+/// Random runs may compare rows with rows, because stores fall back to them. Here files must serve after each fault.
 async fn read_column_files_after_faults(seed: u64) {
     let (workload, outage) = (Workload::Sql(SqlTable::Accounts), Duration::from_millis(700));
     let options =

@@ -175,11 +175,16 @@ async fn money_is_kept_while_regions_split_and_move() {
     let cluster = Cluster::start(3, tiny).await;
     let client = cluster.client();
     put_accounts(&client, ACCOUNTS).await;
+    // A fixed number of transfers can end before the first move, so they continue until regions have moved.
+    let balanced = CancellationToken::new();
     let workers = (0..4u32).map(|worker| {
-        let client = cluster.client();
+        let (client, balanced) = (cluster.client(), balanced.clone());
         tokio::spawn(async move {
             let mut done = 0;
-            for round in 0..ROUNDS {
+            for round in 0.. {
+                if round >= ROUNDS && balanced.is_cancelled() {
+                    break;
+                }
                 let kind = if worker % 2 == 0 { TxnKind::Pessimistic } else { TxnKind::Optimistic };
                 let (from, to) =
                     ((worker * 13 + round * 7) % ACCOUNTS, (worker * 5 + round * 11 + 1) % ACCOUNTS);
@@ -194,14 +199,20 @@ async fn money_is_kept_while_regions_split_and_move() {
             done
         })
     });
+    let workers: Vec<_> = workers.collect();
+    let led = || cluster.nodes.iter().map(|node| node.region_count()).collect::<Vec<_>>();
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while led().iter().any(|count| *count < 2) {
+        assert!(Instant::now() < deadline, "regions were not balanced: {:?}", led());
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    balanced.cancel();
     let mut done = 0;
-    for worker in workers.collect::<Vec<_>>() {
+    for worker in workers {
         done += worker.await.unwrap();
     }
     assert!(done > ROUNDS, "only {done} transfers were made");
     assert_eq!(total(&client, ACCOUNTS).await, u64::from(ACCOUNTS) * 100);
-    let led: Vec<_> = cluster.nodes.iter().map(|node| node.region_count()).collect();
-    assert!(led.iter().all(|count| *count >= 2), "every store has its share: {led:?}");
     let regions = cluster.pd.scan_regions(pdpb::ScanRegionsRequest::default()).await.unwrap().regions;
     assert!(regions.len() >= 6, "{} regions", regions.len());
 }

@@ -480,28 +480,17 @@ impl Replicas {
         if self.undecided.lock().contains_key(&request.group_id) {
             return refusal(Reason::NotReady, "an earlier move of the region is undecided".to_owned());
         }
-        if let Some(Body::Snapshot(piece)) = &request.body {
-            match self.admit_snapshot(request.group_id, piece).await {
-                Ok(None) => {}
-                Ok(Some(landing)) => {
-                    // It goes on if the one who asked goes away.
-                    let raft = self.raft.clone();
-                    let landed = tokio::spawn(async move {
-                        let response = raft.handle(request).await;
-                        drop(landing);
-                        response
-                    });
-                    return landed.await.unwrap_or_else(|error| refusal(Reason::NotReady, error.to_string()));
-                }
-                Err((reason, message)) => return refusal(reason, message),
-            }
-        }
+        // A sleeping leader sends no heartbeats, so its snapshot has to restart a member that was stopped while empty.
+        let starts_replication = match &request.body {
+            Some(Body::Snapshot(piece)) => piece.number == 0,
+            body => matches!(body, Some(Body::Append(_))),
+        };
         let known = self.get(request.group_id);
         let comes_after = |replica: &Arc<Replica>| replica.group.peer_id() < request.to_peer;
         let idle = self.damages.lock().idle_peer(request.group_id);
         let has_predecessor =
             known.as_ref().map_or(idle.is_some_and(|idle| idle < request.to_peer), comes_after);
-        if matches!(request.body, Some(Body::Append(_))) && has_predecessor {
+        if starts_replication && has_predecessor {
             // There was a peer here that was removed, and did not hear of it. A message alone destroys nothing.
             if !self.has_peer_by_pd(request.group_id, request.to_peer).await {
                 return refusal(
@@ -516,7 +505,7 @@ impl Replicas {
         let is_new = request.group_id != 0 && known.is_none_or(|replica| comes_after(&replica));
         // Members that got all of a region in a snapshot know nothing of parts that were split off before: without
         // their votes nobody might ever lead such a part.
-        let may_create = matches!(request.body, Some(Body::Append(_) | Body::Vote(_)));
+        let may_create = starts_replication || matches!(request.body, Some(Body::Vote(_)));
         if is_new && may_create && request.to_store == self.store_id && !self.awaits_part(&request).await {
             let tombstone = meta::load_tombstone(&*self.scheduler.engine, request.group_id);
             match tombstone {
@@ -528,6 +517,22 @@ impl Replicas {
                 && let Err(error) = replicas.create_empty(request.group_id, request.to_peer).await
             {
                 tracing::warn!(%error, region = request.group_id, "a replica was not created");
+            }
+        }
+        if let Some(Body::Snapshot(piece)) = &request.body {
+            match self.admit_snapshot(request.group_id, piece).await {
+                Ok(None) => {}
+                Ok(Some(landing)) => {
+                    // It goes on if the one who asked goes away.
+                    let raft = self.raft.clone();
+                    let landed = tokio::spawn(async move {
+                        let response = raft.handle(request).await;
+                        drop(landing);
+                        response
+                    });
+                    return landed.await.unwrap_or_else(|error| refusal(Reason::NotReady, error.to_string()));
+                }
+                Err((reason, message)) => return refusal(reason, message),
             }
         }
         self.raft.handle(request).await

@@ -68,6 +68,11 @@ impl Receiver {
         Self { traffic, name, state: Mutex::new(State::Idle) }
     }
 
+    /// Whether a snapshot is arriving or being installed.
+    pub(crate) fn is_active(&self) -> bool {
+        matches!(*self.state.lock(), State::Coming(_) | State::Installing(_))
+    }
+
     /// Takes a piece in.
     pub(crate) fn take(&self, piece: &raftpb::SnapshotPiece) -> Taken {
         // Damaged on the way: the same again.

@@ -10,6 +10,7 @@ use prost::Message;
 use tidewater_codec::{Key, StartTs};
 use tidewater_kv::{Cf, Durability, Engine, IteratorOptions, MemoryEngine, Node, NodeConfig, WriteBatch};
 use tidewater_pd::{MemoryStorage, PdConfig, PlacementDriver, ScheduleConfig};
+use tidewater_proto::raftpb::request::Body;
 use tidewater_proto::regionmovepb::InstallRequest;
 use tidewater_proto::{
     PdService, StoreConnector, StoreRequest, StoreResponse, StoreService, TransportError, metapb, tipb,
@@ -24,6 +25,7 @@ use crate::cluster::TokioClock;
 struct Network {
     nodes: Arc<Mutex<BTreeMap<String, Arc<Node>>>>,
     readers: Arc<Mutex<BTreeSet<String>>>,
+    snapshot_piece_delay: Arc<Mutex<Duration>>,
 }
 
 struct Link(Network, String);
@@ -39,6 +41,11 @@ impl StoreConnector for Network {
 impl StoreService for Link {
     async fn call(&self, request: StoreRequest) -> Result<StoreResponse, TransportError> {
         sleep(Duration::from_millis(1)).await;
+        if matches!(&request, StoreRequest::Raft(message) if matches!(message.body, Some(Body::Snapshot(_))))
+        {
+            let delay = *self.0.snapshot_piece_delay.lock();
+            sleep(delay).await;
+        }
         let node = self.0.nodes.lock().get(&self.1).cloned().ok_or(TransportError::Closed)?;
         if matches!(request, StoreRequest::Coprocessor(_)) {
             self.0.readers.lock().insert(self.1.clone());
@@ -215,6 +222,24 @@ async fn reads_fall_back_to_another_learner_and_then_to_the_leader() {
         sleep(Duration::from_secs(60)).await;
         stores.crash("tiflash").await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sleeping_leader_completes_an_interrupted_and_slow_snapshot() {
+    let mut stores = Stores::new(false);
+    for name in ["a", "tiflash", "columnar"] {
+        stores.start(name).await;
+    }
+    for piece in 0..3 {
+        let mut txn = stores.client.begin(TxnOptions::default()).await.unwrap();
+        txn.put(Key::new(format!("k{piece}")), vec![0_u8; 1 << 20]).unwrap();
+        txn.commit().await.unwrap();
+    }
+    *stores.network.snapshot_piece_delay.lock() = Duration::from_secs(60);
+    stores.client.place_columnar_learners(&[(table(), 2, Vec::new())]).await.unwrap();
+    sleep(Duration::from_secs(60)).await;
+    *stores.network.snapshot_piece_delay.lock() = Duration::from_secs(8);
+    stores.await_regions(COLUMNAR, [1, 1]).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -13,7 +13,9 @@ mod column;
 mod command;
 mod compound;
 mod condition;
+mod config;
 mod dml;
+mod flashback;
 mod handler;
 mod json_table;
 mod placement;
@@ -25,6 +27,7 @@ mod set;
 mod show;
 mod table;
 mod table_name;
+mod xa;
 
 pub(crate) use clause::time_unit;
 

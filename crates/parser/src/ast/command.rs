@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::{Ident, ObjectName, Statement};
+use super::{Flashback, Ident, ObjectName, SetConfig, Statement, XaCommand};
 
 /// A top-level statement. Only [`Self::Statement`] can occur inside a stored program.
 #[derive(Clone, Debug, PartialEq)]
@@ -30,6 +30,12 @@ pub enum Command {
     ShowReplicas,
     /// A statement on columnar replicas.
     Columnar(ColumnarCommand),
+    /// An XA transaction statement.
+    Xa(XaCommand),
+    /// `SET CONFIG`.
+    SetConfig(SetConfig),
+    /// `FLASHBACK` or `RECOVER TABLE`.
+    Flashback(Flashback),
 }
 
 /// A statement on columnar replicas. `COLUMNAR` is a synonym of `TIFLASH`.

@@ -18,12 +18,28 @@ const PROFILE_TYPES: &[&[&str]] = &[
 
 const ENGINE_NAMES: &[&str] = &["TIFLASH", "COLUMNAR"];
 
+/// Parses a family of commands from its first word. Returns `None`, at any position, for other statements.
+type Family = fn(&mut Cursor<'_>) -> Result<Option<Command>>;
+
+const FAMILIES: &[Family] = &[
+    |cursor| Ok(cursor.xa_command()?.map(Command::Xa)),
+    |cursor| Ok(cursor.set_config()?.map(Command::SetConfig)),
+    |cursor| Ok(cursor.flashback()?.map(Command::Flashback)),
+];
+
+/// The most frequent first words, with which no family starts.
+const STATEMENT_VERBS: &[&str] = &["SELECT", "INSERT", "UPDATE", "DELETE", "BEGIN", "COMMIT"];
+
 impl Cursor<'_> {
     /// Parses a command up to, but not including, its semicolon.
     pub fn whole_command(&mut self) -> Result<Command> {
         let verb = self.source(self.peek());
         let is = |word: &str| verb.eq_ignore_ascii_case(word.as_bytes());
-        let command = if is("TRACE") && !self.is_word_at(1, "PLAN") {
+        let command = if STATEMENT_VERBS.iter().any(|word| is(word)) {
+            return self.whole_statement().map(Command::Statement);
+        } else if let Some(command) = self.family_command()? {
+            command
+        } else if is("TRACE") && !self.is_word_at(1, "PLAN") {
             self.trace()?
         } else if is("RECOMMEND") {
             self.advance();
@@ -48,6 +64,17 @@ impl Cursor<'_> {
             return self.whole_statement().map(Command::Statement);
         };
         if self.at_end() { Ok(command) } else { self.fail() }
+    }
+
+    fn family_command(&mut self) -> Result<Option<Command>> {
+        let start = self.position;
+        for family in FAMILIES {
+            if let Some(command) = family(self)? {
+                return Ok(Some(command));
+            }
+            self.position = start;
+        }
+        Ok(None)
     }
 
     /// Consumes nothing if this is another form of ALTER, or one with further actions.

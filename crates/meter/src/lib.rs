@@ -7,7 +7,7 @@
 //! * **CPU time is charged once**, to the innermost meter, as either SQL or store time.
 //! * **An untraced statement allocates nothing here** and writes no memory that other sessions use.
 //! * **Without a current meter, recording does nothing.**
-//! * **Measurements never influence execution**, so simulation stays deterministic.
+//! * **Measurements influence execution only through a [`Governor`]**, so simulation stays deterministic.
 //!
 //! ```
 //! use tidewater_meter::{Meter, record};
@@ -18,12 +18,14 @@
 //! ```
 
 mod cpu;
+mod governor;
 mod meter;
 mod scope;
 mod span;
 mod store_cpu;
 mod usage;
 
+pub use governor::{Governor, Pause, WorkClass, current_governor, pause};
 pub use meter::{Meter, RequestTag, Timer, current_tag, record, record_read, record_store_cpu};
 pub use scope::{
     Metered, as_store, attribute_to_store, blocking, checkpoint, inherit, poll_start, unmetered,

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::scope::{Scope, publish_at, with_scope};
 use crate::span::Collector;
-use crate::{CpuByStore, Metered, Span, SpanRecord, TableRead, Trace, Usage, nanos};
+use crate::{CpuByStore, Governor, Metered, Span, SpanRecord, TableRead, Trace, Usage, nanos};
 
 /// Further tables and indexes of a statement count only in its totals.
 const TABLE_READS_MAX: usize = 256;
@@ -21,6 +21,8 @@ pub struct Meter(Arc<Shared>);
 struct Shared {
     /// Lets untraced statements skip the mutex.
     is_traced: AtomicBool,
+    /// The same for statements without a governor.
+    is_governed: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -30,9 +32,18 @@ pub(crate) struct State {
     pub statement: u64,
     pub usage: Usage,
     pub collector: Option<Box<Collector>>,
+    pub governor: Option<Arc<dyn Governor>>,
     tag: RequestTag,
     reads: Vec<TableRead>,
     stores: CpuByStore,
+}
+
+impl Drop for State {
+    fn drop(&mut self) {
+        if let Some(governor) = &self.governor {
+            governor.finish(&self.usage);
+        }
+    }
 }
 
 impl Meter {
@@ -48,6 +59,7 @@ impl Meter {
 
     /// Resets the counters for a new statement. Tasks of earlier statements no longer count.
     pub fn begin(&self, tag: RequestTag) {
+        self.release_governor();
         let mut state = self.state();
         state.statement += 1;
         state.usage = Usage::default();
@@ -59,6 +71,34 @@ impl Meter {
     /// Sets the tag of further requests and returns the previous one.
     pub fn set_tag(&self, tag: RequestTag) -> RequestTag {
         std::mem::replace(&mut self.state().tag, tag)
+    }
+
+    /// Subjects the work to a governor until that is released, the next statement begins or the meter is dropped.
+    pub fn govern(&self, governor: Arc<dyn Governor>) {
+        self.release_governor();
+        self.state().governor = Some(governor);
+        self.0.is_governed.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the work has a governor.
+    #[inline]
+    pub fn is_governed(&self) -> bool {
+        self.0.is_governed.load(Ordering::Relaxed)
+    }
+
+    /// Reports the final usage to the governor, if any, and removes it.
+    #[inline]
+    pub fn release_governor(&self) {
+        if !self.is_governed() {
+            return;
+        }
+        self.0.is_governed.store(false, Ordering::Relaxed);
+        let mut state = self.state();
+        let (governor, usage) = (state.governor.take(), state.usage);
+        drop(state);
+        if let Some(governor) = governor {
+            governor.finish(&usage);
+        }
     }
 
     /// The counters so far.
@@ -143,6 +183,7 @@ pub fn record(update: impl FnOnce(&mut Usage)) {
 pub fn record_store_cpu(store_id: u64, nanos: u64) {
     with_state(|state| {
         state.usage.store_cpu_ns += nanos;
+        state.usage.reported_cpu_ns += nanos;
         state.stores.add(store_id, nanos);
     });
 }

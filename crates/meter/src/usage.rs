@@ -26,6 +26,8 @@ usage! {
     sql_cpu_ns,
     /// CPU time of requests in the stores, without replication and background work.
     store_cpu_ns,
+    /// The part of `store_cpu_ns` that other meters measured, usually in other processes.
+    reported_cpu_ns,
     /// Requests to stores, including retries.
     requests,
     /// Time from sending these requests to their responses.
@@ -66,6 +68,26 @@ usage! {
     spill_bytes,
     /// Rows sorted on the SQL node.
     sorted_rows,
+}
+
+impl Usage {
+    /// Request units are counted in millionths.
+    pub const MICROS_PER_UNIT: u64 = 1_000_000;
+
+    /// The cost of reading and computing. One request unit is 2 requests, 1,000 keys or 3 ms of CPU time.
+    #[inline]
+    pub fn read_micro_units(&self) -> u64 {
+        self.requests * (Self::MICROS_PER_UNIT / 2)
+            + self.keys_read * (Self::MICROS_PER_UNIT / 1000)
+            + (self.sql_cpu_ns + self.store_cpu_ns) / 3
+    }
+
+    /// The cost of committed writes. One request unit is 2 keys or 1 KiB.
+    #[inline]
+    pub fn write_micro_units(&self) -> u64 {
+        self.keys_written * (Self::MICROS_PER_UNIT / 2)
+            + self.bytes_written * (Self::MICROS_PER_UNIT / 64) / 16
+    }
 }
 
 /// A statement's reads of one table or index.

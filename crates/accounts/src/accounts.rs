@@ -45,6 +45,11 @@ impl Accounts {
         self.users.iter().find(|account| account.user == user && account.host.eq_ignore_ascii_case(host))
     }
 
+    /// Returns an account that is assigned to a resource group.
+    pub fn member_of_group(&self, group: &str) -> Option<&Account> {
+        self.users.iter().find(|account| account.resource_group() == Some(group))
+    }
+
     /// Returns the account that a client logs in to. The most specific host wins, then a named user.
     pub fn matching(&self, user: &str, client_host: &str) -> Option<&Account> {
         self.users
@@ -203,6 +208,11 @@ impl Account {
     pub(crate) fn locking(&self) -> [i64; 2] {
         ["failed_login_attempts", "password_lock_time_days"]
             .map(|name| self.attributes["Password_locking"][name].as_i64().unwrap_or(0))
+    }
+
+    /// Returns the resource group of the account's sessions, unless that is the default group.
+    pub fn resource_group(&self) -> Option<&str> {
+        self.attributes["resource_group"].as_str().filter(|name| !matches!(*name, "" | "default"))
     }
 
     /// Returns `COMMENT` and `ATTRIBUTE` as MySQL prints JSON.

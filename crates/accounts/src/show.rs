@@ -134,6 +134,10 @@ fn option_clauses(account: &Account) -> Vec<String> {
         }
     }
     clauses.extend(account.metadata().map(|metadata| format!("ATTRIBUTE {}", quoted(&metadata))));
+    // MySQL ignores this form of comment, so it can still load the statement.
+    clauses.extend(account.resource_group().map(|group| {
+        format!("/*T![resource_group] RESOURCE GROUP {} */", tidewater_parser::ast::Ident(group.to_owned()))
+    }));
     clauses
 }
 

@@ -69,6 +69,7 @@ fn apply_password_rule(account: &mut Account, rule: &str, value: &str) -> Result
         }
         "FAILED_LOGIN_ATTEMPTS" => account.patch_attributes(&locking("failed_login_attempts")?)?,
         "PASSWORD_LOCK_TIME" => account.patch_attributes(&locking("password_lock_time_days")?)?,
+        AccountOptions::RESOURCE_GROUP => account.patch_attributes(&json!({"resource_group": value}))?,
         other => return Err(unsupported(other)),
     }
     Ok(())

@@ -14,7 +14,7 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = &[
     FunctionDef::new("user", 0, 0, infer_name, Kernel::Row(user)).with(SESSION),
     FunctionDef::new("current_user", 0, 0, infer_name, Kernel::Row(current_user)).with(SESSION),
     FunctionDef::new("current_role", 0, 0, infer_name, Kernel::Row(current_role)).with(SESSION),
-    FunctionDef::new("current_resource_group", 0, 0, infer_name, Kernel::Row(|_, _| text("default")))
+    FunctionDef::new("current_resource_group", 0, 0, infer_name, Kernel::Row(current_resource_group))
         .with(SESSION),
     // A server that reads no files for statements answers as MySQL's with `secure_file_priv=NULL` does.
     FunctionDef::new("load_file", 1, 1, infer_load_file, Kernel::Strict(|_, _| Ok(Datum::Null))),
@@ -90,6 +90,12 @@ fn current_user(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError>
 
 fn current_role(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
     text(&call.eval.session.current_role)
+}
+
+fn current_resource_group(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
+    let services = call.eval.services.as_ref();
+    let group = services.and_then(|services| services.resource_group(call.eval.session.connection_id));
+    text(group.as_deref().unwrap_or("default"))
 }
 
 fn version(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {

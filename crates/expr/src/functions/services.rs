@@ -24,6 +24,11 @@ pub trait FunctionServices: Send + Sync {
     fn node_number(&self) -> u16 {
         0
     }
+
+    /// The resource group of a connection's running statement.
+    fn resource_group(&self, _connection_id: u64) -> Option<String> {
+        None
+    }
 }
 
 impl EvalContext {

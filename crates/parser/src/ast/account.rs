@@ -100,12 +100,25 @@ pub struct AccountOptions {
     /// PASSWORD EXPIRE ..
     pub password_expire: Option<PasswordExpire>,
     /// PASSWORD HISTORY, PASSWORD REUSE INTERVAL, PASSWORD REQUIRE CURRENT, FAILED_LOGIN_ATTEMPTS, PASSWORD_LOCK_TIME:
-    /// the name in upper case and the value's text (empty for none).
+    /// the name in upper case and the value's text (empty for none). Also holds [`Self::resource_group`].
     pub password_rules: Vec<(String, String)>,
     /// COMMENT.
     pub comment: Option<String>,
     /// ATTRIBUTE (a JSON document).
     pub attribute: Option<String>,
+}
+
+impl AccountOptions {
+    /// The name of the RESOURCE GROUP option in `password_rules`.
+    pub const RESOURCE_GROUP: &'static str = "RESOURCE GROUP";
+
+    /// Returns the name after RESOURCE GROUP, in lower case.
+    pub fn resource_group(&self) -> Option<&str> {
+        self.password_rules
+            .iter()
+            .rfind(|(rule, _)| rule == Self::RESOURCE_GROUP)
+            .map(|(_, name)| name.as_str())
+    }
 }
 
 /// PASSWORD EXPIRE ..

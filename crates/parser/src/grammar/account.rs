@@ -217,6 +217,10 @@ impl Cursor<'_> {
                     self.unsigned()?.to_string()
                 };
                 options.password_rules.push((rule.to_owned(), value));
+            } else if self.eat_words(&["RESOURCE", "GROUP"]) {
+                options
+                    .password_rules
+                    .push((AccountOptions::RESOURCE_GROUP.to_owned(), self.resource_group_name()?));
             } else if self.eat_word("COMMENT") {
                 options.comment = Some(self.string()?);
             } else if self.eat_word("ATTRIBUTE") {

@@ -27,7 +27,9 @@ impl Cursor<'_> {
             self.expect_word("TO")?;
             return Ok(Statement::SetDefaultRole(SetDefaultRole { roles, users: self.user_refs()? }));
         }
-        if let Some(what) = self.is_words(&["RESOURCE", "GROUP"]).then_some("SET RESOURCE GROUP") {
+        if let Some(what) =
+            self.is_words(&["RESOURCE", "GROUP"]).then_some("SET RESOURCE GROUP in a stored program")
+        {
             return self.unsupported(what);
         }
         // SET [GLOBAL | SESSION] TRANSACTION characteristics.

@@ -59,6 +59,10 @@ impl Display for AccountOptions {
             Some(PasswordExpire::Days(days)) => write!(f, " PASSWORD EXPIRE INTERVAL {days} DAY")?,
         }
         for (rule, value) in password_rules {
+            if rule == Self::RESOURCE_GROUP {
+                write!(f, " {rule} {}", crate::ast::Ident(value.clone()))?;
+                continue;
+            }
             let unit = if rule == "PASSWORD REUSE INTERVAL" && value != "DEFAULT" { " DAY" } else { "" };
             let blank = if value.is_empty() { "" } else { " " };
             write!(f, " {rule}{blank}{value}{unit}")?;

@@ -139,7 +139,14 @@ impl Binder<'_> {
         let From { plan, scope } = from;
         match (hint.name.as_str(), &names(hint)?[..]) {
             // The session follows these.
-            ("set_var" | "max_execution_time" | "memory_quota" | "read_consistent_replica", _)
+            (
+                "set_var"
+                | "max_execution_time"
+                | "memory_quota"
+                | "resource_group"
+                | "read_consistent_replica",
+                _,
+            )
             | ("qb_name", [_]) => {}
             // These ask for what is always done.
             ("agg_to_cop" | "limit_to_cop", _) => {}

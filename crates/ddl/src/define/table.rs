@@ -465,12 +465,16 @@ fn add_foreign_key_index(
     Ok(())
 }
 
-/// 1075: at most one AUTO_INCREMENT column, and it must lead a key.
+/// 1075: at most one AUTO_INCREMENT column, and it must lead a key or be part of the primary key. InnoDB refuses
+/// the latter because it finds the maximum through the index; here the counter is stored.
 pub(crate) fn check_auto_increment(table: &TableInfo) -> Result<(), DdlError> {
     let mut columns = table.columns.iter().filter(|column| column.is_auto_increment());
     let Some(column) = columns.next() else { return Ok(()) };
     let is_key = table.handle_column().is_some_and(|handle| handle.id == column.id)
-        || table.indices.iter().any(|index| index.columns[0].name == column.name);
+        || table.indices.iter().any(|index| index.columns[0].name == column.name)
+        || table
+            .primary_index()
+            .is_some_and(|index| index.columns.iter().any(|part| part.name == column.name));
     if columns.next().is_some() || !is_key {
         return Err(reject(
             ErrorCode::WrongAutoKey,

@@ -1,5 +1,6 @@
 //! TLS between components: one authority signs the certificates of all, and everybody shows one.
 
+mod https;
 mod member;
 
 use std::path::{Path, PathBuf};
@@ -13,6 +14,8 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use serde::{Deserialize, Serialize};
 use tonic::transport::{Certificate, ClientTlsConfig, Identity, ServerTlsConfig};
+
+pub use https::HttpsCertificate;
 
 /// What is spoken behind the handshake, the preferred first.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
@@ -115,20 +118,6 @@ impl Security {
         };
         let authority = Certificate::from_pem(read(&self.ca_path)?);
         Ok(Some((authority, Identity::from_pem(read(&self.cert_path)?, read(&self.key_path)?))))
-    }
-}
-
-/// A certificate with which a status port serves HTTPS to clients that have no certificate of their own.
-pub struct HttpsCertificate(pub(crate) Arc<ServerConfig>);
-
-// Keeps `RpcServer` unwind safe, as it was released. The configuration is never modified.
-impl std::panic::UnwindSafe for HttpsCertificate {}
-impl std::panic::RefUnwindSafe for HttpsCertificate {}
-
-impl HttpsCertificate {
-    /// Reads a certificate chain and its private key from PEM files.
-    pub fn load(chain: &Path, key: &Path) -> Result<Self, SecurityError> {
-        server_config(chain, key, WebPkiClientVerifier::no_client_auth()).map(Self)
     }
 }
 

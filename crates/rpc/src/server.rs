@@ -127,7 +127,7 @@ impl RpcServer {
         let (plain, encrypted) = match (tls, self.https) {
             (Some(mutual), _) => (None, Some(tls::incoming(self.listener, mutual, None))),
             (None, None) => (Some(TcpIncoming::from(self.listener).with_nodelay(Some(true)).boxed()), None),
-            (None, Some(HttpsCertificate(config))) => {
+            (None, Some(HttpsCertificate { config, .. })) => {
                 let (sender, mut receiver) = tokio::sync::mpsc::channel(1);
                 let plain = futures::stream::poll_fn(move |cx| receiver.poll_recv(cx)).map(Ok).boxed();
                 (Some(plain), Some(tls::incoming(self.listener, config, Some(sender))))

@@ -70,6 +70,8 @@ pub struct Builder<L> {
     pub working_tables: BTreeMap<u64, WorkingRows>,
     /// Bytes of inner rows that each apply keeps for outer values that may come again.
     pub apply_cache_bytes: u64,
+    /// The most workers of a stage that contains a projection.
+    pub projection_workers_max: usize,
     /// Within the inner side of an index join: the keys of its batch.
     lookup_keys: Option<Arc<[Vec<Datum>]>>,
     workers: Workers,
@@ -120,6 +122,7 @@ impl<L: Leaves> Builder<L> {
             stats: None,
             working_tables: BTreeMap::new(),
             apply_cache_bytes: 0,
+            projection_workers_max: usize::MAX,
             lookup_keys: None,
             workers,
             level: Level::default(),

@@ -84,7 +84,7 @@ use tidewater_types::FieldType;
 
 pub use binder::is_updatable;
 pub use context::{PlanContext, PlannerSettings, PlannerVars, SystemVariables, VariableScope};
-pub use cost_factors::{COST_FACTORS, CostFactors};
+pub use cost_factors::{COST_FACTORS, CostFactors, ScanCost};
 pub use engines::EngineSettings;
 pub use explain::{ExplainOptions, ExplainRow, explain, explain_with};
 pub use facts::{PlanFacts, TableRead};

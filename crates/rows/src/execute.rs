@@ -36,6 +36,7 @@ pub async fn write(
     before: &Effects,
 ) -> Result<Counts, DmlError> {
     let has_own_time = !context.is_nested();
+    let checks_in_place = session.vars().hot.checks_in_place && !context.is_autocommit();
     let mut attempts = Attempts::default();
     let mut tries = 0;
     loop {
@@ -73,6 +74,13 @@ pub async fn write(
                 }
                 error => error,
             });
+        }
+        if result.is_ok()
+            && checks_in_place
+            && !open.is_pessimistic()
+            && let Err(error) = open.check_inserted_since(&stage).await
+        {
+            result = Err(DmlError::Sql(open.reported(error, &context.eval.time_zone)));
         }
         let keeps_locks = has_own_time && !context.is_autocommit();
         open.keep_if_ok(stage, &result);

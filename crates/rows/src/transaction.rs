@@ -12,7 +12,7 @@ use tidewater_statement::Interrupt;
 use tidewater_statement::error::{SCHEMA_CHANGED, from_table, sql_error};
 use tidewater_sysvars::Isolation;
 use tidewater_txn::{
-    Isolation as ReadIsolation, LockOptions, Locked, Snapshot, Stage, Transaction, TxnError,
+    Isolation as ReadIsolation, LockOptions, Locked, Presumption, Snapshot, Stage, Transaction, TxnError,
 };
 use tidewater_types::{ErrorCode, SqlError, TimeZone, on_heap};
 
@@ -108,6 +108,20 @@ impl WriteTransaction {
         let locking = on_heap(|| self.txn.lock_written_since(point.stage, LockOptions::default()));
         self.interrupt.interruptible(locking).await??;
         Ok(())
+    }
+
+    /// Fails if a unique key inserted since `point` exists in the snapshot. The commit checks the keys again.
+    pub(crate) async fn check_inserted_since(&mut self, point: &UndoPoint) -> Result<(), DmlError> {
+        let buffer = self.txn.buffer();
+        let mut keys = Vec::new();
+        for key in buffer.written_since(point.stage) {
+            if buffer.get(&key).is_some_and(|write| write.presumption == Presumption::NotExists) {
+                keys.push(Key::new(&key[..]));
+            }
+        }
+        let snapshot = self.txn.snapshot();
+        let found = self.interrupt.interruptible(on_heap(|| snapshot.batch_get(&keys))).await??;
+        found.into_keys().next().map_or(Ok(()), |key| Err(TxnError::KeyExists { key }.into()))
     }
 
     /// Charges the session for what the transaction has written by now.

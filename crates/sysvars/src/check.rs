@@ -40,6 +40,7 @@ pub fn datum(definition: &Definition, value: &str) -> (Datum, FieldType) {
         | Kind::Duration
         | Kind::TimeOfDay
         | Kind::Rules
+        | Kind::VariableNames
         | Kind::Engines(_)
         | Kind::LogFile
         | Kind::LogOutput
@@ -50,7 +51,7 @@ pub fn datum(definition: &Definition, value: &str) -> (Datum, FieldType) {
 
 /// Checks a value for a variable; `text` is the value as text.
 pub fn check(definition: &Definition, value: &Datum, text: &str) -> Result<Checked, SqlError> {
-    if value.is_null() && definition.kind != Kind::CharsetOrNull {
+    if value.is_null() && !matches!(definition.kind, Kind::CharsetOrNull | Kind::VariableNames) {
         return Err(match definition.kind {
             Kind::Int(..)
             | Kind::Auto(..)
@@ -78,7 +79,8 @@ pub fn check(definition: &Definition, value: &Datum, text: &str) -> Result<Check
         Kind::Seconds(min, max) => {
             return bounded_number(definition, value, text, min, max, |number| format!("{number:.6}"));
         }
-        Kind::Text => text.to_owned(),
+        Kind::VariableNames if value.is_null() => String::new(),
+        Kind::Text | Kind::VariableNames => text.to_owned(),
         Kind::Engines(known) => engines(known, text).ok_or_else(|| wrong_value(definition, text))?,
         Kind::LogFile if recording::is_log_file_name(text) => text.to_owned(),
         Kind::LogFile => {

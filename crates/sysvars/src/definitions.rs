@@ -6,6 +6,7 @@
 
 mod engines;
 mod mysql;
+mod replica;
 mod tidb;
 mod working;
 
@@ -47,7 +48,8 @@ const fn fixed(name: &'static str, kind: Kind, default: &'static str) -> Definit
 /// All system variables, in order of their names.
 pub(super) fn definitions() -> &'static [Definition] {
     static ALL: LazyLock<Vec<Definition>> = LazyLock::new(|| {
-        let mut all = [working::WORKING, mysql::MYSQL, engines::ENGINES, tidb::TIDB].concat();
+        let mut all =
+            [working::WORKING, replica::REPLICA, mysql::MYSQL, engines::ENGINES, tidb::TIDB].concat();
         all.sort_by_key(|definition| definition.name);
         all
     });
@@ -59,6 +61,13 @@ pub(super) const ALIASES: &[(&str, &str)] = &[
     ("tx_isolation", "transaction_isolation"),
     ("tx_read_only", "transaction_read_only"),
     ("identity", "last_insert_id"),
+    ("tidb_prepared_plan_cache_size", "tidb_session_plan_cache_size"),
+    ("idle_transaction_timeout", "tidb_idle_transaction_timeout"),
+    ("slave_exec_mode", "replica_exec_mode"),
+    ("slave_net_timeout", "replica_net_timeout"),
+    ("slave_parallel_workers", "replica_parallel_workers"),
+    ("slave_transaction_retries", "replica_transaction_retries"),
+    ("sql_slave_skip_counter", "sql_replica_skip_counter"),
 ];
 
 /// Variables that SHOW VARIABLES does not list.

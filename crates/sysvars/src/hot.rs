@@ -4,11 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidewater_planner::{PlannerVars, RuleSet};
+use tidewater_planner::{PlannerVars, RuleSet, ScanCost};
 use tidewater_txn::ReplicaRead;
 use tidewater_types::{Charset, Collation, SqlMode, TimeZone};
 
-use super::{Effect, Recording, Values};
+use super::{Effect, Protocol, Recording, Values};
 
 /// The isolation levels we tell apart. READ UNCOMMITTED is run as READ COMMITTED.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -112,6 +112,22 @@ pub struct Hot {
     pub join_concurrency: usize,
     /// `tidb_hashagg_final_concurrency`.
     pub aggregate_concurrency: usize,
+    /// `tidb_index_lookup_concurrency`, unless it is -1.
+    pub lookup_concurrency: Option<usize>,
+    /// `tidb_index_lookup_join_concurrency`, unless it is -1.
+    pub lookup_join_concurrency: Option<usize>,
+    /// `tidb_projection_concurrency`, unless it is -1.
+    pub projection_concurrency: Option<usize>,
+    /// `tidb_index_lookup_size`.
+    pub lookup_batch_rows: usize,
+    /// `tidb_constraint_check_in_place`.
+    pub checks_in_place: bool,
+    /// `tidb_enable_1pc`.
+    pub one_phase_commit: bool,
+    /// `tidb_enable_async_commit`.
+    pub async_commit: bool,
+    /// The settings of the client connection.
+    pub protocol: Protocol,
     /// `SET timestamp = ...`: the time `NOW()` shows, microseconds since the epoch.
     pub timestamp_micros: Option<i64>,
     /// `foreign_key_checks`.
@@ -190,6 +206,14 @@ impl Hot {
             executor_concurrency: 5,
             join_concurrency: 5,
             aggregate_concurrency: 5,
+            lookup_concurrency: None,
+            lookup_join_concurrency: None,
+            projection_concurrency: None,
+            lookup_batch_rows: 20_000,
+            checks_in_place: false,
+            one_phase_commit: true,
+            async_commit: true,
+            protocol: Protocol::default(),
             timestamp_micros: None,
             foreign_key_checks: true,
             retry_limit: 10,
@@ -220,12 +244,20 @@ impl Hot {
         hot
     }
 
+    /// TiDB's cost units differ from the planner's, so a factor counts relative to its default.
+    fn scale(&mut self, component: ScanCost, name: &str, text: &str) {
+        let default = crate::find(name).map_or(text, |id| id.definition().default);
+        let [value, default] = [text, default].map(|text| text.parse::<f64>().unwrap_or(1.0));
+        self.planner.cost_factors.set_scan_cost(component, value / default);
+    }
+
     /// Parses a variable again after it was set.
     pub(super) fn refresh(&mut self, name: &str, values: &Values) {
         let text = values.by_name(name);
         let on = text == "ON";
         let number = || text.parse::<u64>().unwrap_or(0);
         self.recording.refresh(name, text);
+        self.protocol.refresh(name, text);
         match name {
             "autocommit" => self.autocommit = on,
             "tidb_enable_metadata_lock" => self.metadata_locks = on,
@@ -270,6 +302,13 @@ impl Hot {
                 self.join_concurrency = set("tidb_hash_join_concurrency").unwrap_or(shared);
                 self.aggregate_concurrency = set("tidb_hashagg_final_concurrency").unwrap_or(shared);
             }
+            "tidb_index_lookup_concurrency" => self.lookup_concurrency = text.parse().ok(),
+            "tidb_index_lookup_join_concurrency" => self.lookup_join_concurrency = text.parse().ok(),
+            "tidb_projection_concurrency" => self.projection_concurrency = text.parse().ok(),
+            "tidb_index_lookup_size" => self.lookup_batch_rows = text.parse().unwrap_or(20_000),
+            "tidb_constraint_check_in_place" => self.checks_in_place = on,
+            "tidb_enable_1pc" => self.one_phase_commit = on,
+            "tidb_enable_async_commit" => self.async_commit = on,
             "timestamp" => {
                 self.timestamp_micros =
                     text.parse::<f64>().ok().filter(|secs| *secs > 0.0).map(|secs| (secs * 1e6) as i64);
@@ -340,6 +379,10 @@ impl Hot {
                 self.store_fail_ttl = Duration::from_nanos(crate::check::parse_duration(text).unwrap_or(0))
             }
             "tidb_hnsw_ef_search" => self.vector_search_width = number(),
+            "tidb_enable_outer_join_reorder" => self.planner.set_outer_join_reorder(on),
+            "tidb_opt_scan_factor" => self.scale(ScanCost::Ascending, name, text),
+            "tidb_opt_desc_factor" => self.scale(ScanCost::Descending, name, text),
+            "tidb_opt_seek_factor" => self.scale(ScanCost::Seek, name, text),
             "tidb_enable_index_merge" => self.planner.index_merge = on,
             "tidb_enable_ordered_result_mode" => self.planner.orders_results = on,
             "tidb_opt_join_reorder_threshold" => {

@@ -24,6 +24,7 @@ mod check;
 mod definitions;
 mod hot;
 mod memory_limit;
+mod protocol;
 mod recording;
 
 use std::collections::HashMap;
@@ -36,6 +37,7 @@ pub use check::{Checked, check, datum, duration_secs, minute_of_day, read_only};
 use definitions::{ALIASES, HIDDEN, definitions};
 pub use hot::{Hot, Isolation, ScatterNew, Writes};
 pub use memory_limit::{MemoryLimit, Unit};
+pub use protocol::{Protocol, TransactionTracking};
 pub use recording::{GlobalRecording, Recording, Redaction, is_log_file_name};
 
 /// Where a variable may be set.
@@ -112,6 +114,8 @@ pub enum Kind {
     LogOutput,
     /// Any of these storage engines, separated by commas. `columnar` is a synonym of `tiflash`.
     Engines(&'static [&'static str]),
+    /// Names of system variables, separated by commas, or `*`. NULL is the empty list.
+    VariableNames,
     /// Computed from the session's state; cannot be set.
     Computed,
 }

@@ -91,6 +91,8 @@ pub struct Transaction {
     heart_beat: Option<HeartBeat>,
     commit_gate: Option<Arc<dyn CommitGate>>,
     two_phases: bool,
+    allows_one_phase: bool,
+    allows_async: bool,
     on_full_disk: bool,
     interrupt: Option<Arc<AtomicBool>>,
     state: State,
@@ -130,6 +132,8 @@ impl Transaction {
             heart_beat: None,
             commit_gate: None,
             two_phases: false,
+            allows_one_phase: true,
+            allows_async: true,
             on_full_disk: false,
             interrupt: options.interrupt.clone(),
             state: State::Active,
@@ -358,6 +362,16 @@ impl Transaction {
     /// those who write the same keys unchecked ([`Locking::Guarded`]).
     pub fn commit_in_two_phases(&mut self) {
         self.two_phases = true;
+    }
+
+    /// Rules out the one-phase commit for this transaction.
+    pub fn disable_one_phase_commit(&mut self) {
+        self.allows_one_phase = false;
+    }
+
+    /// Rules out the asynchronous commit for this transaction.
+    pub fn disable_async_commit(&mut self) {
+        self.allows_async = false;
     }
 
     /// Has stores carry the commit out though their disks are nearly full: for transactions that lead to more room, and

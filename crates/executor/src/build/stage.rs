@@ -35,8 +35,11 @@ impl<L: Leaves> Builder<L> {
             bottom = child;
             nodes.push(bottom);
         }
-        let workers =
+        let mut workers =
             nodes.iter().filter_map(|node| self.workers.of(node)).min().unwrap_or(self.workers.sorts);
+        if nodes.iter().any(|node| matches!(node, PhysicalPlan::Projection(_))) {
+            workers = workers.min(self.projection_workers_max);
+        }
         let order = order_of(top);
         if workers <= 1 || !Exchange::can_merge_by(&order) {
             return Ok(None);

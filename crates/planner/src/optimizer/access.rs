@@ -16,7 +16,7 @@ use super::paths::Path;
 use super::reader::{OpenReader, ReaderKind, Task, scan_columns};
 use super::{Optimizer, Required, base, bind_all, cost, handle_positions};
 use crate::PlanError;
-use crate::cost_factors::Priced;
+use crate::cost_factors::{Priced, ScanCost};
 use crate::expr_tools::covered_by;
 use crate::logical::{DataSource, place_scan_columns};
 use crate::ranges::Ranges;
@@ -188,19 +188,23 @@ impl Optimizer<'_> {
         if source.dirty || columns.is_empty() {
             self.add_handle(source, &mut columns);
         }
+        let [per_row, per_range] =
+            [if desc { ScanCost::Descending } else { ScanCost::Ascending }, ScanCost::Seek]
+                .map(|component| self.vars.cost_factors.scan_cost(component));
+        let cost_of_scan = |width| {
+            cost::scan(scanned, width) * per_row + cost::seek(path.range_count) * per_range + cost::REQUEST
+        };
         let (mut reader, mut cost) = match &path.index {
             None => {
                 let reader = table_reader(source, path, &columns, order.is_some(), desc);
                 let scan = if path.is_full { Priced::TableFullScan } else { Priced::TableRangeScan };
-                let cost = cost::scan(scanned, table_width) + cost::seek(path.range_count) + cost::REQUEST;
-                (reader, cost * self.factor(scan) * self.factor(Priced::TableReader))
+                (reader, cost_of_scan(table_width) * self.factor(scan) * self.factor(Priced::TableReader))
             }
             Some(index) => {
                 let index_columns = index_columns(source, path);
                 let covers = only_counts || covers(source, path, &columns);
                 let width = 12.0 + 10.0 * index.columns.len() as f64;
-                let scan_cost = cost::scan(scanned, width) + cost::seek(path.range_count) + cost::REQUEST;
-                let scan_cost = scan_cost * self.factor(Priced::IndexScan);
+                let scan_cost = cost_of_scan(width) * self.factor(Priced::IndexScan);
                 if covers {
                     let reader = index_reader(source, path, &columns, order.is_some(), desc);
                     (reader, scan_cost * self.factor(Priced::IndexReader))

@@ -19,7 +19,7 @@ use super::paths::Path;
 use super::reader::{Node, Task};
 use super::{Optimizer, Required, base, bind_all, cost};
 use crate::PlanError;
-use crate::cost_factors::Priced;
+use crate::cost_factors::{CostFactors, Priced, ScanCost};
 use crate::expr_tools::{as_call, in_collation};
 use crate::hints::{JoinHint, JoinMethod};
 use crate::logical::{DataSource, Join, Logical};
@@ -117,7 +117,7 @@ impl Optimizer<'_> {
     fn lookup(&self, source: &DataSource, path: &Path, columns: usize) -> Lookup {
         let rows = self.rows_per_lookup(source, path, columns);
         let keys = source.stats.row_count.max(1.0) / rows;
-        let (key_cost, row_cost) = read_costs(source, path);
+        let (key_cost, row_cost) = read_costs(&self.vars.cost_factors, source, path);
         let row_cost = row_cost + cost::filter(1.0, source.conditions.len()) + cost::network(1.0, 32.0);
         let surcharge = if source.allows_columns() { REPLICA_SURCHARGE } else { 0.0 };
         Lookup { keys, rows, key_cost, row_cost, surcharge }
@@ -301,7 +301,7 @@ impl Optimizer<'_> {
                 self.lookup_reader(source, path, &columns, given, path.rows, false, false)?.0
             }
         };
-        let (key_cost, row_cost) = read_costs(source, path);
+        let (key_cost, row_cost) = read_costs(&self.vars.cost_factors, source, path);
         let total = keys * key_cost + path.rows * row_cost;
         let filters = self.late_filters(source, path, &reader);
         let share = crate::estimate::source_selectivity(source, &source.conditions, &self.estimator);
@@ -356,14 +356,15 @@ fn is_covering(source: &DataSource, path: &Path) -> bool {
 }
 
 /// What a store spends on each key, and on each of its rows.
-fn read_costs(source: &DataSource, path: &Path) -> (f64, f64) {
+fn read_costs(factors: &CostFactors, source: &DataSource, path: &Path) -> (f64, f64) {
     let (width, misses) = (source_width(source), cost::cache_misses(source.stats.row_count));
+    let scan = |width| cost::scan(1.0, width) * factors.scan_cost(ScanCost::Ascending);
     let row_cost = match path.index {
-        None => cost::scan(1.0, width),
-        Some(_) if is_covering(source, path) => cost::scan(1.0, 32.0),
-        Some(_) => cost::scan(1.0, 32.0) + cost::fetch(1.0, width) + misses,
+        None => scan(width),
+        Some(_) if is_covering(source, path) => scan(32.0),
+        Some(_) => scan(32.0) + cost::fetch(1.0, width) + misses,
     };
-    (cost::fetch(1.0, 0.0) + misses, row_cost)
+    (cost::fetch(1.0, 0.0) * factors.scan_cost(ScanCost::Seek) + misses, row_cost)
 }
 
 /// The one table of an inner side.

@@ -47,7 +47,7 @@ fn reorder(
         deeper(|| reorder_with(with, cx))?;
         return Ok(plan);
     }
-    let Some(mut chain) = Chain::of(&mut plan) else {
+    let Some(mut chain) = Chain::of(&mut plan, cx.vars) else {
         let wanted = wanted_below(&plan, wanted);
         for child in plan.children_mut() {
             *child = deeper(|| reorder(child.take(), wanted.clone(), cx))?;

@@ -197,6 +197,7 @@ impl Transaction {
         let mut backoff = self.cluster.backoff(self.cluster.config.patience.prewrite);
         backoff.interrupt.clone_from(&self.interrupt);
         let one_phase = !self.two_phases
+            && self.allows_one_phase
             && match self.cluster.config.one_phase_commit {
                 OnePhaseCommit::Never => false,
                 OnePhaseCommit::WhenPossible => two_phase.claims.is_empty(),
@@ -247,6 +248,7 @@ impl Transaction {
         }
         if !batches.is_empty()
             && !self.two_phases
+            && self.allows_async
             && two_phase.claims.is_empty()
             && two_phase.may_commit_async()
         {

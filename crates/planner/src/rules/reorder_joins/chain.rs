@@ -47,7 +47,7 @@ pub(super) struct Attachment {
 
 impl Chain {
     /// Takes the plan apart, if it begins with joins whose order may change.
-    pub(super) fn of(plan: &mut Logical) -> Option<Self> {
+    pub(super) fn of(plan: &mut Logical, vars: &crate::PlannerVars) -> Option<Self> {
         let Logical::Join(join) = &*plan else { return None };
         if join.straight || join.apply {
             return None;
@@ -55,7 +55,10 @@ impl Chain {
         // Hints for joins are written with the order in mind that outer joins have in the text.
         let (mut shape, mut has_hints) = (Shape::default(), false);
         shape.count(plan, true, &mut has_hints);
-        let attaches = !has_hints && shape.leaves > 2 && shape.leaves <= LEAVES_MAX;
+        let attaches = vars.cost_factors.reorders_outer_joins
+            && !has_hints
+            && shape.leaves > 2
+            && shape.leaves <= LEAVES_MAX;
         if !attaches {
             shape = Shape::default();
             shape.count(plan, false, &mut has_hints);

@@ -22,6 +22,7 @@
 
 mod basic_auth;
 mod client;
+mod encoded;
 mod metering;
 mod pd_error;
 mod security;

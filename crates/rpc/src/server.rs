@@ -2,10 +2,12 @@
 
 mod etcd;
 mod meta_storage;
+mod methods;
 mod onward;
 mod pd;
 mod pd_http;
 mod pd_members;
+mod services;
 mod store;
 mod tls;
 mod watching;

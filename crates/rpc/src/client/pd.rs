@@ -17,10 +17,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use tidewater_proto::keyspacepb::{self, keyspace_client::KeyspaceClient};
+use tidewater_proto::keyspacepb;
 use tidewater_proto::pdpb::{self, pd_client::PdClient};
 use tidewater_proto::{KeyValues, PdError, PdService, TransportError, metapb};
 use tokio::runtime::Handle;
@@ -31,8 +32,8 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
 use super::{ChannelOptions, lost};
-use crate::MESSAGE_BYTES_MAX;
 use crate::pd_error::{self, Headed};
+use crate::{MESSAGE_BYTES_MAX, encoded};
 
 /// How long one unary call may take.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -67,7 +68,6 @@ struct Connection {
     cluster_id: u64,
     pd: PdClient<Channel>,
     channel: Channel,
-    keyspaces: KeyspaceClient<Channel>,
     timestamps: Exchange<u32, pdpb::Timestamp>,
     heartbeats: Exchange<pdpb::RegionHeartbeatRequest, pdpb::RegionHeartbeatResponse>,
 }
@@ -303,7 +303,6 @@ impl Search {
         Ok(Connection {
             address: address.to_owned(),
             cluster_id,
-            keyspaces: KeyspaceClient::new(channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX),
             timestamps: timestamps(pd.clone(), cluster_id),
             heartbeats: heartbeats(pd.clone(), cluster_id),
             pd,
@@ -409,39 +408,41 @@ fn checked<R: Headed>(mut response: R) -> Result<R, PdError> {
     }
 }
 
+impl GrpcPd {
+    /// Makes a unary call to the leader. `request` receives the header and returns the encoded request.
+    async fn call_leader(
+        &self,
+        path: &'static str,
+        repeat: Repeat,
+        request: &(dyn Fn(Option<pdpb::RequestHeader>) -> Bytes + Sync),
+    ) -> Result<Bytes, PdError> {
+        let attempt = |connection: Arc<Connection>| {
+            let call =
+                encoded::call(connection.channel.clone(), path, request(header(connection.cluster_id)));
+            async move { call.await.map_err(|status| Failure::of(&connection.address, &status)) }
+        };
+        self.insist(repeat, attempt).await
+    }
+}
+
+fn decoded<R: prost::Message + Default>(response: Bytes) -> Result<R, PdError> {
+    encoded::decode(response).map_err(|status| lost("the PD leader", &status).into())
+}
+
 /// One unary call to the leader.
 macro_rules! call {
-    ($self:ident, $client:ident, $method:ident, $request:expr) => {
-        call!($self, $client, $method, $request, Repeat::Always)
+    ($self:ident, $path:literal, $request:expr) => {
+        call!($self, $path, $request, Repeat::Always)
     };
-    ($self:ident, $client:ident, $method:ident, $request:expr, $repeat:expr) => {{
+    ($self:ident, $path:literal, $request:expr, $repeat:expr) => {{
         let request = $request;
-        let ask = |connection: Arc<Connection>| {
+        let with_header = |header| {
             let mut request = request.clone();
-            request.header = header(connection.cluster_id);
-            async move {
-                let mut client = connection.$client.clone();
-                let answered = client.$method(Request::new(request)).await;
-                answered.map(Response::into_inner).map_err(|status| Failure::of(&connection.address, &status))
-            }
+            request.header = header;
+            encoded::encode(&request)
         };
-        checked($self.insist($repeat, ask).await?)
+        checked(decoded($self.call_leader($path, $repeat, &with_header).await?)?)
     }};
-}
-
-macro_rules! calls {
-    ($($method:ident $request:ident => $response:ident;)*) => {
-        impl GrpcPd {
-            $(async fn $method(&self, request: pdpb::$request) -> Result<pdpb::$response, PdError> {
-                call!(self, pd, $method, request)
-            })*
-        }
-    };
-}
-
-calls! {
-    is_bootstrapped IsBootstrappedRequest => IsBootstrappedResponse;
-    alloc_id AllocIdRequest => AllocIdResponse;
 }
 
 #[async_trait]
@@ -456,62 +457,66 @@ impl PdService for GrpcPd {
     }
 
     async fn get_region(&self, request: pdpb::GetRegionRequest) -> Result<pdpb::GetRegionResponse, PdError> {
-        call!(self, pd, get_region, request)
+        call!(self, "/pdpb.PD/GetRegion", request)
     }
 
     async fn get_prev_region(
         &self,
         request: pdpb::GetRegionRequest,
     ) -> Result<pdpb::GetRegionResponse, PdError> {
-        call!(self, pd, get_prev_region, request)
+        call!(self, "/pdpb.PD/GetPrevRegion", request)
     }
 
     async fn get_region_by_id(
         &self,
         request: pdpb::GetRegionByIdRequest,
     ) -> Result<pdpb::GetRegionResponse, PdError> {
-        call!(self, pd, get_region_by_id, request)
+        call!(self, "/pdpb.PD/GetRegionByID", request)
     }
 
     async fn scan_regions(
         &self,
         request: pdpb::ScanRegionsRequest,
     ) -> Result<pdpb::ScanRegionsResponse, PdError> {
-        call!(self, pd, scan_regions, request)
+        call!(self, "/pdpb.PD/ScanRegions", request)
     }
 
     async fn get_store(&self, request: pdpb::GetStoreRequest) -> Result<pdpb::GetStoreResponse, PdError> {
-        call!(self, pd, get_store, request)
+        call!(self, "/pdpb.PD/GetStore", request)
     }
 
     async fn get_all_stores(
         &self,
         request: pdpb::GetAllStoresRequest,
     ) -> Result<pdpb::GetAllStoresResponse, PdError> {
-        call!(self, pd, get_all_stores, request)
+        call!(self, "/pdpb.PD/GetAllStores", request)
     }
 
     async fn put_store(&self, request: pdpb::PutStoreRequest) -> Result<pdpb::PutStoreResponse, PdError> {
-        call!(self, pd, put_store, request)
+        call!(self, "/pdpb.PD/PutStore", request)
     }
 
     async fn store_heartbeat(
         &self,
         request: pdpb::StoreHeartbeatRequest,
     ) -> Result<pdpb::StoreHeartbeatResponse, PdError> {
-        call!(self, pd, store_heartbeat, request)
+        call!(self, "/pdpb.PD/StoreHeartbeat", request)
     }
 
     async fn is_bootstrapped(&self) -> Result<bool, PdError> {
-        Ok(Self::is_bootstrapped(self, pdpb::IsBootstrappedRequest::default()).await?.bootstrapped)
+        let response: pdpb::IsBootstrappedResponse =
+            call!(self, "/pdpb.PD/IsBootstrapped", pdpb::IsBootstrappedRequest::default())?;
+        Ok(response.bootstrapped)
     }
 
     async fn bootstrap(&self, request: pdpb::BootstrapRequest) -> Result<pdpb::BootstrapResponse, PdError> {
-        call!(self, pd, bootstrap, request, Repeat::IfUndone)
+        call!(self, "/pdpb.PD/Bootstrap", request, Repeat::IfUndone)
     }
 
     async fn alloc_id(&self, count: u32) -> Result<u64, PdError> {
-        Ok(Self::alloc_id(self, pdpb::AllocIdRequest { count, ..Default::default() }).await?.id)
+        let response: pdpb::AllocIdResponse =
+            call!(self, "/pdpb.PD/AllocID", pdpb::AllocIdRequest { count, ..Default::default() })?;
+        Ok(response.id)
     }
 
     async fn region_heartbeat(
@@ -529,133 +534,133 @@ impl PdService for GrpcPd {
         &self,
         request: pdpb::AskBatchSplitRequest,
     ) -> Result<pdpb::AskBatchSplitResponse, PdError> {
-        call!(self, pd, ask_batch_split, request)
+        call!(self, "/pdpb.PD/AskBatchSplit", request)
     }
 
     async fn report_batch_split(
         &self,
         request: pdpb::ReportBatchSplitRequest,
     ) -> Result<pdpb::ReportBatchSplitResponse, PdError> {
-        call!(self, pd, report_batch_split, request)
+        call!(self, "/pdpb.PD/ReportBatchSplit", request)
     }
 
     async fn scatter_region(
         &self,
         request: pdpb::ScatterRegionRequest,
     ) -> Result<pdpb::ScatterRegionResponse, PdError> {
-        call!(self, pd, scatter_region, request)
+        call!(self, "/pdpb.PD/ScatterRegion", request)
     }
 
     async fn set_rule_group(
         &self,
         request: pdpb::SetRuleGroupRequest,
     ) -> Result<pdpb::SetRuleGroupResponse, PdError> {
-        call!(self, pd, set_rule_group, request)
+        call!(self, "/pdpb.PD/SetRuleGroup", request)
     }
 
     async fn get_operator(
         &self,
         request: pdpb::GetOperatorRequest,
     ) -> Result<pdpb::GetOperatorResponse, PdError> {
-        call!(self, pd, get_operator, request)
+        call!(self, "/pdpb.PD/GetOperator", request)
     }
 
     async fn split_regions(
         &self,
         request: pdpb::SplitRegionsRequest,
     ) -> Result<pdpb::SplitRegionsResponse, PdError> {
-        call!(self, pd, split_regions, request)
+        call!(self, "/pdpb.PD/SplitRegions", request)
     }
 
     async fn split_and_scatter_regions(
         &self,
         request: pdpb::SplitAndScatterRegionsRequest,
     ) -> Result<pdpb::SplitAndScatterRegionsResponse, PdError> {
-        call!(self, pd, split_and_scatter_regions, request)
+        call!(self, "/pdpb.PD/SplitAndScatterRegions", request)
     }
 
     async fn get_cluster_config(
         &self,
         request: pdpb::GetClusterConfigRequest,
     ) -> Result<pdpb::GetClusterConfigResponse, PdError> {
-        call!(self, pd, get_cluster_config, request)
+        call!(self, "/pdpb.PD/GetClusterConfig", request)
     }
 
     async fn get_gc_safe_point(
         &self,
         request: pdpb::GetGcSafePointRequest,
     ) -> Result<pdpb::GetGcSafePointResponse, PdError> {
-        call!(self, pd, get_gc_safe_point, request)
+        call!(self, "/pdpb.PD/GetGCSafePoint", request)
     }
 
     async fn update_gc_safe_point(
         &self,
         request: pdpb::UpdateGcSafePointRequest,
     ) -> Result<pdpb::UpdateGcSafePointResponse, PdError> {
-        call!(self, pd, update_gc_safe_point, request)
+        call!(self, "/pdpb.PD/UpdateGCSafePoint", request)
     }
 
     async fn update_service_gc_safe_point(
         &self,
         request: pdpb::UpdateServiceGcSafePointRequest,
     ) -> Result<pdpb::UpdateServiceGcSafePointResponse, PdError> {
-        call!(self, pd, update_service_gc_safe_point, request)
+        call!(self, "/pdpb.PD/UpdateServiceGCSafePoint", request)
     }
 
     async fn get_gc_state(
         &self,
         request: pdpb::GetGcStateRequest,
     ) -> Result<pdpb::GetGcStateResponse, PdError> {
-        call!(self, pd, get_gc_state, request)
+        call!(self, "/pdpb.PD/GetGCState", request)
     }
 
     async fn get_all_keyspaces_gc_states(
         &self,
         request: pdpb::GetAllKeyspacesGcStatesRequest,
     ) -> Result<pdpb::GetAllKeyspacesGcStatesResponse, PdError> {
-        call!(self, pd, get_all_keyspaces_gc_states, request)
+        call!(self, "/pdpb.PD/GetAllKeyspacesGCStates", request)
     }
 
     async fn advance_txn_safe_point(
         &self,
         request: pdpb::AdvanceTxnSafePointRequest,
     ) -> Result<pdpb::AdvanceTxnSafePointResponse, PdError> {
-        call!(self, pd, advance_txn_safe_point, request)
+        call!(self, "/pdpb.PD/AdvanceTxnSafePoint", request)
     }
 
     async fn advance_gc_safe_point(
         &self,
         request: pdpb::AdvanceGcSafePointRequest,
     ) -> Result<pdpb::AdvanceGcSafePointResponse, PdError> {
-        call!(self, pd, advance_gc_safe_point, request)
+        call!(self, "/pdpb.PD/AdvanceGCSafePoint", request)
     }
 
     async fn set_gc_barrier(
         &self,
         request: pdpb::SetGcBarrierRequest,
     ) -> Result<pdpb::SetGcBarrierResponse, PdError> {
-        call!(self, pd, set_gc_barrier, request)
+        call!(self, "/pdpb.PD/SetGCBarrier", request)
     }
 
     async fn delete_gc_barrier(
         &self,
         request: pdpb::DeleteGcBarrierRequest,
     ) -> Result<pdpb::DeleteGcBarrierResponse, PdError> {
-        call!(self, pd, delete_gc_barrier, request)
+        call!(self, "/pdpb.PD/DeleteGCBarrier", request)
     }
 
     async fn set_global_gc_barrier(
         &self,
         request: pdpb::SetGlobalGcBarrierRequest,
     ) -> Result<pdpb::SetGlobalGcBarrierResponse, PdError> {
-        call!(self, pd, set_global_gc_barrier, request)
+        call!(self, "/pdpb.PD/SetGlobalGCBarrier", request)
     }
 
     async fn delete_global_gc_barrier(
         &self,
         request: pdpb::DeleteGlobalGcBarrierRequest,
     ) -> Result<pdpb::DeleteGlobalGcBarrierResponse, PdError> {
-        call!(self, pd, delete_global_gc_barrier, request)
+        call!(self, "/pdpb.PD/DeleteGlobalGCBarrier", request)
     }
 
     async fn change_store_state(&self, store_id: u64, state: metapb::StoreState) -> Result<(), PdError> {
@@ -672,18 +677,22 @@ impl PdService for GrpcPd {
 
     async fn load_keyspace(&self, name: &str) -> Result<keyspacepb::KeyspaceMeta, PdError> {
         let request = keyspacepb::LoadKeyspaceRequest { name: name.to_owned(), ..Default::default() };
-        let answered = call!(self, keyspaces, load_keyspace, request)?;
+        let answered: keyspacepb::LoadKeyspaceResponse =
+            call!(self, "/keyspacepb.Keyspace/LoadKeyspace", request)?;
         answered.keyspace.ok_or_else(|| PdError::KeyspaceNotFound { name: name.to_owned() })
     }
 
     async fn keyspaces(&self) -> Result<Vec<keyspacepb::KeyspaceMeta>, PdError> {
         let request = keyspacepb::GetAllKeyspacesRequest::default();
-        Ok(call!(self, keyspaces, get_all_keyspaces, request)?.keyspaces)
+        let response: keyspacepb::GetAllKeyspacesResponse =
+            call!(self, "/keyspacepb.Keyspace/GetAllKeyspaces", request)?;
+        Ok(response.keyspaces)
     }
 
     async fn create_keyspace(&self, name: &str) -> Result<keyspacepb::KeyspaceMeta, PdError> {
         let request = keyspacepb::CreateKeyspaceRequest { name: name.to_owned(), ..Default::default() };
-        let answered = call!(self, keyspaces, create_keyspace, request)?;
+        let answered: keyspacepb::CreateKeyspaceResponse =
+            call!(self, "/keyspacepb.Keyspace/CreateKeyspace", request)?;
         answered.keyspace.ok_or_else(|| PdError::KeyspaceNotFound { name: name.to_owned() })
     }
 }

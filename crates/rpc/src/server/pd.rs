@@ -8,12 +8,10 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use tidewater_proto::etcdserverpb::cluster_server::ClusterServer;
-use tidewater_proto::etcdserverpb::kv_server::KvServer;
-use tidewater_proto::etcdserverpb::lease_server::LeaseServer;
 use tidewater_proto::etcdserverpb::watch_server::WatchServer;
-use tidewater_proto::keyspacepb::keyspace_server::{Keyspace, KeyspaceServer};
+use tidewater_proto::keyspacepb::keyspace_server::Keyspace;
 use tidewater_proto::meta_storagepb::meta_storage_server::MetaStorageServer;
-use tidewater_proto::pdpb::pd_server::{Pd, PdServer};
+use tidewater_proto::pdpb::pd_server::Pd;
 use tidewater_proto::{PdError, PdPeer, PdService, TransportError, keyspacepb, pdpb};
 use tokio::time::Instant;
 use tonic::service::Routes;
@@ -22,7 +20,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::onward::Onward;
 use super::pd_http;
 use super::pd_members::{Known, Membership, peer_service};
-use crate::MESSAGE_BYTES_MAX;
+use super::services;
 use crate::client::ChannelOptions;
 use crate::pd_error::{self, Headed};
 
@@ -62,16 +60,12 @@ pub fn pd_member_routes(pd: Arc<dyn PdService>, member: Arc<dyn PdPeer>, channel
 
 fn routes(pd: Arc<dyn PdService>, membership: Membership, onward: Option<Onward>) -> Routes {
     let server = PdEndpoint(Arc::new(Inner { pd, membership, onward, cluster_id: AtomicU64::new(0) }));
-    let service = PdServer::new(server.clone())
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    let mut routes = Routes::new(service)
-        .add_service(KeyspaceServer::new(server.clone()))
-        .add_service(KvServer::new(server.clone()))
-        .add_service(WatchServer::new(server.clone()))
-        .add_service(LeaseServer::new(server.clone()))
+    let mut routes = Routes::new(WatchServer::new(server.clone()))
         .add_service(ClusterServer::new(server.clone()))
         .add_service(MetaStorageServer::new(server.clone()));
+    let service = Arc::new(server.clone());
+    services::add_pd(&mut routes, &service);
+    services::add_keys(&mut routes, &service);
     let router = routes.axum_router_mut();
     *router = std::mem::take(router).merge(pd_http::router(server.0));
     routes

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::{FutureExt, Stream, StreamExt, stream::BoxStream};
 use tidewater_proto::tikvpb::batch_commands_request::Request as BatchedRequest;
 use tidewater_proto::tikvpb::batch_commands_response::Response as BatchedResponse;
-use tidewater_proto::tikvpb::tikv_server::{Tikv, TikvServer};
+use tidewater_proto::tikvpb::tikv_server::Tikv;
 use tidewater_proto::tikvpb::{BatchCommandsEmptyResponse, BatchCommandsRequest, BatchCommandsResponse};
 use tidewater_proto::{StoreRequest, StoreResponse, StoreService, TransportError, store_commands};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::MESSAGE_BYTES_MAX;
+use super::services;
 use crate::metering::MeteredStore;
 
 /// Commands of one stream under way at the same time; what comes after waits in the transport.
@@ -26,13 +26,12 @@ const STOP_LINGER: Duration = Duration::from_millis(300);
 
 /// The `tikvpb.Tikv` service of a store.
 pub fn store_routes(store: Arc<dyn StoreService>) -> Routes {
-    let service = TikvServer::new(StoreServer { store: Arc::new(MeteredStore::new(store)) })
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    Routes::new(service)
+    let mut routes = Routes::default();
+    services::add_store(&mut routes, &Arc::new(StoreServer { store: Arc::new(MeteredStore::new(store)) }));
+    routes
 }
 
-struct StoreServer {
+pub(super) struct StoreServer {
     store: Arc<dyn StoreService>,
 }
 

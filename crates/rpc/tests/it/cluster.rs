@@ -114,6 +114,36 @@ pub async fn channel(address: &str) -> Channel {
     Endpoint::from_shared(format!("http://{address}")).unwrap().connect().await.unwrap()
 }
 
+/// The routing tables are written by hand, so the compiler does not notice a missing or misspelled method.
+#[tokio::test]
+async fn every_method_of_the_protocols_is_routed() {
+    let cluster = Cluster::start(1, NodeConfig::default()).await;
+    let mut count = 0;
+    for package in ["tikvpb", "pdpb", "keyspacepb", "etcdserverpb"] {
+        let address = if package == "tikvpb" { &cluster.store_addresses[0] } else { &cluster.pd_address };
+        let mut client = tonic::client::Grpc::new(channel(address).await);
+        let definition = std::fs::read_to_string(format!("../proto/proto/{package}.proto")).unwrap();
+        let mut service = "";
+        for line in definition.lines() {
+            match line.trim().split([' ', '(']).collect::<Vec<_>>()[..] {
+                ["service", name, ..] => service = name,
+                ["rpc", method, ..] => {
+                    let path = format!("/{package}.{service}/{method}");
+                    // Without a message, a routed method fails or ends before it has any effect.
+                    let request = tonic::Request::new(futures::stream::empty());
+                    let codec = tonic_prost::ProstCodec::<(), ()>::default();
+                    client.ready().await.unwrap();
+                    let error = client.streaming(request, path.parse().unwrap(), codec).await.err();
+                    assert_ne!(error.map(|error| error.code()), Some(tonic::Code::Unimplemented), "{path}");
+                    count += 1;
+                }
+                _ => {}
+            }
+        }
+    }
+    assert!(count > 80, "{count} methods");
+}
+
 fn key(index: u32) -> Key {
     Key::new(format!("account {index:04}"))
 }

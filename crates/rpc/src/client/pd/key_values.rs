@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use futures::{StreamExt, stream};
-use tidewater_proto::etcdserverpb::kv_client::KvClient;
 use tidewater_proto::etcdserverpb::lease_client::LeaseClient;
 use tidewater_proto::etcdserverpb::watch_client::WatchClient;
 use tidewater_proto::etcdserverpb::watch_request::RequestUnion;
@@ -12,10 +12,19 @@ use tidewater_proto::{KeyValueError, KeyValues, KeyWatch, PdError, TransportErro
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
-use super::{Connection, Failure, GrpcPd, Repeat};
-use crate::MESSAGE_BYTES_MAX;
+use super::{Connection, Failure, GrpcPd, Repeat, decoded};
+use crate::{MESSAGE_BYTES_MAX, encoded};
 
 impl GrpcPd {
+    async fn call_encoded(
+        &self,
+        repeat: Repeat,
+        path: &'static str,
+        request: Bytes,
+    ) -> Result<Bytes, KeyValueError> {
+        self.call_keys(repeat, request, |channel, request| encoded::call(channel, path, request)).await
+    }
+
     /// Calls the leader. A rejected request leaves the connection, which also carries timestamps, in use.
     async fn call_keys<Q, A, F>(
         &self,
@@ -74,15 +83,12 @@ fn closed() -> KeyValueError {
 }
 
 macro_rules! key_values {
-    ($($repeat:ident $client:ident $method:ident($request:ident) -> $response:ident;)*) => {
+    ($($repeat:ident $path:literal $method:ident($request:ident) -> $response:ident;)*) => {
         #[async_trait]
         impl KeyValues for GrpcPd {
             $(async fn $method(&self, request: etcd::$request) -> Result<etcd::$response, KeyValueError> {
-                self.call_keys(Repeat::$repeat, request, |channel, request| async move {
-                    let mut client = $client::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-                    Ok(client.$method(request).await?.into_inner())
-                })
-                .await
+                let path = concat!("/etcdserverpb.", $path);
+                Ok(decoded(self.call_encoded(Repeat::$repeat, path, encoded::encode(&request)).await?)?)
             })*
 
             async fn lease_keep_alive(
@@ -100,15 +106,15 @@ macro_rules! key_values {
 }
 
 key_values! {
-    Always KvClient range(RangeRequest) -> RangeResponse;
-    IfUndone KvClient put(PutRequest) -> PutResponse;
-    IfUndone KvClient delete_range(DeleteRangeRequest) -> DeleteRangeResponse;
-    IfUndone KvClient txn(TxnRequest) -> TxnResponse;
-    IfUndone KvClient compact(CompactionRequest) -> CompactionResponse;
-    IfUndone LeaseClient lease_grant(LeaseGrantRequest) -> LeaseGrantResponse;
-    IfUndone LeaseClient lease_revoke(LeaseRevokeRequest) -> LeaseRevokeResponse;
-    Always LeaseClient lease_time_to_live(LeaseTimeToLiveRequest) -> LeaseTimeToLiveResponse;
-    Always LeaseClient lease_leases(LeaseLeasesRequest) -> LeaseLeasesResponse;
+    Always "KV/Range" range(RangeRequest) -> RangeResponse;
+    IfUndone "KV/Put" put(PutRequest) -> PutResponse;
+    IfUndone "KV/DeleteRange" delete_range(DeleteRangeRequest) -> DeleteRangeResponse;
+    IfUndone "KV/Txn" txn(TxnRequest) -> TxnResponse;
+    IfUndone "KV/Compact" compact(CompactionRequest) -> CompactionResponse;
+    IfUndone "Lease/LeaseGrant" lease_grant(LeaseGrantRequest) -> LeaseGrantResponse;
+    IfUndone "Lease/LeaseRevoke" lease_revoke(LeaseRevokeRequest) -> LeaseRevokeResponse;
+    Always "Lease/LeaseTimeToLive" lease_time_to_live(LeaseTimeToLiveRequest) -> LeaseTimeToLiveResponse;
+    Always "Lease/LeaseLeases" lease_leases(LeaseLeasesRequest) -> LeaseLeasesResponse;
 }
 
 async fn keep_alive(

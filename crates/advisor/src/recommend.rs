@@ -1,5 +1,6 @@
 //! The RECOMMEND statements and their results.
 
+use futures::future::BoxFuture;
 use serde_json::{Value, json};
 use tidewater_parser::ast::Recommend;
 use tidewater_statement::error::{from_exec, from_plan, unsupported};
@@ -15,17 +16,21 @@ use crate::{Options, Query, Recommendation, advise, maintenance};
 const IMPACTED_QUERIES_MAX: usize = 3;
 
 /// Runs a RECOMMEND statement.
-pub async fn recommend(
-    cx: &StatementContext,
-    input: &PlanInput<'_>,
-    statement: &Recommend,
-) -> Result<ResultTable, SqlError> {
-    match statement {
-        Recommend::Run { sql, options } => indexes(cx, input, sql.as_deref(), Options::parse(options)?).await,
-        Recommend::ShowOptions => Ok(Options::default().table()),
-        Recommend::Maintenance => maintenance::table(cx, input.session.statistics()).await,
-        _ => Err(unsupported("this RECOMMEND statement")),
-    }
+pub fn recommend<'a>(
+    cx: &'a StatementContext,
+    input: &'a PlanInput<'_>,
+    statement: &'a Recommend,
+) -> BoxFuture<'a, Result<ResultTable, SqlError>> {
+    Box::pin(async move {
+        match statement {
+            Recommend::Run { sql, options } => {
+                indexes(cx, input, sql.as_deref(), Options::parse(options)?).await
+            }
+            Recommend::ShowOptions => Ok(Options::default().table()),
+            Recommend::Maintenance => maintenance::table(cx, input.session.statistics()).await,
+            _ => Err(unsupported("this RECOMMEND statement")),
+        }
+    })
 }
 
 async fn indexes(

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::TryStreamExt;
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use rand::SeedableRng;
@@ -67,51 +68,54 @@ pub fn analysis_of(alter: &ast::AlterTable) -> Option<AnalyzeTable> {
 }
 
 /// Runs ANALYZE TABLE and returns MySQL's report, which the caller may omit as TiDB does.
-pub async fn analyze_tables(
-    cx: &StatementContext,
-    statistics: &Statistics,
-    host: &mut dyn AnalyzeHost,
-    analyze: &AnalyzeTable,
-) -> Result<ResultTable, SqlError> {
-    let schema = cx.services.schema();
-    if matches!(analyze.what, ast::AnalyzeWhat::DropHistogram(_)) {
-        let message = "DROP HISTOGRAM has no effect; DROP STATS removes all statistics of a table";
-        cx.warnings.push(Warning::new(ErrorCode::NotSupportedYet, message));
-    }
-    let mut rows = Vec::new();
-    for name in &analyze.tables {
-        let (database, table) = cx.known_table(&schema, name)?;
-        let privileges = &cx.privileges;
-        privileges.check_table(&database, table.name.lower(), Rights::SELECT, "SELECT")?;
-        privileges.check_table(&database, table.name.lower(), Rights::INSERT, "INSERT")?;
-        let named = table.named_partitions(analyze.partitions.iter().map(|name| name.as_str()))?;
-        let status = if !table.is_base_table() {
-            "The storage engine for the table doesn't support analyze"
-        } else {
-            let skip = |what: String| {
-                let message = format!("skip analyze locked table: {database}.{}{what}", table.name);
-                cx.warnings.push(Warning { level: WarningLevel::Warning, code: 1105, message });
+pub fn analyze_tables<'a>(
+    cx: &'a StatementContext,
+    statistics: &'a Statistics,
+    host: &'a mut dyn AnalyzeHost,
+    analyze: &'a AnalyzeTable,
+) -> BoxFuture<'a, Result<ResultTable, SqlError>> {
+    Box::pin(async move {
+        let schema = cx.services.schema();
+        if matches!(analyze.what, ast::AnalyzeWhat::DropHistogram(_)) {
+            let message = "DROP HISTOGRAM has no effect; DROP STATS removes all statistics of a table";
+            cx.warnings.push(Warning::new(ErrorCode::NotSupportedYet, message));
+        }
+        let mut rows = Vec::new();
+        for name in &analyze.tables {
+            let (database, table) = cx.known_table(&schema, name)?;
+            let privileges = &cx.privileges;
+            privileges.check_table(&database, table.name.lower(), Rights::SELECT, "SELECT")?;
+            privileges.check_table(&database, table.name.lower(), Rights::INSERT, "INSERT")?;
+            let named = table.named_partitions(analyze.partitions.iter().map(|name| name.as_str()))?;
+            let status = if !table.is_base_table() {
+                "The storage engine for the table doesn't support analyze"
+            } else {
+                let skip = |what: String| {
+                    let message = format!("skip analyze locked table: {database}.{}{what}", table.name);
+                    cx.warnings.push(Warning { level: WarningLevel::Warning, code: 1105, message });
+                };
+                if statistics.is_locked(table.id.into()) {
+                    skip(String::new());
+                    continue;
+                }
+                let named =
+                    (!named.is_empty()).then(|| named.iter().map(|at| table.partitions()[*at].id).collect());
+                chosen(&table, named.as_ref())
+                    .filter(|own| statistics.is_locked(StatsScope::partition(table.id, own.id)))
+                    .for_each(|own| skip(format!(" partition ({})", own.name)));
+                analyze_one(cx, statistics, host, &database, &table, named.as_ref(), &analyze.options)
+                    .await?;
+                "OK"
             };
-            if statistics.is_locked(table.id.into()) {
-                skip(String::new());
-                continue;
-            }
-            let named =
-                (!named.is_empty()).then(|| named.iter().map(|at| table.partitions()[*at].id).collect());
-            chosen(&table, named.as_ref())
-                .filter(|own| statistics.is_locked(StatsScope::partition(table.id, own.id)))
-                .for_each(|own| skip(format!(" partition ({})", own.name)));
-            analyze_one(cx, statistics, host, &database, &table, named.as_ref(), &analyze.options).await?;
-            "OK"
-        };
-        rows.push(vec![
-            text(format!("{database}.{}", table.name)),
-            text("analyze"),
-            text(if status == "OK" { "status" } else { "note" }),
-            text(status),
-        ]);
-    }
-    Ok(ResultTable::of_text(&["Table", "Op", "Msg_type", "Msg_text"], rows))
+            rows.push(vec![
+                text(format!("{database}.{}", table.name)),
+                text("analyze"),
+                text(if status == "OK" { "status" } else { "note" }),
+                text(status),
+            ]);
+        }
+        Ok(ResultTable::of_text(&["Table", "Op", "Msg_type", "Msg_text"], rows))
+    })
 }
 
 /// `options` are those of the statement, by their names. Where partitions are named, others are read only if they

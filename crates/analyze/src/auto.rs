@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tidewater_catalog::TableInfo;
 use tidewater_codec::TableId;
 use tidewater_ddl::StatsScope;
@@ -47,47 +48,49 @@ impl AutoAnalyzer {
 
     /// Runs one round, on every node. `is_busy` says that clients occupy all threads. A step that fails does not
     /// stop the others, and a later round repeats it. Returns the first failure.
-    pub async fn round(
-        &mut self,
-        services: &Services,
-        stats: &Statistics,
+    pub fn round<'a>(
+        &'a mut self,
+        services: &'a Services,
+        stats: &'a Statistics,
         is_busy: bool,
-        open: &OpenSession<'_>,
-    ) -> Result<(), SqlError> {
-        let Self { queue, altered, interval, busy_intervals } = self;
-        let rows_min = if *interval == 0 { 1 } else { STORED_ROWS_MIN };
-        *interval = (*interval + 1) % STORE_ALL_INTERVALS;
-        let mut outcome = store_counts(services, stats, rows_min)
-            .await
-            .map_err(|error| failed("store the counts of changed rows", error));
-        if !services.ddl.is_owner() {
-            return outcome;
-        }
-        let (mut changed, mut need) = (BTreeMap::new(), BTreeMap::new());
-        for (scope, rows) in outdated(services, stats) {
-            *changed.entry(scope.table).or_default() += rows;
-            let most: &mut f64 = need.entry(scope.table).or_default();
-            *most = most.max(changed_share(stats, scope));
-        }
-        let refreshed = altered.refresh(services, stats).await;
-        outcome =
-            outcome.and(refreshed.map_err(|error| failed("delete the samples of a dropped table", error)));
-        // They count as being written while their description changes.
-        altered.tables.iter().for_each(|(table, when)| _ = changed.entry(*table).or_insert(*when));
-        let mut due = queue.due(changed);
-        // A schema change uses all cores, and may outdate the statistics again.
-        let is_busy = is_busy || services.ddl.has_awaited_jobs();
-        *busy_intervals = if is_busy { *busy_intervals + 1 } else { 0 };
-        if (1..BUSY_INTERVALS_MAX).contains(busy_intervals) || !is_in_window(services) {
-            return outcome;
-        }
-        due.sort_by_key(|table| std::cmp::Reverse(need.get(table).map(|share| share.to_bits())));
-        for table in due {
-            let analyzed = analyze(services, stats, table, open).await;
-            outcome =
-                outcome.and(analyzed.map_err(|error| failed(&format!("analyze table {}", table.0), error)));
-        }
-        outcome
+        open: &'a OpenSession<'_>,
+    ) -> BoxFuture<'a, Result<(), SqlError>> {
+        Box::pin(async move {
+            let Self { queue, altered, interval, busy_intervals } = self;
+            let rows_min = if *interval == 0 { 1 } else { STORED_ROWS_MIN };
+            *interval = (*interval + 1) % STORE_ALL_INTERVALS;
+            let mut outcome = store_counts(services, stats, rows_min)
+                .await
+                .map_err(|error| failed("store the counts of changed rows", error));
+            if !services.ddl.is_owner() {
+                return outcome;
+            }
+            let (mut changed, mut need) = (BTreeMap::new(), BTreeMap::new());
+            for (scope, rows) in outdated(services, stats) {
+                *changed.entry(scope.table).or_default() += rows;
+                let most: &mut f64 = need.entry(scope.table).or_default();
+                *most = most.max(changed_share(stats, scope));
+            }
+            let refreshed = altered.refresh(services, stats).await;
+            outcome = outcome
+                .and(refreshed.map_err(|error| failed("delete the samples of a dropped table", error)));
+            // They count as being written while their description changes.
+            altered.tables.iter().for_each(|(table, when)| _ = changed.entry(*table).or_insert(*when));
+            let mut due = queue.due(changed);
+            // A schema change uses all cores, and may outdate the statistics again.
+            let is_busy = is_busy || services.ddl.has_awaited_jobs();
+            *busy_intervals = if is_busy { *busy_intervals + 1 } else { 0 };
+            if (1..BUSY_INTERVALS_MAX).contains(busy_intervals) || !is_in_window(services) {
+                return outcome;
+            }
+            due.sort_by_key(|table| std::cmp::Reverse(need.get(table).map(|share| share.to_bits())));
+            for table in due {
+                let analyzed = analyze(services, stats, table, open).await;
+                outcome = outcome
+                    .and(analyzed.map_err(|error| failed(&format!("analyze table {}", table.0), error)));
+            }
+            outcome
+        })
     }
 }
 

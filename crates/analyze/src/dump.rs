@@ -1,5 +1,6 @@
 //! DUMP STATS and LOAD STATS, in TiDB's format.
 
+use futures::future::BoxFuture;
 use tidewater_accounts::{Privileges, Rights};
 use tidewater_catalog::TableInfo;
 use tidewater_parser::ast::ObjectName;
@@ -38,53 +39,66 @@ pub fn dump_stats(
 }
 
 /// Replaces the statistics of the table that a dump names.
-pub async fn load_stats(cx: &StatementContext, statistics: &Statistics, json: &[u8]) -> Result<(), SqlError> {
-    check_file_size(json.len())?;
-    tidewater_executor::begin_long_computation();
-    let dump = TidbDump::parse(json).map_err(|error| {
-        let reason = std::error::Error::source(&error).map(ToString::to_string).unwrap_or_default();
-        sql_error(ErrorCode::UnknownError, format!("Load Stats: the file is no dump of statistics: {reason}"))
-    })?;
-    let privileges = &cx.privileges;
-    privileges.check_table(&dump.database_name, &dump.table_name, Rights::INSERT, "INSERT")?;
-    privileges.check_table(&dump.database_name, &dump.table_name, Rights::SELECT, "SELECT")?;
-    let name = ObjectName {
-        schema: Some(dump.database_name.as_str().into()),
-        name: dump.table_name.as_str().into(),
-    };
-    let (database, table) = cx.known_table(&cx.services.schema(), &name)?;
-    if !table.is_base_table() {
-        return Err(wrong_object(format!("'{database}.{}' is not BASE TABLE", table.name)));
-    }
-    let columns: Vec<_> =
-        table.public_columns().map(|own| (own.name.lower(), own.id, &own.field_type)).collect();
-    let key = |index: &tidewater_catalog::IndexInfo| {
-        index.columns.iter().map(|part| table.columns[part.offset].id).collect()
-    };
-    let indices: Vec<_> =
-        table.ordered_indices().map(|index| (index.name.lower(), index.id, key(index))).collect();
-    let mut stats = dump.table_stats(&columns, &indices);
-    if let Some(info) = &table.partition {
-        let (mut records, version) =
-            (PartitionRecords::of(&cx.services, table.id)?, cx.services.current_ts().await?.into_inner());
-        records.clear().await?;
-        for partition in &info.definitions {
-            let Some(own) = dump.partition_stats(partition.name.lower(), &columns, &indices) else {
-                continue;
-            };
-            stats.partition_rows.insert(partition.id, own.row_count as u64);
-            if own.row_count == 0.0 || !own.columns.is_empty() {
-                records.put(partition.id, &TableStats { version, ..own }, None).await?;
+pub fn load_stats<'a>(
+    cx: &'a StatementContext,
+    statistics: &'a Statistics,
+    json: &'a [u8],
+) -> BoxFuture<'a, Result<(), SqlError>> {
+    Box::pin(async move {
+        check_file_size(json.len())?;
+        tidewater_executor::begin_long_computation();
+        let dump = TidbDump::parse(json).map_err(|error| {
+            let reason = std::error::Error::source(&error).map(ToString::to_string).unwrap_or_default();
+            sql_error(
+                ErrorCode::UnknownError,
+                format!("Load Stats: the file is no dump of statistics: {reason}"),
+            )
+        })?;
+        let privileges = &cx.privileges;
+        privileges.check_table(&dump.database_name, &dump.table_name, Rights::INSERT, "INSERT")?;
+        privileges.check_table(&dump.database_name, &dump.table_name, Rights::SELECT, "SELECT")?;
+        let name = ObjectName {
+            schema: Some(dump.database_name.as_str().into()),
+            name: dump.table_name.as_str().into(),
+        };
+        let (database, table) = cx.known_table(&cx.services.schema(), &name)?;
+        if !table.is_base_table() {
+            return Err(wrong_object(format!("'{database}.{}' is not BASE TABLE", table.name)));
+        }
+        let columns: Vec<_> =
+            table.public_columns().map(|own| (own.name.lower(), own.id, &own.field_type)).collect();
+        let key = |index: &tidewater_catalog::IndexInfo| {
+            index.columns.iter().map(|part| table.columns[part.offset].id).collect()
+        };
+        let indices: Vec<_> =
+            table.ordered_indices().map(|index| (index.name.lower(), index.id, key(index))).collect();
+        let mut stats = dump.table_stats(&columns, &indices);
+        if let Some(info) = &table.partition {
+            let (mut records, version) =
+                (PartitionRecords::of(&cx.services, table.id)?, cx.services.current_ts().await?.into_inner());
+            records.clear().await?;
+            for partition in &info.definitions {
+                let Some(own) = dump.partition_stats(partition.name.lower(), &columns, &indices) else {
+                    continue;
+                };
+                stats.partition_rows.insert(partition.id, own.row_count as u64);
+                if own.row_count == 0.0 || !own.columns.is_empty() {
+                    records.put(partition.id, &TableStats { version, ..own }, None).await?;
+                }
             }
         }
-    }
-    let left: Vec<_> =
-        columns.iter().filter(|(_, id, _)| !stats.columns.contains_key(id)).map(|(name, ..)| *name).collect();
-    if !left.is_empty() {
-        let message = format!("Load Stats: the file has nothing that fits the columns {}", left.join(", "));
-        cx.warnings.push(Warning::new(ErrorCode::UnknownError, message));
-    }
-    statistics.store_stats(&cx.services, table.id, stats).await
+        let left: Vec<_> = columns
+            .iter()
+            .filter(|(_, id, _)| !stats.columns.contains_key(id))
+            .map(|(name, ..)| *name)
+            .collect();
+        if !left.is_empty() {
+            let message =
+                format!("Load Stats: the file has nothing that fits the columns {}", left.join(", "));
+            cx.warnings.push(Warning::new(ErrorCode::UnknownError, message));
+        }
+        statistics.store_stats(&cx.services, table.id, stats).await
+    })
 }
 
 /// Adds a piece of the file.

@@ -1,5 +1,6 @@
 //! ALTER TABLE .. ADD and DROP STATS_EXTENDED. Declarations stand in `mysql.stats_groups`; ANALYZE gathers them.
 
+use futures::future::BoxFuture;
 use tidewater_accounts::Rights;
 use tidewater_catalog::TableInfo;
 use tidewater_codec::{ColumnId, TableId};
@@ -17,61 +18,65 @@ const COLUMNS_MAX: usize = 16;
 const NAME_CHARS_MAX: usize = 64;
 
 /// Runs ALTER TABLE .. ADD or DROP STATS_EXTENDED.
-pub async fn alter_extended_stats(
-    cx: &StatementContext,
-    statistics: &Statistics,
-    alter: &AlterExtendedStats,
-) -> Result<(), SqlError> {
-    let database = cx.database_name(alter.table.schema.as_deref())?;
-    cx.privileges.check_table(&database, alter.table.name.as_str(), Rights::ALTER, "ALTER")?;
-    let (database, table) = cx.known_table(&cx.services.schema(), &alter.table)?;
-    if !table.is_base_table() {
-        return Err(wrong_object(format!("'{database}.{}' is not BASE TABLE", table.name)));
-    }
-    let (id, name, groups) = (table.id, alter.name.lower(), column_groups(&cx.services, table.id).await?);
-    // LOAD STATS brings groups without declarations.
-    let is_in_use = || statistics.table_stats(id).extended.iter().any(|own| own.group.name == name);
-    let exists = groups.iter().any(|group| group.name == name) || (alter.definition.is_none() && is_in_use());
-    if exists == alter.definition.is_some() {
-        let state = if exists { "already exist" } else { "do not exist" };
-        let message = format!("extended statistics '{name}' of table '{}' {state}", table.name);
-        if !alter.conditional {
-            return Err(refusal(message));
+pub fn alter_extended_stats<'a>(
+    cx: &'a StatementContext,
+    statistics: &'a Statistics,
+    alter: &'a AlterExtendedStats,
+) -> BoxFuture<'a, Result<(), SqlError>> {
+    Box::pin(async move {
+        let database = cx.database_name(alter.table.schema.as_deref())?;
+        cx.privileges.check_table(&database, alter.table.name.as_str(), Rights::ALTER, "ALTER")?;
+        let (database, table) = cx.known_table(&cx.services.schema(), &alter.table)?;
+        if !table.is_base_table() {
+            return Err(wrong_object(format!("'{database}.{}' is not BASE TABLE", table.name)));
         }
-        cx.warnings.push(Warning { level: WarningLevel::Note, code: 1105, message });
-        return Ok(());
-    }
-    let mut parameters = vec![Some(name.clone())];
-    let sql = match &alter.definition {
-        None => {
-            format!("DELETE FROM mysql.stats_groups WHERE table_id = {id} AND name = ?")
+        let (id, name, groups) = (table.id, alter.name.lower(), column_groups(&cx.services, table.id).await?);
+        // LOAD STATS brings groups without declarations.
+        let is_in_use = || statistics.table_stats(id).extended.iter().any(|own| own.group.name == name);
+        let exists =
+            groups.iter().any(|group| group.name == name) || (alter.definition.is_none() && is_in_use());
+        if exists == alter.definition.is_some() {
+            let state = if exists { "already exist" } else { "do not exist" };
+            let message = format!("extended statistics '{name}' of table '{}' {state}", table.name);
+            if !alter.conditional {
+                return Err(refusal(message));
+            }
+            cx.warnings.push(Warning { level: WarningLevel::Note, code: 1105, message });
+            return Ok(());
         }
-        Some(_) if cx.vars.by_name("tidb_enable_extended_stats") != "ON" => {
-            return Err(refusal("ADD STATS_EXTENDED needs tidb_enable_extended_stats = ON"));
+        let mut parameters = vec![Some(name.clone())];
+        let sql = match &alter.definition {
+            None => {
+                format!("DELETE FROM mysql.stats_groups WHERE table_id = {id} AND name = ?")
+            }
+            Some(_) if cx.vars.by_name("tidb_enable_extended_stats") != "ON" => {
+                return Err(refusal("ADD STATS_EXTENDED needs tidb_enable_extended_stats = ON"));
+            }
+            Some(_) if groups.len() >= GROUPS_MAX => {
+                return Err(refusal(format!("a table has at most {GROUPS_MAX} extended statistics")));
+            }
+            Some(_) if name.chars().count() > NAME_CHARS_MAX => {
+                return Err(SqlError::with(ErrorCode::TooLongIdent, &[&name]));
+            }
+            Some((kind, columns)) => {
+                let kind = kind.to_lowercase();
+                let ids = serde_json::json!(column_ids(&table, &kind, columns)?);
+                parameters.extend([Some(kind), Some(ids.to_string())]);
+                format!("INSERT INTO mysql.stats_groups VALUES ({id}, ?, ?, ?)")
+            }
+        };
+        let mut session = cx.services.system_sql()?;
+        session.execute(&sql, &parameters).await?;
+        // Those in memory may have lost their values to the quota.
+        let stored =
+            session.query(&format!("SELECT stats FROM mysql.table_stats WHERE table_id = {id}")).await?;
+        if let Some(Ok(mut stats)) = stored.first().map(|row| TableStats::from_json(&row[0]))
+            && stats.extended.extract_if(.., |own| own.group.name == name).count() > 0
+        {
+            statistics.store_stats(&cx.services, id, stats).await?;
         }
-        Some(_) if groups.len() >= GROUPS_MAX => {
-            return Err(refusal(format!("a table has at most {GROUPS_MAX} extended statistics")));
-        }
-        Some(_) if name.chars().count() > NAME_CHARS_MAX => {
-            return Err(SqlError::with(ErrorCode::TooLongIdent, &[&name]));
-        }
-        Some((kind, columns)) => {
-            let kind = kind.to_lowercase();
-            let ids = serde_json::json!(column_ids(&table, &kind, columns)?);
-            parameters.extend([Some(kind), Some(ids.to_string())]);
-            format!("INSERT INTO mysql.stats_groups VALUES ({id}, ?, ?, ?)")
-        }
-    };
-    let mut session = cx.services.system_sql()?;
-    session.execute(&sql, &parameters).await?;
-    // Those in memory may have lost their values to the quota.
-    let stored = session.query(&format!("SELECT stats FROM mysql.table_stats WHERE table_id = {id}")).await?;
-    if let Some(Ok(mut stats)) = stored.first().map(|row| TableStats::from_json(&row[0]))
-        && stats.extended.extract_if(.., |own| own.group.name == name).count() > 0
-    {
-        statistics.store_stats(&cx.services, id, stats).await?;
-    }
-    Ok(())
+        Ok(())
+    })
 }
 
 /// The declarations for a table, by name. Some may name columns that are gone.

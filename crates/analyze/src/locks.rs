@@ -1,5 +1,6 @@
 //! LOCK, UNLOCK and DROP STATS. ANALYZE leaves the statistics of a locked table or partition as they are.
 
+use futures::future::BoxFuture;
 use tidewater_accounts::Rights;
 use tidewater_ddl::StatsScope;
 use tidewater_parser::ast::{AlterStats, StatsAction};
@@ -9,56 +10,59 @@ use tidewater_types::{SqlError, Warning, WarningLevel};
 use crate::statistics::Statistics;
 
 /// Runs LOCK, UNLOCK or DROP STATS.
-pub async fn alter_stats(
-    cx: &StatementContext,
-    statistics: &Statistics,
-    alter: &AlterStats,
-) -> Result<(), SqlError> {
-    let schema = cx.services.schema();
-    let mut ids = Vec::new();
-    let mut as_wanted = Vec::new();
-    for name in &alter.tables {
-        let database = cx.database_name(name.schema.as_deref())?;
-        let privileges = &cx.privileges;
-        let table = name.name.as_str();
-        privileges.check_table(&database, table, Rights::INSERT, "INSERT")?;
-        privileges.check_table(&database, table, Rights::SELECT, "SELECT")?;
-        let (database, table) = cx.known_table(&schema, name)?;
-        let named = table.named_partitions(alter.partitions.iter().map(|name| name.as_str()))?;
-        for partition in
-            named.iter().map(|at| table.partitions().get(*at)).chain(named.is_empty().then_some(None))
-        {
-            let scope = StatsScope { table: table.id, partition: partition.map(|own| own.id) };
-            let is_locked = statistics.is_locked(scope);
-            if (alter.action == StatsAction::Lock) == is_locked && alter.action != StatsAction::Drop {
-                let partition = partition.map(|own| format!(" partition ({})", own.name)).unwrap_or_default();
-                as_wanted.push(format!("{}.{}{partition}", database.to_lowercase(), table.name.lower()));
-            } else {
-                ids.push(lock_id(scope));
+pub fn alter_stats<'a>(
+    cx: &'a StatementContext,
+    statistics: &'a Statistics,
+    alter: &'a AlterStats,
+) -> BoxFuture<'a, Result<(), SqlError>> {
+    Box::pin(async move {
+        let schema = cx.services.schema();
+        let mut ids = Vec::new();
+        let mut as_wanted = Vec::new();
+        for name in &alter.tables {
+            let database = cx.database_name(name.schema.as_deref())?;
+            let privileges = &cx.privileges;
+            let table = name.name.as_str();
+            privileges.check_table(&database, table, Rights::INSERT, "INSERT")?;
+            privileges.check_table(&database, table, Rights::SELECT, "SELECT")?;
+            let (database, table) = cx.known_table(&schema, name)?;
+            let named = table.named_partitions(alter.partitions.iter().map(|name| name.as_str()))?;
+            for partition in
+                named.iter().map(|at| table.partitions().get(*at)).chain(named.is_empty().then_some(None))
+            {
+                let scope = StatsScope { table: table.id, partition: partition.map(|own| own.id) };
+                let is_locked = statistics.is_locked(scope);
+                if (alter.action == StatsAction::Lock) == is_locked && alter.action != StatsAction::Drop {
+                    let partition =
+                        partition.map(|own| format!(" partition ({})", own.name)).unwrap_or_default();
+                    as_wanted.push(format!("{}.{}{partition}", database.to_lowercase(), table.name.lower()));
+                } else {
+                    ids.push(lock_id(scope));
+                }
             }
         }
-    }
-    warn_of_skipped(cx, alter.action, as_wanted);
-    if ids.is_empty() {
-        return Ok(());
-    }
-    let list = |form: &dyn Fn(&i64) -> String| ids.iter().map(form).collect::<Vec<_>>().join(", ");
-    let named = list(&|id| id.to_string());
-    let delete = |table: &str| format!("DELETE FROM mysql.{table} WHERE table_id IN ({named})");
-    let statements = match alter.action {
-        StatsAction::Lock => {
-            let rows = list(&|id| format!("({id})"));
-            vec![format!("REPLACE INTO mysql.stats_table_locked (table_id) VALUES {rows}")]
+        warn_of_skipped(cx, alter.action, as_wanted);
+        if ids.is_empty() {
+            return Ok(());
         }
-        StatsAction::Unlock => vec![delete("stats_table_locked")],
-        StatsAction::Drop => vec![delete("table_stats"), delete("partition_stats")],
-    };
-    let mut session = cx.services.system_sql()?;
-    for statement in statements {
-        session.execute(&statement, &[]).await?;
-    }
-    cx.services.notify(|notices| notices.statistics += 1).await?;
-    statistics.reload(&cx.services).await
+        let list = |form: &dyn Fn(&i64) -> String| ids.iter().map(form).collect::<Vec<_>>().join(", ");
+        let named = list(&|id| id.to_string());
+        let delete = |table: &str| format!("DELETE FROM mysql.{table} WHERE table_id IN ({named})");
+        let statements = match alter.action {
+            StatsAction::Lock => {
+                let rows = list(&|id| format!("({id})"));
+                vec![format!("REPLACE INTO mysql.stats_table_locked (table_id) VALUES {rows}")]
+            }
+            StatsAction::Unlock => vec![delete("stats_table_locked")],
+            StatsAction::Drop => vec![delete("table_stats"), delete("partition_stats")],
+        };
+        let mut session = cx.services.system_sql()?;
+        for statement in statements {
+            session.execute(&statement, &[]).await?;
+        }
+        cx.services.notify(|notices| notices.statistics += 1).await?;
+        statistics.reload(&cx.services).await
+    })
 }
 
 fn warn_of_skipped(cx: &StatementContext, action: StatsAction, mut tables: Vec<String>) {

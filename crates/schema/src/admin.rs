@@ -1,5 +1,6 @@
 //! The ADMIN statements that check and repair indexes, and control DDL jobs.
 
+use futures::future::BoxFuture;
 use tidewater_accounts::{Privileges, Rights};
 use tidewater_parser::ast::Admin;
 use tidewater_statement::error::{from_ddl, unsupported};
@@ -11,64 +12,73 @@ use crate::repair_index::{Repair, repair_index};
 
 /// Runs an ADMIN statement, and returns its rows if it has any. ADMIN SHOW DDL and ADMIN SHOW DDL JOBS are system
 /// views, which the caller lists after [`check_admin`].
-pub async fn run_admin(cx: &StatementContext, admin: &Admin) -> Result<Option<ResultTable>, SqlError> {
-    check_admin(&cx.privileges)?;
-    match admin {
-        Admin::CheckTable(tables) => {
-            let schema = cx.services.schema();
-            for name in tables {
-                let (_, table) = cx.known_table(&schema, name)?;
+pub fn run_admin<'a>(
+    cx: &'a StatementContext,
+    admin: &'a Admin,
+) -> BoxFuture<'a, Result<Option<ResultTable>, SqlError>> {
+    Box::pin(async move {
+        check_admin(&cx.privileges)?;
+        match admin {
+            Admin::CheckTable(tables) => {
+                let schema = cx.services.schema();
+                for name in tables {
+                    let (_, table) = cx.known_table(&schema, name)?;
+                    check_indexes(cx, &table).await?;
+                }
+                Ok(None)
+            }
+            Admin::CheckIndex { table, .. } => {
+                let schema = cx.services.schema();
+                let (_, table) = cx.known_table(&schema, table)?;
                 check_indexes(cx, &table).await?;
+                Ok(None)
             }
-            Ok(None)
-        }
-        Admin::CheckIndex { table, .. } => {
-            let schema = cx.services.schema();
-            let (_, table) = cx.known_table(&schema, table)?;
-            check_indexes(cx, &table).await?;
-            Ok(None)
-        }
-        Admin::ShowDdlJobQueries(ids) => {
-            let jobs = cx.services.ddl.jobs(usize::MAX).await.map_err(from_ddl)?;
-            let rows = jobs
-                .into_iter()
-                .filter(|job| ids.contains(&(job.id as u64)))
-                .map(|job| vec![text(job.query)])
-                .collect();
-            Ok(Some(ResultTable::of_text(&["QUERY"], rows)))
-        }
-        Admin::CancelDdlJobs(ids) | Admin::PauseDdlJobs(ids) | Admin::ResumeDdlJobs(ids) => {
-            let mut rows = Vec::new();
-            for id in ids {
-                let asked = match admin {
-                    Admin::CancelDdlJobs(_) => cx.services.ddl.cancel(*id as i64).await,
-                    _ => {
-                        cx.services.ddl.set_paused(*id as i64, matches!(admin, Admin::PauseDdlJobs(_))).await
-                    }
-                };
-                let outcome = match asked {
-                    Ok(()) => "successful".to_owned(),
-                    Err(error) => format!("error: {}", from_ddl(error).message),
-                };
-                rows.push(vec![text(id.to_string()), text(outcome)]);
+            Admin::ShowDdlJobQueries(ids) => {
+                let jobs = cx.services.ddl.jobs(usize::MAX).await.map_err(from_ddl)?;
+                let rows = jobs
+                    .into_iter()
+                    .filter(|job| ids.contains(&(job.id as u64)))
+                    .map(|job| vec![text(job.query)])
+                    .collect();
+                Ok(Some(ResultTable::of_text(&["QUERY"], rows)))
             }
-            Ok(Some(ResultTable::of_text(&["JOB_ID", "RESULT"], rows)))
+            Admin::CancelDdlJobs(ids) | Admin::PauseDdlJobs(ids) | Admin::ResumeDdlJobs(ids) => {
+                let mut rows = Vec::new();
+                for id in ids {
+                    let asked = match admin {
+                        Admin::CancelDdlJobs(_) => cx.services.ddl.cancel(*id as i64).await,
+                        _ => {
+                            cx.services
+                                .ddl
+                                .set_paused(*id as i64, matches!(admin, Admin::PauseDdlJobs(_)))
+                                .await
+                        }
+                    };
+                    let outcome = match asked {
+                        Ok(()) => "successful".to_owned(),
+                        Err(error) => format!("error: {}", from_ddl(error).message),
+                    };
+                    rows.push(vec![text(id.to_string()), text(outcome)]);
+                }
+                Ok(Some(ResultTable::of_text(&["JOB_ID", "RESULT"], rows)))
+            }
+            Admin::RecoverIndex { table, index } => {
+                repair_index(cx, table, index, Repair::AddMissing).await.map(Some)
+            }
+            Admin::CleanupIndex { table, index } => {
+                repair_index(cx, table, index, Repair::RemoveStray).await.map(Some)
+            }
+            Admin::ShowDdl
+            | Admin::ShowDdlJobs { .. }
+            | Admin::ChecksumTable(_)
+            | Admin::ShowNextRowId(_) => Err(unsupported("this ADMIN statement")),
+            Admin::Other(words) => {
+                let message = format!("ADMIN {} has no effect in Tidewater", words.to_uppercase());
+                cx.warnings.push(Warning::new(ErrorCode::NotSupportedYet, message));
+                Ok(None)
+            }
         }
-        Admin::RecoverIndex { table, index } => {
-            repair_index(cx, table, index, Repair::AddMissing).await.map(Some)
-        }
-        Admin::CleanupIndex { table, index } => {
-            repair_index(cx, table, index, Repair::RemoveStray).await.map(Some)
-        }
-        Admin::ShowDdl | Admin::ShowDdlJobs { .. } | Admin::ChecksumTable(_) | Admin::ShowNextRowId(_) => {
-            Err(unsupported("this ADMIN statement"))
-        }
-        Admin::Other(words) => {
-            let message = format!("ADMIN {} has no effect in Tidewater", words.to_uppercase());
-            cx.warnings.push(Warning::new(ErrorCode::NotSupportedYet, message));
-            Ok(None)
-        }
-    }
+    })
 }
 
 /// Fails unless the account may run ADMIN statements.

@@ -8,6 +8,7 @@ mod sync;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tidewater_accounts::Rights;
 use tidewater_catalog::{ColumnarReplica, DbInfo, TableInfo};
 use tidewater_codec::TableId;
@@ -32,18 +33,22 @@ const LABEL_BYTES_MAX: usize = 64;
 const COMPACTION_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Runs a statement on columnar replicas. The caller has already done the implicit commit.
-pub async fn run_columnar(
-    cx: &StatementContext,
-    host: &dyn SchemaHost,
-    command: &ColumnarCommand,
-) -> Result<Outcome, SqlError> {
-    let mut plans = Plans::default();
-    loop {
-        match attempt(cx, host, command).await {
-            Err(error) if plans.again(&error) => _ = cx.services.ddl.load_latest().await.map_err(from_ddl)?,
-            result => return result,
+pub fn run_columnar<'a>(
+    cx: &'a StatementContext,
+    host: &'a dyn SchemaHost,
+    command: &'a ColumnarCommand,
+) -> BoxFuture<'a, Result<Outcome, SqlError>> {
+    Box::pin(async move {
+        let mut plans = Plans::default();
+        loop {
+            match attempt(cx, host, command).await {
+                Err(error) if plans.again(&error) => {
+                    _ = cx.services.ddl.load_latest().await.map_err(from_ddl)?
+                }
+                result => return result,
+            }
         }
-    }
+    })
 }
 
 async fn attempt(

@@ -3,6 +3,7 @@
 //! Others may change the same tables between the check and the job. A job that was planned by a description which has
 //! changed is refused before it does anything, and the statement is checked anew ([`Plans`]).
 
+use futures::future::BoxFuture;
 use tidewater_parser::ast::Statement;
 use tidewater_statement::StatementContext;
 use tidewater_statement::error::unsupported;
@@ -59,34 +60,36 @@ impl Outcome {
 /// policy. `sql` is the text for the job history. The caller has already done the implicit commit.
 ///
 /// Any other statement fails with error 1235.
-pub async fn define(
-    cx: &StatementContext,
-    host: &mut dyn SchemaHost,
-    statement: &Statement,
-    sql: &str,
-) -> Result<Outcome, SqlError> {
-    if let Statement::AlterTable(alter) = statement
-        && let Some(command) = command_of(cx, &alter.table, &alter.actions, sql)?
-    {
-        return on_heap(|| run_columnar(cx, host, &command)).await;
-    }
-    if !prepare_databases(cx, host, statement, sql).await?
-        || reload_system_table(cx, host, statement, sql).await?
-    {
-        return Ok(Outcome::default());
-    }
-    match statement {
-        // These repeat only a part of their work after a concurrent change.
-        Statement::DropTable(drop) => on_heap(|| drop_table(cx, host, drop, sql)).await,
-        Statement::DropView(drop) => on_heap(|| drop_view(cx, host, drop, sql)).await,
-        Statement::CreateIndex(create) => on_heap(|| create_index(cx, host, create, sql)).await,
-        Statement::DropIndex(drop) => on_heap(|| drop_index(cx, host, drop, sql)).await,
-        Statement::CreateSequence(create) => on_heap(|| create_sequence(cx, host, create, sql)).await,
-        Statement::AlterSequence(alter) => on_heap(|| alter_sequence(cx, host, alter, sql)).await,
-        Statement::DropSequence(drop) => on_heap(|| drop_sequence(cx, host, drop, sql)).await,
-        Statement::ChangePolicy(change) => on_heap(|| change_policy(cx, host, change, sql)).await,
-        _ => define_with_retries(cx, host, statement, sql).await,
-    }
+pub fn define<'a>(
+    cx: &'a StatementContext,
+    host: &'a mut dyn SchemaHost,
+    statement: &'a Statement,
+    sql: &'a str,
+) -> BoxFuture<'a, Result<Outcome, SqlError>> {
+    Box::pin(async move {
+        if let Statement::AlterTable(alter) = statement
+            && let Some(command) = command_of(cx, &alter.table, &alter.actions, sql)?
+        {
+            return on_heap(|| run_columnar(cx, host, &command)).await;
+        }
+        if !prepare_databases(cx, host, statement, sql).await?
+            || reload_system_table(cx, host, statement, sql).await?
+        {
+            return Ok(Outcome::default());
+        }
+        match statement {
+            // These repeat only a part of their work after a concurrent change.
+            Statement::DropTable(drop) => on_heap(|| drop_table(cx, host, drop, sql)).await,
+            Statement::DropView(drop) => on_heap(|| drop_view(cx, host, drop, sql)).await,
+            Statement::CreateIndex(create) => on_heap(|| create_index(cx, host, create, sql)).await,
+            Statement::DropIndex(drop) => on_heap(|| drop_index(cx, host, drop, sql)).await,
+            Statement::CreateSequence(create) => on_heap(|| create_sequence(cx, host, create, sql)).await,
+            Statement::AlterSequence(alter) => on_heap(|| alter_sequence(cx, host, alter, sql)).await,
+            Statement::DropSequence(drop) => on_heap(|| drop_sequence(cx, host, drop, sql)).await,
+            Statement::ChangePolicy(change) => on_heap(|| change_policy(cx, host, change, sql)).await,
+            _ => define_with_retries(cx, host, statement, sql).await,
+        }
+    })
 }
 
 async fn define_with_retries(

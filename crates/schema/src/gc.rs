@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tidewater_codec::{Key, StartTs, TimeStamp};
 use tidewater_ddl::{DeleteRange, StagedTable};
 use tidewater_statement::Services;
@@ -48,16 +49,18 @@ pub fn gc_interval(services: &Services) -> Duration {
 /// Runs one round unless `tidb_gc_enable` is off. One node of a cluster is enough.
 ///
 /// Returns the ranges of dropped tables and indexes that were removed.
-pub async fn collect_garbage(services: &Services) -> Result<Vec<DeleteRange>, SqlError> {
-    if !services.variables.is_on("tidb_gc_enable") {
-        return Ok(Vec::new());
-    }
-    let started = Instant::now();
-    let collected = round(services).await;
-    metrics::histogram!("tidewater_gc_round_seconds").record(started.elapsed());
-    let result = if collected.is_ok() { "ok" } else { "error" };
-    metrics::counter!("tidewater_gc_rounds_total", "result" => result).increment(1);
-    collected
+pub fn collect_garbage(services: &Services) -> BoxFuture<'_, Result<Vec<DeleteRange>, SqlError>> {
+    Box::pin(async move {
+        if !services.variables.is_on("tidb_gc_enable") {
+            return Ok(Vec::new());
+        }
+        let started = Instant::now();
+        let collected = round(services).await;
+        metrics::histogram!("tidewater_gc_round_seconds").record(started.elapsed());
+        let result = if collected.is_ok() { "ok" } else { "error" };
+        metrics::counter!("tidewater_gc_rounds_total", "result" => result).increment(1);
+        collected
+    })
 }
 
 /// One round: everything older than `tidb_gc_life_time` that no running transaction on any node needs.

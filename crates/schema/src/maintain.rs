@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use tidewater_accounts::Rights;
 use tidewater_catalog::TableInfo;
 use tidewater_codec::{Key, PhysicalTableId, RowPlace, physical_key};
@@ -29,72 +30,76 @@ pub fn maintenance_of(alter: &ast::AlterTable) -> Option<(MaintainTable, &[ast::
 }
 
 /// Does for the whole table what is asked for some partitions.
-pub async fn maintain_partitions(
-    cx: &StatementContext,
+pub fn maintain_partitions<'a>(
+    cx: &'a StatementContext,
     maintain: MaintainTable,
-    names: &[ast::Ident],
-) -> Result<ResultTable, SqlError> {
-    let (_, table) = cx.known_table(&cx.services.schema(), &maintain.tables[0])?;
-    if table.partition.is_none() {
-        return Err(SqlError::with(ErrorCode::PartitionMgmtOnNonpartitioned, &[]));
-    }
-    table.named_partitions(names.iter().map(ast::Ident::as_str))?;
-    maintain_tables(cx, &maintain).await
+    names: &'a [ast::Ident],
+) -> BoxFuture<'a, Result<ResultTable, SqlError>> {
+    Box::pin(async move {
+        let (_, table) = cx.known_table(&cx.services.schema(), &maintain.tables[0])?;
+        if table.partition.is_none() {
+            return Err(SqlError::with(ErrorCode::PartitionMgmtOnNonpartitioned, &[]));
+        }
+        table.named_partitions(names.iter().map(ast::Ident::as_str))?;
+        maintain_tables(cx, &maintain).await
+    })
 }
 
 /// Runs CHECK, CHECKSUM, OPTIMIZE or REPAIR TABLE.
-pub async fn maintain_tables(
-    cx: &StatementContext,
-    maintain: &MaintainTable,
-) -> Result<ResultTable, SqlError> {
-    let schema = cx.services.schema();
-    let mut rows = Vec::new();
-    for name in &maintain.tables {
-        let full_name = format!("{}.{}", cx.database_name(name.schema.as_deref())?, name.name.as_str());
-        let found = cx.known_table(&schema, name);
-        if maintain.verb == MaintainVerb::Checksum {
-            let sum = match found {
-                Ok((database, table)) => {
-                    cx.privileges.check_table(&database, table.name.lower(), Rights::SELECT, "SELECT")?;
-                    Datum::UInt(checksum(cx, &table).await?)
-                }
-                Err(error) => {
-                    cx.warnings.push_error(&error);
-                    Datum::Null
-                }
+pub fn maintain_tables<'a>(
+    cx: &'a StatementContext,
+    maintain: &'a MaintainTable,
+) -> BoxFuture<'a, Result<ResultTable, SqlError>> {
+    Box::pin(async move {
+        let schema = cx.services.schema();
+        let mut rows = Vec::new();
+        for name in &maintain.tables {
+            let full_name = format!("{}.{}", cx.database_name(name.schema.as_deref())?, name.name.as_str());
+            let found = cx.known_table(&schema, name);
+            if maintain.verb == MaintainVerb::Checksum {
+                let sum = match found {
+                    Ok((database, table)) => {
+                        cx.privileges.check_table(&database, table.name.lower(), Rights::SELECT, "SELECT")?;
+                        Datum::UInt(checksum(cx, &table).await?)
+                    }
+                    Err(error) => {
+                        cx.warnings.push_error(&error);
+                        Datum::Null
+                    }
+                };
+                rows.push(vec![text(full_name), sum]);
+                continue;
+            }
+            let verb = match maintain.verb {
+                MaintainVerb::Check => "check",
+                MaintainVerb::Checksum => "checksum",
+                MaintainVerb::Optimize => "optimize",
+                MaintainVerb::Repair => "repair",
             };
-            rows.push(vec![text(full_name), sum]);
-            continue;
-        }
-        let verb = match maintain.verb {
-            MaintainVerb::Check => "check",
-            MaintainVerb::Checksum => "checksum",
-            MaintainVerb::Optimize => "optimize",
-            MaintainVerb::Repair => "repair",
-        };
-        let mut push = |kind: &str, message: &str| {
-            rows.push(vec![text(full_name.clone()), text(verb), text(kind), text(message)]);
-        };
-        match found {
-            Err(error) => {
-                push("Error", &error.message);
-                push("status", "Operation failed");
-            }
-            Ok((_, table)) if maintain.verb == MaintainVerb::Check && table.is_base_table() => {
-                match check_indexes(cx, &table).await {
-                    Ok(()) => push("status", "OK"),
-                    Err(error) => push("error", &error.message),
+            let mut push = |kind: &str, message: &str| {
+                rows.push(vec![text(full_name.clone()), text(verb), text(kind), text(message)]);
+            };
+            match found {
+                Err(error) => {
+                    push("Error", &error.message);
+                    push("status", "Operation failed");
                 }
+                Ok((_, table)) if maintain.verb == MaintainVerb::Check && table.is_base_table() => {
+                    match check_indexes(cx, &table).await {
+                        Ok(()) => push("status", "OK"),
+                        Err(error) => push("error", &error.message),
+                    }
+                }
+                Ok(_) => push("status", "OK"),
             }
-            Ok(_) => push("status", "OK"),
         }
-    }
-    let table = if maintain.verb == MaintainVerb::Checksum {
-        ResultTable::new(&[("Table", text_type()), ("Checksum", FieldType::uint())], rows)
-    } else {
-        ResultTable::of_text(&["Table", "Op", "Msg_type", "Msg_text"], rows)
-    };
-    Ok(table)
+        let table = if maintain.verb == MaintainVerb::Checksum {
+            ResultTable::new(&[("Table", text_type()), ("Checksum", FieldType::uint())], rows)
+        } else {
+            ResultTable::of_text(&["Table", "Op", "Msg_type", "Msg_text"], rows)
+        };
+        Ok(table)
+    })
 }
 
 /// A number that changes when a row does: the exclusive or of the rows' CRCs.

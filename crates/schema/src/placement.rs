@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tidewater_catalog::{InfoSchema, PlacementPolicy};
 use tidewater_codec::{PhysicalTableId, physical_key};
 use tidewater_proto::{metapb, pdpb};
@@ -33,35 +34,38 @@ impl PlacementSync {
     pub const INTERVAL: Duration = Duration::from_millis(500);
 
     /// Runs one round. It must run on every node, so that a node notices that it has lost ownership.
-    pub async fn round(&mut self, services: &Services) -> Result<(), SqlError> {
-        let Self { version, rules, sent } = self;
-        if !services.ddl.is_owner() {
-            *sent = None;
-            return Ok(());
-        }
-        let schema = services.schema();
-        let mut has_changed = false;
-        if version.replace(schema.version()) != Some(schema.version()) {
-            let wanted = rules_of(&schema);
-            (has_changed, *rules) = (wanted != *rules, wanted);
-        }
-        let is_due =
-            |(at, has_failed): &(Instant, bool)| at.elapsed() >= REPEAT && (*has_failed || !rules.is_empty());
-        if !has_changed && !sent.as_ref().is_none_or(is_due) {
-            return Ok(());
-        }
-        let request =
-            pdpb::SetRuleGroupRequest { header: None, group: GROUP.to_owned(), rules: rules.clone() };
-        let result = services.client.pd().set_rule_group(request).await;
-        *sent = Some((Instant::now(), result.is_err()));
-        match result {
-            // A placement driver without rule groups is no fault while no table has a policy.
-            Err(error) if has_changed || !rules.is_empty() => Err(SqlError::new(
-                ErrorCode::UnknownError,
-                format!("failed to apply placement policies: {error}"),
-            )),
-            _ => Ok(()),
-        }
+    pub fn round<'a>(&'a mut self, services: &'a Services) -> BoxFuture<'a, Result<(), SqlError>> {
+        Box::pin(async move {
+            let Self { version, rules, sent } = self;
+            if !services.ddl.is_owner() {
+                *sent = None;
+                return Ok(());
+            }
+            let schema = services.schema();
+            let mut has_changed = false;
+            if version.replace(schema.version()) != Some(schema.version()) {
+                let wanted = rules_of(&schema);
+                (has_changed, *rules) = (wanted != *rules, wanted);
+            }
+            let is_due = |(at, has_failed): &(Instant, bool)| {
+                at.elapsed() >= REPEAT && (*has_failed || !rules.is_empty())
+            };
+            if !has_changed && !sent.as_ref().is_none_or(is_due) {
+                return Ok(());
+            }
+            let request =
+                pdpb::SetRuleGroupRequest { header: None, group: GROUP.to_owned(), rules: rules.clone() };
+            let result = services.client.pd().set_rule_group(request).await;
+            *sent = Some((Instant::now(), result.is_err()));
+            match result {
+                // A placement driver without rule groups is no fault while no table has a policy.
+                Err(error) if has_changed || !rules.is_empty() => Err(SqlError::new(
+                    ErrorCode::UnknownError,
+                    format!("failed to apply placement policies: {error}"),
+                )),
+                _ => Ok(()),
+            }
+        })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use tidewater_accounts::Rights;
 use tidewater_catalog::{
     DbInfo, Definer, InfoSchema, JobKind, ProgramInfo, ProgramKind, ProgramParameter, TableInfo,
@@ -172,14 +173,16 @@ pub(crate) async fn drop_program(
 }
 
 /// Drops an event whose schedule has ended, or replaces it by its `disabled` copy.
-pub async fn end_event(
-    cx: &StatementContext,
-    host: &mut dyn SchemaHost,
-    database: &DbInfo,
-    event: &Arc<ProgramInfo>,
+pub fn end_event<'a>(
+    cx: &'a StatementContext,
+    host: &'a mut dyn SchemaHost,
+    database: &'a DbInfo,
+    event: &'a Arc<ProgramInfo>,
     disabled: Option<ProgramInfo>,
-) -> Result<(), SqlError> {
-    change_program(cx, host, database, None, Some(event), disabled, "/* the event has ended */").await
+) -> BoxFuture<'a, Result<(), SqlError>> {
+    Box::pin(async move {
+        change_program(cx, host, database, None, Some(event), disabled, "/* the event has ended */").await
+    })
 }
 
 /// Replaces `old` by `new`. `place` is the table of a trigger, and its position there.

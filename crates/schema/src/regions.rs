@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use tidewater_accounts::Rights;
 use tidewater_catalog::{HandleKind, IndexInfo, TableInfo};
 use tidewater_codec::{Handle, Key, PhysicalTableId, physical_key};
@@ -55,58 +56,60 @@ pub fn key_ranges(
 
 /// SPLIT TABLE: cuts regions at values, or evenly between two, and has the new ones spread over the stores. Told is
 /// which part of them has arrived; nothing has for who does not wait, as in TiDB.
-pub async fn split_table(
-    cx: &StatementContext,
-    host: &mut dyn SchemaHost,
-    split: &SplitTable,
-) -> Result<ResultTable, SqlError> {
-    let (table, physical_tables) =
-        table_with_regions(cx, &split.table, &split.partitions, Rights::INSERT, "INSERT")?;
+pub fn split_table<'a>(
+    cx: &'a StatementContext,
+    host: &'a mut dyn SchemaHost,
+    split: &'a SplitTable,
+) -> BoxFuture<'a, Result<ResultTable, SqlError>> {
+    Box::pin(async move {
+        let (table, physical_tables) =
+            table_with_regions(cx, &split.table, &split.partitions, Rights::INSERT, "INSERT")?;
 
-    let convert = convert_context(&cx.eval);
-    let layout = TableLayout::new(Arc::clone(&table), cx.eval.time_zone.clone());
-    let target = match &split.index {
-        Some(name) => Target::Index(known_index(&table, name)?),
-        None => Target::Rows,
-    };
-    let splitter = Splitter { table: &table, layout: &layout, convert: &convert, target };
-    let places = match &split.by {
-        SplitBy::Values(rows) if rows.len() as u64 > SPLIT_REGIONS_MAX => {
-            return Err(too_many(rows.len() as u64));
-        }
-        SplitBy::Values(rows) => {
-            let mut places = Vec::with_capacity(rows.len());
-            for (index, row) in rows.iter().enumerate() {
-                splitter.check_count(row.len()).map_err(|_| wrong_count(index + 1))?;
-                places.push(splitter.converted(&values_of(host, row).await?)?);
+        let convert = convert_context(&cx.eval);
+        let layout = TableLayout::new(Arc::clone(&table), cx.eval.time_zone.clone());
+        let target = match &split.index {
+            Some(name) => Target::Index(known_index(&table, name)?),
+            None => Target::Rows,
+        };
+        let splitter = Splitter { table: &table, layout: &layout, convert: &convert, target };
+        let places = match &split.by {
+            SplitBy::Values(rows) if rows.len() as u64 > SPLIT_REGIONS_MAX => {
+                return Err(too_many(rows.len() as u64));
             }
-            Places::At(places)
+            SplitBy::Values(rows) => {
+                let mut places = Vec::with_capacity(rows.len());
+                for (index, row) in rows.iter().enumerate() {
+                    splitter.check_count(row.len()).map_err(|_| wrong_count(index + 1))?;
+                    places.push(splitter.converted(&values_of(host, row).await?)?);
+                }
+                Places::At(places)
+            }
+            SplitBy::Between { regions, .. } if *regions == 0 => {
+                return Err(split_error("the number of regions should be greater than 0"));
+            }
+            SplitBy::Between { regions, .. } if *regions > SPLIT_REGIONS_MAX => {
+                return Err(too_many(*regions));
+            }
+            SplitBy::Between { lower, upper, regions } => {
+                splitter.check_count(lower.len()).map_err(|expected| bound_count("lower", expected))?;
+                splitter.check_count(upper.len()).map_err(|expected| bound_count("upper", expected))?;
+                let (lower, upper) = (values_of(host, lower).await?, values_of(host, upper).await?);
+                let (lower, upper) = (splitter.converted(&lower)?, splitter.converted(&upper)?);
+                Places::Between { lower, upper, regions: *regions }
+            }
+        };
+        let mut keys = Vec::new();
+        for physical in physical_tables {
+            keys.extend(splitter.keys(physical, &places)?);
         }
-        SplitBy::Between { regions, .. } if *regions == 0 => {
-            return Err(split_error("the number of regions should be greater than 0"));
-        }
-        SplitBy::Between { regions, .. } if *regions > SPLIT_REGIONS_MAX => {
-            return Err(too_many(*regions));
-        }
-        SplitBy::Between { lower, upper, regions } => {
-            splitter.check_count(lower.len()).map_err(|expected| bound_count("lower", expected))?;
-            splitter.check_count(upper.len()).map_err(|expected| bound_count("upper", expected))?;
-            let (lower, upper) = (values_of(host, lower).await?, values_of(host, upper).await?);
-            let (lower, upper) = (splitter.converted(&lower)?, splitter.converted(&upper)?);
-            Places::Between { lower, upper, regions: *regions }
-        }
-    };
-    let mut keys = Vec::new();
-    for physical in physical_tables {
-        keys.extend(splitter.keys(physical, &places)?);
-    }
-    let new = cx.services.client.split_regions(keys).await.map_err(|error| from_txn(&error))?;
-    let ratio = spread(cx, &table, &new).await?;
-    let shown = ResultTable::new(
-        &[("TOTAL_SPLIT_REGION", FieldType::int()), ("SCATTER_FINISH_RATIO", FieldType::double())],
-        vec![vec![Datum::Int(new.len() as i64), Datum::Double(ratio)]],
-    );
-    Ok(shown)
+        let new = cx.services.client.split_regions(keys).await.map_err(|error| from_txn(&error))?;
+        let ratio = spread(cx, &table, &new).await?;
+        let shown = ResultTable::new(
+            &[("TOTAL_SPLIT_REGION", FieldType::int()), ("SCATTER_FINISH_RATIO", FieldType::double())],
+            vec![vec![Datum::Int(new.len() as i64), Datum::Double(ratio)]],
+        );
+        Ok(shown)
+    })
 }
 
 /// Spreads regions over the stores; gives the part of them that has arrived.

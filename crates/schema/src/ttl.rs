@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::TryStreamExt;
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use tidewater_catalog::{ROW_ID_NAME, TableInfo, TtlInfo, quote_identifier};
 use tidewater_codec::TableId;
@@ -42,34 +43,40 @@ impl TtlScheduler {
     pub const INTERVAL: Duration = Duration::from_secs(10);
 
     /// Runs the jobs that are due. A failure does not stop the other tables' jobs; the first one is returned.
-    pub async fn round(&mut self, services: &Services, host: &mut dyn TtlHost) -> Result<(), SqlError> {
-        let (finished, mut outcome) = (&mut self.finished, Ok(()));
-        let schema = services.schema();
-        finished.retain(|table, _| schema.table_by_id(*table).is_some());
-        for home in schema.databases() {
-            for table in schema.tables(home.name.lower()) {
-                let is_due = |ttl: &&TtlInfo| {
-                    finished
-                        .get(&table.id)
-                        .is_none_or(|last: &Instant| last.elapsed().as_secs() >= ttl.job_interval_secs)
-                };
-                let Some(ttl) = table.ttl.as_ref().filter(is_due).filter(|_| is_wanted(services, table))
-                else {
-                    continue;
-                };
-                let started = Instant::now();
-                let expired = expire(services, host, home.name.as_str(), table, ttl).await;
-                metrics::histogram!("tidewater_ttl_job_seconds").record(started.elapsed());
-                let result = if expired.is_ok() { "ok" } else { "error" };
-                metrics::counter!("tidewater_ttl_jobs_total", "result" => result).increment(1);
-                outcome = outcome.and(expired.map_err(|error| SqlError {
-                    message: format!("TTL job of {}.{}: {}", home.name, table.name, error.message),
-                    ..error
-                }));
-                finished.insert(table.id, Instant::now());
+    pub fn round<'a>(
+        &'a mut self,
+        services: &'a Services,
+        host: &'a mut dyn TtlHost,
+    ) -> BoxFuture<'a, Result<(), SqlError>> {
+        Box::pin(async move {
+            let (finished, mut outcome) = (&mut self.finished, Ok(()));
+            let schema = services.schema();
+            finished.retain(|table, _| schema.table_by_id(*table).is_some());
+            for home in schema.databases() {
+                for table in schema.tables(home.name.lower()) {
+                    let is_due = |ttl: &&TtlInfo| {
+                        finished
+                            .get(&table.id)
+                            .is_none_or(|last: &Instant| last.elapsed().as_secs() >= ttl.job_interval_secs)
+                    };
+                    let Some(ttl) = table.ttl.as_ref().filter(is_due).filter(|_| is_wanted(services, table))
+                    else {
+                        continue;
+                    };
+                    let started = Instant::now();
+                    let expired = expire(services, host, home.name.as_str(), table, ttl).await;
+                    metrics::histogram!("tidewater_ttl_job_seconds").record(started.elapsed());
+                    let result = if expired.is_ok() { "ok" } else { "error" };
+                    metrics::counter!("tidewater_ttl_jobs_total", "result" => result).increment(1);
+                    outcome = outcome.and(expired.map_err(|error| SqlError {
+                        message: format!("TTL job of {}.{}: {}", home.name, table.name, error.message),
+                        ..error
+                    }));
+                    finished.insert(table.id, Instant::now());
+                }
             }
-        }
-        outcome
+            outcome
+        })
     }
 }
 

@@ -10,6 +10,7 @@ mod stats;
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use tidewater_accounts::like;
 use tidewater_catalog::{DbInfo, InfoSchema, InfoSchemaBuilder, ProgramKind, TableInfo, VirtualKind};
 use tidewater_codec::{DbId, TableId};
@@ -37,23 +38,25 @@ pub trait ShowSession: Sync {
 }
 
 /// Runs a SHOW statement and applies its LIKE clause. For a WHERE clause, see [`where_query`].
-pub async fn show(
-    node: &Arc<Node>,
-    cx: &StatementContext,
-    session: &dyn ShowSession,
-    statement: &Show,
-) -> Result<Table, SqlError> {
-    let source = Source::new(node, cx, cx.services.schema());
-    let mut table = compute(cx, session, &source, &statement.kind).await?;
-    if let (ShowKind::Databases | ShowKind::Tables { .. }, Some(ShowFilter::Like(pattern))) =
-        (&statement.kind, &statement.filter)
-        && let Some((heading, _)) = table.columns.first_mut()
-    {
-        // MySQL names the pattern beside what it is for.
-        *heading = format!("{heading} ({pattern})");
-    }
-    filter_like(&mut table, statement.filter.as_ref());
-    Ok(table)
+pub fn show<'a>(
+    node: &'a Arc<Node>,
+    cx: &'a StatementContext,
+    session: &'a dyn ShowSession,
+    statement: &'a Show,
+) -> BoxFuture<'a, Result<Table, SqlError>> {
+    Box::pin(async move {
+        let source = Source::new(node, cx, cx.services.schema());
+        let mut table = compute(cx, session, &source, &statement.kind).await?;
+        if let (ShowKind::Databases | ShowKind::Tables { .. }, Some(ShowFilter::Like(pattern))) =
+            (&statement.kind, &statement.filter)
+            && let Some((heading, _)) = table.columns.first_mut()
+        {
+            // MySQL names the pattern beside what it is for.
+            *heading = format!("{heading} ({pattern})");
+        }
+        filter_like(&mut table, statement.filter.as_ref());
+        Ok(table)
+    })
 }
 
 /// `SHOW .. WHERE` is a SELECT over the computed table. Returns a schema that holds nothing else and the query, which

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tidewater_catalog::{ColumnarReplica, TableInfo};
 use tidewater_codec::physical_key;
 use tidewater_statement::Services;
@@ -37,31 +38,33 @@ impl ColumnarSync {
 
     /// Runs one round. The owner of schema changes does the work, but every node cleans up after the last replica,
     /// because a later owner would not be woken for it.
-    pub async fn round(&mut self, services: &Services) -> Result<(), SqlError> {
-        if Self::pause(services).is_some() {
-            self.is_idle = false;
-            if !services.ddl.is_owner() {
+    pub fn round<'a>(&'a mut self, services: &'a Services) -> BoxFuture<'a, Result<(), SqlError>> {
+        Box::pin(async move {
+            if Self::pause(services).is_some() {
+                self.is_idle = false;
+                if !services.ddl.is_owner() {
+                    return Ok(());
+                }
+            } else if self.is_idle
+                || !is_supported(services)
+                || !services.ddl.has_used_columnar_replicas().await.map_err(from_ddl)?
+            {
+                self.is_idle = true;
                 return Ok(());
             }
-        } else if self.is_idle
-            || !is_supported(services)
-            || !services.ddl.has_used_columnar_replicas().await.map_err(from_ddl)?
-        {
-            self.is_idle = true;
-            return Ok(());
-        }
-        let status = ColumnarStatus::load(services).await?;
-        let mut rules = Vec::new();
-        for (_, table, replica) in status.schema.columnar_replicas() {
-            let rule =
-                |id| (physical_key::row_range(id), replica.count as u32, replica.location_labels.clone());
-            rules.extend(table.physical_tables().map(rule));
-        }
-        services.client.place_columnar_learners(&rules).await.map_err(|error| from_txn(&error))?;
-        publish(services, &status).await?;
-        status.failures().first().cloned().map_or(Ok(()), Err)?;
-        self.is_idle = rules.is_empty();
-        Ok(())
+            let status = ColumnarStatus::load(services).await?;
+            let mut rules = Vec::new();
+            for (_, table, replica) in status.schema.columnar_replicas() {
+                let rule =
+                    |id| (physical_key::row_range(id), replica.count as u32, replica.location_labels.clone());
+                rules.extend(table.physical_tables().map(rule));
+            }
+            services.client.place_columnar_learners(&rules).await.map_err(|error| from_txn(&error))?;
+            publish(services, &status).await?;
+            status.failures().first().cloned().map_or(Ok(()), Err)?;
+            self.is_idle = rules.is_empty();
+            Ok(())
+        })
     }
 }
 

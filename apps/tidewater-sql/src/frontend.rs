@@ -10,11 +10,12 @@ use clap::Args;
 use tidewater_dashboard::Dashboard;
 use tidewater_rpc::{Security, StatusPages, StatusServer};
 use tidewater_server::{Server, ServerOptions, SocketFile, require_privilege, schema_routes};
-use tidewater_session::Database;
+use tidewater_session::{Database, Extensions};
 use tidewater_txn::TxnClient;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
+use crate::extensions::{Directories, ExtensionOptions};
 use crate::{Settings, own_address};
 
 /// Options of every process that serves MySQL clients.
@@ -34,6 +35,8 @@ pub struct FrontendOptions {
     /// which it reaches the placement driver.
     #[arg(long, value_name = "IP")]
     advertise_address: Option<IpAddr>,
+    #[command(flatten)]
+    extensions: ExtensionOptions,
     #[arg(skip)]
     data: Option<PathBuf>,
 }
@@ -42,6 +45,12 @@ impl FrontendOptions {
     /// Sets the data directory of the process.
     pub fn with_data_directory(self, data: Option<PathBuf>) -> Self {
         Self { data, ..self }
+    }
+
+    /// Returns the extensions that the options ask for.
+    pub fn extensions(&self) -> anyhow::Result<Extensions> {
+        self.extensions
+            .assemble(&Directories { data: self.data.as_deref(), log: self.log_directory().as_deref() })
     }
 
     /// Checks certificates, ports and paths, so that a start is refused before recovery changes any file.
@@ -63,7 +72,7 @@ impl FrontendOptions {
         {
             ensure!(existing.is_dir(), "invalid --log-dir: {} is not a directory", existing.display());
         }
-        Ok(())
+        self.extensions().map(drop)
     }
 
     /// A peer that dialed 0.0.0.0 would reach itself.
@@ -80,8 +89,12 @@ impl FrontendOptions {
         Ok(SocketAddr::new(ip, bound.port()).to_string())
     }
 
+    fn log_directory(&self) -> Option<PathBuf> {
+        self.log_dir.clone().or_else(|| Some(self.data.as_ref()?.join("log")))
+    }
+
     fn start_recording(&self, database: &Database) {
-        let Some(directory) = self.log_dir.clone().or_else(|| Some(self.data.as_ref()?.join("log"))) else {
+        let Some(directory) = self.log_directory() else {
             return;
         };
         // A full log disk must not keep the database from starting.

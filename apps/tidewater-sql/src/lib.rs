@@ -1,6 +1,7 @@
 //! The SQL node's process: settings, wiring, start and stop. No logic.
 
 mod address;
+mod extensions;
 mod first_start;
 mod frontend;
 mod settings;
@@ -124,8 +125,9 @@ pub fn serve_with(
             several_nodes: true,
             sleeper: Some(Arc::new(tidewater_server::ThreadSleeper)),
         };
+        let extensions = options.extensions()?;
         let database = tokio::select! {
-         opened = Database::open_or_make(database_options, first_start.database()) => opened?,
+         opened = Database::open_with_extensions(database_options, first_start.database(), extensions) => opened?,
          // A store of the same process may have refused to start, and its reason is shown when all parts have ended.
          () = stop.cancelled() => return Ok(()),
         };

@@ -139,7 +139,8 @@ pub async fn serve(
         ..OpenOptions::default()
     };
     let first_start = FirstStart::new(options.mysql_defaults)?;
-    let database = match Database::open_or_make(open, first_start.database()).await {
+    let extensions = frontend.extensions()?;
+    let database = match Database::open_with_extensions(open, first_start.database(), extensions).await {
         Ok(database) => database,
         Err(error) if options.in_memory => bail!(error),
         Err(

@@ -21,6 +21,7 @@
 //! ```
 
 mod accounts;
+mod authenticator;
 mod errors;
 mod failed_logins;
 mod host;
@@ -36,6 +37,7 @@ mod storage;
 mod tls;
 
 pub use accounts::{Account, Accounts};
+pub use authenticator::{Authenticator, LoginAttempt, SocketAuthenticator};
 pub use failed_logins::FailedLogins;
 pub use limits::{ConnectionPermit, ResourceUsage, StatementKind};
 pub use pattern::like;

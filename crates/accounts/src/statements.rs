@@ -40,6 +40,8 @@ pub struct Context<'a> {
     pub sql_mode: SqlMode,
     /// `generated_random_password_length`.
     pub random_password_chars: usize,
+    /// The authentication methods besides the two built-in password plugins.
+    pub authenticators: &'a [std::sync::Arc<dyn crate::Authenticator>],
 }
 
 impl<'a> Context<'a> {
@@ -61,6 +63,7 @@ impl<'a> Context<'a> {
             database: None,
             sql_mode,
             random_password_chars: 20,
+            authenticators: &[],
         }
     }
 }

@@ -22,7 +22,7 @@ pub struct SchemaCache {
     /// Past snapshots that were loaded from the store, by version.
     past: Mutex<VecDeque<Arc<InfoSchema>>>,
     /// Adds what is computed and not stored.
-    extend: fn(&mut InfoSchemaBuilder),
+    extend: Box<Extend>,
     pub(crate) changes: watch::Sender<()>,
 }
 
@@ -40,10 +40,16 @@ struct Dated {
     schema: Arc<InfoSchema>,
 }
 
+type Extend = dyn Fn(&mut InfoSchemaBuilder) + Send + Sync;
+
 impl SchemaCache {
     /// Reads the whole stored schema; `extend` adds what is computed and not stored.
     pub async fn load(txn: &mut Transaction, extend: fn(&mut InfoSchemaBuilder)) -> Result<Self, DdlError> {
-        let schema = read_all(txn, extend).await?;
+        Self::load_with(txn, Box::new(extend)).await
+    }
+
+    pub(crate) async fn load_with(txn: &mut Transaction, extend: Box<Extend>) -> Result<Self, DdlError> {
+        let schema = read_all(txn, &*extend).await?;
         let kept = VecDeque::from([Dated { read_at: txn.start_ts(), schema }]);
         Ok(Self {
             kept: RwLock::new(kept),
@@ -75,7 +81,7 @@ impl SchemaCache {
         if let Some(schema) = self.past.lock().iter().find(loaded) {
             return Ok(Arc::clone(schema));
         }
-        let schema = read_all(txn, self.extend).await?;
+        let schema = read_all(txn, &*self.extend).await?;
         push(&mut self.past.lock(), Arc::clone(&schema));
         Ok(schema)
     }
@@ -147,10 +153,7 @@ fn push<T>(kept: &mut VecDeque<T>, newest: T) {
     kept.push_back(newest);
 }
 
-async fn read_all(
-    txn: &mut Transaction,
-    extend: fn(&mut InfoSchemaBuilder),
-) -> Result<Arc<InfoSchema>, DdlError> {
+async fn read_all(txn: &mut Transaction, extend: &Extend) -> Result<Arc<InfoSchema>, DdlError> {
     let mut builder = InfoSchemaBuilder::new();
     extend(&mut builder);
     let mut meta = Meta::new(txn);

@@ -72,9 +72,19 @@ impl Ddl {
         membership: Membership,
         extend: fn(&mut InfoSchemaBuilder),
     ) -> BoxFuture<'static, Result<Arc<Self>, DdlError>> {
+        Self::open_with(client, auto_ids, membership, Box::new(extend))
+    }
+
+    /// Like [`Ddl::open`], for virtual tables that are known only at run time.
+    pub fn open_with(
+        client: Arc<TxnClient>,
+        auto_ids: Arc<AutoIds>,
+        membership: Membership,
+        extend: Box<dyn Fn(&mut InfoSchemaBuilder) + Send + Sync>,
+    ) -> BoxFuture<'static, Result<Arc<Self>, DdlError>> {
         Box::pin(async move {
             let mut txn = begin(&client).await?;
-            let schema = SchemaCache::load(&mut txn, extend).await?;
+            let schema = SchemaCache::load_with(&mut txn, extend).await?;
             txn.rollback().await?;
             let mut ddl = Self {
                 client,

@@ -46,7 +46,9 @@ pub use open::{Database, KeyValueStore, OpenError, OpenOptions};
 pub use parameters::{Parameters, ToValue};
 pub use rows::{ColumnKey, Row, Rows};
 pub use tidewater_chunk::Chunk;
-pub use tidewater_session::{NewDatabase, OkResult, RecordSet, ResultField, Session, StatementResult};
+pub use tidewater_session::{
+    Extensions, NewDatabase, OkResult, RecordSet, ResultField, Session, StatementResult, extensions,
+};
 pub use tidewater_types::{Datum, Decimal, Duration, ErrorCode, FieldType, Json, SqlError, Time};
 pub use transaction::Transaction;
 pub use values::{FromRow, FromValue, Mismatch};

@@ -8,7 +8,9 @@ use tidewater_kv::{DiskWatch, Engine, EngineError, FolderDisk, MemoryEngine, Nod
 use tidewater_mpp::{MppConfig, MppStore};
 use tidewater_pd::{MemoryStorage, PdConfig, PlacementDriver, Storage, StorageError};
 use tidewater_proto::PdService;
-use tidewater_session::{DatabaseOptions, NewDatabase, Session, SessionOptions, TableSplit, ThreadSleeper};
+use tidewater_session::{
+    DatabaseOptions, Extensions, NewDatabase, Session, SessionOptions, TableSplit, ThreadSleeper,
+};
 use tidewater_txn::{OnePhaseCommit, TxnClient, TxnConfig};
 use tidewater_types::SqlError;
 use tidewater_types::clock::{SystemClock, WallClock};
@@ -162,6 +164,15 @@ impl Database {
 
     /// Opens a database, and says what it begins with if it has to be made.
     pub async fn open_or_make(options: OpenOptions, new: &NewDatabase) -> Result<Self, OpenError> {
+        Self::open_with_extensions(options, new, Extensions::default()).await
+    }
+
+    /// Like [`Self::open_or_make`], with the program's own functions, tables, authenticators and hooks.
+    pub async fn open_with_extensions(
+        options: OpenOptions,
+        new: &NewDatabase,
+        extensions: Extensions,
+    ) -> Result<Self, OpenError> {
         let clock: Arc<dyn WallClock> = Arc::new(SystemClock);
         let seed = if options.seed == 0 { clock.now_micros().unsigned_abs() } else { options.seed };
         let current = Handle::try_current().ok().filter(|runtime| runtime.metrics().num_workers() > 1);
@@ -182,7 +193,8 @@ impl Database {
             several_nodes: false,
             sleeper: Some(Arc::new(ThreadSleeper)),
         };
-        let sql = tidewater_session::Database::open_or_make(database_options, new).await?;
+        let sql =
+            tidewater_session::Database::open_with_extensions(database_options, new, extensions).await?;
         sql.set_column_cache_size(column_cache_bytes);
         Ok(Self { sql, client, node, pd })
     }

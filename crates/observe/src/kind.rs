@@ -2,7 +2,7 @@
 
 use tidewater_parser::ast::{
     ColumnarCommand, Command, ExplainTarget, GrantLevel, HandlerStatement, InsertSource, MaintainVerb,
-    ProgramKind, ShowKind, Statement, TableRef,
+    PluginCommand, ProgramKind, ShowKind, Statement, TableRef,
 };
 
 macro_rules! kinds {
@@ -64,6 +64,7 @@ impl StatementKind {
         match command {
             Command::Statement(statement) => Self::of(statement),
             Command::ShowProfile(_) => Self::ShowProfile,
+            Command::Plugin(PluginCommand::Flush(_)) => Self::Flush,
             Command::ShowReplicas => Self::ShowReplicas,
             Command::Columnar(ColumnarCommand::SetDatabase(..)) => Self::AlterDb,
             Command::Columnar(_) => Self::AlterTable,

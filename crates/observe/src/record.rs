@@ -7,6 +7,7 @@ use std::pin::Pin;
 use tidewater_codec::TableId;
 use tidewater_meter::{CpuByStore, TableRead, Usage};
 use tidewater_plan::PhysicalPlan;
+use tidewater_planner::AccessedTable;
 use tidewater_sysvars::Recording;
 use tidewater_types::{Datum, FieldType, SqlError};
 
@@ -21,6 +22,11 @@ pub trait StatementObserver: Send + Sync {
 
     /// Is called exactly once, also if the statement was refused, failed or was abandoned. Must not block.
     fn finish(&self, record: &StatementRecord<'_>);
+
+    /// Whether it reads [`StatementRecord::tables`] or [`Client::roles`], which are otherwise not collected.
+    fn needs_access_details(&self) -> bool {
+        false
+    }
 }
 
 /// The decision of [`StatementObserver::admit`].
@@ -89,6 +95,8 @@ pub struct StatementRecord<'a> {
     pub reads: &'a [TableRead],
     /// The rows that it changed. Each change must be reported in one record only.
     pub writes: &'a [TableWrites],
+    /// The tables and views in its plans, even if access was denied. See [`StatementObserver::needs_access_details`].
+    pub tables: &'a [AccessedTable],
     /// What the session measured.
     pub cost: Cost,
 }
@@ -131,12 +139,14 @@ pub struct Client<'a> {
     pub user: &'a str,
     /// The client's address, without the port.
     pub host: &'a str,
+    /// The names and hosts of the active roles. See [`StatementObserver::needs_access_details`].
+    pub roles: &'a [(String, String)],
 }
 
 impl<'a> Client<'a> {
     /// Creates the description of a connection.
     pub fn new(connection_id: u64, user: &'a str, host: &'a str) -> Self {
-        Self { connection_id, user, host }
+        Self { connection_id, user, host, roles: &[] }
     }
 }
 

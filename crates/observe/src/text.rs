@@ -63,6 +63,19 @@ impl StatementText {
     }
 }
 
+impl StatementInfo<'_> {
+    /// Returns the text as logs may show it: with its parameters, without passwords, and subject to `tidb_redact_log`.
+    pub fn recordable_text(&self, global: &GlobalRecording, bytes_max: u32) -> String {
+        StatementText::new(self, global, bytes_max).text
+    }
+
+    /// Returns the text without literals, and its digest.
+    pub fn normalized(&self) -> Normalized {
+        let sql = if self.kind == StatementKind::Invalid { INVALID_STATEMENT } else { self.sql };
+        digest(sql, self.settings.sql_mode)
+    }
+}
+
 /// Describes one execution. This lexes the statement and renders its plan.
 pub(crate) fn sample(record: &StatementRecord<'_>, global: &GlobalRecording, bytes_max: u32) -> Sample {
     let statement = &record.statement;

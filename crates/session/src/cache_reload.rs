@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidewater_ddl::Notices;
+use tidewater_statement::{Interrupt, WarningList};
 use tidewater_types::{ErrorCode, SqlError, Warning};
 
 use crate::database::Database;
@@ -23,18 +24,20 @@ const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Waits until a committed change of accounts or global variables is in force on every live node. The change stands
 /// even if the wait is killed or times out, so that is a warning.
 pub(crate) async fn wait_for_other_nodes(env: &Environment) {
+    wait_for_acknowledgements(&env.db, &env.process.interrupt, &env.statement.warnings).await;
+}
+
+pub(crate) async fn wait_for_acknowledgements(db: &Database, interrupt: &Interrupt, warnings: &WarningList) {
     let wait = async {
-        while let Err(error) = env.db.ddl().wait_for_acknowledgements().await {
+        while let Err(error) = db.ddl().wait_for_acknowledgements().await {
             tracing::warn!(%error, "failed to read the acknowledgements of other SQL nodes");
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     };
     let wait = Box::pin(async { tokio::time::timeout(ACKNOWLEDGEMENT_TIMEOUT, wait).await });
-    if env.db.ddl().is_one_of_several()
-        && !matches!(env.process.interrupt.interruptible(wait).await, Ok(Ok(())))
-    {
+    if db.ddl().is_one_of_several() && !matches!(interrupt.interruptible(wait).await, Ok(Ok(()))) {
         let message = "The change is committed, but not every SQL node has confirmed that it is in force";
-        env.statement.warnings.push(Warning::new(ErrorCode::UnknownError, message));
+        warnings.push(Warning::new(ErrorCode::UnknownError, message));
     }
 }
 

@@ -14,8 +14,8 @@ use tidewater_expr::Sleeper;
 use tidewater_locks::NodeLocks;
 use tidewater_observe::Recorders;
 use tidewater_proto::{SqlPeerConnector, SqlPeerService};
-use tidewater_statement::Services;
-use tidewater_sysviews::{self as sysviews, Registry};
+use tidewater_statement::{Services, StatementContext};
+use tidewater_sysviews as sysviews;
 use tidewater_table::AutoIds;
 use tidewater_tuning::NodePlans;
 use tidewater_txn::TxnClient;
@@ -25,6 +25,7 @@ use tokio::runtime::Handle;
 
 use crate::bootstrap::NewDatabase;
 use crate::error::from_ddl;
+use crate::extensions::{Authenticator, ConnectionEvents, Extensions, Transport};
 use crate::jobs::{self, Jobs};
 use crate::monitor::Cancelled;
 use crate::planned::result_fields;
@@ -77,6 +78,7 @@ pub struct DatabaseOptions {
 /// Everything sessions share: catalog, statistics, global variables, accounts, the process list.
 pub struct Database {
     pub(crate) options: DatabaseOptions,
+    pub(crate) extensions: Extensions,
     pub(crate) processes: ProcessList,
     pub(crate) services: Arc<Services>,
     /// What all sessions hold.
@@ -96,6 +98,8 @@ pub struct Database {
     pub(crate) stats: Arc<Statistics>,
     seeds: AtomicU64,
     was_made: AtomicBool,
+    is_closed: AtomicBool,
+    has_started_services: AtomicBool,
     pub(crate) column_cache_bytes: OnceLock<u64>,
     /// Held while global variables are loaded, so that older values never replace newer ones.
     loading_variables: tokio::sync::Mutex<()>,
@@ -110,13 +114,27 @@ impl Database {
 
     /// Opens the database, and says what it begins with if it has to be made.
     pub async fn open_or_make(options: DatabaseOptions, new: &NewDatabase) -> Result<Arc<Self>, SqlError> {
+        Self::open_with_extensions(options, new, Extensions::default()).await
+    }
+
+    /// Like [`Self::open_or_make`], with additional functions, tables, hooks and services.
+    pub async fn open_with_extensions(
+        options: DatabaseOptions,
+        new: &NewDatabase,
+        extensions: Extensions,
+    ) -> Result<Arc<Self>, SqlError> {
+        extensions.check()?;
         let client = options.txn.clone();
         crate::bootstrap::check_stored_version(&client).await?;
         let auto_ids = Arc::new(AutoIds::new(Arc::clone(&client)));
         let membership = if options.several_nodes { Membership::OneOfSeveral } else { Membership::Alone };
-        let ddl = Ddl::open(client, Arc::clone(&auto_ids), membership, |schema| {
-            Registry::built_in().add_to(schema)
-        })
+        let tables = Arc::clone(&extensions.tables);
+        let ddl = Ddl::open_with(
+            client,
+            Arc::clone(&auto_ids),
+            membership,
+            Box::new(move |schema| tables.add_to(schema)),
+        )
         .await
         .map_err(from_ddl)?;
         let locks = NodeLocks::new(&ddl);
@@ -126,7 +144,7 @@ impl Database {
             let recorders = Recorders::new(Arc::clone(&services.variables), Arc::clone(&services.clock));
             let host = Box::new(ViewsHost(Weak::clone(database)));
             let views = sysviews::Node::new(
-                Registry::built_in(),
+                Arc::clone(&extensions.tables),
                 Arc::clone(&services),
                 Arc::clone(&stats),
                 Arc::clone(&locks),
@@ -150,6 +168,9 @@ impl Database {
                 stats,
                 seeds: AtomicU64::new(options.seed),
                 was_made: AtomicBool::new(false),
+                is_closed: AtomicBool::new(false),
+                has_started_services: AtomicBool::new(false),
+                extensions,
                 column_cache_bytes: OnceLock::new(),
                 loading_variables: Default::default(),
                 started_micros: options.clock.now_micros(),
@@ -182,6 +203,12 @@ impl Database {
             self.services.ddl.set_lease_recovery(Arc::<Self>::downgrade(self));
             self.locks.start().await?;
             jobs::built_in::start(self);
+            for service in &self.extensions.services {
+                service.start(self).await?;
+            }
+            self.has_started_services.store(true, Ordering::Release);
+            self.load_global_variables().await?;
+            self.extensions.jobs.iter().for_each(|job| job.start(self));
             Ok(())
         })
     }
@@ -191,6 +218,40 @@ impl Database {
         let session = Session::new(self.clone(), options, Some(self.recorders.session()))?;
         self.recorders.note_connections(self.processes.count() as u64);
         Ok(session)
+    }
+
+    /// Returns the node's storage client, catalog, variables and clock.
+    pub fn services(&self) -> &Arc<Services> {
+        &self.services
+    }
+
+    /// Returns a value that was passed to [`Extensions::provide`].
+    pub fn extension<T: std::any::Any + Send + Sync>(&self) -> Option<Arc<T>> {
+        self.extensions.get()
+    }
+
+    /// Calls [`Service::reload`](crate::extensions::Service::reload) on all nodes and waits for them.
+    pub async fn reload_services(self: &Arc<Self>, cx: &StatementContext) -> Result<(), SqlError> {
+        self.services.notify(|notices| notices.variables += 1).await?;
+        self.load_global_variables().await?;
+        crate::cache_reload::wait_for_acknowledgements(self, &cx.interrupt, &cx.warnings).await;
+        Ok(())
+    }
+
+    /// Returns the authenticator for an account's plugin, or `None` if the account has a password hash. A plugin that
+    /// is not loaded denies every login.
+    pub fn authenticator(&self, plugin: &str) -> Option<Arc<dyn Authenticator>> {
+        self.extensions.authenticator(plugin)
+    }
+
+    /// Reports a new connection to the connection hooks, which may refuse it.
+    pub fn connection_events(
+        &self,
+        id: u64,
+        host: &str,
+        transport: Transport,
+    ) -> Result<ConnectionEvents, SqlError> {
+        ConnectionEvents::begin(&self.extensions, id, host, transport)
     }
 
     /// Tells the planner the size of the store's column cache. Only the first call counts.
@@ -270,14 +331,20 @@ impl Database {
     }
 
     /// Stores validated values of global variables, and the notice to other nodes, in one transaction.
-    pub(crate) async fn set_global_variables(&self, values: &[(&str, &str)]) -> Result<(), SqlError> {
+    pub(crate) async fn set_global_variables(
+        self: &Arc<Self>,
+        values: &[(&str, &str)],
+    ) -> Result<(), SqlError> {
         let (mut changes, mut pending) =
             (Vec::new(), crate::variables::SessionVariables::new(&self.services.variables));
-        for (id, value) in
-            values.iter().filter_map(|(name, value)| Some((crate::variables::find(name)?, *value)))
-        {
+        for &(name, value) in values {
+            let Some(id) = crate::variables::find(name) else {
+                // It belongs to an extension.
+                changes.push((name.to_owned(), value.to_owned()));
+                continue;
+            };
             for (id, value) in [(id, value)].into_iter().chain(pending.values().companion(id, value)) {
-                changes.push((id.definition().name, value.to_owned()));
+                changes.push((id.definition().name.to_owned(), value.to_owned()));
             }
             pending.set(id, value);
         }
@@ -320,6 +387,11 @@ impl Database {
     pub fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.jobs.stop();
+            if !self.is_closed.swap(true, Ordering::Relaxed) {
+                for service in self.extensions.services.iter().rev() {
+                    service.stop().await;
+                }
+            }
             for process in self.processes.list() {
                 process.kill_connection();
             }
@@ -361,8 +433,8 @@ impl Database {
         self.seeds.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed)
     }
 
-    /// Reads the global variables that were set.
-    pub(crate) async fn load_global_variables(&self) -> Result<(), SqlError> {
+    /// Reads the global variables that were set, and reloads the services.
+    pub(crate) async fn load_global_variables(self: &Arc<Self>) -> Result<(), SqlError> {
         let _loading = self.loading_variables.lock().await;
         let stored = self
             .services
@@ -376,8 +448,15 @@ impl Database {
             {
                 self.services.variables.set(id, &value);
             }
+            self.extensions.load_variable(&name, &value);
         }
-        Ok(())
+        let mut result = Ok(());
+        if self.has_started_services.load(Ordering::Acquire) && !self.is_closed.load(Ordering::Relaxed) {
+            for service in &self.extensions.services {
+                result = result.and(service.reload(self).await);
+            }
+        }
+        result
     }
 }
 

@@ -58,6 +58,7 @@ impl Environment {
                 host: options.client_host.clone(),
                 is_recorded: true,
                 others: Vec::new(),
+                tables: None,
             }),
             handles: Handles::new(&db),
             internal: process.recorder.is_none(),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidewater_expr::{FunctionServices, Sleeper};
+use tidewater_expr::{FunctionServices, ScalarFunction, Sleeper};
 use tidewater_sysvars::SessionVariables;
 use tidewater_types::clock::WallClock;
 use tidewater_types::{Datum, SqlMode};
@@ -93,6 +93,10 @@ impl FunctionServices for StatementServices {
 
     fn node_number(&self) -> u16 {
         self.db.0.ddl().number()
+    }
+
+    fn extension_function(&self, name: &str) -> Option<Arc<ScalarFunction>> {
+        self.db.0.extensions.function(name)
     }
 
     fn runs_schema_changes(&self) -> bool {

@@ -53,8 +53,11 @@ pub(crate) enum Schedule {
     },
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Scope {
+/// The nodes on which a background job runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Scope {
+    /// On all SQL nodes.
     EveryNode,
     /// Only on the node that owns schema changes.
     Owner,
@@ -78,8 +81,33 @@ impl Jobs {
     }
 }
 
-impl<S: Default + Send + 'static> Job<S> {
-    pub(crate) fn start(self, database: &Arc<Database>, runtime: &Handle) {
+/// The job of an extension.
+pub(crate) struct RegisteredJob {
+    pub(crate) name: &'static str,
+    pub(crate) interval: Duration,
+    pub(crate) scope: Scope,
+    pub(crate) round: SharedRound,
+}
+
+type SharedRound = Arc<dyn Fn(Arc<Database>) -> BoxFuture<'static, Result<(), SqlError>> + Send + Sync>;
+
+impl RegisteredJob {
+    pub(crate) fn start(&self, database: &Arc<Database>) {
+        let (name, schedule, scope) = (self.name, Schedule::Every(self.interval), self.scope);
+        let job = Job::<SharedRound> { name, schedule, scope, run: |db, round| round(Arc::clone(db)) };
+        job.start_with(database, &Handle::current(), Arc::clone(&self.round));
+    }
+}
+
+impl<S: Send + 'static> Job<S> {
+    pub(crate) fn start(self, database: &Arc<Database>, runtime: &Handle)
+    where
+        S: Default,
+    {
+        self.start_with(database, runtime, S::default());
+    }
+
+    fn start_with(self, database: &Arc<Database>, runtime: &Handle, state: S) {
         let mut entry = BackgroundJob::default();
         entry.name = self.name.to_owned();
         entry.is_owner_only = self.scope == Scope::Owner;
@@ -87,13 +115,19 @@ impl<S: Default + Send + 'static> Job<S> {
         let mut status = database.jobs.status.lock();
         let stopped = database.jobs.stopped.subscribe();
         let rounds: BoxFuture<'static, ()> =
-            Box::pin(self.repeat(Arc::downgrade(database), status.len(), stopped));
+            Box::pin(self.repeat(Arc::downgrade(database), status.len(), stopped, state));
         status.push(entry);
         runtime.spawn(TimeSliced::new(rounds));
     }
 
-    async fn repeat(mut self, database: Weak<Database>, slot: usize, mut stopped: watch::Receiver<bool>) {
-        let (mut state, mut last) = (S::default(), None);
+    async fn repeat(
+        mut self,
+        database: Weak<Database>,
+        slot: usize,
+        mut stopped: watch::Receiver<bool>,
+        mut state: S,
+    ) {
+        let mut last = None;
         loop {
             tokio::select! {
                 biased;

@@ -114,6 +114,11 @@ impl Session {
             programs: Programs::default(),
             permit: None,
         };
+        if !session.env.internal {
+            for observer in session.env.db.extensions.observers.clone() {
+                session.add_observer(observer);
+            }
+        }
         session.apply_options()?;
         Ok(session)
     }
@@ -354,7 +359,11 @@ impl Session {
 
     /// Adds an observer of this session's statements.
     pub fn add_observer(&mut self, observer: Arc<dyn StatementObserver>) {
-        Arc::make_mut(&mut self.env.observers).others.push(observer);
+        let observers = Arc::make_mut(&mut self.env.observers);
+        if observer.needs_access_details() {
+            observers.tables.get_or_insert_default();
+        }
+        observers.others.push(observer);
     }
 
     /// Sets whether the session's statements appear in logs, summaries and status counters. By default they do.

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use async_trait::async_trait;
 use tidewater_accounts::Accounts;
 use tidewater_codec::TableId;
-use tidewater_statement::Row;
+use tidewater_statement::{Row, text};
 use tidewater_sysviews::{BackgroundJob, Host, SessionInfo};
 use tidewater_types::SqlError;
 
@@ -50,6 +50,19 @@ impl Host for ViewsHost {
 
     fn jobs(&self) -> Vec<BackgroundJob> {
         self.read(|db| db.jobs.status())
+    }
+
+    fn plugins(&self) -> Vec<Row> {
+        self.read(|db| crate::extensions::plugins::rows(&db.extensions))
+    }
+
+    fn extension_variables(&self) -> Vec<Row> {
+        self.read(|db| {
+            db.extensions
+                .variables()
+                .map(|variable| vec![text(variable.name()), text(variable.value().as_str())])
+                .collect()
+        })
     }
 
     fn accounts(&self) -> Arc<Accounts> {

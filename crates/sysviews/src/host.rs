@@ -35,6 +35,16 @@ pub trait Host: Send + Sync {
     /// Returns the node's background jobs.
     fn jobs(&self) -> Vec<BackgroundJob>;
 
+    /// Returns the rows that extensions add to `information_schema.plugins`.
+    fn plugins(&self) -> Vec<Row> {
+        Vec::new()
+    }
+
+    /// Returns the names and values of the global variables that extensions declare.
+    fn extension_variables(&self) -> Vec<Row> {
+        Vec::new()
+    }
+
     /// Returns the current accounts.
     fn accounts(&self) -> Arc<Accounts>;
 

@@ -72,7 +72,7 @@ pub(crate) fn tables() -> Vec<VirtualTable> {
         table("PLACEMENT_POLICIES", PLACEMENT_POLICIES, Rows::computed(catalog_tables::placement_policies)),
         table("PLAN_HISTORY", PLAN_HISTORY, Rows::computed(server_tables::plan_history)),
         table("PLAN_REGRESSIONS", PLAN_REGRESSIONS, Rows::computed(server_tables::plan_regressions)),
-        table("PLUGINS", PLUGINS, Rows::computed(|_| server_tables::plugins())),
+        table("PLUGINS", PLUGINS, Rows::computed(server_tables::plugins)),
         table(
             "REFERENTIAL_CONSTRAINTS",
             REFERENTIAL_CONSTRAINTS,

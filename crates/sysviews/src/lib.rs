@@ -51,7 +51,7 @@ pub use infoschema::jobs::{ddl_jobs, ddl_status};
 pub use node::Node;
 pub use registry::Registry;
 pub use scan::VirtualRows;
-pub use show::{ShowSession, show, where_query};
+pub use show::{ShowSession, filter_like, show, where_query};
 pub use source::Source;
 pub use statements::{show_profile, show_profiles, show_slow, truncate_recorded};
 pub use table::{Batches, Column, Columns, Privilege, Rows, VirtualTable};

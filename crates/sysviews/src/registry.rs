@@ -67,8 +67,16 @@ impl Registry {
     /// If the name is taken.
     pub fn register(&mut self, table: VirtualTable) {
         assert!(self.named(table.schema, &table.name).is_none(), "{} is registered twice", table.name);
+        self.replace(table);
+    }
+
+    /// Like [`Self::register`], but replaces a table or view of the same name.
+    pub fn replace(&mut self, table: VirtualTable) {
+        self.entries.retain(|entry| {
+            entry.schema != table.schema || !entry.info.name.as_str().eq_ignore_ascii_case(&table.name)
+        });
         if table.has_cluster_form {
-            self.register(crate::fan_out::cluster_form(&table));
+            self.replace(crate::fan_out::cluster_form(&table));
         }
         let kind = match table.schema {
             INFORMATION_SCHEMA => VirtualKind::InformationSchema,
@@ -115,6 +123,8 @@ impl Registry {
     }
 
     fn next_id(&self) -> TableId {
-        TableId(VIRTUAL_ID_BASE + (DATABASES.len() + self.entries.len() + 1) as i64)
+        TableId(
+            self.entries.last().map_or(VIRTUAL_ID_BASE + DATABASES.len() as i64, |last| last.info.id.0) + 1,
+        )
     }
 }

@@ -131,7 +131,7 @@ async fn compute(
             Ok(Table::of_text(&[&column], lines.into_iter().map(|line| vec![text(line)]).collect()))
         }
         ShowKind::Privileges => Ok(server::privileges()),
-        ShowKind::Plugins => Ok(server::plugins()),
+        ShowKind::Plugins => Ok(server::plugins(source)),
         ShowKind::Triggers { schema } => {
             programs::list(cx, source, ProgramKind::Trigger, schema.as_deref()).await
         }
@@ -164,7 +164,7 @@ async fn compute(
 }
 
 /// Applies LIKE; WHERE is the session's, which can plan expressions.
-fn filter_like(table: &mut Table, filter: Option<&ShowFilter>) {
+pub fn filter_like(table: &mut Table, filter: Option<&ShowFilter>) {
     let Some(ShowFilter::Like(pattern)) = filter else { return };
     let column = table.like_column;
     table.rows.retain(|row| match row.get(column) {

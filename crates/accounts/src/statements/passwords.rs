@@ -44,7 +44,8 @@ pub(super) fn change(edit: &mut Edit<'_>, account: &mut Account, auth: &AuthOpti
     let (old_plugin, old_hash) = (account.plugin.clone(), account.auth_string.clone());
     assign(edit, account, auth)?;
     // A plugin without a credential clears the password, so the user has to choose one.
-    account.expired = auth.credential == Credential::None && !account.user.is_empty();
+    account.expired =
+        auth.credential == Credential::None && !account.user.is_empty() && account.stores_password();
     let obstacle = [
         (old_hash.is_empty(), errors::RETAIN_EMPTY),
         (account.plugin != old_plugin, errors::RETAIN_WITH_NEW_PLUGIN),
@@ -85,6 +86,12 @@ pub(super) fn assign(edit: &mut Edit<'_>, account: &mut Account, auth: &AuthOpti
     let is_hash = match plugin.as_str() {
         "mysql_native_password" => password::is_native_hash,
         "caching_sha2_password" => password::is_sha2_hash,
+        name if edit.ctx.authenticators.iter().any(|method| method.name().eq_ignore_ascii_case(name)) => {
+            account.auth_string = authenticator_argument(name, auth)?;
+            edit.accounts.history.retain(|past| !account.is(&past.account));
+            account.plugin = plugin;
+            return Ok(());
+        }
         _ => {
             return Err(SqlError::new(
                 ErrorCode::PluginIsNotLoaded,
@@ -122,6 +129,18 @@ pub(super) fn assign(edit: &mut Edit<'_>, account: &mut Account, auth: &AuthOpti
     }
     account.auth_string = password::hash(&account.plugin, clear.as_bytes(), edit.ctx.random);
     record(edit, account, |past| password::verify(past, clear.as_bytes()))
+}
+
+fn authenticator_argument(plugin: &str, auth: &AuthOption) -> Result<Vec<u8>, SqlError> {
+    match &auth.credential {
+        Credential::None if !auth.retain_current => Ok(Vec::new()),
+        Credential::Hash(argument) if !auth.retain_current => Ok(argument.clone().into_bytes()),
+        _ => {
+            let message =
+                format!("Cannot set a password: authentication plugin '{plugin}' does not store one");
+            Err(SqlError::new(ErrorCode::CannotUser, message))
+        }
+    }
 }
 
 fn is_too_long(account: &Account, clear: &str) -> bool {

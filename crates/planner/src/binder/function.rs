@@ -51,6 +51,11 @@ impl Binder<'_> {
             name => name,
         };
         let Some(def) = function(name).filter(|_| call.schema.is_none() && !self.is_shadowed(name)) else {
+            let services = self.cx.eval.services.as_ref().filter(|_| call.schema.is_none());
+            if let Some(function) = services.and_then(|services| services.extension_function(name)) {
+                self.cacheable = false;
+                return Ok(function.build(args, self.cx.eval)?);
+            }
             self.variables.calls_function = true;
             return self.bind_stored_function(env, call, args);
         };

@@ -16,6 +16,7 @@ use tidewater_types::{Datum, ErrorCode, SqlError, on_heap};
 use super::{Session, analyze, schema};
 use crate::context::Arguments;
 use crate::error::{sql_error, unsupported};
+use crate::extensions::{CommandHandler, Effect};
 use crate::infile::{Destination, LocalInfile};
 use crate::processes::KillTarget;
 use crate::query_end::QueryEnd;
@@ -32,6 +33,12 @@ impl Session {
     ) -> Result<StatementResult, SqlError> {
         if !self.env.db.ddl().has_lease() {
             Box::pin(lost_locks::confirm(&self.env, &self.transaction.table_locks)).await?;
+        }
+        if matches!(statement, Statement::Show(_) | Statement::Admin(_) | Statement::Flush(_)) {
+            let command = Box::new(Command::Statement(statement.clone()));
+            if let Some((handler, effect)) = self.env.db.extensions.handler(&command) {
+                return on_heap(|| self.run_extension(&*handler, effect, &command, arguments)).await;
+            }
         }
         if !self.env.internal {
             self.guard(statement).await?;
@@ -180,12 +187,49 @@ impl Session {
                 }
             }
         };
-        Ok(match table? {
+        Ok(self.computed_result(table?))
+    }
+
+    fn computed_result(&self, table: Option<ResultTable>) -> StatementResult {
+        match table {
             Some(table) => {
                 StatementResult::Rows(RecordSet::from_table(table).ending(QueryEnd::new(&self.env)))
             }
             None => StatementResult::Ok(self.env.ok()),
-        })
+        }
+    }
+
+    /// Runs a command that an extension implements, under the restrictions of a statement with the same effect.
+    async fn run_extension(
+        &mut self,
+        handler: &dyn CommandHandler,
+        effect: Effect,
+        command: &Command,
+        arguments: Arguments,
+    ) -> Result<StatementResult, SqlError> {
+        let equivalent = match effect {
+            Effect::Read => Statement::Do(Vec::new()),
+            Effect::Commit | Effect::Write => Statement::Flush(Flush { what: Vec::new() }),
+        };
+        if !self.env.internal {
+            self.guard(&equivalent).await?;
+            if effect == Effect::Write {
+                checks::check_writable(self)?;
+            }
+        }
+        if effect != Effect::Read {
+            on_heap(|| self.transaction.commit(&self.env)).await?;
+        }
+        self.env.statement.arguments = arguments.values;
+        let cx = self.env.context(&self.transaction);
+        let mut table = handler.run(&self.env.db, &cx, command).await?;
+        if let (Command::Statement(Statement::Show(show)), Some(table)) = (command, &mut table) {
+            match &show.filter {
+                Some(ShowFilter::Where(condition)) => on_heap(|| self.filter(table, condition)).await?,
+                filter => sysviews::filter_like(table, filter.as_ref()),
+            }
+        }
+        Ok(self.computed_result(table))
     }
 
     /// Runs a statement on columnar replicas under the restrictions of any other ALTER.
@@ -213,6 +257,9 @@ impl Session {
         sql: &str,
         arguments: Arguments,
     ) -> Result<StatementResult, SqlError> {
+        if let Some((handler, effect)) = self.env.db.extensions.handler(command) {
+            return on_heap(|| self.run_extension(&*handler, effect, command, arguments)).await;
+        }
         // The same limits apply as to any statement that uses no table. TRACE is checked as its statement.
         if !matches!(command, Command::Trace { .. }) {
             self.guard(&Statement::Do(Vec::new())).await?;
@@ -315,6 +362,11 @@ impl Session {
                     match option.as_str() {
                         "STATUS" => db.recorders.flush_status(db.processes.count() as u64),
                         "LOGS" | "SLOW LOGS" | "GENERAL LOGS" => db.recorders.flush_logs().await,
+                        "TIDB PLUGINS" => {
+                            return Err(unsupported(
+                                "FLUSH TIDB PLUGINS after other options or in a stored program",
+                            ));
+                        }
                         _ => {}
                     }
                 }

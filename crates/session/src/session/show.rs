@@ -51,7 +51,7 @@ impl Session {
         }
     }
 
-    async fn filter(&mut self, table: &mut ResultTable, condition: &Expr) -> Result<(), SqlError> {
+    pub(super) async fn filter(&mut self, table: &mut ResultTable, condition: &Expr) -> Result<(), SqlError> {
         let (schema, query) = sysviews::where_query(table, condition);
         let context = self.env.statement(&self.transaction, self.env.statement.arguments.clone());
         let statement = Statement::Query(Box::new(query));

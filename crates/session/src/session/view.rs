@@ -101,7 +101,10 @@ impl PlanView for Session {
     }
 
     fn system_variable(&self, scope: Option<VariableScope>, name: &str) -> Option<(Datum, FieldType)> {
-        let id = variables::find(name)?;
+        let Some(id) = variables::find(name) else {
+            let variable = self.env.db.extensions.variable(name)?;
+            return (!matches!(scope, Some(VariableScope::Session))).then(|| variable.datum());
+        };
         let definition = id.definition();
         let text = match (scope, definition.scope) {
             // MySQL has a read-only session value of this one.

@@ -43,6 +43,7 @@ impl DmlSession for Session {
         let plan = self
             .with_plan_context(&schema, context, true, |cx| planner::plan(statement, cx))
             .map_err(|error| from_plan(&error))?;
+        self.env.observers.record_tables(&plan.tables);
         check_access(self, &plan)?;
         Ok(self.env.db.plans.adopt(plan, schema).into())
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures::future::Either;
 use parking_lot::Mutex;
+use tidewater_accounts::AccountName;
 use tidewater_distsql::CopStats;
 use tidewater_executor::{OperatorRows, RuntimeStats};
 use tidewater_meter::{CpuByStore, Destination, Meter, Metered, RequestTag, Span, TableRead, Trace, Usage};
@@ -15,7 +16,7 @@ use tidewater_observe::{
     Admission, Client, Cost, Origin, StatementDetails, StatementInfo, StatementKind, StatementObserver,
     StatementRecord, TableWrites,
 };
-use tidewater_planner::PhysicalPlan;
+use tidewater_planner::{AccessedTable, PhysicalPlan};
 use tidewater_statement::WarningList;
 use tidewater_sysvars::Recording;
 use tidewater_tuning::PlanOrigin;
@@ -24,6 +25,7 @@ use tokio::time::Instant;
 
 use crate::environment::Environment;
 use crate::error::from_exec;
+use crate::extensions::table_log::{StatementTables, TableLog};
 use crate::prepared::Parameter;
 use crate::processes::Process;
 
@@ -36,9 +38,17 @@ pub(crate) struct Observers {
     /// Whether the recorder of the process is one of the observers.
     pub(crate) is_recorded: bool,
     pub(crate) others: Vec<Arc<dyn StatementObserver>>,
+    pub(crate) tables: Option<Arc<TableLog>>,
 }
 
 impl Observers {
+    /// Reports the tables of a plan that is about to be checked and run.
+    pub(crate) fn record_tables(&self, tables: &[AccessedTable]) {
+        if let Some(log) = &self.tables {
+            log.record(tables);
+        }
+    }
+
     fn iter(&self) -> impl Iterator<Item = &dyn StatementObserver> {
         let recorder = self.process.recorder.as_deref().filter(|_| self.is_recorded);
         let recorder = recorder.map(|recorder| recorder as &dyn StatementObserver);
@@ -139,6 +149,8 @@ pub(crate) struct RunningStatement {
     observers: Arc<Observers>,
     request: Request,
     database: Option<Arc<str>>,
+    /// The tables and the active roles, if an observer needs them.
+    access: Option<(StatementTables, Vec<AccountName>)>,
     start_micros: i64,
     settings: Recording,
     /// Its position among the top-level statements of the session; zero if it is nested.
@@ -172,6 +184,11 @@ impl RunningStatement {
         }
         Box::new(Self {
             observers: Arc::clone(&env.observers),
+            access: env
+                .observers
+                .tables
+                .as_ref()
+                .map(|log| (log.begin(request.nesting_level), env.active_roles.clone())),
             request,
             database: env.current_db.clone(),
             start_micros,
@@ -232,6 +249,9 @@ impl RunningStatement {
         let Observers { process, user, host, .. } = &*self.observers;
         let mut info = StatementInfo::default();
         info.client = Client::new(process.id, user, host);
+        if let Some((_, roles)) = &self.access {
+            info.client.roles = roles;
+        }
         info.database = self.database.as_deref().unwrap_or_default();
         info.sql = &self.request.sql;
         info.fingerprint = self.request.fingerprint;
@@ -246,7 +266,9 @@ impl RunningStatement {
 
     fn report(&self, error: Option<&SqlError>, usage: &Usage, reads: &[TableRead], stores: &CpuByStore) {
         let execution = &self.execution;
+        let tables = self.access.as_ref().map(|(tables, _)| tables.take()).unwrap_or_default();
         let mut record = StatementRecord::default();
+        record.tables = &tables;
         record.statement = self.info(execution);
         record.plan = execution.plan.as_deref();
         record.plan_fingerprint = execution.plan_fingerprint;

@@ -20,6 +20,7 @@ pub(crate) async fn run(
     let mut ctx =
         Context::new(&schema, db.services.variables.values(), db.options.clock.now_micros(), &random);
     ctx.account = env.privileges().account;
+    ctx.authenticators = &db.extensions.authenticators;
     ctx.roles = &env.active_roles;
     ctx.database = env.current_db.as_deref();
     ctx.sql_mode = env.vars.hot.sql_mode;

@@ -99,9 +99,10 @@ pub(super) fn process_rows(source: &Source, processes: &[SessionInfo]) -> Vec<Ro
         .collect()
 }
 
-pub(super) fn variables(values: &Values) -> Vec<Row> {
+pub(super) fn variables(source: &Source, values: &Values) -> Vec<Row> {
     variables::all()
         .map(|(id, definition)| vec![text(definition.name), text(values.get(id).as_ref())])
+        .chain(source.node.host.extension_variables())
         .collect()
 }
 
@@ -166,7 +167,7 @@ pub(super) fn plan_history(source: &Source) -> Vec<Row> {
     if source.privileges.has_global(Rights::PROCESS) { source.node.host.plan_history() } else { Vec::new() }
 }
 
-pub(crate) fn plugins() -> Vec<Row> {
+pub(crate) fn plugins(source: &Source) -> Vec<Row> {
     ["mysql_native_password", "caching_sha2_password"]
         .iter()
         .map(|name| {
@@ -184,5 +185,6 @@ pub(crate) fn plugins() -> Vec<Row> {
                 text("FORCE"),
             ]
         })
+        .chain(source.node.host.plugins())
         .collect()
 }

@@ -15,7 +15,7 @@ const PROCESS_INFO_CHARS: usize = 100;
 
 pub(super) fn variables(session: &dyn ShowSession, source: &Source, scope: Option<VariableScope>) -> Table {
     let global = scope == Some(VariableScope::Global);
-    let rows = variables::all()
+    let mut rows: Vec<_> = variables::all()
         .filter(|(_, definition)| definition.is_listed() && !(global && definition.scope == Scope::Session))
         .map(|(id, definition)| {
             let value = if global || definition.scope == Scope::Global {
@@ -26,6 +26,10 @@ pub(super) fn variables(session: &dyn ShowSession, source: &Source, scope: Optio
             vec![text(definition.name), text(value)]
         })
         .collect();
+    let name = |row: &[Datum]| tidewater_statement::datum_text(&row[0]);
+    for added in source.node.host.extension_variables() {
+        rows.insert(rows.partition_point(|row| name(row) < name(&added)), added);
+    }
     Table::of_text(&["Variable_name", "Value"], rows)
 }
 
@@ -150,12 +154,20 @@ pub(super) fn processlist(source: &Source, full: bool) -> Table {
     )
 }
 
-pub(super) fn plugins() -> Table {
-    let rows = server_tables::plugins()
+pub(super) fn plugins(source: &Source) -> Table {
+    // Plugins that can be disabled have TiDB's status words.
+    let status = |row: &[Datum]| match (row[3] == text("AUTHENTICATION"), row[2] == text("ACTIVE")) {
+        (true, _) => row[2].clone(),
+        (false, true) => text("Ready-enable"),
+        (false, false) => text("Ready-disable"),
+    };
+    let rows = server_tables::plugins(source)
         .into_iter()
-        .map(|row| vec![row[0].clone(), row[2].clone(), row[3].clone(), Datum::Null, row[9].clone()])
+        .map(|row| {
+            vec![row[0].clone(), status(&row), row[3].clone(), row[5].clone(), row[9].clone(), row[1].clone()]
+        })
         .collect();
-    Table::of_text(&["Name", "Status", "Type", "Library", "License"], rows)
+    Table::of_text(&["Name", "Status", "Type", "Library", "License", "Version"], rows)
 }
 
 pub(super) fn privileges() -> Table {

@@ -1,0 +1,25 @@
+//! Assembles the optional features of every process that serves MySQL clients.
+
+use std::path::Path;
+
+use clap::Args;
+use tidewater_session::Extensions;
+
+/// The options of those features.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
+pub(crate) struct ExtensionOptions {}
+
+/// The directories of the process. They may not exist yet.
+pub(crate) struct Directories<'a> {
+    pub(crate) data: Option<&'a Path>,
+    pub(crate) log: Option<&'a Path>,
+}
+
+impl ExtensionOptions {
+    /// Also runs to validate the options, so it must not create files or threads. That is for `Service::start`.
+    pub(crate) fn assemble(&self, directories: &Directories<'_>) -> anyhow::Result<Extensions> {
+        let mut extensions = Extensions::default();
+        extensions.check()?;
+        Ok(extensions)
+    }
+}

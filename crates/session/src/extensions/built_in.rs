@@ -1,0 +1,10 @@
+//! The extensions that every node has.
+
+use std::sync::Arc;
+
+use super::Extensions;
+
+pub(super) fn register(extensions: &mut Extensions) {
+    extensions.add_authenticator(Arc::new(tidewater_accounts::SocketAuthenticator));
+    super::plugins::register(extensions);
+}

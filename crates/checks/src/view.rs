@@ -13,6 +13,10 @@ pub trait SessionView {
     fn vars(&self) -> &SessionVariables;
     /// The global variables.
     fn globals(&self) -> &GlobalVariables;
+    /// Whether a system variable exists.
+    fn has_variable(&self, name: &str) -> bool {
+        tidewater_sysvars::find(name).is_some()
+    }
     /// Whether the server itself runs the statement.
     fn is_internal(&self) -> bool;
     /// The account and the default database.

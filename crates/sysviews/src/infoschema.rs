@@ -156,11 +156,11 @@ fn in_both_schemas() -> Vec<VirtualTable> {
         ("PROCESSLIST", PROCESSLIST, Rows::computed(processlist)),
         ("SESSION_STATUS", VARIABLES, Rows::computed(|source| status(source, source.connection))),
         ("GLOBAL_STATUS", VARIABLES, Rows::computed(|source| status(source, None))),
-        ("SESSION_VARIABLES", VARIABLES, Rows::computed(|source| variables(&source.session))),
+        ("SESSION_VARIABLES", VARIABLES, Rows::computed(|source| variables(source, &source.session))),
         (
             "GLOBAL_VARIABLES",
             VARIABLES,
-            Rows::computed(|source| variables(&source.node.services.variables.values())),
+            Rows::computed(|source| variables(source, &source.node.services.variables.values())),
         ),
     ];
     let both = tables.into_iter().flat_map(|(name, columns, rows)| {

@@ -86,9 +86,9 @@ pub fn calls_stored_function(session: &dyn SessionView, expr: &Expr) -> bool {
 }
 
 /// The checks that need no table, which MySQL makes when it parses a statement for later execution.
-pub(super) fn check_deferred(statement: &Statement) -> Result<(), SqlError> {
+pub(super) fn check_deferred(session: &dyn SessionView, statement: &Statement) -> Result<(), SqlError> {
     let known =
-        |name: &str| tidewater_sysvars::find(name).map(drop).ok_or_else(|| tidewater_sysvars::unknown(name));
+        |name: &str| session.has_variable(name).then_some(()).ok_or_else(|| tidewater_sysvars::unknown(name));
     if let Statement::Set(items) = statement {
         items.iter().try_for_each(|item| match item {
             SetItem::System { name, .. } => known(name),

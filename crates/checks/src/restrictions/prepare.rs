@@ -5,15 +5,17 @@
 use tidewater_parser::ast::{MaintainVerb, ShowKind, Statement};
 use tidewater_types::{ErrorCode, SqlError};
 
+use crate::SessionView;
+
 /// Checks a statement for PREPARE. The caller resolves the procedure of a CALL.
-pub fn check_preparable(statement: &Statement) -> Result<(), SqlError> {
+pub fn check_preparable(session: &dyn SessionView, statement: &Statement) -> Result<(), SqlError> {
     if !is_preparable(statement) {
         return Err(SqlError::with(ErrorCode::UnsupportedPs, &[]));
     }
     match statement {
         Statement::Call(_) => Ok(()),
         _ if statement.is_plannable() => Ok(()),
-        _ => super::expressions::check_deferred(statement),
+        _ => super::expressions::check_deferred(session, statement),
     }
 }
 

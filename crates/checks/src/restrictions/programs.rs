@@ -47,7 +47,7 @@ pub fn check_program(session: &dyn SessionView, program: &ProgramDefinition) -> 
     }
     let Some(body) = &program.body else { return Ok(()) };
     for statement in body.code.iter().filter_map(statement_of).chain(&body.cursors) {
-        check_deferred(statement)?;
+        check_deferred(session, statement)?;
         if matches!(program.kind, ProgramKind::Function | ProgramKind::Trigger) && sets_autocommit(statement)
         {
             return Err(SqlError::with(ErrorCode::SpCantSetAutocommit, &[]));

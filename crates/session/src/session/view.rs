@@ -27,6 +27,10 @@ impl SessionView for Session {
         &self.env.db.services.variables
     }
 
+    fn has_variable(&self, name: &str) -> bool {
+        variables::find(name).is_some() || self.env.db.extensions.variable(name).is_some()
+    }
+
     fn is_internal(&self) -> bool {
         self.env.internal
     }

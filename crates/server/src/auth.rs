@@ -21,7 +21,7 @@ mod rsa_key;
 
 use mysql_common::packets::{AuthMoreData, AuthSwitchRequest};
 use mysql_common::proto::MySerialize;
-use tidewater_accounts::Account;
+use tidewater_accounts::{Account, Authenticator, LoginAttempt};
 use tidewater_session::password::{self, NONCE_LEN};
 use tidewater_session::{AuthInfo, Database};
 use tidewater_types::{ErrorCode, SqlError};
@@ -54,6 +54,8 @@ pub struct Claim {
     pub proof: Vec<u8>,
     /// Whether the connection is encrypted or a Unix socket.
     pub secure: bool,
+    /// The operating system user at the other end of a Unix socket.
+    pub uid: Option<u32>,
     /// The major version of MySQL's client library, where the client says that it uses that.
     pub library: Option<u32>,
     /// The proof may be for an older nonce than the server's last one: it is asked for again.
@@ -108,7 +110,10 @@ pub async fn authenticate(
     let mut hashes = vec![checked.auth_string.clone()];
     hashes.extend(stored.as_ref().and_then(Account::secondary_password).map(<[u8]>::to_vec));
     let no_password = checked.auth_string.is_empty();
-    let verified = if no_password && is_empty_proof(&claim.proof) {
+    let authenticator = account.as_ref().and_then(|account| db.authenticator(&account.plugin));
+    let verified = if let Some(authenticator) = authenticator {
+        delegate(stream, shared, &*authenticator, &checked, nonce, &mut claim).await?
+    } else if no_password && is_empty_proof(&claim.proof) {
         true
     } else {
         let plugin = match checked.plugin.as_str() {
@@ -138,6 +143,49 @@ pub async fn authenticate(
         return Err(AuthError::Denied(denied(&claim)));
     }
     Ok(checked)
+}
+
+/// Asks an authenticator. Its answers are never cached, so a client sends its password for every login.
+async fn delegate(
+    stream: &mut PacketStream,
+    shared: &AuthShared,
+    authenticator: &dyn Authenticator,
+    account: &AuthInfo,
+    nonce: &[u8; NONCE_LEN],
+    claim: &mut Claim,
+) -> Result<bool, AuthError> {
+    let mut clear = Some(Vec::new());
+    if authenticator.needs_password() {
+        switch(stream, CACHING_SHA2, nonce, claim).await?;
+        if !is_empty_proof(&claim.proof) {
+            send(stream, &AuthMoreData::new(&[FULL_NEEDED][..])).await?;
+            clear = password_in_clear(stream, shared, nonce, claim.secure).await?;
+        }
+    } else if claim.plugin == CACHING_SHA2 && !is_empty_proof(&claim.proof) {
+        // The client has sent a password anyway, and waits for this plugin's reply.
+        send(stream, &AuthMoreData::new(&[FAST_OK][..])).await?;
+    }
+    let Some(clear) = clear else { return Ok(false) };
+    let os_user = os_user(claim.uid).await;
+    let mut attempt = LoginAttempt::new(&claim.user, &claim.host, &account.auth_string);
+    attempt.password = &clear;
+    attempt.os_user = os_user.as_deref();
+    Ok(is_accepted(authenticator, &attempt).await)
+}
+
+/// An authenticator that fails denies access.
+pub async fn is_accepted(authenticator: &dyn Authenticator, attempt: &LoginAttempt<'_>) -> bool {
+    authenticator.authenticate(attempt).await.unwrap_or_else(|error| {
+        tracing::warn!(plugin = authenticator.name(), %error, "authentication plugin failed");
+        false
+    })
+}
+
+async fn os_user(uid: Option<u32>) -> Option<String> {
+    let uid = uid?;
+    // The name service may use the network.
+    let name = move || uzers::get_user_by_uid(uid)?.name().to_str().map(str::to_owned);
+    tokio::task::spawn_blocking(name).await.ok()?
 }
 
 /// What the proof of an unknown user is checked against: an account of the default plugin, with a password that nothing

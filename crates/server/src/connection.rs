@@ -17,6 +17,7 @@ use futures::FutureExt;
 use mysql_common::constants::CapabilityFlags;
 use tidewater_executor::TimeSliced;
 use tidewater_observe::Counter;
+use tidewater_session::extensions::ConnectionEvents;
 use tidewater_session::password::NONCE_LEN;
 use tidewater_session::{Batch, OkResult, Process, Session, SessionOptions, StatementResult, StatusFlags};
 use tidewater_types::{Charset, ErrorCode, SqlError};
@@ -30,7 +31,7 @@ use crate::packet::{PacketError, PacketStream, Transport};
 use crate::packets::{self, Terminator};
 use crate::presence::Presence;
 use crate::rows::RowFormat;
-use crate::server::{Place, Shared, too_many_connections};
+use crate::server::{Place, Shared};
 
 /// Where a client comes from.
 #[derive(Debug, Clone)]
@@ -40,24 +41,37 @@ pub struct Peer {
     /// Address with port.
     pub address: String,
     pub is_unix_socket: bool,
+    /// The operating system user at the other end of a Unix socket.
+    pub uid: Option<u32>,
+    /// It is a trusted proxy, whose header names the client.
+    pub is_proxy: bool,
+}
+
+impl Peer {
+    pub fn tcp(address: std::net::SocketAddr) -> Self {
+        let host = address.ip().to_canonical().to_string();
+        Self { host, address: address.to_string(), is_unix_socket: false, uid: None, is_proxy: false }
+    }
+
+    pub fn local(uid: Option<u32>) -> Self {
+        let host = "localhost".to_owned();
+        Self { address: host.clone(), host, is_unix_socket: true, uid, is_proxy: false }
+    }
 }
 
 /// Serves a client until it leaves, is killed, or the server stops.
 pub async fn serve(
     shared: Arc<Shared>,
     transport: Box<dyn Transport>,
-    peer: Peer,
+    mut peer: Peer,
     presence: Presence,
     place: Place,
 ) {
     let mut stream = PacketStream::new(transport);
     let connection_id = shared.db.processes().next_connection_id();
-    let greeted = handshake::welcome(&mut stream, &shared, connection_id, &peer);
-    let welcome = match tokio::time::timeout(shared.login_timeout(), greeted).await {
-        Ok(Ok(welcome)) if place.is_extra && !welcome.session.is_connection_administrator() => {
-            end(&mut stream, &ConnectionError::Refused(too_many_connections(&shared.db))).await;
-            return;
-        }
+    let greeted = handshake::welcome(&mut stream, &shared, connection_id, &mut peer, &place);
+    let greeted = tokio::time::timeout(shared.login_timeout(), greeted).await;
+    let (welcome, events) = match greeted {
         Ok(Ok(welcome)) => welcome,
         Ok(Err(error)) => {
             tracing::debug!(connection_id, peer = peer.address, %error, "login failed");
@@ -68,7 +82,10 @@ pub async fn serve(
         Err(_) => {
             tracing::debug!(connection_id, peer = peer.address, "login took too long");
             recording::count_failed_login(&shared.db, &mut stream);
-            stream.shutdown().await;
+            match peer.is_proxy {
+                true => end(&mut stream, &crate::proxy::missing_header(&peer)).await,
+                false => stream.shutdown().await,
+            }
             return;
         }
     };
@@ -83,6 +100,8 @@ pub async fn serve(
         nonce: welcome.nonce,
         is_secure: welcome.options.tls.is_some() || peer.is_unix_socket,
         options: welcome.options,
+        uid: peer.uid,
+        events,
         statements: BTreeMap::new(),
         payload: Vec::new(),
         times: CommandTimes::default(),
@@ -113,12 +132,20 @@ async fn end(stream: &mut PacketStream, error: &ConnectionError) {
         ConnectionError::Packet(PacketError::Malformed(_)) => {
             Some(SqlError::new(ErrorCode::NetPacketsOutOfOrder, "Got packets out of order"))
         }
+        ConnectionError::Packet(PacketError::Io(error))
+            if error.kind() == std::io::ErrorKind::TimedOut && stream.is_reading() =>
+        {
+            Some(SqlError::with(ErrorCode::NetReadInterrupted, &[]))
+        }
         ConnectionError::Packet(PacketError::Closed | PacketError::Io(_)) => None,
     };
     // Without a word there is nobody who would listen to what is left.
     let Some(error) = told else { return };
     let mut payload = Vec::new();
-    packets::error(&mut payload, &error, Charset::Utf8mb4);
+    match stream.has_queued() {
+        true => packets::error(&mut payload, &error, Charset::Utf8mb4),
+        false => packets::error_before_greeting(&mut payload, &error),
+    }
     let _ = stream.queue(&payload);
     stream.shutdown().await;
 }
@@ -146,6 +173,8 @@ pub(crate) struct Connection {
     nonce: [u8; NONCE_LEN],
     options: SessionOptions,
     is_secure: bool,
+    uid: Option<u32>,
+    events: ConnectionEvents,
     multi_statements: bool,
     statements: BTreeMap<u32, prepared::Statement>,
     /// Scratch space for one outgoing packet.
@@ -181,8 +210,11 @@ impl Connection {
         loop {
             self.stream.reset_sequence();
             self.stream.set_limit(usize::try_from(self.session.max_allowed_packet()).unwrap_or(usize::MAX));
-            let timeout = Duration::from_secs(self.session.wait_timeout_secs());
+            self.apply_timeouts();
             let in_transaction = self.session.status_flags().contains(StatusFlags::IN_TRANS);
+            let timeout =
+                self.session.protocol_settings().idle_transaction_timeout.filter(|_| in_transaction);
+            let timeout = timeout.unwrap_or(Duration::from_secs(self.session.wait_timeout_secs()));
             let packet = tokio::select! {
                 biased;
                 packet = self.stream.read_owned() => match packet {
@@ -271,7 +303,13 @@ impl Connection {
                 let result = self.session.reset().await;
                 self.finish(result)?;
             }
-            Command::ChangeUser(packet) => return self.change_user(packet).await,
+            Command::ChangeUser(packet) => {
+                let outcome = Box::pin(self.change_user(packet)).await;
+                if let Err(ConnectionError::Refused(error)) = &outcome {
+                    self.events.rejected(error);
+                }
+                return outcome;
+            }
             Command::SetOption(option) => self.set_option(option)?,
         }
         Ok(Next::Command)
@@ -347,8 +385,20 @@ impl Connection {
     }
 
     fn send_ok(&mut self, ok: &OkResult) -> Result<(), ConnectionError> {
-        packets::ok(&mut self.payload, ok, Terminator::Statement);
+        self.encode_ok(ok, Terminator::Statement);
         Ok(self.stream.queue(&self.payload)?)
+    }
+
+    fn encode_ok(&mut self, ok: &OkResult, terminator: Terminator) {
+        let is_tracked = self.capabilities.contains(CapabilityFlags::CLIENT_SESSION_TRACK);
+        let changes = if is_tracked { self.session.take_state_changes() } else { Vec::new() };
+        packets::ok(&mut self.payload, ok, terminator, &changes);
+    }
+
+    fn apply_timeouts(&mut self) {
+        let settings = self.session.protocol_settings();
+        (self.stream.read_timeout, self.stream.write_timeout) =
+            (Some(settings.read_timeout), Some(settings.write_timeout));
     }
 
     fn send_error(&mut self, error: &SqlError) -> Result<(), ConnectionError> {
@@ -394,10 +444,12 @@ impl Connection {
         let claim = Claim {
             host: self.options.client_host.clone(),
             secure: self.is_secure,
+            uid: self.uid,
             library: handshake::library_version(&self.options.attributes),
             ..parsed.claim
         };
         let user = claim.user.clone();
+        self.events.claim(&user);
         let account =
             auth::authenticate(&mut self.stream, &self.shared.db, &self.shared.auth, &self.nonce, claim)
                 .await
@@ -413,13 +465,13 @@ impl Connection {
         let mut result = self.session.change_user(self.options.clone()).await;
         self.log_login("Change user");
         self.session.enforce_account_limits().map_err(ConnectionError::Refused)?;
-        if let (Ok(_), Some(database)) = (&result, parsed.database) {
-            result = self.session.use_database(&database).await;
+        if let (Ok(_), Some(database)) = (&result, &parsed.database) {
+            result = self.session.use_database(database).await;
         }
-        match result {
-            Ok(ok) => self.send_ok(&ok)?,
-            Err(error) => return Err(ConnectionError::Refused(error)),
-        }
+        let ok = result.map_err(ConnectionError::Refused)?;
+        let requested = SessionOptions { database: parsed.database, ..self.options.clone() };
+        self.events.authenticated(&requested).map_err(ConnectionError::Refused)?;
+        self.send_ok(&ok)?;
         Ok(Next::Command)
     }
 }

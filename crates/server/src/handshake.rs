@@ -7,6 +7,7 @@ use mysql_common::io::ParseBuf;
 use mysql_common::packets::{AuthPlugin, HandshakePacket, HandshakeResponse, SslRequest};
 use mysql_common::proto::{MyDeserialize, MySerialize};
 use rand::Rng;
+use tidewater_session::extensions::{ConnectionEvents, Transport};
 use tidewater_session::password::{self, NONCE_LEN};
 use tidewater_session::{Database, Session, SessionOptions};
 use tidewater_types::{Collation, ErrorCode, SqlError};
@@ -16,7 +17,8 @@ use crate::connection::Peer;
 use crate::error::ConnectionError;
 use crate::packet::{PacketStream, TlsFacts};
 use crate::packets;
-use crate::server::Shared;
+use crate::proxy;
+use crate::server::{Place, Shared, too_many_connections};
 
 /// The version of the handshake packet.
 const PROTOCOL_VERSION: u8 = 10;
@@ -47,6 +49,7 @@ fn offered(tls: bool) -> CapabilityFlags {
         | CapabilityFlags::CLIENT_PLUGIN_AUTH_LENENC_CLIENT_DATA
         | CapabilityFlags::CLIENT_CAN_HANDLE_EXPIRED_PASSWORDS
         | CapabilityFlags::CLIENT_COMPRESS
+        | CapabilityFlags::CLIENT_SESSION_TRACK
         | CapabilityFlags::CLIENT_DEPRECATE_EOF;
     flags.set(CapabilityFlags::CLIENT_SSL, tls);
     flags
@@ -64,15 +67,45 @@ pub struct Welcome {
     pub options: SessionOptions,
 }
 
-/// Greets the client, takes its answer (through TLS when it asks for that), checks the password and opens the session.
+/// Establishes who the client is, and reports the outcome to the connection hooks.
 pub async fn welcome(
     stream: &mut PacketStream,
     shared: &Arc<Shared>,
     connection_id: u64,
+    peer: &mut Peer,
+    place: &Place,
+) -> Result<(Welcome, ConnectionEvents), ConnectionError> {
+    if peer.is_proxy {
+        proxy::read_header(stream, peer).await?;
+    }
+    let transport = if peer.is_unix_socket { Transport::Socket } else { Transport::Tcp };
+    let mut events = shared
+        .db
+        .connection_events(connection_id, &peer.host, transport)
+        .map_err(ConnectionError::Refused)?;
+    let outcome = log_in(stream, shared, connection_id, peer, &mut events).await.and_then(|welcome| {
+        if place.is_extra && !welcome.session.is_connection_administrator() {
+            return Err(ConnectionError::Refused(too_many_connections(&shared.db)));
+        }
+        events.authenticated(&welcome.options).map_err(ConnectionError::Refused)?;
+        Ok(welcome)
+    });
+    if let Err(ConnectionError::Refused(error)) = &outcome {
+        events.rejected(error);
+    }
+    Ok((outcome?, events))
+}
+
+/// Greets the client, takes its answer (through TLS when it asks for that), checks the password and opens the session.
+async fn log_in(
+    stream: &mut PacketStream,
+    shared: &Arc<Shared>,
+    connection_id: u64,
     peer: &Peer,
+    events: &mut ConnectionEvents,
 ) -> Result<Welcome, ConnectionError> {
     let nonce = shared.nonce();
-    let capabilities = offered(shared.tls.is_some());
+    let capabilities = offered(shared.tls.read().is_some());
     let hello = Hello {
         version: shared.db.server_version(),
         connection_id,
@@ -84,18 +117,20 @@ pub async fn welcome(
     stream.queue(&hello.packet())?;
     stream.flush().await?;
 
+    proxy::refuse_header(stream, peer).await?;
     let mut response = stream.read().await?.to_vec();
     let mut tls = None;
     if response.len() == SSL_REQUEST_LEN {
         tls = Some(start_tls(stream, shared, &response).await?);
         response = stream.read().await?.to_vec();
     }
+    let (claim, mut options, capabilities) = parse_response(&response, capabilities)?;
+    events.claim(&claim.user);
     let secure = tls.is_some() || peer.is_unix_socket;
     if !secure && shared.db.global_variable("require_secure_transport").as_deref() == Some("ON") {
         return Err(ConnectionError::Refused(SqlError::with(ErrorCode::SecureTransportRequired, &[])));
     }
-    let (claim, mut options, capabilities) = parse_response(&response, capabilities)?;
-    let claim = Claim { host: peer.host.clone(), secure, ..claim };
+    let claim = Claim { host: peer.host.clone(), secure, uid: peer.uid, ..claim };
     options.connection_id = Some(connection_id);
     options.client_host.clone_from(&peer.host);
     options.client_address.clone_from(&peer.address);
@@ -136,7 +171,8 @@ async fn start_tls(
     request: &[u8],
 ) -> Result<TlsFacts, ConnectionError> {
     let request = SslRequest::deserialize((), &mut ParseBuf(request)).map_err(|_| bad_handshake())?;
-    match &shared.tls {
+    let acceptor = shared.tls.read().clone();
+    match &acceptor {
         Some(acceptor) if request.capabilities().contains(CapabilityFlags::CLIENT_SSL) => {
             Ok(stream.start_tls(acceptor).await?)
         }

@@ -40,6 +40,7 @@ mod packet;
 mod packets;
 mod parameters;
 mod presence;
+mod proxy;
 mod rows;
 mod schema_routes;
 mod server;
@@ -49,6 +50,7 @@ mod tls;
 
 pub use login::{authenticate_administrator, login};
 pub use packet::{FLUSH_BYTES, LOGIN_PACKET_BYTES};
+pub use proxy::{InvalidNetwork, ProxyNetworks};
 pub use rows::{RowError, RowFormat, encode_chunk};
 pub use schema_routes::{require_privilege, schema_routes};
 pub use server::{Server, ServerError, ServerOptions};

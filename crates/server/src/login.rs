@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use tidewater_accounts::LoginAttempt;
 use tidewater_rpc::HttpClient;
+use tidewater_session::extensions::Transport;
 use tidewater_session::{Database, SessionOptions, password};
 use tidewater_types::{ErrorCode, SqlError};
 use tokio::sync::Semaphore;
@@ -28,6 +30,20 @@ pub async fn authenticate_administrator(
 /// Failed attempts count towards `FAILED_LOGIN_ATTEMPTS`. Locked accounts, expired passwords and accounts with a
 /// `REQUIRE` clause are refused. Under `require_secure_transport`, remote clients must use HTTPS.
 pub async fn login(
+    db: &Arc<Database>,
+    user: &str,
+    password: &str,
+    client: HttpClient,
+) -> Result<SessionOptions, SqlError> {
+    let host = client.address.ip().to_canonical().to_string();
+    let mut events = db.connection_events(db.processes().next_connection_id(), &host, Transport::Http)?;
+    events.claim(user);
+    let options = check(db, user, password, client).await.inspect_err(|error| events.rejected(error))?;
+    events.authenticated(&options)?;
+    Ok(options)
+}
+
+async fn check(
     db: &Arc<Database>,
     user: &str,
     password: &str,
@@ -61,7 +77,14 @@ pub async fn login(
             matches(&stored) || secondary.as_deref().is_some_and(matches)
         }
     };
-    let is_verified = tokio::task::spawn_blocking(verify).await.unwrap_or(false);
+    let is_verified = match db.authenticator(&account.plugin) {
+        Some(authenticator) => {
+            let mut attempt = LoginAttempt::new(user, &host, &account.auth_string);
+            attempt.password = password.as_bytes();
+            crate::auth::is_accepted(&*authenticator, &attempt).await
+        }
+        None => tokio::task::spawn_blocking(verify).await.unwrap_or(false),
+    };
     db.note_login(&account, is_verified)?;
     if !is_verified || account.locked || account.require_tls {
         return Err(denied());

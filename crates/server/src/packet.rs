@@ -9,7 +9,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Buf, BytesMut};
+use futures::FutureExt;
 use mysql_common::proto::codec::PacketCodec;
 use mysql_common::proto::codec::error::PacketCodecError;
 use tidewater_accounts::ClientTls;
@@ -113,6 +114,13 @@ pub struct PacketStream {
     packet: Vec<u8>,
     /// `packet` holds a packet that the caller has seen, not the first part of one that is still coming.
     delivered: bool,
+    /// A packet has begun or is due, so the client is not merely idle.
+    is_reading: bool,
+    has_queued: bool,
+    /// How long a client may send nothing in the middle of a command.
+    pub(crate) read_timeout: Option<Duration>,
+    /// How long a client may accept nothing.
+    pub(crate) write_timeout: Option<Duration>,
     tls: Option<ClientTls>,
     traffic: Traffic,
 }
@@ -136,6 +144,10 @@ impl PacketStream {
             output: BytesMut::new(),
             packet: Vec::new(),
             delivered: false,
+            is_reading: false,
+            has_queued: false,
+            read_timeout: None,
+            write_timeout: None,
             tls: None,
             traffic: Traffic::default(),
         }
@@ -195,6 +207,32 @@ impl PacketStream {
         std::mem::take(&mut self.traffic)
     }
 
+    /// Applies the read timeout to the start of the next packet too.
+    pub fn expect_packet(&mut self) {
+        self.is_reading = true;
+    }
+
+    /// Whether the last read ended in the middle of a command.
+    pub fn is_reading(&self) -> bool {
+        self.is_reading
+    }
+
+    /// Returns at least `len` bytes of input without consuming them.
+    pub async fn peek(&mut self, len: usize) -> Result<&[u8], PacketError> {
+        while self.input.len() < len {
+            self.input.reserve(1024);
+            if self.transport.read_buf(&mut self.input).await? == 0 {
+                return Err(PacketError::Closed);
+            }
+        }
+        Ok(&self.input)
+    }
+
+    /// Discards bytes that [`Self::peek`] returned.
+    pub fn skip(&mut self, len: usize) {
+        self.input.advance(len);
+    }
+
     /// Reads one packet. The slice is good until the next call. Cancel safe.
     pub async fn read(&mut self) -> Result<&[u8], PacketError> {
         if std::mem::take(&mut self.delivered) {
@@ -214,12 +252,14 @@ impl PacketStream {
                 }
             };
             self.traffic.received += (buffered - self.input.len()) as u64;
+            self.is_reading = !complete && (self.is_reading || buffered > 0);
             if complete {
                 self.delivered = true;
                 return Ok(&self.packet);
             }
             self.input.reserve(16 * 1024);
-            if self.transport.read_buf(&mut self.input).await? == 0 {
+            let timeout = self.read_timeout.filter(|_| self.is_reading);
+            if within(timeout, self.transport.read_buf(&mut self.input)).await? == 0 {
                 let nothing_begun = self.input.is_empty() && self.packet.is_empty();
                 return Err(if nothing_begun {
                     PacketError::Closed
@@ -231,7 +271,7 @@ impl PacketStream {
     }
 
     /// A packet that is refused has used up its number all the same: the client expects the error under the next one.
-    fn skip_sequence_number(&mut self) {
+    pub fn skip_sequence_number(&mut self) {
         let _ = self.codec.encode(&mut &[][..], &mut BytesMut::new());
     }
 
@@ -259,6 +299,11 @@ impl PacketStream {
         std::future::pending().await
     }
 
+    /// Whether any packet has been queued on this connection.
+    pub fn has_queued(&self) -> bool {
+        self.has_queued
+    }
+
     /// Queues one packet.
     pub fn queue(&mut self, payload: &[u8]) -> Result<(), PacketError> {
         let limit = self.codec.max_allowed_packet;
@@ -266,6 +311,7 @@ impl PacketStream {
         self.codec.max_allowed_packet = usize::MAX;
         // Bytes that cannot be compressed grow a little; the codec cuts them off when there is no room behind them.
         self.output.reserve(payload.len() + payload.len() / 512 + COMPRESSED_EXTRA_BYTES);
+        self.has_queued = true;
         let queued = self.output.len();
         let done = self.codec.encode(&mut &payload[..], &mut self.output);
         self.traffic.sent += (self.output.len() - queued) as u64;
@@ -286,8 +332,14 @@ impl PacketStream {
 
     /// Sends all that waits.
     pub async fn flush(&mut self) -> Result<(), PacketError> {
-        self.transport.write_all(&self.output).await?;
-        self.transport.flush().await?;
+        let mut rest = &self.output[..];
+        while !rest.is_empty() {
+            match within(self.write_timeout, self.transport.write(rest)).await? {
+                0 => return Err(PacketError::Io(io::ErrorKind::WriteZero.into())),
+                written => rest = &rest[written..],
+            }
+        }
+        within(self.write_timeout, self.transport.flush()).await?;
         self.output.clear();
         if self.output.capacity() > KEEP_BYTES {
             self.output = BytesMut::new();
@@ -302,6 +354,19 @@ impl PacketStream {
             Ok::<_, PacketError>(self.transport.shutdown().await?)
         };
         let _ = tokio::time::timeout(GOODBYE_TIME, goodbye).await;
+    }
+}
+
+/// Sets a timer only if the operation has to wait.
+async fn within<T>(
+    timeout: Option<Duration>,
+    operation: impl Future<Output = io::Result<T>>,
+) -> io::Result<T> {
+    let mut operation = std::pin::pin!(operation);
+    let Some(timeout) = timeout else { return operation.await };
+    match operation.as_mut().now_or_never() {
+        Some(result) => result,
+        None => Box::pin(tokio::time::timeout(timeout, operation)).await?,
     }
 }
 

@@ -1,9 +1,9 @@
 //! The payloads the server sends besides rows: OK, ERR, EOF, column definitions, prepared statement heads.
 
 use bytes::BufMut;
-use mysql_common::constants::CapabilityFlags;
+use mysql_common::constants::{CapabilityFlags, SessionStateType};
 use mysql_common::io::BufMutExt;
-use tidewater_session::{OkResult, PreparedInfo, ResultField, StatusFlags};
+use tidewater_session::{OkResult, PreparedInfo, ResultField, StateChange, StatusFlags};
 use tidewater_types::{Charset, Collation, FieldType, SqlError, TypeCode, TypeFlags};
 
 const OK_HEADER: u8 = 0x00;
@@ -18,8 +18,10 @@ const COLUMN_FIXED_LEN: u8 = 0x0c;
 /// Decimals of a type that has no fixed number of them.
 const DECIMALS_NOT_FIXED: u8 = 0x1f;
 
-/// An OK packet. `header_eof` makes it the terminator of rows under `CLIENT_DEPRECATE_EOF`.
-pub fn ok(out: &mut Vec<u8>, result: &OkResult, terminator: Terminator) {
+/// An OK packet. `changes` must be empty unless the client has `CLIENT_SESSION_TRACK`.
+pub fn ok(out: &mut Vec<u8>, result: &OkResult, terminator: Terminator, changes: &[StateChange]) {
+    let mut status = result.status;
+    status.set(StatusFlags::SESSION_STATE_CHANGED, !changes.is_empty());
     out.clear();
     out.put_u8(match terminator {
         Terminator::Statement => OK_HEADER,
@@ -27,11 +29,46 @@ pub fn ok(out: &mut Vec<u8>, result: &OkResult, terminator: Terminator) {
     });
     out.put_lenenc_int(result.affected_rows);
     out.put_lenenc_int(result.last_insert_id);
-    out.put_u16_le(result.status.bits());
+    out.put_u16_le(status.bits());
     out.put_u16_le(result.warnings);
-    if !result.info.is_empty() {
+    if !result.info.is_empty() || !changes.is_empty() {
         out.put_lenenc_str(result.info.as_bytes());
     }
+    if !changes.is_empty() {
+        let mut encoded = Vec::new();
+        changes.iter().for_each(|change| state_change(&mut encoded, change));
+        out.put_lenenc_str(&encoded);
+    }
+}
+
+fn state_change(out: &mut Vec<u8>, change: &StateChange) {
+    let mut data = Vec::new();
+    let kind = match change {
+        StateChange::Variable(name, value) => {
+            data.put_lenenc_str(name.as_bytes());
+            data.put_lenenc_str(value.as_bytes());
+            SessionStateType::SESSION_TRACK_SYSTEM_VARIABLES
+        }
+        StateChange::Schema(name) => {
+            data.put_lenenc_str(name.as_bytes());
+            SessionStateType::SESSION_TRACK_SCHEMA
+        }
+        StateChange::State => {
+            data.put_u8(b'1');
+            SessionStateType::SESSION_TRACK_STATE_CHANGE
+        }
+        StateChange::TransactionState(flags) => {
+            data.put_lenenc_str(flags);
+            SessionStateType::SESSION_TRACK_TRANSACTION_STATE
+        }
+        StateChange::TransactionCharacteristics(sql) => {
+            data.put_lenenc_str(sql.as_bytes());
+            SessionStateType::SESSION_TRACK_TRANSACTION_CHARACTERISTICS
+        }
+        _ => return,
+    };
+    out.put_u8(kind as u8);
+    out.put_lenenc_str(&data);
 }
 
 /// What an OK packet ends.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tidewater_observe::Counter;
@@ -24,7 +24,7 @@ use crate::connection::{self, Peer};
 use crate::packet::{PacketStream, Transport};
 use crate::presence::Presence;
 use crate::tls::{self, TlsError, TlsSettings};
-use crate::{SocketFile, handshake, packets};
+use crate::{ProxyNetworks, SocketFile, handshake, packets};
 
 /// Connections that are open when the server stops have this long to finish their statement and transaction.
 const DRAIN_TIME: Duration = Duration::from_secs(5);
@@ -76,7 +76,7 @@ pub enum ServerError {
 /// What all connections share.
 pub struct Shared {
     pub(crate) db: Arc<Database>,
-    pub(crate) tls: Option<TlsAcceptor>,
+    pub(crate) tls: Arc<RwLock<Option<TlsAcceptor>>>,
     pub(crate) auth: AuthShared,
     login_timeout: Duration,
     pub(crate) stopping: CancellationToken,
@@ -113,6 +113,7 @@ pub struct Server {
     shared: Arc<Shared>,
     listener: TcpListener,
     socket: Option<SocketFile>,
+    proxies: ProxyNetworks,
     tasks: TaskTracker,
 }
 
@@ -136,6 +137,7 @@ impl Server {
             shared: Arc::new(Self::shared(options, client_ca)?),
             listener,
             socket: None,
+            proxies: ProxyNetworks::default(),
             tasks: TaskTracker::new(),
         })
     }
@@ -144,6 +146,12 @@ impl Server {
     pub fn with_socket(self, socket: SocketFile) -> Self {
         self.shared.db.set_variable_default("socket", &socket.path.to_string_lossy());
         Self { socket: Some(socket), ..self }
+    }
+
+    /// Requires a PROXY protocol header from these addresses, and takes the client's address from it.
+    pub fn with_proxy_networks(self, proxies: ProxyNetworks) -> Self {
+        self.shared.db.set_variable_default("proxy_protocol_networks", &proxies.to_string());
+        Self { proxies, ..self }
     }
 
     fn shared(options: ServerOptions, client_ca: Option<&Path>) -> Result<Shared, ServerError> {
@@ -155,13 +163,19 @@ impl Server {
             report("ssl_cert", certificate);
             report("ssl_key", key);
         }
+        if matches!(options.tls, TlsSettings::Off) {
+            for name in ["have_ssl", "have_openssl"] {
+                options.database.set_variable_default(name, "DISABLED");
+            }
+        }
         options.database.set_variable_default("max_connections", &options.max_connections.to_string());
         options
             .database
             .set_variable_default("connect_timeout", &options.login_timeout.as_secs().to_string());
+        let tls = tls::reloadable(&options.database, options.tls, client_ca.map(Path::to_owned))?;
         Ok(Shared {
             db: options.database,
-            tls: tls::acceptor(&options.tls, client_ca)?,
+            tls,
             auth: AuthShared::default(),
             login_timeout: options.login_timeout,
             stopping: CancellationToken::new(),
@@ -201,21 +215,14 @@ impl Server {
         if let Err(error) = socket.set_nodelay(true) {
             tracing::debug!(%error, "cannot set TCP_NODELAY");
         }
-        let peer = Peer {
-            host: peer.ip().to_canonical().to_string(),
-            address: peer.to_string(),
-            is_unix_socket: false,
-        };
-        self.spawn(socket, peer);
+        self.spawn(socket, Peer { is_proxy: self.proxies.contains(peer.ip()), ..Peer::tcp(peer) });
     }
 
     async fn accept_local(&self) -> std::io::Result<()> {
         let Some(file) = &self.socket else { return std::future::pending().await };
         let (socket, _) = file.listener.accept().await?;
-        self.spawn(
-            socket,
-            Peer { host: "localhost".to_owned(), address: "localhost".to_owned(), is_unix_socket: true },
-        );
+        let uid = socket.peer_cred().ok().map(|peer| peer.uid());
+        self.spawn(socket, Peer::local(uid));
         Ok(())
     }
 

@@ -5,10 +5,13 @@ pub mod names;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use parking_lot::RwLock;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
+use tidewater_session::Database;
+use tidewater_session::extensions::TlsListeners;
 use tokio_rustls::TlsAcceptor;
 
 /// Where the server's certificate comes from.
@@ -52,6 +55,23 @@ pub enum TlsError {
     /// Certificate and key do not fit, or are not accepted.
     #[error(transparent)]
     Rustls(#[from] rustls::Error),
+}
+
+/// Returns an acceptor that `ALTER INSTANCE RELOAD TLS` replaces for as long as it is in use.
+pub fn reloadable(
+    db: &Database,
+    settings: TlsSettings,
+    client_ca: Option<PathBuf>,
+) -> Result<Arc<RwLock<Option<TlsAcceptor>>>, TlsError> {
+    let current = Arc::new(RwLock::new(acceptor(&settings, client_ca.as_deref())?));
+    let weak = Arc::downgrade(&current);
+    TlsListeners::add(db, move || {
+        if let Some(current) = weak.upgrade() {
+            *current.write() = acceptor(&settings, client_ca.as_deref())?;
+        }
+        Ok(())
+    });
+    Ok(current)
 }
 
 /// The acceptor for these settings; `None` when TLS is off.

@@ -26,6 +26,8 @@ pub(crate) struct StatementLeaves {
     /// Where calls of stored functions go.
     pub(crate) calls: Option<CallSender>,
     pub(crate) vector_search_width: u64,
+    /// Replaces the concurrency of `read` on the inner side of index joins.
+    pub(crate) lookup_join_concurrency: Option<usize>,
     /// Set if the statement scans a table that has a columnar replica.
     pub(crate) mpp: Option<Arc<MppStatement>>,
 }
@@ -60,7 +62,12 @@ impl Leaves for StatementLeaves {
     }
 
     fn lookup(&self, plan: &PhysicalPlan, keys: &[Vec<Datum>]) -> Result<Option<BoxedOperator>, ExecError> {
-        build_lookup_reader(&self.read, plan, keys)
+        let limited = self.lookup_join_concurrency.map(|requests| ReadContext {
+            scan_concurrency: requests,
+            lookup_concurrency: requests,
+            ..self.read.clone()
+        });
+        build_lookup_reader(limited.as_ref().unwrap_or(&self.read), plan, keys)
     }
 
     fn union_scan(

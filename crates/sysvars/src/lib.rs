@@ -165,6 +165,13 @@ impl VariableId {
     pub fn definition(self) -> &'static Definition {
         &definitions()[self.0]
     }
+
+    /// Returns the variable's name, followed by its synonyms.
+    pub fn names(self) -> impl Iterator<Item = &'static str> {
+        let name = self.definition().name;
+        let aliases = ALIASES.iter().filter(move |(_, target)| *target == name);
+        std::iter::once(name).chain(aliases.map(|(alias, _)| *alias))
+    }
 }
 
 /// Finds a variable, following synonyms.
@@ -212,11 +219,8 @@ impl Values {
 
     fn set(&mut self, id: VariableId, value: &str) {
         let value: Arc<str> = Arc::from(value);
-        let name = id.definition().name;
-        // Two names, one variable.
-        let aliases = ALIASES.iter().filter(|(_, target)| *target == name);
         let values = Arc::make_mut(&mut self.0);
-        for alias in aliases.filter_map(|(alias, _)| find_exactly(alias)) {
+        for alias in id.names().skip(1).filter_map(find_exactly) {
             values[alias.0] = Arc::clone(&value);
         }
         values[id.0] = value;

@@ -15,11 +15,13 @@ impl Connection {
         mut infile: LocalInfile,
         more: bool,
     ) -> Result<bool, ConnectionError> {
+        self.apply_timeouts();
         packets::local_infile(&mut self.payload, infile.file_name());
         self.stream.queue(&self.payload)?;
         self.stream.flush().await?;
         let mut fault: Option<SqlError> = None;
         loop {
+            self.stream.expect_packet();
             let data = self.stream.read_owned().await?;
             if data.is_empty() {
                 break;

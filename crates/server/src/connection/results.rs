@@ -36,6 +36,8 @@ impl Connection {
         format: RowFormat,
         more: bool,
     ) -> Result<bool, ConnectionError> {
+        // An earlier statement of the same command may have changed them.
+        self.apply_timeouts();
         let fields = rows.fields().clone();
         self.send_columns(&fields)?;
         if !packets::deprecates_eof(self.capabilities) {
@@ -143,11 +145,7 @@ impl Connection {
         status: StatusFlags,
     ) -> Result<(), ConnectionError> {
         if packets::deprecates_eof(self.capabilities) {
-            packets::ok(
-                &mut self.payload,
-                &OkResult { warnings, status, ..OkResult::default() },
-                Terminator::Rows,
-            );
+            self.encode_ok(&OkResult { warnings, status, ..OkResult::default() }, Terminator::Rows);
         } else {
             packets::eof(&mut self.payload, warnings, status);
         }

@@ -41,6 +41,7 @@ impl Host<'_> {
         let env = &mut self.0.env;
         if dropped_current_database {
             env.current_db = None;
+            env.tracker.mark_schema();
             env.process.update(|info| info.db = None);
         }
         Ok(OkResult { affected_rows, last_insert_id, info, ..env.ok() })

@@ -153,6 +153,15 @@ async fn checked_system(
 fn check_meaning(env: &Environment, definition: &Definition, value: &str) -> Result<(), SqlError> {
     env.db.recorders.check_variable(definition.name, value)?;
     match definition.name {
+        "session_track_system_variables" => {
+            for name in value.split(',').map(str::trim) {
+                if !matches!(name, "" | "*") && variables::find(name).is_none() {
+                    let message = format!("{name} is not a valid system variable and will be ignored.");
+                    warn(env, ErrorCode::WrongValueForVar.number(), message);
+                }
+            }
+            Ok(())
+        }
         "autocommit" if env.statement.host.is_some() => {
             Err(SqlError::with(ErrorCode::SpCantSetAutocommit, &[]))
         }
@@ -244,11 +253,12 @@ async fn apply(
             store_session(env, transaction, id, &value).await
         }
         Change::System { id, target: Target::NextTransaction, value } => {
-            transaction.next.set(id.definition().name, &value);
+            set_next(env, transaction, id.definition().name, &value);
             Ok(())
         }
         Change::User { name, value, field_type } => {
             env.user_vars.lock().insert(name, (value, field_type));
+            env.tracker.mark_state();
             Ok(())
         }
         Change::Names(collation) => {
@@ -265,7 +275,15 @@ async fn apply(
     }
 }
 
+fn set_next(env: &mut Environment, transaction: &mut TransactionState, name: &str, value: &str) {
+    transaction.next.set(name, value);
+    env.tracker.transaction.set_next(name, value);
+}
+
 fn speak(env: &mut Environment, charset: Charset) {
+    for name in ["character_set_client", "character_set_connection", "character_set_results"] {
+        env.tracker.mark_variable(name);
+    }
     env.vars.set_known("character_set_client", charset.name());
     env.vars.set_known("character_set_results", charset.name());
 }
@@ -304,6 +322,7 @@ async fn store_session(
         _ => {}
     }
     env.vars.set(id, value);
+    env.tracker.mark_variable(id.definition().name);
     transaction.refresh_status(env);
     Ok(())
 }
@@ -347,8 +366,8 @@ pub(crate) async fn run_set_transaction(
     for (name, value) in settings {
         let (Some(value), Some(id)) = (value, variables::find(name)) else { continue };
         match set.scope {
-            None => transaction.next.set(name, value),
-            Some(VariableScope::Session) => env.vars.set(id, value),
+            None => set_next(env, transaction, name, value),
+            Some(VariableScope::Session) => store_session(env, transaction, id, value).await?,
             Some(_) => {
                 env.names().require_admin("SUPER or SYSTEM_VARIABLES_ADMIN")?;
                 store_globals(env, &[(id, value)]).await?;

@@ -33,6 +33,11 @@ enum Change {
         target: Target,
         value: String,
     },
+    /// A global variable of an extension.
+    Extension {
+        name: String,
+        value: String,
+    },
     User {
         name: String,
         value: Datum,
@@ -49,7 +54,7 @@ impl Change {
     fn may_fail(&self) -> bool {
         match self {
             Self::System { id, .. } => matches!(id.definition().name, "autocommit" | "tidb_snapshot"),
-            Self::User { .. } | Self::Names(_) | Self::Charset(_) => false,
+            Self::Extension { .. } | Self::User { .. } | Self::Names(_) | Self::Charset(_) => false,
         }
     }
 }
@@ -64,8 +69,12 @@ pub(crate) async fn run_set(session: &mut dyn Evaluator, items: &[SetItem]) -> R
     let (env, transaction) = session.state();
     let mut globals = Vec::new();
     for change in &changes {
-        if let Change::System { id, target: Target::Global, value } = change {
-            globals.push((*id, value.as_str()));
+        match change {
+            Change::System { id, target: Target::Global, value } => {
+                globals.push((id.definition().name, value.as_str()))
+            }
+            Change::Extension { name, value } => globals.push((name.as_str(), value.as_str())),
+            _ => {}
         }
     }
     if !globals.is_empty() {
@@ -104,7 +113,9 @@ async fn checked_system(
     name: &str,
     value: &SetValue,
 ) -> Result<Change, SqlError> {
-    let id = variables::find(name).ok_or_else(|| variables::unknown(name))?;
+    let Some(id) = variables::find(name) else {
+        return Box::pin(checked_extension(session, scope, name, value)).await;
+    };
     let definition = id.definition();
     let target = target(definition, scope)?;
     let (env, transaction) = session.state();
@@ -147,6 +158,25 @@ async fn checked_system(
         warn(env, SETTING_HAS_NO_EFFECT, "PAD_CHAR_TO_FULL_LENGTH has no effect in Tidewater".to_owned());
     }
     Ok(Change::System { id, target, value })
+}
+
+async fn checked_extension(
+    session: &mut dyn Evaluator,
+    scope: Option<VariableScope>,
+    name: &str,
+    value: &SetValue,
+) -> Result<Change, SqlError> {
+    let (env, _) = session.state();
+    let variable = env.db.extensions.variable(name).cloned().ok_or_else(|| variables::unknown(name))?;
+    if matches!(scope, None | Some(VariableScope::Session)) {
+        return Err(SqlError::with(ErrorCode::GlobalVariable, &[&name]));
+    }
+    env.names().require_admin("SUPER or SYSTEM_VARIABLES_ADMIN")?;
+    let value = match value {
+        SetValue::Default => None,
+        SetValue::Expr(expr) => Some(variable_value(session, expr).await?),
+    };
+    Ok(Change::Extension { name: variable.name().to_owned(), value: variable.validate(value.as_ref())? })
 }
 
 /// Rules of single variables.
@@ -248,7 +278,7 @@ async fn apply(
 ) -> Result<(), SqlError> {
     match change {
         // Stored together, before the other changes.
-        Change::System { target: Target::Global, .. } => Ok(()),
+        Change::System { target: Target::Global, .. } | Change::Extension { .. } => Ok(()),
         Change::System { id, target: Target::Session, value } => {
             store_session(env, transaction, id, &value).await
         }
@@ -288,10 +318,9 @@ fn speak(env: &mut Environment, charset: Charset) {
     env.vars.set_known("character_set_results", charset.name());
 }
 
-async fn store_globals(env: &Environment, assignments: &[(VariableId, &str)]) -> Result<(), SqlError> {
+async fn store_globals(env: &Environment, assignments: &[(&str, &str)]) -> Result<(), SqlError> {
     let mut values = Vec::new();
-    for (id, value) in assignments {
-        let assignment = (id.definition().name, *value);
+    for &assignment in assignments {
         values.push(assignment);
         // Read-only for all means read-only for the others, and the reverse of it.
         values.extend(match assignment {
@@ -370,7 +399,7 @@ pub(crate) async fn run_set_transaction(
             Some(VariableScope::Session) => store_session(env, transaction, id, value).await?,
             Some(_) => {
                 env.names().require_admin("SUPER or SYSTEM_VARIABLES_ADMIN")?;
-                store_globals(env, &[(id, value)]).await?;
+                store_globals(env, &[(name, value)]).await?;
             }
         }
     }

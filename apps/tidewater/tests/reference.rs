@@ -65,8 +65,8 @@ fn options() {
 #[test]
 fn variables() {
     let mut body = String::from(
-        "These variables can be set and take effect. `SHOW VARIABLES` also lists read-only variables, and those that are\n\
-         accepted for [compatibility](../compatibility.md) only. Command-line options can change the defaults.\n\n\
+        "Command-line options can change the defaults. `SHOW VARIABLES` also lists read-only variables.\n\n\
+         ## Effective settings\n\n\
          | Name | Scope | Default | Values |\n| --- | --- | --- | --- |\n",
     );
     for (_, variable) in tidewater_sysvars::all().filter(|(_, variable)| variable.effect == Effect::Works) {
@@ -84,7 +84,46 @@ fn variables() {
         };
         body += &format!("| `{}` | {scope} | {} | {values} |\n", variable.name, cell(variable.default));
     }
-    check("variables", "System variables", &body);
+    check("variables", "System variables", &(body + &compatibility_variables()));
+}
+
+fn compatibility_variables() -> String {
+    let mut body = String::from(
+        "\n## Accepted for compatibility\n\nThe remaining variables do not change the server's behavior.\n\n\
+         | Name | Reason |\n| --- | --- |\n",
+    );
+    let variables = || tidewater_sysvars::all().map(|(_, variable)| variable);
+    body.extend(
+        variables()
+            .filter_map(|variable| Some(format!("| `{}` | {} |\n", variable.name, variable.reason()?))),
+    );
+    for (effect, title, text) in [
+        (Effect::AlwaysOn, "Always on", "The feature cannot be disabled. `OFF` raises warning 8144."),
+        (Effect::Absent, "Absent features", "These stay `OFF`. Any other value raises warning 8144."),
+        (Effect::Refused, "Fixed security settings", "Any value except the default fails with error 1235."),
+        (
+            Effect::None,
+            "Ignored with a warning",
+            "Any value except the default is stored and raises warning 8144.",
+        ),
+        (
+            Effect::Moot,
+            "Ignored silently",
+            "Drivers and dump files set these routinely. The value is stored.",
+        ),
+    ] {
+        body += &format!("\n### {title}\n\n{text}\n\n");
+        let mut line = String::new();
+        for variable in variables().filter(|own| own.effect == effect && own.scope != Scope::ReadOnly) {
+            let entry = format!("`{}`, ", variable.name);
+            if line.len() + entry.len() > 120 {
+                body += &format!("{}\n", std::mem::take(&mut line).trim_end());
+            }
+            line += &entry;
+        }
+        body += &format!("{}.\n", line.trim_end_matches(", "));
+    }
+    body
 }
 
 #[test]

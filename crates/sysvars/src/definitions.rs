@@ -35,6 +35,16 @@ const fn moot(name: &'static str, scope: Scope, kind: Kind, default: &'static st
     Definition { name, scope, kind, default, effect: Effect::Moot }
 }
 
+/// The switch of a feature that exists and cannot be turned off.
+const fn always(name: &'static str, scope: Scope, kind: Kind, default: &'static str) -> Definition {
+    Definition { name, scope, kind, default, effect: Effect::AlwaysOn }
+}
+
+/// The switch of a feature that does not exist.
+const fn absent(name: &'static str, scope: Scope, kind: Kind, default: &'static str) -> Definition {
+    Definition { name, scope, kind, default, effect: Effect::Absent }
+}
+
 /// A security setting that the server does not enforce.
 const fn refused(name: &'static str, scope: Scope, kind: Kind, default: &'static str) -> Definition {
     Definition { name, scope, kind, default, effect: Effect::Refused }

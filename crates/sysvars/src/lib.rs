@@ -25,6 +25,7 @@ mod definitions;
 mod hot;
 mod memory_limit;
 mod protocol;
+mod reasons;
 mod recording;
 
 use std::collections::HashMap;
@@ -66,6 +67,10 @@ pub enum Effect {
     Moot,
     /// Any value except the default is an error, because it would promise protection that does not exist.
     Refused,
+    /// The feature exists and cannot be turned off: another value raises a warning.
+    AlwaysOn,
+    /// The feature does not exist: another value raises a warning, and the variable stays `OFF`.
+    Absent,
 }
 
 /// The type of a variable.
@@ -150,6 +155,11 @@ pub struct Definition {
 }
 
 impl Definition {
+    /// Explains why a commonly used variable has no effect.
+    pub fn reason(&self) -> Option<&'static str> {
+        reasons::REASONS.iter().find(|(names, _)| names.contains(&self.name)).map(|(_, reason)| *reason)
+    }
+
     /// Whether SHOW VARIABLES lists it.
     pub fn is_listed(&self) -> bool {
         !HIDDEN.contains(&self.name)
@@ -218,6 +228,9 @@ impl Values {
     }
 
     fn set(&mut self, id: VariableId, value: &str) {
+        if id.definition().effect == Effect::Absent {
+            return;
+        }
         let value: Arc<str> = Arc::from(value);
         let values = Arc::make_mut(&mut self.0);
         for alias in id.names().skip(1).filter_map(find_exactly) {
@@ -452,6 +465,31 @@ mod tests {
             let is_read =
                 [definition.name, &partner].iter().any(|name| code.contains(&format!("\"{name}\"")));
             assert!(is_read, "no code reads {}", definition.name);
+        }
+    }
+
+    #[test]
+    fn only_existing_features_read_on() {
+        let global = GlobalVariables::new("");
+        for (id, definition) in all() {
+            match definition.effect {
+                Effect::Works | Effect::AlwaysOn => {}
+                Effect::Absent => {
+                    global.set(id, "ON");
+                    assert_eq!(&*global.get(id), "OFF", "{}", definition.name);
+                }
+                _ => {
+                    let is_on = matches!(definition.default, "ON" | "YES");
+                    assert!(!is_on || definition.reason().is_some(), "classify {}", definition.name);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn reasons_belong_to_variables_without_effect() {
+        for name in reasons::REASONS.iter().flat_map(|(names, _)| *names) {
+            assert_ne!(find(name).expect(name).definition().effect, Effect::Works, "{name}");
         }
     }
 

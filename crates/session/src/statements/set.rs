@@ -151,8 +151,15 @@ async fn checked_system(
     let (env, _) = session.state();
     check_meaning(env, definition, &value)?;
     let value = if definition.name == "tidb_session_alias" { alias(env, value) } else { value };
-    if definition.effect == Effect::None && value != env.db.services.variables.default_of(id).as_ref() {
-        warn(env, SETTING_HAS_NO_EFFECT, format!("setting {} has no effect in Tidewater", definition.name));
+    if matches!(definition.effect, Effect::None | Effect::AlwaysOn | Effect::Absent)
+        && value != env.db.services.variables.default_of(id).as_ref()
+    {
+        let reason = definition.reason().map(|reason| format!(". {reason}")).unwrap_or_default();
+        warn(
+            env,
+            SETTING_HAS_NO_EFFECT,
+            format!("setting {} has no effect in Tidewater{reason}", definition.name),
+        );
     }
     if definition.name == "sql_mode" && value.contains("PAD_CHAR_TO_FULL_LENGTH") {
         warn(env, SETTING_HAS_NO_EFFECT, "PAD_CHAR_TO_FULL_LENGTH has no effect in Tidewater".to_owned());

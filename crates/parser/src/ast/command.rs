@@ -2,7 +2,10 @@
 
 use std::ops::Range;
 
-use super::{Flashback, Ident, ObjectName, SetConfig, Statement, XaCommand};
+use super::{
+    Flashback, Ident, ObjectName, PluginCommand, ReplicaCommand, ResourceCommand, SetConfig, Statement,
+    XaCommand,
+};
 
 /// A top-level statement. Only [`Self::Statement`] can occur inside a stored program.
 #[derive(Clone, Debug, PartialEq)]
@@ -30,12 +33,20 @@ pub enum Command {
     ShowReplicas,
     /// A statement on columnar replicas.
     Columnar(ColumnarCommand),
+    /// `ALTER INSTANCE RELOAD TLS`.
+    ReloadTls,
     /// An XA transaction statement.
     Xa(XaCommand),
     /// `SET CONFIG`.
     SetConfig(SetConfig),
     /// `FLASHBACK` or `RECOVER TABLE`.
     Flashback(Flashback),
+    /// A statement on resource groups.
+    Resource(ResourceCommand),
+    /// A statement on replication from another server.
+    Replica(ReplicaCommand),
+    /// A statement on plugins.
+    Plugin(PluginCommand),
 }
 
 /// A statement on columnar replicas. `COLUMNAR` is a synonym of `TIFLASH`.

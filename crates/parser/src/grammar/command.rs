@@ -25,6 +25,9 @@ const FAMILIES: &[Family] = &[
     |cursor| Ok(cursor.xa_command()?.map(Command::Xa)),
     |cursor| Ok(cursor.set_config()?.map(Command::SetConfig)),
     |cursor| Ok(cursor.flashback()?.map(Command::Flashback)),
+    |cursor| Ok(cursor.resource_command()?.map(Command::Resource)),
+    |cursor| Ok(cursor.replica_command()?.map(Command::Replica)),
+    |cursor| Ok(cursor.plugin_command()?.map(Command::Plugin)),
 ];
 
 /// The most frequent first words, with which no family starts.
@@ -56,6 +59,12 @@ impl Cursor<'_> {
             && (self.eat_words(&["SHOW", "REPLICAS"]) || self.eat_words(&["SHOW", "SLAVE", "HOSTS"]))
         {
             Command::ShowReplicas
+        } else if self.eat_words(&["ALTER", "INSTANCE", "RELOAD", "TLS"]) {
+            self.eat_words(&["FOR", "CHANNEL", "mysql_main"]);
+            if self.is_words(&["NO", "ROLLBACK", "ON", "ERROR"]) {
+                return self.unsupported("NO ROLLBACK ON ERROR");
+            }
+            Command::ReloadTls
         } else if is("ALTER")
             && let Some(command) = self.columnar()?
         {

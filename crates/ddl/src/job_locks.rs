@@ -25,6 +25,7 @@ use tokio::time::{Instant, timeout};
 use crate::error::DdlError;
 use crate::meta::Meta;
 use crate::metadata_locks::{Request, RequestKind};
+use crate::prepared::PreparedBlockers;
 use crate::runner::{Changes, Outcome};
 use crate::signals::Topic;
 use crate::steps;
@@ -41,6 +42,9 @@ const CLOSED_TIME_MAX: Duration = Duration::from_secs(32);
 
 /// Both limits are extended by the time an unopposed grant may take, as a multiple of the time to publish a request.
 const GRANT_LATENCY_FACTOR: u32 = 4;
+
+/// The end of a prepared XA transaction is not signaled.
+const PREPARED_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The locks that a step requires.
 #[derive(Default)]
@@ -223,6 +227,7 @@ impl<'d> JobLocks<'d> {
         let ddl = self.ddl;
         let (mut releases, mut progress) = (ddl.locks.releases(), ddl.signals.listen(Topic::Progress));
         let cancelled = ddl.cancellation(job.id);
+        let mut prepared = PreparedBlockers::default();
         loop {
             if ddl.is_stopped() {
                 return Err(DdlError::Stopped);
@@ -233,7 +238,12 @@ impl<'d> JobLocks<'d> {
             if cancelled.load(Ordering::Relaxed) && steps::is_reversible(job) {
                 return Err(DdlError::Cancelled);
             }
-            match ddl.is_granted(request.id).await {
+            let mut outcome = ddl.is_granted(request.id).await;
+            let has_grants = matches!(outcome, Ok(true));
+            if has_grants {
+                outcome = prepared.have_ended(&ddl.client, &request.tables).await;
+            }
+            match outcome {
                 Ok(true) => break,
                 Ok(false) => {}
                 Err(error) => tracing::warn!(%error, job = job.id, "failed to read metadata lock grants"),
@@ -242,6 +252,7 @@ impl<'d> JobLocks<'d> {
                 biased;
                 _ = releases.changed() => {}
                 () = progress.next() => {}
+                () = tokio::time::sleep(PREPARED_POLL_INTERVAL), if has_grants => {}
             }
         }
         self.is_granted = true;

@@ -7,6 +7,7 @@
 //! The rules are Percolator's with TiKV's additions: pessimistic locks, one-phase and async commit, protected and
 //! collapsed rollbacks. `tests/model.rs` checks them against a plain model.
 
+pub(crate) mod amend_locks;
 pub(crate) mod backdate;
 pub(crate) mod check_secondary_locks;
 pub(crate) mod check_txn_status;

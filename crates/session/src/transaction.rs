@@ -7,6 +7,7 @@
 //! start: it is what its commit checks.
 
 mod last_commit;
+mod xa;
 
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::Ordering;
@@ -37,6 +38,7 @@ use crate::result::StatusFlags;
 use crate::variables::{Hot, Isolation};
 
 pub(crate) use last_commit::LastCommit;
+pub(crate) use xa::OpenBranches;
 
 /// MySQL's number of the warning about an ignored snapshot: one of its storage engines' own.
 const SNAPSHOT_IGNORED: u16 = 138;
@@ -147,6 +149,16 @@ impl OpenTransaction {
                 latest = Box::pin(db.locks.cached_tables().outlast_readers(db.client(), &cached)) => latest?,
             };
         }
+        self.guard_schema(db, process, latest);
+        let committed = self.txn.commit().await?;
+        *self.listed.process().last_commit.lock() = LastCommit::of(&self.txn, committed);
+        db.stats.count_modified(&self.modified);
+        db.update_times.record(self.modified.keys().map(|scope| scope.table), db.options.clock.now_micros());
+        Ok(())
+    }
+
+    /// The last step before the transaction becomes durable.
+    fn guard_schema(&mut self, db: &Arc<Database>, process: &Arc<Process>, latest: CommitTs) {
         let (touched, process) = (self.touched.values().cloned().collect(), Arc::clone(process));
         let gate =
             SchemaGate { db: Arc::clone(db), touched, locks: Arc::downgrade(&self.locks), process, latest };
@@ -154,11 +166,6 @@ impl OpenTransaction {
         if self.txn.buffer().len() > LONG_COMMIT_KEYS {
             begin_long_computation();
         }
-        let committed = self.txn.commit().await?;
-        *self.listed.process().last_commit.lock() = LastCommit::of(&self.txn, committed);
-        db.stats.count_modified(&self.modified);
-        db.update_times.record(self.modified.keys().map(|scope| scope.table), db.options.clock.now_micros());
-        Ok(())
     }
 
     pub(crate) async fn rollback(&mut self) {
@@ -255,6 +262,7 @@ pub(crate) struct TransactionState {
     pub(crate) contention: Contention,
     /// A failure of the transaction within a trigger or function, on its way up to the calling statement.
     pub(crate) for_host: Option<DmlError>,
+    xa: Option<xa::Branch>,
 }
 
 impl TransactionState {
@@ -388,6 +396,9 @@ impl TransactionState {
         env: &Environment,
         planned: &tidewater_statement::Planned,
     ) -> Result<(), DmlError> {
+        if self.xa.is_some() {
+            xa::check_tables(planned)?;
+        }
         // Others read their snapshot, by the schema of that.
         let Some(open) = self.current.as_ref().filter(|open| open.is_pessimistic()) else { return Ok(()) };
         let current = open.locks.schema(env.db.schema());
@@ -489,6 +500,7 @@ impl TransactionState {
         env: &Environment,
         reads: bool,
     ) -> Result<&mut OpenTransaction, SqlError> {
+        self.require_usable()?;
         if self.current.is_none() {
             let multi_statement = self.explicit || !env.vars.hot.autocommit;
             let settings = std::mem::take(&mut self.next);
@@ -506,6 +518,9 @@ impl TransactionState {
             let (schema, mut txn) = self.begin_by_schema(env, &options).await?;
             txn.borrow_rows(Arc::clone(&self.temporary.rows));
             txn.use_fair_locking();
+            if self.xa.is_some() {
+                txn.avoid_shared_locks();
+            }
             self.begin_temporary_rows();
             let is_view = match isolation {
                 _ if !multi_statement => true,
@@ -650,6 +665,7 @@ impl TransactionState {
 
     /// Commits what is open; the session is then outside of any transaction.
     pub(crate) async fn commit(&mut self, env: &Environment) -> Result<(), SqlError> {
+        self.require_no_branch()?;
         self.end_explicit();
         let Some(mut open) = self.current.take() else {
             self.refresh_status(env);
@@ -664,7 +680,10 @@ impl TransactionState {
     /// one's.
     fn end_explicit(&mut self) {
         self.metadata.early_locks = None;
-        if std::mem::take(&mut self.explicit) && self.current.is_none() {
+        if let Some(branch) = &mut self.xa {
+            // Later statements must fail, and not commit one by one.
+            branch.mark_rolled_back();
+        } else if std::mem::take(&mut self.explicit) && self.current.is_none() {
             self.next = NextTransaction::default();
         }
     }

@@ -118,5 +118,6 @@ pub use region_cache::RegionCache;
 pub use scan::Scan;
 pub use snapshot::{Isolation, ReplicaRead, Snapshot};
 pub use transaction::{
-    CommitGate, CommitPass, LockOptions, LockWait, Locked, Refusal, Transaction, TxnKind, TxnOptions, TxnScan,
+    CommitGate, CommitPass, Decision, LockOptions, LockWait, Locked, PreparedTransaction, Refusal,
+    Transaction, TxnKind, TxnOptions, TxnScan,
 };

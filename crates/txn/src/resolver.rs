@@ -16,7 +16,7 @@
 //! transaction's own client included. If a key has a plain lock, a store had declined async commit, its client knows
 //! it, and the primary decides as ever (`force_sync_commit`).
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -29,6 +29,7 @@ use crate::backoff::{Backoff, Pause};
 use crate::cluster::{Cluster, Sent};
 use crate::error::start;
 use crate::key_error::{KeyFailure, key, of_each_holder};
+use crate::transaction::is_permanent;
 
 mod async_commit;
 
@@ -318,14 +319,14 @@ impl Cluster {
     }
 
     /// Settles all locks of transactions that started at or before `safe_point` in a range of raw keys, live or not;
-    /// for GC.
+    /// for GC. Those of prepared transactions stay: they will commit above the safe point.
     pub(crate) async fn settle_old_locks(
         &self,
         mut from: Bytes,
         end: &[u8],
         safe_point: StartTs,
     ) -> Result<usize, TxnError> {
-        let mut settled = 0;
+        let (mut settled, mut prepared) = (0, BTreeSet::new());
         loop {
             let mut backoff = self.backoff(self.config.patience.commit);
             let region = self.locate(&from, &mut backoff).await?;
@@ -343,17 +344,30 @@ impl Cluster {
                 return Err(KeyFailure::new(error, safe_point).into_error(safe_point));
             }
             let locks = response.locks;
-            let full = locks.len() >= LOCKS_PER_REQUEST_MAX;
+            let last = locks
+                .iter()
+                .map(|lock| &lock.key)
+                .max()
+                .filter(|_| locks.len() >= LOCKS_PER_REQUEST_MAX)
+                .cloned();
             settled += locks.len();
             // Below the safe point nobody may be waited for: a time to live of zero makes the question final.
-            let locks = locks.into_iter().flat_map(of_each_holder);
-            let locks = locks.map(|lock| LockInfo { lock_ttl: 0, ..lock }).collect();
-            let left = self.resolve_locks(locks, Met::ByWrite, &mut backoff).await?;
-            if let Some((lock, remaining)) = left.wait {
-                self.wait_for_lock(&lock, remaining, Pause::LockOfWrite, &mut backoff).await?;
-                continue;
+            for lock in locks.into_iter().flat_map(of_each_holder) {
+                let lock = LockInfo { lock_ttl: 0, ..lock };
+                while !prepared.contains(&lock.lock_version)
+                    && let Some((_, remaining)) =
+                        self.resolve_locks(vec![lock.clone()], Met::ByWrite, &mut backoff).await?.wait
+                {
+                    if is_permanent(remaining) {
+                        prepared.insert(lock.lock_version);
+                    } else {
+                        self.wait_for_lock(&lock, remaining, Pause::LockOfWrite, &mut backoff).await?;
+                    }
+                }
             }
-            if full {
+            if let Some(last) = last {
+                // The key is scanned again, because the page can end among its holders.
+                from = last;
                 continue;
             }
             if region.end().is_empty() || (!end.is_empty() && region.end()[..] >= *end) {

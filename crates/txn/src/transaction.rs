@@ -6,6 +6,7 @@ mod gate;
 mod heart_beat;
 mod lock;
 mod lock_request;
+mod prepared;
 mod prewrite;
 mod scan;
 mod shared;
@@ -23,6 +24,8 @@ use tokio::time::Instant;
 
 pub use gate::{CommitGate, CommitPass, Refusal};
 pub use lock::{LockOptions, LockWait, Locked};
+pub(crate) use prepared::is_permanent;
+pub use prepared::{Decision, PreparedTransaction};
 pub use scan::TxnScan;
 
 use crate::TxnError;

@@ -8,7 +8,7 @@ use std::{
 
 use smallvec::SmallVec;
 use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp};
-use tidewater_proto::{LockHint, STRICT_PREWRITE_SOURCE, kvrpcpb};
+use tidewater_proto::{AMEND_LOCKS_SOURCE, LockHint, STRICT_PREWRITE_SOURCE, kvrpcpb};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::{Node, convert, try_command, try_region};
@@ -16,6 +16,7 @@ use crate::{
     api::{self, KeyMode},
     commands::{
         WriteCommand,
+        amend_locks::AmendLocks,
         check_secondary_locks::{CheckSecondaryLocks, SecondaryStatus},
         check_txn_status::{CheckTxnStatus, TxnStatus},
         cleanup::Cleanup,
@@ -100,6 +101,12 @@ impl Node {
             let action = request.pessimistic_actions.get(index).copied();
             let action = action.filter(|_| is_pessimistic || request.guarded);
             mutations.push(try_command!(convert::mutation(mutation, action, is_pessimistic)));
+        }
+        if request.context.as_ref().is_some_and(|context| context.request_source == AMEND_LOCKS_SOURCE) {
+            let start_ts = StartTs::new(request.start_version);
+            let command = AmendLocks { mutations, start_ts, ttl_ms: request.lock_ttl };
+            try_command!(Box::pin(self.run(&region, &command)).await);
+            return kvrpcpb::PrewriteResponse { min_commit_ts: request.min_commit_ts, ..Default::default() };
         }
         for constraint in &request.for_update_ts_constraints {
             if let Some(mutation) = mutations.get_mut(constraint.index as usize) {

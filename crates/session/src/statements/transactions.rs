@@ -52,6 +52,7 @@ pub(crate) async fn run_rollback(
 ) -> Result<OkResult, SqlError> {
     let (env, transaction) = session.state();
     let settings = transaction.chained_settings();
+    transaction.require_no_branch()?;
     transaction.rollback(env).await;
     complete(session, completion, settings).await
 }
@@ -94,6 +95,7 @@ pub(crate) fn run_rollback_to(
     transaction: &mut TransactionState,
     name: &str,
 ) -> Result<OkResult, SqlError> {
+    transaction.require_usable()?;
     if transaction.rollback_to_savepoint(name) { Ok(env.ok()) } else { Err(no_savepoint(name)) }
 }
 
@@ -102,6 +104,7 @@ pub(crate) fn run_release(
     transaction: &mut TransactionState,
     name: &str,
 ) -> Result<OkResult, SqlError> {
+    transaction.require_usable()?;
     if transaction.release_savepoint(name) { Ok(env.ok()) } else { Err(no_savepoint(name)) }
 }
 

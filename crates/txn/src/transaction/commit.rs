@@ -289,7 +289,7 @@ impl Transaction {
         }
     }
 
-    fn two_phase(&self) -> TwoPhase {
+    pub(super) fn two_phase(&self) -> TwoPhase {
         let mut mutations: Vec<_> =
             self.writes_for_all().map(|(key, write)| self.mutation(key, write)).collect();
         let only_locked = self.held.iter().filter(|(key, held)| held.sure && self.buffer.get(key).is_none());
@@ -465,7 +465,7 @@ impl TwoPhase {
 
     /// Commits the primary with the keys that share its request, and returns these. After an error,
     /// [`Backoff::lost_answers`] tells whether it may have happened all the same.
-    async fn commit_primary(
+    pub(super) async fn commit_primary(
         &self,
         mut commit: CommitTs,
         backoff: &mut Backoff,
@@ -524,7 +524,7 @@ impl TwoPhase {
         });
     }
 
-    async fn commit_keys(&self, keys: Vec<Bytes>, commit: CommitTs) -> Result<(), TxnError> {
+    pub(super) async fn commit_keys(&self, keys: Vec<Bytes>, commit: CommitTs) -> Result<(), TxnError> {
         let mut backoff = self.cluster.backoff(self.cluster.config.patience.commit);
         let batches = self.cluster.batches(keys, &mut backoff).await?;
         let commit_batch = |batch: Batch<Bytes>, mut backoff: Backoff| async move {

@@ -90,6 +90,7 @@ pub(super) struct Held {
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct LockPolicy {
     is_fair: bool,
+    avoids_shared: bool,
     pub(super) is_strict: bool,
     pub(super) yields: bool,
 }
@@ -143,7 +144,13 @@ impl Transaction {
         keys: impl IntoIterator<Item = Key>,
         options: LockOptions,
     ) -> Result<Locked, TxnError> {
-        self.lock(keys, options, Mode::Shared).await
+        let mode = if self.policy.avoids_shared { Mode::Exclusive } else { Mode::Shared };
+        self.lock(keys, options, mode).await
+    }
+
+    /// Takes exclusive locks in place of shared ones, which cannot be made durable by [`Self::prepare`].
+    pub fn avoid_shared_locks(&mut self) {
+        self.policy.avoids_shared = true;
     }
 
     /// Whether the transaction holds an exclusive lock on a key.

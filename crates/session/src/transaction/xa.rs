@@ -1,0 +1,308 @@
+//! XA transactions.
+//!
+//! ```text
+//! START ─► ACTIVE ─ END ─► IDLE ─ PREPARE ─► prepared ─ COMMIT or ROLLBACK, from any session
+//!            │               └─ COMMIT ONE PHASE or ROLLBACK
+//!            └─ deadlock ─► ROLLBACK ONLY ─ ROLLBACK
+//! ```
+//!
+//! A prepared branch leaves its session, as with MySQL's `xa_detach_on_prepare`, and exists only in the store: see
+//! [`tidewater_txn::Transaction::prepare`].
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tidewater_codec::{CommitTs, TimeStamp};
+use tidewater_ddl::XaNote;
+use tidewater_distsql::StoreProtocol;
+use tidewater_locks::{Mode, Tables};
+use tidewater_observe::Counter;
+use tidewater_parser::ast::{XaCommand, Xid};
+use tidewater_statement::{Planned, ResultTable, text, text_type};
+use tidewater_txn::{Decision, PreparedTransaction, TxnError};
+use tidewater_types::{Datum, ErrorCode, ErrorDefinition, FieldType, SqlError, on_heap};
+
+use super::TransactionState;
+use crate::environment::Environment;
+use crate::error::{from_txn, unsupported};
+
+const INVALID: ErrorDefinition =
+    ErrorDefinition::new(1398, b"XAE05", "XAER_INVAL: Invalid arguments (or unsupported command)");
+const WRONG_STATE: ErrorDefinition = ErrorDefinition::new(
+    1399,
+    b"XAE07",
+    "XAER_RMFAIL: The command cannot be executed when global transaction is in the  %s state",
+);
+/// Transaction managers retry after this number, and treat most others as final.
+const UNAVAILABLE: ErrorDefinition = ErrorDefinition::new(
+    1399,
+    b"XAE07",
+    "XAER_RMFAIL: The transaction branch is not finished; try again: %s",
+);
+const OUTSIDE: ErrorDefinition =
+    ErrorDefinition::new(1400, b"XAE09", "XAER_OUTSIDE: Some work is done outside global transaction");
+const ROLLED_BACK: ErrorDefinition =
+    ErrorDefinition::new(1402, b"XA100", "XA_RBROLLBACK: Transaction branch was rolled back");
+const DUPLICATE: ErrorDefinition = ErrorDefinition::new(1440, b"XAE08", "XAER_DUPID: The XID already exists");
+const TEMPORARY_TABLE: ErrorDefinition = ErrorDefinition::new(
+    4091,
+    b"HY000",
+    "XA: Temporary tables cannot be accessed inside XA transactions when xa_detach_on_prepare=ON",
+);
+
+/// The names of the branches that sessions of this node are working on.
+#[derive(Default)]
+pub(crate) struct OpenBranches(Mutex<BTreeSet<Vec<u8>>>);
+
+/// A session's transaction between XA START and XA PREPARE.
+pub(super) struct Branch {
+    xid: Xid,
+    state: State,
+    registry: Arc<OpenBranches>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Active,
+    Idle,
+    RollbackOnly,
+}
+
+impl Branch {
+    pub(super) fn mark_rolled_back(&mut self) {
+        self.state = State::RollbackOnly;
+    }
+}
+
+impl Drop for Branch {
+    fn drop(&mut self) {
+        self.registry.0.lock().remove(&name_of(&self.xid));
+    }
+}
+
+impl TransactionState {
+    /// Runs an XA statement. `writable` is the error that a read-only server has for this account.
+    pub(crate) async fn run_xa(
+        &mut self,
+        env: &Environment,
+        command: &XaCommand,
+        writable: Result<(), SqlError>,
+    ) -> Result<Option<ResultTable>, SqlError> {
+        let state = self.xa.as_ref().map(|branch| branch.state);
+        let is_own = |xid| self.xa.as_ref().is_some_and(|branch| branch.xid == *xid);
+        match (command, state) {
+            (XaCommand::Recover { convert_xid }, _) => {
+                return recover(env, if *convert_xid { hexadecimal } else { verbatim }).await.map(Some);
+            }
+            (XaCommand::Start(xid), None) => self.start_branch(env, xid).await?,
+            (XaCommand::Resume(xid), Some(State::Idle)) => self.branch(xid)?.state = State::Active,
+            (XaCommand::Join(_) | XaCommand::Resume(_) | XaCommand::Suspend(_), _) => {
+                return Err(INVALID.with(&[]));
+            }
+            (XaCommand::End(xid), Some(State::Active)) => self.branch(xid)?.state = State::Idle,
+            (XaCommand::End(xid), Some(State::RollbackOnly)) if is_own(xid) => {
+                return Err(ROLLED_BACK.with(&[]));
+            }
+            (XaCommand::Prepare(xid), Some(State::Idle)) => {
+                self.branch(xid)?;
+                let _branch = self.detach(env, writable).await?;
+                on_heap(|| self.prepare(env, xid)).await?;
+            }
+            (XaCommand::CommitOnePhase(xid), Some(State::Idle)) if is_own(xid) => {
+                self.detach(env, writable).await?;
+                on_heap(|| self.commit(env)).await?;
+            }
+            (XaCommand::Commit(xid) | XaCommand::CommitOnePhase(xid), Some(State::RollbackOnly))
+                if is_own(xid) =>
+            {
+                self.discard_branch(env).await;
+                return Err(ROLLED_BACK.with(&[]));
+            }
+            (XaCommand::Rollback(xid), Some(State::Idle | State::RollbackOnly)) if is_own(xid) => {
+                self.discard_branch(env).await;
+            }
+            (XaCommand::Commit(xid) | XaCommand::CommitOnePhase(xid), None) if !self.is_active(env) => {
+                on_heap(|| self.commit_prepared(env, xid, writable)).await?;
+            }
+            (XaCommand::Rollback(xid), None) if !self.is_active(env) => {
+                finish(env, &find(env, xid).await?.0, Decision::Rollback).await?;
+            }
+            _ => return Err(self.wrong_state()),
+        }
+        Ok(None)
+    }
+
+    /// Only XA statements can end an XA transaction.
+    pub(crate) fn require_no_branch(&self) -> Result<(), SqlError> {
+        if self.xa.is_none() { Ok(()) } else { Err(self.wrong_state()) }
+    }
+
+    /// Tables and savepoints cannot be used after XA END.
+    pub(crate) fn require_usable(&self) -> Result<(), SqlError> {
+        match &self.xa {
+            Some(branch) if branch.state != State::Active => Err(self.wrong_state()),
+            _ => Ok(()),
+        }
+    }
+
+    fn wrong_state(&self) -> SqlError {
+        let name = match self.xa.as_ref().map(|branch| branch.state) {
+            None => "NON-EXISTING",
+            Some(State::Active) => "ACTIVE",
+            Some(State::Idle) => "IDLE",
+            Some(State::RollbackOnly) => "ROLLBACK ONLY",
+        };
+        WRONG_STATE.with(&[&name])
+    }
+
+    fn branch(&mut self, xid: &Xid) -> Result<&mut Branch, SqlError> {
+        self.xa.as_mut().filter(|branch| branch.xid == *xid).ok_or_else(unknown_xid)
+    }
+
+    async fn start_branch(&mut self, env: &Environment, xid: &Xid) -> Result<(), SqlError> {
+        if env.db.services.protocol != StoreProtocol::default() {
+            return Err(unsupported("XA transactions on TiKV"));
+        }
+        if self.is_active(env) || self.table_locks.locked_tables().is_some() {
+            return Err(OUTSIDE.with(&[]));
+        }
+        let registry = env.db.extension::<OpenBranches>().expect("a built-in extension");
+        let prepared = env.db.client().prepared_transaction(name_of(xid).into()).await;
+        if prepared.map_err(|error| from_txn(&error))?.is_some() || !registry.0.lock().insert(name_of(xid)) {
+            return Err(DUPLICATE.with(&[]));
+        }
+        self.xa = Some(Branch { xid: xid.clone(), state: State::Active, registry });
+        self.next.pessimistic = Some(true);
+        self.fix_transaction_settings(env);
+        self.explicit = true;
+        Ok(())
+    }
+
+    /// Turns the branch into an ordinary transaction that is about to become durable.
+    async fn detach(
+        &mut self,
+        env: &Environment,
+        writable: Result<(), SqlError>,
+    ) -> Result<Option<Branch>, SqlError> {
+        if let Err(error) = writable
+            && self.current.as_ref().is_some_and(|open| !open.txn.is_readonly())
+        {
+            self.discard_branch(env).await;
+            return Err(error);
+        }
+        Ok(self.xa.take())
+    }
+
+    async fn discard_branch(&mut self, env: &Environment) {
+        self.xa = None;
+        on_heap(|| self.rollback(env)).await;
+    }
+
+    async fn prepare(&mut self, env: &Environment, xid: &Xid) -> Result<(), SqlError> {
+        let opened = self.open(env).await.map(drop);
+        self.end_explicit();
+        let Some(mut open) = self.current.take() else { return opened };
+        // A commit from another node could not wait for the leases of their readers.
+        if open.touched.values().any(|table| !table.caching.is_off() && open.is_dirty(table.id)) {
+            open.rollback().await;
+            return Err(unsupported("XA PREPARE after a write to a cached table"));
+        }
+        let mut note = XaNote::default();
+        (note.format_id, note.tables) = (xid.format_id, open.touched.keys().copied().collect());
+        open.guard_schema(&env.db, &env.process, CommitTs(TimeStamp::MAX));
+        match open.txn.prepare(name_of(xid).into(), note.encode().into()).await {
+            Ok(true) => {
+                // The counts only schedule ANALYZE, and are not worth storing until the commit.
+                env.db.stats.count_modified(&open.modified);
+                Ok(())
+            }
+            Ok(false) => Err(DUPLICATE.with(&[])),
+            Err(error) => Err(open.reported(error.into(), &env.vars.hot.time_zone)),
+        }
+    }
+
+    async fn commit_prepared(
+        &self,
+        env: &Environment,
+        xid: &Xid,
+        writable: Result<(), SqlError>,
+    ) -> Result<(), SqlError> {
+        let ((prepared, note), schema) = (find(env, xid).await?, env.db.schema());
+        let located = note.tables.iter().filter_map(|id| schema.located_table(*id));
+        let tables: Tables = located
+            .map(|(database, table)| ((database.lower().into(), table.name.lower().into()), Mode::Write))
+            .collect();
+        if !tables.is_empty() {
+            writable?;
+        }
+        let _claim = self.enter_tables(env, &tables).await?;
+        finish(env, &prepared, Decision::Commit).await?;
+        env.process.count(Counter::HandlerCommit);
+        env.db.update_times.record(note.tables.into_iter(), env.db.options.clock.now_micros());
+        Ok(())
+    }
+}
+
+/// Refuses a statement that writes and uses a temporary table, whose rows no other session could commit.
+pub(super) fn check_tables(planned: &Planned) -> Result<(), SqlError> {
+    let uses_temporary = planned.plan.tables.iter().any(|used| {
+        planned.schema.table(&used.database, &used.table).is_some_and(|table| table.id.is_of_session())
+    });
+    if uses_temporary { Err(TEMPORARY_TABLE.with(&[])) } else { Ok(()) }
+}
+
+async fn find(env: &Environment, xid: &Xid) -> Result<(PreparedTransaction, XaNote), SqlError> {
+    let prepared = env.db.client().prepared_transaction(name_of(xid).into()).await;
+    let prepared = prepared.map_err(|error| unavailable(&error))?;
+    let note = prepared.as_ref().and_then(XaNote::of).filter(|note| note.format_id == xid.format_id);
+    prepared.zip(note).ok_or_else(unknown_xid)
+}
+
+async fn finish(
+    env: &Environment,
+    prepared: &PreparedTransaction,
+    decision: Decision,
+) -> Result<(), SqlError> {
+    match env.db.client().finish_prepared(prepared, decision).await.map_err(|error| unavailable(&error))? {
+        Some(outcome) if outcome == decision => Ok(()),
+        Some(Decision::Rollback) => Err(ROLLED_BACK.with(&[])),
+        Some(Decision::Commit) | None => Err(unknown_xid()),
+    }
+}
+
+async fn recover(env: &Environment, format: fn(&[u8]) -> Datum) -> Result<ResultTable, SqlError> {
+    env.names().require_admin("XA_RECOVER_ADMIN")?;
+    let row = |prepared: &PreparedTransaction| {
+        let (gtrid_length, data) = prepared.name.split_first()?;
+        let gtrid_length = i64::from(*gtrid_length);
+        let numbers = [XaNote::of(prepared)?.format_id, gtrid_length, data.len() as i64 - gtrid_length];
+        Some(numbers.into_iter().map(Datum::Int).chain([format(data)]).collect())
+    };
+    let all = env.db.client().recover_prepared().await.map_err(|error| from_txn(&error))?;
+    let mut columns =
+        ["formatID", "gtrid_length", "bqual_length"].map(|name| (name, FieldType::int())).to_vec();
+    columns.push(("data", text_type()));
+    Ok(ResultTable::new(&columns, all.iter().filter_map(row).collect()))
+}
+
+fn verbatim(data: &[u8]) -> Datum {
+    Datum::Bytes(data.to_vec())
+}
+
+fn hexadecimal(data: &[u8]) -> Datum {
+    text(data.iter().fold("0x".to_owned(), |digits, byte| digits + &format!("{byte:02X}")))
+}
+
+/// As in MySQL, identifiers that differ only in their format are duplicates.
+fn name_of(xid: &Xid) -> Vec<u8> {
+    [&[xid.gtrid.len() as u8][..], &xid.gtrid, &xid.bqual].concat()
+}
+
+fn unknown_xid() -> SqlError {
+    SqlError::with(ErrorCode::XaerNota, &[])
+}
+
+fn unavailable(error: &TxnError) -> SqlError {
+    UNAVAILABLE.with(&[&from_txn(error).message])
+}

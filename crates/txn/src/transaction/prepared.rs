@@ -1,0 +1,240 @@
+//! Prepared transactions, which wait for an external coordinator and can be finished by any client.
+//!
+//! ```text
+//! prepare:  lock all keys, without values ─► store the writes in a record ─► make the primary lock permanent
+//! commit:   record the decision ─► put the values into the locks ─► commit the primary, the rest ─► delete the record
+//! ```
+//!
+//! A lock without a value excludes writers, but readers, resolved timestamps and garbage collection ignore it. So a
+//! transaction can stay prepared for any time. Its commit timestamp is taken after the values are in place, and is
+//! therefore above every read that ignored the locks.
+//!
+//! A transaction is prepared if its record exists and its primary lock is permanent. Each step can be repeated, also
+//! by several clients at once; [`TxnClient::recover_prepared`] continues where a client has crashed.
+
+mod record;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use tidewater_codec::{CommitTs, Key, StartTs};
+use tidewater_proto::AMEND_LOCKS_SOURCE;
+use tidewater_proto::kvrpcpb::{self, Op};
+use tidewater_types::on_heap;
+
+use super::commit::{Mutation, TwoPhase};
+use super::{State, Transaction, TxnOptions};
+use crate::backoff::Backoff;
+use crate::cluster::Sent;
+use crate::grouping::{Batch, Done};
+use crate::key_error::{KeyFailure, key, rolled_back};
+use crate::{TxnClient, TxnError};
+
+pub use record::{Decision, PreparedTransaction};
+
+/// Twice the range of timestamps, so that the lock outlives even the maximal timestamp, which forces other locks out.
+const PERMANENT_TTL_MS: u64 = 1 << 47;
+
+/// Whether a lock with this remaining life belongs to a prepared transaction.
+pub(crate) fn is_permanent(remaining: Duration) -> bool {
+    remaining >= Duration::from_millis(PERMANENT_TTL_MS / 2)
+}
+
+impl Transaction {
+    /// Makes a pessimistic transaction durable without committing it. `note` is stored with it. Drop this handle
+    /// afterwards, whatever the result.
+    /// Shared locks must have been [avoided](Self::avoid_shared_locks). The commit gate applies to this step.
+    ///
+    /// Returns `false`, and rolls back, if the name is in use. After a loss of contact with the stores the transaction
+    /// may be prepared in spite of the error.
+    pub fn prepare(&mut self, name: Bytes, note: Bytes) -> BoxFuture<'_, Result<bool, TxnError>> {
+        Box::pin(async move {
+            self.check_active()?;
+            if !self.is_pessimistic() || !self.shared.is_empty() {
+                let reason = "only a pessimistic transaction without shared locks can be prepared";
+                return Err(rolled_back(self.start_ts, reason));
+            }
+            self.lock_inserts_taken_back().await?;
+            if let Some((conflict_ts, _)) = self.conflict {
+                self.advance_for_update_ts(conflict_ts);
+            }
+            let mut locks = self.two_phase();
+            let writes = std::mem::take(&mut locks.mutations);
+            let without_value =
+                |write: &Mutation| Mutation { op: Op::Lock, value: Bytes::new(), ..write.clone() };
+            locks.mutations = writes.iter().map(without_value).collect();
+            let locks = Arc::new(locks);
+            self.state = State::Prewriting(locks.clone());
+            on_heap(|| self.lock_durably(&locks, &writes)).await?;
+
+            // Once the record exists, another client may commit, so dropping this handle must not roll back.
+            self.state = State::Over;
+            let client = TxnClient { cluster: self.cluster.clone() };
+            let prepared = PreparedTransaction::new(name, note, self.start_ts, locks.primary.clone());
+            let created = on_heap(|| prepared.create(&client, &writes, locks.gate.clone())).await;
+            match created {
+                Ok(true) => on_heap(|| client.make_permanent(&prepared)).await?,
+                Err(TxnError::Undetermined { .. }) => {}
+                Ok(false) | Err(_) => on_heap(|| locks.rollback_quietly()).await,
+            }
+            created
+        })
+    }
+
+    async fn lock_durably(&self, locks: &TwoPhase, writes: &[Mutation]) -> Result<(), TxnError> {
+        let mut backoff = self.cluster.backoff(self.cluster.config.patience.prewrite);
+        backoff.interrupt.clone_from(&self.interrupt);
+        let batches = self.cluster.batches(locks.mutations.clone(), &mut backoff).await?;
+        locks.prewrite(batches, &mut backoff).await?;
+        // This changes nothing, but fails on a store that could not take the values later.
+        locks.amend(0).await?;
+        // The prewrite has shown that these keys are unchanged since the snapshot.
+        let is_unchecked = |write: &&Mutation| {
+            write.op == Op::Insert && !self.held.get(&write.key).is_some_and(|held| held.sure)
+        };
+        let inserts: Vec<Key> = writes.iter().filter(is_unchecked).map(|write| key(&write.key)).collect();
+        match self.snapshot.batch_get(&inserts).await?.pop_first() {
+            Some((key, _)) => Err(TxnError::KeyExists { key }),
+            None => Ok(()),
+        }
+    }
+}
+
+impl TxnClient {
+    /// Commits or rolls back a prepared transaction. Returns what happened to it, which differs from `decision` if
+    /// another client decided first or its preparation had failed; `None` if it no longer exists.
+    pub fn finish_prepared<'a>(
+        &'a self,
+        prepared: &'a PreparedTransaction,
+        decision: Decision,
+    ) -> BoxFuture<'a, Result<Option<Decision>, TxnError>> {
+        Box::pin(async move {
+            let Some((mut decision, writes)) = on_heap(|| prepared.decide(self, decision)).await? else {
+                return Ok(None);
+            };
+            let all = self.resume(prepared, writes);
+            if decision == Decision::Commit && !all.mutations.is_empty() {
+                match on_heap(|| self.commit_prepared_primary(prepared, &all)).await? {
+                    Some(commit) => on_heap(|| all.commit_remaining(commit)).await?,
+                    None => decision = Decision::Rollback,
+                }
+            }
+            if decision == Decision::Rollback {
+                on_heap(|| all.rollback()).await?;
+            }
+            on_heap(|| prepared.delete(self)).await?;
+            Ok(Some(decision))
+        })
+    }
+
+    /// Completes interrupted preparations, commits and rollbacks. Returns the transactions that are not finished.
+    pub fn recover_prepared(&self) -> BoxFuture<'_, Result<Vec<PreparedTransaction>, TxnError>> {
+        Box::pin(async move {
+            let mut waiting = Vec::new();
+            for prepared in self.prepared_transactions().await? {
+                let recovered = self.recover_one(&prepared).await.inspect_err(|error| {
+                    tracing::warn!(start = %prepared.start, %error, "failed to recover a prepared transaction");
+                });
+                if !matches!(recovered, Ok(true)) {
+                    waiting.push(prepared);
+                }
+            }
+            Ok(waiting)
+        })
+    }
+
+    /// Returns whether the transaction is finished.
+    async fn recover_one(&self, prepared: &PreparedTransaction) -> Result<bool, TxnError> {
+        let decision = match prepared.decision {
+            Some(decision) => decision,
+            None => match on_heap(|| self.make_permanent(prepared)).await {
+                Err(TxnError::RolledBack { .. }) => Decision::Rollback,
+                other => return other.map(|()| false),
+            },
+        };
+        self.finish_prepared(prepared, decision).await.map(|_| true)
+    }
+
+    async fn make_permanent(&self, prepared: &PreparedTransaction) -> Result<(), TxnError> {
+        self.resume(prepared, prepared.primary_lock()).amend(PERMANENT_TTL_MS).await
+    }
+
+    /// Returns the commit timestamp, or `None` if the primary is rolled back.
+    async fn commit_prepared_primary(
+        &self,
+        prepared: &PreparedTransaction,
+        all: &TwoPhase,
+    ) -> Result<Option<CommitTs>, TxnError> {
+        let mut backoff = self.cluster.backoff(self.cluster.config.patience.commit);
+        let primary = self.resume(prepared, prepared.primary_lock());
+        let attempt = async {
+            all.amend(0).await?;
+            primary.commit_primary(all.next_commit_ts().await?, &mut backoff).await
+        };
+        match attempt.await {
+            Ok(_) | Err(TxnError::RolledBack { .. }) => {}
+            Err(error) => return Err(error),
+        }
+        // Another client may have committed first, at another timestamp.
+        let request = || kvrpcpb::CheckTxnStatusRequest {
+            primary_key: prepared.primary.clone(),
+            lock_ts: prepared.start.into_inner(),
+            rollback_if_not_exist: true,
+            ..Default::default()
+        };
+        let status = self.cluster.send_to_key(&prepared.primary, &mut backoff, request).await?;
+        refuse(status.error, prepared.start)?;
+        // If the primary is still locked, a secondary lock is missing, and no client can commit.
+        Ok((status.commit_version != 0).then(|| CommitTs::new(status.commit_version)))
+    }
+
+    fn resume(&self, prepared: &PreparedTransaction, mutations: Vec<Mutation>) -> TwoPhase {
+        let mut resumed =
+            Transaction::new(self.cluster.clone(), prepared.start, &TxnOptions::default()).two_phase();
+        (resumed.primary, resumed.mutations, resumed.on_full_disk) =
+            (prepared.primary.clone(), mutations, true);
+        resumed
+    }
+}
+
+impl TwoPhase {
+    /// Puts the writes into their locks, and raises their time to live. Fails as rolled back if a lock is gone.
+    fn amend(&self, lock_ttl: u64) -> BoxFuture<'_, Result<(), TxnError>> {
+        let amend = move |batch: Batch<Mutation>, mut backoff: Backoff| async move {
+            let command = || {
+                let mut command = self.prewrite_command(&batch.items);
+                command.context.get_or_insert_default().request_source = AMEND_LOCKS_SOURCE.to_owned();
+                kvrpcpb::PrewriteRequest { lock_ttl, ..command }
+            };
+            let result = match self.cluster.send(&batch.region, &mut backoff, command).await {
+                Ok(Sent::RegionChanged) => Ok(Done::Again(batch.items)),
+                Ok(Sent::Answer(response)) if response.errors.is_empty() && response.min_commit_ts == 0 => {
+                    let reason = "prepared transactions need Tidewater stores of this release or later";
+                    Err(backoff.refused(None, reason.to_owned()))
+                }
+                Ok(Sent::Answer(mut response)) => refuse(response.errors.pop(), self.start).map(Done::Answer),
+                Err(error) => Err(error),
+            };
+            (result, backoff)
+        };
+        Box::pin(async move {
+            let mut backoff = self.cluster.backoff(self.cluster.config.patience.commit);
+            let batches = self.cluster.batches(self.mutations.clone(), &mut backoff).await?;
+            self.cluster.for_each_batch(batches, &mut backoff, amend).await.map(drop)
+        })
+    }
+
+    async fn commit_remaining(&self, commit: CommitTs) -> Result<(), TxnError> {
+        match self.commit_keys(self.lockable_keys(), commit).await {
+            // Garbage collection has resolved the locks, and has removed some of their commit records since.
+            Err(TxnError::RolledBack { .. }) => Ok(()),
+            result => result,
+        }
+    }
+}
+
+fn refuse(error: Option<kvrpcpb::KeyError>, start: StartTs) -> Result<(), TxnError> {
+    error.map_or(Ok(()), |error| Err(KeyFailure::new(error, start).into_error(start)))
+}

@@ -521,6 +521,12 @@ impl TransactionState {
             if self.xa.is_some() {
                 txn.avoid_shared_locks();
             }
+            if !hot.one_phase_commit {
+                txn.disable_one_phase_commit();
+            }
+            if !hot.async_commit {
+                txn.disable_async_commit();
+            }
             self.begin_temporary_rows();
             let is_view = match isolation {
                 _ if !multi_statement => true,

@@ -15,10 +15,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tidewater_codec::{CommitTs, TimeStamp};
 use tidewater_ddl::XaNote;
-use tidewater_distsql::StoreProtocol;
 use tidewater_locks::{Mode, Tables};
 use tidewater_observe::Counter;
 use tidewater_parser::ast::{XaCommand, Xid};
+use tidewater_planner::PushdownTarget;
 use tidewater_statement::{Planned, ResultTable, text, text_type};
 use tidewater_txn::{Decision, PreparedTransaction, TxnError};
 use tidewater_types::{Datum, ErrorCode, ErrorDefinition, FieldType, SqlError, on_heap};
@@ -161,7 +161,7 @@ impl TransactionState {
     }
 
     async fn start_branch(&mut self, env: &Environment, xid: &Xid) -> Result<(), SqlError> {
-        if env.db.services.protocol != StoreProtocol::default() {
+        if env.db.services.protocol.target != PushdownTarget::default() {
             return Err(unsupported("XA transactions on TiKV"));
         }
         if self.is_active(env) || self.table_locks.locked_tables().is_some() {

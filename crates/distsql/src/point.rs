@@ -70,7 +70,8 @@ impl PointReader {
             columns: Arc::clone(&plan.columns),
             schema: plan.base.field_types(),
             lock: plan.lock.or(ctx.lock_points),
-            sort: plan.keep_order.then_some(sorting),
+            // The planner sorts literals. A list of parameters must give its rows in the same order.
+            sort: (plan.keep_order || plan.table.partitions.is_none()).then_some(sorting),
             output: None,
         }
     }
@@ -78,14 +79,7 @@ impl PointReader {
     async fn read(&self) -> Result<Vec<Chunk>, ExecError> {
         let mut keys = Vec::with_capacity(self.keys.len());
         for key in &self.keys {
-            let mut values = Vec::with_capacity(key.len());
-            for expr in key {
-                values.push(expr.eval_datum(&self.ctx.exec.eval)?);
-            }
-            // NULL equals nothing.
-            if !values.iter().any(Datum::is_null) {
-                keys.push(values);
-            }
+            keys.extend(self.key_values(key)?);
         }
         let mut places = match &self.access {
             PointAccess::Handle => {
@@ -148,6 +142,33 @@ impl PointReader {
         Ok(chunks)
     }
 
+    /// Evaluates a key. Returns `None` if no row can have it.
+    fn key_values(&self, key: &[Expr]) -> Result<Option<Vec<Datum>>, ExecError> {
+        let (info, mut values) = (&self.table.info, Vec::with_capacity(key.len()));
+        for (position, expr) in key.iter().enumerate() {
+            let column = match &self.access {
+                PointAccess::Handle => info.handle_column(),
+                PointAccess::CommonHandle(index) | PointAccess::Index(index) => {
+                    Some(&info.columns[index.columns[position].offset])
+                }
+            };
+            let is_unsigned = column.is_some_and(|column| column.field_type.is_unsigned());
+            let changes_sign = column.is_none_or(|column| column.field_type.is_integer())
+                && is_unsigned != expr.field_type_ref().is_unsigned();
+            values.push(match expr.eval_datum(&self.ctx.exec.eval)? {
+                Datum::Int(value) if changes_sign && is_unsigned => {
+                    u64::try_from(value).map_or(Datum::Null, Datum::UInt)
+                }
+                Datum::UInt(value) if changes_sign && !is_unsigned => {
+                    i64::try_from(value).map_or(Datum::Null, Datum::Int)
+                }
+                value => value,
+            });
+        }
+        // NULL equals nothing.
+        Ok((!values.iter().any(Datum::is_null)).then_some(values))
+    }
+
     /// Where the row with this key may be; `None`: in no partition that is read.
     fn place(&self, key: &[Datum], handle: Handle) -> Result<Option<RowPlace>, ExecError> {
         Ok(self.partition(key)?.map(|table| RowPlace { table, handle }))
@@ -203,8 +224,8 @@ impl PointReader {
         items.retain(|item| seen.insert(key(item)));
         match self.sort {
             None => {}
-            Some(Sorting::Ascending) => items.sort_by_key(|item| key(item)),
-            Some(Sorting::Descending) => items.sort_by_key(|item| std::cmp::Reverse(key(item))),
+            Some(Sorting::Ascending) => items.sort_by_cached_key(|item| key(item)),
+            Some(Sorting::Descending) => items.sort_by_cached_key(|item| std::cmp::Reverse(key(item))),
         }
     }
 

@@ -12,7 +12,11 @@ impl fmt::Display for Expr {
         match self {
             Self::Literal { value, field_type } => write_literal(f, value, field_type),
             Self::Column(column) => f.write_str(&column.name),
-            Self::Parameter { index, .. } => write!(f, "?{index}"),
+            Self::Parameter { index, .. } => match crate::implicit_parameters::function_of(*index) {
+                Some((name, 0)) => write!(f, "{name}()"),
+                Some((name, precision)) => write!(f, "{name}({precision})"),
+                None => write!(f, "?{index}"),
+            },
             Self::Correlated { name, .. } => f.write_str(name),
             Self::Function(call) => {
                 write!(f, "{}(", call.function.name)?;

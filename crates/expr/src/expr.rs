@@ -12,6 +12,7 @@ use crate::collate::Coercibility;
 use crate::context::EvalContext;
 use crate::error::{COLUMN_BYTES_MAX, ExprError};
 use crate::functions;
+use crate::implicit_parameters::parameter_value;
 use crate::registry::{CallContext, FunctionDef, FunctionTraits, Kernel};
 use crate::repeats::Repeats;
 use crate::value::{Value, constant_mask, truth};
@@ -223,7 +224,7 @@ impl Expr {
                 Ok(Value::Array(chunk.column(column.index).clone()))
             }
             Self::Column(column) => Err(ExprError::Unbound { what: "column", index: column.index }),
-            Self::Parameter { index, .. } => bound(&ctx.params, *index, "parameter").map(Value::Constant),
+            Self::Parameter { index, .. } => parameter_value(*index, ctx).map(Value::Constant),
             Self::Correlated { slot, .. } => {
                 bound(&ctx.correlated, *slot, "correlated value").map(Value::Constant)
             }
@@ -238,7 +239,7 @@ impl Expr {
     pub fn eval_datum(&self, ctx: &EvalContext) -> Result<Datum, ExprError> {
         match self {
             Self::Literal { value, .. } => Ok(value.clone()),
-            Self::Parameter { index, .. } => bound(&ctx.params, *index, "parameter"),
+            Self::Parameter { index, .. } => parameter_value(*index, ctx),
             Self::Correlated { slot, .. } => bound(&ctx.correlated, *slot, "correlated value"),
             Self::Column(column) => Err(ExprError::Unbound { what: "column", index: column.index }),
             Self::Function(call) => {

@@ -139,12 +139,25 @@ pub(crate) fn readable_prefix(sql: &str, sql_mode: SqlMode) -> Vec<Lexeme> {
     lexemes
 }
 
-fn is_name_start(byte: u8) -> bool {
+fn is_utf8(word: &[u8]) -> bool {
+    word.is_ascii() || std::str::from_utf8(word).is_ok()
+}
+
+const fn is_name_start(byte: u8) -> bool {
     byte.is_ascii_alphabetic() || byte == b'_' || byte == b'$' || byte >= 0x80
 }
 
 fn is_name_part(byte: u8) -> bool {
-    is_name_start(byte) || byte.is_ascii_digit()
+    // A table avoids a mispredicted branch at each underscore and digit.
+    static PARTS: [bool; 256] = {
+        let (mut parts, mut byte) = ([false; 256], 0);
+        while byte < parts.len() {
+            parts[byte] = is_name_start(byte as u8) || (byte as u8).is_ascii_digit();
+            byte += 1;
+        }
+        parts
+    };
+    PARTS[usize::from(byte)]
 }
 
 impl<'a> Lexer<'a> {
@@ -178,7 +191,7 @@ impl<'a> Lexer<'a> {
                     lexeme.ordinal = parameters;
                     parameters += 1;
                 }
-                Kind::Word if std::str::from_utf8(&self.text[start..self.position]).is_err() => {
+                Kind::Word if !is_utf8(&self.text[start..self.position]) => {
                     return Err(self.syntax_error(start));
                 }
                 _ => {}

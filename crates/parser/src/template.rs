@@ -28,7 +28,8 @@ pub struct Literals<'a> {
 }
 
 impl<'a> Literals<'a> {
-    /// Returns `None` unless the text starts with a query, INSERT, REPLACE, UPDATE or DELETE in UTF-8 without `?`.
+    /// Returns `None` unless the text starts with a query, INSERT, REPLACE, UPDATE, DELETE, or the plain start or end
+    /// of a transaction, in UTF-8 without `?`.
     pub fn scan(text: &'a [u8], sql_mode: SqlMode) -> Option<Self> {
         u32::try_from(text.len()).ok()?;
         let (mut lexer, mut lexemes) = (Lexer::new(text, 0, sql_mode), Vec::with_capacity(64));
@@ -38,10 +39,13 @@ impl<'a> Literals<'a> {
             lexeme.kind == Kind::Word && words.iter().any(|word| source.eq_ignore_ascii_case(word.as_bytes()))
         };
         let first = *lexemes.iter().find(|lexeme| lexeme.kind != Kind::LeftParen)?;
-        if !is_word(first, &["SELECT", "INSERT", "UPDATE", "DELETE", "REPLACE", "WITH"]) {
+        let last = lexemes.iter().rposition(|lexeme| !matches!(lexeme.kind, Kind::End | Kind::Semicolon))?;
+        let is_known = is_word(first, &["SELECT", "INSERT", "UPDATE", "DELETE", "REPLACE", "WITH"])
+            || (last == 0 && is_word(first, &["BEGIN", "COMMIT", "ROLLBACK"]))
+            || (last == 1 && is_word(first, &["START"]) && is_word(lexemes[1], &["TRANSACTION"]));
+        if !is_known {
             return None;
         }
-        let last = lexemes.iter().rposition(|lexeme| !matches!(lexeme.kind, Kind::End | Kind::Semicolon))?;
         let start = lexemes[0].start as usize;
         // A statement that starts inside an executable comment would be lexed differently on its own.
         if text[..start].contains(&b'!') {
@@ -61,7 +65,7 @@ impl<'a> Literals<'a> {
                 // Adjacent strings form one literal.
                 Kind::String if lexemes[index + 1].kind == Kind::String => {}
                 Kind::Decimal if lexeme.end - lexeme.start > DECIMAL_BYTES_MAX => {}
-                Kind::String | Kind::Integer | Kind::Decimal => {
+                Kind::String | Kind::Integer | Kind::Decimal | Kind::Float => {
                     // The digest drops a sign in the same places, so all statements of a template share one.
                     let is_negative = previous.kind == Kind::Minus
                         && matches!(lexemes[index - 2].kind, Kind::Comma | Kind::LeftParen | Kind::Eq);
@@ -76,7 +80,7 @@ impl<'a> Literals<'a> {
                         | Kind::Ge => true,
                         Kind::Plus | Kind::Minus => lexeme.kind != Kind::String,
                         Kind::LeftParen | Kind::Comma => lists.last() == Some(&true),
-                        _ => is_word(previous, &["BETWEEN", "AND"]),
+                        _ => is_word(previous, &["BETWEEN", "AND", "LIKE"]),
                     };
                     if is_candidate && let Some(value) = value_of(lexeme, is_negative, text, sql_mode) {
                         values.push((
@@ -118,7 +122,8 @@ impl<'a> Literals<'a> {
         self.values.retain(|_| flags.next() == Some(&true));
     }
 
-    /// Returns the values in the order of the text: signed integers, decimals of up to 18 digits, and plain strings.
+    /// Returns the values in the order of the text: signed integers, decimals of up to 18 digits, doubles and
+    /// plain strings.
     pub fn into_values(self) -> impl ExactSizeIterator<Item = Literal> {
         self.values.into_iter().map(|(_, value)| value)
     }
@@ -128,7 +133,9 @@ fn value_of(lexeme: Lexeme, is_negative: bool, text: &[u8], sql_mode: SqlMode) -
     match literal::simple(lexeme, text, sql_mode)? {
         Literal::Int(value) => Some(Literal::Int(if is_negative { -value } else { value })),
         _ if lexeme.kind == Kind::Integer => None,
+        Literal::Double(value) if !value.is_finite() => None,
         value if !is_negative => Some(value),
+        Literal::Double(value) if value != 0.0 => Some(Literal::Double(-value)),
         Literal::Decimal(digits) if digits.bytes().any(|digit| digit > b'0') => {
             Some(Literal::Decimal(format!("-{digits}")))
         }
@@ -222,7 +229,11 @@ impl Values {
                 self.condition(right);
             }
             Expr::Unary { op: UnaryOp::Not, expr } => self.condition(expr),
-            Expr::Binary { left, op, right } if op.is_comparison() && is_column(left) => self.value(right),
+            Expr::Binary { left, op, right } if op.is_comparison() && is_column(left) => match &**right {
+                Expr::Subquery(query) => self.query(query),
+                value => self.value(value),
+            },
+            Expr::Like { expr, pattern, .. } if is_column(expr) => self.value(pattern),
             Expr::Between { expr, low, high, .. } if is_column(expr) => {
                 self.value(low);
                 self.value(high);
@@ -254,6 +265,7 @@ mod tests {
             "SELECT * FROM t WHERE a = 1 + 2 OR b = 'x' 'y' OR c = _latin1'x' OR CAST(d AS CHAR(3)) = 'x' OR e > -1",
             "DELETE FROM t WHERE a = 18446744073709551615 OR a IN (SELECT b FROM u WHERE c < [7]) OR b = -'1'",
             "INSERT INTO t VALUES ([1], ROUND(1.5, 0)), ([-0.5], x'00') ON DUPLICATE KEY UPDATE n = n + [1]",
+            "SELECT a LIKE 'x' FROM t WHERE a LIKE ['x%'] AND b = (SELECT MAX(b) FROM u WHERE c = [-1.5e0])",
             "UPDATE t SET a = ['x'], b = b - [2], c = c + INTERVAL 1 DAY WHERE NOT d >= [.5]",
         ] {
             let (sql, mode) = (marked.replace(['[', ']'], ""), SqlMode::default());

@@ -81,5 +81,15 @@ impl Ranges {
 
 /// The ranges for the parameters and the outer row that `ctx` holds.
 pub fn resolve(dynamic: &DynamicRanges, ctx: &EvalContext) -> Result<Vec<KeyRange>, PlanError> {
-    Ok(derive(&dynamic.columns, &dynamic.conditions, ctx).ranges)
+    let derived = derive(&dynamic.columns, &dynamic.conditions, ctx);
+    // A bound that fails to evaluate restricts nothing, and no filter may be left to report its error.
+    for (condition, _) in dynamic.conditions.iter().zip(&derived.used).filter(|(_, used)| !**used) {
+        if let Expr::Function(call) = condition {
+            call.args
+                .iter()
+                .filter(|arg| arg.is_constant())
+                .try_for_each(|arg| arg.eval_datum(ctx).map(drop))?;
+        }
+    }
+    Ok(derived.ranges)
 }

@@ -85,6 +85,25 @@ pub(crate) fn has_parameter(expr: &Expr) -> bool {
     found
 }
 
+/// Whether this node is a column of an outer row, or a parameter that has no value yet.
+pub(crate) fn is_unknown(expr: &Expr, eval: &EvalContext) -> bool {
+    match expr {
+        Expr::Parameter { index, .. } => *index >= eval.params.len() && !expr.is_implicit_parameter(),
+        _ => matches!(expr, Expr::Correlated { .. }),
+    }
+}
+
+/// The expression with the current values of its parameters.
+pub(crate) fn with_values(expr: &Expr, eval: &EvalContext) -> Expr {
+    expr.clone().transform(&mut |part| {
+        let value = matches!(part, Expr::Parameter { .. }).then(|| part.eval_datum(eval));
+        match value {
+            Some(Ok(value)) => Expr::Literal { value, field_type: part.field_type() },
+            _ => part,
+        }
+    })
+}
+
 /// Replaces columns by expressions.
 pub(crate) fn substitute(expr: &mut Expr, by: &BTreeMap<u64, Expr>) {
     expr.rewrite(&mut |expr| {

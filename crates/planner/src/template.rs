@@ -1,8 +1,9 @@
-//! Plans for text statements whose literals were replaced by parameters.
+//! Generic plans: those of prepared statements, and of text statements whose literals were replaced by parameters.
 //!
 //! A parameter does not always mean what a literal does: a literal is converted to the type of the column when the
-//! statement is planned, which can round it, warn or fail. A parameter is therefore kept only where that conversion is
-//! exact, under a [`Guard`] that later values must pass. Elsewhere the value goes into the plan.
+//! statement is planned, which can round it, warn or fail. A parameter that replaces a literal is therefore kept only
+//! where that conversion is exact, under a [`Guard`] that later values must pass. Elsewhere the value goes into the
+//! plan.
 
 use tidewater_codec::{ColumnId, TableId};
 use tidewater_expr::{EvalContext, Expr};
@@ -20,9 +21,23 @@ use crate::{Plan, PlanContext, PlanError};
 /// Estimates below this many rows are not distinguished.
 const FEW_ROWS: u64 = 16;
 
+/// Where the parameters of a template come from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ParameterOrigin {
+    /// A client or a stored program binds them.
+    #[default]
+    Bound,
+    /// They replace literals, and were made by [`template_parameter`].
+    Literals,
+}
+
 /// How the plan of a template depends on the values of its parameters.
 #[derive(Debug, Default)]
 pub struct ValueDependence {
+    origin: ParameterOrigin,
+    /// A function has built the value of a variable into its call.
+    pub(crate) reads_settings: bool,
     guards: Vec<(usize, Guard)>,
     filters: Vec<ColumnFilter>,
     constant_bytes: usize,
@@ -49,24 +64,24 @@ struct ColumnFilter {
     conditions: Vec<Expr>,
 }
 
-/// Plans a template for the values in `cx` and others of the same kinds and scales. The values must come from
-/// [`template_parameter`], and `keep_parameters` must be set.
+/// Plans a template for the values in `cx` and others of the same kinds and scales. `keep_parameters` must be set.
 pub fn plan_template(
     statement: &ast::Statement,
+    origin: ParameterOrigin,
     cx: &PlanContext<'_>,
-) -> (Result<Plan, PlanError>, ValueDependence) {
+) -> Result<(Plan, ValueDependence), PlanError> {
     let mut binder = Binder::new(cx);
-    binder.template = Some(ValueDependence::default());
-    let mut plan = crate::plan::plan_with(&mut binder, statement);
-    if let Ok(plan) = &mut plan {
-        // A second attempt, for changed variables, starts with a new binder.
-        plan.cacheable &= binder.template.is_some();
-    }
+    binder.template = Some(ValueDependence { origin, ..ValueDependence::default() });
+    let mut plan = crate::plan::plan_with(&mut binder, statement)?;
+    // A second attempt, for changed variables, starts with a new binder.
+    plan.cacheable &= binder.template.is_some();
     let mut dependence = binder.template.unwrap_or_default();
-    for value in plan.iter().flat_map(|plan| stored_values(&plan.root)) {
-        dependence.note_constants(value);
+    stored_values(&plan.root).into_iter().for_each(|value| dependence.note_constants(value));
+    if origin == ParameterOrigin::Bound {
+        dependence.guards.extend(plan.whole_parameters.iter().map(|index| (*index, Guard::Integer)));
     }
-    (plan, dependence)
+    dependence.filters.retain(|filter| plan.traits.scanned_tables.contains(&filter.table));
+    Ok((plan, dependence))
 }
 
 fn stored_values(root: &PhysicalPlan) -> Vec<&Expr> {
@@ -91,6 +106,7 @@ pub fn template_parameter(literal: ast::Literal, collation: Collation) -> Option
     let (value, field_type) = match literal {
         ast::Literal::Int(value) => (Datum::Int(value), crate::binder::integer_type(value, FieldType::int())),
         ast::Literal::Decimal(text) => crate::binder::decimal_literal(&text).ok()?,
+        ast::Literal::Double(value) => (Datum::Double(value), FieldType::double()),
         ast::Literal::String(ast::StringLiteral { charset: None, value })
             if collation.charset() == Charset::Utf8mb4 || value.is_ascii() =>
         {
@@ -99,16 +115,6 @@ pub fn template_parameter(literal: ast::Literal, collation: Collation) -> Option
         _ => return None,
     };
     Some((value, field_type.with_flags(TypeFlags::NOT_NULL)))
-}
-
-/// The type of all literals with the kind and scale of this one.
-pub(crate) fn widened(literal: FieldType) -> FieldType {
-    let length = match literal.eval_type() {
-        EvalType::Int => 20,
-        EvalType::Decimal => 18,
-        _ => u16::MAX.into(),
-    };
-    FieldType { length, ..literal }
 }
 
 impl ValueDependence {
@@ -126,7 +132,33 @@ impl ValueDependence {
             let rows = stats.column_rows(filter.id, &ranges, &filter.column.field_type, filter.is_handle);
             if ranges.is_empty() { 0 } else { ((rows as u64).max(FEW_ROWS - 1).ilog2() / 2) as u8 }
         };
-        self.filters.iter().map(class).collect()
+        // The execution converts the values again, and warns then.
+        let warnings = eval.warnings.count();
+        let classes = self.filters.iter().map(class).collect();
+        eval.warnings.rewind(warnings);
+        classes
+    }
+
+    /// Returns the system variables, besides [`crate::PlannerSettings`], that must keep their values.
+    pub fn variables(&self) -> &'static [&'static str] {
+        if self.reads_settings { &["lc_time_names", "block_encryption_mode"] } else { &[] }
+    }
+
+    /// The type of a parameter in the plan. It covers all literals of the same kind and scale.
+    pub(crate) fn parameter_type(&self, own: FieldType) -> FieldType {
+        let length = match own.eval_type() {
+            _ if self.origin == ParameterOrigin::Bound => own.length,
+            EvalType::Int => 20,
+            EvalType::Decimal => 18,
+            EvalType::Real => own.length,
+            _ => u16::MAX.into(),
+        };
+        FieldType { length, ..own }
+    }
+
+    /// Restricts the plan to the current value of a parameter.
+    pub(crate) fn pin(&mut self, index: usize, eval: &EvalContext) {
+        self.guards.extend(eval.params.get(index).map(|value| (index, Guard::Equal(value.clone()))));
     }
 
     /// Returns the size of the plan's constants. Folding can make them much longer than the statement.
@@ -144,7 +176,7 @@ impl ValueDependence {
 
     /// Guards the parameters of a comparison, or replaces all of them by their values.
     pub(crate) fn compare(&mut self, args: &mut [Expr], cx: &PlanContext<'_>) {
-        let [column, values @ ..] = args else { return };
+        let ([column, values @ ..], ParameterOrigin::Literals) = (args, self.origin) else { return };
         let guard = |value: &Expr| {
             let (Expr::Column(column), Expr::Parameter { index, field_type }) = (&*column, value) else {
                 return None;
@@ -161,7 +193,7 @@ impl ValueDependence {
             if let Expr::Parameter { index, .. } = *arg
                 && let Some((value, field_type)) = cx.eval.params.get(index).zip(cx.param_types.get(index))
             {
-                self.guards.push((index, Guard::Equal(value.clone())));
+                self.pin(index, cx.eval);
                 *arg = Expr::Literal { value: value.clone(), field_type: field_type.clone() };
             }
         }
@@ -179,7 +211,10 @@ impl ValueDependence {
                 let conditions =
                     own.iter().filter(|(ids, _)| ids.len() == 1 && ids.contains(&column.unique_id));
                 let conditions: Vec<Expr> = conditions.map(|(_, condition)| (*condition).clone()).collect();
-                if conditions.iter().any(has_parameter) {
+                // Without statistics, all single values have the same estimate.
+                let is_uniform =
+                    source.stats.pseudo && conditions.iter().all(|own| own.as_call("eq").is_some());
+                if !is_uniform && conditions.iter().any(has_parameter) {
                     let (info, field_type) = (&source.table.info, column.field_type.clone());
                     self.filters.push(ColumnFilter {
                         table: info.id,
@@ -206,6 +241,7 @@ impl Guard {
             (EvalType::Int, EvalType::Int) | (EvalType::Decimal, EvalType::Int | EvalType::Decimal) => {
                 Self::Any
             }
+            (EvalType::Real, EvalType::Int | EvalType::Decimal | EvalType::Real) => Self::Any,
             (EvalType::Int, EvalType::String) => Self::Integer,
             (EvalType::String, EvalType::String) if column.collation.charset() == Charset::Utf8mb4 => {
                 Self::Any

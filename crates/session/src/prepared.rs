@@ -57,6 +57,8 @@ impl From<Datum> for Parameter {
 #[derive(Clone)]
 pub(crate) struct Prepared {
     pub(crate) text: Arc<str>,
+    /// The id under which its plans are cached.
+    pub(crate) template: u64,
     pub(crate) command: Arc<Command>,
     pub(crate) fingerprint: u64,
     /// Number of `?`.
@@ -136,7 +138,10 @@ impl PreparedStatements {
         if prepared.parameters != params.len() {
             return Err(sql_error(ErrorCode::WrongArguments, "Incorrect arguments to mysqld_stmt_execute"));
         }
-        Ok((Arc::clone(prepared), Arguments { values: params, key: Some(StatementKey::Prepared(id)) }))
+        Ok((
+            Arc::clone(prepared),
+            Arguments { values: params, key: Some(StatementKey::Prepared(prepared.template)) },
+        ))
     }
 
     /// The statement that an EXECUTE names, and its arguments.

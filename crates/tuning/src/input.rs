@@ -24,8 +24,6 @@ pub trait PlanView: SessionView + Sync {
     fn has_own_rows(&self, table: TableId) -> bool;
     /// The value of `@@scope.name`.
     fn system_variable(&self, scope: Option<VariableScope>, name: &str) -> Option<(Datum, FieldType)>;
-    /// The text of a prepared statement.
-    fn prepared_text(&self, id: u32) -> Option<&str>;
 }
 
 /// A session with the values of one execution.

@@ -36,5 +36,5 @@ pub use manager::{ChosenPlan, NodePlans, PlanManager, PlanOrigin};
 pub use plan_cache::StatementKey;
 pub use regressions::{Regressions, Watch};
 pub use replay::{ReplayTarget, dump_replay, load_replay};
-pub use templates::Recognized;
+pub use templates::{Recognized, Template};
 pub use trace::TraceFormat;

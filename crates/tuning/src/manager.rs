@@ -5,14 +5,16 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use tidewater_catalog::InfoSchema;
-use tidewater_parser::ast::Statement;
+use tidewater_parser::ParseError;
+use tidewater_parser::ast::{Command, Statement};
 use tidewater_planner::{self as planner, Plan, PlanError};
 use tidewater_statement::Planned;
 use tidewater_sysvars::SessionVariables;
+use tidewater_types::SqlMode;
 use tokio::time::Instant;
 
 use crate::plan_cache::{PlanCache, SharedPlans};
-use crate::templates::{Recognized, Templates};
+use crate::templates::{Recognized, Template, Templates};
 use crate::{GlobalBindings, PlanInput, Regressions, SessionBindings, StatementKey, Watch};
 
 /// Chooses the plans of one session. `A` is a value that the caller derives from each plan and wants cached with it,
@@ -92,6 +94,16 @@ impl<A: Clone> PlanManager<A> {
         self.node.templates.recognize(text, vars)
     }
 
+    /// Parses a statement for PREPARE, unless a session of this node has recently done so.
+    pub fn prepare(&self, sql: &str, sql_mode: SqlMode) -> Result<Template, ParseError> {
+        self.node.templates.prepare(sql, sql_mode)
+    }
+
+    /// Creates a template that no other session shares.
+    pub fn private_template(&self, command: Command, parameters: usize, fingerprint: u64) -> Template {
+        self.node.templates.create(command, parameters, fingerprint)
+    }
+
     /// Returns the statement with the hints of its binding, and clears `key` if no cached plan may be used.
     pub fn rewrite(
         &mut self,
@@ -107,7 +119,7 @@ impl<A: Clone> PlanManager<A> {
             (*key, self.cache.origin_mut().cache_miss) = (None, "the statement has a binding");
             return Some(bound);
         }
-        if !vars.hot.caches_prepared_plans && !matches!(key, None | Some(StatementKey::Template(_))) {
+        if !vars.hot.caches_prepared_plans && !matches!(key, None | Some(StatementKey::Text(_))) {
             (*key, self.cache.origin_mut().cache_miss) = (None, "the cache is off");
         }
         None
@@ -120,12 +132,22 @@ impl<A: Clone> PlanManager<A> {
         statement: &Statement,
         key: Option<&StatementKey>,
     ) -> Result<ChosenPlan<A>, PlanError> {
-        if let Some(key) = key
-            && let Some(cached) = self.cache.plan(&self.node, input, key, statement)?
-        {
-            return Ok(cached);
+        match key {
+            Some(key) => self.cache.plan(&self.node, input, *key, statement),
+            None => self.node.plan_with_values(input, statement),
         }
-        self.node.plan_with_values(input, statement)
+    }
+
+    /// Returns the plan that describes the result of a template with unbound parameters, if it can be cached.
+    pub fn describe(
+        &self,
+        input: &PlanInput<'_>,
+        template: u64,
+        statement: &Statement,
+    ) -> Option<ChosenPlan<A>> {
+        let key =
+            input.session.vars().hot.caches_prepared_plans.then_some(StatementKey::Unbound(template))?;
+        self.cache.look_up(&self.node, input, key, statement).0
     }
 
     /// Starts to watch a top-level statement for a plan regression, and replaces its plan if one was found earlier.
@@ -164,11 +186,6 @@ impl<A: Clone> PlanManager<A> {
         };
         *chosen = self.node.adopt(plan, Arc::clone(&chosen.planned.schema));
         true
-    }
-
-    /// Drops the plans of a prepared statement that was closed.
-    pub fn forget(&mut self, id: u32) {
-        self.cache.forget(id);
     }
 
     /// Returns the bindings that apply to the session.

@@ -1,50 +1,58 @@
-//! A session's plans, kept for statements that come again with other values.
+//! The plans of statements that recur with other values, whether as text, prepared, or in a stored program.
 //!
-//! Prepared statements are known by their ids. With `tidb_enable_instance_plan_cache` a session that lacks a plan looks
-//! among those that the others have made. The plans of text statements are always shared: see [`text`].
+//! ```text
+//! statement, types of its values, database, settings
+//!   └─ entry, for one version of the schema and the statistics
+//!        └─ variants, by guards on the values, selectivity class and written tables
+//!             └─ a generic plan, or the reason to plan with the values
+//! ```
 //!
-//! Hot path: a hit for a prepared statement takes no lock that sessions share.
+//! Entries are shared by the sessions of a node. A session keeps those that others must not use, such as the plans
+//! that it makes while it has temporary tables.
+//!
+//! Hot path: a hit takes one shared lock.
 
-mod text;
+mod variant;
 
+use std::cell::LazyCell;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use foldhash::fast::FixedState;
 use parking_lot::Mutex;
 use quick_cache::UnitWeighter;
 use quick_cache::unsync::Cache;
 use tidewater_catalog::InfoSchema;
-use tidewater_parser::ast;
-use tidewater_planner::{self as planner, Plan, PlanContext, PlanError, PlannerSettings, PlannerVars};
-use tidewater_statement::Planned;
+use tidewater_parser::ast::Statement;
+use tidewater_planner::{PlanError, PlannerSettings};
 use tidewater_types::FieldType;
 use tokio::time::Instant;
 
-use crate::{ChosenPlan, NodePlans, PlanInput, PlanOrigin, PlanView};
-use text::TextPlans;
+use crate::sized_cache::SizedCache;
+use crate::{ChosenPlan, NodePlans, PlanInput, PlanOrigin};
+use variant::Variant;
 
-/// Plans that the sessions of a node share, and the longest text of one.
-const SHARED_PLANS_MAX: usize = 4096;
-const SHARED_TEXT_BYTES_MAX: usize = 16 << 10;
+const CAPACITY_BYTES: u64 = 64 << 20;
+/// An entry that has reached one of these limits gets no more variants.
+const VARIANTS_MAX: usize = 64;
+const ENTRY_BYTES_MAX: usize = 2 << 20;
 
 /// A statement whose values are parameters.
-#[derive(Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum StatementKey {
-    /// A prepared statement, by its id.
-    Prepared(u32),
-    /// A prepared statement, by a text under which all sessions know it.
-    Shared(Arc<str>),
-    /// A text statement, by the id of its template.
-    Template(u64),
+    /// A text statement, by the id of its template. Its parameters must behave like literals.
+    Text(u64),
+    /// A prepared statement, by the id of its template.
+    Prepared(u64),
+    /// The same while it is being prepared: its parameters have no values, and its plan only describes the result.
+    Unbound(u64),
     /// An instruction of a stored program, by that one's id and its address.
     Program(i64, usize),
 }
 
-#[derive(Clone, PartialEq, Eq)]
+#[derive(PartialEq, Eq)]
 struct Key {
     statement: StatementKey,
     parameter_types: Vec<FieldType>,
@@ -52,11 +60,28 @@ struct Key {
     settings: PlannerSettings,
 }
 
+impl Key {
+    fn new(statement: StatementKey, input: &PlanInput<'_>) -> Self {
+        // The length of a string decides nothing, and neither does that of any literal.
+        let is_text = matches!(statement, StatementKey::Text(_));
+        let kind = |own: &FieldType| FieldType {
+            length: if is_text || own.is_string() { 0 } else { own.length },
+            ..own.clone()
+        };
+        Self {
+            statement,
+            parameter_types: input.param_types.iter().map(kind).collect(),
+            database: input.session.current_db().cloned(),
+            settings: PlannerSettings::new(input.session.planner_vars(), input.eval),
+        }
+    }
+}
+
 impl Hash for Key {
     /// Not by the settings: they are many, and nearly always the same.
     fn hash<H: Hasher>(&self, state: &mut H) {
         (&self.statement, &self.database).hash(state);
-        self.parameter_types.iter().for_each(|field_type| field_type.code.hash(state));
+        self.parameter_types.iter().for_each(|own| (own.code, own.decimals).hash(state));
     }
 }
 
@@ -64,71 +89,30 @@ impl Hash for Key {
 struct Entry<A> {
     /// Of the schema, and of the statistics.
     versions: (i64, u64),
-    /// `None` where the plan depends on the values.
-    plan: Option<CachedPlan<A>>,
-}
-
-#[derive(Clone)]
-struct CachedPlan<A> {
-    plan: Arc<Plan>,
-    fingerprint: u64,
-    attachment: A,
-    /// Which of its scanned tables the transaction had written to.
-    written: Vec<bool>,
-}
-
-impl<A: Clone> CachedPlan<A> {
-    fn new(session: &dyn PlanView, chosen: ChosenPlan<A>) -> Self {
-        let ChosenPlan { planned, fingerprint, attachment, .. } = chosen;
-        Self {
-            written: written(session, &planned.plan).collect(),
-            plan: planned.plan,
-            fingerprint,
-            attachment,
-        }
-    }
-
-    fn sees_writes(&self, session: &dyn PlanView) -> bool {
-        written(session, &self.plan).eq(self.written.iter().copied())
-    }
-
-    fn chosen(&self, schema: Arc<InfoSchema>) -> ChosenPlan<A> {
-        ChosenPlan {
-            planned: Planned::new(Arc::clone(&self.plan), schema),
-            fingerprint: self.fingerprint,
-            attachment: self.attachment.clone(),
-            planning_time: Duration::ZERO,
-        }
-    }
+    variants: Arc<[Arc<Variant<A>>]>,
 }
 
 /// The lock is never contended: it lets a session lend itself to the cache that it owns. It is not held while planning.
 pub(crate) struct PlanCache<A>(Mutex<State<A>>);
 
-type Entries<A> = Cache<Key, Entry<A>, UnitWeighter, FixedState>;
+type PrivateEntries<A> = Cache<Key, Entry<A>, UnitWeighter, FixedState>;
 
 struct State<A> {
-    /// With its capacity; made when the first plan comes.
-    entries: Option<(usize, Entries<A>)>,
+    /// With its capacity; created for the first plan.
+    entries: Option<(usize, PrivateEntries<A>)>,
     origin: PlanOrigin,
 }
 
 /// The plans and the counts of all sessions of a node.
 pub(crate) struct SharedPlans<A> {
-    entries: quick_cache::sync::Cache<Key, Entry<A>>,
-    text: TextPlans<A>,
+    entries: SizedCache<Key, Entry<A>>,
     pub(crate) hits: AtomicU64,
     pub(crate) misses: AtomicU64,
 }
 
 impl<A: Clone> Default for SharedPlans<A> {
     fn default() -> Self {
-        Self {
-            entries: quick_cache::sync::Cache::new(SHARED_PLANS_MAX),
-            text: TextPlans::default(),
-            hits: 0.into(),
-            misses: 0.into(),
-        }
+        Self { entries: SizedCache::new(CAPACITY_BYTES), hits: 0.into(), misses: 0.into() }
     }
 }
 
@@ -138,81 +122,80 @@ impl<A> Default for PlanCache<A> {
     }
 }
 
+/// The generic plan for the current values, if any, and the reason if the lookup was no hit.
+type Lookup<A> = (Option<ChosenPlan<A>>, Option<&'static str>);
+
 impl<A: Clone> PlanCache<A> {
     pub(crate) fn origin_mut(&mut self) -> &mut PlanOrigin {
         &mut self.0.get_mut().origin
     }
 
-    pub(crate) fn forget(&mut self, id: u32) {
-        if let Some((_, entries)) = &mut self.0.get_mut().entries {
-            entries.retain(|key, _| key.statement != StatementKey::Prepared(id));
-        }
-    }
-
-    /// The statement's cached plan, or a new one that fits all values; `None` when its plan depends on these.
+    /// Returns the plan for one execution, and counts the lookup.
     pub(crate) fn plan(
         &self,
         node: &NodePlans<A>,
         input: &PlanInput<'_>,
-        id: &StatementKey,
-        statement: &ast::Statement,
-    ) -> Result<Option<ChosenPlan<A>>, PlanError> {
-        if let StatementKey::Template(template) = id {
-            let (chosen, miss) = node.shared.text.plan(node, input, *template, statement)?;
-            let origin = &mut self.0.lock().origin;
-            (origin.from_cache, origin.cache_miss) = (miss.is_none(), miss.unwrap_or_default());
-            let counter = if origin.from_cache { &node.shared.hits } else { &node.shared.misses };
-            counter.fetch_add(1, Ordering::Relaxed);
-            return Ok(Some(chosen));
-        }
-        let session = input.session;
-        let schema = session.schema();
-        // The length of a text decides nothing.
-        let kind = |own: &FieldType| FieldType {
-            length: if own.is_string() { 0 } else { own.length },
-            ..own.clone()
+        id: StatementKey,
+        statement: &Statement,
+    ) -> Result<ChosenPlan<A>, PlanError> {
+        let (generic, miss) = self.look_up(node, input, id, statement);
+        let counter = if miss.is_none() { &node.shared.hits } else { &node.shared.misses };
+        counter.fetch_add(1, Ordering::Relaxed);
+        self.0.lock().origin = PlanOrigin {
+            from_cache: miss.is_none(),
+            cache_miss: miss.unwrap_or_default(),
+            from_binding: false,
         };
-        let vars = || PlannerVars { keep_parameters: true, ..session.planner_vars() };
-        let key = Key {
-            statement: id.clone(),
-            parameter_types: input.param_types.iter().map(kind).collect(),
-            database: session.current_db().cloned(),
-            settings: PlannerSettings::new(vars(), input.eval),
-        };
+        generic.map_or_else(|| node.plan_with_values(input, statement), Ok)
+    }
+
+    /// Finds or creates the variant for the current values.
+    pub(crate) fn look_up(
+        &self,
+        node: &NodePlans<A>,
+        input: &PlanInput<'_>,
+        id: StatementKey,
+        statement: &Statement,
+    ) -> Lookup<A> {
+        let (session, schema, key) = (input.session, input.session.schema(), Key::new(id, input));
         let versions = (schema.version(), session.statistics().version());
-        let mut state = self.0.lock();
-        let own = state.entries.as_ref().and_then(|(_, entries)| entries.get(&key));
-        let miss = match reuse(input, own, versions, &schema) {
-            Ok(found) => return Ok(state.count(&node.shared, found)),
-            Err(miss) => miss,
+        let is_shared = is_shared(input, id, &schema);
+        let entry = match is_shared {
+            true => node.shared.entries.get(&key),
+            false => self.0.lock().entries.as_ref().and_then(|(_, entries)| entries.get(&key).cloned()),
         };
-        let capacity = session.vars().hot.plan_cache_size;
-        let shared_key = shared_key(session, &key, statement, &schema);
-        let shared = shared_key.as_ref().and_then(|key| node.shared.entries.get(key));
-        if let (Ok(found), Some(entry)) = (reuse(input, shared.as_ref(), versions, &schema), shared) {
-            state.insert(capacity, key, entry);
-            return Ok(state.count(&node.shared, found));
+        let (variants, miss) = match &entry {
+            None => (&[][..], "no plan was kept for these types of values and these settings"),
+            Some(entry) if entry.versions.0 != versions.0 => (&[][..], "the schema has changed"),
+            Some(entry) if entry.versions.1 != versions.1 => (&[][..], "statistics have changed"),
+            Some(entry) => (&entry.variants[..], "no plan was kept for such values and written tables"),
+        };
+        // The first variant that has a class defines the classes of all.
+        let class = LazyCell::new(|| variants.iter().find_map(|variant| variant.classify(input)));
+        let applies = |variant: &&Arc<Variant<A>>| {
+            (variant.class.is_none() || variant.class == *class) && variant.admits(input)
+        };
+        if let Some(known) = variants.iter().find(applies) {
+            return (known.chosen(schema), known.rejection());
         }
-        state.count(&node.shared, None);
-        drop(state);
-        // A plan would not repeat the warnings of its planning: such a statement is planned with its values.
-        let (started, quiet) = (Instant::now(), input.quiet_eval());
-        let plan = input.with_context(&schema, |cx| {
-            planner::plan(statement, &PlanContext { eval: &quiet, vars: vars(), ..cx })
-        })?;
-        let chosen = (plan.cacheable && quiet.warnings.count() == 0)
-            .then(|| ChosenPlan { planning_time: started.elapsed(), ..node.adopt(plan, schema) });
-        let plan = chosen.clone().map(|chosen| CachedPlan::new(session, chosen));
-        let mut state = self.0.lock();
-        if plan.is_some() {
-            state.origin.cache_miss = miss;
+        let bytes: usize = variants.iter().map(|variant| variant.bytes).sum();
+        if variants.len() >= VARIANTS_MAX || bytes >= ENTRY_BYTES_MAX {
+            return (None, Some("the statement has too many plans"));
         }
-        let entry = Entry { versions, plan };
-        if let Some(key) = shared_key {
-            node.shared.entries.insert(key, entry.clone());
+        let started = Instant::now();
+        let Some(mut new) = Variant::new(node, input, id, statement, &schema) else {
+            return (None, Some(miss));
+        };
+        new.class = new.class.take().map(|own| (*class).clone().unwrap_or(own));
+        let chosen =
+            new.chosen(schema).map(|chosen| ChosenPlan { planning_time: started.elapsed(), ..chosen });
+        let (miss, bytes) = (new.rejection().unwrap_or(miss), bytes + new.bytes);
+        let entry = Entry { versions, variants: variants.iter().cloned().chain([Arc::new(new)]).collect() };
+        match is_shared {
+            true => node.shared.entries.insert(key, entry, bytes),
+            false => self.0.lock().insert(session.vars().hot.plan_cache_size, key, entry),
         }
-        state.insert(capacity, key, entry);
-        Ok(chosen)
+        (chosen, Some(miss))
     }
 }
 
@@ -224,61 +207,11 @@ impl<A> State<A> {
         };
         self.entries.get_or_insert_with(|| (capacity, empty())).1.insert(key, entry);
     }
-
-    fn count(&mut self, shared: &SharedPlans<A>, found: Option<ChosenPlan<A>>) -> Option<ChosenPlan<A>> {
-        if found.is_some() {
-            self.origin.from_cache = true;
-            shared.hits.fetch_add(1, Ordering::Relaxed);
-        } else {
-            self.origin.cache_miss = "the plan depends on the values, or planning it warns";
-            shared.misses.fetch_add(1, Ordering::Relaxed);
-        }
-        found
-    }
 }
 
-/// What an entry says, or why it does not count.
-fn reuse<A: Clone>(
-    input: &PlanInput<'_>,
-    entry: Option<&Entry<A>>,
-    versions: (i64, u64),
-    schema: &Arc<InfoSchema>,
-) -> Result<Option<ChosenPlan<A>>, &'static str> {
-    let entry = entry.ok_or("no plan was kept for these types of values and these settings")?;
-    match &entry.plan {
-        _ if entry.versions.0 != versions.0 => Err("the schema has changed"),
-        _ if entry.versions.1 != versions.1 => Err("statistics have changed"),
-        None => Ok(None),
-        Some(cached) if !cached.plan.takes(&input.eval.params) => Ok(None),
-        Some(cached) if !cached.sees_writes(input.session) => {
-            Err("the transaction has written to other tables")
-        }
-        Some(cached) => Ok(Some(cached.chosen(Arc::clone(schema)))),
-    }
-}
-
-/// The key under which other sessions know a statement, if they may.
-fn shared_key(
-    session: &dyn PlanView,
-    key: &Key,
-    statement: &ast::Statement,
-    schema: &Arc<InfoSchema>,
-) -> Option<Key> {
-    // Temporary tables make a schema of the session's own.
-    if !session.globals().is_on("tidb_enable_instance_plan_cache")
-        || !Arc::ptr_eq(schema, &session.stored_schema())
-    {
-        return None;
-    }
-    let text: Arc<str> = match &key.statement {
-        // The text names the result's columns, and what it meant depends on the SQL mode of its preparation.
-        StatementKey::Prepared(id) => format!("{}\0{statement}", session.prepared_text(*id)?).into(),
-        _ => return None,
-    };
-    (text.len() <= SHARED_TEXT_BYTES_MAX)
-        .then(|| Key { statement: StatementKey::Shared(text), ..key.clone() })
-}
-
-fn written(session: &dyn PlanView, plan: &Plan) -> impl Iterator<Item = bool> {
-    plan.traits.scanned_tables.iter().map(|table| session.has_own_rows(*table))
+fn is_shared(input: &PlanInput<'_>, id: StatementKey, schema: &Arc<InfoSchema>) -> bool {
+    // Temporary tables and reads of the past give a session its own schema.
+    Arc::ptr_eq(schema, &input.session.stored_schema())
+        && (matches!(id, StatementKey::Text(_))
+            || input.session.globals().is_on("tidb_enable_instance_plan_cache"))
 }

@@ -1,4 +1,4 @@
-//! The syntax trees of text statements that recur with different values, shared by the sessions of a node.
+//! The syntax trees of prepared statements and of recurring text statements, shared by the sessions of a node.
 //!
 //! Hot path: a hit lexes the statement and takes one shared lock.
 
@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use foldhash::fast::FixedState;
 use tidewater_parser::ast::Command;
-use tidewater_parser::{Literals, ParserOptions, parse_command, value_parameters};
+use tidewater_parser::{Literals, ParseError, ParserOptions, parse_command, value_parameters};
 use tidewater_planner::template_parameter;
 use tidewater_sysvars::SessionVariables;
 use tidewater_types::{Datum, FieldType, SqlMode};
@@ -19,7 +19,7 @@ use crate::sized_cache::SizedCache;
 const CAPACITY_BYTES: u64 = 32 << 20;
 /// A longer text is not scanned, and a longer template is not kept.
 const TEXT_BYTES_MAX: usize = 60 << 10;
-const TEMPLATE_BYTES_MAX: usize = 8 << 10;
+const TEMPLATE_BYTES_MAX: usize = 16 << 10;
 /// An estimate of the size of a syntax tree.
 const TREE_BYTES_PER_TEXT_BYTE: usize = 64;
 const TREE_BYTES_MIN: usize = 2 << 10;
@@ -44,21 +44,30 @@ pub struct Recognized<'a> {
     pub values: Vec<(Datum, FieldType)>,
 }
 
+/// A parsed statement with `?` in place of its values.
 #[derive(Clone)]
-enum Template {
-    Parsed {
-        id: u64,
-        command: Arc<Command>,
-        fingerprint: u64,
-    },
-    /// Only the flagged candidates are values. The text with the others restored has its own entry.
-    Partial(Arc<[bool]>),
-    /// The statement must be parsed as written, which also gives any syntax error its usual message.
-    Invalid,
+#[non_exhaustive]
+pub struct Template {
+    /// Identifies its plans: see [`StatementKey`].
+    pub id: u64,
+    /// The syntax tree.
+    pub command: Arc<Command>,
+    /// The number of `?`.
+    pub parameters: usize,
+    /// See [`tidewater_parser::fingerprint`].
+    pub fingerprint: u64,
+}
+
+#[derive(Clone)]
+struct Entry {
+    template: Template,
+    /// Which parameters may replace a literal, unless all may. The text with the others restored has its own entry.
+    is_value: Option<Arc<[bool]>>,
 }
 
 pub(crate) struct Templates {
-    entries: SizedCache<(String, SqlMode), Template>,
+    /// `None` if the statement must be parsed as written, which also gives any syntax error its usual message.
+    entries: SizedCache<(String, SqlMode), Option<Entry>>,
     /// Recent uncached templates: the upper bits of a hash, and a count in the lowest byte.
     runs: Box<[AtomicU64]>,
     last_id: AtomicU64,
@@ -81,26 +90,54 @@ impl Templates {
         let (sql, end) = (literals.statement(), literals.end());
         loop {
             let key = (literals.template(), hot.sql_mode);
-            let template = match self.entries.get(&key) {
-                Some(template) => template,
+            let Entry { template, is_value } = match self.entries.get(&key) {
+                Some(entry) => entry?,
                 None if key.0.len() <= TEMPLATE_BYTES_MAX
                     && (hot.caches_plain_plans || self.recurs(&key.0)) =>
                 {
-                    self.add(key)
+                    let entry = self
+                        .parse(&key)
+                        .ok()
+                        .filter(|entry| matches!(*entry.template.command, Command::Statement(_)));
+                    self.insert(key, entry.clone());
+                    entry?
                 }
                 None => return None,
             };
-            match template {
-                Template::Parsed { id, command, fingerprint } => {
-                    let values = literals
-                        .into_values()
-                        .map(|value| template_parameter(value, hot.collation_connection));
-                    let (key, values) = (StatementKey::Template(id), values.collect::<Option<_>>()?);
-                    return Some(Recognized { sql, end, command, fingerprint, key, values });
-                }
-                Template::Partial(is_value) => literals.retain(&is_value),
-                Template::Invalid => return None,
+            if let Some(is_value) = is_value {
+                literals.retain(&is_value);
+                continue;
             }
+            let Template { id, command, fingerprint, .. } = template;
+            let literals = literals.into_values();
+            let mut values = Vec::with_capacity(literals.len());
+            for literal in literals {
+                values.push(template_parameter(literal, hot.collation_connection)?);
+            }
+            return Some(Recognized { sql, end, command, fingerprint, key: StatementKey::Text(id), values });
+        }
+    }
+
+    pub(crate) fn prepare(&self, sql: &str, sql_mode: SqlMode) -> Result<Template, ParseError> {
+        let key = (sql.to_owned(), sql_mode);
+        if let Some(entry) = self.entries.get(&key).flatten() {
+            return Ok(entry.template);
+        }
+        let entry = self.parse(&key)?;
+        // Other statements rarely recur, and may contain passwords.
+        let has_plan = matches!(&*entry.template.command, Command::Statement(own) if own.is_plannable());
+        if has_plan && sql.len() <= TEMPLATE_BYTES_MAX {
+            self.insert(key, Some(entry.clone()));
+        }
+        Ok(entry.template)
+    }
+
+    pub(crate) fn create(&self, command: Command, parameters: usize, fingerprint: u64) -> Template {
+        Template {
+            id: self.last_id.fetch_add(1, Relaxed),
+            command: Arc::new(command),
+            parameters,
+            fingerprint,
         }
     }
 
@@ -113,19 +150,20 @@ impl Templates {
         earlier + 1 == RUNS_MIN
     }
 
-    fn add(&self, key: (String, SqlMode)) -> Template {
-        let template =
-            parse_command(&key.0, &ParserOptions { sql_mode: key.1 }).map_or(Template::Invalid, |parsed| {
-                let Command::Statement(statement) = &parsed.command else { return Template::Invalid };
-                let is_value = value_parameters(statement, parsed.parameters);
-                if is_value.contains(&false) {
-                    return Template::Partial(is_value.into());
-                }
-                let id = self.last_id.fetch_add(1, Relaxed);
-                Template::Parsed { id, command: Arc::new(parsed.command), fingerprint: parsed.fingerprint }
-            });
+    fn parse(&self, (sql, sql_mode): &(String, SqlMode)) -> Result<Entry, ParseError> {
+        let parsed = parse_command(sql, &ParserOptions { sql_mode: *sql_mode })?;
+        let is_value = match &parsed.command {
+            Command::Statement(statement) => value_parameters(statement, parsed.parameters),
+            _ => Vec::new(),
+        };
+        Ok(Entry {
+            is_value: is_value.contains(&false).then(|| is_value.into()),
+            template: self.create(parsed.command, parsed.parameters, parsed.fingerprint),
+        })
+    }
+
+    fn insert(&self, key: (String, SqlMode), entry: Option<Entry>) {
         let bytes = TREE_BYTES_MIN + key.0.len() * TREE_BYTES_PER_TEXT_BYTE + key.0.capacity();
-        self.entries.insert(key, template.clone(), bytes);
-        template
+        self.entries.insert(key, entry, bytes);
     }
 }

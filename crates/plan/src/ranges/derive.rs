@@ -13,7 +13,7 @@ use super::condition::{listed, points, restrict};
 use super::interval::{Bound, Interval, intersect_all};
 
 /// More ranges than this are not made from one set of conditions: a further column is left to the filter.
-const RANGES_MAX: usize = 4096;
+pub(super) const RANGES_MAX: usize = 4096;
 
 /// The same for single keys: each is worth a look, where a scan would read everything between them.
 const POINTS_MAX: usize = 1 << 17;

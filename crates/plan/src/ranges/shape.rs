@@ -50,6 +50,7 @@ pub fn shape(columns: &[RangeColumn], conditions: &[Expr]) -> Shape {
                 }
                 _ if equal.is_none() && is_list_or_pattern(condition, column) => {
                     shape.used[position] = true;
+                    shape.exact[position] = is_exact_list(condition, column);
                     shape.bounds += 1;
                 }
                 _ => {}
@@ -85,6 +86,14 @@ fn is_list_or_pattern(condition: &Expr, column: &RangeColumn) -> bool {
         && is_column(operand, column)
         && comparable(call, column)
         && values.iter().all(Expr::is_constant)
+}
+
+/// Whether the condition is an IN list of which each value will become one point.
+fn is_exact_list(condition: &Expr, column: &RangeColumn) -> bool {
+    let Some([_, values @ ..]) = condition.as_call("in").map(|call| &call.args[..]) else { return false };
+    (column.field_type.is_integer() || column.field_type.is_string())
+        && values.len() <= super::derive::RANGES_MAX
+        && values.iter().all(|value| is_exact(value, column))
 }
 
 /// An integer column that equals a value of another type, as in `id = text`. It has a lower and an upper bound.

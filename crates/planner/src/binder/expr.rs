@@ -94,6 +94,9 @@ impl Binder<'_> {
             }
             E::Like { expr, pattern, escape, negated } => {
                 let mut args = vec![self.bind_expr(env, expr)?, self.bind_expr(env, pattern)?];
+                if let Some(template) = &mut self.template {
+                    template.compare(&mut args, self.cx);
+                }
                 if let Some(escape) = escape {
                     args.push(self.bind_expr(env, escape)?);
                 }

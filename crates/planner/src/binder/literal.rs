@@ -89,8 +89,11 @@ impl Binder<'_> {
         let field_type = self.cx.param_types.get(index).cloned();
         if self.cx.vars.keep_parameters {
             let field_type = field_type.unwrap_or_else(FieldType::string);
-            let field_type =
-                if self.template.is_some() { crate::template::widened(field_type) } else { field_type };
+            let field_type = if let Some(template) = &self.template {
+                template.parameter_type(field_type)
+            } else {
+                field_type
+            };
             return Ok(Expr::Parameter { index, field_type });
         }
         self.cacheable = false;

@@ -164,7 +164,10 @@ impl Binder<'_> {
             ast::Expr::Literal(ast::Literal::Int(value)) => u64::try_from(*value).map_err(|_| bad()),
             ast::Expr::Literal(ast::Literal::UInt(value)) => Ok(*value),
             ast::Expr::Parameter(index) => {
-                self.cacheable = false;
+                match &mut self.template {
+                    Some(template) => template.pin(*index, self.cx.eval),
+                    None => self.cacheable = false,
+                }
                 match self.cx.eval.params.get(*index) {
                     Some(Datum::Int(value)) => u64::try_from(*value).map_err(|_| bad()),
                     Some(Datum::UInt(value)) => Ok(*value),

@@ -24,7 +24,7 @@ pub(crate) fn source_selectivity(source: &DataSource, conditions: &[Expr], estim
     if rows <= 0.0 {
         return 0.0;
     }
-    let facts: Vec<Facts> = conditions.iter().map(Facts::of).collect();
+    let facts: Vec<Facts> = conditions.iter().map(|own| Facts::of(own, estimator.eval())).collect();
     let ranges = ColumnRanges::of(source, conditions, &facts, estimator.eval());
     // Columns that go together within a partition need not do so across partitions.
     let mut share = match source.stats.summed_partitions().filter(|_| ranges.are_several_and_short()) {
@@ -52,7 +52,7 @@ pub(crate) fn source_selectivity(source: &DataSource, conditions: &[Expr], estim
 
 /// What the conditions of a table leave of its columns, without long lists.
 pub(crate) fn restrictions<'s>(source: &'s DataSource, eval: &EvalContext) -> Vec<Restriction<'s>> {
-    let facts: Vec<Facts> = source.conditions.iter().map(Facts::of).collect();
+    let facts: Vec<Facts> = source.conditions.iter().map(|own| Facts::of(own, eval)).collect();
     let ranges = ColumnRanges::of(source, &source.conditions, &facts, eval);
     ranges
         .columns
@@ -149,20 +149,19 @@ fn thinned_list(condition: &Expr) -> Option<(Expr, f64)> {
 struct Facts {
     /// The column it reads, if that is one.
     column: Option<u64>,
-    /// It depends on a parameter or an outer row.
+    /// It depends on an outer row or an unbound parameter. A generic plan is estimated for its first values.
     is_deferred: bool,
 }
 
 impl Facts {
-    fn of(condition: &Expr) -> Self {
+    fn of(condition: &Expr, eval: &EvalContext) -> Self {
         let (mut column, mut is_one, mut is_deferred) = (None, true, false);
         visit(condition, &mut |expr| match expr {
             Expr::Column(own) => {
                 is_one &= column.is_none_or(|other| other == own.unique_id);
                 column = Some(own.unique_id);
             }
-            Expr::Parameter { .. } | Expr::Correlated { .. } => is_deferred = true,
-            _ => {}
+            _ => is_deferred |= crate::expr_tools::is_unknown(expr, eval),
         });
         Facts { column: column.filter(|_| is_one), is_deferred }
     }

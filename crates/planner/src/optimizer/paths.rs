@@ -9,9 +9,12 @@ use tidewater_types::FieldType;
 use super::access::BATCH_POINTS_MAX;
 use super::{Optimizer, Required};
 use crate::estimate::source_selectivity;
-use crate::expr_tools::{as_call, column_ids, has_parameter, is_deferred};
+use crate::expr_tools::{as_call, column_ids, has_parameter, is_deferred, is_unknown, same};
 use crate::logical::{DataSource, handle_scan_columns};
-use crate::ranges::{DynamicRanges, RangeColumn, Ranges, derive, shape};
+use crate::ranges::{DynamicRanges, RangeColumn, Ranges, Shape, derive, shape};
+
+/// Far below the number of ranges at which a column is given up, along with the conditions that count as exact.
+const NARROWED_RANGES_MAX: usize = 1024;
 
 /// One way into a table, restricted by the conditions that its key can use.
 pub(crate) struct Path {
@@ -213,25 +216,28 @@ impl Optimizer<'_> {
     ) -> Path {
         let conditions = &source.conditions;
         let shape = shape(&columns, conditions);
-        let used: Vec<Expr> = conditions
-            .iter()
-            .zip(&shape.used)
-            .filter(|(_, used)| **used)
-            .map(|(condition, _)| condition.clone())
-            .collect();
+        // Known values give better estimates, and show which other conditions can narrow the ranges.
+        let is_known = |condition: &Expr| !condition.contains(&|part| is_unknown(part, self.eval));
+        let derived = conditions.iter().all(is_known).then(|| derive(&columns, conditions, self.eval));
+        let narrows = |at: usize| {
+            derived.as_ref().is_some_and(|derived| {
+                derived.used[at] && derived.ranges.len().max(self.eval.params.len()) <= NARROWED_RANGES_MAX
+            })
+        };
+        let used = conditions.iter().enumerate().filter(|(at, _)| shape.used[*at] || narrows(*at));
+        let used: Vec<Expr> = used.map(|(_, condition)| condition.clone()).collect();
         let is_restricted = !used.is_empty();
-        let whole_key =
-            unique && shape.equal_columns == width && columns.iter().all(|column| column.length < 0);
-        let all_exact = shape.used.iter().zip(&shape.exact).all(|(used, exact)| !used || *exact);
+        let is_unique = unique && columns.iter().all(|column| column.length < 0);
         let all = source.stats_of(index.as_ref()).row_count;
-        let rows =
-            if whole_key { 1.0 } else { (source_selectivity(source, &used, &self.estimator) * all).max(1.0) };
-        // A value of the other sign would have to be refused, not converted: ranges know how.
-        let same_sign = shape.values.iter().zip(&columns).all(|(value, column)| {
-            !column.field_type.is_integer()
-                || value.field_type().is_unsigned() == column.field_type.is_unsigned()
-        });
-        let points = (whole_key && all_exact && same_sign).then(|| vec![shape.values.clone()]);
+        let rows = match &derived {
+            _ if is_unique && shape.equal_columns == width => 1.0,
+            Some(derived) => {
+                let types: Vec<FieldType> = columns.iter().map(|column| column.field_type.clone()).collect();
+                self.range_rows(source, index.as_ref(), &derived.ranges, &types, &derived.used, unique, width)
+            }
+            None => (source_selectivity(source, &used, &self.estimator) * all).max(1.0),
+        };
+        let points = is_unique.then(|| deferred_points(source, &shape, width)).flatten();
         Path {
             index,
             key,
@@ -241,7 +247,7 @@ impl Optimizer<'_> {
             } else {
                 Ranges::full()
             },
-            range_count: 1.0,
+            range_count: derived.map_or(1.0, |derived| derived.ranges.len().max(1) as f64),
             is_full: !is_restricted,
             rows: if is_restricted { rows } else { all },
             fixed_columns: shape.equal_columns,
@@ -295,8 +301,25 @@ impl Optimizer<'_> {
     }
 }
 
-/// Whether the values of parameters may restrict a path further than their types do: `a = ? OR b = ?`,
-/// `? IS NULL OR a = ?`, `(a, b) > (?, ?)`, `a IN (?, ?) AND b = ?`.
+/// The keys of a unique index of `width` columns, if each column equals a value, or the last one is in a list.
+fn deferred_points(source: &DataSource, shape: &Shape, width: usize) -> Option<Vec<Vec<Expr>>> {
+    let mut used = (0..source.conditions.len()).filter(|at| shape.used[*at]);
+    // A second condition on a column would be lost.
+    if used.clone().count() != width || !used.clone().all(|at| shape.exact[at]) {
+        return None;
+    }
+    if shape.equal_columns == width {
+        return Some(vec![shape.values.clone()]);
+    }
+    if shape.equal_columns + 1 != width || shape.bounds != 1 || source.table.partitions.is_some() {
+        return None;
+    }
+    let items = &used.find_map(|at| source.conditions[at].as_call("in"))?.args[1..];
+    let key = |item: &Expr| shape.values.iter().chain([item]).cloned().collect();
+    (items.len() <= BATCH_POINTS_MAX).then(|| items.iter().map(key).collect())
+}
+
+/// Whether literals may restrict a path further than parameters do: `a = ? OR b = ?`, `? IS NULL OR a = ?`.
 fn wants_values(source: &DataSource, path: &Path) -> bool {
     let columns: Vec<RangeColumn> = path.key.iter().map(|(_, column)| column.clone()).collect();
     let reads = |condition: &Expr, columns: &[RangeColumn]| {
@@ -312,7 +335,8 @@ fn wants_values(source: &DataSource, path: &Path) -> bool {
     let conditions = || source.conditions.iter().zip(&shape.used);
     let next = &columns[shape.equal_columns..];
     let next = &next[..next.len().min(if conditions().any(is_list) { 2 } else { 1 })];
-    conditions().any(|(condition, used)| !used && reads(condition, next))
+    let is_in_ranges = |condition: &Expr| matches!(&path.ranges, Ranges::Dynamic(ranges) if ranges.conditions.iter().any(|own| same(own, condition)));
+    conditions().any(|(condition, used)| !used && reads(condition, next) && !is_in_ranges(condition))
 }
 
 /// The leading columns of an index that the source can read.

@@ -128,24 +128,14 @@ impl Optimizer<'_> {
                 reader.scan.rows <= guessed_max
             }
             ReadKeys::Ranges(Ranges::Dynamic(ranges)) => {
-                let known: Vec<_> = ranges.conditions.iter().map(|own| self.with_values(own)).collect();
-                let is_short =
-                    source_selectivity(source, &known, &self.estimator) * source.stats.row_count <= rows_max;
+                let is_short = source_selectivity(source, &ranges.conditions, &self.estimator)
+                    * source.stats.row_count
+                    <= rows_max;
                 // Other values may select a few rows, for which a cached column scan would be slow.
                 self.wants_values.set(self.wants_values.get() || !is_short);
                 is_short
             }
             ReadKeys::Ranges(_) => reader.scan.rows <= rows_max,
         }
-    }
-
-    /// The condition with the current values of its parameters.
-    fn with_values(&self, condition: &Expr) -> Expr {
-        condition.clone().transform(&mut |part| match &part {
-            Expr::Parameter { index, field_type } if *index < self.eval.params.len() => {
-                Expr::literal(self.eval.params[*index].clone(), field_type.clone())
-            }
-            _ => part,
-        })
     }
 }

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use tidewater_checks::planned_parts;
 use tidewater_parser::ast::{self, Command, PrepareSource, Statement};
-use tidewater_parser::{fingerprint, parse_command, parse_stored_program};
+use tidewater_parser::{fingerprint, parse_stored_program};
 use tidewater_planner as planner;
 use tidewater_statement::WarningList;
+use tidewater_tuning::{PlanInput, Template};
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, TypeFlags};
 
 use crate::error::{from_plan, sql_error};
@@ -28,14 +29,15 @@ impl Session {
 
     fn prepare_text(&mut self, sql: &str) -> Result<PreparedInfo, SqlError> {
         let options = self.env.parser_options();
-        let parsed = match parse_command(sql, &options) {
-            Ok(parsed) => Ok((parsed.command, parsed.parameters, parsed.fingerprint)),
-            Err(error) if self.env.is_strict() => Err(error),
-            Err(_) => parse_stored_program(sql, &options).map(|parsed| {
-                (Command::Statement(parsed.statement), parsed.parameters, fingerprint(sql, options.sql_mode))
+        let parsed = match self.plans.prepare(sql, options.sql_mode) {
+            Err(_) if !self.env.is_strict() => parse_stored_program(sql, &options).map(|parsed| {
+                let command = Command::Statement(parsed.statement);
+                self.plans.private_template(command, parsed.parameters, fingerprint(sql, options.sql_mode))
             }),
+            parsed => parsed,
         };
-        let (command, parameters, fingerprint) = parsed.map_err(|error| error.to_sql_error())?;
+        let Template { id: template, command, parameters, fingerprint, .. } =
+            parsed.map_err(|error| error.to_sql_error())?;
         if parameters > PARAMETERS_MAX {
             return Err(sql_error(
                 ErrorCode::PsManyParam,
@@ -43,7 +45,7 @@ impl Session {
             ));
         }
         if matches!(
-            command,
+            *command,
             Command::Statement(Statement::Prepare(_) | Statement::Execute(_) | Statement::Deallocate(_))
         ) {
             return Err(sql_error(
@@ -51,13 +53,14 @@ impl Session {
                 "This command is not supported in the prepared statement protocol yet",
             ));
         }
-        let columns = match &command {
-            Command::Statement(statement) => self.columns_of(statement, parameters)?,
+        let columns = match &*command {
+            Command::Statement(statement) => self.columns_of(statement, parameters, Some(template))?,
             _ => Arc::from([]),
         };
         let id = self.prepared.add(Prepared {
             text: sql.into(),
-            command: Arc::new(command),
+            template,
+            command,
             fingerprint,
             parameters,
             database: self.env.current_db.clone(),
@@ -75,33 +78,33 @@ impl Session {
         &mut self,
         statement: &Statement,
         parameters: usize,
+        template: Option<u64>,
     ) -> Result<Arc<[ResultField]>, SqlError> {
+        if !statement.is_plannable() {
+            return Ok(Arc::from([]));
+        }
         let unbound = (0..parameters)
             .map(|_| Parameter { value: Datum::Null, field_type: FieldType::null() })
             .collect();
         let mut context = self.env.statement(&self.transaction, unbound);
         // Types they have, but no values: LIMIT ? is a number yet to come.
         context.eval.params = Arc::from([]);
-        let schema = self.transaction.schema(&self.env);
-        if let Statement::Query(_) = statement {
+        let is_query = matches!(statement, Statement::Query(_));
+        context.eval.in_dml = !is_query;
+        let input = PlanInput::new(self, &context.eval, &context.param_types);
+        if let Some(cached) = template.and_then(|template| self.plans.describe(&input, template, statement)) {
+            tidewater_checks::check_access(self, &cached.planned.plan)?;
+            return Ok(cached.attachment);
+        }
+        let plan = input.with_context(&self.transaction.schema(&self.env), |mut cx| {
+            cx.vars.keep_parameters = true;
             // A time of AS OF TIMESTAMP is chosen when the statement runs.
-            let shape = |cx: &planner::PlanContext<'_>| {
-                let vars = planner::PlannerVars { reads_past: true, ..cx.vars.clone() };
-                planner::plan(statement, &planner::PlanContext { vars, ..*cx })
-            };
-            let plan =
-                self.with_plan_context(&schema, &context, true, shape).map_err(|error| from_plan(&error))?;
-            tidewater_checks::check_access(self, &plan)?;
-            return Ok(result_fields(&plan));
-        }
-        if matches!(statement, Statement::Insert(_) | Statement::Update(_) | Statement::Delete(_)) {
-            context.eval.in_dml = true;
-            let plan = self
-                .with_plan_context(&schema, &context, true, |cx| planner::plan(statement, cx))
-                .map_err(|error| from_plan(&error))?;
-            tidewater_checks::check_access(self, &plan)?;
-        }
-        Ok(Arc::from([]))
+            cx.vars.reads_past |= is_query;
+            planner::plan(statement, &cx)
+        });
+        let plan = plan.map_err(|error| from_plan(&error))?;
+        tidewater_checks::check_access(self, &plan)?;
+        Ok(result_fields(&plan))
     }
 
     pub(super) fn run_prepare(&mut self, prepare: &ast::Prepare) -> Result<OkResult, SqlError> {
@@ -139,7 +142,7 @@ impl Session {
             return Ok(());
         }
         let (parts, parameters) = (planned_parts(statement), prepared.parameters);
-        parts.iter().try_for_each(|part| self.columns_of(part, parameters).map(drop))
+        parts.iter().try_for_each(|part| self.columns_of(part, parameters, None).map(drop))
     }
 
     pub(super) fn run_deallocate(&mut self, name: &str) -> Result<OkResult, SqlError> {

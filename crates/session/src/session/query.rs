@@ -127,8 +127,7 @@ impl Session {
 
     /// SQL_CALC_FOUND_ROWS: the query without its LIMIT, of whose rows the client gets those that LIMIT names.
     async fn run_counted(&mut self, query: &ast::Query, context: &Statement) -> Result<RecordSet, SqlError> {
-        // It is another statement than the one that was prepared.
-        let context = &Statement { key: None, ..context.clone() };
+        // Such a statement always runs this way, so the plans under its key are those without LIMIT.
         let mut unlimited = query.clone();
         let limit = unlimited.limit.take();
         let unlimited = ast::Statement::Query(Box::new(unlimited));

@@ -1,0 +1,165 @@
+//! A generic plan, and the executions that it may serve.
+//!
+//! The plan is optimized for the values of its first execution, and serves others of similar selectivity. Parameters
+//! rule out some rewrites, so it is kept only if planning with literals arrives at the same operators and columns.
+
+use std::cell::Cell;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidewater_catalog::InfoSchema;
+use tidewater_codec::TableId;
+use tidewater_parser::ast::Statement;
+use tidewater_planner::{
+    self as planner, ParameterOrigin, PhysicalPlan, Plan, PlanContext, PlanError, PlannerVars,
+    ValueDependence,
+};
+use tidewater_statement::Planned;
+use tidewater_types::{Datum, deeper};
+
+use super::StatementKey;
+use crate::{ChosenPlan, NodePlans, PlanInput};
+
+/// Beyond this estimate, planning is negligible beside execution.
+const ROWS_MAX: f64 = 100_000.0;
+/// Estimates of the memory for an operator, for each of its columns, and for the expressions of a statement.
+const OPERATOR_BYTES: usize = 2 << 10;
+const COLUMN_BYTES: usize = 512;
+const BYTES_PER_TEXT_BYTE: usize = 64;
+
+pub(super) struct Variant<A> {
+    dependence: ValueDependence,
+    /// See [`ValueDependence::selectivity`]. `None` if the plan suits all classes.
+    pub(super) class: Option<Vec<u8>>,
+    /// The scanned tables, and whether the transaction had written to each.
+    written: Vec<(TableId, bool)>,
+    /// The variables that functions have read, with their values.
+    settings: Vec<(&'static str, String)>,
+    /// The error is the reason to plan each execution.
+    plan: Result<CachedPlan<A>, &'static str>,
+    pub(super) bytes: usize,
+}
+
+struct CachedPlan<A> {
+    plan: Arc<Plan>,
+    fingerprint: u64,
+    attachment: A,
+}
+
+impl<A: Clone> Variant<A> {
+    /// Returns `None` if planning fails. Errors are not cached, because they may be due to a KILL.
+    pub(super) fn new(
+        node: &NodePlans<A>,
+        input: &PlanInput<'_>,
+        id: StatementKey,
+        statement: &Statement,
+        schema: &Arc<InfoSchema>,
+    ) -> Option<Self> {
+        let session = input.session;
+        let (plan, dependence) = plan_generic(input, id, statement, schema).ok()?;
+        let scanned = &plan.traits.scanned_tables;
+        let rejection = match id {
+            _ if !plan.cacheable => Some("the plan depends on the values, or planning it warns"),
+            StatementKey::Unbound(_) => None,
+            StatementKey::Prepared(_) | StatementKey::Program(..) if scanned.is_empty() => None,
+            _ if plan.traits.rows_max > ROWS_MAX => Some("these values match many rows"),
+            _ if matches_literal_plan(&plan, input, id, statement, schema) => None,
+            _ => Some("these values have a different plan as literals"),
+        };
+        input.eval.check_killed().ok()?;
+        // A lookup by unique keys is the best plan for all values.
+        let has_class = rejection.is_some() || !scanned.is_empty();
+        // A guard and the plan may each hold a copy of a string.
+        let copies = |value: &Datum| if let Datum::Bytes(text) = value { 2 * text.len() } else { 0 };
+        let strings = input.eval.params.iter().filter(|_| matches!(id, StatementKey::Text(_))).map(copies);
+        let setting = |name: &&'static str| (*name, session.vars().by_name(name).to_owned());
+        Some(Self {
+            class: has_class.then(|| dependence.selectivity(session.statistics(), input.eval)),
+            written: scanned.iter().map(|table| (*table, session.has_own_rows(*table))).collect(),
+            settings: dependence.variables().iter().map(setting).collect(),
+            bytes: operator_bytes(&plan.root)
+                + statement.to_string().len() * BYTES_PER_TEXT_BYTE
+                + dependence.constant_bytes()
+                + strings.sum::<usize>(),
+            plan: rejection.map_or(Ok(plan), Err).map(|plan| {
+                let ChosenPlan { planned, fingerprint, attachment, .. } =
+                    node.adopt(plan, Arc::clone(schema));
+                CachedPlan { plan: planned.plan, fingerprint, attachment }
+            }),
+            dependence,
+        })
+    }
+
+    /// Whether the plan would give the correct result for this execution.
+    pub(super) fn admits(&self, input: &PlanInput<'_>) -> bool {
+        let session = input.session;
+        self.dependence.admits(&input.eval.params)
+            && self.written.iter().all(|(table, is_written)| session.has_own_rows(*table) == *is_written)
+            && self.settings.iter().all(|(name, value)| session.vars().by_name(name) == value)
+    }
+
+    /// The class of the current values, if this variant has classes.
+    pub(super) fn classify(&self, input: &PlanInput<'_>) -> Option<Vec<u8>> {
+        self.class.as_ref().map(|_| self.dependence.selectivity(input.session.statistics(), input.eval))
+    }
+
+    pub(super) fn chosen(&self, schema: Arc<InfoSchema>) -> Option<ChosenPlan<A>> {
+        self.plan.as_ref().ok().map(|cached| ChosenPlan {
+            planned: Planned::new(Arc::clone(&cached.plan), schema),
+            fingerprint: cached.fingerprint,
+            attachment: cached.attachment.clone(),
+            planning_time: Duration::ZERO,
+        })
+    }
+
+    pub(super) fn rejection(&self) -> Option<&'static str> {
+        self.plan.as_ref().err().copied()
+    }
+}
+
+fn plan_generic(
+    input: &PlanInput<'_>,
+    id: StatementKey,
+    statement: &Statement,
+    schema: &InfoSchema,
+) -> Result<(Plan, ValueDependence), PlanError> {
+    let (quiet, reads_variables) = (input.quiet_eval(), Cell::new(false));
+    // Another session may have another value.
+    let system_variable = &|scope, name: &str| {
+        reads_variables.set(true);
+        input.session.system_variable(scope, name)
+    };
+    let origin =
+        if let StatementKey::Text(_) = id { ParameterOrigin::Literals } else { ParameterOrigin::Bound };
+    let (mut plan, dependence) = input.with_context(schema, |cx| {
+        let vars = PlannerVars { keep_parameters: true, ..cx.vars.clone() };
+        planner::plan_template(statement, origin, &PlanContext { eval: &quiet, vars, system_variable, ..cx })
+    })?;
+    // Virtual tables take their filters from literals, and a cached plan would not repeat the warnings.
+    plan.cacheable &=
+        !reads_variables.get() && !plan.traits.reads_virtual_tables && quiet.warnings.count() == 0;
+    Ok((plan, dependence))
+}
+
+fn matches_literal_plan(
+    generic: &Plan,
+    input: &PlanInput<'_>,
+    id: StatementKey,
+    statement: &Statement,
+    schema: &InfoSchema,
+) -> bool {
+    let quiet = input.quiet_eval();
+    let literal =
+        input.with_context(schema, |cx| planner::plan(statement, &PlanContext { eval: &quiet, ..cx }));
+    let Ok(literal) = literal else { return false };
+    // Literals may reveal that keys repeat or cannot exist, which saves next to nothing.
+    let is_lookup = generic.traits.scanned_tables.is_empty() && generic.traits.stored_tables.len() <= 1;
+    let behaves_alike = quiet.warnings.count() == 0 && generic.output == literal.output;
+    (behaves_alike || !matches!(id, StatementKey::Text(_)))
+        && (is_lookup || planner::fingerprint(&generic.root) == planner::fingerprint(&literal.root))
+}
+
+fn operator_bytes(plan: &PhysicalPlan) -> usize {
+    let children = plan.children().into_iter().map(|child| deeper(|| operator_bytes(child)));
+    OPERATOR_BYTES + plan.schema().len() * COLUMN_BYTES + children.sum::<usize>()
+}

@@ -134,7 +134,7 @@ impl Session {
             return Ok(());
         };
         let Command::Statement(statement) = &*prepared.command else { return Ok(()) };
-        tidewater_checks::check_preparable(statement)?;
+        tidewater_checks::check_preparable(self, statement)?;
         if let Statement::Call(call) = statement {
             crate::programs::called_procedure(&self.env, call)?;
         }

@@ -168,6 +168,7 @@ impl Session {
                 return Err(tidewater_checks::plan_error(self, statement, &error));
             }
         };
+        self.env.observers.record_tables(&chosen.planned.plan.tables);
         // Rights may be gone since a plan was cached. Within a view, those of its definer count.
         if !is_unlimited || chosen.planned.plan.tables.iter().any(|table| table.through.is_some()) {
             tidewater_checks::check_access(self, &chosen.planned.plan)?;

@@ -200,6 +200,7 @@ impl Session {
                     self.execute_statement(statement, running.sql(), arguments).await
                 }
             };
+            crate::tracking::note(&mut self.env, &self.transaction, statement.filter(|_| result.is_ok()));
             if !statement.is_some_and(Statement::is_plannable) {
                 // Any plan is that of an expression or a query within the statement.
                 (self.env.statement.execution.plan, self.env.statement.execution.plan_fingerprint) =

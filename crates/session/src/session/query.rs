@@ -328,6 +328,8 @@ impl Session {
         read.result_cache = (uses_result_cache && !plan.traits.scanned_tables.is_empty())
             .then(|| Arc::clone(&self.env.db.results));
         read.scan_concurrency = self.env.vars.hot.scan_concurrency;
+        read.lookup_concurrency = self.env.vars.hot.lookup_concurrency.unwrap_or(read.lookup_concurrency);
+        read.lookup_batch_rows = self.env.vars.hot.lookup_batch_rows;
         let Hooks { locks, lock_points, calls, .. } = hooks;
         read.lock_points = lock_points;
         read.dirty = self.transaction.own_rows(&plan.traits.stored_tables);
@@ -353,10 +355,20 @@ impl Session {
         // Workers read ahead, which would reorder the calls.
         let workers = if plan.traits.calls_functions { Workers::ONE } else { self.env.workers() };
         let vector_search_width = self.env.vars.hot.vector_search_width;
+        let lookup_join_concurrency = self.env.vars.hot.lookup_join_concurrency;
         let mut builder = Builder::new(
-            StatementLeaves { read, virtual_rows, locks, calls, vector_search_width, mpp: None },
+            StatementLeaves {
+                read,
+                virtual_rows,
+                locks,
+                calls,
+                vector_search_width,
+                lookup_join_concurrency,
+                mpp: None,
+            },
             workers,
         );
+        builder.projection_workers_max = self.env.vars.hot.projection_concurrency.unwrap_or(usize::MAX);
         builder.apply_cache_bytes = self.env.vars.hot.apply_cache_bytes;
         let execution = &self.env.statement.execution;
         if execution.plan.as_ref().is_some_and(|own| Arc::ptr_eq(own, &plan.root)) {

@@ -1,5 +1,6 @@
 //! The text of SHOW CREATE: what clients show, and what dumps reload.
 
+mod clauses;
 mod partition;
 
 use std::fmt::Write;

@@ -30,6 +30,7 @@
 pub mod bytes;
 pub mod datum;
 mod error;
+pub mod feed;
 mod ids;
 pub mod index_value;
 mod key;

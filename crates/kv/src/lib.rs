@@ -26,10 +26,10 @@
 //! with a log for that; the leader serves. `data_version` tells whether a fragment's answer, or what `columnar` has
 //! decoded, still holds; `region` decides whether a request is meant for us, `api` and `limits` whether it may ask for
 //! that; `node` speaks the protocol. `replicas` starts, serves and removes Raft members; `manager` splits
-//! regions and exchanges heartbeats with PD; `apply` announces every change, also to `columnar`.
+//! regions and exchanges heartbeats with PD; `apply` announces every change, also to `columnar` and `feed`.
 //!
 //! # What is not here
-//! Change data capture, backup. Answers are not cut by bytes: `KvScan` and
+//! Backup. Answers are not cut by bytes: `KvScan` and
 //! `RawScan` return as many rows as were asked for, since the protocol cannot go on after a short answer. Raw data of
 //! API version 1 is not split between keys that share their first eight bytes: region boundaries are always encoded
 //! keys. `UnsafeDestroyRange` does not touch raw data of version 1, `RawDeleteRange` does.
@@ -48,6 +48,7 @@ mod detector;
 mod diagnostics;
 mod engine;
 mod error;
+mod feed;
 mod flaws;
 mod gc;
 mod health;

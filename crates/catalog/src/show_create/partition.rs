@@ -35,7 +35,7 @@ fn has_usual_names(info: &PartitionInfo) -> bool {
     })
 }
 
-fn line(method: PartitionMethod, definition: &PartitionDefinition, quote: char) -> String {
+pub(super) fn line(method: PartitionMethod, definition: &PartitionDefinition, quote: char) -> String {
     let mut text = format!("PARTITION {}", quote_identifier(definition.name.as_str(), quote));
     match method {
         PartitionMethod::Hash | PartitionMethod::Key => {}

@@ -19,6 +19,7 @@ use crate::{
     config::NodeConfig,
     default_log,
     detector::{DeadlockService, Reports, report_waits},
+    feed::{ChangeFeed, CommitWindow},
     gc::{Collector, follow_safe_point},
     health::Health,
     key_traffic::KeyTraffic,
@@ -174,6 +175,8 @@ impl Node {
             let columns = ColumnStore::open(&config, engine.clone())?;
             let mut stream = ApplyStream::new(rows.clone());
             stream.subscribe(columns.clone());
+            let commits = Arc::new(CommitWindow::default());
+            stream.subscribe(commits.clone());
             let stream = Arc::new(stream);
             let regions = RegionTable::new(store_id, cluster_id);
             let mut unfinished = Vec::new();
@@ -196,7 +199,7 @@ impl Node {
             let (config, scheduler, regions) = (Arc::new(config), Arc::new(scheduler), Arc::new(regions));
             let parts =
                 Parts { config, store_id, pd, scheduler, regions, compute, health: Arc::default(), links };
-            let node = Self::assemble(parts, columns, unfinished).await?;
+            let node = Self::assemble(parts, columns, commits, unfinished).await?;
             node.manager.split_at_bootstrap().await?;
             node.start_tasks();
             // Callers that did not ask for Raft expect the regions to be served on return.
@@ -211,6 +214,7 @@ impl Node {
     async fn assemble(
         parts: Parts,
         columns: Arc<ColumnStore>,
+        commits: Arc<CommitWindow>,
         unfinished: Vec<Unfinished>,
     ) -> Result<Arc<Self>, NodeError> {
         let (tasks, (report, reports)) = (Tasks::default(), mpsc::unbounded_channel());
@@ -227,6 +231,7 @@ impl Node {
         let Parts { config, store_id, pd, scheduler, regions, compute, health, .. } = parts.clone();
         Ok(Arc::new(Self {
             manager: RegionManager::start(&parts, replicas.clone(), reports, &tasks),
+            feed: ChangeFeed::new(&parts, commits),
             safe_ts: SafeTs::new(&parts),
             collector: Collector::new(&parts),
             sweeper: RawSweeper::new(&parts),

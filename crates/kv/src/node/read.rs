@@ -182,6 +182,9 @@ impl Node {
     }
 
     pub(super) async fn coprocessor(&self, request: wire::Request) -> wire::Response {
+        if request.tp == tidewater_codec::feed::Request::TYPE {
+            return Box::pin(self.feed.respond(request)).await;
+        }
         let at = self.regions.check(request.context.as_ref()).map(ReadAt::Leader);
         self.coprocessor_at(request, at).await
     }

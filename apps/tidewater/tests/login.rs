@@ -11,7 +11,7 @@ use tokio_rustls::{TlsConnector, rustls};
 
 use crate::server_process::ServerProcess;
 
-async fn read_packet(socket: &mut (impl AsyncReadExt + Unpin)) -> Vec<u8> {
+pub async fn read_packet(socket: &mut (impl AsyncReadExt + Unpin)) -> Vec<u8> {
     let mut head = [0; 4];
     socket.read_exact(&mut head).await.expect("a packet");
     let mut payload = vec![0; usize::from(head[0]) | usize::from(head[1]) << 8];
@@ -19,13 +19,13 @@ async fn read_packet(socket: &mut (impl AsyncReadExt + Unpin)) -> Vec<u8> {
     payload
 }
 
-async fn write_packet(socket: &mut (impl AsyncWriteExt + Unpin), sequence: u8, payload: &[u8]) {
+pub async fn write_packet(socket: &mut (impl AsyncWriteExt + Unpin), sequence: u8, payload: &[u8]) {
     let len = u8::try_from(payload.len()).expect("a small packet");
     socket.write_all(&[&[len, 0, 0, sequence], payload].concat()).await.expect("the server listens");
 }
 
 /// What library version 9 sends whatever the greeting names: its own plugin, no proof, and its version.
-fn response(user: &str) -> Vec<u8> {
+pub fn response(user: &str) -> Vec<u8> {
     const PROTOCOL_41: u32 = 1 << 9;
     const SECURE_CONNECTION: u32 = 1 << 15;
     const PLUGIN_AUTH: u32 = 1 << 19;
@@ -162,6 +162,22 @@ async fn client_certificates_are_verified() {
         }
     }
     assert!(logs_in("app", Some(&forged)).await.is_err());
+
+    let mut root = server.connect().await;
+    let reload = "ALTER INSTANCE RELOAD TLS";
+    std::fs::write(folder.path().join("ca"), "damaged").unwrap();
+    assert!(root.query_drop(reload).await.unwrap_err().to_string().contains("3888"));
+    assert!(logs_in("app", Some(&app)).await.unwrap());
+    std::fs::write(folder.path().join("ca"), untrusted.pem()).unwrap();
+    root.query_drop(reload).await.unwrap();
+    assert!(logs_in("app", Some(&forged)).await.unwrap() && logs_in("app", Some(&app)).await.is_err());
+    std::fs::write(folder.path().join("cert"), forged.pem()).unwrap();
+    root.query_drop(reload).await.unwrap();
+    assert!(logs_in("root", None).await.is_err(), "the client does not trust the new certificate");
+
+    root.query_drop("CREATE USER plain").await.unwrap();
+    let mut plain = Conn::new(OptsBuilder::from_opts(server.options()).user(Some("plain"))).await.unwrap();
+    assert!(plain.query_drop(reload).await.unwrap_err().to_string().contains("CONNECTION_ADMIN"));
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ mod clients;
 mod cluster_kill;
 mod cluster_process;
 mod columnar;
+mod connections;
 mod ctl;
 mod grow;
 mod interrupt;

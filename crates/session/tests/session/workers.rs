@@ -54,6 +54,14 @@ async fn workers_change_no_answer() {
         assert!(plan.contains(shared), "{query}: {plan}");
     }
 
+    let join = "EXPLAIN ANALYZE SELECT t.id + u.id FROM t JOIN u ON t.k = u.k";
+    for name in ["tidb_hash_join_concurrency", "tidb_projection_concurrency"] {
+        for (value, cores) in [(2, "cores:2"), (-1, "cores:3")] {
+            let measured = values(&mut session, &format!("SET {name} = {value}; {join}")).await;
+            assert!(measured.contains(cores), "{name}: {measured}");
+        }
+    }
+
     let ordered = "SELECT g, id, RANK() OVER (PARTITION BY g ORDER BY id DESC) FROM t ORDER BY g, id DESC";
     let shared = values(&mut session, ordered).await;
     let measured = values(&mut session, &format!("EXPLAIN ANALYZE {ordered}")).await;

@@ -107,7 +107,7 @@ pub(super) const WORKING: &[Definition] = &[
     var("tidb_enable_1pc", Both, Bool, "ON"),
     var("tidb_enable_async_commit", Both, Bool, "ON"),
     var("tidb_enable_extended_stats", Both, Bool, "OFF"),
-    var("tidb_enable_instance_plan_cache", Global, Bool, "OFF"),
+    var("tidb_enable_instance_plan_cache", Global, Bool, "ON"),
     var("tidb_enable_ordered_result_mode", Both, Bool, "OFF"),
     var("tidb_enable_outer_join_reorder", Both, Bool, "ON"),
     var("tidb_enable_tiflash_read_for_write_stmt", Both, Bool, "ON"),

@@ -68,6 +68,8 @@ mod row_locks;
 mod rules;
 #[path = "session/schema_changes.rs"]
 mod schema_changes;
+#[path = "session/settings.rs"]
+mod settings;
 #[path = "session/simulation.rs"]
 mod simulation;
 #[path = "session/slt.rs"]

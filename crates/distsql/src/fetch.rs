@@ -51,6 +51,8 @@ const COLUMNAR_SIZE_FACTOR: usize = 4;
 const PAGE_ROWS_MIN: u64 = 64;
 /// With fewer rows wanted than this, one region after the other is asked.
 const SERIAL_ROWS_MAX: u64 = 1024;
+/// After this many pages, a scan that was expected to be short runs in parallel.
+const SERIAL_PAGES: u32 = 6;
 /// Each task under way needs so much room in the quota: four of the stores' largest pages.
 const TASK_ROOM_BYTES: u64 = 12 << 20;
 
@@ -93,6 +95,8 @@ pub struct Fetch {
     in_flight: FuturesOrdered<Prefetch<Page>>,
     filters: RuntimeFilters,
     parallel_max: usize,
+    /// Pages that are still to be fetched one at a time.
+    serial_pages: u32,
     ready: VecDeque<Chunk>,
     memory: MemoryReservation,
 }
@@ -138,6 +142,7 @@ impl Fetch {
             in_flight: FuturesOrdered::new(),
             filters: RuntimeFilters::default(),
             parallel_max: if is_short { 1 } else { ctx.scan_concurrency.max(1) },
+            serial_pages: 0,
             ready: VecDeque::new(),
             memory: ctx.exec.memory.child("Fetch").reservation(),
         }
@@ -152,6 +157,16 @@ impl Fetch {
         }
     }
 
+    /// Starts with one short page. Pages and parallelism grow if more rows are taken.
+    pub(crate) fn expect_rows(&mut self, rows: u64) {
+        if let Some(plan) =
+            self.plan.as_mut().filter(|plan| plan.rows_wanted.is_none() && rows <= SERIAL_ROWS_MAX)
+        {
+            plan.rows_wanted = Some(rows);
+            self.serial_pages = SERIAL_PAGES;
+        }
+    }
+
     /// Locates the ranges and sends the first requests.
     pub async fn start(&mut self) -> Result<(), ExecError> {
         let Some(plan) = self.plan.take() else {
@@ -163,7 +178,8 @@ impl Fetch {
             None if plan.order == FetchOrder::Any => PAGE_ROWS_FIRST,
             None => PAGE_ROWS_FIRST_ORDERED,
         };
-        let pieces_max = if plan.order == FetchOrder::Any && self.parallel_max > 1 { PIECES_MAX } else { 1 };
+        let pieces_max =
+            if plan.order == FetchOrder::Any && self.parallel_max() > 1 { PIECES_MAX } else { 1 };
         // Ranges of unsigned handles are ascending in two runs; a request needs sorted ones.
         for run in ascending_runs(plan.ranges) {
             let tasks = self.shared.ctx.client.split_ranges(&run).await.map_err(ReadError::from)?;
@@ -212,6 +228,7 @@ impl Fetch {
 
     fn take_in(&mut self, page: Page) -> Result<(), ExecError> {
         let max_rows = self.shared.ctx.exec.max_chunk_rows.max(1).saturating_mul(self.shared.size_factor());
+        self.serial_pages = self.serial_pages.saturating_sub(1);
         for chunk in page.chunks {
             self.memory.grow(chunk.memory_size())?;
             // Equal slices leave no tiny remainder.
@@ -240,10 +257,14 @@ impl Fetch {
         Ok(())
     }
 
+    fn parallel_max(&self) -> usize {
+        if self.serial_pages > 0 { 1 } else { self.parallel_max }
+    }
+
     /// Fills up what is under way.
     fn send_waiting(&mut self) {
         let affordable =
-            (self.shared.ctx.exec.memory.room() / TASK_ROOM_BYTES).clamp(1, self.parallel_max as u64);
+            (self.shared.ctx.exec.memory.room() / TASK_ROOM_BYTES).clamp(1, self.parallel_max() as u64);
         while self.in_flight.len() < affordable as usize
             && let Some(pending) = self.waiting.pop_front()
         {

@@ -27,6 +27,7 @@ mod error;
 mod fetch;
 mod handles;
 mod key_ranges;
+mod large_values;
 mod lookup;
 mod point;
 mod prefetch;

@@ -96,6 +96,10 @@ impl Operator for CopReader {
         }
     }
 
+    fn expect_rows(&mut self, rows: u64) {
+        self.fetch.expect_rows(rows);
+    }
+
     async fn open(&mut self) -> Result<(), ExecError> {
         self.fetch.start().await
     }

@@ -106,11 +106,14 @@ impl HashAggregate {
     }
 
     /// Stops reading once this many groups are known, if further rows cannot change them.
-    pub(crate) fn limited_to(self, groups: u64) -> HashAggregate {
+    pub(crate) fn limited_to(mut self, groups: u64) -> HashAggregate {
         let is_distinct =
             self.plan.aggregates.iter().all(|call| call.function == AggregateFunction::FirstRow)
                 && can_skip_rows(self.plan.operands());
         let groups_max = usize::try_from(groups).ok().filter(|_| is_distinct).unwrap_or(usize::MAX);
+        if is_distinct {
+            self.child.expect_rows(groups);
+        }
         HashAggregate { groups_max, ..self }
     }
 

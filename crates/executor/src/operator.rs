@@ -20,6 +20,8 @@ pub trait Operator: Send {
     /// Permits the operator to return these columns, and no others, as Arrow dictionaries with 16-bit keys that are
     /// never NULL. May be called before any `next`.
     fn allow_dictionaries(&mut self, _columns: &[usize]) {}
+    /// Hints that about this many rows will be taken, so reading far ahead is wasted. Called before `open`.
+    fn expect_rows(&mut self, _rows: u64) {}
     /// Prepares the operator and its children; called once before the first `next`.
     async fn open(&mut self) -> Result<(), ExecError>;
     /// Divides the work among at most `workers` open operators, which replace this one and together return its rows

@@ -123,6 +123,10 @@ impl Operator for Instrumented {
         self.inner.push_filter(column, filter);
     }
 
+    fn expect_rows(&mut self, rows: u64) {
+        self.inner.expect_rows(rows);
+    }
+
     fn allow_dictionaries(&mut self, columns: &[usize]) {
         self.inner.allow_dictionaries(columns);
     }

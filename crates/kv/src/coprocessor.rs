@@ -39,6 +39,7 @@ use std::task::Poll;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
+use tidewater_codec::large_value::parse_hint;
 use tidewater_columnar::replica::{FLAG_COLUMNAR, SEARCH_WIDTH_SHIFT, ScanCounts};
 use tidewater_executor::{ExecError, Handover, MemoryTracker};
 use tidewater_meter::inherit;
@@ -62,6 +63,9 @@ pub(crate) const REQUEST_TYPE_DAG: i64 = 103;
 const REQUEST_TYPE_ANALYZE: i64 = 104;
 /// Request type of checksums.
 const REQUEST_TYPE_CHECKSUM: i64 = 105;
+
+/// A client that asks for such short pages of a DISTINCT expects to stop early.
+const DISTINCT_PAGE_ROWS_MAX: u64 = 4096;
 
 /// Bounds of one request.
 #[derive(Clone, Debug)]
@@ -250,6 +254,8 @@ fn prepare(
         cuts::file_pieces(request.pieces_max, threads)
     };
     let mut source = RangeSource::new(view, request.ranges, layout.direction, layout.int_handles);
+    source.omitted.listed =
+        request.context.and_then(|context| parse_hint(&context.request_source)).unwrap_or_default();
     if dag.collect_range_counts {
         source.count_ranges();
     }
@@ -266,8 +272,18 @@ fn prepare(
     if request.paging_size > 0 && dag.own_dialect && !pipeline.is_streaming && !samples {
         // A hash table takes about twice the bytes of its result.
         source.lock().stop_at_bytes(2 * config.page_bytes_max as u64);
+        if request.paging_size <= DISTINCT_PAGE_ROWS_MAX && dag.executors.last().is_some_and(is_distinct) {
+            source.lock().stop_after(request.paging_size);
+        }
     }
     Ok(Task { pipeline, dag, source, bounds, config, page_rows, pieces_max, handover: Handover::current() })
+}
+
+fn is_distinct(step: &tipb::Executor) -> bool {
+    step.tp() == tipb::ExecType::TypeAggregation
+        && step.aggregation.as_ref().is_some_and(|groups| {
+            !groups.streamed && groups.agg_func.iter().all(|call| call.tp() == tipb::ExprType::First)
+        })
 }
 
 /// Deltas hold commits that are still being written. Only locks keep a reader from seeing those too early.
@@ -323,9 +339,10 @@ impl Task {
         };
         let data = answer.encode(chunks, self.handover.as_ref())?;
         self.source.lock().record_traffic(data.len() + self.handover.as_ref().map_or(0, Handover::bytes));
+        let can_be_cached = scanned.is_none() && self.source.lock().omitted.listed.is_empty();
         Ok(coprocessor::Response {
             data: data.into(),
-            can_be_cached: scanned.is_none(),
+            can_be_cached,
             exec_details_v2: Some(kvrpcpb::ExecDetailsV2 { scan_detail_v2: Some(read) }),
             range: scanned,
             cuts,

@@ -95,8 +95,11 @@ impl Collector {
                 find_garbage(&snapshot, &lower, &upper, safe_point, KEYS_PER_BATCH, VERSIONS_PER_BATCH)?;
             drop(snapshot);
             let is_sparse = garbage.keys.len() < KEYS_PER_BATCH;
-            if !garbage.keys.is_empty() {
-                deleted += self.scheduler.run(region, &GcKeys { keys: garbage.keys, safe_point }).await?;
+            let mut command = GcKeys { keys: &garbage.keys, safe_point, resume: None };
+            while !command.keys.is_empty() {
+                let collected = self.scheduler.run(region, &command).await?;
+                deleted += collected.versions;
+                (command.keys, command.resume) = (&command.keys[collected.finished_keys..], collected.resume);
             }
             match garbage.resume {
                 Some(resume) => lower = resume,

@@ -11,6 +11,8 @@ use crate::{Cf, Durability, Engine, EngineError, IteratorOptions, Snapshot, Writ
 pub(crate) const FORMAT_VERSION: u32 = 2;
 /// Format 2 while there are columnar replicas. An older release would write rows without logging them for the files.
 pub(crate) const COLUMNAR_FORMAT_VERSION: u32 = 3;
+/// Format 3 once a large value has been stored apart from its row. A store never returns from it.
+pub(crate) const LARGE_VALUES_FORMAT_VERSION: u32 = 4;
 const FORMAT_MAGIC: &[u8] = b"tidewater-kv\0";
 
 /// The first byte of every key of this module.
@@ -52,8 +54,8 @@ pub(crate) fn check_format(engine: &dyn Engine) -> Result<(), EngineError> {
     match found {
         0 => Err(corrupt("version 0 does not exist")),
         1 => write_format(engine),
-        FORMAT_VERSION | COLUMNAR_FORMAT_VERSION => Ok(()),
-        _ => Err(EngineError::NewerFormat { found, supported: COLUMNAR_FORMAT_VERSION }),
+        FORMAT_VERSION | COLUMNAR_FORMAT_VERSION | LARGE_VALUES_FORMAT_VERSION => Ok(()),
+        _ => Err(EngineError::NewerFormat { found, supported: LARGE_VALUES_FORMAT_VERSION }),
     }
 }
 
@@ -65,6 +67,22 @@ fn write_format(engine: &dyn Engine) -> Result<(), EngineError> {
 
 pub(crate) fn put_format(batch: &mut WriteBatch, version: u32) {
     batch.put(Cf::Default, FORMAT_KEY.to_vec(), [FORMAT_MAGIC, &version.to_be_bytes()].concat());
+}
+
+/// Like [`put_format`], unless the store has large values.
+pub(crate) fn change_format(
+    engine: &dyn Engine,
+    batch: &mut WriteBatch,
+    version: u32,
+) -> Result<(), EngineError> {
+    if !engine
+        .get(Cf::Default, FORMAT_KEY)?
+        .unwrap_or_default()
+        .ends_with(&LARGE_VALUES_FORMAT_VERSION.to_be_bytes())
+    {
+        put_format(batch, version);
+    }
+    Ok(())
 }
 
 /// The id PD gave this store.
@@ -426,7 +444,7 @@ mod tests {
     #[test]
     fn strange_data_is_refused_and_left_alone() {
         let newer = with_record(Cf::Default, FORMAT_KEY, b"tidewater-kv\0\0\0\0\x09");
-        assert_eq!(check_format(&newer), Err(EngineError::NewerFormat { found: 9, supported: 3 }));
+        assert_eq!(check_format(&newer), Err(EngineError::NewerFormat { found: 9, supported: 4 }));
         for (cf, key, value) in [
             (Cf::Default, FORMAT_KEY, &b"something else"[..]),
             (Cf::Default, FORMAT_KEY, b"tidewater-kv\0\x01"),

@@ -2,9 +2,10 @@
 //!
 //! A user key `K` becomes the data key `z` + memcomparable(`K`). The `lock` family holds at most one lock per data key;
 //! `write` holds one record per data key and commit timestamp (newest first), with values of up to 255 bytes inside;
-//! `default` holds longer values under data key and start timestamp.
+//! `default` holds longer values under data key and start timestamp, and the large values of rows apart from them.
 
 mod key;
+pub(crate) mod large_values;
 mod point;
 mod reader;
 mod record;
@@ -16,6 +17,7 @@ pub use point::PointGetter;
 pub use scanner::{Direction, ScanStep, Scanner, ScannerOptions};
 
 pub(crate) use key::{DataKey, data_range, decode_raw, split_ts, write_data_key};
+pub(crate) use point::load_long_value;
 pub(crate) use reader::{CommitRecord, MvccReader};
 pub(crate) use record::WriteRef;
 pub(crate) use txn::{MvccTxn, PessimisticChange};

@@ -11,6 +11,7 @@ use tokio::sync::mpsc;
 use crate::call_order::writes_between_calls;
 use crate::calls::{Calls, Host};
 use crate::error::DmlError;
+use crate::large_values::unused_columns;
 use crate::operators::Hooks;
 use crate::row_locks::{LockAtOnce, LockList, PointLocks};
 use crate::session::{WriteContext, WriteSession};
@@ -91,7 +92,12 @@ impl RowSource {
         context: &WriteContext<'_>,
     ) -> Result<Self, DmlError> {
         let open = session.writing()?;
-        let (snapshot, points) = (open.writer_snapshot(), PointLocks::of(&planned.plan, open.isolation));
+        let unused = unused_columns(plan, planned, context);
+        if !unused.is_empty() && matches!(&*planned.plan.root, PhysicalPlan::Update(_)) {
+            open.txn.keep_omitted_values(&unused);
+        }
+        let snapshot = open.writer_snapshot().omitting_large_values(&unused);
+        let points = PointLocks::of(&planned.plan, open.isolation);
         let changes = matches!(&*planned.plan.root, PhysicalPlan::Update(_) | PhysicalPlan::Delete(_));
         // Only a locking clause can skip locked rows.
         let (at_once, receiver) = planned.plan.traits.takes_locks.then(mpsc::unbounded_channel).unzip();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use tidewater_codec::{Key, StartTs, TimeStamp};
+use tidewater_codec::{ColumnId, Key, StartTs, TimeStamp, large_value};
 use tidewater_proto::kvrpcpb::{self, LockInfo};
 use tidewater_types::on_heap;
 
@@ -55,6 +55,7 @@ pub struct Snapshot {
     stale: bool,
     pub(crate) preferred_store: Option<u64>,
     columnar_fallback: bool,
+    large_value_hint: Option<Arc<str>>,
     shared: Arc<Shared>,
 }
 
@@ -80,6 +81,7 @@ impl Snapshot {
             stale: false,
             preferred_store: None,
             columnar_fallback: true,
+            large_value_hint: None,
             shared,
         }
     }
@@ -123,6 +125,13 @@ impl Snapshot {
     #[must_use]
     pub fn without_columnar_fallback(mut self) -> Self {
         self.columnar_fallback = false;
+        self
+    }
+
+    /// The same snapshot, whose reads of rows may return [`large_value::PLACEHOLDER`] for large values of these columns.
+    #[must_use]
+    pub fn omitting_large_values(mut self, columns: &[ColumnId]) -> Self {
+        self.large_value_hint = (!columns.is_empty()).then(|| large_value::hint(columns).into());
         self
     }
 
@@ -267,6 +276,9 @@ impl Snapshot {
             Isolation::ReadCommitted => kvrpcpb::IsolationLevel::Rc,
         });
         context.stale_read = self.stale;
+        if let Some(hint) = &self.large_value_hint {
+            context.request_source.push_str(hint);
+        }
         context.resolved_locks.clone_from(&self.shared.ignored.lock());
         context
     }

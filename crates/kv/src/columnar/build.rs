@@ -14,7 +14,7 @@ use super::records::{self, PartRecord};
 use super::schema::Schema;
 use super::vector_index::IndexWriter;
 use super::{BLOCK_BYTES_MAX, ColumnStore, ColumnarError, Part, Span};
-use crate::mvcc::{DataKey, WriteRef, data_range, decode_raw, split_ts};
+use crate::mvcc::{DataKey, WriteRef, data_range, decode_raw, large_values, split_ts};
 use crate::{Cf, EngineError, EngineIterator, IteratorOptions, Snapshot};
 
 /// A file may be this full, so that a few inserted rows do not split it.
@@ -35,7 +35,7 @@ pub(super) fn fit_one_file(store: &ColumnStore, parts: &[Arc<Part>]) -> bool {
 
 /// Where the first file of a range should end.
 pub(super) fn first_cut(store: &ColumnStore, span: &Span) -> Result<Vec<u8>, ColumnarError> {
-    let mut rows = NewestRows::new(&*store.engine.snapshot(), span)?;
+    let mut rows = NewestRows::new(store.engine.snapshot(), span)?;
     let (mut count, mut bytes, mut cut) = (0, 0, None);
     while let Some((key, row)) = rows.next()? {
         let fill = store.fill(count, bytes);
@@ -57,7 +57,7 @@ pub(super) fn build(
     log: &Arc<ChangeLog>,
 ) -> Result<Part, ColumnarError> {
     let (span, table_id) = (&log.span, schema.table_id());
-    let mut rows = NewestRows::new(&*store.engine.snapshot(), span)?;
+    let mut rows = NewestRows::new(store.engine.snapshot(), span)?;
     rows.latest = Some(LatestCommits::default());
     let name = records::file_name(table_id, log.id);
     let mut writer = FileWriter::create(&*store.storage, &name, &span.start, schema.names.clone())?;
@@ -100,6 +100,7 @@ type KeyAndRow<'a> = (&'a [u8], &'a [u8]);
 /// The newest committed row of each key. Unlike a scanner, it finds the timestamp from which its result is valid, and
 /// keeps long rows out of the engine's cache.
 struct NewestRows {
+    snapshot: Arc<dyn Snapshot>,
     writes: Box<dyn EngineIterator>,
     values: Box<dyn EngineIterator>,
     /// The last data key whose newest put or delete was seen.
@@ -113,7 +114,7 @@ struct NewestRows {
 }
 
 impl NewestRows {
-    fn new(snapshot: &dyn Snapshot, span: &Span) -> Result<Self, EngineError> {
+    fn new(snapshot: Arc<dyn Snapshot>, span: &Span) -> Result<Self, EngineError> {
         let (lower, upper) = data_range(&span.start, &span.end);
         let options =
             IteratorOptions { fill_cache: false, ..IteratorOptions::range(lower.clone(), Some(upper)) };
@@ -121,6 +122,7 @@ impl NewestRows {
         writes.seek(&lower)?;
         let (settled, key, row) = Default::default();
         Ok(Self {
+            snapshot,
             writes,
             values,
             settled,
@@ -169,19 +171,23 @@ impl NewestRows {
         if write.write_type == WriteType::Delete {
             return Ok(false);
         }
-        let row = match write.short_value {
-            Some(row) => row,
-            None => long_value(&mut *self.values, &DataKey::from_engine(key).with_ts(write.start_ts.0))?,
-        };
-        row.clone_into(&mut self.row);
+        if let Some(row) = write.short_value {
+            row.clone_into(&mut self.row);
+            return Ok(true);
+        }
+        let key = DataKey::from_engine(key);
+        if move_to(&mut *self.values, &key.with_ts(write.start_ts.0))? {
+            self.values.value().clone_into(&mut self.row);
+        } else {
+            self.row =
+                large_values::load(&*self.snapshot, &key, write.start_ts, &Default::default())?.0.into();
+        }
         Ok(true)
     }
 }
 
-fn long_value<'v>(values: &'v mut dyn EngineIterator, key: &[u8]) -> Result<&'v [u8], EngineError> {
+/// Returns whether the key exists.
+fn move_to(values: &mut dyn EngineIterator, key: &[u8]) -> Result<bool, EngineError> {
     let is_next = values.valid() && values.next()? && values.key() == key;
-    if is_next || (values.seek(key)? && values.key() == key) {
-        return Ok(values.value());
-    }
-    Err(EngineError::Corrupt { what: "value", reason: "a commit record has no value".into() })
+    Ok(is_next || (values.seek(key)? && values.key() == key))
 }

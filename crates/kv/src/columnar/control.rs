@@ -120,7 +120,7 @@ impl ColumnStore {
         if !new.schemas().eq(catalog.schemas()) {
             let mut batch = WriteBatch::new();
             batch.put(Cf::Default, DECLARATION_KEY.to_vec(), declaration.encode_to_vec());
-            meta::put_format(&mut batch, meta::COLUMNAR_FORMAT_VERSION);
+            meta::change_format(&*self.engine, &mut batch, meta::COLUMNAR_FORMAT_VERSION)?;
             self.engine.write(batch, Durability::Sync)?;
             self.wake.notify_one();
         }

@@ -208,8 +208,9 @@ impl ColumnStore {
     /// Lets older releases open the store again if no replica is left, and returns whether it has.
     fn restore_format(&self) -> bool {
         let (catalog, mut batch) = (self.catalog.lock(), WriteBatch::new());
-        meta::put_format(&mut batch, meta::FORMAT_VERSION);
-        self.is_unused(&catalog) && self.engine.write(batch, Durability::Sync).is_ok()
+        self.is_unused(&catalog)
+            && meta::change_format(&*self.engine, &mut batch, meta::FORMAT_VERSION).is_ok()
+            && self.engine.write(batch, Durability::Sync).is_ok()
     }
 
     fn change_count(&self) -> usize {

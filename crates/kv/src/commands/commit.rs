@@ -84,7 +84,11 @@ pub(super) fn commit_key(
         }
     };
     let overlapped_rollback = lock.rollback_ts.contains(&commit_ts.0);
-    let write = Write { overlapped_rollback, ..Write::new(write_type, start_ts, lock.short_value.clone()) };
+    let write = Write {
+        overlapped_rollback,
+        last_change: lock.last_change,
+        ..Write::new(write_type, start_ts, lock.short_value.clone())
+    };
     txn.put_write(key, commit_ts, &write);
     txn.unlock(key, &lock);
     Ok(())

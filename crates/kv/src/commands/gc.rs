@@ -4,62 +4,139 @@
 //! Two steps: [`find_garbage`] walks a range of a snapshot and lists keys that look wasteful; [`GcKeys`] looks at each
 //! of them again under its latch and deletes. The latch keeps a rollback from rewriting a record that is being deleted.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tidewater_codec::{TimeStamp, mvcc::WriteType};
+use tidewater_codec::{CommitTs, TimeStamp, mvcc::WriteType};
 
 use super::{CommandContext, WriteCommand};
+use crate::mvcc::large_values::{Head, Reference};
 use crate::{
     Cf, Durability, IteratorOptions, Snapshot,
     error::CommandError,
-    mvcc::{DataKey, MvccTxn, split_ts, write_head},
+    mvcc::{DataKey, MvccReader, MvccTxn, split_ts, write_head},
 };
 
-pub(crate) struct GcKeys {
-    pub keys: Vec<DataKey>,
+/// Bounds the time for which the writers of a hot row wait for its latch.
+const DELETIONS_MAX: usize = 2048;
+const STEPS_BEFORE_SEEK: usize = 16;
+
+pub(crate) struct GcKeys<'a> {
+    pub keys: &'a [DataKey],
     pub safe_point: TimeStamp,
+    /// Where the previous command stopped within the first key.
+    pub resume: Option<Position>,
 }
 
-impl WriteCommand for GcKeys {
-    /// Versions deleted.
-    type Answer = usize;
+/// How far the versions of a key have been collected.
+#[derive(Clone, Copy)]
+pub(crate) struct Position {
+    next: TimeStamp,
+    /// The put or deletion that a reader at the safe point sees, once it has been passed.
+    visible: Option<(CommitTs, WriteType)>,
+}
+
+#[derive(Default)]
+pub(crate) struct Collected {
+    pub versions: usize,
+    pub finished_keys: usize,
+    pub resume: Option<Position>,
+}
+
+impl WriteCommand for GcKeys<'_> {
+    type Answer = Collected;
     const DURABILITY: Durability = Durability::Buffered;
 
     fn keys(&self) -> impl Iterator<Item = &DataKey> + Send {
         self.keys.iter()
     }
 
-    fn execute(&self, context: &mut CommandContext<'_>) -> Result<(MvccTxn, usize), CommandError> {
+    fn execute(&self, context: &mut CommandContext<'_>) -> Result<(MvccTxn, Collected), CommandError> {
         let mut txn = MvccTxn::default();
-        let mut deleted = 0;
-        for key in &self.keys {
-            // Whether the value readers at the safe point see was passed.
-            let mut seen = false;
-            let mut at = self.safe_point;
-            while let Some((commit_ts, write)) = context.reader.seek_write(key, at)? {
-                let keep = match write.write_type {
-                    WriteType::Put => !std::mem::replace(&mut seen, true),
-                    WriteType::Delete => {
-                        seen = true;
-                        false
-                    }
-                    WriteType::Lock | WriteType::Rollback => false,
-                };
-                if !keep {
-                    deleted += 1;
-                    txn.delete_write(key, commit_ts);
-                    if write.write_type == WriteType::Put && write.short_value.is_none() {
-                        txn.delete_value(key, write.start_ts);
-                    }
-                }
-                if commit_ts.0.is_zero() {
-                    break;
-                }
-                at = commit_ts.0.prev();
+        let mut collected = Collected { resume: self.resume, ..Collected::default() };
+        for key in self.keys {
+            self.collect_key(&mut txn, &mut context.reader, key, &mut collected)?;
+            if collected.resume.is_some() {
+                break;
             }
+            collected.finished_keys += 1;
         }
-        Ok((txn, deleted))
+        Ok((txn, collected))
     }
+}
+
+impl GcKeys<'_> {
+    fn collect_key(
+        &self,
+        txn: &mut MvccTxn,
+        reader: &mut MvccReader<'_>,
+        key: &DataKey,
+        collected: &mut Collected,
+    ) -> Result<(), CommandError> {
+        let mut at = collected.resume.take().unwrap_or(Position { next: self.safe_point, visible: None });
+        let mut large_values = BTreeSet::new();
+        while let Some((commit_ts, write)) = reader.seek_write(key, at.next)? {
+            if txn.batch.ops().len() >= DELETIONS_MAX {
+                collected.resume = Some(at);
+                break;
+            }
+            if at.visible.is_none() && matches!(write.write_type, WriteType::Put | WriteType::Delete) {
+                at.visible = Some((commit_ts, write.write_type));
+            } else {
+                collected.versions += 1;
+                txn.delete_write(key, commit_ts);
+                if write.write_type == WriteType::Put && write.short_value.is_none() {
+                    match Head::load(&**reader.snapshot(), key, write.start_ts)? {
+                        Some(head) => {
+                            txn.batch.delete(Cf::Default, Head::key(key, write.start_ts));
+                            large_values.extend(head.references);
+                        }
+                        None => txn.delete_value(key, write.start_ts),
+                    }
+                }
+            }
+            if commit_ts.0.is_zero() {
+                break;
+            }
+            at.next = commit_ts.0.prev();
+        }
+        let Some((visible_ts, write_type)) = at.visible else { return Ok(()) };
+        // A deletion goes last, or the versions below it would reappear.
+        if write_type == WriteType::Delete && collected.resume.is_none() {
+            collected.versions += 1;
+            txn.delete_write(key, visible_ts);
+        }
+        if !large_values.is_empty() {
+            retain_unreferenced(reader, key, visible_ts, &mut large_values)?;
+            large_values.into_iter().for_each(|value| value.delete(&mut txn.batch, key));
+        }
+        Ok(())
+    }
+}
+
+/// Removes from `values` those that the key's lock or a version since `oldest` refers to.
+fn retain_unreferenced(
+    reader: &mut MvccReader<'_>,
+    key: &DataKey,
+    oldest: CommitTs,
+    values: &mut BTreeSet<Reference>,
+) -> Result<(), CommandError> {
+    let (mut lock, mut at) = (reader.load_lock(key)?, TimeStamp::MAX);
+    while !values.is_empty() {
+        let start_ts = if let Some(lock) = lock.take() {
+            lock.start_ts
+        } else if let Some((commit_ts, write)) = reader.seek_change(key, at)?.filter(|(ts, _)| *ts >= oldest)
+        {
+            at = commit_ts.0.prev();
+            write.start_ts
+        } else {
+            break;
+        };
+        for reference in Head::load(&**reader.snapshot(), key, start_ts)?.unwrap_or_default().references {
+            values.remove(&reference);
+        }
+    }
+    Ok(())
 }
 
 /// Keys with something to delete, and where to go on: absent at the end of the range.
@@ -84,7 +161,7 @@ pub(crate) fn find_garbage(
     let mut current = Vec::new();
     let (mut seen, mut listed) = (false, false);
     let mut valid = writes.seek(lower)?;
-    let mut versions = 0;
+    let (mut versions, mut key_versions) = (0, 0);
     while valid {
         let (key, commit_ts) = split_ts(writes.key())?;
         if key != current {
@@ -93,7 +170,7 @@ pub(crate) fn find_garbage(
             }
             current.clear();
             current.extend_from_slice(key);
-            (seen, listed) = (false, false);
+            (seen, listed, key_versions) = (false, false, 0);
         }
         versions += 1;
         if commit_ts <= safe_point && !listed {
@@ -105,7 +182,14 @@ pub(crate) fn find_garbage(
                 listed = true;
             }
         }
-        valid = writes.next()?;
+        key_versions += 1;
+        valid = match (key_versions > STEPS_BEFORE_SEEK, listed) {
+            (true, true) => writes.seek(&[&current[..], &[0xff; 9]].concat())?,
+            (true, false) if commit_ts > safe_point => {
+                writes.seek(&DataKey::from_engine(&current).with_ts(safe_point))?
+            }
+            _ => writes.next()?,
+        };
     }
     Ok(Garbage { keys, resume: None })
 }

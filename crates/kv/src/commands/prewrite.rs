@@ -20,9 +20,9 @@ use tidewater_codec::{
 
 use super::{CommandContext, WriteCommand, pessimistic_lock::conflict_of};
 use crate::{
-    Durability,
+    Cf, Durability, WriteBatch,
     error::{Assertion, CommandError, ConflictReason},
-    mvcc::{CommitRecord, DataKey, MvccReader, MvccTxn},
+    mvcc::{CommitRecord, DataKey, MvccReader, MvccTxn, large_values::Separation},
     shared_locks::{Claim, SharedLocks},
 };
 
@@ -50,6 +50,7 @@ pub(crate) struct Prewrite {
     pub is_strict: bool,
     /// Readers wait for the locks instead of pushing the commit timestamp, which would have to be confirmed again.
     pub refuses_pushes: bool,
+    pub separation: Option<Separation>,
 }
 
 /// How the client wants to commit.
@@ -184,7 +185,8 @@ enum Checked {
 struct NewLock {
     key: DataKey,
     lock: Lock,
-    long_value: Option<Vec<u8>>,
+    /// The records of a value that does not fit in the lock.
+    long_value: WriteBatch,
     /// The key held a pessimistic lock of this transaction.
     replaces_pessimistic: bool,
 }
@@ -282,7 +284,7 @@ impl Prewrite {
             self.check_sharers(context.shared, mutation)?;
         }
         self.check_assertion(reader, mutation, newest)?;
-        new_locks.extend(self.new_lock(mutation, held));
+        new_locks.extend(self.new_lock(reader, mutation, held)?);
         Ok(Checked::Passed)
     }
 
@@ -490,12 +492,17 @@ impl Prewrite {
         }
     }
 
-    fn new_lock(&self, mutation: &Mutation, held: Option<Lock>) -> Option<NewLock> {
+    fn new_lock(
+        &self,
+        reader: &mut MvccReader<'_>,
+        mutation: &Mutation,
+        held: Option<Lock>,
+    ) -> Result<Option<NewLock>, CommandError> {
         let (lock_type, value) = match &mutation.change {
             Change::Put(value) | Change::Insert(value) => (LockType::Put, Some(value)),
             Change::Delete => (LockType::Delete, None),
             Change::Lock => (LockType::Lock, None),
-            Change::CheckNotExists => return None,
+            Change::CheckNotExists => return Ok(None),
         };
         let mut lock = Lock::new(lock_type, self.primary.as_bytes().to_vec(), self.start_ts, self.ttl_ms);
         lock.for_update_ts = self.for_update_ts;
@@ -510,12 +517,19 @@ impl Prewrite {
             }
             lock.rollback_ts = held.rollback_ts.clone();
         }
-        let mut long_value = None;
-        match value {
-            Some(value) if value.len() > SHORT_VALUE_LEN_MAX => long_value = Some(value.to_vec()),
-            value => lock.short_value = value.map(|value| value.to_vec()),
+        let (key, mut long_value) = (&mutation.key, WriteBatch::new());
+        if lock_type == LockType::Lock {
+            lock.last_change = reader.last_put(key)?;
+        } else if let Some((separation, row)) = self.separation.as_ref().zip(value)
+            && let Some(records) = separation.separate(reader, key, self.start_ts, row)?
+        {
+            long_value = records;
+        } else if let Some(value) = value.filter(|value| value.len() > SHORT_VALUE_LEN_MAX) {
+            long_value.put(Cf::Default, key.with_ts(self.start_ts.0), value.to_vec());
+        } else {
+            lock.short_value = value.map(|value| value.to_vec());
         }
-        Some(NewLock { key: mutation.key.clone(), lock, long_value, replaces_pessimistic: held.is_some() })
+        Ok(Some(NewLock { key: key.clone(), lock, long_value, replaces_pessimistic: held.is_some() }))
     }
 
     /// The way that is open after an earlier copy of this request. It cannot be left: whoever resolves the earlier
@@ -652,9 +666,7 @@ enum Newer {
 
 fn write_locks(txn: &mut MvccTxn, new_locks: Vec<NewLock>) {
     for NewLock { key, lock, long_value, replaces_pessimistic } in new_locks {
-        if let Some(value) = long_value {
-            txn.put_value(&key, lock.start_ts, value);
-        }
+        txn.batch.append(long_value);
         if replaces_pessimistic {
             txn.forget_pessimistic(&key);
         }
@@ -664,9 +676,7 @@ fn write_locks(txn: &mut MvccTxn, new_locks: Vec<NewLock>) {
 
 fn write_versions(txn: &mut MvccTxn, new_locks: Vec<NewLock>, commit_ts: CommitTs) {
     for NewLock { key, lock, long_value, replaces_pessimistic } in new_locks {
-        if let Some(value) = long_value {
-            txn.put_value(&key, lock.start_ts, value);
-        }
+        txn.batch.append(long_value);
         if replaces_pessimistic {
             txn.released.push(key.clone());
             txn.forget_pessimistic(&key);
@@ -677,7 +687,11 @@ fn write_versions(txn: &mut MvccTxn, new_locks: Vec<NewLock>, commit_ts: CommitT
             LockType::Lock | LockType::Pessimistic | LockType::Shared => WriteType::Lock,
         };
         let overlapped_rollback = lock.rollback_ts.contains(&commit_ts.0);
-        let write = Write { overlapped_rollback, ..Write::new(write_type, lock.start_ts, lock.short_value) };
+        let write = Write {
+            overlapped_rollback,
+            last_change: lock.last_change,
+            ..Write::new(write_type, lock.start_ts, lock.short_value)
+        };
         txn.put_write(&key, commit_ts, &write);
     }
 }

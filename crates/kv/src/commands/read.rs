@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tidewater_codec::TimeStamp;
+use tidewater_codec::{ColumnId, TimeStamp};
 
 use crate::{
     Snapshot,
     error::CommandError,
-    mvcc::{IsolationLevel, PassableLocks, PointGetter, ScanStep, Scanner, ScannerOptions},
+    mvcc::{
+        IsolationLevel, PassableLocks, PointGetter, ScanStep, Scanner, ScannerOptions, large_values::Omitted,
+    },
 };
 
 /// How a read reads.
@@ -20,11 +22,14 @@ pub(crate) struct ReadOptions {
     pub fill_cache: bool,
     /// The replica does not lead: what the node keeps outside of the engine about keys it leads does not count.
     pub is_follower: bool,
+    /// Columns whose large values a point read need not return.
+    pub omitted: Vec<ColumnId>,
 }
 
 impl ReadOptions {
     pub(crate) fn point_getter<'a>(&'a self, snapshot: &'a Arc<dyn Snapshot>) -> PointGetter<'a> {
         PointGetter::new(snapshot, self.read_ts, self.isolation, &self.passable, self.fill_cache)
+            .omitting(Omitted { listed: self.omitted.clone(), decoder: None })
     }
 }
 

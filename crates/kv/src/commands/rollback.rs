@@ -9,7 +9,7 @@ use super::{CommandContext, WriteCommand, cleanup::cleanup_key};
 use crate::{
     Durability,
     error::CommandError,
-    mvcc::{CommitRecord, DataKey, MvccReader, MvccTxn},
+    mvcc::{CommitRecord, DataKey, MvccReader, MvccTxn, large_values},
 };
 
 pub(crate) struct Rollback {
@@ -63,6 +63,7 @@ pub(super) fn rollback_lock(
         CommitRecord::None { overlapped } => {
             if lock.lock_type == LockType::Put && lock.short_value.is_none() {
                 txn.delete_value(key, lock.start_ts);
+                large_values::roll_back(&mut txn.batch, &**reader.snapshot(), key, lock.start_ts)?;
             }
             // The primary of a pessimistic transaction decides for all its keys, which are not checked again when
             // prewritten.

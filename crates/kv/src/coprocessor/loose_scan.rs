@@ -7,7 +7,9 @@ use tidewater_expr::{AggregateCall, AggregateFunction, Expr};
 use tidewater_types::TypeCode;
 
 /// Entries between two looks at where the scan is. A seek costs about as much as half of them.
-pub(super) const STEP_ROWS: usize = 64;
+const STEP_ROWS: usize = 64;
+/// After a long run, the next ones are presumed to be long too, and the scan looks after each of this many entries.
+const QUICK_LOOKS: u32 = 64;
 
 /// What an aggregation right above an index scan needs of it.
 pub(super) struct LooseScan {
@@ -17,6 +19,7 @@ pub(super) struct LooseScan {
     pub(super) needs_ends: bool,
     /// The beginning of the key at the last look, if the rest of its run is not needed.
     run: Vec<u8>,
+    quick_looks_left: u32,
 }
 
 impl LooseScan {
@@ -49,13 +52,28 @@ impl LooseScan {
             }
         }
         let needs_ends = last_extreme.is_some_and(|at| at >= key_columns);
-        Some(Self { run_columns: run_columns.max(last_extreme.unwrap_or(0)), needs_ends, run: Vec::new() })
+        Some(Self {
+            run_columns: run_columns.max(last_extreme.unwrap_or(0)),
+            needs_ends,
+            run: Vec::new(),
+            quick_looks_left: 0,
+        })
+    }
+
+    /// The number of entries until the next look.
+    pub(super) fn step_rows(&self) -> usize {
+        if self.quick_looks_left > 0 { 1 } else { STEP_ROWS }
     }
 
     /// Looks at the last key that was given. Gives the beginning of its run, if the last look met the same one.
     pub(super) fn long_run<'k>(&mut self, key: &'k [u8]) -> Option<&'k [u8]> {
+        let is_quick = self.quick_looks_left > 0;
+        self.quick_looks_left -= u32::from(is_quick);
         let run = self.run_of(key)?;
         if self.run == run {
+            if !is_quick {
+                self.quick_looks_left = QUICK_LOOKS;
+            }
             return Some(run);
         }
         run.clone_into(&mut self.run);

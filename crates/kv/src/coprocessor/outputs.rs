@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use arrow::array::{Array, ArrayRef};
 use prost::Message;
 use tidewater_chunk::{ColumnBuilder, RowDecoder};
-use tidewater_codec::{HandleRef, physical_key};
+use tidewater_codec::{ColumnId, HandleRef, physical_key};
 use tidewater_columnar::ColumnName;
 use tidewater_proto::tipb;
 use tidewater_types::{Datum, FieldType, TimeZone, TypeCode, TypeFlags};
@@ -14,6 +14,7 @@ use super::CoprocessorError;
 use super::columns::{HANDLE_COLUMN, ScanColumn, TABLE_COLUMN};
 use super::index_entry::IndexDecoder;
 use super::scan::ScanError;
+use crate::mvcc::large_values::DecodesColumns;
 
 /// What a request scans.
 pub(super) enum Leaf {
@@ -177,6 +178,12 @@ impl Outputs {
             ColumnName::new(&name)
         };
         self.names.get_or_init(|| self.picked.iter().map(name).collect())
+    }
+}
+
+impl DecodesColumns for Outputs {
+    fn decodes(&self, column: ColumnId) -> bool {
+        self.columns.iter().any(|own| own.id == column)
     }
 }
 

@@ -90,6 +90,7 @@ impl Scan {
         demand: Demand,
     ) -> Scan {
         let outputs = Arc::new(outputs);
+        source.lock().omitted.decoder = Some(outputs.clone());
         let columns = columnar_source(&source.lock(), &outputs);
         Scan {
             ctx: ctx.clone(),

@@ -13,11 +13,14 @@ use tidewater_codec::{
 
 use super::{
     DataKey, IsolationLevel, LockVerdict, PassableLocks, check_younger, data_range, judge_lock,
-    key::split_ts, lock_error, record::WriteRef, stride::Stride,
+    key::split_ts,
+    large_values::{self, Omitted},
+    lock_error,
+    record::{WriteRef, pass_unchanged},
+    stride::Stride,
 };
 use crate::{
-    Cf, EngineError, EngineIterator, IteratorOptions, IteratorUse, Snapshot, error::CommandError,
-    row_cache::Newest,
+    Cf, EngineIterator, IteratorOptions, IteratorUse, Snapshot, error::CommandError, row_cache::Newest,
 };
 
 /// Versions too young for the reader that are passed one by one before the cursor seeks.
@@ -36,6 +39,7 @@ pub struct PointGetter<'a> {
     /// For a cursor that sees all keys: the last one that was looked for.
     passed: Option<Vec<u8>>,
     stride: Stride,
+    omitted: Omitted,
 }
 
 impl<'a> PointGetter<'a> {
@@ -57,7 +61,12 @@ impl<'a> PointGetter<'a> {
             unlocked: None,
             passed: None,
             stride: Stride::default(),
+            omitted: Omitted::default(),
         }
+    }
+
+    pub(crate) fn omitting(self, omitted: Omitted) -> Self {
+        Self { omitted, ..self }
     }
 
     /// Prepares for many keys below `end` that mostly exist and ascend. Filters would cost more than they save, and a
@@ -138,11 +147,16 @@ impl<'a> PointGetter<'a> {
             let write = WriteRef::parse(writes.value())?;
             let (value, is_long) = match (write.write_type, write.short_value) {
                 (WriteType::Put, Some(value)) => (Some(Bytes::copy_from_slice(value)), false),
-                (WriteType::Put, None) => (Some(load_long_value(&**snapshot, key, write.start_ts)?), true),
+                (WriteType::Put, None) => {
+                    let (value, is_complete) =
+                        large_values::load(&**snapshot, key, write.start_ts, &self.omitted)?;
+                    is_newest &= is_complete;
+                    (Some(value), true)
+                }
                 (WriteType::Delete, _) => (None, false),
                 (WriteType::Lock | WriteType::Rollback, _) => {
                     is_topmost = false;
-                    valid = writes.next()?;
+                    valid = pass_unchanged(&mut **writes)?;
                     continue;
                 }
             };
@@ -180,17 +194,10 @@ pub(super) fn locked_value(
 }
 
 /// A value that is too long for its write record.
-pub(super) fn load_long_value(
+pub(crate) fn load_long_value(
     snapshot: &dyn Snapshot,
     key: &DataKey,
     start_ts: StartTs,
 ) -> Result<Bytes, CommandError> {
-    let value = snapshot.get(Cf::Default, &key.with_ts(start_ts.0))?;
-    value.ok_or_else(|| {
-        EngineError::Corrupt {
-            what: "value",
-            reason: format!("{} written at {start_ts} has no value", key.raw()),
-        }
-        .into()
-    })
+    Ok(large_values::load(snapshot, key, start_ts, &Omitted::default())?.0)
 }

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tidewater_codec::{
     CommitTs, StartTs, TimeStamp,
-    mvcc::{Lock, Write, WriteType},
+    mvcc::{LastChange, Lock, Write, WriteType},
 };
 
-use super::{DataKey, key::split_ts, point::load_long_value};
+use super::{DataKey, key::split_ts, load_long_value};
 use crate::{
     Cf, Engine, EngineIterator, IteratorOptions, IteratorUse, Snapshot,
     error::CommandError,
@@ -22,6 +22,7 @@ use crate::{
 const SURVEY_KEYS_MIN: usize = 64;
 /// A survey seeks so often at most.
 const SURVEY_STEPS: usize = 64;
+const ROLLBACKS_PASSED_MAX: u64 = 64;
 
 /// What the `write` family tells about a transaction on a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,7 +54,7 @@ impl<'a> MvccReader<'a> {
         Self { engine, snapshot: OnceCell::new(), pessimistic, rows, writes: None, vacant: Vec::new() }
     }
 
-    fn snapshot(&self) -> &Arc<dyn Snapshot> {
+    pub(crate) fn snapshot(&self) -> &Arc<dyn Snapshot> {
         self.snapshot.get_or_init(|| self.engine.snapshot())
     }
 
@@ -170,7 +171,25 @@ impl<'a> MvccReader<'a> {
             if commit_ts.0.is_zero() {
                 break;
             }
-            at = commit_ts.0.prev();
+            at = write.last_change.map_or(at, |change| change.ts).min(commit_ts.0.prev());
+        }
+        Ok(None)
+    }
+
+    /// Where a new lock record would point readers to. It never points to a deletion, because a backfill may still
+    /// write a version above that.
+    pub(crate) fn last_put(&mut self, key: &DataKey) -> Result<Option<LastChange>, CommandError> {
+        let mut at = TimeStamp::MAX;
+        for versions in 1..=ROLLBACKS_PASSED_MAX {
+            let Some((commit_ts, write)) = self.seek_write(key, at)? else { break };
+            match (write.write_type, write.last_change) {
+                (WriteType::Put, _) => return Ok(Some(LastChange { ts: commit_ts.0, versions })),
+                (WriteType::Lock, Some(last)) => {
+                    return Ok(Some(LastChange { versions: last.versions + versions, ..last }));
+                }
+                (WriteType::Rollback, _) if !commit_ts.0.is_zero() => at = commit_ts.0.prev(),
+                _ => break,
+            }
         }
         Ok(None)
     }

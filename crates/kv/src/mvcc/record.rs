@@ -1,6 +1,13 @@
 //! Write records without copies: what a read needs of one, borrowed from the engine's block.
 
-use tidewater_codec::{DecodeError, StartTs, TimeStamp, mvcc::WriteType, number};
+use tidewater_codec::mvcc::{Write, WriteType};
+use tidewater_codec::{DecodeError, StartTs, TimeStamp, number};
+
+use super::{DataKey, split_ts};
+use crate::EngineIterator;
+use crate::error::CommandError;
+
+const STEPS_BEFORE_SEEK: u64 = 8;
 
 /// The head of a write record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,10 +44,21 @@ impl<'a> WriteRef<'a> {
     }
 }
 
+/// Moves from a lock or rollback record toward the change below it. A row that is often locked and rarely changed has
+/// many such records.
+pub(super) fn pass_unchanged(writes: &mut dyn EngineIterator) -> Result<bool, CommandError> {
+    let (key, commit_ts) = split_ts(writes.key())?;
+    Ok(match Write::decode(writes.value())?.last_change {
+        Some(change) if change.versions > STEPS_BEFORE_SEEK && change.ts < commit_ts => {
+            let version = DataKey::from_engine(key).with_ts(change.ts);
+            writes.seek(&version)?
+        }
+        _ => writes.next()?,
+    })
+}
+
 #[cfg(test)]
 mod tests {
-    use tidewater_codec::mvcc::Write;
-
     use super::*;
 
     #[test]

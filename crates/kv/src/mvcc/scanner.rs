@@ -15,9 +15,10 @@ use tidewater_codec::{
 use super::{
     DataKey, IsolationLevel, LockVerdict, PassableLocks, check_younger, data_range, judge_lock,
     key::{decode_raw, split_ts},
+    large_values::{self, Omitted},
     lock_error,
-    point::{load_long_value, locked_value},
-    record::WriteRef,
+    point::locked_value,
+    record::{WriteRef, pass_unchanged},
     stride::Stride,
 };
 use crate::{Cf, EngineIterator, IteratorOptions, Snapshot, error::CommandError};
@@ -98,6 +99,7 @@ pub struct Scanner {
     dead_keys: usize,
     /// Where the step first tried to skip them.
     dead_from: Vec<u8>,
+    omitted: Omitted,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -149,7 +151,17 @@ impl Scanner {
             seek: Vec::with_capacity(72),
             dead_keys: 0,
             dead_from: Vec::new(),
+            omitted: Omitted::default(),
         }
+    }
+
+    pub(crate) fn omitting(self, omitted: Omitted) -> Self {
+        Self { omitted, ..self }
+    }
+
+    fn long_value(&self, start_ts: StartTs) -> Result<Value, CommandError> {
+        let key = DataKey::from_engine(&self.current);
+        Ok(Value::Long(large_values::load(&*self.snapshot, &key, start_ts, &self.omitted)?.0))
     }
 
     /// Goes on with a later range inside the bounds the scan was made with, forward only: a seek costs much less than
@@ -372,11 +384,7 @@ impl Scanner {
                     self.value = match write.short_value {
                         _ if self.options.key_only => Value::None,
                         Some(value) => Value::Borrowed { offset: offset_in(record, value), len: value.len() },
-                        None => Value::Long(load_long_value(
-                            &*self.snapshot,
-                            &DataKey::from_engine(&self.current),
-                            write.start_ts,
-                        )?),
+                        None => self.long_value(write.start_ts)?,
                     };
                     return Ok(true);
                 }
@@ -385,7 +393,7 @@ impl Scanner {
                     return Ok(false);
                 }
                 WriteType::Lock | WriteType::Rollback => {
-                    self.writes.next()?;
+                    pass_unchanged(&mut *self.writes)?;
                     if !self.on_current() {
                         return Ok(false);
                     }
@@ -490,7 +498,7 @@ impl Scanner {
                 short.extend_from_slice(write.short_value.unwrap_or_default());
                 break;
             }
-            self.writes.next()?;
+            pass_unchanged(&mut *self.writes)?;
         }
         // A data key without timestamp sorts before all its versions.
         self.writes.seek_for_prev(&self.current)?;
@@ -523,9 +531,7 @@ impl Scanner {
         self.value = match is_short {
             _ if self.options.key_only => Value::None,
             true => Value::Short(short),
-            false => {
-                Value::Long(load_long_value(&*self.snapshot, &DataKey::from_engine(&self.current), start_ts)?)
-            }
+            false => self.long_value(start_ts)?,
         };
         Ok(true)
     }

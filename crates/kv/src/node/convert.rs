@@ -1,7 +1,7 @@
 //! Wire fields into inner types.
 
 use bytes::Bytes;
-use tidewater_codec::TimeStamp;
+use tidewater_codec::{TimeStamp, large_value};
 use tidewater_proto::{LockHint, kvrpcpb};
 
 use crate::{
@@ -28,6 +28,9 @@ pub(super) fn read_options(context: Option<&kvrpcpb::Context>, version: u64) -> 
         },
         fill_cache: context.is_none_or(|context| !context.not_fill_cache),
         is_follower: false,
+        omitted: context
+            .and_then(|context| large_value::parse_hint(&context.request_source))
+            .unwrap_or_default(),
     }
 }
 

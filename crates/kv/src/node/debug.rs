@@ -75,7 +75,9 @@ fn each_version(
     let mut cursor = snapshot.iterator(cf, IteratorOptions::range(key.to_vec(), Some(upper)));
     let mut valid = cursor.seek(key.as_bytes())?;
     while valid {
-        visit(split_ts(cursor.key())?.1.into_inner(), cursor.value())?;
+        if !crate::mvcc::large_values::is_separated(cursor.key()) {
+            visit(split_ts(cursor.key())?.1.into_inner(), cursor.value())?;
+        }
         valid = cursor.next()?;
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tidewater_codec::{CommitTs, TimeStamp};
+use tidewater_codec::{CommitTs, TimeStamp, large_value};
 use tidewater_proto::STRICT_PREWRITE_SOURCE;
 use tidewater_proto::kvrpcpb::prewrite_request::ForUpdateTsConstraint;
 use tidewater_proto::kvrpcpb::{self, LockInfo};
@@ -172,7 +172,10 @@ impl TwoPhase {
             !self.claims.is_empty() && self.mutations.len() <= self.cluster.config.async_commit_keys_max;
         let min_commit_ts =
             if refuses_pushes { 0 } else { self.start.0.max(self.for_update_ts).next().into_inner() };
-        let request_source = if self.policy.is_strict { STRICT_PREWRITE_SOURCE } else { "" }.to_owned();
+        let mut request_source = if self.policy.is_strict { STRICT_PREWRITE_SOURCE } else { "" }.to_owned();
+        if self.bytes >= large_value::LEN_MIN || !self.kept_columns.is_empty() {
+            request_source += &large_value::hint(&self.kept_columns);
+        }
         let context =
             kvrpcpb::Context { request_source, disk_full_opt: disk_full_opt.into(), ..Default::default() };
         kvrpcpb::PrewriteRequest {

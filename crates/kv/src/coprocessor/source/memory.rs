@@ -20,6 +20,7 @@ use crate::coprocessor::batch::Batch;
 use crate::coprocessor::outputs::Outputs;
 use crate::coprocessor::scan::{Demand, ScanError};
 use crate::error::CommandError;
+use crate::mvcc::large_values::Omitted;
 use crate::mvcc::{Direction, IsolationLevel, ScanStep, Scanner, ScannerOptions, decode_raw};
 use crate::region::Region;
 
@@ -208,7 +209,8 @@ impl SegmentReader {
             fill_cache: true,
             ..ScannerOptions::default()
         };
-        let mut scanner = Scanner::new(&view.snapshot, options);
+        let omitted = Omitted { listed: Vec::new(), decoder: Some(self.outputs.clone()) };
+        let mut scanner = Scanner::new(&view.snapshot, options).omitting(omitted);
         let mut decoder = self.outputs.block_decoder(outputs, rows_max);
         let (is_new, needs_keys) = (keys.is_some(), decoder.needs_keys());
         let mut take = |key: &[u8], value: &[u8]| {

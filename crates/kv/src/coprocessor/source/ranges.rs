@@ -14,9 +14,10 @@ use super::files::Window;
 use super::memory::SegmentReader;
 use crate::coprocessor::batch::Batch;
 use crate::coprocessor::hot_range::{self, INT_ROW_KEY_LEN};
-use crate::coprocessor::loose_scan::{LooseScan, STEP_ROWS};
+use crate::coprocessor::loose_scan::LooseScan;
 use crate::error::CommandError;
 use crate::key_traffic::Access;
+use crate::mvcc::large_values::Omitted;
 use crate::mvcc::{Direction, PointGetter, ScanStep, Scanner, ScannerOptions, decode_raw};
 
 /// So many point reads look for locks with one seek.
@@ -75,6 +76,7 @@ pub(crate) struct RangeSource {
     /// Rows before the cursor have yet to be returned, so the page must not end.
     pub(crate) has_deferred_rows: bool,
     pub(super) counts: ScanCounts,
+    pub(crate) omitted: Omitted,
 }
 
 impl RangeSource {
@@ -109,6 +111,7 @@ impl RangeSource {
             window_end: None,
             has_deferred_rows: false,
             counts: ScanCounts::default(),
+            omitted: Omitted::default(),
         }
     }
 
@@ -291,7 +294,7 @@ impl RangeSource {
                     break;
                 }
             }
-            let step = if self.loose.is_some() { STEP_ROWS.min(rows - count) } else { rows - count };
+            let step = self.loose.as_ref().map_or(usize::MAX, LooseScan::step_rows).min(rows - count);
             let mut read = self.read_range(step, &mut take)?;
             if self.in_range && count + read < rows {
                 read += self.pass_run(&mut take)?;
@@ -317,7 +320,8 @@ impl RangeSource {
         }
         let view = &self.view;
         let mut getter =
-            PointGetter::new(&view.snapshot, view.read_ts, view.isolation, &view.passable, view.fill_cache);
+            PointGetter::new(&view.snapshot, view.read_ts, view.isolation, &view.passable, view.fill_cache)
+                .omitting(self.omitted.clone());
         if let Some(last) = self
             .ranges
             .get(rows.min(self.ranges.len()) - 1)
@@ -370,7 +374,8 @@ impl RangeSource {
     ) -> Result<usize, E> {
         let view = &self.view;
         let mut getter =
-            PointGetter::new(&view.snapshot, view.read_ts, view.isolation, &view.passable, view.fill_cache);
+            PointGetter::new(&view.snapshot, view.read_ts, view.isolation, &view.passable, view.fill_cache)
+                .omitting(self.omitted.clone());
         let mut count = 0;
         while count < rows
             && let Some(probed) = self.hot.pop_front()
@@ -410,7 +415,7 @@ impl RangeSource {
         if forward && !self.ranges.is_empty() {
             scanner.restart(&range.start, &range.end);
         }
-        self.scanner = Some(scanner);
+        self.scanner = Some(scanner.omitting(self.omitted.clone()));
         true
     }
 

@@ -6,7 +6,7 @@ use tidewater_codec::mvcc::{Lock, LockType, WriteType};
 use tidewater_codec::{DecodeError, StartTs, TimeStamp};
 
 use super::{KeySpan, Loss, StoreProblem, StoreSurvey};
-use crate::mvcc::{DataKey, WriteRef, data_range, decode_raw, split_ts};
+use crate::mvcc::{DataKey, WriteRef, data_range, decode_raw, large_values, split_ts};
 use crate::{Cf, Durability, Engine, EngineError, IteratorOptions, MemoryEngine, WriteBatch, meta};
 
 const BATCH_BYTES: usize = 4 << 20;
@@ -76,7 +76,7 @@ impl<'a> Records<'a> {
         // The problem that caused the loss already covers this key.
         if let Some(target) = self.target.filter(|_| !self.survey.problems.is_empty()) {
             if let Dependency::Value(key, start_ts) = dependency
-                && target.get(Cf::Default, &key.with_ts(start_ts.0))?.is_none()
+                && !has_value(target, &key, start_ts)?
             {
                 return Ok(());
             }
@@ -125,7 +125,7 @@ impl<'a> Records<'a> {
 
     /// Decodes a record, and notes its timestamp and any wanted value.
     fn inspect(&mut self, cf: Cf, key: &[u8], value: &[u8]) -> Result<Dependency, DecodeError> {
-        if !key.starts_with(&self.data_prefix) {
+        if !key.starts_with(&self.data_prefix) || (cf == Cf::Default && large_values::is_separated(key)) {
             return Ok(Dependency::None);
         }
         if cf == Cf::Lock {
@@ -166,6 +166,13 @@ impl<'a> Records<'a> {
             self.settled.insert(key.clone());
             self.survey.values.insert(key, value);
         }
+    }
+}
+
+fn has_value(engine: &dyn Engine, key: &DataKey, start_ts: StartTs) -> Result<bool, EngineError> {
+    match large_values::load(&*engine.snapshot(), key, start_ts, &Default::default()) {
+        Err(EngineError::Corrupt { .. }) => Ok(false),
+        loaded => loaded.map(|_| true),
     }
 }
 

@@ -1,0 +1,82 @@
+//! Finds the large columns that an UPDATE or DELETE need not read.
+//!
+//! The statement sees placeholders in them, so nothing may compute anything from these columns. An UPDATE writes the
+//! placeholders back, and the store keeps the old values. That needs autocommit, because later statements of a
+//! transaction read its buffered rows.
+
+use tidewater_catalog::{ColumnInfo, TableInfo};
+use tidewater_codec::ColumnId;
+use tidewater_codec::large_value::may_be_omitted;
+use tidewater_planner::{Assignment, PhysicalPlan, WriteTable};
+use tidewater_statement::Planned;
+
+use crate::plans::{has_relatives, runs_programs};
+use crate::session::WriteContext;
+
+/// The columns that `rows`, a part of the statement's plan, may omit.
+pub(crate) fn unused_columns(
+    rows: &PhysicalPlan,
+    planned: &Planned,
+    context: &WriteContext<'_>,
+) -> Vec<ColumnId> {
+    let (table, assignments) = match &*planned.plan.root {
+        PhysicalPlan::Delete(node) if node.targets.len() == 1 => (&node.targets[0].table, None),
+        PhysicalPlan::Update(node) if node.targets.len() == 1 && context.is_autocommit() => {
+            (&node.targets[0].table, Some(&node.targets[0].assignments[..]))
+        }
+        _ => return Vec::new(),
+    };
+    let info = &*table.source.info;
+    let is_unused = |column: &&ColumnInfo| {
+        may_be_omitted(&column.field_type)
+            && !is_indexed(info, column.offset)
+            && !assignments.unwrap_or_default().iter().any(|assignment| assignment.column == column.offset)
+            && !planned.plan.columns.iter().any(|(_, name)| name.to_lowercase() == column.name.lower())
+    };
+    let unused: Vec<_> = info.columns.iter().filter(is_unused).map(|column| column.id).collect();
+    let may_omit = !unused.is_empty()
+        && has_independent_columns(table)
+        && reads_one_table(rows)
+        && !runs_programs(planned)
+        // The conditions of a view use columns that the statement does not name.
+        && planned.plan.tables.windows(2).all(|pair| pair[0].database == pair[1].database && pair[0].table == pair[1].table)
+        && assignments.is_none_or(|assignments| updates_in_place(info, assignments, planned));
+    if may_omit { unused } else { Vec::new() }
+}
+
+/// Whether no expression, copy or cache takes its values from whole rows.
+fn has_independent_columns(table: &WriteTable) -> bool {
+    let info = &table.source.info;
+    table.checks.is_empty()
+        && table.view_checks.is_empty()
+        && table.default_exprs.is_empty()
+        && info.caching.is_off()
+        && info.partition.is_none()
+        && info.partition_change.is_none()
+        && info.columns.iter().all(|column| column.state.is_public() && !column.is_generated())
+}
+
+fn reads_one_table(plan: &PhysicalPlan) -> bool {
+    match &plan.children()[..] {
+        [] => true,
+        [child] => reads_one_table(child),
+        _ => false,
+    }
+}
+
+/// Whether rows keep their keys, and no foreign key cascades.
+fn updates_in_place(table: &TableInfo, assignments: &[Assignment], planned: &Planned) -> bool {
+    let may_change = |column: &&ColumnInfo| {
+        column.field_type.flags.contains(tidewater_types::TypeFlags::ON_UPDATE_NOW)
+            || assignments.iter().any(|assignment| assignment.column == column.offset)
+    };
+    table.columns.iter().filter(may_change).all(|ColumnInfo { offset, .. }| {
+        table.handle_column().is_none_or(|handle| handle.offset != *offset)
+            && table.primary_index().is_none_or(|key| key.columns.iter().all(|part| part.offset != *offset))
+            && !(is_indexed(table, *offset) && has_relatives(planned))
+    })
+}
+
+fn is_indexed(table: &TableInfo, offset: usize) -> bool {
+    table.indices.iter().flat_map(|index| &index.columns).any(|part| part.offset == offset)
+}

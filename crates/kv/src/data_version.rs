@@ -89,6 +89,12 @@ impl DataVersion {
         WriteMark(self.clone())
     }
 
+    /// The number of writes so far, unless one is in progress.
+    pub(crate) fn finished_writes(&self) -> Option<u64> {
+        let done = self.done.load(Ordering::SeqCst);
+        (self.begun.load(Ordering::SeqCst) == done).then_some(done)
+    }
+
     /// Whether versions are given.
     pub(crate) fn is_settled(&self) -> bool {
         self.base.load(Ordering::SeqCst) != 0

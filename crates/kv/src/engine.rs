@@ -275,6 +275,10 @@ pub trait Engine: Send + Sync {
     fn delete_range(&self, cf: Cf, start: &[u8], end: &[u8]) -> Result<(), EngineError>;
     /// Makes everything written so far durable and compact on the device.
     fn flush(&self) -> Result<(), EngineError>;
+    /// Rewrites the files of `start..end` in all families without what has been deleted. Blocks until that is done.
+    fn compact_range(&self, _start: &[u8], _end: &[u8]) -> Result<(), EngineError> {
+        Ok(())
+    }
     /// Roughly how many bytes `start..end` takes.
     fn approximate_size(&self, cf: Cf, start: &[u8], end: &[u8]) -> u64;
     /// Whether writes wait for a device.

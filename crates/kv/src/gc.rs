@@ -1,17 +1,20 @@
 //! Garbage collection: on request for a region, and for all regions when the safe point moves.
 
 use std::{
+    collections::BTreeMap,
     sync::{Arc, Weak},
     time::Duration,
 };
 
 use parking_lot::Mutex;
 use tidewater_codec::TimeStamp;
-use tidewater_proto::{PdService, pdpb};
+use tidewater_proto::{PdService, metapb, pdpb};
 
 use crate::{
+    Engine, EngineError, WriteCost,
     commands::gc::{GcKeys, find_garbage},
     error::CommandError,
+    mvcc::data_range,
     node::Parts,
     region::{Region, RegionTable},
     scheduler::Scheduler,
@@ -44,12 +47,54 @@ pub(crate) struct Collector {
     regions: Arc<RegionTable>,
     /// The last safe point for which all regions were collected.
     done: Mutex<TimeStamp>,
+    /// By region ID.
+    passes: Mutex<BTreeMap<u64, Pass>>,
+}
+
+/// The last complete collection of a region.
+struct Pass {
+    region: Weak<Region>,
+    safe_point: TimeStamp,
+    /// The region's count of writes, if every key had a single version then.
+    clean_at: Option<u64>,
 }
 
 impl Collector {
     pub(crate) fn new(parts: &Parts) -> Arc<Self> {
         let Parts { pd, scheduler, regions, .. } = parts.clone();
-        Arc::new(Self { pd, scheduler, regions, done: Mutex::new(TimeStamp::ZERO) })
+        Arc::new(Self { pd, scheduler, regions, done: Mutex::new(TimeStamp::ZERO), passes: Mutex::default() })
+    }
+
+    fn last_pass_is(&self, region: &Arc<Region>, test: impl FnOnce(&Pass) -> bool) -> bool {
+        self.passes
+            .lock()
+            .get(&region.id())
+            .is_some_and(|pass| pass.region.as_ptr() == Arc::as_ptr(region) && test(pass))
+    }
+
+    /// Keeps work that waits for a disk off the threads that serve requests.
+    async fn off_thread<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&dyn Engine) -> Result<T, CommandError> + Send + 'static,
+    ) -> Result<T, CommandError> {
+        let engine = self.scheduler.engine.clone();
+        if engine.write_cost() == WriteCost::Memory {
+            return work(&*engine);
+        }
+        let finished = tokio::task::spawn_blocking(move || work(&*engine)).await;
+        finished.map_err(|error| EngineError::Failed {
+            operation: "collect garbage",
+            reason: error.to_string(),
+        })?
+    }
+
+    /// Returns the disk space of what has been collected in this store's replica.
+    pub(crate) async fn compact(&self, region: &metapb::Region) -> Result<(), CommandError> {
+        let (prefix, last) = data_range(&[], &[]);
+        let lower = [&prefix[..], &region.start_key[..]].concat();
+        let upper =
+            if region.end_key.is_empty() { last } else { [&prefix[..], &region.end_key[..]].concat() };
+        self.off_thread(move |engine| Ok(engine.compact_range(&lower, &upper)?)).await
     }
 
     async fn collect_all(&self, safe_point: TimeStamp) {
@@ -57,7 +102,12 @@ impl Collector {
             return;
         }
         let (mut is_done, mut pauses_left) = (true, ROUND_PAUSES_MAX);
+        self.passes.lock().retain(|_, pass| pass.region.strong_count() > 0);
         for region in self.regions.all() {
+            // The SQL node that raised the safe point has usually requested this already.
+            if self.last_pass_is(&region, |pass| pass.safe_point >= safe_point) {
+                continue;
+            }
             // One that was split or moved meanwhile keeps nobody else from it.
             if let Err(error) = self.collect_paced(&region, safe_point, &mut pauses_left).await {
                 tracing::warn!(%error, region = region.id(), "garbage collection failed");
@@ -85,15 +135,28 @@ impl Collector {
         pauses_left: &mut Duration,
     ) -> Result<usize, CommandError> {
         self.scheduler.concurrency.note_collection(safe_point);
+        let mut clean_at = region.version.finished_writes();
+        if clean_at.is_some() && self.last_pass_is(region, |pass| pass.clean_at == clean_at) {
+            return Ok(0);
+        }
         let started = tokio::time::Instant::now();
         let (mut lower, upper) = region.data_range();
         let mut deleted = 0;
         loop {
             // A new snapshot per batch: old ones keep deleted data alive.
-            let snapshot = self.scheduler.engine.snapshot();
-            let garbage =
-                find_garbage(&snapshot, &lower, &upper, safe_point, KEYS_PER_BATCH, VERSIONS_PER_BATCH)?;
-            drop(snapshot);
+            let upper = upper.clone();
+            let search = move |engine: &dyn Engine| {
+                find_garbage(
+                    &engine.snapshot(),
+                    &lower,
+                    &upper,
+                    safe_point,
+                    KEYS_PER_BATCH,
+                    VERSIONS_PER_BATCH,
+                )
+            };
+            let garbage = self.off_thread(search).await?;
+            clean_at = clean_at.filter(|_| garbage.keys.is_empty() && !garbage.has_recent);
             let is_sparse = garbage.keys.len() < KEYS_PER_BATCH;
             let mut command = GcKeys { keys: &garbage.keys, safe_point, resume: None };
             while !command.keys.is_empty() {
@@ -104,6 +167,9 @@ impl Collector {
             match garbage.resume {
                 Some(resume) => lower = resume,
                 None => {
+                    self.passes
+                        .lock()
+                        .insert(region.id(), Pass { region: Arc::downgrade(region), safe_point, clean_at });
                     metrics::counter!("tidewater_kv_gc_versions_deleted_total").increment(deleted as u64);
                     metrics::histogram!("tidewater_kv_gc_duration_seconds").record(started.elapsed());
                     return Ok(deleted);

@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use tidewater_codec::{Key, StartTs, TimeStamp};
+use tidewater_catalog::TableInfo;
+use tidewater_codec::{Key, StartTs, TimeStamp, physical_key};
 use tidewater_ddl::{DeleteRange, StagedTable};
 use tidewater_statement::Services;
 use tidewater_statement::error::{from_ddl, from_txn};
@@ -63,12 +64,26 @@ pub fn collect_garbage(services: &Services) -> BoxFuture<'_, Result<Vec<DeleteRa
     })
 }
 
-/// One round: everything older than `tidb_gc_life_time` that no running transaction on any node needs.
-async fn round(services: &Services) -> Result<Vec<DeleteRange>, SqlError> {
+/// Collects the garbage of one table now, as far as a round could, and compacts the table.
+pub(crate) async fn optimize_table(services: &Services, table: &TableInfo) -> Result<(), SqlError> {
+    let may_collect = services.variables.is_on("tidb_gc_enable");
+    let wanted = if may_collect { wanted_safe_point(services).await? } else { StartTs::default() };
+    let ranges: Vec<_> = table.all_physical_tables().into_iter().map(physical_key::table_range).collect();
+    services.client.reclaim_space(&ranges, wanted).await.map_err(|error| from_txn(&error))
+}
+
+async fn wanted_safe_point(services: &Services) -> Result<StartTs, SqlError> {
+    // The last renewal could hold the safe point back by another minute.
+    claim_versions(services).await.map_err(|error| from_txn(&error))?;
     let life_secs =
         services.global_variable("tidb_gc_life_time").and_then(|text| duration_secs(&text)).unwrap_or(600);
     let now = services.client.current_timestamp().await.map_err(|error| from_txn(&error))?;
-    let wanted = StartTs(TimeStamp::compose(now.physical_ms().saturating_sub(life_secs * 1000), 0));
+    Ok(StartTs(TimeStamp::compose(now.physical_ms().saturating_sub(life_secs * 1000), 0)))
+}
+
+/// One round: everything older than `tidb_gc_life_time` that no running transaction on any node needs.
+async fn round(services: &Services) -> Result<Vec<DeleteRange>, SqlError> {
+    let wanted = wanted_safe_point(services).await?;
     let safe_point = services.client.collect_garbage(wanted).await.map_err(|error| from_txn(&error))?;
     metrics::gauge!("tidewater_gc_safe_point_timestamp_seconds").set(safe_point.0.physical_ms() as f64 / 1e3);
     StagedTable::discard_abandoned(&services.ddl).await.map_err(from_ddl)?;

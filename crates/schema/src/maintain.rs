@@ -8,7 +8,7 @@ use tidewater_catalog::TableInfo;
 use tidewater_codec::{Key, PhysicalTableId, RowPlace, physical_key};
 use tidewater_ddl::table_layout;
 use tidewater_parser::ast::{self, MaintainTable, MaintainVerb};
-use tidewater_statement::error::{from_table, from_txn, sql_error};
+use tidewater_statement::error::{from_exec, from_table, from_txn, sql_error};
 use tidewater_statement::{ResultTable, StatementContext, text, text_type};
 use tidewater_table::TableLayout;
 use tidewater_txn::Snapshot;
@@ -89,6 +89,18 @@ pub fn maintain_tables<'a>(
                         Ok(()) => push("status", "OK"),
                         Err(error) => push("error", &error.message),
                     }
+                }
+                Ok((database, table))
+                    if maintain.verb == MaintainVerb::Optimize
+                        && table.is_base_table()
+                        && !table.id.is_of_session() =>
+                {
+                    for (right, name) in [(Rights::SELECT, "SELECT"), (Rights::INSERT, "INSERT")] {
+                        cx.privileges.check_table(&database, table.name.lower(), right, name)?;
+                    }
+                    let optimizing = Box::pin(crate::gc::optimize_table(&cx.services, &table));
+                    cx.interrupt.interruptible(optimizing).await.map_err(from_exec)??;
+                    push("status", "OK");
                 }
                 Ok(_) => push("status", "OK"),
             }

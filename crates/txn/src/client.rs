@@ -231,32 +231,60 @@ impl TxnClient {
     /// end of their transactions may be garbage. And no further than the safe point will rise: their transactions may
     /// be alive.
     pub async fn collect_garbage(&self, safe_point: StartTs) -> Result<StartTs, TxnError> {
+        let in_force = self.raise_safe_point(safe_point).await?;
+        let mut from = Bytes::new();
+        loop {
+            from = self.collect_region(&from, in_force).await?.end().clone();
+            if from.is_empty() {
+                return Ok(in_force);
+            }
+        }
+    }
+
+    /// Like [`Self::collect_garbage`] for the regions of some bounded ranges. Then waits while the stores compact these
+    /// regions, which returns their disk space. Stores that are unreachable or cannot compact are passed over.
+    pub async fn reclaim_space(&self, ranges: &[Range<Key>], safe_point: StartTs) -> Result<(), TxnError> {
+        let in_force = self.raise_safe_point(safe_point).await?;
+        let stores = self.cluster.stores.all().await.map_err(TxnError::Pd)?;
+        for task in self.split_ranges(ranges).await? {
+            let region = self.collect_region(task.region.start(), in_force).await?;
+            for store_id in stores.iter().copied().filter(|store_id| region.has_peer_on(*store_id)) {
+                let request_source = tidewater_proto::COMPACTION_SOURCE.to_owned();
+                let context =
+                    Some(kvrpcpb::Context { region_id: region.id(), request_source, ..Default::default() });
+                let command = kvrpcpb::GcRequest { context, safe_point: 0 };
+                let mut backoff = self.cluster.backoff(self.cluster.config.patience.commit);
+                let response = self.cluster.call(store_id, &region, command, &mut backoff).await?;
+                if let Some(error) = response.and_then(|response| response.error) {
+                    tracing::warn!(?error, store_id, "failed to compact a region");
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn raise_safe_point(&self, safe_point: StartTs) -> Result<StartTs, TxnError> {
         let safe_point = StartTs(self.cluster.collectable(safe_point.0).await?);
         self.cluster.settle_old_locks(Bytes::new(), &[], safe_point).await?;
         let request =
             pdpb::UpdateGcSafePointRequest { safe_point: safe_point.into_inner(), ..Default::default() };
         let response = self.cluster.pd.update_gc_safe_point(request).await.map_err(TxnError::Pd)?;
-        let in_force = response.new_safe_point.min(safe_point.into_inner());
-        self.for_each_region(|| kvrpcpb::GcRequest { safe_point: in_force, ..Default::default() }).await?;
-        Ok(StartTs::new(in_force))
+        Ok(StartTs::new(response.new_safe_point).min(safe_point))
     }
 
-    async fn for_each_region(&self, make: impl Fn() -> kvrpcpb::GcRequest) -> Result<(), TxnError> {
-        let mut from = Bytes::new();
+    async fn collect_region(&self, key: &[u8], safe_point: StartTs) -> Result<Arc<Region>, TxnError> {
+        let make = || kvrpcpb::GcRequest { safe_point: safe_point.into_inner(), ..Default::default() };
         loop {
             let mut backoff = self.cluster.backoff(self.cluster.config.patience.commit);
-            let region = self.cluster.locate(&from, &mut backoff).await?;
-            let Sent::Answer(response) = self.cluster.send(&region, &mut backoff, &make).await? else {
+            let region = self.cluster.locate(key, &mut backoff).await?;
+            let Sent::Answer(response) = self.cluster.send(&region, &mut backoff, make).await? else {
                 continue;
             };
             if let Some(error) = response.error {
                 return Err(crate::key_error::KeyFailure::new(error, StartTs::default())
                     .into_error(StartTs::default()));
             }
-            if region.end().is_empty() {
-                return Ok(());
-            }
-            from = region.end().clone();
+            return Ok(region);
         }
     }
 

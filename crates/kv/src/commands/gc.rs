@@ -143,6 +143,8 @@ fn retain_unreferenced(
 pub(crate) struct Garbage {
     pub keys: Vec<DataKey>,
     pub resume: Option<Vec<u8>>,
+    /// There are versions above the safe point, so a later one may find more.
+    pub has_recent: bool,
 }
 
 /// Looks at up to `versions_max` versions of the engine range `lower..upper` for at most `keys_max` wasteful keys.
@@ -159,20 +161,21 @@ pub(crate) fn find_garbage(
     let mut writes = snapshot.iterator(Cf::Write, options);
     let mut keys = Vec::new();
     let mut current = Vec::new();
-    let (mut seen, mut listed) = (false, false);
+    let (mut seen, mut listed, mut has_recent) = (false, false, false);
     let mut valid = writes.seek(lower)?;
     let (mut versions, mut key_versions) = (0, 0);
     while valid {
         let (key, commit_ts) = split_ts(writes.key())?;
         if key != current {
             if keys.len() >= keys_max || versions >= versions_max {
-                return Ok(Garbage { keys, resume: Some(key.to_vec()) });
+                return Ok(Garbage { keys, resume: Some(key.to_vec()), has_recent });
             }
             current.clear();
             current.extend_from_slice(key);
             (seen, listed, key_versions) = (false, false, 0);
         }
         versions += 1;
+        has_recent |= commit_ts > safe_point;
         if commit_ts <= safe_point && !listed {
             let is_put = write_head(writes.value())? == WriteType::Put;
             if is_put && !seen {
@@ -191,5 +194,5 @@ pub(crate) fn find_garbage(
             _ => writes.next()?,
         };
     }
-    Ok(Garbage { keys, resume: None })
+    Ok(Garbage { keys, resume: None, has_recent })
 }

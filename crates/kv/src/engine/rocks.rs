@@ -329,15 +329,16 @@ impl Engine for RocksEngine {
             }
         }
         let bytes = writes.size_in_bytes();
-        let _writing = self.db.dead.begin_write(&batch);
+        let writing = self.db.dead.begin_write(&batch);
         self.db.collected.add(&batch);
         let affects = |family| {
             batch.ops().iter().any(|(WriteOp::Put { cf, .. } | WriteOp::Delete { cf, .. })| *cf == family)
         };
-        self.db
-            .locks
-            .around_write(affects, || self.writer.write(writes, durability))
-            .map(|()| self.settler.note_written(bytes))
+        self.db.locks.around_write(affects, || self.writer.write(writes, durability))?;
+        drop(writing);
+        self.db.dead.report_deletions(&batch);
+        self.settler.note_written(bytes);
+        Ok(())
     }
 
     fn ingest(&self, cf: Cf, run: &Pairs) -> Result<(), EngineError> {
@@ -377,6 +378,12 @@ impl Engine for RocksEngine {
     fn flush(&self) -> Result<(), EngineError> {
         self.writer.end_lap()?;
         self.db.flush().map_err(failed("flush"))
+    }
+
+    fn compact_range(&self, start: &[u8], end: &[u8]) -> Result<(), EngineError> {
+        self.flush()?;
+        Cf::ALL.into_iter().for_each(|cf| reclaim::compact(&self.db, cf, start, end));
+        self.db.background_error().map_or(Ok(()), Err)
     }
 
     fn approximate_size(&self, cf: Cf, start: &[u8], end: &[u8]) -> u64 {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tidewater_codec::TimeStamp;
-use tidewater_proto::kvrpcpb;
+use tidewater_proto::{COMPACTION_SOURCE, kvrpcpb};
 
 use super::{Node, try_command, try_region};
 use crate::{
@@ -19,6 +19,17 @@ use crate::{
 
 impl Node {
     pub(super) async fn gc_region(&self, request: kvrpcpb::GcRequest) -> kvrpcpb::GcResponse {
+        if let Some(context) =
+            request.context.as_ref().filter(|context| context.request_source == COMPACTION_SOURCE)
+        {
+            try_region!(self.regions.check_cluster(context));
+            if let Some(region) =
+                self.held_regions().into_iter().find(|region| region.id == context.region_id)
+            {
+                try_command!(self.collector.compact(&region).await);
+            }
+            return kvrpcpb::GcResponse::default();
+        }
         let region = try_region!(self.regions.check(request.context.as_ref()));
         try_command!(self.collector.collect(&region, TimeStamp::new(request.safe_point)).await);
         kvrpcpb::GcResponse::default()

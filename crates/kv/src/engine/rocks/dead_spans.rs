@@ -1,7 +1,8 @@
 //! Remembers key ranges in which every row is deleted, so that scans can seek past them.
 //!
 //! Deleted rows stay until garbage collection, and each read from the front of a queue would step over all of them. A
-//! scan that has passed many reports the range, and a background thread verifies it. Reports need not be accurate.
+//! write that deletes many, or a scan that has passed many, reports the range. A background thread verifies it, so
+//! reports need not be accurate.
 //!
 //! # Invariants
 //! * **A write cuts its rows out of the spans before it is visible.**
@@ -28,12 +29,14 @@ use crate::{Cf, EngineError, IteratorOptions, Snapshot, WriteBatch, WriteOp};
 
 const SPANS_MAX: usize = 4096;
 /// Further reports are dropped. Scans repeat them.
-const REPORTS_MAX: usize = 16;
+const REPORTS_MAX: usize = 64;
+/// A write that deletes this many rows of one table or index reports them.
+const DELETIONS_REPORTED_MIN: usize = 128;
 /// A verification ends after this many records, or this many live rows.
 const RECORDS_MAX: usize = 1 << 20;
 const LIVE_ROWS_MAX: usize = 64;
 /// How long a verification waits for writes in progress. New writes wait behind it.
-const DRAIN_TIMEOUT: Duration = Duration::from_millis(50);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
 /// Adjacent spans stay separate for this long, so that running transactions can still use the older one.
 const MERGE_DELAY: Duration = Duration::from_secs(2);
 const UNVERIFIED: u64 = u64::MAX;
@@ -143,6 +146,35 @@ impl DeadSpans {
         let _ = self.reports.0.try_send(start.to_vec()..end.to_vec());
     }
 
+    /// Reports the long runs of deletions in a batch that is visible.
+    pub(super) fn report_deletions(&self, batch: &WriteBatch) {
+        if batch.ops().len() < DELETIONS_REPORTED_MIN {
+            return;
+        }
+        let deleted = batch.ops().iter().filter_map(|op| match op {
+            WriteOp::Put { cf: Cf::Write, key, value }
+                if matches!(write_head(value), Ok(WriteType::Delete)) =>
+            {
+                Some(split_ts(key).ok()?.0)
+            }
+            WriteOp::Put { .. } | WriteOp::Delete { .. } => None,
+        });
+        let deleted: Vec<&[u8]> = deleted.collect();
+        let runs = deleted.chunk_by(|key, next| key < next && scope(key) == scope(next));
+        for run in runs.filter(|run| run.len() >= DELETIONS_REPORTED_MIN) {
+            self.report(run[0], &after_versions(run[run.len() - 1]));
+        }
+    }
+
+    /// The keys between a reported range and the previous span of its table or index. If they are dead too, the batches
+    /// of a purge form one span.
+    fn gap_before(&self, start: &[u8]) -> Option<KeyRange> {
+        let spans = self.spans.read();
+        let (_, previous) = spans.0.range::<[u8], _>((Unbounded, Excluded(start))).next_back()?;
+        (previous.end[..] < *start && scope(&previous.end) == scope(start))
+            .then(|| previous.end.clone()..start.to_vec())
+    }
+
     /// Adds the parts of a range that have no live row. Only one verification may run at a time.
     fn verify(&self, range: &KeyRange, snapshot: &dyn Fn() -> Arc<dyn Snapshot>) {
         let gaps = self.spans.write().fill_gaps(range);
@@ -240,6 +272,14 @@ impl Spans {
     }
 }
 
+/// The part of a data key that identifies the rows of a table or the entries of an index.
+fn scope(key: &[u8]) -> &[u8] {
+    const ROW_PREFIX_LEN: usize = 13;
+    const INDEX_PREFIX_LEN: usize = 22;
+    let len = if key.get(ROW_PREFIX_LEN - 1) == Some(&b'i') { INDEX_PREFIX_LEN } else { ROW_PREFIX_LEN };
+    &key[..len.min(key.len())]
+}
+
 /// A key between the versions of `key` and the next data key. No data key is a prefix of another.
 fn after_versions(key: &[u8]) -> Vec<u8> {
     [key, &[0xff; super::TS_LEN + 1]].concat()
@@ -304,6 +344,9 @@ impl Verifier {
                 };
                 let Some(range) = report else { return };
                 spans.verify(&range, &snapshot);
+                if let Some(gap) = spans.gap_before(&range.start) {
+                    spans.verify(&gap, &snapshot);
+                }
                 if merged_at.elapsed() >= MERGE_DELAY {
                     spans.spans.write().merge(epoch_then);
                     (merged_at, epoch_then) = (Instant::now(), spans.epoch());

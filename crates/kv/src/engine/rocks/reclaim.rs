@@ -92,11 +92,16 @@ impl DeletedRanges {
         if ranges.iter().map(size).sum::<u64>() < RECLAIMED_BYTES_MIN {
             return;
         }
+        for range in ranges.iter().filter(|range| size(range) > 0) {
+            compact(db, range.cf, &range.start, &range.end);
+        }
+    }
+}
+
+pub(super) fn compact(db: &OpenDb, cf: Cf, start: &[u8], end: &[u8]) {
+    if !db.quarantine.affects(cf.name()) {
         let mut options = CompactOptions::default();
         options.set_exclusive_manual_compaction(false);
-        for range in ranges.iter().filter(|range| size(range) > 0 && !db.quarantine.affects(range.cf.name()))
-        {
-            db.db.compact_range_cf_opt(db.family(range.cf), Some(&range.start), Some(&range.end), &options);
-        }
+        db.db.compact_range_cf_opt(db.family(cf), Some(start), Some(end), &options);
     }
 }

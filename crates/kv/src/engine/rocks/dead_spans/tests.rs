@@ -128,3 +128,22 @@ fn ingested_rows_are_found_and_spans_stay_bounded() {
     assert!(engine.db.dead.spans.read().0.len() <= SPANS_MAX);
     assert_eq!(scan(&engine.snapshot(), 0..rows, Direction::Forward, 2), Vec::from_iter(0..rows));
 }
+
+#[test]
+fn the_batches_of_a_purge_form_one_span_without_a_scan() {
+    use tidewater_codec::{Handle, PhysicalTableId, physical_key::row_key};
+
+    let folder = tempfile::tempdir().unwrap();
+    let engine = RocksEngine::open(folder.path()).unwrap();
+    let key = |row| DataKey::from_raw(row_key(PhysicalTableId(7), &Handle::Int(row)).as_bytes());
+    let (record, ts) = (Write::new(WriteType::Delete, StartTs::new(1), None).to_bytes(), TimeStamp::new(2));
+    for rows in [0..200, 200..400] {
+        let mut batch = WriteBatch::new();
+        rows.for_each(|row| batch.put(Cf::Write, key(row).with_ts(ts), record.clone()));
+        engine.write(batch, Durability::Buffered).unwrap();
+    }
+    assert!((0..6000).any(|_| {
+        std::thread::park_timeout(Duration::from_millis(5));
+        engine.snapshot().skip_deleted(key(0).as_bytes(), Direction::Forward, ts) > Some(key(399).to_vec())
+    }));
+}

@@ -8,6 +8,7 @@
 mod account;
 mod admin;
 mod binding;
+mod binlog;
 mod command;
 mod config;
 mod data_type;
@@ -32,6 +33,7 @@ mod xa;
 pub use account::*;
 pub use admin::*;
 pub use binding::*;
+pub use binlog::*;
 pub use command::*;
 pub use config::*;
 pub use data_type::*;

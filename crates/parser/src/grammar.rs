@@ -8,6 +8,7 @@ mod account;
 mod admin;
 mod alter;
 mod binding;
+mod binlog;
 mod clause;
 mod column;
 mod command;

@@ -28,6 +28,7 @@ const FAMILIES: &[Family] = &[
     |cursor| Ok(cursor.resource_command()?.map(Command::Resource)),
     |cursor| Ok(cursor.replica_command()?.map(Command::Replica)),
     |cursor| Ok(cursor.plugin_command()?.map(Command::Plugin)),
+    |cursor| Ok(cursor.binlog_command()?.map(Command::Binlog)),
 ];
 
 /// The most frequent first words, with which no family starts.

@@ -161,7 +161,7 @@ impl TransactionState {
     }
 
     async fn start_branch(&mut self, env: &Environment, xid: &Xid) -> Result<(), SqlError> {
-        if env.db.services.protocol.target != PushdownTarget::default() {
+        if env.db.services.protocol.target == PushdownTarget::Tikv {
             return Err(unsupported("XA transactions on TiKV"));
         }
         if self.is_active(env) || self.table_locks.locked_tables().is_some() {

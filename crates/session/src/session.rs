@@ -215,7 +215,6 @@ impl Session {
     pub fn close_prepared(&mut self, id: u32) {
         self.prepared.close(id);
         self.recorder().inspect(|recorder| recorder.set_prepared_statements(self.prepared.count()));
-        self.plans.forget(id);
     }
 
     /// Columns of a table, for `COM_FIELD_LIST`; `pattern` is a LIKE pattern or empty.

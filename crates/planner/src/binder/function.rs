@@ -1,12 +1,13 @@
 //! Function calls.
 
 use tidewater_catalog::ProgramKind;
-use tidewater_expr::{Expr, ExprError, FunctionTraits, build_cast, function};
+use tidewater_expr::{Expr, ExprError, FunctionDef, FunctionTraits, build_cast, function};
 use tidewater_parser::ast;
 use tidewater_types::{Datum, EvalType, FieldType, IntervalUnit};
 
 use super::{Binder, Env};
 use crate::PlanError;
+use crate::expr_tools::with_values;
 
 const OPERATORS: &[&str] = &[
     "plus", "minus", "mul", "intdiv", "eq", "ne", "lt", "le", "gt", "ge", "bitand", "bitor", "bitxor",
@@ -63,15 +64,12 @@ impl Binder<'_> {
         if def.name == "distance" || tidewater_types::vector::Metric::from_function(def.name).is_some() {
             args.iter_mut().try_for_each(|arg| self.settle_variables(arg))?;
         }
-        let changing = FunctionTraits::VOLATILE | FunctionTraits::SESSION | FunctionTraits::SETTINGS;
-        if def.traits.intersects(changing) {
-            self.cacheable = false;
-        }
         if name == "current_user"
             && args.is_empty()
             && let Some(view) =
                 self.view_of_definer().and_then(|id| self.cx.info_schema.table_by_id(id)?.view.as_ref())
         {
+            self.cacheable = false;
             let account = format!("{}@{}", view.definer.user, view.definer.host);
             return Ok(Expr::literal(
                 Datum::Bytes(account.into_bytes()),
@@ -80,9 +78,38 @@ impl Binder<'_> {
         }
         // `LAST_INSERT_ID(n)` counts from the next statement on.
         if name == "last_insert_id" && args.is_empty() && env.is_condition() {
+            self.cacheable = false;
             return self.settle(self.call(name, args)?);
         }
-        self.call(name, args)
+        self.call_for_reuse(name, def, args)
+    }
+
+    /// Builds a call, and records whether later executions can use it.
+    fn call_for_reuse(&mut self, name: &str, def: &FunctionDef, args: Vec<Expr>) -> Result<Expr, PlanError> {
+        let changing = FunctionTraits::VOLATILE | FunctionTraits::SESSION;
+        let Some(template) = &mut self.template else {
+            self.cacheable &= !def.traits.intersects(changing | FunctionTraits::SETTINGS);
+            return self.call(name, args);
+        };
+        template.reads_settings |= def.traits.contains(FunctionTraits::SETTINGS);
+        // These keep no state in the plan, and read nothing of the session when they are folded.
+        let is_stateless =
+            matches!((def.name, args.len()), ("uuid" | "rand" | "last_insert_id", 0) | ("unix_timestamp", 1));
+        // Some functions derive their type from the value of a constant.
+        let literal_type = match args.iter().any(|arg| arg.contains(&Expr::is_implicit_parameter)) {
+            true => {
+                let known = args.iter().map(|arg| with_values(arg, self.cx.eval)).collect();
+                Some(self.call(name, known)?.field_type())
+            }
+            false => None,
+        };
+        let call = self.call(name, args)?;
+        if let Some(parameter) = call.to_implicit_parameter() {
+            return Ok(parameter);
+        }
+        self.cacheable &= (is_stateless || !def.traits.intersects(changing))
+            && literal_type.is_none_or(|own| own == *call.field_type_ref());
+        Ok(call)
     }
 
     pub(super) fn check_call(&self, name: &str, args: &[Expr]) -> Result<(), PlanError> {

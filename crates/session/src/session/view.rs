@@ -81,10 +81,6 @@ impl PlanView for Session {
         self.transaction.has_own_rows(table)
     }
 
-    fn prepared_text(&self, id: u32) -> Option<&str> {
-        self.prepared.by_id(id).map(|prepared| &*prepared.text)
-    }
-
     fn planner_vars(&self) -> PlannerVars {
         let (factors, cache_bytes) =
             (self.env.vars.hot.planner.cost_factors, self.env.db.column_cache_bytes.get());

@@ -45,6 +45,7 @@ pub mod fulltext;
 mod functions;
 mod hex;
 mod hidden_digits;
+mod implicit_parameters;
 mod infer;
 mod json_table;
 mod kernels;

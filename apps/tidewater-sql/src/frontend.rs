@@ -9,7 +9,8 @@ use axum::Router;
 use clap::Args;
 use tidewater_dashboard::Dashboard;
 use tidewater_rpc::{Security, StatusPages, StatusServer};
-use tidewater_server::{Server, ServerOptions, SocketFile, require_privilege, schema_routes};
+use tidewater_server::{ProxyNetworks, Server, ServerOptions, SocketFile, require_privilege, schema_routes};
+use tidewater_session::extensions::TlsListeners;
 use tidewater_session::{Database, Extensions};
 use tidewater_txn::TxnClient;
 use tokio::net::TcpListener;
@@ -24,6 +25,9 @@ pub struct FrontendOptions {
     /// Also accept MySQL clients on this Unix socket.
     #[arg(long, value_name = "FILE")]
     socket: Option<PathBuf>,
+    /// Addresses or CIDR networks of proxies, which must send a PROXY protocol header; * means all.
+    #[arg(long, value_name = "NETWORK,...")]
+    proxy_protocol_networks: Option<ProxyNetworks>,
     /// Directory for the slow log, the general log and statement history. The default is `log` in the data directory;
     /// a process without one writes no files.
     #[arg(long, value_name = "DIR")]
@@ -140,6 +144,7 @@ impl Frontend {
             settings.security.client_ca(),
         )
         .await?;
+        server = server.with_proxy_networks(options.proxy_protocol_networks.clone().unwrap_or_default());
         if let Some(path) = &options.socket {
             server = server.with_socket(SocketFile::bind(path).await?);
         }
@@ -147,6 +152,8 @@ impl Frontend {
         let mut status = StatusServer::bind(&settings.status_address(), Security::default(), pages).await?;
         let mut scheme = "http";
         if let Some(certificate) = settings.security.https()? {
+            let reloaded = certificate.clone();
+            TlsListeners::add(database, move || Ok(reloaded.reload()?));
             (status, scheme) = (status.with_https(certificate), "https");
         }
         let hosts = options.dashboard_host.iter().cloned().chain([settings.status_host().to_owned()]);

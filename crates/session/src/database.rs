@@ -442,11 +442,13 @@ impl Database {
             .with_meta(|meta| Box::pin(async move { meta.global_variables().await }))
             .await
             .map_err(from_ddl)?;
-        for (name, value) in stored {
-            if let Some(id) =
-                crate::variables::find(&name).filter(|id| *self.services.variables.get(*id) != *value)
-            {
-                self.services.variables.set(id, &value);
+        for (name, value) in &stored {
+            let Some(id) = crate::variables::find(name) else { continue };
+            // Earlier releases stored some synonyms under their own names.
+            let current_name = id.definition().name;
+            let is_superseded = name != current_name && stored.iter().any(|(other, _)| other == current_name);
+            if !is_superseded && *self.services.variables.get(id) != **value {
+                self.services.variables.set(id, value);
             }
             self.extensions.load_variable(&name, &value);
         }

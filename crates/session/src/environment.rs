@@ -43,6 +43,7 @@ pub(crate) struct Environment {
     pub(crate) internal: bool,
     pub(crate) statement: StatementState,
     pub(crate) observers: Arc<Observers>,
+    pub(crate) tracker: crate::tracking::Tracker,
     access: Option<CachedAccess>,
     handles: Handles,
 }
@@ -69,6 +70,7 @@ impl Environment {
             current_db: None,
             active_roles: Vec::new(),
             is_password_expired: false,
+            tracker: Default::default(),
             access: None,
             statement: StatementState::default(),
         }
@@ -252,6 +254,7 @@ impl Environment {
         let database = schema.database(name).ok_or_else(|| unknown_database(name))?;
         self.names().require_database(database.name.lower())?;
         self.current_db = Some(Arc::from(database.name.as_str()));
+        self.tracker.mark_schema();
         let collation = database.default_collation();
         self.vars.set_known("collation_database", collation.name());
         let shown = Some(database.name.as_str().to_owned());

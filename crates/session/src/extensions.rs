@@ -10,6 +10,7 @@ mod commands;
 mod connections;
 pub(crate) mod plugins;
 pub(crate) mod table_log;
+mod tls;
 mod variables;
 
 use std::any::Any;
@@ -30,6 +31,7 @@ pub use tidewater_statement::{ResultTable, StatementContext};
 use tidewater_sysviews::Registry;
 pub use tidewater_sysviews::{Column, Privilege, Rows, Source, VirtualTable};
 use tidewater_types::{ErrorCode, SqlError};
+pub use tls::TlsListeners;
 pub use variables::Variable;
 
 use crate::database::Database;

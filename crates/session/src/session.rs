@@ -315,6 +315,7 @@ impl Session {
         // MySQL keeps the default database, and pools count on it.
         self.env.process.update(|info| info.db = database.as_deref().map(str::to_owned));
         self.env.current_db = database;
+        self.env.tracker = Default::default();
         Ok(self.env.ok())
     }
 
@@ -333,6 +334,7 @@ impl Session {
         self.handlers = Default::default();
         self.sequence_values = Default::default();
         self.env.user_vars = Arc::default();
+        self.env.tracker = Default::default();
         self.env.current_db = None;
         self.prepared = PreparedStatements::default();
         self.plans = PlanManager::new(Arc::clone(&self.env.db.plans));
@@ -409,6 +411,16 @@ impl Session {
     /// `character_set_results`: in which results go out, `binary` for their own; cheap.
     pub fn results_charset(&self) -> Charset {
         self.env.vars.hot.results_charset
+    }
+
+    /// Returns the network timeouts; cheap.
+    pub fn protocol_settings(&self) -> &tidewater_sysvars::Protocol {
+        &self.env.vars.hot.protocol
+    }
+
+    /// Returns the changes since the last call that the `session_track_*` variables select.
+    pub fn take_state_changes(&mut self) -> Vec<crate::StateChange> {
+        crate::tracking::take(&mut self.env)
     }
 
     /// `max_allowed_packet` in bytes; cheap.

@@ -7,4 +7,5 @@ use super::Extensions;
 pub(super) fn register(extensions: &mut Extensions) {
     extensions.add_authenticator(Arc::new(tidewater_accounts::SocketAuthenticator));
     super::plugins::register(extensions);
+    super::tls::register(extensions);
 }

@@ -2,7 +2,7 @@
 
 use tidewater_parser::ast::{
     ColumnarCommand, Command, ExplainTarget, GrantLevel, HandlerStatement, InsertSource, MaintainVerb,
-    PluginCommand, ProgramKind, ShowKind, Statement, TableRef,
+    PluginCommand, ProgramKind, ShowKind, Statement, TableRef, XaCommand,
 };
 
 macro_rules! kinds {
@@ -40,7 +40,7 @@ kinds! {
     ShowFunctionStatus, ShowGrants, ShowKeys, ShowOpenTables, ShowOther, ShowPlugins, ShowPrivileges,
     ShowProcedureStatus, ShowProcesslist, ShowProfile, ShowProfiles, ShowReplicaStatus, ShowReplicas, ShowStatus,
     ShowStorageEngines, ShowTableStatus, ShowTables, ShowTriggers, ShowVariables, ShowWarnings, Shutdown, Signal,
-    Truncate, UnlockTables, Update, UpdateMulti,
+    Truncate, UnlockTables, Update, UpdateMulti, XaCommit, XaEnd, XaPrepare, XaRecover, XaRollback, XaStart,
 }
 
 impl StatementKind {
@@ -68,6 +68,12 @@ impl StatementKind {
             Command::ShowReplicas => Self::ShowReplicas,
             Command::Columnar(ColumnarCommand::SetDatabase(..)) => Self::AlterDb,
             Command::Columnar(_) => Self::AlterTable,
+            Command::Xa(XaCommand::Commit(_) | XaCommand::CommitOnePhase(_)) => Self::XaCommit,
+            Command::Xa(XaCommand::End(_) | XaCommand::Suspend(_)) => Self::XaEnd,
+            Command::Xa(XaCommand::Prepare(_)) => Self::XaPrepare,
+            Command::Xa(XaCommand::Recover { .. }) => Self::XaRecover,
+            Command::Xa(XaCommand::Rollback(_)) => Self::XaRollback,
+            Command::Xa(_) => Self::XaStart,
             _ => Self::AdminCommands,
         }
     }

@@ -4,6 +4,7 @@
 //! so reading it takes no lock. Built-in features register in the same way. All SQL nodes of a cluster should have the
 //! same extensions.
 
+mod admin;
 mod authentication;
 mod built_in;
 mod commands;

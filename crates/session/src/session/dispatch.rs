@@ -271,6 +271,13 @@ impl Session {
                     (TraceFormat::named(format.as_deref())?, sql.get(text.clone()).unwrap_or(sql));
                 on_heap(|| self.trace(format, statement, sql, arguments)).await?
             }
+            (Command::Xa(command), _) => {
+                let writable = checks::check_writable(self);
+                match on_heap(|| self.transaction.run_xa(&self.env, command, writable)).await? {
+                    Some(table) => table,
+                    None => return Ok(StatementResult::Ok(self.env.ok())),
+                }
+            }
             (Command::Recommend(request), _) => {
                 let input = PlanInput::new(self, &cx.eval, &[]);
                 on_heap(|| tidewater_advisor::recommend(cx, &input, request)).await?

@@ -44,7 +44,7 @@ mod packages {
 
 pub use diagnostics::RequestCost;
 pub use key_values::{KeyValueError, KeyValues, KeyWatch};
-pub use lock_hint::{LockHint, STRICT_PREWRITE_SOURCE};
+pub use lock_hint::{AMEND_LOCKS_SOURCE, LockHint, STRICT_PREWRITE_SOURCE};
 pub use packages::{
     coprocessor, deadlock, diagnosticspb, errorpb, etcdserverpb, keyspacepb, kvrpcpb, meta_storagepb, metapb,
     pdpb, pdpeerpb, raftpb, regionmovepb, regionpb, sqlpeerpb, tikvpb, tipb,

@@ -12,6 +12,10 @@ const MAGIC: &[u8] = b"TWLH";
 /// of its unlocked keys has committed since the transaction started.
 pub const STRICT_PREWRITE_SOURCE: &str = "external_strict_locks";
 
+/// The `request_source` of a prewrite that only changes locks which its transaction holds: it raises their time to live
+/// and fills in their writes. A store that understands this responds with a nonzero `min_commit_ts`.
+pub const AMEND_LOCKS_SOURCE: &str = "external_amend_locks";
+
 /// What a mutation of a lock request asks for beyond the public protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]

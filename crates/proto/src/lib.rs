@@ -42,6 +42,9 @@ mod packages {
     include!(concat!(env!("OUT_DIR"), "/packages.rs"));
 }
 
+/// The `request_source` of a GC request that only asks a store to compact its replica of the region.
+pub const COMPACTION_SOURCE: &str = "internal_compaction";
+
 pub use diagnostics::RequestCost;
 pub use key_values::{KeyValueError, KeyValues, KeyWatch};
 pub use lock_hint::{AMEND_LOCKS_SOURCE, LockHint, STRICT_PREWRITE_SOURCE};

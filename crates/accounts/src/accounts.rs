@@ -193,7 +193,14 @@ impl Account {
         let days = self.lifetime_days.or_else(|| globals.by_name("default_password_lifetime").parse().ok());
         let age_days = u64::try_from((now_micros - self.changed_micros) / MICROS_PER_DAY).unwrap_or(0);
         self.expired
-            || (!self.auth_string.is_empty() && days.is_some_and(|days| days > 0 && age_days >= days))
+            || (self.stores_password()
+                && !self.auth_string.is_empty()
+                && days.is_some_and(|days| days > 0 && age_days >= days))
+    }
+
+    /// Whether `auth_string` is a password hash rather than the argument of an [`Authenticator`](crate::Authenticator).
+    pub(crate) fn stores_password(&self) -> bool {
+        matches!(self.plugin.as_str(), "" | "mysql_native_password" | "caching_sha2_password")
     }
 
     pub(crate) fn name(&self) -> AccountName {

@@ -25,6 +25,11 @@ pub trait FunctionServices: Send + Sync {
         0
     }
 
+    /// Returns the function that an extension has registered under a name.
+    fn extension_function(&self, _name: &str) -> Option<Arc<crate::ScalarFunction>> {
+        None
+    }
+
     /// The resource group of a connection's running statement.
     fn resource_group(&self, _connection_id: u64) -> Option<String> {
         None

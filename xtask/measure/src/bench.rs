@@ -18,6 +18,7 @@ mod replica;
 mod servers;
 mod start;
 pub mod tpch_queries;
+mod workloads;
 
 use std::path::PathBuf;
 
@@ -39,7 +40,7 @@ pub struct Options {
     /// How often the servers take turns at each workload. Short turns even out noise.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     turns: u32,
-    /// Numbers of clients: 1 and 32 for the OLTP workloads, 1, 16 and 128 for the ladder if none are given.
+    /// Numbers of clients: by default 1 and 32 for `oltp`, 1 and 16 for `tpcc` and `pages`, 1, 16 and 128 for `ladder`.
     #[arg(long, value_delimiter = ',')]
     clients: Vec<u32>,
     /// Number of OLTP tables.
@@ -55,7 +56,10 @@ pub struct Options {
         default_value = oltp::WORKLOADS
     )]
     workloads: Vec<String>,
-    /// With `--db-ps-mode=disable`: statements as text.
+    /// Warehouses of TPC-C.
+    #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..))]
+    warehouses: u32,
+    /// Send statements only as text.
     #[arg(long)]
     text: bool,
     /// Scale factor of TPC-H, TPC-DS and `clicks`, which has ten million rows at scale 1.
@@ -77,6 +81,11 @@ pub struct Options {
 enum What {
     /// sysbench workloads, transactions per second.
     Oltp,
+    /// TPC-C as text and prepared, beside MariaDB and MySQL: transactions per second, CPU time of each statement, and
+    /// the consistency conditions.
+    Tpcc,
+    /// The same for page views that are modeled on WordPress and Django.
+    Pages,
     /// sysbench workloads with the default recording of statements, relative to the same server without it.
     Recording,
     /// Transactions per second that insert children of one parent row.
@@ -139,6 +148,8 @@ pub fn run(options: Options) -> anyhow::Result<()> {
             anyhow::bail!("this benchmark takes no options after `--`")
         }
         What::Oltp => oltp::run(&options, &program()?),
+        What::Tpcc => workloads::run(&["tpcc"], &options, &program()?),
+        What::Pages => workloads::run(&["blog", "shop"], &options, &program()?),
         What::Recording => recording::run(&options, &program()?),
         What::Children => children::run(&options, &program()?),
         What::TpchRows => tpch_queries::run(&options, &program()?),

@@ -79,6 +79,19 @@ impl Server {
 
     /// Starts MySQL 8.4 as the reference for results. It is not durable, and so not suitable for benchmarks.
     pub fn mysql() -> anyhow::Result<Self> {
+        Self::mysql_with(&[])
+    }
+
+    /// Starts MySQL 8.4 with the durability and memory of [`Self::mariadb`].
+    pub fn durable_mysql() -> anyhow::Result<Self> {
+        Self::mysql_with(&[
+            "--innodb-flush-log-at-trx-commit=1",
+            "--innodb-buffer-pool-size=2G",
+            "--innodb-redo-log-capacity=512M",
+        ])
+    }
+
+    fn mysql_with(options: &[&str]) -> anyhow::Result<Self> {
         let (program, folder, port) = (crate::system::ensure_mysql()?, fresh_folder("mysql")?, free_port()?);
         let mysqld = || {
             let mut mysqld = Command::new(&program);
@@ -100,6 +113,7 @@ impl Server {
             &format!("--port={port}"),
         ]);
         start.arg(format!("--socket={}", folder.join("socket").display()));
+        start.args(options);
         Self::start("mysql", port, folder, start)
     }
 
@@ -187,6 +201,11 @@ impl Server {
         let open = std::fs::read_dir(format!("/proc/{}/fd", self.child.id()))?.flatten();
         let paths = open.filter_map(|entry| std::fs::read_link(entry.path()).ok());
         Ok(paths.filter(|path| path.to_string_lossy().ends_with(" (deleted)")).count())
+    }
+
+    /// The id of its process.
+    pub fn process_id(&self) -> u32 {
+        self.child.id()
     }
 
     /// Resident memory in bytes.

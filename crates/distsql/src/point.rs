@@ -268,12 +268,13 @@ impl PointReader {
                 None => wanted.push((key, value)),
             }
         }
+        let snapshot = crate::large_values::snapshot_for(&self.ctx, &self.table.info, &self.columns);
         match &mut wanted[..] {
             [] => {}
-            [(key, value)] => **value = self.ctx.snapshot.get(key).await.map_err(ReadError::from)?,
+            [(key, value)] => **value = snapshot.get(key).await.map_err(ReadError::from)?,
             several => {
                 let keys: Vec<&Key> = several.iter().map(|(key, _)| *key).collect();
-                let stored = self.ctx.snapshot.batch_get(keys).await.map_err(ReadError::from)?;
+                let stored = snapshot.batch_get(keys).await.map_err(ReadError::from)?;
                 several.iter_mut().for_each(|(key, value)| **value = stored.get(*key).cloned());
             }
         }

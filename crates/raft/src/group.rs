@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -21,6 +21,7 @@ use tidewater_proto::raftpb::{self, refusal::Reason, request::Body, response::Bo
 use tokio::time::Instant;
 
 use crate::{
+    batching::{InFlight, Rounds},
     log::GroupLog,
     machine::{Adapter, AppliedMark, Data},
     receive::{Receiver, Taken},
@@ -125,6 +126,7 @@ pub struct Group {
     is_asking: AtomicBool,
     pub(crate) receiver: Receiver,
     traffic: Arc<Traffic>,
+    rounds: Arc<Rounds>,
     pub(crate) activity: AtomicU64,
     /// What `activity` was when the group was last looked at for sleep.
     pub(crate) seen_activity: AtomicU64,
@@ -208,6 +210,7 @@ impl Group {
             is_asking: AtomicBool::new(false),
             receiver: Receiver::new(traffic.clone(), id, peer_id),
             traffic,
+            rounds: Arc::default(),
             activity: AtomicU64::new(0),
             seen_activity: AtomicU64::new(u64::MAX),
             asleep: AtomicBool::new(false),
@@ -270,13 +273,17 @@ impl Group {
         done: impl FnOnce(Result<Bytes, GroupError>) + Send + 'static,
     ) {
         self.rouse().await;
-        let done = Arc::new(Mutex::new(Some(done)));
-        let later = done.clone();
+        // Known to be hopeless: no way through the queue.
+        if !self.raft.is_leader() {
+            let status = self.status();
+            let store = |peer| status.membership.members.get(&peer).map(|store| (peer, *store));
+            return done(Err(GroupError::NotLeader { leader: status.leader.and_then(store) }));
+        }
         let halted_term = self.halted_term.clone();
         let proposed_in = term.unwrap_or_else(|| self.status().term);
+        let in_flight = Arc::new(OnceLock::new());
+        let until_response = in_flight.clone();
         let responder = Responder::new(move |result| {
-            // Whoever was refused at once has been told already.
-            let Some(done) = later.lock().take() else { return };
             // Nobody answers: the member has stopped, or is about to, or does not lead any more. The lease of that term
             // goes before anybody acts on the outcome.
             if result.is_none() {
@@ -288,39 +295,24 @@ impl Group {
                 None => Err(GroupError::Unknown),
             };
             done(result.map(|response: openraft::raft::ClientWriteResponse<Types>| response.data));
+            drop(until_response);
         });
-        // A member that has stopped drops the responder, and that reports an unknown outcome.
-        if let Err(fatal) = self.propose_raw(term, command, responder, &done).await {
-            tracing::debug!(group = self.id, error = %fatal, "a proposal was not taken");
-        }
-    }
-
-    async fn propose_raw<F>(
-        &self,
-        term: Option<u64>,
-        command: Bytes,
-        responder: Responder,
-        done: &Mutex<Option<F>>,
-    ) -> Result<(), GroupError>
-    where
-        F: FnOnce(Result<Bytes, GroupError>) + Send,
-    {
-        // Known to be hopeless: no way through the queue.
-        if !self.raft.is_leader() {
-            let status = self.status();
-            let store = |peer| status.membership.members.get(&peer).map(|store| (peer, *store));
-            let error = GroupError::NotLeader { leader: status.leader.and_then(store) };
-            if let Some(done) = done.lock().take() {
-                done(Err(error.clone()));
-            }
-            return Err(error);
-        }
-        let request = self.raft.write(Command(command)).responder(responder);
-        let request = match term {
-            Some(term) => request.with_leader(CommittedLeader::new(term)),
-            None => request,
+        let (raft, group) = (self.raft.clone(), self.id);
+        let propose = move |flight: InFlight| -> BoxFuture<'static, ()> {
+            let _ = in_flight.set(flight);
+            Box::pin(async move {
+                let request = raft.write(Command(command)).responder(responder);
+                let request = match term {
+                    Some(term) => request.with_leader(CommittedLeader::new(term)),
+                    None => request,
+                };
+                // A member that has stopped drops the responder, and that reports an unknown outcome.
+                if let Err(error) = request.await {
+                    tracing::debug!(group, %error, "a proposal was not taken");
+                }
+            })
         };
-        request.await.map_err(stopped)
+        self.rounds.submit(Box::new(propose)).await;
     }
 
     /// Appends a command and waits for the state machine's answer.

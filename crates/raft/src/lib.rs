@@ -19,6 +19,7 @@
 //! [`Transport`]; logs are kept on a [`LogDevice`]. An [`Observer`] is told who leads. Snapshots that come wait in
 //! [`Spools`] until all of them is here.
 
+mod batching;
 mod device;
 mod election;
 mod group;

@@ -246,7 +246,7 @@ impl GroupLog {
         let state = self.state.lock();
         // Entries may have left the memory since the first look: the caller asks again for what is missing.
         if state.tail.front().is_some_and(|entry| entry.log_id.index <= next) {
-            let wanted = state.tail.iter().skip_while(|entry| entry.log_id.index < next);
+            let wanted = state.tail.range(state.tail.partition_point(|entry| entry.log_id.index < next)..);
             for entry in wanted.take_while(|entry| entry.log_id.index < end) {
                 if bytes >= bytes_max && !found.is_empty() {
                     break;

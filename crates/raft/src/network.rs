@@ -9,20 +9,22 @@ use std::{
 };
 
 use async_trait::async_trait;
-use futures::future::{Either, select};
+use futures::future::{BoxFuture, Either, select};
+use futures::stream::{BoxStream, Stream, StreamExt};
 use openraft::{
     AnyError, RaftNetworkFactory, RaftNetworkV2,
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
-    network::{Backoff, RPCOption, RPCTypes},
+    network::{Backoff, RPCOption, RPCTypes, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-        TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
+        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 use prost::Message;
 use tidewater_proto::raftpb::{self, refusal::Reason, request::Body, response::Body as Answer};
 
 use crate::{
+    batching::merge_commit_notices,
     election::Heard,
     group::Group,
     machine::{Data, Snapshot0},
@@ -254,6 +256,20 @@ impl RaftNetworkV2<Types> for Link {
             }
             _ => Err(nonsense("another answer than to entries")),
         }
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<
+        's,
+        Result<BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>, RPCError<Types>>,
+    >
+    where
+        S: Stream<Item = AppendEntriesRequest<Types>> + openraft::OptionalSend + Unpin + 'static,
+    {
+        stream_append_sequential(self, merge_commit_notices(input.boxed()), option)
     }
 
     async fn vote(

@@ -1,6 +1,6 @@
 //! A device on disk: a RocksDB database of its own, and one thread that writes for all groups.
 
-use std::{path::Path, sync::Arc, thread::JoinHandle};
+use std::{path::Path, sync::Arc, thread::JoinHandle, time::Duration};
 
 use crossbeam_channel::{Receiver, Sender};
 use rocksdb::{
@@ -22,6 +22,8 @@ const FORMAT: u32 = 1;
 const JOBS_MAX: usize = 4096;
 /// Bytes joined into one write, at most (one job may be larger).
 const BYTES_MAX: usize = 8 << 20;
+/// The longest wait of a write that is not urgent.
+const LAZY_WRITE_DELAY: Duration = Duration::from_millis(10);
 
 /// Keeps logs on disk.
 ///
@@ -157,7 +159,7 @@ fn check_format(db: &DB) -> Result<(), DeviceError> {
 /// Ends when the device is dropped. After a failure everything fails: nobody knows what is on disk.
 fn write_jobs(db: &DB, watermark: &RocksWatermark, jobs: &Receiver<Job>) {
     let mut failure: Option<DeviceError> = None;
-    while let Ok(first) = jobs.recv() {
+    while let Some(first) = next_job(jobs) {
         let mut batch = WriteBatch::default();
         let mut waiting = Vec::new();
         let mut urgency = Urgency::Later;
@@ -192,6 +194,16 @@ fn write_jobs(db: &DB, watermark: &RocksWatermark, jobs: &Receiver<Job>) {
     }
 }
 
+/// Only urgent writes interrupt the first wait. The others, which follow every commit, then join the next urgent one.
+fn next_job(jobs: &Receiver<Job>) -> Option<Job> {
+    // Consumes a wake-up for a job that has been written already.
+    std::thread::park_timeout(Duration::ZERO);
+    if jobs.is_empty() {
+        std::thread::park_timeout(LAZY_WRITE_DELAY);
+    }
+    jobs.recv().ok()
+}
+
 fn add(db: &DB, batch: &mut WriteBatch, op: &LogOp) {
     match op {
         LogOp::Put(key, value) => batch.put(key, value),
@@ -213,6 +225,8 @@ impl LogDevice for RocksDevice {
         if let Err(refused) = queue.send(job) {
             let reason = "its thread has ended".to_owned();
             (refused.into_inner().written)(Err(DeviceError::Failed { operation: "write", reason }));
+        } else if let (Urgency::Now, Some(writer)) = (urgency, &self.thread) {
+            writer.thread().unpark();
         }
     }
 

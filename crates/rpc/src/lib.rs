@@ -21,6 +21,7 @@
 //! port for operators; [`sql_peer_routes`] and [`GrpcSqlPeerConnector`] connect SQL nodes through it.
 
 mod basic_auth;
+mod batches;
 mod client;
 mod encoded;
 mod metering;

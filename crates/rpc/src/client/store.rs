@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use async_trait::async_trait;
+use futures::StreamExt;
 use parking_lot::{Mutex, RwLock};
 use prost::Message;
 use tidewater_proto::tikvpb::BatchCommandsRequest;
@@ -28,10 +29,13 @@ use tonic::{Request, Response, Status};
 use super::pulse::{Pulse, TICK};
 use super::{ChannelOptions, lost};
 use crate::MESSAGE_BYTES_MAX;
+use crate::batches::batches;
 use crate::metering::{charge_response, tag_request};
 
 /// Commands joined into one message.
 const COMMANDS_PER_MESSAGE_MAX: usize = 128;
+/// Consecutive commands take the same connection, so that they can share a message.
+const COMMANDS_PER_TURN: usize = 256;
 /// Raft messages of this size use the bulk lane.
 const BULK_BYTES_MIN: usize = 1 << 20;
 
@@ -289,7 +293,7 @@ impl GrpcStore {
             return Err(self.silent());
         }
         let links = self.links();
-        let turn = links.next.fetch_add(1, Ordering::Relaxed);
+        let turn = links.next.fetch_add(1, Ordering::Relaxed) / COMMANDS_PER_TURN;
         let lane = match &command {
             StoreRequest::Raft(message) if message.encoded_len() >= BULK_BYTES_MIN => &links.bulk,
             _ => &links.lanes[turn % links.lanes.len()],
@@ -364,16 +368,13 @@ async fn carry(
     shared: &Shared,
     pulse: &Pulse,
 ) -> Result<(), Status> {
-    let outgoing = futures::stream::unfold((queue, Vec::new()), |(mut queue, mut ready)| async move {
-        if queue.recv_many(&mut ready, COMMANDS_PER_MESSAGE_MAX).await == 0 {
-            return None;
-        }
+    let outgoing = batches(queue, COMMANDS_PER_MESSAGE_MAX).map(|ready| {
         let mut message = BatchCommandsRequest::default();
-        for Queued { id, command } in ready.drain(..) {
+        for Queued { id, command } in ready {
             message.request_ids.push(id);
             message.requests.push(BatchedRequest { cmd: Some(command) });
         }
-        Some((message, (queue, ready)))
+        message
     });
     let mut answers = client.batch_commands(Request::new(outgoing)).await?.into_inner();
     while let Some(message) = answers.message().await? {

@@ -15,6 +15,7 @@ use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::services;
+use crate::batches::batches;
 use crate::metering::MeteredStore;
 
 /// Commands of one stream under way at the same time; what comes after waits in the transport.
@@ -162,15 +163,12 @@ fn execute(
 fn join_answers(
     queue: mpsc::UnboundedReceiver<Answer>,
 ) -> impl Stream<Item = Result<BatchCommandsResponse, Status>> + Send {
-    futures::stream::unfold((queue, Vec::new()), |(mut queue, mut ready)| async move {
-        if queue.recv_many(&mut ready, ANSWERS_PER_MESSAGE_MAX).await == 0 {
-            return None;
-        }
+    batches(queue, ANSWERS_PER_MESSAGE_MAX).map(|ready| {
         let mut message = BatchCommandsResponse::default();
-        for (id, answer) in ready.drain(..) {
+        for (id, answer) in ready {
             message.request_ids.push(id);
             message.responses.push(BatchedResponse { cmd: Some(answer) });
         }
-        Some((Ok(message), (queue, ready)))
+        Ok(message)
     })
 }

@@ -70,7 +70,7 @@ impl Rung {
     async fn prepare(&self) -> anyhow::Result<()> {
         let mut conn = self.connect().await?;
         conn.query_drop("CREATE DATABASE ladder").await?;
-        for table in ["pairs", "batches", "scanned"] {
+        for table in ["pairs", "singles", "batches", "scanned"] {
             conn.query_drop(format!("CREATE TABLE ladder.{table} (id BIGINT PRIMARY KEY, v VARCHAR(120))"))
                 .await?;
         }
@@ -122,19 +122,21 @@ fn metric(page: &str, name: &str) -> f64 {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Work {
     PointGet,
+    Insert,
     Put,
     BatchPut,
     Scan,
 }
 
 impl Work {
-    const ALL: [Self; 4] = [Self::PointGet, Self::Put, Self::BatchPut, Self::Scan];
+    const ALL: [Self; 5] = [Self::PointGet, Self::Insert, Self::Put, Self::BatchPut, Self::Scan];
 
     fn name(self) -> &'static str {
         match self {
             Self::PointGet => "point get",
-            Self::Put => "put of one row",
-            Self::BatchPut => "put of 100 rows",
+            Self::Insert => "insert of one row",
+            Self::Put => "update of one row",
+            Self::BatchPut => "insert of 100 rows",
             Self::Scan => "scan of 10,000 rows",
         }
     }
@@ -142,6 +144,7 @@ impl Work {
     fn sql(self) -> String {
         match self {
             Self::PointGet => "SELECT v FROM ladder.pairs WHERE id = ?".to_owned(),
+            Self::Insert => "INSERT INTO ladder.singles VALUES (?, ?)".to_owned(),
             Self::Put => "UPDATE ladder.pairs SET v = ? WHERE id = ?".to_owned(),
             Self::BatchPut => {
                 let rows = vec!["(?, 'a row of many that are put at once')"; BATCH as usize];
@@ -158,6 +161,7 @@ impl Work {
                 let found: Option<String> = conn.exec_first(statement, (id,)).await?;
                 ensure!(found.is_some(), "no row {id}");
             }
+            Self::Insert => conn.exec_drop(statement, (number, value(number))).await?,
             Self::Put => conn.exec_drop(statement, (value(number), id)).await?,
             Self::BatchPut => {
                 let ids: Vec<_> = (0..BATCH).map(|row| number * BATCH + row).collect();

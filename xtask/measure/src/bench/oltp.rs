@@ -100,6 +100,11 @@ impl Sysbench {
     }
 
     fn call(self, server: &Server, workload: &str, clients: u32, action: &str) -> anyhow::Result<String> {
+        command::output(self.command(server, workload, clients).arg(action))
+    }
+
+    /// The command line without its action.
+    pub fn command(self, server: &Server, workload: &str, clients: u32) -> Command {
         let mut sysbench = Command::new("sysbench");
         sysbench.args([workload, "--mysql-host=127.0.0.1", "--mysql-user=root", "--mysql-db=sbtest"]);
         sysbench.arg(format!("--mysql-port={}", server.port));
@@ -110,7 +115,7 @@ impl Sysbench {
         if self.text {
             sysbench.arg("--db-ps-mode=disable");
         }
-        command::output(sysbench.arg(action))
+        sysbench
     }
 }
 

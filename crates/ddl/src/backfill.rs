@@ -260,6 +260,11 @@ async fn begin_batch(
     cancelled: &Arc<AtomicBool>,
     kind: TxnKind,
 ) -> Result<Option<Transaction>, DdlError> {
+    if let Some(mut pause) = tidewater_meter::pause() {
+        while tokio::time::timeout(PAUSE_POLL, &mut pause).await.is_err()
+            && !cancelled.load(Ordering::Relaxed)
+        {}
+    }
     if cancelled.load(Ordering::Relaxed) {
         return Err(DdlError::Cancelled);
     }

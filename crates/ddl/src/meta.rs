@@ -5,6 +5,7 @@ mod counter_owner;
 mod pending;
 mod policies;
 mod programs;
+mod resource_groups;
 
 pub use counter_owner::CounterOwner;
 mod update_times;

@@ -279,10 +279,18 @@ impl Ddl {
     async fn long_work(&self, job: &mut Job, work: &Work) -> Result<(), DdlError> {
         self.settle().await?;
         // Clients are waiting for work on a closed table, so it does not queue behind other jobs.
-        let _permit = match work {
+        let permit = match work {
             Work::CompleteRebuild | Work::CheckRows => None,
             _ => self.backfills.acquire().await.ok(),
         };
+        let backfill = Box::pin(self.run_backfill(job, work));
+        match self.backfill_meters.get().filter(|_| permit.is_some()).and_then(|source| source()) {
+            Some(meter) => meter.into_run(backfill).await,
+            None => backfill.await,
+        }
+    }
+
+    async fn run_backfill(&self, job: &mut Job, work: &Work) -> Result<(), DdlError> {
         match work {
             Work::BackfillIndex(index) => crate::backfill::index(self, job, *index).await,
             Work::RewriteRows => crate::backfill::rows(self, job).await,

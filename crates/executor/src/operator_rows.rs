@@ -77,7 +77,17 @@ impl Operator for Counted {
         let (plan_id, rows) = (self.plan_id, &self.rows);
         let count =
             move |chunk: &Option<Chunk>| rows.add(plan_id, chunk.as_ref().map_or(0, Chunk::num_rows) as u64);
-        Box::pin(self.inner.next().inspect_ok(count))
+        // This wrapper surrounds every operator, so it is also where a resource group slows down a computation.
+        match tidewater_meter::pause() {
+            None => Box::pin(self.inner.next().inspect_ok(count)),
+            Some(pause) => {
+                let inner = &mut self.inner;
+                Box::pin(async move {
+                    pause.await;
+                    inner.next().await.inspect(count)
+                })
+            }
+        }
     }
 
     fn close<'s: 'f, 'f>(&'s mut self) -> BoxFuture<'f, ()> {

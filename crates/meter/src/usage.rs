@@ -54,6 +54,8 @@ usage! {
     backoffs,
     /// Time in these pauses.
     backoff_ns,
+    /// Time spent waiting for the rate or priority of a resource group.
+    throttled_ns,
     /// Time spent waiting for timestamps.
     timestamp_wait_ns,
     /// Time in the first, or only, phase of commits.

@@ -29,9 +29,16 @@ pub(crate) async fn call(
     query_id: u64,
     command: Command,
 ) -> Result<Response, MppError> {
+    // The transport adds the rank of the resource group to a context, and the tasks inherit it.
+    let is_ranked = matches!(command, Command::Dispatch(_)) && tidewater_meter::current_governor().is_some();
+    let context = is_ranked.then(Default::default);
     let data = Request { command: Some(command), version: VERSION, query_id }.encode_to_vec().into();
-    let request =
-        StoreRequest::Coprocessor(coprocessor::Request { tp: REQUEST_TYPE, data, ..Default::default() });
+    let request = StoreRequest::Coprocessor(coprocessor::Request {
+        context,
+        tp: REQUEST_TYPE,
+        data,
+        ..Default::default()
+    });
     let exchange = async {
         let store = client.connect_store(store_id).await.map_err(|error| error.to_string())?;
         store.call(request).await.map_err(|error| error.to_string())

@@ -115,6 +115,12 @@ measures! { |record|
     PlanFromBinding "Plan_from_binding" = u64::from(record.plan_from_binding),
     /// Rows taken from column files.
     ColumnarRows "Columnar_rows" = record.usage.columnar_rows,
+    /// Millionths of request units for reading and computing.
+    ReadUnits "Request_unit_read" = record.usage.read_micro_units(),
+    /// Millionths of request units for writing.
+    WriteUnits "Request_unit_write" = record.usage.write_micro_units(),
+    /// Waiting for the resource group.
+    Throttled "Queued_rc_time" = record.usage.throttled_ns,
 }
 
 /// One value for each [`Measure`], which is the index.

@@ -117,7 +117,13 @@ impl SlowQuery {
             "In_transaction" => self.in_transaction = value == "Yes",
             _ => {
                 if let Some(measure) = Measure::ALL.iter().find(|measure| measure.name() == name) {
-                    let scale = if name.ends_with("_time") { 1e9 } else { 1.0 };
+                    let scale = if name.ends_with("_time") {
+                        1e9
+                    } else if name.starts_with("Request_unit") {
+                        1e6
+                    } else {
+                        1.0
+                    };
                     self.measures[*measure] = (value.parse::<f64>().ok()? * scale).round() as u64;
                 }
             }
@@ -138,6 +144,9 @@ impl Display for SlowQuery {
                 match (measure.name(), self.measures[*measure]) {
                     (name, nanos) if name.ends_with("_time") => {
                         write!(f, "{separator}{name}: {}", seconds(nanos))?
+                    }
+                    (name, micros) if name.starts_with("Request_unit") => {
+                        write!(f, "{separator}{name}: {:.6}", micros as f64 / 1e6)?
                     }
                     (name, count) => write!(f, "{separator}{name}: {count}")?,
                 }

@@ -2,6 +2,7 @@
 //!
 //! The client tags each request. The server runs a tagged request under a meter of its own and reports the cost in the
 //! response. Spans go to the server's sink, or are retained until the client fetches them.
+//! The tag also carries the rank of the resource group, by which the server schedules its CPU time.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -9,9 +10,14 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message;
-use tidewater_meter::{Destination, Meter, RequestTag, SpanRecord, Trace, current_tag, current_trace, nanos};
+use tidewater_meter::{
+    Destination, Meter, RequestTag, SpanRecord, Trace, WorkClass, current_governor, current_tag,
+    current_trace, nanos,
+};
 use tidewater_proto::diagnosticspb::{self, Tag, TraceContext, request::Subject, span::Attribute};
+use tidewater_proto::kvrpcpb::CommandPri;
 use tidewater_proto::{RequestCost, StoreRequest, StoreResponse, StoreService, TransportError, context_of};
+use tidewater_resource::{Lane, Priority, Scheduler};
 
 /// Beyond this, the oldest unfetched spans are dropped.
 const RETAINED_SPANS_MAX: usize = 10_000;
@@ -36,7 +42,20 @@ pub(crate) fn tag_request(request: &mut StoreRequest) -> Option<u64> {
         now_unix_ns: trace.now_unix_ns,
         retain: trace.destination == Destination::Caller,
     });
-    let tag = Tag { fingerprint: Some(tag.fingerprint), connection_id: tag.connection_id, trace };
+    let class = current_governor().map(|governor| governor.class());
+    // TiKV ignores the tag, but has three priorities of its own.
+    match class.map(|class| Priority::of_rank(class.rank)) {
+        Some(Priority::Low) => context.set_priority(CommandPri::Low),
+        Some(Priority::High) => context.set_priority(CommandPri::High),
+        _ => {}
+    }
+    let tag = Tag {
+        fingerprint: Some(tag.fingerprint),
+        connection_id: tag.connection_id,
+        trace,
+        rank: class.map(|class| class.rank.into()),
+        is_limited: class.is_some_and(|class| class.is_limited),
+    };
     context.resource_group_tag = tag.encode_to_vec().into();
     Some(context.peer?.store_id)
 }
@@ -56,12 +75,13 @@ pub(crate) fn charge_response(store_id: Option<u64>, response: &mut StoreRespons
 /// The server side.
 pub(crate) struct MeteredStore {
     store: Arc<dyn StoreService>,
+    scheduler: Arc<Scheduler>,
     retained: Mutex<VecDeque<SpanRecord>>,
 }
 
 impl MeteredStore {
     pub(crate) fn new(store: Arc<dyn StoreService>) -> Self {
-        Self { store, retained: Mutex::default() }
+        Self { store, scheduler: Arc::default(), retained: Mutex::default() }
     }
 
     fn retain(&self, spans: Vec<SpanRecord>) {
@@ -96,7 +116,7 @@ impl StoreService for MeteredStore {
         {
             return Box::pin(std::future::ready(Ok(self.take_spans(id.into()))));
         }
-        let Some(meter) = meter_for(&request) else { return self.store.call(request) };
+        let Some(meter) = meter_for(&self.scheduler, &request) else { return self.store.call(request) };
         let call = self.store.call(request);
         Box::pin(async move {
             let mut response = meter.run(call).await?;
@@ -109,12 +129,17 @@ impl StoreService for MeteredStore {
     }
 }
 
-fn meter_for(request: &StoreRequest) -> Option<Meter> {
-    let Tag { fingerprint, connection_id, trace } =
+fn meter_for(scheduler: &Arc<Scheduler>, request: &StoreRequest) -> Option<Meter> {
+    let Tag { fingerprint, connection_id, trace, rank, is_limited } =
         Tag::decode(&context_of(request)?.resource_group_tag[..]).ok()?;
     let tag = RequestTag::new(fingerprint?, connection_id);
     let meter = Meter::default();
     meter.set_tag(tag);
+    if let Some(rank) = rank {
+        let mut class = WorkClass::new(u8::try_from(rank).unwrap_or(u8::MAX));
+        class.is_limited = is_limited;
+        meter.govern(Arc::new(Lane::new(Arc::clone(scheduler), class)));
+    }
     if let Some(TraceContext { id: Some(id), parent_span_id, now_unix_ns, retain }) = trace {
         let destination = if retain { Destination::Caller } else { Destination::Sink };
         meter.start_trace(Trace::new(id.into(), parent_span_id, now_unix_ns, destination));

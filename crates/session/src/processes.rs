@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tidewater_ddl::{LockSet, NODE_NUMBERS};
 use tidewater_executor::{KillFlag, MemoryTracker};
+use tidewater_groups::Membership;
 use tidewater_locks::MetadataWaits;
 use tidewater_meter::Meter;
 use tidewater_observe::{Counter, Origin, SessionRecorder};
@@ -56,6 +57,7 @@ pub struct Process {
     activity: Mutex<Activity>,
     statement_count: AtomicU64,
     pub(crate) meter: Meter,
+    pub(crate) group: Membership,
     /// `None` for a session of the server itself.
     pub(crate) recorder: Option<Arc<SessionRecorder>>,
     /// For `tidb_last_txn_info`.
@@ -152,6 +154,7 @@ impl Process {
 
     pub(crate) fn end_statement(&self, now_micros: i64) {
         self.release_query_locks();
+        self.meter.release_governor();
         self.busy_since.store(0, Ordering::Relaxed);
         self.activity.lock().end_statement(now_micros);
     }
@@ -181,7 +184,9 @@ impl Process {
     /// Functions and the planner only know that they were interrupted: gives the reason.
     pub(crate) fn why_interrupted(&self, error: SqlError) -> SqlError {
         match self.interrupt.check() {
-            Err(reason) if error.code == ErrorCode::QueryInterrupted.number() => from_exec(reason),
+            Err(reason) if error.code == ErrorCode::QueryInterrupted.number() => {
+                self.group.check_limit(&self.meter).err().unwrap_or_else(|| from_exec(reason))
+            }
             _ => error,
         }
     }
@@ -348,6 +353,7 @@ impl ProcessList {
             activity: Mutex::new(Activity::new(info)),
             statement_count: AtomicU64::new(0),
             meter: Meter::default(),
+            group: Membership::default(),
             recorder,
             last_commit: Mutex::default(),
             last_plan: Mutex::default(),

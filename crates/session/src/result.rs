@@ -324,6 +324,8 @@ impl RecordSet {
                     .interruptible(self.pull())
                     .await
                     .unwrap_or_else(|error| Err(from_exec(error)));
+                let pulled =
+                    pulled.and_then(|chunk| process.group.check_limit(&process.meter).map(|()| chunk));
                 pulled.map_err(|error| process.why_interrupted(error))
             }
         };

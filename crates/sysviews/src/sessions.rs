@@ -100,6 +100,7 @@ fn threads(source: &Source) -> Vec<Row> {
             ("PROCESSLIST_INFO", optional(session.statement.as_deref().map(shortened))),
             ("INSTRUMENTED", text(if session.recorder.is_some() { "YES" } else { "NO" })),
             ("HISTORY", text("NO")),
+            ("RESOURCE_GROUP", optional(session.resource_group.as_ref())),
             ("EXECUTION_ENGINE", text("PRIMARY")),
             ("CONTROLLED_MEMORY", Datum::UInt(session.memory_bytes)),
             ("MAX_CONTROLLED_MEMORY", Datum::UInt(session.memory_bytes_max)),

@@ -23,6 +23,8 @@ pub struct VirtualTable {
     pub(crate) rows: Rows,
     pub(crate) has_cluster_form: bool,
     is_across_nodes: bool,
+    /// The number of final columns that `SELECT *` omits.
+    pub(crate) invisible_columns: usize,
 }
 
 impl VirtualTable {
@@ -37,12 +39,20 @@ impl VirtualTable {
             rows,
             has_cluster_form: false,
             is_across_nodes: false,
+            invisible_columns: 0,
         }
     }
 
     /// Sets the privilege that a reader needs.
     pub fn requiring(self, privilege: Privilege) -> Self {
         Self { privilege, ..self }
+    }
+
+    /// Appends columns that are returned only if a query names them.
+    pub fn with_invisible_columns(mut self, columns: Columns) -> Self {
+        self.columns.extend(columns);
+        self.invisible_columns += columns.len();
+        self
     }
 
     /// Also declares `CLUSTER_<name>`, which has the rows of all SQL nodes and their address in a column `INSTANCE`.

@@ -117,6 +117,12 @@ impl HintedVariables {
     }
 }
 
+/// Returns the statement's last `RESOURCE_GROUP` hint.
+#[inline]
+pub fn resource_group_hint(statement: &Statement) -> Option<&Hint> {
+    hints(statement).iter().rfind(|hint| hint.name == "resource_group")
+}
+
 /// The hints behind the first word of a statement.
 fn hints(statement: &Statement) -> &[Hint] {
     match crate::explain::explained(statement).unwrap_or(statement) {

@@ -146,6 +146,9 @@ impl TxnClient {
                 return Err(backoff.refused(first, response.other_error));
             }
             snapshot.check_kept().await?;
+            if let Some(pause) = tidewater_meter::pause() {
+                pause.await;
+            }
             if let Some(scanned) = &response.range {
                 let left = unscanned(task.ranges, scanned, request.order);
                 let pieces = cut_ranges(left, &response.cuts).into_iter();

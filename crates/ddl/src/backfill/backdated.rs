@@ -93,13 +93,13 @@ impl Writes {
             return Ok(false);
         }
         let (writer, earlier) = (Arc::clone(&self.writer), self.earlier);
-        self.tasks.spawn(async move {
+        self.tasks.spawn(tidewater_meter::inherit(async move {
             let entries = writer.entries(rows).await?.sorted();
             if writer.client.ingests_runs() {
                 return Ok(Some(entries));
             }
             Ok(writer.client.backdate_runs(&[entries], earlier).await?.then(Pairs::default))
-        });
+        }));
         Ok(true)
     }
 

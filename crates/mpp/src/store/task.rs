@@ -46,6 +46,9 @@ impl Task {
     ) -> Arc<Self> {
         let meter = Meter::default();
         meter.set_tag(tag);
+        if let Some(governor) = tidewater_meter::current_governor() {
+            meter.govern(governor.fork());
+        }
         let exchange_type = match sender.hash_keys {
             Some(_) => "hash",
             None if sender.is_gathered => "pass_through",

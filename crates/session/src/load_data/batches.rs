@@ -46,6 +46,9 @@ impl Loader {
         if self.rows.is_empty() {
             return Ok(());
         }
+        if let Some(pause) = tidewater_meter::pause() {
+            pause.await;
+        }
         let batch = Batch { rows: std::mem::take(&mut self.rows), lines_before: self.records };
         self.records += batch.rows.len() as u64;
         self.row_bytes = 0;

@@ -14,6 +14,7 @@ use super::ProgramSession;
 use super::interpreter::run_program;
 use crate::database::Database;
 use crate::error::from_ddl;
+use crate::extensions::resource_groups;
 use crate::session::{SessionOptions, schema};
 use crate::statement::{Request, RunningStatement, metered};
 
@@ -117,6 +118,13 @@ async fn run_event(
     request.fingerprint = tidewater_parser::fingerprint(&request.sql, state.env.vars.hot.sql_mode);
     let running = RunningStatement::begin(state.env, request);
     let mut result = running.admit(&[]).await;
+    if result.is_ok() {
+        resource_groups::join_group_of(
+            state.env,
+            Some(&(event.definer.user.clone(), event.definer.host.clone())),
+        );
+        result = resource_groups::admit(state.env, None, running.sql()).await;
+    }
     if result.is_ok() {
         result = metered(meter, run_program(session, invocation)).await.map(drop);
     }

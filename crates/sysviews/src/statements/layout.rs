@@ -43,6 +43,14 @@ impl<T: Send + 'static> Layout<T> {
         self.column(name, Column::Double, move |item, _| Datum::Double(nanos(item) as f64 / 1e9))
     }
 
+    pub fn request_units(
+        self,
+        name: &'static str,
+        micros: impl Fn(&T) -> u64 + Send + Sync + 'static,
+    ) -> Self {
+        self.column(name, Column::Double, move |item, _| Datum::Double(micros(item) as f64 / 1e6))
+    }
+
     pub fn picoseconds(self, name: &'static str, nanos: impl Fn(&T) -> u64 + Send + Sync + 'static) -> Self {
         self.number(name, move |item| nanos(item).saturating_mul(1000))
     }

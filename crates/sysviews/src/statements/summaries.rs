@@ -20,6 +20,7 @@ const MEASURES: &[(&str, Measure)] = &[
     ("BACKOFF_TIME", Measure::BackoffTime),
     ("PROCESSED_KEYS", Measure::KeysRead),
     ("COLUMNAR_ROWS", Measure::ColumnarRows),
+    ("QUEUED_RC_TIME", Measure::Throttled),
     ("PREWRITE_TIME", Measure::Prewrite),
     ("COMMIT_TIME", Measure::Commit),
     ("GET_COMMIT_TS_TIME", Measure::CommitTimestamp),
@@ -128,6 +129,13 @@ fn layout() -> Layout<Group> {
         layout = layout
             .number(joined("AVG", name), move |group| group.totals.average(measure))
             .number(joined("MAX", name), move |group| group.totals.max[measure]);
+    }
+    for (name, measure) in
+        [("REQUEST_UNIT_READ", Measure::ReadUnits), ("REQUEST_UNIT_WRITE", Measure::WriteUnits)]
+    {
+        layout = layout
+            .request_units(joined("AVG", name), move |group| group.totals.average(measure))
+            .request_units(joined("MAX", name), move |group| group.totals.max[measure]);
     }
     for name in ["PROCESS_TIME", "WAIT_TIME", "TOTAL_KEYS"] {
         layout = layout.unmeasured(Column::UInt, &[joined("AVG", name), joined("MAX", name)]);

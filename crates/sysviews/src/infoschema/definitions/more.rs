@@ -16,14 +16,6 @@ pub(crate) const OPTIMIZER_TRACE: Columns = &[
     ("INSUFFICIENT_PRIVILEGES", Int),
 ];
 
-pub(crate) const RESOURCE_GROUPS: Columns = &[
-    ("RESOURCE_GROUP_NAME", NAME),
-    ("RESOURCE_GROUP_TYPE", vc(6)),
-    ("RESOURCE_GROUP_ENABLED", Int),
-    ("VCPU_IDS", Long),
-    ("THREAD_PRIORITY", Int),
-];
-
 pub(crate) const ROLE_COLUMN_GRANTS: Columns = &[
     ("GRANTOR", vc(97)),
     ("GRANTOR_HOST", vc(256)),

@@ -66,6 +66,7 @@ pub struct Cluster {
     pub stores: Vec<(Arc<Node>, Arc<MppStore>)>,
     pub client: TxnClient,
     pub mpp: MppClient,
+    pub store_fail_ttl: Duration,
     schema: InfoSchema,
 }
 
@@ -97,7 +98,14 @@ impl Cluster {
             stores.push((node, store));
         }
         let client = TxnClient::new(pd, peers, TxnConfig::default());
-        Self { network, stores, schema: create_table(&client).await, client, mpp: MppClient::default() }
+        Self {
+            network,
+            stores,
+            schema: create_table(&client).await,
+            client,
+            mpp: MppClient::default(),
+            store_fail_ttl: Duration::ZERO,
+        }
     }
 
     /// Reads at a new timestamp.
@@ -123,7 +131,8 @@ impl Cluster {
         };
         let parsed = tidewater_parser::parse_one(sql, &Default::default()).unwrap();
         let plan = tidewater_planner::plan(&parsed.statement, &context).unwrap();
-        let statement = MppStatement::new(&self.mpp, Workers { joins: 2, aggregates: 2, sorts: 2 });
+        let mut statement = MppStatement::new(&self.mpp, Workers { joins: 2, aggregates: 2, sorts: 2 });
+        statement.store_fail_ttl = self.store_fail_ttl;
         let mut nodes = std::iter::successors(Some(&plan.root), |node| node.children().pop());
         nodes.find_map(|node| statement.reader(ctx, node).unwrap()).expect(sql)
     }

@@ -60,6 +60,24 @@ async fn a_store_that_is_lost_after_the_first_row_causes_an_error() {
     assert_fails(operator).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_failed_store_gets_no_tasks_until_its_ttl_expires() {
+    let mut cluster = Cluster::start().await;
+    cluster.store_fail_ttl = Duration::from_secs(60);
+    let operator = begin_large_result(&cluster, &cluster.context().await).await;
+    let store = cluster.network.0.lock().remove("2").unwrap();
+    assert_fails(operator).await;
+    cluster.network.0.lock().insert("2".to_owned(), store);
+    for expected in [2, 3] {
+        sleep(Duration::from_secs(40)).await;
+        let known = cluster.mpp.tasks().len();
+        cluster.query(&cluster.context().await, JOIN).await.unwrap();
+        let stores: std::collections::BTreeSet<_> =
+            cluster.mpp.tasks()[known..].iter().map(|task| task.store_id).collect();
+        assert_eq!(stores.len(), expected);
+    }
+}
+
 pub async fn assert_fails(mut operator: BoxedOperator) {
     loop {
         match operator.next().await {

@@ -52,7 +52,7 @@ async fn plan_cache_settings_limit_reuse() {
         ("tidb_enable_prepared_plan_cache = OFF", "0"),
     ] {
         let sql = format!(
-            "SET {setting};
+            "SET GLOBAL tidb_enable_instance_plan_cache = OFF; SET {setting};
              PREPARE a FROM 'SELECT v FROM t WHERE k > 5'; PREPARE b FROM 'SELECT k FROM t WHERE v > 5';
              EXECUTE a; EXECUTE b; EXECUTE a; SELECT @@last_plan_from_cache"
         );
@@ -86,6 +86,21 @@ async fn commit_protocols_can_be_disabled() {
              SELECT JSON_UNQUOTE(JSON_EXTRACT(@@tidb_last_txn_info, '$.txn_commit_mode'))"
         );
         assert_eq!(values(session, &sql).await, mode);
+    }
+}
+
+#[tokio::test]
+async fn recording_follows_its_switches() {
+    let session = &mut filled().await;
+    for value in ["0", "1"] {
+        let sql = format!(
+            "SET GLOBAL log_output = 'TABLE', GLOBAL tidb_general_log = {value},
+                 GLOBAL tidb_enable_stmt_summary = {value};
+             DO 42;
+             SELECT COUNT(*) FROM mysql.general_log WHERE argument LIKE 'DO 42%' UNION ALL
+             SELECT COUNT(*) FROM information_schema.statements_summary WHERE query_sample_text LIKE 'DO 42%'"
+        );
+        assert_eq!(values(session, &sql).await, [value; 2].join(" "));
     }
 }
 

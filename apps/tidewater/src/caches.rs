@@ -34,11 +34,17 @@ impl CacheOptions {
         self.column_cache_size.map(|size| size.as_u64()).or(self.block_bytes().map(|bytes| bytes / 2))
     }
 
+    /// The size of the row cache: an eighth of the block cache, but no less than the store's default.
+    pub fn row_bytes(self, default: u64) -> u64 {
+        default.max(self.block_bytes().unwrap_or(0) / 8)
+    }
+
     /// The default settings of a cluster's store, with these caches.
     pub fn store_settings(self) -> StoreSettings {
         let mut store = StoreSettings::default();
         tidewater_daemon::set(&mut store.storage.block_cache, self.cache_size);
         tidewater_daemon::set(&mut store.storage.column_cache, self.column_bytes().map(Size::b));
+        store.storage.row_cache = Size::b(self.row_bytes(store.storage.row_cache.as_u64()));
         store
     }
 }

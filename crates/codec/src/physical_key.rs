@@ -44,7 +44,7 @@ pub fn row_range(table: PhysicalTableId) -> Range<Key> {
 
 /// `t{table}_r{handle}`.
 pub fn row_key(table: PhysicalTableId, handle: &Handle) -> Key {
-    let mut out = Vec::with_capacity(19);
+    let mut out = Vec::with_capacity(if let Handle::Common(bytes) = handle { 11 + bytes.len() } else { 19 });
     write_row_key(table, handle, &mut out);
     Key::new(out)
 }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use tidewater_catalog::{HandleKind, IndexInfo, TableInfo};
-use tidewater_codec::{Handle, IndexId, Key, PhysicalTableId, RowPlace, physical_key};
+use tidewater_codec::{Handle, IndexId, Key, PhysicalTableId, RowPlace, datum, physical_key};
 use tidewater_plan::KeyRange;
 use tidewater_types::{Datum, FieldType, TimeZone, TypeCode};
 
@@ -36,7 +36,20 @@ fn row_ranges_in(
         HandleKind::IntColumn(_) => Ok(int_ranges(physical, ranges, IntOrder::Signed)),
         HandleKind::Common(index) => {
             let types = index_types(table, index);
-            encoded_ranges(physical_key::row_prefix(physical), ranges, &types, time_zone)
+            let is_row = |range: &KeyRange| range.is_point() && range.low.len() == types.len();
+            if !ranges.iter().all(is_row) || types.iter().any(|own| own.code == TypeCode::Timestamp) {
+                return encoded_ranges(physical_key::row_prefix(physical), ranges, &types, time_zone);
+            }
+            // The store reads a range of one key without a scan.
+            let range_of_row = |range: &KeyRange| {
+                let mut handle = Vec::with_capacity(9 * types.len());
+                for (value, field_type) in range.low.iter().zip(&types) {
+                    datum::encode_key_datum(value, field_type, &mut handle)?;
+                }
+                let key = physical_key::row_key(physical, &Handle::Common(handle.into()));
+                Ok(Range { end: key.next(), start: key })
+            };
+            ranges.iter().map(range_of_row).collect()
         }
     }
 }

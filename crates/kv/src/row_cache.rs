@@ -21,7 +21,7 @@
 
 use std::hash::BuildHasher;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
@@ -79,7 +79,7 @@ pub(crate) enum Look {
 }
 
 /// The right to offer what a snapshot taken from now on says about a key.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct Ticket {
     epoch: u64,
 }
@@ -90,6 +90,8 @@ pub(crate) struct RowCache {
     hasher: FixedState,
     /// Set after a failed write: nobody knows what is in the engine then.
     is_off: AtomicBool,
+    /// The number of batches that have become visible.
+    epoch: AtomicU64,
 }
 
 type Entries = unsync::Cache<Box<[u8]>, Entry, EntryWeight, FixedState>;
@@ -106,7 +108,7 @@ struct Stripe {
 struct Slot {
     /// Writes under way.
     in_flight: u32,
-    /// Writes that have finished.
+    /// The epoch of the last write that has finished.
     epoch: u64,
 }
 
@@ -142,6 +144,7 @@ impl RowCache {
             stripes: (0..STRIPES).map(stripe).collect(),
             hasher,
             is_off: AtomicBool::new(bytes == 0),
+            epoch: AtomicU64::new(0),
         })
     }
 
@@ -195,6 +198,32 @@ impl RowCache {
         }
     }
 
+    /// Returns a ticket for all keys.
+    pub(crate) fn ticket(&self) -> Ticket {
+        Ticket { epoch: self.epoch.load(Ordering::Acquire) }
+    }
+
+    /// Reads a key from the cache, or else with `read`, from a snapshot that is younger than the ticket. The caller has
+    /// noted its read and looked at the locks in memory.
+    pub(crate) fn read_through<E>(
+        &self,
+        key: DataKey,
+        read_ts: TimeStamp,
+        ticket: Option<Ticket>,
+        read: impl FnOnce(&DataKey) -> Result<(Option<Bytes>, Option<Newest>), E>,
+    ) -> Result<Option<Bytes>, E> {
+        let ticket = match self.look(&key) {
+            Look::Known(newest) if newest.commit_ts.0 <= read_ts => return Ok(newest.value),
+            Look::Known(_) => None,
+            Look::Unknown(own) => own.and(ticket),
+        };
+        let (value, newest) = read(&key)?;
+        if let Some((ticket, newest)) = ticket.zip(newest) {
+            self.offer(ticket, key, newest);
+        }
+        Ok(value)
+    }
+
     /// Takes what a reader found to be the newest version of a key without lock.
     pub(crate) fn offer(&self, ticket: Ticket, key: DataKey, newest: Newest) {
         if newest.value.as_ref().is_some_and(|value| value.len() > VALUE_LEN_MAX) || self.is_off() {
@@ -202,7 +231,7 @@ impl RowCache {
         }
         let key = key.into_boxed();
         let (mut stripe, slot) = self.lock(self.slot_of(&key));
-        if stripe.slots[slot].in_flight == 0 && stripe.slots[slot].epoch == ticket.epoch {
+        if stripe.slots[slot].in_flight == 0 && stripe.slots[slot].epoch <= ticket.epoch {
             stripe.entries.insert(key, Entry { newest, locked: false, pending: 0 });
         }
     }
@@ -276,10 +305,10 @@ impl ApplyObserver for Arc<RowCache> {
 }
 
 impl Slot {
-    fn finish_write(&mut self) {
+    fn finish_write(&mut self, epoch: u64) {
         assert!(self.in_flight > 0, "a write ends that has not begun");
         self.in_flight -= 1;
-        self.epoch += 1;
+        self.epoch = self.epoch.max(epoch);
     }
 }
 
@@ -321,20 +350,21 @@ impl Flight {
         if !visible {
             self.cache.is_off.store(true, Ordering::Relaxed);
         }
+        let epoch = self.cache.epoch.fetch_add(1, Ordering::AcqRel) + 1;
         if let Some([lower, upper]) = self.range.as_deref() {
             for mut stripe in self.cache.stripes.iter().map(Mutex::lock) {
                 stripe.entries.retain(|key, _| key[..] < lower[..] || key[..] >= upper[..]);
-                stripe.slots.iter_mut().for_each(Slot::finish_write);
+                stripe.slots.iter_mut().for_each(|slot| slot.finish_write(epoch));
             }
         }
         for (slot, key, change) in self.changes {
             let (mut stripe, index) = self.cache.lock(slot);
             change.apply(&mut stripe.entries, key.as_bytes());
-            stripe.slots[index].finish_write();
+            stripe.slots[index].finish_write(epoch);
         }
         for slot in self.slots {
             let (mut stripe, index) = self.cache.lock(slot);
-            stripe.slots[index].finish_write();
+            stripe.slots[index].finish_write(epoch);
         }
     }
 }
@@ -484,6 +514,22 @@ mod tests {
         assert_eq!(known(&cache), None);
         cache.offer(ticket(&cache).unwrap(), key(), version(9, "new"));
         assert_eq!(known(&cache), Some(version(9, "new")));
+    }
+
+    #[test]
+    fn a_snapshot_fills_the_cache_only_with_keys_that_were_not_written_since() {
+        let cache = RowCache::new(1 << 20);
+        let flight = cache.begin(&put(9, "new"));
+        let during = cache.ticket();
+        flight.finish(true);
+        let fills = |key: DataKey, ticket| {
+            let read = |_: &DataKey| Ok::<_, ()>((None, Some(version(5, "any"))));
+            cache.read_through(key.clone(), TimeStamp::MAX, Some(ticket), read).unwrap();
+            matches!(cache.look(&key), Look::Known(_))
+        };
+        assert!(!fills(key(), during));
+        assert!(fills(DataKey::from_raw(b"other"), during));
+        assert!(fills(key(), cache.ticket()));
     }
 
     #[test]

@@ -18,6 +18,8 @@ pub(super) const INT_ROW_KEY_LEN: usize = PREFIX_LEN + 8;
 const HANDLES_MAX: u64 = 256;
 /// A key that the cache does not know costs a seek. So many of them are borne, and one in eight beside.
 const MISSES_MIN: usize = 3;
+/// So few handles, as an index lookup makes them of adjacent rows, are always read one by one, which caches them.
+const HANDLES_FEW: u64 = 8;
 
 /// A key of a range, and what the cache knows of it.
 pub(super) struct Probed {
@@ -37,14 +39,14 @@ pub(super) fn probe(rows: &RowCache, range: &KeyRange, read_ts: TimeStamp) -> Op
     if key[..PREFIX_LEN] != end[..PREFIX_LEN] || count > HANDLES_MAX {
         return None;
     }
-    let (mut probed, mut misses) = (Vec::new(), 0);
+    let (mut probed, mut misses) = (Vec::with_capacity(count as usize), 0);
     for offset in 0..count {
         key[PREFIX_LEN..].copy_from_slice(&(first + offset).to_be_bytes());
         let value = match rows.look(&DataKey::from_raw(&key)) {
             Look::Known(newest) if newest.commit_ts.0 <= read_ts => Some(newest.value),
             Look::Known(_) | Look::Unknown(_) => None,
         };
-        misses += usize::from(value.is_none());
+        misses += usize::from(value.is_none() && count > HANDLES_FEW);
         if misses > MISSES_MIN + probed.len() / 8 {
             return None;
         }

@@ -22,7 +22,7 @@ use crate::Snapshot;
 use crate::columnar::Parts;
 use crate::key_traffic::KeyTraffic;
 use crate::mvcc::{IsolationLevel, PassableLocks};
-use crate::row_cache::RowCache;
+use crate::row_cache::{RowCache, Ticket};
 
 pub(super) use files::Nearest;
 pub(crate) use memory::CachedRegion;
@@ -60,8 +60,8 @@ pub(crate) struct ReadView {
     pub(crate) isolation: IsolationLevel,
     pub(crate) passable: PassableLocks,
     pub(crate) fill_cache: bool,
-    /// The newest versions of hot keys, where the read may go by them.
-    pub(crate) hot_rows: Option<Arc<RowCache>>,
+    /// The newest versions of hot keys, where the read may go by them. The ticket is older than `snapshot`.
+    pub(crate) hot_rows: Option<(Arc<RowCache>, Ticket)>,
     /// The region's decoded columns, where the read may go by them.
     pub(crate) cached: Option<CachedRegion>,
     /// The column files that belong to `snapshot`. Cleared unless the request can use them.

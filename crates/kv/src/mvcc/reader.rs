@@ -47,11 +47,21 @@ pub(crate) struct MvccReader<'a> {
     writes: Option<Box<dyn EngineIterator>>,
     /// Keys of which the engine holds no lock and no version, in order.
     vacant: Vec<RangeInclusive<DataKey>>,
+    /// The last key that turned out to have no version. An insert asks about it more than once.
+    unwritten: Option<DataKey>,
 }
 
 impl<'a> MvccReader<'a> {
     pub(crate) fn new(engine: &'a dyn Engine, pessimistic: &'a PessimisticLocks, rows: &'a RowCache) -> Self {
-        Self { engine, snapshot: OnceCell::new(), pessimistic, rows, writes: None, vacant: Vec::new() }
+        Self {
+            engine,
+            snapshot: OnceCell::new(),
+            pessimistic,
+            rows,
+            writes: None,
+            vacant: Vec::new(),
+            unwritten: None,
+        }
     }
 
     pub(crate) fn snapshot(&self) -> &Arc<dyn Snapshot> {
@@ -121,7 +131,7 @@ impl<'a> MvccReader<'a> {
         key: &DataKey,
         ts: TimeStamp,
     ) -> Result<Option<(CommitTs, Write)>, CommandError> {
-        if self.is_vacant(key) {
+        if self.is_vacant(key) || self.unwritten.as_ref() == Some(key) {
             return Ok(None);
         }
         let known = self.known(key);
@@ -139,13 +149,11 @@ impl<'a> MvccReader<'a> {
                 IteratorOptions { usage, fill_cache: true, ..IteratorOptions::default() },
             )
         });
-        if !writes.seek(&key.with_ts(ts))? {
+        let found = writes.seek(&key.with_ts(ts))?.then(|| split_ts(writes.key())).transpose()?;
+        let Some((_, commit_ts)) = found.filter(|(found, _)| *found == key.as_bytes()) else {
+            self.unwritten = ts.is_max().then(|| key.clone());
             return Ok(None);
-        }
-        let (found, commit_ts) = split_ts(writes.key())?;
-        if found != key.as_bytes() {
-            return Ok(None);
-        }
+        };
         let write = Write::decode(writes.value())?;
         if let Some(newest) = known
             && ts.is_max()

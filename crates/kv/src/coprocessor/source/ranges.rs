@@ -18,12 +18,22 @@ use crate::coprocessor::loose_scan::LooseScan;
 use crate::error::CommandError;
 use crate::key_traffic::Access;
 use crate::mvcc::large_values::Omitted;
-use crate::mvcc::{Direction, PointGetter, ScanStep, Scanner, ScannerOptions, decode_raw};
+use crate::mvcc::{DataKey, Direction, PointGetter, ScanStep, Scanner, ScannerOptions, decode_raw};
 
 /// So many point reads look for locks with one seek.
 const SURVEY_POINTS_MIN: usize = 16;
 
+/// A request with more ranges is part of a large join or lookup, which would only displace hot rows.
+const CACHED_RANGES_MAX: usize = 512;
+
 impl ReadView {
+    /// Reads one key, through the row cache if the request may use it.
+    fn get(&self, getter: &mut PointGetter<'_>, raw_key: &[u8]) -> Result<Option<Bytes>, CommandError> {
+        let Some((cache, ticket)) = &self.hot_rows else { return getter.get(raw_key) };
+        let read = |key: &DataKey| getter.read(key, raw_key).map(|found| (found.value, found.newest));
+        cache.read_through(DataKey::from_raw(raw_key), self.read_ts, self.fill_cache.then_some(*ticket), read)
+    }
+
     fn scanner(&self, start: Vec<u8>, end: Vec<u8>, direction: Direction) -> Scanner {
         let options = ScannerOptions {
             start,
@@ -81,11 +91,12 @@ pub(crate) struct RangeSource {
 
 impl RangeSource {
     pub(crate) fn new(
-        view: ReadView,
+        mut view: ReadView,
         ranges: Vec<KeyRange>,
         direction: Direction,
         int_handles: bool,
     ) -> RangeSource {
+        view.hot_rows.take_if(|_| ranges.len() > CACHED_RANGES_MAX);
         let mut ranges: VecDeque<KeyRange> = ranges.into();
         if direction == Direction::Backward {
             ranges.make_contiguous().reverse();
@@ -328,7 +339,9 @@ impl RangeSource {
             .filter(|_| self.ranges.len() >= SURVEY_POINTS_MIN)
         {
             getter.survey_locks(&self.ranges[0].start, &last.start)?;
-            if let (Some(last), Direction::Forward) = (self.ranges.back(), self.direction) {
+            if let (Some(last), Direction::Forward, None) =
+                (self.ranges.back(), self.direction, &view.hot_rows)
+            {
                 getter.expect_ascending(&last.end);
             }
         }
@@ -336,7 +349,7 @@ impl RangeSource {
             && let Some(range) = self.ranges.front()
             && is_point(range, self.int_handles)
         {
-            let found = getter.get(&range.start)?;
+            let found = view.get(&mut getter, &range.start)?;
             if let Some(value) = &found {
                 take(&range.start, value)?;
                 count += 1;
@@ -353,7 +366,8 @@ impl RangeSource {
 
     /// Takes the range at the front, if it is hot.
     fn start_hot_range(&mut self) -> bool {
-        let (Some(cache), Some(range), true) = (&self.view.hot_rows, self.ranges.front(), self.int_handles)
+        let (Some((cache, _)), Some(range), true) =
+            (&self.view.hot_rows, self.ranges.front(), self.int_handles)
         else {
             return false;
         };
@@ -380,7 +394,7 @@ impl RangeSource {
         while count < rows
             && let Some(probed) = self.hot.pop_front()
         {
-            if let Some(value) = probed.value.map_or_else(|| getter.get(&probed.key), Ok)? {
+            if let Some(value) = probed.value.map_or_else(|| view.get(&mut getter, &probed.key), Ok)? {
                 take(&probed.key, &value)?;
                 count += 1;
             }

@@ -17,6 +17,7 @@ mod recording;
 mod replica;
 mod servers;
 mod start;
+mod steady;
 pub mod tpch_queries;
 mod workloads;
 
@@ -90,6 +91,8 @@ enum What {
     Recording,
     /// Transactions per second that insert children of one parent row.
     Children,
+    /// Throughput, p99, memory and disk over `--seconds`, on five times as much data as the cache holds, with plots.
+    Steady,
     /// TPC-H on columnar replicas beside DuckDB: at rest, beside updates and after a restart. Results are compared.
     Tpch,
     /// The same for TPC-DS.
@@ -151,6 +154,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         What::Tpcc => workloads::run(&["tpcc"], &options, &program()?),
         What::Pages => workloads::run(&["blog", "shop"], &options, &program()?),
         What::Recording => recording::run(&options, &program()?),
+        What::Steady => steady::run(&options, &program()?),
         What::Children => children::run(&options, &program()?),
         What::TpchRows => tpch_queries::run(&options, &program()?),
         What::Plans if options.program.is_some() => {

@@ -213,6 +213,18 @@ impl Server {
         Ok(Usage::of(self.child.id())?.resident_bytes)
     }
 
+    /// The disk space of its files.
+    pub fn disk_bytes(&self) -> u64 {
+        use std::os::unix::fs::MetadataExt;
+        let (mut paths, mut bytes) = (vec![self.folder.join("data")], 0);
+        // Compaction removes files meanwhile.
+        while let Some(path) = paths.pop() {
+            bytes += path.metadata().map_or(0, |file| file.blocks() * 512);
+            paths.extend(path.read_dir().into_iter().flatten().flatten().map(|entry| entry.path()));
+        }
+        bytes
+    }
+
     /// Runs SQL through the `mariadb` client and returns what it prints (tab separated, no header).
     pub fn sql(&self, database: &str, text: &str) -> anyhow::Result<String> {
         let mut client = Command::new("mariadb");

@@ -28,6 +28,7 @@ mod hot_range;
 mod index_entry;
 mod loose_scan;
 mod outputs;
+mod pacing;
 mod pipeline;
 mod scan;
 mod scan_filter;
@@ -42,7 +43,7 @@ use prost::Message;
 use tidewater_codec::large_value::parse_hint;
 use tidewater_columnar::replica::{FLAG_COLUMNAR, SEARCH_WIDTH_SHIFT, ScanCounts};
 use tidewater_executor::{ExecError, Handover, MemoryTracker};
-use tidewater_meter::inherit;
+use tidewater_meter::{current_governor, inherit};
 use tidewater_proto::{coprocessor, kvrpcpb, tipb};
 
 use crate::columnar::Parts;
@@ -145,10 +146,15 @@ pub(crate) async fn execute(
     let result = match prepare(request, view, config, compute.metrics().num_workers()) {
         Err(error) => Err(error),
         Ok(task) => {
+            let pacing = current_governor()
+                .map(|governor| (governor.class(), task.may_stop_early.then(|| Arc::clone(&task.source))));
             let mut running = Box::pin(task.run());
-            match futures::poll!(&mut running) {
-                Poll::Ready(result) => result,
-                Poll::Pending => AbortOnDrop(compute.spawn(inherit(running))).join().await,
+            match (futures::poll!(&mut running), pacing) {
+                (Poll::Ready(result), _) => result,
+                (Poll::Pending, Some((class, source))) => {
+                    AbortOnDrop(compute.spawn(inherit(pacing::paced(running, class, source)))).join().await
+                }
+                (Poll::Pending, None) => AbortOnDrop(compute.spawn(inherit(running))).join().await,
             }
         }
     };
@@ -215,6 +221,8 @@ struct Task {
     page_rows: Option<u64>,
     /// Into how many pieces the rest may be cut.
     pieces_max: u32,
+    /// The client can continue after any row.
+    may_stop_early: bool,
     /// Present if the client is in this process.
     handover: Option<Handover>,
 }
@@ -276,7 +284,19 @@ fn prepare(
             source.lock().stop_after(request.paging_size);
         }
     }
-    Ok(Task { pipeline, dag, source, bounds, config, page_rows, pieces_max, handover: Handover::current() })
+    let may_stop_early =
+        request.paging_size > 0 && dag.own_dialect && !samples && !is_search && pipeline.limit.is_none();
+    Ok(Task {
+        pipeline,
+        dag,
+        source,
+        bounds,
+        config,
+        page_rows,
+        pieces_max,
+        may_stop_early,
+        handover: Handover::current(),
+    })
 }
 
 fn is_distinct(step: &tipb::Executor) -> bool {

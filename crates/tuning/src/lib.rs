@@ -30,7 +30,7 @@ mod trace;
 pub use bindings::{GlobalBindings, NewBinding, SessionBindings};
 pub use column_use::{ColumnUse, column_uses};
 pub use explain::{ExplainFormat, trace_plan};
-pub use hints::HintedVariables;
+pub use hints::{HintedVariables, resource_group_hint};
 pub use input::{PlanInput, PlanView};
 pub use manager::{ChosenPlan, NodePlans, PlanManager, PlanOrigin};
 pub use plan_cache::StatementKey;

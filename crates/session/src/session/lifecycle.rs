@@ -24,6 +24,7 @@ use super::Session;
 use crate::batch::Batch;
 use crate::context::Arguments;
 use crate::error::sql_error;
+use crate::extensions::resource_groups;
 use crate::prepared::{Parameter, Prepared};
 use crate::result::StatementResult;
 use crate::statement::keeps_diagnostics;
@@ -234,6 +235,9 @@ impl Session {
         let rewritten = is_top_level.then(rewrite).flatten();
         let statement = rewritten.as_ref().unwrap_or(statement);
         env.statement.hinted.follow(&mut env.vars, &env.statement.warnings, statement);
+        if resource_groups::applies(env, statement) {
+            on_heap(|| resource_groups::admit(env, Some(statement), sql)).await?;
+        }
         // As in MySQL, only queries have a limit: a write is never abandoned because of it.
         let limit_ms = env.vars.hot.max_execution_time_ms;
         let is_limited = limit_ms > 0 && is_top_level && matches!(statement, Statement::Query(_));

@@ -190,6 +190,9 @@ impl Session {
             }
         }
         let planned = Planned::from(chosen);
+        if self.env.process.meter.is_governed() {
+            self.env.process.group.check_plan(planned.fingerprint)?;
+        }
         // The plan of an INSERT holds all its values.
         let shown = Some(&planned.plan.root).filter(|root| !matches!(&***root, PhysicalPlan::Insert(_)));
         // EXPLAIN FOR CONNECTION must not show what EXPLAIN refuses.

@@ -34,3 +34,5 @@ mod row_cache;
 mod stores;
 #[path = "it/support.rs"]
 mod support;
+#[path = "it/versions.rs"]
+mod versions;

@@ -1,12 +1,12 @@
 //! Classifies statements without a session.
 
-use tidewater_checks::{check_preparable, writes};
+use tidewater_checks::writes;
 use tidewater_parser::{ParseError, parse_one};
 
 fn main() -> Result<(), ParseError> {
     for sql in ["SELECT 1", "DELETE FROM t", "LOCK TABLES t READ"] {
         let statement = parse_one(sql, &Default::default())?.statement;
-        println!("{sql}: writes: {}, PREPARE: {:?}", writes(&statement), check_preparable(&statement));
+        println!("{sql}: writes: {}", writes(&statement));
     }
     Ok(())
 }

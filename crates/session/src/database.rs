@@ -443,6 +443,7 @@ impl Database {
             .await
             .map_err(from_ddl)?;
         for (name, value) in &stored {
+            self.extensions.load_variable(name, value);
             let Some(id) = crate::variables::find(name) else { continue };
             // Earlier releases stored some synonyms under their own names.
             let current_name = id.definition().name;
@@ -450,7 +451,6 @@ impl Database {
             if !is_superseded && *self.services.variables.get(id) != **value {
                 self.services.variables.set(id, value);
             }
-            self.extensions.load_variable(&name, &value);
         }
         let mut result = Ok(());
         if self.has_started_services.load(Ordering::Acquire) && !self.is_closed.load(Ordering::Relaxed) {

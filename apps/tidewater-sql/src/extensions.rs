@@ -1,5 +1,7 @@
 //! Assembles the optional features of every process that serves MySQL clients.
 
+mod plugins;
+
 use std::path::Path;
 
 use clap::Args;
@@ -7,7 +9,10 @@ use tidewater_session::Extensions;
 
 /// The options of those features.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
-pub(crate) struct ExtensionOptions {}
+pub(crate) struct ExtensionOptions {
+    #[command(flatten)]
+    plugins: plugins::PluginOptions,
+}
 
 /// The directories of the process. They may not exist yet.
 pub(crate) struct Directories<'a> {
@@ -19,6 +24,7 @@ impl ExtensionOptions {
     /// Also runs to validate the options, so it must not create files or threads. That is for `Service::start`.
     pub(crate) fn assemble(&self, directories: &Directories<'_>) -> anyhow::Result<Extensions> {
         let mut extensions = Extensions::default();
+        self.plugins.register(&mut extensions, directories.log)?;
         extensions.check()?;
         Ok(extensions)
     }

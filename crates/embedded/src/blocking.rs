@@ -27,7 +27,7 @@ use tokio::runtime::Runtime;
 
 use crate::parameters::Parameters;
 use crate::values::FromRow;
-use crate::{Error, OpenOptions, Row};
+use crate::{Error, Extensions, NewDatabase, OpenOptions, Row};
 
 /// An open database with a runtime of its own.
 #[derive(Debug)]
@@ -49,12 +49,21 @@ impl Database {
 
     /// Opens a database.
     pub fn open_with(options: OpenOptions) -> Result<Self, Error> {
+        Self::open_with_extensions(options, Extensions::default())
+    }
+
+    /// Opens a database with the program's own functions, tables, authenticators and hooks.
+    pub fn open_with_extensions(options: OpenOptions, extensions: Extensions) -> Result<Self, Error> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .thread_name("tidewater")
             .enable_all()
             .build()
             .map_err(Error::Threads)?;
-        let database = runtime.block_on(crate::Database::open_with(options))?;
+        let database = runtime.block_on(crate::Database::open_with_extensions(
+            options,
+            &NewDatabase::default(),
+            extensions,
+        ))?;
         Ok(Self { database, runtime: Arc::new(runtime) })
     }
 

@@ -1,5 +1,7 @@
 //! Types of statements, as MySQL's `Com_*` counters distinguish them.
 
+use std::sync::LazyLock;
+
 use tidewater_parser::ast::{
     ColumnarCommand, Command, ExplainTarget, GrantLevel, HandlerStatement, InsertSource, MaintainVerb,
     PluginCommand, ProgramKind, ShowKind, Statement, TableRef, XaCommand,
@@ -57,6 +59,13 @@ impl StatementKind {
             name.push(letter.to_ascii_lowercase());
         }
         name
+    }
+
+    /// Returns [`Self::name`] without allocating.
+    pub fn as_str(self) -> &'static str {
+        static NAMES: LazyLock<Vec<String>> =
+            LazyLock::new(|| StatementKind::ALL.iter().map(|kind| kind.name()).collect());
+        &NAMES[self as usize]
     }
 
     /// Classifies a command.

@@ -6,6 +6,8 @@ use std::pin::Pin;
 
 use tidewater_codec::TableId;
 use tidewater_meter::{CpuByStore, TableRead, Usage};
+use tidewater_parser::ast::Command;
+use tidewater_parser::{ParserOptions, parse_command};
 use tidewater_plan::PhysicalPlan;
 use tidewater_planner::AccessedTable;
 use tidewater_sysvars::Recording;
@@ -63,6 +65,13 @@ pub struct StatementInfo<'a> {
     pub settings: Recording,
     /// Values that only logs and samples need.
     pub details: Option<&'a dyn StatementDetails>,
+}
+
+impl StatementInfo<'_> {
+    /// Parses the text again. This is too slow to do for every statement.
+    pub fn parse(&self) -> Option<Command> {
+        Some(parse_command(self.sql, &ParserOptions { sql_mode: self.settings.sql_mode }).ok()?.command)
+    }
 }
 
 /// A finished statement. The figures include those of nested statements, except for `writes`.

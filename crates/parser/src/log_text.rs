@@ -47,6 +47,10 @@ pub fn mask_passwords(sql: &str, sql_mode: SqlMode) -> Cow<'_, str> {
 /// Returns the end of the first word that introduces a secret.
 fn secret_start(lower: &str) -> Option<usize> {
     let followed = |word: &str, followers: &[&str]| {
+        // This search is vectorized and needs no setup, and the audit log masks every statement.
+        if !lower.contains(word) {
+            return None;
+        }
         lower.match_indices(word).map(|(start, _)| start + word.len()).find(|&end| {
             let rest = lower[end..].trim_start_matches(|c: char| c.is_whitespace() || c == '`');
             // A comment or an escape sequence can hide the next word.

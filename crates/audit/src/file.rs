@@ -1,0 +1,106 @@
+//! The log file and its rotated predecessors, `NAME.1` (the newest) to `NAME.n`.
+
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use crate::record::LINE_START;
+
+pub(crate) const FILES_MAX: u32 = 1000;
+
+#[derive(Clone, Copy)]
+pub(crate) struct Rotation {
+    pub(crate) bytes_max: u64,
+    /// The number of rotated files that are kept.
+    pub(crate) files_max: u32,
+}
+
+pub(crate) struct LogFile {
+    path: PathBuf,
+    file: File,
+}
+
+impl LogFile {
+    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+        if let Some(parent) = path.parent().filter(|parent| *parent != Path::new("") && !parent.exists()) {
+            tidewater_disk::create_private_directory(parent)?;
+        }
+        if path.exists() && !path.is_file() {
+            return Err(io::Error::other("it is not a regular file"));
+        }
+        let mut file = File::options().read(true).append(true).create(true).mode(0o600).open(path)?;
+        if matches!(file.try_lock(), Err(fs::TryLockError::WouldBlock)) {
+            return Err(io::Error::other("another server writes to it"));
+        }
+        let mut start = Vec::new();
+        (&file).take(LINE_START.len() as u64).read_to_end(&mut start)?;
+        // After a crash, the first line can be torn or filled with zeros.
+        if !LINE_START.starts_with(start.split(|byte| *byte == b'\n').next().unwrap_or_default())
+            && start.iter().any(|byte| *byte != 0)
+        {
+            return Err(io::Error::other("it exists and is not an audit log"));
+        }
+        let mut last = *b"\n";
+        file.read_at(&mut last, file.metadata()?.len().saturating_sub(1))?;
+        if last != *b"\n" {
+            file.write_all(b"\n")?;
+        }
+        Ok(Self { path: path.to_owned(), file })
+    }
+
+    /// Writes whole lines and removes them from `lines`. After an error, the rest can be retried.
+    pub(crate) fn append(&mut self, lines: &mut Vec<u8>, rotation: Rotation) -> io::Result<()> {
+        // An operator may have moved or deleted the file.
+        if fs::metadata(&self.path).ok().map(|named| named.ino()) != Some(self.file.metadata()?.ino()) {
+            *self = Self::open(&self.path)?;
+        }
+        while !lines.is_empty() {
+            let length = self.file.metadata()?.len();
+            let room = rotation.bytes_max.saturating_sub(length).min(lines.len() as u64) as usize;
+            let is_end = |byte: &u8| *byte == b'\n';
+            let end = match lines[..room].iter().rposition(is_end) {
+                Some(end) => end,
+                // A line that exceeds the limit gets a file of its own.
+                None if length == 0 => lines.iter().position(is_end).unwrap_or(lines.len() - 1),
+                None => {
+                    self.rotate(rotation.files_max)?;
+                    continue;
+                }
+            };
+            if let Err(error) = self.file.write_all(&lines[..=end]) {
+                self.file.set_len(length)?;
+                return Err(error);
+            }
+            lines.drain(..=end);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn sync(&self) -> io::Result<()> {
+        self.file.sync_data()
+    }
+
+    fn rotate(&mut self, files_max: u32) -> io::Result<()> {
+        self.sync()?;
+        // Only the files before the first gap move, so that retrying a failed rotation deletes nothing more.
+        let count = (1..=FILES_MAX).take_while(|age| self.rotated(*age).exists()).count() as u32;
+        for age in (0..=count).rev() {
+            if age >= files_max {
+                fs::remove_file(self.rotated(age))?;
+            } else {
+                fs::rename(self.rotated(age), self.rotated(age + 1))?;
+            }
+        }
+        *self = Self::open(&self.path)?;
+        Ok(())
+    }
+
+    fn rotated(&self, age: u32) -> PathBuf {
+        let mut name = self.path.clone().into_os_string();
+        if age > 0 {
+            name.push(format!(".{age}"));
+        }
+        name.into()
+    }
+}

@@ -128,6 +128,7 @@ pub async fn serve(
     let disk = path.clone().map(|path| DiskWatch { disk: Arc::new(FolderDisk(path)), reserve_bytes });
     let mut store = NodeConfig { disk, ..NodeConfig::default() };
     store.column_cache_bytes = caches.column_bytes().unwrap_or(store.column_cache_bytes);
+    store.row_cache_bytes = caches.row_bytes(store.row_cache_bytes);
     let cache_bytes = caches.block_bytes().map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
     let server_version = options.server_version;
     let open = OpenOptions {

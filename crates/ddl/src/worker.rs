@@ -16,6 +16,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tidewater_catalog::{InfoSchema, InfoSchemaBuilder, Job};
 use tidewater_codec::{Key, StartTs, TableId};
+use tidewater_meter::Meter;
 use tidewater_table::AutoIds;
 use tidewater_txn::{Remedy, Transaction, TxnClient, TxnError, TxnKind, TxnOptions};
 use tokio::sync::{OwnedRwLockReadGuard, RwLock, RwLockWriteGuard, Semaphore, oneshot};
@@ -46,6 +47,7 @@ pub struct Ddl {
     pub(crate) signals: Arc<Signals>,
     pub(crate) locks: Arc<MetadataLocks>,
     pub(crate) backfills: Semaphore,
+    pub(crate) backfill_meters: std::sync::OnceLock<Box<dyn Fn() -> Option<Meter> + Send + Sync>>,
     /// The unpublished tables that sessions of this node are filling.
     pub(crate) staged: Mutex<BTreeSet<TableId>>,
     /// Sessions that wait for the end of a job, by the job's id.
@@ -97,6 +99,7 @@ impl Ddl {
                 signals: Arc::default(),
                 locks: MetadataLocks::new(),
                 backfills: Semaphore::new(BACKFILLS_MAX),
+                backfill_meters: Default::default(),
                 staged: Mutex::default(),
                 waiting: Mutex::default(),
                 unfinished: Mutex::default(),
@@ -112,6 +115,11 @@ impl Ddl {
             }
             Ok(Arc::new(ddl))
         })
+    }
+
+    /// Runs each backfill under a meter from `source`, whose governor can slow it down. Only the first call counts.
+    pub fn meter_backfills(&self, source: impl Fn() -> Option<Meter> + Send + Sync + 'static) {
+        self.backfill_meters.get_or_init(|| Box::new(source));
     }
 
     /// The newest snapshot of the schema.

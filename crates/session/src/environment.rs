@@ -17,6 +17,7 @@ use tidewater_types::{Datum, FieldType, SqlError};
 use crate::context::{Arguments, Statement};
 use crate::database::Database;
 use crate::error::unknown_database;
+use crate::extensions::resource_groups;
 use crate::function_services::Handles;
 use crate::prepared::Parameter;
 use crate::privileges::CachedAccess;
@@ -30,6 +31,7 @@ use crate::transaction::TransactionState;
 pub(crate) struct Environment {
     pub(crate) db: Arc<Database>,
     pub(crate) process: Arc<Process>,
+    pub(crate) groups: Arc<tidewater_groups::ResourceGroups>,
     pub(crate) options: SessionOptions,
     pub(crate) vars: SessionVariables,
     pub(crate) user_vars: Arc<Mutex<BTreeMap<String, (Datum, FieldType)>>>,
@@ -62,6 +64,7 @@ impl Environment {
                 tables: None,
             }),
             handles: Handles::new(&db),
+            groups: resource_groups::of(&db),
             internal: process.recorder.is_none(),
             db,
             process,
@@ -80,7 +83,11 @@ impl Environment {
     pub(crate) fn reset_meter(&mut self) -> Option<Meter> {
         self.process.meter.begin(RequestTag::default());
         self.process.statement_memory.reset_max();
-        self.statement.is_metered = self.db.recorders.is_enabled();
+        self.statement.is_metered = if self.groups.is_active() {
+            !(self.internal && resource_groups::is_in_background())
+        } else {
+            self.db.recorders.is_enabled()
+        };
         self.statement.is_metered.then(|| self.process.meter.clone())
     }
 

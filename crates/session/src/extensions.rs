@@ -10,6 +10,7 @@ mod built_in;
 mod commands;
 mod connections;
 pub(crate) mod plugins;
+pub(crate) mod resource_groups;
 pub(crate) mod table_log;
 mod tls;
 mod variables;

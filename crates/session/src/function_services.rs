@@ -91,6 +91,11 @@ impl FunctionServices for StatementServices {
         self.start_ts
     }
 
+    fn resource_group(&self, connection_id: u64) -> Option<String> {
+        let groups = crate::extensions::resource_groups::of(&self.db.0);
+        Some(self.db.0.processes.get(connection_id)?.group.current_group(&groups))
+    }
+
     fn node_number(&self) -> u16 {
         self.db.0.ddl().number()
     }

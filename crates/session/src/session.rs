@@ -126,6 +126,7 @@ impl Session {
     /// What the handshake asked for.
     fn apply_options(&mut self) -> Result<(), SqlError> {
         self.env.process.describe_client(&self.env.options);
+        crate::extensions::resource_groups::join_group_of(&self.env, self.env.options.account.as_ref());
         let asked = Collation::from_id(self.env.options.collation_id).map(Collation::current);
         if let Some(collation) = asked.filter(|collation| !collation.charset().is_wide()) {
             let charset = collation.charset().name();

@@ -26,7 +26,13 @@ impl ViewsHost {
 impl Host for ViewsHost {
     fn sessions(&self) -> Vec<SessionInfo> {
         self.read(|db| {
-            db.processes.list().iter().map(|process| crate::processes::session_info(process)).collect()
+            let groups = crate::extensions::resource_groups::of(db);
+            let describe = |process: &Arc<crate::processes::Process>| {
+                let mut info = crate::processes::session_info(process);
+                info.resource_group = process.recorder.as_ref().map(|_| process.group.current_group(&groups));
+                info
+            };
+            db.processes.list().iter().map(describe).collect()
         })
     }
 

@@ -59,6 +59,8 @@ pub trait Host: Send + Sync {
 pub struct SessionInfo {
     /// The connection id.
     pub id: u64,
+    /// The resource group of a client's session or its running statement.
+    pub resource_group: Option<String>,
     /// The user name.
     pub user: String,
     /// The client's address.

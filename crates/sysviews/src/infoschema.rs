@@ -78,7 +78,6 @@ pub(crate) fn tables() -> Vec<VirtualTable> {
             REFERENTIAL_CONSTRAINTS,
             Rows::per_table(BY_CONSTRAINT, keys::referential_constraints),
         ),
-        table("RESOURCE_GROUPS", RESOURCE_GROUPS, Rows::Empty),
         table("ROLE_COLUMN_GRANTS", ROLE_COLUMN_GRANTS, Rows::Empty),
         table("ROLE_TABLE_GRANTS", ROLE_TABLE_GRANTS, Rows::Empty),
         table("ROUTINES", ROUTINES, Rows::computed(programs::routines)),

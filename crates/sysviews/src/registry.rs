@@ -84,7 +84,13 @@ impl Registry {
             _ => VirtualKind::System,
         };
         let columns = table.columns.iter().map(|(name, column)| (*name, column.field_type()));
-        let info = Arc::new(TableInfo::new_virtual(self.next_id(), table.name.as_str(), kind, columns));
+        let mut info = TableInfo::new_virtual(self.next_id(), table.name.as_str(), kind, columns);
+        info.columns
+            .iter_mut()
+            .rev()
+            .take(table.invisible_columns)
+            .for_each(|column| column.invisible = true);
+        let info = Arc::new(info);
         self.entries.push(Entry { schema: table.schema, info, table: Some(table) });
     }
 

@@ -8,5 +8,6 @@ pub(super) fn register(extensions: &mut Extensions) {
     extensions.add_authenticator(Arc::new(tidewater_accounts::SocketAuthenticator));
     super::admin::register(extensions);
     super::plugins::register(extensions);
+    super::resource_groups::register(extensions);
     super::tls::register(extensions);
 }

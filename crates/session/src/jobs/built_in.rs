@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::{FutureExt, TryFutureExt};
 use tidewater_analyze::AutoAnalyzer;
+use tidewater_groups::TaskType;
 use tidewater_schema::{ColumnarSync, PlacementSync, TtlScheduler};
 use tidewater_tuning::GlobalBindings;
 use tokio::runtime::Handle;
@@ -14,6 +15,7 @@ use super::{Job, Schedule};
 use crate::cache_reload;
 use crate::database::Database;
 use crate::error::{from_ddl, from_txn};
+use crate::extensions::resource_groups::in_background;
 use crate::programs::EventScheduler;
 use crate::session::{analyze, ttl};
 
@@ -55,7 +57,13 @@ pub(crate) fn start(database: &Arc<Database>) {
         name: "ttl",
         schedule: Schedule::Every(TtlScheduler::INTERVAL),
         scope: Owner,
-        run: |db, tables| async { tables.round(&db.services, &mut ttl::Host::new(db)).await }.boxed(),
+        run: |db, tables| {
+            in_background(
+                db,
+                TaskType::OTHER,
+                async { tables.round(&db.services, &mut ttl::Host::new(db)).await }.boxed(),
+            )
+        },
     }
     .start(database, here);
     // Only the owner sends rules, but a node must notice that it has ceased to be the owner.
@@ -96,7 +104,7 @@ pub(crate) fn start(database: &Arc<Database>) {
             name: "auto_analyze",
             schedule: Schedule::Every(AutoAnalyzer::INTERVAL),
             scope: EveryNode,
-            run: |db, analyzer| analyze::round(analyzer, db).boxed(),
+            run: |db, analyzer| in_background(db, TaskType::STATISTICS, analyze::round(analyzer, db).boxed()),
         }
         .start(database, compute);
         Job::<()> {
@@ -120,7 +128,7 @@ pub(crate) fn start(database: &Arc<Database>) {
             schedule: Schedule::Configured(tidewater_schema::gc_interval),
             scope: Owner,
             run: |db, _| {
-                tidewater_schema::collect_garbage(&db.services)
+                in_background(db, TaskType::OTHER, Box::pin(tidewater_schema::collect_garbage(&db.services)))
                     .map_ok(|ranges| {
                         ranges.into_iter().for_each(|range| db.views.record_deleted_range(range))
                     })

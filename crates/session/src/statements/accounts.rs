@@ -15,6 +15,7 @@ pub(crate) async fn run(
     env: &mut Environment,
     statement: &Statement,
 ) -> Result<Option<ResultTable>, SqlError> {
+    crate::extensions::resource_groups::check_account_option(env, statement)?;
     let (db, schema) = (&env.db, env.db.schema());
     let random = || env.random.next_u64();
     let mut ctx =

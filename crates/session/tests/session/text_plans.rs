@@ -1,4 +1,4 @@
-//! Text statements behave the same whether their syntax trees and plans are cached or not.
+//! Text and prepared statements behave the same whether their syntax trees and plans are cached or not.
 
 use std::time::Duration;
 
@@ -7,9 +7,24 @@ use tidewater_session::Session;
 use crate::harness::{Answer, Regions, account, code, open, root, run};
 use crate::nodes::{Cluster, calm, simulate};
 
-const NUMBERS: &[&str] =
-    &["1", "69", "-1", "0", "300", "9223372036854775807", "2.0", "1.5", "'1'", "'-1'", "'300'", "'1x'"];
-const STRINGS: &[&str] = &["'a'", "'B'", "'a '", "''", "'abcdef'", "'é'", "'😀'", "'1'", "0", "1"];
+const NUMBERS: &[&str] = &[
+    "1",
+    "69",
+    "-1",
+    "0",
+    "300",
+    "9223372036854775807",
+    "2.0",
+    "1.5",
+    "1.5e0",
+    "-1e0",
+    "'1'",
+    "'-1'",
+    "'300'",
+    "'1x'",
+];
+const STRINGS: &[&str] =
+    &["'a'", "'B'", "'a '", "''", "'abcdef'", "'é'", "'😀'", "'a%'", "'%b_'", "'1'", "0", "1"];
 const TIMES: &[&str] = &[
     "'2020-01-02'",
     "'2020-01-03'",
@@ -31,6 +46,9 @@ const STATEMENTS: &[&str] = &[
     "SELECT id FROM t WHERE keyed >= $ ORDER BY id",
     "SELECT COUNT(*) FROM t WHERE keyed BETWEEN $ AND # AND plain NOT IN ($, #)",
     "SELECT k FROM u WHERE k IN ($, #) ORDER BY 1 LIMIT 5",
+    "SELECT k FROM u WHERE k IN (#, $, #)",
+    "SELECT k FROM u WHERE k > # AND k = $",
+    "SELECT id FROM t WHERE keyed LIKE $ ORDER BY id",
     "SELECT id, k FROM t LEFT JOIN u ON k = plain AND k <> # WHERE keyed = $ ORDER BY 1, 2",
     "UPDATE t SET plain = $, keyed = keyed + # WHERE id = 1",
     "DELETE FROM u WHERE k = $",
@@ -56,6 +74,7 @@ async fn compare(types: &[&str], values: &[&str]) {
     let database = open(Regions::One).await;
     let (mut cached, mut planned) = (root(&database), root(&database));
     run(&mut cached, "SET tidb_enable_non_prepared_plan_cache = ON").await.unwrap();
+    run(&mut planned, "SET tidb_enable_prepared_plan_cache = OFF").await.unwrap();
     run(&mut planned, "SET tidewater_cache_repeated_statements = OFF; CREATE DATABASE other; USE other")
         .await
         .unwrap();
@@ -67,6 +86,14 @@ async fn compare(types: &[&str], values: &[&str]) {
         for statement in STATEMENTS {
             let pairs = values.iter().zip(values.iter().cycle().skip(1));
             script.extend(pairs.map(|(first, second)| statement.replace('$', first).replace('#', second)));
+        }
+        for condition in ["k IN (?, ?)", "k > ? AND k = ?", "k BETWEEN ? AND ? ORDER BY k"] {
+            let prepare = format!("PREPARE s FROM 'SELECT k FROM u WHERE {condition}'");
+            let execute =
+                |pair: &[&str]| format!("SET @a = {}, @b = {}; EXECUTE s USING @a, @b", pair[0], pair[1]);
+            // After the statements that fill the tables.
+            let at = 1 + 2 * values.len();
+            script.splice(at..at, [prepare].into_iter().chain(values.windows(2).map(execute)));
         }
         script.push("SELECT * FROM t ORDER BY id".to_owned());
         for sql in script {
@@ -100,9 +127,83 @@ async fn a_frequent_value_gets_its_own_plan() {
         INSERT INTO t WITH RECURSIVE s (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s WHERE n < 900)
         SELECT n, IF(n < 200, n, 0), n FROM s; ANALYZE TABLE t";
     run(session, setup).await.unwrap();
-    for (k, expected) in [(1, false), (2, false), (3, false), (4, true), (0, false), (0, false), (5, true)] {
+    for (k, expected) in [(1, false), (2, false), (3, false), (4, true), (0, false), (0, true), (5, true)] {
         assert_eq!(is_cached(session, &format!("SELECT v FROM t WHERE k = {k}")).await, expected, "{k}");
     }
+    run(session, "PREPARE s FROM 'SELECT v FROM t WHERE k = ?'").await.unwrap();
+    let (watcher, explain) = (&mut root(&database), format!("EXPLAIN FOR CONNECTION {}", session.id()));
+    for (k, operator) in [(1, "IndexLookUp"), (0, "TableFullScan")].repeat(2) {
+        for sql in [format!("SELECT v FROM t WHERE k = {k}"), format!("SET @k = {k}; EXECUTE s USING @k")] {
+            run(session, &sql).await.unwrap();
+            assert!(value(watcher, &explain).await.contains(operator), "{sql}");
+        }
+    }
+}
+
+const EVENTS: &str = "SET time_zone = '+00:00', tidb_enable_non_prepared_plan_cache = ON;
+    CREATE TABLE t (id BIGINT UNSIGNED PRIMARY KEY, at DATETIME(3), KEY (at));
+    INSERT INTO t VALUES (1, '2001-01-01'), (2, '2011-02-01'), (18446744073709551615, '2021-03-01')";
+
+#[tokio::test]
+async fn cached_plans_read_the_time_and_settings_of_each_execution() {
+    let session = &mut root(&open(Regions::One).await);
+    run(session, EVENTS).await.unwrap();
+    let times = ["timestamp = 1000000000", "timestamp = 1500000000.25"];
+    for (sql, settings, expected) in [
+        ("SELECT NOW(2)", times, ["2001-09-09 01:46:40.00", "2017-07-14 02:40:00.25"]),
+        ("SELECT YEAR(CURDATE()), UNIX_TIMESTAMP()", times, ["2001 1000000000", "2017 1500000000"]),
+        ("SELECT id FROM t WHERE at < NOW() - INTERVAL 1 DAY ORDER BY at", times, ["1", "1 2"]),
+        (
+            "SELECT MONTHNAME(at) FROM t WHERE id = 1",
+            ["lc_time_names = 'de_DE'", "lc_time_names = 'en_US'"],
+            ["Januar", "January"],
+        ),
+        ("REPLACE INTO t VALUES (3, NOW()); SELECT YEAR(at) FROM t WHERE id = 3", times, ["2001", "2017"]),
+    ] {
+        for (setting, expected) in settings.into_iter().zip(expected) {
+            assert_eq!(value(session, &format!("SET {setting}; {sql}")).await, expected, "{sql}");
+        }
+        assert!(is_cached(session, sql.split(';').next().unwrap()).await, "{sql}");
+    }
+}
+
+#[tokio::test]
+async fn prepared_limits_and_lists_are_shared_between_connections() {
+    let database = open(Regions::One).await;
+    run(&mut root(&database), EVENTS).await.unwrap();
+    for (clause, cases) in [
+        ("ORDER BY id LIMIT ?, ?", [(0, 2, "1 2"), (1, 1, "2"), (0, 1, "1")]),
+        ("WHERE id IN (?, ?)", [(2, 1, "1 2"), (-1, 2, "2"), (1, 1, "1")]),
+        ("WHERE id >= ? AND id <= ?", [(-1, 1, "1"), (2, 9, "2"), (1, 2, "1 2")]),
+    ] {
+        for (a, b, expected) in cases {
+            let sql = format!(
+                "PREPARE s FROM 'SELECT id FROM t {clause}'; SET @a = {a}, @b = {b}; EXECUTE s USING @a, @b"
+            );
+            assert_eq!(value(&mut root(&database), &sql).await, expected, "{sql}");
+            assert!(is_cached(&mut root(&database), &sql).await, "{sql}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn found_rows_follow_the_values_of_a_cached_query() {
+    let session = &mut root(&open(Regions::One).await);
+    run(session, EVENTS).await.unwrap();
+    for id in 0..3 {
+        let sql = format!("SELECT SQL_CALC_FOUND_ROWS id FROM t WHERE id > {id} LIMIT 1");
+        assert_eq!(value(session, &format!("{sql}; SELECT FOUND_ROWS()")).await, (3 - id).to_string());
+        assert!(is_cached(session, &sql).await);
+    }
+}
+
+#[tokio::test]
+async fn a_bound_that_overflows_fails_instead_of_matching_all_rows() {
+    let session = &mut root(&open(Regions::One).await);
+    let setup = "CREATE TABLE t (id INT PRIMARY KEY); INSERT INTO t VALUES (1);
+        PREPARE s FROM 'DELETE FROM t WHERE id > ? + 1'; SET @a = 9223372036854775806; EXECUTE s USING @a";
+    run(session, setup).await.unwrap();
+    assert_eq!(code(session, "SET @a = 9223372036854775807; EXECUTE s USING @a").await, 1690);
 }
 
 #[tokio::test]

@@ -119,7 +119,15 @@ impl Workload<'_> {
             format!("--port={}", server.port),
         ]);
         sysbench.args([format!("--warehouses={warehouses}"), format!("--time={seconds}")]);
-        command::output(sysbench.args(arguments)).with_context(|| format!("{name} on {}", server.name))
+        let output = sysbench.args(arguments).output().context("cannot start sysbench")?;
+        let report = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        // The exit status does not reflect all errors of a script.
+        anyhow::ensure!(
+            output.status.success() && !report.contains("FATAL"),
+            "{name} failed on {}:\n{report}",
+            server.name
+        );
+        Ok(report)
     }
 }
 

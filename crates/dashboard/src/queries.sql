@@ -103,6 +103,21 @@ SELECT CAST(query_id AS CHAR) AS id, UNIX_TIMESTAMP(start_time) AS started, CAST
 FROM information_schema.cluster_mpp_tasks
 ORDER BY query_id DESC, LENGTH(fragment) DESC, fragment DESC, store_id;
 
+-- name: resourceGroups
+SELECT name AS name, priority AS priority, burstable AS burstable,
+       CAST(NULLIF(ru_per_sec, 'UNLIMITED') AS UNSIGNED) AS rateLimit, SUM(current_ru_per_sec) AS rate,
+       SUM(read_ru) AS readUnits, SUM(write_ru) AS writeUnits, SUM(sql_cpu_seconds + store_cpu_seconds) AS cpu,
+       SUM(wait_seconds) AS waited, SUM(rejected) AS rejected
+FROM information_schema.resource_groups JOIN information_schema.cluster_resource_group_usage USING (name)
+GROUP BY 1, 2, 3, 4
+ORDER BY 1;
+
+-- name: runawayQueries
+SELECT LEFT(sample_sql, 300) AS text, resource_group_name AS name, action AS action, repeats AS repeats,
+       IF(match_type = 'watch', 'Watch list', rule) AS cause, UNIX_TIMESTAMP(start_time) AS time
+FROM mysql.tidb_runaway_queries
+ORDER BY start_time DESC;
+
 -- name: keyTraffic
 SELECT UNIX_TIMESTAMP(start_time) AS time, TIMESTAMPDIFF(SECOND, start_time, end_time) AS seconds,
        start_key AS startKey, end_key AS endKey, db_name AS db, table_name AS `table`, index_name AS `index`,

@@ -8,6 +8,7 @@ import {
   ListOrdered,
   LockKeyhole,
   Network,
+  Scale,
   Server,
   SquareTerminal,
   Timer,
@@ -21,6 +22,7 @@ import { Jobs } from "./pages/Jobs";
 import { MppTasks } from "./pages/MppTasks";
 import { Overview } from "./pages/overview/Overview";
 import { Profile } from "./pages/profile/Profile";
+import { ResourceGroups } from "./pages/ResourceGroups";
 import { Sessions } from "./pages/sessions/Sessions";
 import { SqlPage } from "./pages/sql/SqlPage";
 import { SlowQueries } from "./pages/statements/SlowQueries";
@@ -44,6 +46,7 @@ export const ROUTES: Route[] = [
   { path: "slow-queries", title: "Slow queries", icon: Timer, view: SlowQueries },
   { path: "top-sql", title: "Top SQL", icon: Cpu, view: TopSql },
   { path: "mpp", title: "MPP tasks", icon: Network, view: MppTasks },
+  { path: "resource-groups", title: "Resource groups", icon: Scale, view: ResourceGroups },
   { path: "heat-map", title: "Key heat map", icon: Grid3x3, view: HeatMap },
   { path: "advice", title: "Advice", icon: Lightbulb, view: Advice },
   { path: "sessions", title: "Sessions and locks", icon: LockKeyhole, view: Sessions, section: "Operations" },

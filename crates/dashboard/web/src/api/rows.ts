@@ -35,6 +35,10 @@ export interface Rows {
   mppTasks: Text<"id" | "session" | "fragment" | "exchangeType" | "state"> &
     NullableText<"text" | "error"> &
     Numbers<"started" | "store" | "rowsSent" | "bytesSent" | "seconds" | "cpu" | "memory" | "spilled">;
+  resourceGroups: Text<"name" | "priority" | "burstable"> &
+    NullableNumbers<"rateLimit" | "rate"> &
+    Numbers<"readUnits" | "writeUnits" | "cpu" | "waited" | "rejected">;
+  runawayQueries: Text<"text" | "name" | "action" | "cause"> & Numbers<"repeats" | "time">;
   keyTraffic: Text<"startKey" | "endKey"> &
     NullableText<"db" | "table" | "index"> &
     Numbers<"time" | "seconds" | "readKeys" | "readBytes" | "writtenKeys" | "writtenBytes">;

@@ -5,6 +5,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+import groups
 import htap
 import mpp
 import phases
@@ -18,6 +19,9 @@ def run(options: Options, folder: Path) -> list[str]:
     match options.benchmark:
         case "htap":
             htap.run(options, folder)
+            return []
+        case "groups":
+            groups.run(options, folder)
             return []
         case "vectors":
             # Only this benchmark needs numpy and psycopg.

@@ -25,8 +25,11 @@ class Cluster:
         place = ["--data-dir", folder / "pd", "--client-urls", "http://127.0.0.1:{port}"]
         self.pd = f"127.0.0.1:{self._start('pd', PD_SETTINGS, 'pd', '--max-replicas', 1, *place).port}"
         self.row_store = self._start_store("rows")
-        self.sql = self._start("sql", "", "sql", "--path", self.pd, "--port", "{port}", "--status", "{status}")
+        self.sql = self.start_sql("sql")
         self.columnar_stores: list[Process] = []
+
+    def start_sql(self, name: str) -> Process:
+        return self._start(name, "", "sql", "--path", self.pd, "--port", "{port}", "--status", "{status}")
 
     def grow(self, count: int) -> None:
         for number in range(len(self.columnar_stores), count):

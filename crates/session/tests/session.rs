@@ -62,6 +62,8 @@ mod random;
 mod rebuilds;
 #[path = "session/recorded_privileges.rs"]
 mod recorded_privileges;
+#[path = "session/resource_groups.rs"]
+mod resource_groups;
 #[path = "session/row_locks.rs"]
 mod row_locks;
 #[path = "session/rules.rs"]

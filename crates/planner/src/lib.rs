@@ -154,6 +154,19 @@ pub enum TableAccess {
     Lock,
 }
 
+impl TableAccess {
+    /// Returns the name in lower case.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Select => "select",
+            Self::Insert => "insert",
+            Self::Update => "update",
+            Self::Delete => "delete",
+            Self::Lock => "lock",
+        }
+    }
+}
+
 /// A column as MySQL describes it to clients.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OutputColumn {

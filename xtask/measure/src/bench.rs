@@ -105,6 +105,8 @@ enum What {
     Mpp,
     /// sysbench writes with and without a columnar replica, and the latency of point selects beside a scan.
     Htap,
+    /// A high-priority resource group beside 32 low-priority scans, and the rate of a group over two SQL nodes.
+    Groups,
     /// Nearest-neighbor searches per second over `--rows` vectors, beside pgvector.
     Vectors,
     /// TPC-H without columnar replicas beside MariaDB. Results are compared.
@@ -146,6 +148,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         What::Growth => analytics::run("growth", &options, &program()?),
         What::Mpp => analytics::run("mpp", &options, &program()?),
         What::Htap => analytics::run("htap", &options, &program()?),
+        What::Groups => analytics::run("groups", &options, &program()?),
         What::Vectors => analytics::run("vectors", &options, &program()?),
         _ if !options.script_options.is_empty() => {
             anyhow::bail!("this benchmark takes no options after `--`")

@@ -34,6 +34,7 @@ pub mod feed;
 mod ids;
 pub mod index_value;
 mod key;
+pub mod large_value;
 pub mod meta_key;
 pub mod mvcc;
 pub mod number;

@@ -21,7 +21,7 @@ use crate::{
     key_traffic::{Access, KeyTraffic},
     mvcc::{DataKey, Direction, IsolationLevel, ScannerOptions, lock_error},
     region::{Region, RegionError},
-    row_cache::Look,
+    row_cache::Ticket,
 };
 
 /// So many of a fragment's ranges tell where a region is read.
@@ -120,22 +120,18 @@ impl Node {
         key: DataKey,
         raw_key: &[u8],
         options: &ReadOptions,
-        snapshot: &mut Option<Arc<dyn Snapshot>>,
+        snapshot: &mut Option<(Ticket, Arc<dyn Snapshot>)>,
     ) -> Result<Option<Bytes>, CommandError> {
         let rows = &self.scheduler.rows;
-        let ticket = match rows.look(&key) {
-            _ if options.is_follower => None,
-            Look::Known(newest) if newest.commit_ts.0 <= options.read_ts => return Ok(newest.value),
-            Look::Known(_) => None,
-            // A ticket is good for snapshots younger than itself only.
-            Look::Unknown(ticket) => ticket.filter(|_| snapshot.is_none() && options.fill_cache),
+        let ticket = snapshot.as_ref().map_or_else(|| rows.ticket(), |(ticket, _)| *ticket);
+        let mut read = |key: &DataKey| {
+            let (_, snapshot) = snapshot.get_or_insert_with(|| (ticket, self.scheduler.engine.snapshot()));
+            options.point_getter(snapshot).read(key, raw_key).map(|found| (found.value, found.newest))
         };
-        let snapshot = snapshot.get_or_insert_with(|| self.scheduler.engine.snapshot());
-        let found = options.point_getter(snapshot).read(&key, raw_key)?;
-        if let (Some(ticket), Some(newest)) = (ticket, found.newest) {
-            rows.offer(ticket, key, newest);
+        if options.is_follower {
+            return Ok(read(&key)?.0);
         }
-        Ok(found.value)
+        rows.read_through(key, options.read_ts, options.fill_cache.then_some(ticket), read)
     }
 
     pub(super) fn scan(&self, request: &kvrpcpb::ScanRequest) -> kvrpcpb::ScanResponse {
@@ -245,6 +241,7 @@ impl Node {
             };
         }
         let version = version.filter(|_| options.passable.resolved.is_empty() && region.version.is_quiet());
+        let ticket = self.scheduler.rows.ticket();
         let (snapshot, parts) = self.columns.snapshot();
         let cached = version.and_then(|version| self.cached_region(&region, version, options.read_ts));
         let version = version.filter(|_| request.is_cache_enabled);
@@ -253,7 +250,7 @@ impl Node {
             cached,
             parts,
             traffic: (request.ranges.len() == 1).then(|| Arc::clone(&self.traffic)),
-            hot_rows: (!options.is_follower).then(|| Arc::clone(&self.scheduler.rows)),
+            hot_rows: (!options.is_follower).then(|| (Arc::clone(&self.scheduler.rows), ticket)),
             read_ts: options.read_ts,
             isolation: options.isolation,
             passable: options.passable,

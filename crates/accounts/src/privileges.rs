@@ -1,6 +1,7 @@
 //! Privileges, and the checks of what one session may do.
 
 mod parts;
+mod restricted;
 
 use std::sync::Arc;
 
@@ -221,7 +222,8 @@ impl Privileges {
     }
 
     fn on_database(&self, database: &str) -> Rights {
-        self.global() | self.held(&self.accounts.databases, |grant| crate::like(database, &grant.path[0]))
+        let granted = self.held(&self.accounts.databases, |grant| crate::like(database, &grant.path[0]));
+        (self.global() | granted) & self.ceiling(&[database])
     }
 
     /// Returns the privileges that are held on every database that a pattern matches.
@@ -232,7 +234,8 @@ impl Privileges {
 
     /// Returns the privileges on a whole table, from grants of any level.
     pub fn on_table(&self, database: &str, table: &str) -> Rights {
-        self.on_database(database) | self.under(&self.accounts.tables, &[database, table])
+        let path = &[database, table];
+        (self.on_database(database) | self.under(&self.accounts.tables, path)) & self.ceiling(path)
     }
 
     fn under(&self, grants: &[ObjectGrant], path: &[&str]) -> Rights {
@@ -263,7 +266,7 @@ impl Privileges {
 
     /// Whether everything is allowed, so that nothing need be looked up.
     pub fn is_unlimited(&self) -> bool {
-        self.account.is_none() || self.global().contains(Rights::all_but_grant())
+        self.has_global(Rights::all_but_grant()) && !self.lacks(restricted::TABLES_ADMIN)
     }
 
     /// Whether all of the privileges are held globally.
@@ -278,7 +281,7 @@ impl Privileges {
 
     /// Whether all of the privileges are held on a table.
     pub fn has_table(&self, database: &str, table: &str, right: Rights) -> bool {
-        (is_virtual_database(database) && right == Rights::SELECT)
+        (right == Rights::SELECT && self.is_public(&[database, table]))
             || self.on_table(database, table).contains(right)
     }
 
@@ -326,9 +329,15 @@ impl Privileges {
                 .any(|grant| self.holders.contains(&grant.to) && grant.privilege == privilege)
     }
 
+    /// Returns the names of all dynamic privileges.
+    pub fn dynamic_names() -> &'static [&'static str] {
+        DYNAMIC
+    }
+
     /// Whether the account may give a dynamic privilege to others.
     pub(crate) fn may_pass_on(&self, privilege: &str) -> bool {
-        self.has_global(Rights::SUPER | Rights::GRANT)
+        let is_withheld = privilege.starts_with(restricted::PREFIX) && self.lacks("RESTRICTED_PRIV_ADMIN");
+        (self.has_global(Rights::SUPER | Rights::GRANT) && !is_withheld)
             || self.accounts.dynamic.iter().any(|grant| {
                 self.holders.contains(&grant.to) && grant.privilege == privilege && grant.grantable
             })
@@ -337,6 +346,9 @@ impl Privileges {
     /// 1227 unless the account has the global right, or one of the dynamic privileges that `name` lists beside it:
     /// `SUPER or SYSTEM_VARIABLES_ADMIN`.
     pub fn check_global(&self, right: Rights, name: &str) -> Result<(), SqlError> {
+        if right == Rights::FILE {
+            self.check_restricted("RESTRICTED_PRIV_ADMIN")?;
+        }
         if self.has_global(right) || name.split(" or ").any(|privilege| self.has_dynamic(privilege)) {
             return Ok(());
         }
@@ -348,6 +360,9 @@ impl Privileges {
 
     /// Whether any right touches a database.
     pub fn sees_database(&self, database: &str) -> bool {
+        if self.ceiling(&[database]).is_empty() {
+            return false;
+        }
         if is_virtual_database(database) || self.is_unlimited() || self.has_global(Rights::SHOW_DATABASES) {
             return true;
         }
@@ -358,9 +373,14 @@ impl Privileges {
 
     /// Whether any privilege is held on a table or on one of its columns.
     pub fn sees_table(&self, database: &str, table: &str) -> bool {
-        is_virtual_database(database)
+        self.is_public(&[database, table])
             || self.is_unlimited()
             || !(self.on_table(database, table) | self.on_columns(&[database, table])).is_empty()
+    }
+
+    /// Whether a table can be read without a grant.
+    fn is_public(&self, path: &[&str; 2]) -> bool {
+        is_virtual_database(path[0]) && !self.ceiling(path).is_empty()
     }
 
     fn sees_grants_of(&self, user: &str, host: &str) -> bool {
@@ -373,7 +393,7 @@ impl Privileges {
     }
 
     fn visible_accounts(&self) -> impl Iterator<Item = &Account> {
-        let all = self.is_unlimited();
+        let all = self.has_global(Rights::all_but_grant());
         self.accounts.users.iter().filter(move |account| {
             all || self
                 .account
@@ -384,9 +404,15 @@ impl Privileges {
 
     /// Returns the visible rows of `information_schema.user_privileges`.
     pub fn user_privilege_rows(&self) -> Vec<Row> {
-        self.visible_accounts()
-            .flat_map(|account| grant_rows(&account.user, &account.host, &[], account.rights, Some("USAGE")))
-            .collect()
+        let mut rows = Vec::new();
+        for account @ Account { user, host, rights, .. } in self.visible_accounts() {
+            rows.extend(grant_rows(user, host, &[], *rights, Some("USAGE")));
+            for grant in self.accounts.dynamic.iter().filter(|grant| account.is(&grant.to)) {
+                let option = if grant.grantable { Rights::GRANT } else { Rights::empty() };
+                rows.extend(grant_rows(user, host, &[], option, Some(&grant.privilege)));
+            }
+        }
+        rows
     }
 
     /// Returns the visible rows of `information_schema.user_attributes`.
@@ -438,7 +464,7 @@ fn grant_rows(
     host: &str,
     held_on: &[String],
     rights: Rights,
-    instead_of_none: Option<&'static str>,
+    instead_of_none: Option<&str>,
 ) -> Vec<Row> {
     let mut names = rights.names();
     if names.is_empty() {

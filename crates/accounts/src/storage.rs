@@ -26,6 +26,7 @@ impl Accounts {
     /// Reads the grant tables.
     pub async fn load(sql: &mut dyn SystemSql) -> Result<Self, SqlError> {
         Ok(Self {
+            is_security_enhanced: false,
             users: tables::USER.load(sql).await?,
             databases: tables::DB.load(sql).await?,
             tables: tables::TABLES_PRIV.load(sql).await?,

@@ -25,6 +25,11 @@ pub fn plan_error(session: &dyn SessionView, statement: &ast::Statement, error: 
     {
         return privileges.database_denied("information_schema");
     }
+    if let PlanError::UnknownVariable(name) = error
+        && let Err(denied) = privileges.check_variable(&name.to_lowercase())
+    {
+        return denied;
+    }
     let missing = match error {
         PlanError::NoSuchTable { database, table } => Some((database.as_str(), table.as_str())),
         PlanError::UnknownDatabase(database) => {

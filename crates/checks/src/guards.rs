@@ -50,11 +50,17 @@ pub fn check_writable(session: &dyn SessionView) -> Result<(), SqlError> {
         {
             return Ok(());
         }
+        Some(Writes::RefusedAsByTidb) if is_replica_writer(&session.privileges()) => return Ok(()),
         Some(Writes::OfAdministrators) => "--read-only",
         Some(Writes::Refused) => "--super-read-only",
         Some(Writes::RefusedAsByTidb) => return Err(tidb_error(1836, "Running in read-only mode")),
     };
     Err(SqlError::with(ErrorCode::OptionPreventsStatement, &[&option]))
+}
+
+/// The privilege must have been granted, so a session without an account does not have it.
+fn is_replica_writer(privileges: &tidewater_accounts::Privileges) -> bool {
+    privileges.account.is_some() && privileges.has_dynamic("RESTRICTED_REPLICA_WRITER_ADMIN")
 }
 
 fn makes_primary_key(session: &dyn SessionView, create: &CreateTable) -> bool {

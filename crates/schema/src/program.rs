@@ -136,7 +136,7 @@ pub(crate) async fn alter_program(
         return Err(ALTERED_INTO_THE_PAST.with(&[]));
     }
     if old.invoker && !new.invoker && !cx.privileges.has_defined(&new) {
-        cx.require_admin("SUPER or SET_USER_ID or SET_ANY_DEFINER")?;
+        cx.privileges.check_definer(&new.definer.user, &new.definer.host)?;
     }
     for option in &alter.options {
         let ProgramOption::RenameTo(to) = option else { continue };
@@ -255,7 +255,7 @@ pub(crate) fn chosen_definer(
     let own = cx.privileges.account.clone().unwrap_or_else(|| ("root".to_owned(), "%".to_owned()));
     let account = named.map_or(own.clone(), |named| (named.user.clone(), named.host.clone()));
     if account != own {
-        cx.require_admin("SUPER or SET_USER_ID or SET_ANY_DEFINER")?;
+        cx.privileges.check_definer(&account.0, &account.1)?;
     }
     let definer = Definer { user: account.0, host: account.1 };
     if let Err(missing) = host.check_definer(&definer) {

@@ -19,6 +19,9 @@ pub(crate) use crate::session::system_sql::read_rows;
 const RETRYABLE: [u16; 4] = [1213, 8022, 8028, 9007];
 const ATTEMPTS_MAX: u32 = 10;
 
+/// Among the extensions of a node that runs in Security Enhanced Mode.
+pub(crate) struct EnhancedSecurity;
+
 /// The accounts as this node last loaded them, and its counters for them.
 #[derive(Default)]
 pub(crate) struct AccountCache {
@@ -79,7 +82,7 @@ pub(crate) async fn reload(database: &Arc<Database>) -> Result<(), SqlError> {
     let mut loaded = cache.loaded.lock().await;
     let mut txn = SystemSession::begin(database).await?;
     let notices = txn.meta().await?.notices().await.map_err(from_ddl)?;
-    let new = Arc::new(Accounts::load(&mut txn).await?);
+    let new = load(database, &mut txn).await?;
     let old = cache.current.swap(Arc::clone(&new));
     *loaded = notices.accounts;
     cache.failed_logins.update(&old, &new);
@@ -122,11 +125,19 @@ async fn write<T>(
 ) -> Result<(SystemSession, T), SqlError> {
     let mut txn = SystemSession::begin(database).await?;
     txn.meta().await?.lock_accounts().await.map_err(from_ddl)?;
-    let stored = Arc::new(Accounts::load(&mut txn).await?);
+    let stored = load(database, &mut txn).await?;
     let (next, output) = edit(&stored)?;
     next.save(&mut txn, &stored).await?;
     if database.ddl().is_one_of_several() {
         txn.meta().await?.bump_notice(|notices| notices.accounts += 1).await.map_err(from_ddl)?;
     }
     Ok((txn, output))
+}
+
+async fn load(database: &Database, txn: &mut SystemSession) -> Result<Arc<Accounts>, SqlError> {
+    let mut accounts = Accounts::load(txn).await?;
+    if database.extension::<EnhancedSecurity>().is_some() {
+        accounts.enhance_security();
+    }
+    Ok(Arc::new(accounts))
 }

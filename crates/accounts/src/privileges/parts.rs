@@ -15,7 +15,7 @@ impl Rights {
 impl Privileges {
     /// What is held on some column of a database or a table, or on one column.
     pub fn on_columns(&self, path: &[&str]) -> Rights {
-        self.under(&self.accounts.columns, path)
+        self.under(&self.accounts.columns, path) & self.ceiling(path)
     }
 
     /// What is held on some routine of a database, or on one routine.
@@ -25,7 +25,7 @@ impl Privileges {
 
     /// What may be done with a column, by grants of any level.
     pub fn on_column(&self, database: &str, table: &str, column: &str) -> Rights {
-        let of_all = if crate::is_virtual_database(database) { Rights::SELECT } else { Rights::empty() };
+        let of_all = if self.is_public(&[database, table]) { Rights::SELECT } else { Rights::empty() };
         (of_all | self.on_table(database, table) | self.on_columns(&[database, table, column]))
             & Rights::COLUMN
     }

@@ -50,6 +50,7 @@ pub(super) fn new_account(
     operation: &str,
     name: &AccountName,
 ) -> Result<Account, SqlError> {
+    edit.actor.check_restricted_account(name)?;
     check_definer(edit, operation, name)?;
     if crate::host::is_invalid_network(&name.1) {
         let message = format!("Host '{}' is not a valid IPv4 network and matches no client", name.1);
@@ -129,6 +130,7 @@ pub(super) fn rename(edit: &mut Edit<'_>, rename: &ast::RenameUser) -> Result<()
     for (from, to) in &rename.renames {
         let (from, to) = (edit.name(from)?, edit.name(to)?);
         edit.check_system_user(&from)?;
+        edit.actor.check_restricted_account(&to)?;
         let conflict = match edit.find(&from) {
             None => Some("old did not exist"),
             Some(_) => edit.find(&to).map(|_| "new did exist"),

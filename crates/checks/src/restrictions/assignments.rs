@@ -22,6 +22,9 @@ const ILLEGAL_USER_VARIABLE: ErrorDefinition =
 
 /// Checks an assignment before its value is computed.
 pub fn check_set_item(session: &dyn SessionView, item: &SetItem) -> Result<(), SqlError> {
+    if let SetItem::System { name, .. } = item {
+        session.privileges().check_variable(&name.to_lowercase())?;
+    }
     match item {
         _ if !super::is_strict(session) => Ok(()),
         SetItem::User { name, .. }

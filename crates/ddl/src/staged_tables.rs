@@ -12,6 +12,7 @@ use tidewater_codec::{DbId, TableId};
 
 use crate::error::DdlError;
 use crate::members::is_gone;
+use crate::meta::Meta;
 use crate::worker::Ddl;
 
 /// Keeps the rows of an unpublished table from being discarded, until it is dropped.
@@ -43,6 +44,25 @@ impl StagedTable {
         })
         .await?;
         Ok(staged)
+    }
+
+    /// Registers a dropped table in the caller's transaction. Returns `None` if it is already staged.
+    pub(crate) async fn adopt(
+        ddl: &Arc<Ddl>,
+        meta: &mut Meta<'_>,
+        database: DbId,
+        table: &TableInfo,
+    ) -> Result<Option<Self>, DdlError> {
+        let is_staged = meta.staged_tables().await?.iter().any(|other| other.table.id == table.id);
+        if is_staged || !ddl.staged.lock().insert(table.id) {
+            return Ok(None);
+        }
+        let staged = Self { ddl: Arc::clone(ddl), id: table.id };
+        meta.put_staged_table(
+            table.id,
+            Some(&StagedRecord { node: ddl.node(), database, table: table.clone() }),
+        )?;
+        Ok(Some(staged))
     }
 
     /// Hands the rows of tables that will never be published to garbage collection.

@@ -108,6 +108,15 @@ pub(crate) async fn copy_setting(
     let schema = cx.services.schema();
     let is_eligible = !table.is_temporary() && !database.name.matches(SYSTEM_DATABASE);
     let Some(replica) = schema.columnar_replica(model).filter(|_| is_eligible) else { return Ok(()) };
+    copy_replica(cx, database, table, replica).await
+}
+
+pub(crate) async fn copy_replica(
+    cx: &StatementContext,
+    database: &DbInfo,
+    table: TableId,
+    replica: &ColumnarReplica,
+) -> Result<(), SqlError> {
     let copy = |_: &TableInfo, own: &mut Option<ColumnarReplica>| {
         own.insert(ColumnarReplica::clone(replica)).available = false;
         Ok(())

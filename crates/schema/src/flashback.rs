@@ -1,0 +1,224 @@
+//! FLASHBACK TABLE, FLASHBACK DATABASE and RECOVER TABLE.
+
+use futures::future::BoxFuture;
+use tidewater_accounts::Rights;
+use tidewater_catalog::{CheckInfo, CiName, DbInfo, InfoSchema, Job, JobKind, ProgramInfo, TableInfo};
+use tidewater_codec::DbId;
+use tidewater_ddl::{DdlError, Dropped, JobOptions, foreign_keys};
+use tidewater_parser::ast::{Flashback, Ident};
+use tidewater_statement::StatementContext;
+use tidewater_statement::error::{from_ddl, sql_error, unsupported};
+use tidewater_txn::TxnError;
+use tidewater_types::{ErrorCode, SqlError, Warning};
+
+use crate::check::verify_foreign_key;
+use crate::columnar::copy_replica;
+use crate::host::SchemaHost;
+use crate::jobs::{new_id, run_job, run_job_with};
+use crate::lookup::{check_right, writable_database};
+use crate::policy::check_policies;
+use crate::view_text::check_name;
+
+/// The number of recent DDL jobs that are searched.
+const HISTORY_JOBS_MAX: usize = 10_000;
+
+/// Restores a dropped or truncated table, or a dropped database.
+pub fn flashback<'a>(
+    cx: &'a StatementContext,
+    host: &'a mut dyn SchemaHost,
+    command: &'a Flashback,
+    sql: &'a str,
+) -> BoxFuture<'a, Result<(), SqlError>> {
+    Box::pin(async move {
+        cx.require_admin("SUPER or RESTORE_ADMIN")?;
+        let history = cx.services.ddl.with_meta(|meta| Box::pin(meta.history(HISTORY_JOBS_MAX))).await;
+        let mut history = history.map_err(from_ddl)?;
+        history.retain(|job| job.error.is_none());
+        let (mut dropped, later) = find(cx, &history, command).await?;
+        // A table that has returned before may have been altered since, so that this definition does not fit its rows.
+        let has_returned = |table: &TableInfo| later.iter().any(|job| job.table_id == table.id);
+        if let Some((table, _)) = dropped.tables.iter().find(|(table, _)| has_returned(table)) {
+            let message = format!("Table '{}' has already been recovered", table.name);
+            return Err(sql_error(ErrorCode::TableExistsError, message));
+        }
+        let mut tables = std::mem::take(&mut dropped.tables);
+        let target = target_database(cx, &dropped.database, command).await?;
+        let new_name = if let Flashback::Table(_, name) = command { name.as_ref() } else { None };
+        for (table, _) in &mut tables {
+            check_right(cx, &dropped.database, table.name.as_str(), Rights::SELECT, "SELECT")?;
+            adapt(cx, table, &dropped.database, &target, new_name)?;
+        }
+
+        let is_database = matches!(command, Flashback::Database(..));
+        if is_database {
+            run_job(cx, host, JobKind::CreateDatabase { database: target.clone() }, &target, None, sql)
+                .await?;
+        }
+        for program in dropped.programs.iter().filter(|_| is_database) {
+            let new = Some(Box::new(ProgramInfo { id: new_id(cx).await?, ..program.clone() }));
+            run_job(cx, host, JobKind::ChangeProgram { old: None, new, position: 0 }, &target, None, sql)
+                .await?;
+        }
+        // A replica can create a view only after its tables.
+        tables.sort_by_key(|(table, _)| (table.is_view(), table.id));
+        for (table, replica) in &tables {
+            let _staged = dropped.stage(&cx.services.ddl, target.id, table).await.map_err(explained)?;
+            let mut options = JobOptions::default();
+            options.is_staged = true;
+            let kind = JobKind::CreateTable { table: Box::new(table.clone()) };
+            run_job_with(cx, host, kind, &target, Some(table), options, sql).await?;
+            if let Some(replica) = replica {
+                copy_replica(cx, &target, table.id, replica).await?;
+            }
+        }
+        for (table, _) in tables.iter().filter(|_| cx.vars.hot.foreign_key_checks) {
+            for key in table.foreign_keys.iter().filter(|key| !is_database || key.ref_schema != target.name) {
+                // Parents may have been deleted meanwhile. That is no reason to withhold the rows.
+                if let Err(error) = verify_foreign_key(cx, host, table.id, key).await {
+                    cx.warnings.push(Warning::from(error));
+                }
+            }
+        }
+        Ok(())
+    })
+}
+
+/// Returns the objects that the command names as their latest removal left them, and the jobs after it.
+async fn find<'h>(
+    cx: &StatementContext,
+    history: &'h [Job],
+    command: &Flashback,
+) -> Result<(Dropped, &'h [Job]), SqlError> {
+    let (database, table, wanted) = match command {
+        Flashback::Table(name, _) => {
+            let database = cx.database_name(name.schema.as_deref())?.to_lowercase();
+            (database, Some(name.name.lower()), format!("dropped/truncated table '{}'", name.name.as_str()))
+        }
+        Flashback::Database(name, _) => (name.lower(), None, format!("dropped database '{}'", name.as_str())),
+        Flashback::Job(id) => (String::new(), None, format!("a table dropped or truncated by job {id}")),
+        _ => return Err(unsupported("this command")),
+    };
+    for (position, job) in history.iter().enumerate() {
+        let removes_table = matches!(job.kind, JobKind::DropTable | JobKind::TruncateTable { .. });
+        let is_candidate = match command {
+            Flashback::Job(id) => removes_table && job.id.unsigned_abs() == *id,
+            _ if job.schema_name.to_lowercase() != database => false,
+            _ if removes_table => table == Some(job.table_name.to_lowercase()),
+            _ => matches!(job.kind, JobKind::DropDatabase),
+        };
+        if !is_candidate {
+            continue;
+        }
+        let mut dropped = Dropped::by(&cx.services.ddl, job).await.map_err(explained)?;
+        dropped.tables.retain(|(found, _)| table.as_ref().is_none_or(|name| found.name.matches(name)));
+        if table.is_none() || !dropped.tables.is_empty() {
+            return Ok((dropped, &history[..position]));
+        }
+    }
+    Err(sql_error(
+        ErrorCode::UnknownError,
+        format!("Can't find {wanted} in the last {HISTORY_JOBS_MAX} DDL jobs"),
+    ))
+}
+
+async fn target_database(
+    cx: &StatementContext,
+    old: &DbInfo,
+    command: &Flashback,
+) -> Result<DbInfo, SqlError> {
+    let schema = cx.services.schema();
+    let Flashback::Database(_, new_name) = command else {
+        return writable_database(cx, &schema, Some(old.name.as_str())).map(|found| DbInfo::clone(&found));
+    };
+    let name = new_name.as_ref().map_or(old.name.as_str(), Ident::as_str);
+    cx.privileges.check_database(&name.to_lowercase(), Rights::CREATE)?;
+    check_name(name, ErrorCode::WrongDbName)?;
+    if schema.database(name).is_some() {
+        return Err(SqlError::with(ErrorCode::DbCreateExists, &[&name]));
+    }
+    check_policies(cx, old.placement_policy.iter())?;
+    Ok(DbInfo { id: DbId(new_id(cx).await?), name: name.into(), ..old.clone() })
+}
+
+/// Fits an old definition into the present schema.
+fn adapt(
+    cx: &StatementContext,
+    table: &mut TableInfo,
+    source: &DbInfo,
+    target: &DbInfo,
+    new_name: Option<&Ident>,
+) -> Result<(), SqlError> {
+    let (schema, old_name) = (cx.services.schema(), table.name.clone());
+    if let Some(name) = new_name {
+        check_name(name, ErrorCode::WrongTableName)?;
+        table.name = name.as_str().into();
+    }
+    check_right(cx, target, table.name.as_str(), Rights::CREATE, "CREATE")?;
+    if schema.table(target.name.lower(), table.name.lower()).is_some() {
+        return Err(SqlError::with(ErrorCode::TableExistsError, &[&table.name]));
+    }
+    for check in &mut table.checks {
+        if let Some(number) = check.generated_number(old_name.as_str()) {
+            check.name = CheckInfo::generated_name(table.name.as_str(), number);
+        }
+    }
+    for key in table.foreign_keys.iter_mut().filter(|key| key.ref_schema == source.name) {
+        key.ref_schema = target.name.clone();
+        if key.ref_table == old_name {
+            key.ref_table = table.name.clone();
+        }
+    }
+    omit_taken_names(cx, &schema, target, table);
+    if let Some(ttl) = table.ttl.as_mut().filter(|ttl| ttl.enabled) {
+        ttl.enabled = false;
+        warn(
+            cx,
+            format!(
+                "TTL of table '{}' is disabled, so that it does not delete the recovered rows",
+                table.name
+            ),
+        );
+    }
+    check_policies(cx, table.placement_policies())?;
+    foreign_keys::check_new_table_with(foreign_keys::Checks::Off, &schema, target, table).map_err(from_ddl)
+}
+
+/// After TRUNCATE, the emptied table has kept the names of constraints and triggers.
+fn omit_taken_names(cx: &StatementContext, schema: &InfoSchema, database: &DbInfo, table: &mut TableInfo) {
+    let is_free = |kind: &str, name: &CiName, uses: fn(&TableInfo, &CiName) -> bool| {
+        let Some(other) = schema.tables(database.name.lower()).find(|other| uses(other, name)) else {
+            return true;
+        };
+        warn(cx, format!("{kind} '{name}' was not recovered: table '{}' uses that name", other.name));
+        false
+    };
+    table.checks.retain(|own| {
+        is_free("Check constraint", &own.name, |other, name| {
+            other.checks.iter().any(|check| check.name == *name)
+        })
+    });
+    table.foreign_keys.retain(|own| {
+        is_free("Foreign key", &own.name, |other, name| {
+            other.foreign_keys.iter().any(|key| key.name == *name)
+        })
+    });
+    table.triggers.retain(|own| {
+        is_free("Trigger", &own.name, |other, name| {
+            other.triggers.iter().any(|trigger| trigger.name == *name)
+        })
+    });
+}
+
+fn warn(cx: &StatementContext, message: String) {
+    cx.warnings.push(Warning::new(ErrorCode::UnknownError, message));
+}
+
+fn explained(error: DdlError) -> SqlError {
+    let is_collected = matches!(error, DdlError::Txn(TxnError::Collected { .. }));
+    let mut error = from_ddl(error);
+    if is_collected {
+        error.message =
+            "Cannot recover data that was dropped before the GC safe point; restore a backup".to_owned();
+    }
+    error
+}

@@ -6,6 +6,7 @@
 //! tables are all written `*.name` holds in any database.
 
 mod capture;
+mod evolution;
 mod from_history;
 mod hints;
 
@@ -24,6 +25,7 @@ use tidewater_statement::{ResultTable, Services, StatementContext, text};
 use tidewater_sysvars::SessionVariables;
 use tidewater_types::{ErrorCode, SqlError, SqlMode, Warning};
 
+pub use self::evolution::PlanRunner;
 use crate::PlanInput;
 use crate::explain::{explained, explained_mut};
 
@@ -35,7 +37,10 @@ pub struct SessionBindings {
 
 /// A node's copy of `mysql.bind_info`.
 #[derive(Default)]
-pub struct GlobalBindings(ArcSwap<Bindings>);
+pub struct GlobalBindings {
+    current: ArcSwap<Bindings>,
+    evolution: evolution::Evolution,
+}
 
 /// A binding that has been validated and can be stored.
 pub struct NewBinding {
@@ -57,7 +62,9 @@ struct Binding {
 }
 
 /// Columns of [`Binding::row`].
+const BIND_SQL: usize = 1;
 const STATUS: usize = 3;
+const DIGEST: usize = 9;
 
 /// In a binding, the name of any database.
 const ANY_DATABASE: &str = "*";
@@ -166,7 +173,7 @@ impl SessionBindings {
         database: Option<&str>,
         statement: &Statement,
     ) -> Option<Statement> {
-        let global = self.global.0.load();
+        let global = self.global.current.load();
         if self.own.is_empty() && global.is_empty() {
             return None;
         }
@@ -183,6 +190,10 @@ impl SessionBindings {
             of(&hints::in_database(is_on.then_some(inner)?, ANY_DATABASE))
         };
         let binding = of(inner).or_else(of_any_database).filter(|binding| binding.enabled)?;
+        if vars.by_name("tidb_evolve_plan_baselines") == "ON" && !self.own.contains_key(&binding.row[DIGEST])
+        {
+            self.global.evolution.used.lock().insert(binding.row[DIGEST].clone());
+        }
         let hints = hints::take_hints(&mut binding.bound.clone());
         let mut bound = statement.clone();
         match explained_mut(&mut bound) {
@@ -232,7 +243,7 @@ impl SessionBindings {
     pub async fn set_status(&self, cx: &StatementContext, set: &SetBinding) -> Result<(), SqlError> {
         cx.require_admin("SUPER")?;
         let digests = digests_of(cx, &set.target);
-        if !digests.iter().any(|digest| self.global.0.load().contains_key(digest)) {
+        if !digests.iter().any(|digest| self.global.current.load().contains_key(digest)) {
             let message = "There are no bindings can be set the status. Please check the SQL text";
             cx.warnings.push(Warning::new(ErrorCode::UnknownError, message.to_owned()));
             return Ok(());
@@ -246,7 +257,7 @@ impl SessionBindings {
 
     /// SHOW \[GLOBAL | SESSION] BINDINGS.
     pub fn show(&self, privileges: &Privileges, scope: Option<VariableScope>) -> ResultTable {
-        let global = self.global.0.load_full();
+        let global = self.global.current.load_full();
         let bindings = if scope == Some(VariableScope::Global) { &*global } else { &self.own };
         // Global bindings contain the statements of other users, with their literal values.
         let is_visible = scope != Some(VariableScope::Global)
@@ -268,17 +279,18 @@ impl GlobalBindings {
         let mut bindings = Bindings::new();
         for row in rows {
             let Ok(row) = <[String; 11]>::try_from(row) else { continue };
-            let parsed = parse_one(&row[1], &ParserOptions::default()).map_err(|error| error.to_sql_error());
+            let parsed =
+                parse_one(&row[BIND_SQL], &ParserOptions::default()).map_err(|error| error.to_sql_error());
             match parsed {
                 Ok(parsed) => {
                     let enabled = row[STATUS] == "enabled";
                     let binding = Binding { enabled, bound: parsed.statement, row };
-                    bindings.insert(binding.row[9].clone(), Arc::new(binding));
+                    bindings.insert(binding.row[DIGEST].clone(), Arc::new(binding));
                 }
-                Err(error) => tracing::warn!(%error, statement = row[1], "a binding cannot be read"),
+                Err(error) => tracing::warn!(%error, statement = row[BIND_SQL], "a binding cannot be read"),
             }
         }
-        self.0.store(Arc::new(bindings));
+        self.current.store(Arc::new(bindings));
         Ok(())
     }
 

@@ -32,7 +32,7 @@ impl GlobalBindings {
         regressions: &Regressions,
     ) -> Result<(), SqlError> {
         cx.require_admin("SUPER")?;
-        let limit = BINDINGS_MAX.saturating_sub(self.0.load().len()).min(QUERIES_PER_RUN_MAX);
+        let limit = BINDINGS_MAX.saturating_sub(self.current.load().len()).min(QUERIES_PER_RUN_MAX);
         let mut candidates = regressions.capture_candidates(limit + 1);
         if candidates.len() > limit {
             candidates.truncate(limit);

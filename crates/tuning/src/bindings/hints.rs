@@ -75,3 +75,14 @@ pub(super) fn in_database(statement: &Statement, database: &str) -> Statement {
     walk(&mut moved, &mut Move(database));
     moved
 }
+
+/// Whether a statement has hints that do something other than choose a plan.
+pub(super) fn has_settings(statement: &Statement) -> bool {
+    const SETTINGS: &[&str] =
+        &["max_execution_time", "memory_quota", "read_consistent_replica", "resource_group", "set_var"];
+    take_hints(&mut statement.clone())
+        .of_queries
+        .iter()
+        .flatten()
+        .any(|hint| SETTINGS.contains(&hint.name.as_str()))
+}

@@ -107,6 +107,15 @@ impl Regressions {
         })
     }
 
+    pub(crate) fn samples(&self) -> Vec<PlanSample> {
+        let mut samples = Vec::new();
+        for query in self.queries() {
+            samples.extend(query.history.lock().plans.iter().map(|seen| seen.sample.clone()));
+        }
+        samples.sort_by(|one, other| one.digest.cmp(&other.digest));
+        samples
+    }
+
     pub(crate) fn capture_candidates(&self, limit: usize) -> Vec<CaptureCandidate> {
         let candidate = |query: &Arc<Query>| {
             let history = query.history.lock();

@@ -52,8 +52,9 @@ impl Transaction {
     pub fn prepare(&mut self, name: Bytes, note: Bytes) -> BoxFuture<'_, Result<bool, TxnError>> {
         Box::pin(async move {
             self.check_active()?;
-            if !self.is_pessimistic() || !self.shared.is_empty() {
-                let reason = "only a pessimistic transaction without shared locks can be prepared";
+            if !self.is_pessimistic() || !self.shared.is_empty() || !self.kept_columns.is_empty() {
+                let reason =
+                    "only a pessimistic transaction without shared locks or placeholders can be prepared";
                 return Err(rolled_back(self.start_ts, reason));
             }
             self.lock_inserts_taken_back().await?;

@@ -1,5 +1,6 @@
 //! The placement driver's process: settings, wiring, start and stop. No logic.
 
+mod live_config;
 mod settings;
 
 use std::convert::Infallible;
@@ -21,6 +22,7 @@ use tidewater_telemetry::{TelemetryService, profile_routes, start_sampling, watc
 use tidewater_types::clock::SystemClock;
 use tokio_util::sync::CancellationToken;
 
+pub use live_config::live_config;
 pub use settings::{Schedule, Settings};
 
 /// What tells where others find a member.
@@ -116,11 +118,15 @@ pub fn serve(settings: Settings, stop: CancellationToken) -> BoxFuture<'static, 
         let mut routes = pd_member_routes(member.clone(), member.clone(), channels);
         let router = routes.axum_router_mut();
         let leading = member.clone();
+        let mut items = tidewater_daemon::config_of(&settings).with(live_config(move || leading.driver()));
+        // Stored values override those of the file, and only the leader knows them.
+        items.fixed.retain(|name, _| live_config::cluster_item(name).is_none());
+        let leading = member.clone();
         let placement = tidewater_pd_http::pages(move || leading.driver());
         *router = std::mem::take(router)
             .merge(pages.router())
             .merge(profile_routes())
-            .merge(sql_peer_routes(Arc::new(TelemetryService), TelemetryService::NO_SECRET))
+            .merge(sql_peer_routes(Arc::new(items), TelemetryService::NO_SECRET))
             .merge(pd_leader_pages(placement, member.clone()));
         let told = async {
             member.ready().await?;

@@ -1,6 +1,7 @@
 //! The store's process: settings, wiring, start and stop. No logic.
 
 mod labels;
+mod live_config;
 mod pages;
 mod settings;
 
@@ -27,6 +28,7 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 pub use labels::parse_label;
+pub use live_config::live_config;
 pub use settings::Settings;
 
 /// How long a store that stops waits for others to lead its regions.
@@ -206,9 +208,9 @@ fn serve_with(
         let serving = CancellationToken::new();
         let leaving = tokio::spawn(leave(node.clone(), stop.clone(), serving.clone()));
         let mut routes = store_routes(MppStore::new(node.clone(), pd, Some(connector), mpp));
+        let items = tidewater_daemon::config_of(&settings).with(live_config(&node));
         let router = routes.axum_router_mut();
-        *router = std::mem::take(router)
-            .merge(sql_peer_routes(Arc::new(TelemetryService), TelemetryService::NO_SECRET));
+        *router = std::mem::take(router).merge(sql_peer_routes(Arc::new(items), TelemetryService::NO_SECRET));
         let served = tokio::select! {
             served = server.run(routes, serving) => served.map_err(anyhow::Error::from),
             // Others lead its regions as soon as it is gone.

@@ -1,7 +1,10 @@
 //! The status port of a standalone server.
 
+use std::path::PathBuf;
+
 use axum::Router;
 use tidewater::Database;
+use tidewater_daemon::{Size, config_of};
 use tidewater_rpc::{Credentials, StatusPages, authenticate_changes, install_metrics};
 use tidewater_server::{authenticate_administrator, status_report};
 
@@ -21,4 +24,20 @@ pub fn placement_routes(database: &Database) -> Router {
         }
     };
     authenticate_changes(tidewater_pd_http::pages(move || Some(driver.clone())), verify)
+}
+
+/// Adds the embedded store and placement driver to `SHOW CONFIG`. `disk` is the data directory and its reserve.
+pub fn publish_config(database: &Database, disk: Option<(&PathBuf, Size)>) {
+    let fixed = disk.map(|(path, reserve)| {
+        serde_json::json!({ "storage.data-dir": path.to_string_lossy(), "storage.reserve-space": reserve })
+    });
+    database.sql().publish_config(
+        "tikv",
+        config_of(&fixed).with(tidewater_store_server::live_config(database.store())),
+    );
+    let driver = std::sync::Arc::downgrade(database.placement_driver());
+    database.sql().publish_config(
+        "pd",
+        config_of(&()).with(tidewater_pd_server::live_config(move || driver.upgrade())),
+    );
 }

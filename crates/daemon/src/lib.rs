@@ -9,6 +9,7 @@
 
 #[cfg(feature = "allocator")]
 mod allocator;
+mod live_config;
 mod logs;
 mod option_file;
 mod telemetry;
@@ -30,6 +31,7 @@ use tokio_util::sync::CancellationToken;
 #[cfg(feature = "allocator")]
 pub use allocator::{Allocator, give_memory_back};
 pub use bytesize::ByteSize as Size;
+pub use live_config::config_of;
 pub use logs::announce;
 pub use option_file::parse_with_option_file;
 pub use telemetry::TelemetryOptions;

@@ -13,7 +13,7 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
-use tracing_subscriber::{EnvFilter, Layer};
+use tracing_subscriber::{EnvFilter, Layer, reload};
 
 static FORMAT: OnceLock<LogFormat> = OnceLock::new();
 
@@ -26,11 +26,7 @@ pub(crate) enum LogFormat {
 
 pub(crate) fn start(level: &str, format: LogFormat) -> anyhow::Result<()> {
     FORMAT.get_or_init(|| format);
-    // It warns of every message to a member that is away, many times a second; what comes of it is logged by its users.
-    // Its API layer logs at ERROR what it also returns, such as a membership change that met a leader transfer and is
-    // retried. Fatal errors are logged by its core.
-    let filter = EnvFilter::try_new(format!("openraft=error,openraft::raft::=off,{level}"))
-        .with_context(|| format!("the log level {level:?}"))?;
+    let (filter, handle) = reload::Layer::new(filter_for(level)?);
     let uses_color =
         std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let text = tracing_subscriber::fmt::layer()
@@ -42,7 +38,19 @@ pub(crate) fn start(level: &str, format: LogFormat) -> anyhow::Result<()> {
         .with((format == LogFormat::Text).then_some(text))
         .with(filter)
         .init();
+    crate::live_config::register_log_filter(
+        level,
+        Box::new(move |level| Ok(handle.reload(filter_for(level)?)?)),
+    );
     Ok(())
+}
+
+fn filter_for(level: &str) -> anyhow::Result<EnvFilter> {
+    // It warns of every message to a member that is away, many times a second; what comes of it is logged by its users.
+    // Its API layer logs at ERROR what it also returns, such as a membership change that met a leader transfer and is
+    // retried. Fatal errors are logged by its core.
+    EnvFilter::try_new(format!("openraft=error,openraft::raft::=off,{level}"))
+        .with_context(|| format!("the log level {level:?}"))
 }
 
 /// Prints a line for the operator, such as an address, regardless of the log level. It is not kept in memory, so it may

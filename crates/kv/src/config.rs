@@ -6,7 +6,7 @@ use tidewater_codec::Key;
 use tidewater_raft::{LogDevice, RaftConfig, Spools};
 use tidewater_types::clock::{SystemClock, WallClock};
 
-use crate::{flaws::Flaws, health::DiskWatch, limits::Limits, read_load::ReadLimits};
+use crate::{flaws::Flaws, health::DiskWatch, limits::Limits};
 
 /// A write of this size takes a disk some ten milliseconds.
 const INSTALL_BYTES_MAX: usize = 4 << 20;
@@ -150,10 +150,6 @@ impl NodeConfig {
 
     pub(crate) fn now_unix_s(&self) -> i64 {
         self.clock.now_micros() / 1_000_000
-    }
-
-    pub(crate) fn read_limits(&self) -> ReadLimits {
-        ReadLimits { requests: self.split_qps_threshold, bytes: self.split_byte_threshold }
     }
 
     pub(crate) fn limits(&self) -> Limits {

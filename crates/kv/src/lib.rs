@@ -93,7 +93,7 @@ pub use error::{Assertion, CommandError, ConflictReason};
 pub use flaws::Flaws;
 pub use health::{Disk, DiskSpace, DiskWatch, FolderDisk};
 pub use limits::LimitError;
-pub use manager::SplitError;
+pub use manager::{SplitError, SplitThreshold, SplitThresholds};
 pub use mvcc::{Direction, IsolationLevel, PassableLocks, PointGetter, ScanStep, Scanner, ScannerOptions};
 pub use node::{Node, NodeError};
 pub use replicas::{ConsistencyError, ConsistencyReport, Finding, ReplicaInfo};

@@ -8,6 +8,7 @@ mod remeasure;
 mod report;
 mod split;
 mod split_by_load;
+mod thresholds;
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -28,6 +29,7 @@ use crate::{
 };
 
 pub use split::SplitError;
+pub use thresholds::{SplitThreshold, SplitThresholds};
 
 /// Between checks whether a region has elected its only member, and the longest wait for that.
 const ELECTION_LOOK: Duration = Duration::from_millis(5);
@@ -35,6 +37,7 @@ const ELECTION_WAIT_MAX: Duration = Duration::from_secs(5);
 
 pub(crate) struct RegionManager {
     config: Arc<NodeConfig>,
+    pub(crate) thresholds: SplitThresholds,
     store_id: u64,
     pd: Arc<dyn PdService>,
     scheduler: Arc<Scheduler>,
@@ -64,6 +67,7 @@ impl RegionManager {
         let (split_checks, grown) = mpsc::unbounded_channel();
         let (split_gate, measured_rounds, is_open) = Default::default();
         let manager = Arc::new_cyclic(|this| Self {
+            thresholds: SplitThresholds::new(&config),
             config,
             store_id,
             pd,
@@ -119,9 +123,9 @@ impl RegionManager {
     /// Starts the regular heartbeats and accepts PD's commands from now on.
     pub(crate) async fn open(&self, tasks: &Tasks) {
         tasks.spawn(report::heartbeats(self.this.clone(), self.config.heartbeat_interval));
-        let limits = self.config.read_limits();
-        if limits.requests > 0 || limits.bytes > 0 {
-            tasks.spawn(split_by_load::watch_reads(self.this.clone(), limits));
+        let limits = self.thresholds.read_limits();
+        if limits.requests > 0 || limits.bytes > 0 || self.replicas.is_some() {
+            tasks.spawn(split_by_load::watch_reads(self.this.clone()));
         }
         self.is_open.store(true, Ordering::Release);
         self.report().await;

@@ -95,6 +95,11 @@ impl Node {
         self.store_id
     }
 
+    /// The limits at which regions are split.
+    pub fn split_thresholds(&self) -> &crate::SplitThresholds {
+        &self.manager.thresholds
+    }
+
     /// The engine below.
     pub fn engine(&self) -> &Arc<dyn Engine> {
         &self.scheduler.engine

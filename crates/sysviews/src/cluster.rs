@@ -10,7 +10,7 @@ use tidewater_statement::error::{from_ddl, from_txn};
 use tidewater_txn::{StoreReport, TxnError};
 use tidewater_types::SqlError;
 
-use crate::Source;
+use crate::{Node, Source};
 
 /// Regions that are asked for in one message.
 const REGIONS_PER_CALL: i32 = 1024;
@@ -85,4 +85,19 @@ pub(crate) fn reported<T>(
 pub(crate) fn address_of(member: &pdpb::Member) -> String {
     let url = member.client_urls.first().map_or("", String::as_str);
     url.trim_start_matches("http://").trim_start_matches("https://").to_owned()
+}
+
+/// Returns the type and address of each store and PD member that has a listener.
+pub(crate) async fn components(node: &Node) -> Result<Vec<(&'static str, String)>, SqlError> {
+    let mut components = Vec::new();
+    // Without a connector, the store and PD run in this process.
+    if node.connector.get().is_some() {
+        for store in stores(&node.services).await? {
+            components.extend(store.store.map(|store| ("tikv", store.address)));
+        }
+        for member in members(&node.services).await? {
+            components.push(("pd", address_of(&member)));
+        }
+    }
+    Ok(components)
 }

@@ -1,7 +1,7 @@
 //! The state of a SQL node that the tables present.
 
 use std::borrow::Cow;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -12,7 +12,7 @@ use tidewater_observe::Recorders;
 use tidewater_proto::{SqlPeerConnector, SqlPeerService};
 use tidewater_statement::Services;
 
-use crate::{Host, Registry, SessionInfo, peers};
+use crate::{Config, Host, Registry, SessionInfo, peers};
 
 /// The number of rows that a node keeps for `mysql.gc_delete_range_done`.
 const DELETED_RANGES_MAX: usize = 1024;
@@ -27,6 +27,7 @@ pub struct Node {
     pub(crate) host: Box<dyn Host>,
     pub(crate) connector: OnceLock<Arc<dyn SqlPeerConnector>>,
     pub(crate) deleted_ranges: Mutex<VecDeque<DeleteRange>>,
+    pub(crate) configs: Mutex<BTreeMap<&'static str, Config>>,
 }
 
 impl Node {
@@ -39,8 +40,18 @@ impl Node {
         recorders: Arc<Recorders>,
         host: Box<dyn Host>,
     ) -> Arc<Self> {
-        let (connector, deleted_ranges) = Default::default();
-        Arc::new(Self { registry, services, statistics, locks, recorders, host, connector, deleted_ranges })
+        let (connector, deleted_ranges, configs) = Default::default();
+        Arc::new(Self {
+            registry,
+            services,
+            statistics,
+            locks,
+            recorders,
+            host,
+            connector,
+            deleted_ranges,
+            configs,
+        })
     }
 
     /// Returns the service for other SQL nodes. It trusts the account that a request names, so the transport must
@@ -52,6 +63,11 @@ impl Node {
     /// Sets how other SQL nodes are reached. Only the first call has an effect.
     pub fn connect_peers(&self, connector: Arc<dyn SqlPeerConnector>) {
         self.connector.get_or_init(|| connector);
+    }
+
+    /// Sets the configuration of this node (`tidb`), or of an embedded store (`tikv`) or placement driver (`pd`).
+    pub fn publish_config(&self, kind: &'static str, config: Config) {
+        self.configs.lock().insert(kind, config);
     }
 
     /// Responds to a request that another node has left in the store. Returns `None` if it is not for this crate.

@@ -36,6 +36,7 @@ pub(crate) enum Request {
     Processes,
     MetadataLocks,
     Log,
+    Config(Option<(String, String)>),
     Load { since_micros: i64 },
     Digests(BTreeSet<u64>),
     Rows(Box<RowsRequest>),
@@ -186,6 +187,7 @@ impl SqlPeerService for Handler {
         }
         let response = match request {
             Request::Load { since_micros } => encode(&tidewater_telemetry::history().overview(since_micros)),
+            Request::Config(change) => crate::config::serve(&node, change.as_ref()).await,
             Request::Log => encode(&tidewater_telemetry::recent_logs()),
             Request::Processes => encode_sessions(&node, STATEMENT_CHARS),
             Request::MetadataLocks => encode(&node.locks.report()),
@@ -200,7 +202,9 @@ pub(crate) fn respond_through_store(node: &Node, request: &str) -> Option<String
     match decode(request.as_bytes()).ok()? {
         Request::Processes => Some(encode_sessions(node, STORED_STATEMENT_CHARS)),
         Request::MetadataLocks => Some(encode(&node.locks.report())),
-        Request::Log | Request::Load { .. } | Request::Digests(_) | Request::Rows(_) => None,
+        Request::Config(_) | Request::Log | Request::Load { .. } | Request::Digests(_) | Request::Rows(_) => {
+            None
+        }
     }
 }
 

@@ -86,16 +86,7 @@ async fn gather<T: Serialize + DeserializeOwned>(
     method: &str,
     argument: &str,
 ) -> Result<Vec<(Origin, T)>, SqlError> {
-    let (node, mut components) = (&*source.node, Vec::new());
-    // Without a connector, the store and PD run in this process.
-    if node.connector.get().is_some() {
-        for store in cluster::stores(&node.services).await? {
-            components.extend(store.store.map(|store| ("tikv".to_owned(), store.address)));
-        }
-        for member in cluster::members(&node.services).await? {
-            components.push(("pd".to_owned(), cluster::address_of(&member)));
-        }
-    }
+    let (node, components) = (&*source.node, cluster::components(&source.node).await?);
     let local = &Bytes::from(encode(&local));
     let of_nodes = Peer::all(source).await?.into_iter().map(|peer| async move {
         let frame = if peer.is_local {
@@ -103,7 +94,7 @@ async fn gather<T: Serialize + DeserializeOwned>(
         } else {
             peer.call(node, request).await.map(|(first, _)| first)
         };
-        ("tidb".to_owned(), peer.info.address, frame)
+        ("tidb", peer.info.address, frame)
     });
     let of_components = components.into_iter().map(|(kind, address)| async move {
         let response = peers::call(node, &address, method, argument.to_owned().into()).await;
@@ -117,7 +108,7 @@ async fn gather<T: Serialize + DeserializeOwned>(
             Ok(mut items) => {
                 // Components that share a process return the same items.
                 items.retain(|item| seen.insert(encode(item)));
-                all.extend(items.into_iter().map(|item| ([text(&kind), text(&address)], item)));
+                all.extend(items.into_iter().map(|item| ([text(kind), text(&address)], item)));
             }
             Err(error) => source.warn(format!("Rows of {kind} instance {address} are missing: {error}")),
         }

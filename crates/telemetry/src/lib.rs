@@ -19,6 +19,7 @@
 //! ```
 
 mod catalog;
+mod config;
 mod history;
 mod logs;
 #[cfg(feature = "export")]
@@ -31,6 +32,7 @@ mod scrape;
 mod service;
 
 pub use catalog::{METRICS, Metric, MetricKind, SQL_LAYERS};
+pub use config::{CONFIG_METHOD, Config, ConfigChange, ConfigError, ConfigItems, LiveConfig};
 pub use history::{History, LOAD_METHOD, MetricPoint, Overview, history};
 pub use logs::{LOG_METHOD, LogLine, recent_logs, record_log};
 #[cfg(feature = "export")]

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use tidewater_proto::{PeerError, PeerStream, SqlPeerConnector, SqlPeerService, TransportError};
 
-use crate::{LOAD_METHOD, LOG_METHOD, history, recent_logs};
+use crate::{CONFIG_METHOD, Config, LOAD_METHOD, LOG_METHOD, history, recent_logs};
 
 /// Serves [`LOG_METHOD`] and [`LOAD_METHOD`] on the gRPC port of a store or PD member.
 pub struct TelemetryService;
@@ -33,9 +33,27 @@ impl SqlPeerService for TelemetryService {
                 .and_then(|since| serde_json::to_vec(&history().overview(since))),
             _ => return Err(PeerError::Unsupported),
         };
-        let json = json.map_err(|error| PeerError::Failed(error.to_string()))?;
-        Ok(Box::pin(futures::stream::iter([Ok(Bytes::from(json))])))
+        single_frame(json)
     }
+}
+
+/// Serves [`CONFIG_METHOD`] besides the methods of [`TelemetryService`].
+#[async_trait]
+impl SqlPeerService for Config {
+    async fn call(&self, method: &str, payload: Bytes) -> Result<PeerStream, PeerError> {
+        if method != CONFIG_METHOD {
+            return TelemetryService.call(method, payload).await;
+        }
+        single_frame(match serde_json::from_slice::<Option<_>>(&payload) {
+            Ok(change) => serde_json::to_vec(&self.respond(change.as_ref()).await),
+            Err(error) => Err(error),
+        })
+    }
+}
+
+fn single_frame(json: serde_json::Result<Vec<u8>>) -> Result<PeerStream, PeerError> {
+    let json = json.map_err(|error| PeerError::Failed(error.to_string()))?;
+    Ok(Box::pin(futures::stream::iter([Ok(Bytes::from(json))])))
 }
 
 #[derive(Clone)]
@@ -58,7 +76,7 @@ struct Peer {
 #[async_trait]
 impl SqlPeerService for Peer {
     async fn call(&self, method: &str, payload: Bytes) -> Result<PeerStream, PeerError> {
-        let connector = if matches!(method, LOG_METHOD | LOAD_METHOD) {
+        let connector = if matches!(method, LOG_METHOD | LOAD_METHOD | CONFIG_METHOD) {
             &self.connectors.components
         } else {
             &self.connectors.sql_nodes

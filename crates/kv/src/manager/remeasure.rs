@@ -7,7 +7,7 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use super::{
-    RegionManager,
+    RegionManager, SplitThreshold,
     measure::{Measured, PieceSize, measure},
 };
 use crate::{error::CommandError, node::approximate_bytes, region::Region};
@@ -57,7 +57,9 @@ impl RegionManager {
         let engine = &self.scheduler.engine;
         let load = &region.load;
         let _measuring = load.measuring.lock();
-        if approximate_bytes(&**engine, region) >= self.config.region_bytes_split.max(SMALL_BYTES_MAX) {
+        if approximate_bytes(&**engine, region)
+            >= self.thresholds.get(SplitThreshold::BytesSplit).max(SMALL_BYTES_MAX)
+        {
             // Deletions show here after a compaction. Until then it is large, measured or not.
             return Ok(0);
         }

@@ -16,7 +16,7 @@ use tidewater_proto::{PdError, kvrpcpb, metapb, pdpb};
 use tokio::sync::mpsc;
 
 use super::{
-    RegionManager,
+    RegionManager, SplitThreshold,
     measure::{Measured, PieceSize, measure},
 };
 use crate::{
@@ -97,8 +97,10 @@ impl RegionManager {
         }
         let (bytes_floor, keys_floor) =
             (load.bytes_floor.load(Ordering::Relaxed), load.keys_floor.load(Ordering::Relaxed));
-        let is_large = load.bytes.load(Ordering::Relaxed) >= self.config.region_bytes_max.max(bytes_floor)
-            || load.keys.load(Ordering::Relaxed) >= self.config.region_keys_max.max(keys_floor);
+        let is_large = load.bytes.load(Ordering::Relaxed)
+            >= self.thresholds.get(SplitThreshold::BytesMax).max(bytes_floor)
+            || load.keys.load(Ordering::Relaxed)
+                >= self.thresholds.get(SplitThreshold::KeysMax).max(keys_floor);
         if is_large {
             self.queue_split_check(region);
         }
@@ -152,10 +154,9 @@ impl RegionManager {
         let load = &region.load;
         let _measuring = load.measuring.lock();
         let before = load.counts();
-        let config = &self.config;
         let piece = PieceSize {
-            bytes: config.region_bytes_split,
-            keys: config.region_keys_split,
+            bytes: self.thresholds.get(SplitThreshold::BytesSplit),
+            keys: self.thresholds.get(SplitThreshold::KeysSplit),
             pieces_max: usize::MAX,
             region_bytes_max: u64::MAX,
             region_keys_max: u64::MAX,
@@ -164,9 +165,12 @@ impl RegionManager {
         load.note_measured(before, &measured);
         let Measured { bytes, keys, cuts, .. } = measured;
         // A region that cannot be cut (many versions of one key) is not measured again with every write.
-        load.bytes_floor.store(bytes + config.region_bytes_split / 8, Ordering::Relaxed);
-        load.keys_floor.store(keys + config.region_keys_split / 8 + 1, Ordering::Relaxed);
-        let too_large = bytes >= config.region_bytes_max || keys >= config.region_keys_max;
+        load.bytes_floor
+            .store(bytes + self.thresholds.get(SplitThreshold::BytesSplit) / 8, Ordering::Relaxed);
+        load.keys_floor
+            .store(keys + self.thresholds.get(SplitThreshold::KeysSplit) / 8 + 1, Ordering::Relaxed);
+        let too_large = bytes >= self.thresholds.get(SplitThreshold::BytesMax)
+            || keys >= self.thresholds.get(SplitThreshold::KeysMax);
         Ok(if too_large { evenly(cuts) } else { Vec::new() })
     }
 

@@ -7,18 +7,17 @@ use tidewater_codec::Key;
 use tokio::time::Instant;
 
 use super::RegionManager;
-use crate::read_load::ReadLimits;
 
 /// Between looks at what is read.
 const LOOK: Duration = Duration::from_secs(1);
 
 /// Looks at all regions regularly, until the node is gone.
-pub(super) async fn watch_reads(manager: Weak<RegionManager>, limits: ReadLimits) {
+pub(super) async fn watch_reads(manager: Weak<RegionManager>) {
     let mut last = Instant::now();
     loop {
         tokio::time::sleep(LOOK).await;
         let Some(manager) = manager.upgrade() else { return };
-        let since = last.elapsed();
+        let (since, limits) = (last.elapsed(), manager.thresholds.read_limits());
         last = Instant::now();
         let busy =
             manager.regions.find_all(|region| Some((region.id(), region.load.reads.look(limits, since)?)));

@@ -7,7 +7,7 @@ use std::{
 };
 
 use smallvec::SmallVec;
-use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp};
+use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp, large_value};
 use tidewater_proto::{AMEND_LOCKS_SOURCE, LockHint, STRICT_PREWRITE_SOURCE, kvrpcpb};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
@@ -33,7 +33,7 @@ use crate::{
     error::{CommandError, lock_info},
     key_traffic::Access,
     lock_wait::LockMode,
-    mvcc::DataKey,
+    mvcc::{DataKey, large_values::Separation},
     region::Region,
     replication::Waiting,
 };
@@ -113,12 +113,12 @@ impl Node {
                 mutation.known_conflict_ts = TimeStamp::new(constraint.expected_for_update_ts);
             }
         }
+        let source = request.context.as_ref().map_or("", |context| &context.request_source);
+        let entry_bytes_max = self.config.entry_bytes_max;
         let command = Prewrite {
             claims,
-            is_strict: request
-                .context
-                .as_ref()
-                .is_some_and(|context| context.request_source == STRICT_PREWRITE_SOURCE),
+            is_strict: source.starts_with(STRICT_PREWRITE_SOURCE),
+            separation: large_value::parse_hint(source).map(|kept| Separation { kept, entry_bytes_max }),
             refuses_pushes: request.guarded && request.min_commit_ts == 0 && path == CommitPath::TwoPhase,
             mutations,
             primary: Key::new(request.primary_lock.to_vec()),

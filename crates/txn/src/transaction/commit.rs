@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp};
+use tidewater_codec::{ColumnId, CommitTs, Key, StartTs, TimeStamp};
 use tidewater_meter::{Span, Timer};
 use tidewater_proto::kvrpcpb::prewrite_request::PessimisticAction;
 use tidewater_proto::kvrpcpb::{self, Op};
@@ -81,6 +81,7 @@ pub(super) struct TwoPhase {
     pub(super) policy: LockPolicy,
     pub(super) gate: Option<Arc<dyn CommitGate>>,
     pub(super) on_full_disk: bool,
+    pub(super) kept_columns: Vec<ColumnId>,
     /// When the commit was asked for.
     pub(super) called: Instant,
     /// How long from then on it waits for locks of others.
@@ -168,6 +169,13 @@ impl Transaction {
             }
             result
         })
+    }
+
+    /// Makes the commit keep the stored values where rows have placeholders in these columns. Such rows must come from
+    /// [`Snapshot::omitting_large_values`](crate::Snapshot::omitting_large_values) and keep their keys. The
+    /// transaction's own reads see the placeholders.
+    pub fn keep_omitted_values(&mut self, columns: &[ColumnId]) {
+        columns.clone_into(&mut self.kept_columns);
     }
 
     /// The protocol of the last commit attempt; `None` before a commit and for a transaction without writes.
@@ -324,6 +332,7 @@ impl Transaction {
             policy: self.policy,
             gate: self.commit_gate.clone(),
             on_full_disk: self.on_full_disk,
+            kept_columns: self.kept_columns.clone(),
             called: Instant::now(),
             lock_wait_timeout: self.lock_wait_timeout,
             committed: OnceLock::new(),

@@ -153,7 +153,7 @@ fn a_partition_that_fills_is_analyzed_alone_and_for_all_nodes() {
             ),
             ("ALTER TABLE t DROP PARTITION p0", "0", "7200 2000 2000 2000 1200"),
             (
-                "SET GLOBAL tidb_auto_analyze_ratio = 0.9; UPDATE t SET id = id + 5000 WHERE id >= 8150",
+                "SET GLOBAL tidb_auto_analyze_ratio = 0.9; UPDATE t SET zip = zip + 1 WHERE id >= 8150",
                 "0",
                 "7200 2000 2000 2000 1200",
             ),

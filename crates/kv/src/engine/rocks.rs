@@ -114,7 +114,7 @@ impl RocksEngine {
         state: RocksState,
         lock: DirectoryLock,
     ) -> Result<Self, EngineError> {
-        let cache = Cache::new_lru_cache(config.block_cache_bytes);
+        let cache = block_cache(config.block_cache_bytes);
         let quarantine = Quarantine::load(path, state).map_err(io_failed("list damaged files"))?;
         let families = FAMILIES.map(|name| {
             let mut options = options_of(name, config, &cache);
@@ -166,6 +166,16 @@ impl Drop for RocksEngine {
         // The settler thread may be waiting for a long compaction.
         self.db.db.cancel_all_background_work(false);
     }
+}
+
+/// The filter of a file can take several MiB. In RocksDB's default shards of a small cache, each lookup would load it
+/// again.
+fn block_cache(bytes: usize) -> Cache {
+    const SHARD_BYTES_MIN: usize = 32 << 20;
+    let mut options = rocksdb::LruCacheOptions::default();
+    options.set_capacity(bytes);
+    options.set_num_shard_bits((bytes / SHARD_BYTES_MIN).clamp(1, 64).ilog2() as i32);
+    Cache::new_lru_cache_opts(&options)
 }
 
 fn database_options(config: &RocksConfig, state: RocksState) -> Options {

@@ -27,7 +27,7 @@ mod sized_cache;
 mod templates;
 mod trace;
 
-pub use bindings::{GlobalBindings, NewBinding, SessionBindings};
+pub use bindings::{GlobalBindings, NewBinding, PlanRunner, SessionBindings};
 pub use column_use::{ColumnUse, column_uses};
 pub use explain::{ExplainFormat, trace_plan};
 pub use hints::{HintedVariables, resource_group_hint};

@@ -385,7 +385,9 @@ impl Task {
     }
 
     fn page_is_full(&self, rows: u64, bytes: usize) -> bool {
-        let Some(page_rows) = self.page_rows else {
+        // A page that reaches the limit must be the last, or the client would fetch another one ahead.
+        let Some(page_rows) = self.page_rows.filter(|_| self.pipeline.limit.is_none_or(|limit| rows < limit))
+        else {
             return false;
         };
         rows >= page_rows

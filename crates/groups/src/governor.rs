@@ -67,6 +67,10 @@ impl Governed {
         Arc::clone(&self.state.lock().group)
     }
 
+    pub(crate) fn is_over_rate(&self) -> bool {
+        self.state.lock().debts[0].as_ref().is_some_and(|debt| !debt.is_paid())
+    }
+
     /// Fails if the statement was killed as a runaway query.
     pub(crate) fn verdict(&self) -> Result<(), SqlError> {
         self.state.lock().error.clone().map_or(Ok(()), Err)

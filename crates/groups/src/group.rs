@@ -26,6 +26,8 @@ pub(crate) struct Group {
     pub bucket: TokenBucket,
     pub watches: RwLock<WatchList>,
     pub totals: Mutex<Totals>,
+    /// Metrics receive increments, because they outlive a group that is dropped and created again.
+    published: Mutex<Totals>,
     /// Recent totals of request units.
     samples: Mutex<VecDeque<(Instant, f64)>>,
 }
@@ -90,14 +92,21 @@ impl Group {
             samples.retain(|(time, _)| now - *time <= RATE_WINDOW);
             samples.push_back((now, totals.read_units + totals.write_units));
         }
+        let before = std::mem::replace(&mut *self.published.lock(), totals);
         let name = || self.name.clone();
-        for (kind, units) in [("read", totals.read_units), ("write", totals.write_units)] {
+        for (kind, units, earlier) in [
+            ("read", totals.read_units, before.read_units),
+            ("write", totals.write_units, before.write_units),
+        ] {
             counter!("tidewater_resource_group_request_units_total", "group" => name(), "type" => kind)
-                .absolute(units as u64);
+                .increment(units as u64 - earlier as u64);
         }
-        counter!("tidewater_resource_group_statements_total", "group" => name()).absolute(totals.statements);
-        counter!("tidewater_resource_group_rejected_total", "group" => name()).absolute(totals.rejected);
-        counter!("tidewater_resource_group_runaways_total", "group" => name()).absolute(totals.runaways);
+        counter!("tidewater_resource_group_statements_total", "group" => name())
+            .increment(totals.statements - before.statements);
+        counter!("tidewater_resource_group_rejected_total", "group" => name())
+            .increment(totals.rejected - before.rejected);
+        counter!("tidewater_resource_group_runaways_total", "group" => name())
+            .increment(totals.runaways - before.runaways);
         gauge!("tidewater_resource_group_allowed_rate", "group" => name())
             .set(self.bucket.rate().unwrap_or(0.0));
     }

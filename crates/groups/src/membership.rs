@@ -85,12 +85,15 @@ impl Membership {
         request.meter.govern(governed.clone());
         governed.check_watches(&[WatchKind::Exact, WatchKind::Similar])?;
         // Parsing is charged later, so that the statement waits only for earlier work.
-        if let Some(pause) = governed.pause(&Usage::default())
+        if let Some(mut pause) = governed.pause(&Usage::default())
             && !request.statement.is_some_and(Self::is_exempt)
         {
-            if timeout(ADMISSION_TIMEOUT, pause).await.is_err() {
-                governed.group().totals.lock().rejected += 1;
-                return Err(THROTTLED.with(&[]));
+            // A wait for higher priorities has no timeout.
+            while timeout(ADMISSION_TIMEOUT, &mut pause).await.is_err() {
+                if governed.is_over_rate() {
+                    governed.group().totals.lock().rejected += 1;
+                    return Err(THROTTLED.with(&[]));
+                }
             }
             request.interrupt.check().map_err(from_exec)?;
         }

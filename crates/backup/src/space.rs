@@ -87,8 +87,14 @@ impl Reader {
     pub(crate) async fn ranges(&self) -> Result<Vec<Range<Key>>, TxnError> {
         let everything = Key::new(Vec::new())..Key::new(Vec::new());
         match self {
-            Self::Transactions(client, _) => {
-                let tasks = client.split_ranges(&[everything]).await?;
+            Self::Transactions(client, at) => {
+                // A restore commits at new timestamps, so the binary log could not continue after it.
+                let binlog = tidewater_codec::feed::binlog_range();
+                let ranges = match client.snapshot(*at).scan(binlog.clone()).key_only().next().await? {
+                    Some(_) => vec![everything.start..binlog.start, binlog.end..everything.end],
+                    None => vec![everything],
+                };
+                let tasks = client.split_ranges(&ranges).await?;
                 Ok(tasks.into_iter().flat_map(|task| task.ranges).collect())
             }
             Self::Raw(client) => client.split_range(everything).await,

@@ -10,7 +10,7 @@ use tidewater_session::{RecordSet, ResultField};
 
 use crate::batches::Layout;
 use crate::values::{FromRow, FromValue};
-use crate::{Error, SqlError};
+use crate::{Datum, Error, FieldType, SqlError};
 
 /// The rows of a query, read while the database finds them. Dropping it ends the query.
 ///
@@ -113,11 +113,7 @@ impl Row {
         let position = column.position(&self.fields).ok_or_else(|| Error::NoColumn(column.describe()))?;
         let field = &self.fields[position];
         let value = self.chunk.datum(self.index, position, &field.field_type);
-        T::from_value(value, &field.field_type).map_err(|mismatch| Error::Type {
-            column: field.name.clone(),
-            found: mismatch.found.to_string().chars().take(SHOWN_CHARS).collect(),
-            wanted: mismatch.wanted,
-        })
+        typed(&field.name, value, &field.field_type)
     }
 
     /// The columns.
@@ -129,6 +125,14 @@ impl Row {
         let found = self.fields.len();
         if found == wanted { Ok(()) } else { Err(Error::ColumnCount { found, wanted }) }
     }
+}
+
+pub(crate) fn typed<T: FromValue>(column: &str, value: Datum, field_type: &FieldType) -> Result<T, Error> {
+    T::from_value(value, field_type).map_err(|mismatch| Error::Type {
+        column: column.to_owned(),
+        found: mismatch.found.to_string().chars().take(SHOWN_CHARS).collect(),
+        wanted: mismatch.wanted,
+    })
 }
 
 /// How much of a value an error shows.

@@ -7,8 +7,8 @@ use tidewater_codec::{CommitTs, Key, Pair, TimeStamp, feed::Change, mvcc::WriteT
 
 use super::{Selection, window::PREFIX_LEN};
 use crate::error::CommandError;
-use crate::mvcc::{DataKey, WriteRef, decode_raw, split_ts};
-use crate::{Cf, EngineError, EngineIterator, IteratorOptions, IteratorUse, Snapshot};
+use crate::mvcc::{DataKey, WriteRef, decode_raw, load_long_value, split_ts};
+use crate::{Cf, EngineIterator, IteratorOptions, IteratorUse, Snapshot};
 
 /// A page ends at the first key after one of these limits is reached.
 const BYTES_MAX: usize = 4 << 20;
@@ -133,15 +133,9 @@ fn value_of(
     key: &DataKey,
     write: WriteRef<'_>,
 ) -> Result<Option<Bytes>, CommandError> {
-    let missing = || EngineError::Corrupt {
-        what: "value",
-        reason: format!("{} has no value at {}", key.raw(), write.start_ts),
-    };
     Ok(match (write.write_type, write.short_value) {
         (WriteType::Put, Some(value)) => Some(Bytes::copy_from_slice(value)),
-        (WriteType::Put, None) => {
-            Some(snapshot.get(Cf::Default, &key.with_ts(write.start_ts.0))?.ok_or_else(missing)?)
-        }
+        (WriteType::Put, None) => Some(load_long_value(snapshot, key, write.start_ts)?),
         _ => None,
     })
 }

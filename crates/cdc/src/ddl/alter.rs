@@ -1,0 +1,208 @@
+//! The ALTER TABLE clauses between two versions of a table.
+
+use tidewater_catalog::{
+    CheckInfo, ColumnInfo, DefaultValue, ForeignKeyInfo, IndexInfo, Job, JobKind, TableInfo,
+};
+use tidewater_codec::IndexId;
+use tidewater_types::TypeCode;
+
+use super::{default_charset, quoted};
+
+pub(super) struct Alteration<'t> {
+    old: &'t TableInfo,
+    new: &'t TableInfo,
+    /// Each new column, with the old one whose values it has.
+    columns: Vec<(Option<&'t ColumnInfo>, &'t ColumnInfo)>,
+    /// The changes of a rebuild that ends with this version.
+    rebuild: Option<&'t [JobKind]>,
+}
+
+impl<'t> Alteration<'t> {
+    /// `jobs` is empty unless the table's storage was replaced.
+    pub(super) fn new(old: &'t TableInfo, new: &'t TableInfo, jobs: &'t [Job]) -> Self {
+        let rebuild = jobs.iter().filter(|job| job.table_id == old.id).find_map(|job| rebuild_of(&job.kind));
+        let source = |column: &ColumnInfo| {
+            // A column gets a new ID when its values are converted, by a rebuild or through a hidden column.
+            let planned = rebuild.and_then(|(planned, _)| planned.column(column.name.lower()));
+            let mut source = old.column_by_id(planned.map_or(column.id, |planned| planned.id))?;
+            if source.hidden {
+                source = old.column(source.dependencies.as_ref()?.keys().next()?)?;
+            }
+            // MySQL cannot turn a virtual column into a stored one.
+            (source.state.is_public() && source.is_virtual_generated() == column.is_virtual_generated())
+                .then_some(source)
+        };
+        let columns = new.public_columns().map(|column| (source(column), column)).collect();
+        Self { old, new, columns, rebuild: rebuild.map(|(_, changes)| changes) }
+    }
+
+    /// Whether a replica could compute other rows than this server has, so that it must receive them all.
+    pub(super) fn needs_reload(&self) -> bool {
+        let is_timestamp = |column: &ColumnInfo| column.field_type.code == TypeCode::Timestamp;
+        let removes_rows = |kind: &JobKind| {
+            matches!(kind, JobKind::DropPartitions { .. } | JobKind::TruncatePartitions { .. })
+        };
+        self.rebuild.is_some_and(|changes| changes.iter().any(removes_rows))
+            || self.columns.iter().any(|(source, column)| match (source, column.default()) {
+                (Some(source), DefaultValue::AutoIncrement) => {
+                    self.rebuild.is_some() && !source.is_auto_increment()
+                }
+                (Some(source), _) => is_timestamp(source) != is_timestamp(column),
+                (None, DefaultValue::AutoIncrement) => true,
+                (None, DefaultValue::Expression(_) | DefaultValue::CurrentTimestamp) => {
+                    with_initial_value(column).is_none()
+                }
+                (None, _) => false,
+            })
+    }
+
+    /// Returns the clauses of up to three consecutive statements.
+    pub(super) fn clauses(&self, database: &str) -> [Vec<String>; 3] {
+        let (Self { old, new, .. }, [mut first, mut main, mut last]) = (self, [const { Vec::new() }; 3]);
+        self.column_clauses(&mut main, &mut last);
+        self.index_clauses(&mut main);
+        let lacks_key = |table: &TableInfo, key: &ForeignKeyInfo| {
+            table.foreign_keys.iter().all(|other| other.id != key.id)
+        };
+        for key in old.foreign_keys.iter().filter(|key| lacks_key(new, key)) {
+            first.push(format!("DROP FOREIGN KEY {}", quoted(&key.name)));
+        }
+        for key in new.foreign_keys.iter().filter(|key| lacks_key(old, key)) {
+            last.push(format!("ADD {}", key.clause(database)));
+        }
+        // Generated names follow a renamed table.
+        let renamed = |check: &CheckInfo| {
+            let number = check.generated_number(old.name.as_str());
+            let name = number.map_or_else(
+                || check.name.clone(),
+                |number| CheckInfo::generated_name(new.name.as_str(), number),
+            );
+            CheckInfo { name, ..check.clone() }
+        };
+        let old_checks: Vec<_> = old.checks.iter().map(renamed).collect();
+        for check in old_checks.iter().filter(|check| !new.checks.contains(check)) {
+            first.push(format!("DROP CONSTRAINT {}", quoted(&check.name)));
+        }
+        for check in new.checks.iter().filter(|check| !old_checks.contains(check)) {
+            let enforcement = if check.enforced { "" } else { " NOT ENFORCED" };
+            last.push(format!("ADD CONSTRAINT {} CHECK ({}){enforcement}", quoted(&check.name), check.expr));
+        }
+        main.extend(
+            (old.default_collation() != new.default_collation())
+                .then(|| default_charset(new.default_collation())),
+        );
+        main.extend((old.comment != new.comment).then(|| new.comment_clause()));
+        main.extend(
+            (old.auto_inc_id != new.auto_inc_id).then(|| format!("AUTO_INCREMENT={}", new.auto_inc_id)),
+        );
+        [first, main, last]
+    }
+
+    fn column_clauses(&self, main: &mut Vec<String>, last: &mut Vec<String>) {
+        let (mut unplaced, dropped): (Vec<_>, Vec<_>) =
+            self.old.public_columns().partition(|column| self.successor(column).is_some());
+        main.extend(dropped.iter().map(|column| format!("DROP COLUMN {}", quoted(&column.name))));
+        let mut place = " FIRST".to_owned();
+        for &(source, column) in &self.columns {
+            let definition = column.clause();
+            if let Some(source) = source {
+                let stays = unplaced.first().is_some_and(|next| next.id == source.id);
+                unplaced.retain(|other| other.id != source.id);
+                if !stays || source.clause() != definition {
+                    main.push(format!(
+                        "CHANGE COLUMN {} {definition}{}",
+                        quoted(&source.name),
+                        if stays { "" } else { &place }
+                    ));
+                }
+            } else {
+                let initial =
+                    with_initial_value(column).map_or_else(|| definition.clone(), |initial| initial.clause());
+                main.push(format!("ADD COLUMN {initial}{place}"));
+                last.extend((initial != definition).then(|| format!("MODIFY COLUMN {definition}")));
+            }
+            place = format!(" AFTER {}", quoted(&column.name));
+        }
+    }
+
+    fn index_clauses(&self, main: &mut Vec<String>) {
+        let mut added = indexes(self.new);
+        for mut index in indexes(self.old) {
+            let mut keeps_columns = true;
+            for part in &mut index.columns {
+                match self
+                    .old
+                    .column(part.name.lower())
+                    .filter(|column| !column.hidden)
+                    .map(|column| self.successor(column))
+                {
+                    Some(Some(column)) => part.name = column.name.clone(),
+                    Some(None) => keeps_columns = false,
+                    None => {}
+                }
+            }
+            let is_same = |other: &IndexInfo| {
+                let renamed = IndexInfo { name: other.name.clone(), ..index.clone() };
+                (other.id == index.id || other.name == index.name)
+                    && index_clause(self.old, &renamed) == index_clause(self.new, other)
+            };
+            match added.iter().position(is_same).filter(|_| keeps_columns).map(|same| added.remove(same)) {
+                Some(same) if same.name == index.name => {}
+                Some(same) => {
+                    main.push(format!("RENAME INDEX {} TO {}", quoted(&index.name), quoted(&same.name)))
+                }
+                None if index.primary => main.push("DROP PRIMARY KEY".to_owned()),
+                None => main.push(format!("DROP INDEX {}", quoted(&index.name))),
+            }
+        }
+        main.extend(added.iter().map(|index| format!("ADD {}", index_clause(self.new, index))));
+    }
+
+    fn successor(&self, old: &ColumnInfo) -> Option<&'t ColumnInfo> {
+        self.columns
+            .iter()
+            .find(|(source, _)| source.is_some_and(|source| source.id == old.id))
+            .map(|(_, column)| *column)
+    }
+}
+
+fn rebuild_of(kind: &JobKind) -> Option<(&TableInfo, &[JobKind])> {
+    match kind {
+        JobKind::RebuildTable { table, changes, .. } => Some((table, changes)),
+        JobKind::MultiSchemaChange { changes } => {
+            rebuild_of(&changes.iter().find(|part| !part.state.is_final())?.kind)
+        }
+        _ => None,
+    }
+}
+
+/// A new column with the value of the existing rows as its default, such as the time at which it was added.
+fn with_initial_value(column: &ColumnInfo) -> Option<ColumnInfo> {
+    let has_value = column.origin_default.is_some() || column.origin_default_bytes.is_some();
+    let takes_literal = !column.field_type.is_blob() && column.field_type.code != TypeCode::Json;
+    (has_value && takes_literal && column.default() != DefaultValue::Missing).then(|| ColumnInfo {
+        default_value: column.origin_default.clone(),
+        default_bytes: column.origin_default_bytes.clone(),
+        default_is_expr: false,
+        ..column.clone()
+    })
+}
+
+/// All indexes, including an integer primary key.
+fn indexes(table: &TableInfo) -> Vec<IndexInfo> {
+    let primary = |column: &ColumnInfo| {
+        IndexInfo::new(IndexId(0), "PRIMARY", [(column.name.as_str(), column.offset)]).primary()
+    };
+    table.handle_column().map(primary).into_iter().chain(table.indices.iter().cloned()).collect()
+}
+
+fn index_clause(table: &TableInfo, index: &IndexInfo) -> String {
+    let mut clause = index.clause(table);
+    // Whether an added primary key is clustered is left to the replica.
+    if index.primary
+        && let Some(at) = clause.rfind(" /*T![clustered_index]")
+    {
+        clause.truncate(at);
+    }
+    clause
+}

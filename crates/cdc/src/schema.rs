@@ -1,0 +1,85 @@
+//! The schema at the stream's position.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tidewater_catalog::{CiName, InfoSchema, TableInfo};
+use tidewater_codec::{CommitTs, PhysicalTableId, StartTs, TableId, TimeStamp};
+use tidewater_ddl::{Meta, SchemaCache};
+use tidewater_txn::{Transaction, TxnClient, TxnKind, TxnOptions};
+
+use crate::ddl::{Difference, Step};
+use crate::{FeedError, Table};
+
+pub(crate) struct Schema {
+    cache: SchemaCache,
+    tables: BTreeMap<PhysicalTableId, Arc<Table>>,
+}
+
+impl Schema {
+    pub(crate) async fn load(client: &TxnClient, ts: TimeStamp) -> Result<Self, FeedError> {
+        let cache = SchemaCache::load(&mut begin_at(client, ts).await?, |_| {}).await?;
+        let (current, mut schema) = (cache.get(), Self { cache, tables: BTreeMap::new() });
+        for table in current.databases().flat_map(|database| current.tables(database.name.lower())) {
+            schema.add(&current, table.id);
+        }
+        Ok(schema)
+    }
+
+    pub(crate) fn table(&self, id: PhysicalTableId) -> Option<&Arc<Table>> {
+        self.tables.get(&id)
+    }
+
+    /// Moves to the version that committed at `commit_ts`, and returns what takes a replica there.
+    pub(crate) async fn advance(
+        &mut self,
+        client: &TxnClient,
+        commit_ts: CommitTs,
+    ) -> Result<Vec<Step>, FeedError> {
+        let (old, mut txn) = (self.cache.get(), begin_at(client, commit_ts.0).await?);
+        let mut changed = self.cache.advance(&mut txn).await?;
+        let new = self.cache.get();
+        for database in old.databases().filter(|database| new.database_by_id(database.id).is_none()) {
+            changed.extend(old.tables(database.name.lower()).map(|table| table.id));
+        }
+        changed.sort_unstable();
+        changed.dedup();
+        let is_rebuilding =
+            changed.iter().filter_map(|id| old.table_by_id(*id)).any(|table| table.change_log.is_some());
+        let jobs = if is_rebuilding { Meta::new(&mut txn).jobs().await? } else { Vec::new() };
+        let steps =
+            Difference { old: &old, new: &new, changed: &changed, jobs: &jobs, commit_ts, steps: Vec::new() }
+                .steps();
+        for physical in
+            changed.iter().filter_map(|id| old.table_by_id(*id)).flat_map(|table| table.physical_tables())
+        {
+            self.tables.remove(&physical);
+        }
+        changed.iter().for_each(|id| self.add(&new, *id));
+        Ok(steps)
+    }
+
+    fn add(&mut self, schema: &InfoSchema, id: TableId) {
+        if let Some((database, info)) = captured(schema, id).filter(|(_, info)| !info.is_view()) {
+            let table = Arc::new(Table::new(database.as_str(), info));
+            self.tables.extend(info.physical_tables().map(|physical| (physical, Arc::clone(&table))));
+        }
+    }
+}
+
+/// Returns a table or view with its database, unless the stream omits it.
+pub(crate) fn captured(schema: &InfoSchema, id: TableId) -> Option<(&CiName, &Arc<TableInfo>)> {
+    schema
+        .located_table(id)
+        .filter(|(database, table)| !is_system(database) && table.sequence.is_none() && !id.is_temporary())
+}
+
+pub(crate) fn is_system(database: &CiName) -> bool {
+    matches!(database.lower(), "mysql" | "sys")
+}
+
+async fn begin_at(client: &TxnClient, ts: TimeStamp) -> Result<Transaction, FeedError> {
+    Ok(client
+        .begin(TxnOptions { kind: TxnKind::Optimistic, start_ts: Some(StartTs(ts)), ..Default::default() })
+        .await?)
+}

@@ -24,6 +24,7 @@ pub struct Accounts {
     pub(crate) roles: Vec<RoleGrant>,
     pub(crate) default_roles: Vec<RoleGrant>,
     pub(crate) history: Vec<PastPassword>,
+    pub(crate) is_security_enhanced: bool,
 }
 
 impl Accounts {

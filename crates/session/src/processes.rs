@@ -265,6 +265,9 @@ pub(crate) struct Killer {
     /// It lacks SYSTEM_USER. Requests from nodes of older versions do not have this field.
     #[serde(default)]
     pub(crate) spares_system_users: bool,
+    /// The users whom Security Enhanced Mode protects from it.
+    #[serde(default)]
+    pub(crate) spared_users: Vec<String>,
 }
 
 /// What became of a `KILL`.
@@ -392,7 +395,9 @@ impl ProcessList {
     pub(crate) fn kill(&self, id: u64, killer: &Killer) -> Killed {
         let Some(process) = self.get(id) else { return Killed::Unknown };
         let is_protected = killer.spares_system_users && process.is_system_user.load(Ordering::Relaxed);
-        if (is_protected || !killer.is_admin) && process.info().user != killer.user {
+        let user = process.info().user.clone();
+        if ((is_protected || !killer.is_admin) && user != killer.user) || killer.spared_users.contains(&user)
+        {
             return Killed::Denied;
         }
         match killer.target {

@@ -196,6 +196,11 @@ impl Process {
         self.kill_connection.load(Ordering::SeqCst)
     }
 
+    /// Shows a protocol command in the process list, until the next statement.
+    pub fn show_command(&self, command: &'static str) {
+        self.activity.lock().info.command = command.into();
+    }
+
     /// Ready when the connection was killed; for the server's wait on the next command.
     pub async fn connection_killed(&self) {
         loop {

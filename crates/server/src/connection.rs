@@ -4,6 +4,7 @@ mod alarms;
 mod infile;
 mod prepared;
 mod recording;
+mod replication;
 mod results;
 
 use std::borrow::Cow;
@@ -103,6 +104,7 @@ pub async fn serve(
         uid: peer.uid,
         events,
         statements: BTreeMap::new(),
+        replica: None,
         payload: Vec::new(),
         times: CommandTimes::default(),
     };
@@ -177,6 +179,7 @@ pub(crate) struct Connection {
     events: ConnectionEvents,
     multi_statements: bool,
     statements: BTreeMap<u32, prepared::Statement>,
+    replica: Option<tidewater_binlog::Replica>,
     /// Scratch space for one outgoing packet.
     payload: Vec<u8>,
     times: CommandTimes,
@@ -256,6 +259,9 @@ impl Connection {
     }
 
     async fn command(&mut self, packet: &[u8]) -> Result<Next, ConnectionError> {
+        if replication::is_command(packet) {
+            return tidewater_types::on_heap(|| self.replicate(packet)).await;
+        }
         let command = match Command::parse(packet) {
             Ok(command) => command,
             Err(error) => {

@@ -265,6 +265,12 @@ pub trait Engine: Send + Sync {
     fn snapshot(&self) -> Arc<dyn Snapshot>;
     /// Reads the newest value of one key.
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
+    /// The capacity of the block cache, if there is one.
+    fn block_cache_bytes(&self) -> Option<usize> {
+        None
+    }
+    /// Changes that capacity.
+    fn resize_block_cache(&self, _bytes: usize) {}
     /// Applies a batch atomically.
     fn write(&self, batch: WriteBatch, durability: Durability) -> Result<(), EngineError>;
     /// Sets many keys, which are in ascending order, atomically and durably.

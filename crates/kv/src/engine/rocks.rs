@@ -94,6 +94,8 @@ pub struct RocksEngine {
     writer: Arc<Writer>,
     ingester: Ingester,
     settler: Settler,
+    /// With its capacity.
+    block_cache: parking_lot::Mutex<(Cache, usize)>,
     _verifier: Verifier,
 }
 
@@ -134,7 +136,8 @@ impl RocksEngine {
         let settler = Settler::start(db.clone(), config.memtable_bytes, settler::LOOK_INTERVAL)?;
         let source = (db.clone(), writer.clone());
         let _verifier = Verifier::start(db.dead.clone(), move || take_snapshot(&source.0, &source.1))?;
-        Ok(Self { db, writer, ingester, settler, _verifier })
+        let block_cache = (cache, config.block_cache_bytes).into();
+        Ok(Self { db, writer, block_cache, ingester, settler, _verifier })
     }
 
     /// A plain iterator over a family, for comparisons: what the engine itself can do.
@@ -312,6 +315,16 @@ fn io_failed(operation: &'static str) -> impl FnOnce(std::io::Error) -> EngineEr
 }
 
 impl Engine for RocksEngine {
+    fn block_cache_bytes(&self) -> Option<usize> {
+        Some(self.block_cache.lock().1)
+    }
+
+    fn resize_block_cache(&self, bytes: usize) {
+        let (cache, capacity) = &mut *self.block_cache.lock();
+        cache.set_capacity(bytes);
+        *capacity = bytes;
+    }
+
     fn snapshot(&self) -> Arc<dyn Snapshot> {
         take_snapshot(&self.db, &self.writer)
     }

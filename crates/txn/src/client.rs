@@ -68,6 +68,17 @@ impl TxnClient {
         &self.cluster.pd
     }
 
+    /// The ID that PD gave the cluster when it was created.
+    pub async fn cluster_id(&self) -> Result<u64, TxnError> {
+        let mut backoff = self.cluster.backoff(self.cluster.config.patience.timestamp);
+        loop {
+            match self.pd().get_gc_safe_point(Default::default()).await {
+                Ok(response) => return Ok(response.header.map_or(0, |header| header.cluster_id)),
+                Err(error) => self.cluster.pause_for_pd(&mut backoff, error).await?,
+            }
+        }
+    }
+
     /// The settings.
     pub fn config(&self) -> &TxnConfig {
         &self.cluster.config

@@ -90,7 +90,7 @@ impl StatementObserver for AuditLog {
     }
 
     fn needs_access_details(&self) -> bool {
-        true
+        self.is_enabled.load(Relaxed)
     }
 }
 

@@ -83,7 +83,7 @@ impl Writer {
         let mut queue = self.shared.queue.lock();
         if queue.lines.len() > QUEUE_BYTES_MAX {
             queue.lost += 1;
-            metrics::counter!("tidewater_audit_records_lost_total").increment(1);
+            metrics::counter!("tidewater_server_audit_records_lost_total").increment(1);
             return;
         }
         queue.lines.extend_from_slice(line);

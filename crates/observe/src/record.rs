@@ -25,7 +25,8 @@ pub trait StatementObserver: Send + Sync {
     /// Is called exactly once, also if the statement was refused, failed or was abandoned. Must not block.
     fn finish(&self, record: &StatementRecord<'_>);
 
-    /// Whether it reads [`StatementRecord::tables`] or [`Client::roles`], which are otherwise not collected.
+    /// Whether it reads [`StatementRecord::tables`] or [`Client::roles`], which are otherwise not collected. This
+    /// is asked when each statement begins.
     fn needs_access_details(&self) -> bool {
         false
     }

@@ -130,7 +130,7 @@ impl Statement {
         host::text(Field::Text)
     }
 
-    /// Returns the text with lower-case keywords and quoted names, without literals or comments.
+    /// Returns the text in lower case, without literals or comments.
     pub fn normalized_text(&self) -> String {
         host::text(Field::NormalizedText)
     }

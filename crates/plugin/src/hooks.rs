@@ -75,7 +75,7 @@ impl StatementObserver for Hooks {
     }
 
     fn needs_access_details(&self) -> bool {
-        true
+        self.plugin.is_enabled()
     }
 }
 

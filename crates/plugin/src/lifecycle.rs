@@ -83,7 +83,8 @@ impl LoadedPlugin {
 
     /// Counts a failure and returns the error for the client.
     pub(crate) fn failed(&self, operation: Operation, reason: &str) -> SqlError {
-        metrics::counter!("tidewater_plugin_failures_total", "plugin" => self.name().to_owned()).increment(1);
+        metrics::counter!("tidewater_server_plugin_failures_total", "plugin" => self.name().to_owned())
+            .increment(1);
         let failures = self.failures.fetch_add(1, Relaxed) + 1;
         // A broken hook fails for every statement.
         if failures <= 100 || failures.is_multiple_of(1000) {

@@ -28,6 +28,8 @@ pub use plugins::{Plugin, PluginInfo};
 pub use tidewater_accounts::{Authenticator, LoginAttempt};
 pub use tidewater_expr::{ArgumentBatch, ScalarFunction, ScalarType};
 pub use tidewater_observe::{Admission, StatementInfo, StatementKind, StatementObserver, StatementRecord};
+use tidewater_parser::ast::{Expr, Statement};
+use tidewater_parser::parse_one;
 pub use tidewater_planner::{AccessedTable, TableAccess};
 pub use tidewater_statement::{ResultTable, StatementContext};
 use tidewater_sysviews::Registry;
@@ -188,15 +190,26 @@ pub trait Service: Send + Sync {
     async fn stop(&self) {}
 }
 
-/// The grammar itself handles aggregates and functions with special syntax.
+/// Whether a call of `name` would never reach an extension. The grammar and the planner handle some functions.
 fn is_built_in_function(name: &str) -> bool {
-    tidewater_expr::function(name).is_some()
-        || tidewater_parser::reserved_words().iter().any(|word| word.eq_ignore_ascii_case(name))
+    let is_plain_call = match parse_one(&format!("DO {name}(1)"), &Default::default())
+        .as_ref()
+        .map(|parsed| &parsed.statement)
+    {
+        Ok(Statement::Do(exprs)) => matches!(&exprs[..], [Expr::Function(call)] if call.name == name),
+        _ => false,
+    };
+    !is_plain_call
+        || matches!(name, "any_value" | "grouping" | "nextval" | "lastval" | "setval")
+        || tidewater_expr::function(name).is_some()
 }
 
 fn check_names(what: &str, names: Vec<&str>, is_built_in: fn(&str) -> bool) -> Result<(), SqlError> {
     let mut seen = BTreeSet::new();
     names.into_iter().find(|name| is_built_in(name) || !seen.insert(*name)).map_or(Ok(()), |name| {
-        Err(SqlError::new(ErrorCode::UnknownError, format!("Cannot add {what} '{name}': the name is in use")))
+        Err(SqlError::new(
+            ErrorCode::UnknownError,
+            format!("Cannot add {what} '{name}': the name is invalid or in use"),
+        ))
     })
 }

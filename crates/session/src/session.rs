@@ -362,9 +362,7 @@ impl Session {
     /// Adds an observer of this session's statements.
     pub fn add_observer(&mut self, observer: Arc<dyn StatementObserver>) {
         let observers = Arc::make_mut(&mut self.env.observers);
-        if observer.needs_access_details() {
-            observers.tables.get_or_insert_default();
-        }
+        observers.tables.get_or_insert_default();
         observers.others.push(observer);
     }
 

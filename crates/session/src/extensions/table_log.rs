@@ -11,7 +11,7 @@ use super::AccessedTable;
 
 type Tables = Arc<Mutex<Vec<AccessedTable>>>;
 
-/// The table lists of a session's statements, indexed by nesting. It exists only if an observer needs it.
+/// The table lists of a session's statements, outermost first. It exists only if the session has observers.
 #[derive(Default)]
 pub(crate) struct TableLog(Mutex<Vec<Tables>>);
 

@@ -188,6 +188,7 @@ impl RunningStatement {
                 .observers
                 .tables
                 .as_ref()
+                .filter(|_| env.observers.others.iter().any(|observer| observer.needs_access_details()))
                 .map(|log| (log.begin(request.nesting_level), env.active_roles.clone())),
             request,
             database: env.current_db.clone(),

@@ -33,6 +33,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     steps.time("tidy", tidy::run)?;
     steps.time("dashboard sources", dashboard::check)?;
     steps.time("Python scripts", python::check)?;
+    let plugins = steps.time("example plugins", xtask::plugins::build)?;
     let library = if options.unity_rocksdb {
         steps.time("RocksDB", || rocksdb::environment(None))
     } else {
@@ -51,6 +52,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         let mut tests = cargo();
         tests.args(["test", "--workspace", "--no-fail-fast", targets]);
         tests.env("RUSTC_WORKSPACE_WRAPPER", command::wrapper("rustc"));
+        tests.env("TIDEWATER_PLUGIN_EXAMPLES", &plugins);
         if options.full {
             tests.env("TIDEWATER_FULL_TESTS", "1").env("TIDEWATER_TPCH_SCALE", "0.1");
         }

@@ -2,6 +2,7 @@
 //! counting tests.
 
 pub mod command;
+pub mod plugins;
 pub mod rocksdb;
 pub mod system;
 pub mod totals;

@@ -36,6 +36,8 @@ enum Task {
     Api(api::Options),
     /// Compile RocksDB in a few large units, and print the folder for `ROCKSDB_LIB_DIR` (with `ROCKSDB_STATIC=1`).
     Rocksdb,
+    /// Build the example plugins, and print the directory for `--plugin-dir`.
+    Plugins,
     /// Check the floor plan, READMEs, licences, banned calls and links.
     Tidy,
     /// Check the format, lints and types of the Python scripts.
@@ -74,6 +76,7 @@ fn main() -> anyhow::Result<()> {
         Task::Ci(options) => ci::run(&options),
         Task::Api(options) => api::run(&options),
         Task::Rocksdb => rocksdb::build(None).map(|folder| println!("{}", folder.display())),
+        Task::Plugins => xtask::plugins::build().map(|folder| println!("{}", folder.display())),
         Task::Python => python::check(),
         Task::Tidy => tidy::run(),
         Task::Metrics(options) => metrics::run(&options),

@@ -16,6 +16,7 @@ mod kill;
 mod labels;
 mod login;
 mod pd_kill;
+mod plugins;
 mod reference;
 mod refusals;
 mod released;

@@ -2,4 +2,5 @@
 
 mod cluster;
 mod embedded;
+mod extensions;
 mod random;

@@ -10,6 +10,9 @@ use tidewater_session::Extensions;
 /// The options of those features.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
 pub(crate) struct ExtensionOptions {
+    /// Security Enhanced Mode: keep the host's files, logs and settings from accounts that only have SUPER.
+    #[arg(long)]
+    pub(crate) enable_sem: bool,
     #[command(flatten)]
     plugins: plugins::PluginOptions,
 }
@@ -25,6 +28,9 @@ impl ExtensionOptions {
     pub(crate) fn assemble(&self, directories: &Directories<'_>) -> anyhow::Result<Extensions> {
         let mut extensions = Extensions::default();
         self.plugins.register(&mut extensions, directories.log)?;
+        if self.enable_sem {
+            extensions.enhance_security();
+        }
         extensions.check()?;
         Ok(extensions)
     }

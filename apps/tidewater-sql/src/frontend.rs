@@ -97,6 +97,20 @@ impl FrontendOptions {
         self.log_dir.clone().or_else(|| Some(self.data.as_ref()?.join("log")))
     }
 
+    fn publish_config(&self, settings: &Settings, database: &Database) {
+        let mut config = tidewater_daemon::config_of(settings);
+        if settings.path.is_empty() {
+            // A standalone server does not read these.
+            config.fixed.retain(|name, _| !matches!(name.as_str(), "path" | "split-table"));
+        }
+        for (name, path) in [("socket", self.socket.clone()), ("log-dir", self.log_directory())] {
+            config.fixed.insert(name.to_owned(), path.unwrap_or_default().display().to_string());
+        }
+        config.fixed.insert("security.enable-sem".to_owned(), self.extensions.enable_sem.to_string());
+        database.set_variable_default("tidb_config", &serde_json::json!(config.fixed).to_string());
+        database.publish_config("tidb", config);
+    }
+
     fn start_recording(&self, database: &Database) {
         let Some(directory) = self.log_directory() else {
             return;
@@ -132,6 +146,7 @@ impl Frontend {
         stop: CancellationToken,
     ) -> anyhow::Result<Self> {
         options.start_recording(database);
+        options.publish_config(settings, database);
         database.set_variable_default("secure_file_priv", &settings.secure_file_priv);
         let server_options = ServerOptions {
             tls: settings.security.tls(),

@@ -151,6 +151,7 @@ pub async fn serve(
         }
         Err(error) => return Err(crate::recovery::refusal(&error, &options.data)),
     };
+    status::publish_config(&database, (!options.in_memory).then_some((&options.data, options.reserve_space)));
     let pages = status::pages(&database);
     let frontend =
         Frontend::bind(&settings, &frontend, database.sql(), database.client(), pages, stop.clone()).await?;

@@ -160,6 +160,7 @@ impl Edit<'_> {
 
     /// Only a system account can change another one, or grant a role that would create one.
     fn check_system_user(&self, target: &AccountName) -> Result<(), SqlError> {
+        self.actor.check_restricted_account(target)?;
         if self.actor.is_system_user()
             || self.actor.is(target)
             || self.actor.has_dynamic("RESTRICTED_USER_ADMIN")

@@ -2,6 +2,7 @@
 
 pub(crate) mod analyze;
 mod dispatch;
+pub(crate) mod evolution;
 mod lifecycle;
 mod login;
 mod plans;
@@ -292,7 +293,13 @@ impl Session {
     pub async fn kill_process(&mut self, id: u64, target: KillTarget) -> Result<(), SqlError> {
         let (is_admin, spares_system_users) =
             (self.is_connection_administrator(), !self.env.privileges().is_system_user());
-        let killer = Killer { target, user: self.env.options.user.clone(), is_admin, spares_system_users };
+        let killer = Killer {
+            target,
+            user: self.env.options.user.clone(),
+            is_admin,
+            spares_system_users,
+            spared_users: self.env.privileges().protected_users(),
+        };
         match self.env.db.kill(id, killer).await? {
             Killed::Done => Ok(()),
             Killed::Unknown => Err(sql_error(ErrorCode::NoSuchThread, format!("Unknown thread id: {id}"))),

@@ -16,6 +16,7 @@
 mod cells;
 mod cluster;
 mod columnar;
+mod config;
 mod deadlocks;
 mod empty;
 mod engine_status;
@@ -45,6 +46,7 @@ mod transactions;
 mod vector_indexes;
 mod view;
 
+pub use config::set_config;
 pub use filter::Filter;
 pub use host::{BackgroundJob, Host, SessionInfo, TransactionInfo};
 pub use infoschema::jobs::{ddl_jobs, ddl_status};
@@ -56,6 +58,7 @@ pub use source::Source;
 pub use statements::{show_profile, show_profiles, show_slow, truncate_recorded};
 pub use table::{Batches, Column, Columns, Privilege, Rows, VirtualTable};
 use tidewater_statement::Row;
+pub use tidewater_telemetry::Config;
 
 const INFORMATION_SCHEMA: &str = "information_schema";
 const PERFORMANCE_SCHEMA: &str = "performance_schema";

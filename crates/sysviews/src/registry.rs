@@ -24,6 +24,7 @@ const FAMILIES: &[fn() -> Vec<VirtualTable>] = &[
     crate::metrics::tables,
     crate::key_traffic::tables,
     crate::processes::tables,
+    crate::config::tables,
     crate::mysql::tables,
     crate::empty::tables,
 ];

@@ -152,7 +152,7 @@ async fn compute(
             regions::table_regions(cx, table, partitions, index.as_ref()).await
         }
         ShowKind::Stats(what) => stats::stats(source, what),
-        ShowKind::Config => Ok(Table::empty(&["Type", "Instance", "Name", "Value"])),
+        ShowKind::Config => Box::pin(crate::config::show(source)).await,
         ShowKind::Placement => placement::all(source).await,
         ShowKind::PlacementLabels => placement::labels(source).await,
         ShowKind::PlacementOfDatabase(name) => placement::of_database(cx, source, name).await,

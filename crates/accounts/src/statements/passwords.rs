@@ -15,6 +15,7 @@ const SHA2_PASSWORD_BYTES_MAX: usize = 256;
 
 pub(super) fn set(edit: &mut Edit<'_>, set: &SetPassword) -> Result<(), SqlError> {
     let name = edit.resolve(set.user.as_ref().unwrap_or(&UserRef::Current))?;
+    edit.actor.check_restricted_account(&name)?;
     if (!edit.actor.is(&name) || name.0.is_empty()) && !edit.actor.has_global(Rights::SUPER) {
         edit.actor.check_database("mysql", Rights::UPDATE)?;
         edit.check_system_user(&name)?;

@@ -166,6 +166,7 @@ impl CommandHandler for Manager {
             Some(_) => cx.privileges.check_global(Rights::SUPER, "SUPER")?,
             None => cx.privileges.check_global(Rights::RELOAD, "RELOAD")?,
         }
+        cx.privileges.check_restricted("RESTRICTED_VARIABLES_ADMIN")?;
         let now = format!("{:?}", cx.services.current_ts().await?);
         let (mut changes, mut flushed) = (Vec::new(), Vec::new());
         for name in names {

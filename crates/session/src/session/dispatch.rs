@@ -278,6 +278,13 @@ impl Session {
                     None => return Ok(StatementResult::Ok(self.env.ok())),
                 }
             }
+            (Command::Flashback(command), _) => {
+                self.guard(&Statement::AlterDatabase(AlterDatabase { name: None, options: Vec::new() }))
+                    .await?;
+                on_heap(|| self.transaction.commit(&self.env)).await?;
+                tidewater_schema::flashback(cx, &mut schema::Host(self), command, sql).await?;
+                return Ok(StatementResult::Ok(self.env.ok()));
+            }
             (Command::Recommend(request), _) => {
                 let input = PlanInput::new(self, &cx.eval, &[]);
                 on_heap(|| tidewater_advisor::recommend(cx, &input, request)).await?

@@ -107,6 +107,7 @@ impl PlanView for Session {
         };
         let definition = id.definition();
         let text = match (scope, definition.scope) {
+            _ if !self.env.privileges().sees_variable(definition.name) => return None,
             // MySQL has a read-only session value of this one.
             _ if definition.name == "max_user_connections" => self.variable_text(id),
             (Some(VariableScope::Global), Scope::Session) | (Some(VariableScope::Session), Scope::Global)

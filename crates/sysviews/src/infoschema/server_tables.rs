@@ -101,6 +101,7 @@ pub(super) fn process_rows(source: &Source, processes: &[SessionInfo]) -> Vec<Ro
 
 pub(super) fn variables(source: &Source, values: &Values) -> Vec<Row> {
     variables::all()
+        .filter(|(_, definition)| source.privileges.sees_variable(definition.name))
         .map(|(id, definition)| vec![text(definition.name), text(values.get(id).as_ref())])
         .chain(source.node.host.extension_variables())
         .collect()
@@ -118,7 +119,8 @@ pub(super) fn variables_info(source: &Source) -> Vec<Row> {
         Scope::Session => "SESSION",
         Scope::ReadOnly => "NONE",
     };
-    let listed = variables::all().filter(|(_, definition)| definition.is_listed());
+    let listed = variables::all()
+        .filter(|(_, definition)| definition.is_listed() && source.privileges.sees_variable(definition.name));
     listed
         .map(|(id, definition)| {
             let current = match definition.scope {

@@ -17,6 +17,7 @@ pub(super) fn variables(session: &dyn ShowSession, source: &Source, scope: Optio
     let global = scope == Some(VariableScope::Global);
     let mut rows: Vec<_> = variables::all()
         .filter(|(_, definition)| definition.is_listed() && !(global && definition.scope == Scope::Session))
+        .filter(|(_, definition)| source.privileges.sees_variable(definition.name))
         .map(|(id, definition)| {
             let value = if global || definition.scope == Scope::Global {
                 source.node.services.variables.get(id).to_string()
@@ -174,6 +175,11 @@ pub(super) fn privileges() -> Table {
     let rows = tidewater_accounts::PRIVILEGE_HELP
         .iter()
         .map(|(name, on, comment)| vec![text(*name), text(*on), text(*comment)])
+        .chain(
+            tidewater_accounts::Privileges::dynamic_names()
+                .iter()
+                .map(|name| vec![text(*name), text("Server Admin"), text("")]),
+        )
         .collect();
     Table::of_text(&["Privilege", "Context", "Comment"], rows)
 }

@@ -89,6 +89,10 @@ enum What {
     Pages,
     /// sysbench workloads with the default recording of statements, relative to the same server without it.
     Recording,
+    /// The same for the audit log.
+    Audit,
+    /// The same for a WebAssembly statement hook, the example `require_where`.
+    Plugin,
     /// Transactions per second that insert children of one parent row.
     Children,
     /// Throughput, p99, memory and disk over `--seconds`, on five times as much data as the cache holds, with plots.
@@ -157,6 +161,8 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         What::Tpcc => workloads::run(&["tpcc"], &options, &program()?),
         What::Pages => workloads::run(&["blog", "shop"], &options, &program()?),
         What::Recording => recording::run(&options, &program()?),
+        What::Audit => recording::run_audit(&options, &program()?),
+        What::Plugin => recording::run_plugin(&options, &program()?),
         What::Steady => steady::run(&options, &program()?),
         What::Children => children::run(&options, &program()?),
         What::TpchRows => tpch_queries::run(&options, &program()?),

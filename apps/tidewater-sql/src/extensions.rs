@@ -1,5 +1,6 @@
 //! Assembles the optional features of every process that serves MySQL clients.
 
+mod binlog;
 mod plugins;
 
 use std::path::Path;
@@ -14,6 +15,8 @@ pub(crate) struct ExtensionOptions {
     #[arg(long)]
     pub(crate) enable_sem: bool,
     #[command(flatten)]
+    binlog: binlog::BinlogOptions,
+    #[command(flatten)]
     plugins: plugins::PluginOptions,
 }
 
@@ -27,6 +30,7 @@ impl ExtensionOptions {
     /// Also runs to validate the options, so it must not create files or threads. That is for `Service::start`.
     pub(crate) fn assemble(&self, directories: &Directories<'_>) -> anyhow::Result<Extensions> {
         let mut extensions = Extensions::default();
+        extensions.add_service(std::sync::Arc::new(self.binlog.clone()));
         self.plugins.register(&mut extensions, directories.log)?;
         if self.enable_sem {
             extensions.enhance_security();

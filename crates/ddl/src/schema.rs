@@ -86,6 +86,12 @@ impl SchemaCache {
         Ok(schema)
     }
 
+    /// Moves to the version that `txn` sees, and returns the tables that changed. This is for a private cache that
+    /// replays history; a node's own cache must follow the protocol for schema changes instead.
+    pub async fn advance(&self, txn: &mut Transaction) -> Result<Vec<TableId>, DdlError> {
+        Ok(self.read_newer(txn).await?.map_or_else(Vec::new, |newer| self.put(newer)))
+    }
+
     /// What `txn` sees, if that is newer than the newest snapshot: made from this one, diff by diff.
     pub(crate) async fn read_newer(&self, txn: &mut Transaction) -> Result<Option<Newer>, DdlError> {
         let old = self.get();

@@ -28,6 +28,7 @@
 
 mod batches;
 pub mod blocking;
+pub mod changes;
 mod connection;
 mod direct;
 mod directory;

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use futures::future::BoxFuture;
 use tidewater_accounts::Accounts;
 use tidewater_analyze::Statistics;
+use tidewater_binlog::Binlog;
 use tidewater_catalog::InfoSchema;
 use tidewater_ddl::{Ddl, Membership, NodeInfo};
 use tidewater_distsql::{ResultCache, StoreProtocol};
@@ -96,6 +97,7 @@ pub struct Database {
     pub(crate) update_times: crate::update_times::UpdateTimes,
     pub(crate) account_cache: AccountCache,
     pub(crate) stats: Arc<Statistics>,
+    binlog: Arc<Binlog>,
     seeds: AtomicU64,
     was_made: AtomicBool,
     is_closed: AtomicBool,
@@ -157,6 +159,7 @@ impl Database {
                 disk: MemoryTracker::unlimited("disk"),
                 cancelled: Cancelled::default(),
                 locks,
+                binlog: Binlog::new(Arc::clone(&services)),
                 results: options.result_cache.clone().unwrap_or_default(),
                 services,
                 plans: Arc::new(NodePlans::new(result_fields)),
@@ -309,6 +312,11 @@ impl Database {
     /// Keeps the logs and the history of statement summaries in a directory, instead of only in memory.
     pub fn record_to(&self, directory: &std::path::Path) -> std::io::Result<()> {
         self.recorders.record_to(directory)
+    }
+
+    /// The binary log, whether or not it is enabled.
+    pub fn binlog(&self) -> &Arc<Binlog> {
+        &self.binlog
     }
 
     /// The running sessions.

@@ -6,6 +6,7 @@
 
 mod admin;
 mod authentication;
+pub(crate) mod binlog;
 mod built_in;
 mod commands;
 mod connections;

@@ -388,6 +388,14 @@ impl Session {
         self.env.vars.hot.recording
     }
 
+    /// Returns the context for a protocol command that is not a statement. Fails if the password has expired.
+    pub fn command_context(&mut self) -> Result<tidewater_statement::StatementContext, SqlError> {
+        if self.env.is_password_expired {
+            return Err(SqlError::with(tidewater_types::ErrorCode::MustChangePassword, &[]));
+        }
+        Ok(self.env.context(&self.transaction))
+    }
+
     /// Warnings of the last statement.
     pub fn warnings_count(&self) -> u16 {
         self.env.statement.warnings.count()

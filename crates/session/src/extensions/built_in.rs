@@ -7,6 +7,7 @@ use super::Extensions;
 pub(super) fn register(extensions: &mut Extensions) {
     extensions.add_authenticator(Arc::new(tidewater_accounts::SocketAuthenticator));
     super::admin::register(extensions);
+    super::binlog::register(extensions);
     super::plugins::register(extensions);
     super::resource_groups::register(extensions);
     super::tls::register(extensions);

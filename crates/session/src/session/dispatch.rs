@@ -5,8 +5,8 @@ use std::sync::Arc;
 use tidewater_accounts::{Rights, StatementKind};
 use tidewater_checks as checks;
 use tidewater_parser::ast::{
-    AlterDatabase, AlterTable, ColumnarCommand, Command, Flush, FlushTarget, HandlerStatement, Kill, Show,
-    ShowFilter, ShowKind, Statement, Tuning,
+    AlterDatabase, AlterTable, BinlogCommand, ColumnarCommand, Command, Flush, FlushTarget, HandlerStatement,
+    Kill, Show, ShowFilter, ShowKind, Statement, Tuning,
 };
 use tidewater_statement::ResultTable;
 use tidewater_sysviews as sysviews;
@@ -16,6 +16,7 @@ use tidewater_types::{Datum, ErrorCode, SqlError, on_heap};
 use super::{Session, analyze, schema};
 use crate::context::Arguments;
 use crate::error::{sql_error, unsupported};
+use crate::extensions::binlog;
 use crate::extensions::{CommandHandler, Effect};
 use crate::infile::{Destination, LocalInfile};
 use crate::processes::KillTarget;
@@ -44,6 +45,9 @@ impl Session {
             self.guard(statement).await?;
         }
         let Self { env, transaction, .. } = self;
+        if env.db.binlog().is_enabled() && binlog::reads_gtids(statement, sql) {
+            on_heap(|| binlog::synchronize(env, transaction)).await?;
+        }
         if statement.commits_implicitly() {
             on_heap(|| transaction.commit(env)).await?;
         }
@@ -294,9 +298,11 @@ impl Session {
                 on_heap(|| sysviews::show_slow(&source, show)).await?
             }
             (Command::ShowProfile(show), Some(recorder)) => sysviews::show_profile(recorder, show),
-            (Command::ShowReplicas, _) => {
-                cx.privileges.check_global(Rights::REPLICATION_SLAVE, "REPLICATION SLAVE")?;
-                ResultTable::empty(&["Server_Id", "Host", "Port", "Source_Id", "Replica_UUID"])
+            (Command::Binlog(BinlogCommand::PurgeBefore(time)), _) => {
+                self.env.statement.arguments = arguments.values;
+                let (time, _) = on_heap(|| self.evaluate(time)).await?;
+                self.env.db.binlog().purge_before(cx, time).await?;
+                return Ok(StatementResult::Ok(self.env.ok()));
             }
             _ => return Err(unsupported("this command")),
         };
@@ -373,6 +379,9 @@ impl Session {
                 FlushTarget::Other(option) => {
                     accounts::flush(&self.env, option).await?;
                     let db = &self.env.db;
+                    if db.binlog().is_enabled() && matches!(option.as_str(), "LOGS" | "BINARY LOGS") {
+                        db.binlog().rotate().await?;
+                    }
                     match option.as_str() {
                         "STATUS" => db.recorders.flush_status(db.processes.count() as u64),
                         "LOGS" | "SLOW LOGS" | "GENERAL LOGS" => db.recorders.flush_logs().await,

@@ -25,6 +25,7 @@ mod finder;
 mod foreign_keys;
 mod images;
 mod insert;
+mod large_values;
 mod layout;
 mod operators;
 mod plans;

@@ -98,6 +98,8 @@ pub enum EventBody {
     Begin(Option<Gtid>),
     /// Commits the transaction.
     Commit,
+    /// Ends the first phase of an XA transaction. A later statement commits it or rolls it back.
+    Prepare,
     /// A statement.
     Query(Box<QueryEvent>),
     /// Changed rows of one table.
@@ -216,7 +218,7 @@ impl EventReader {
             QUERY | QUERY_COMPRESSED => query::parse(&mut input, header)?,
             XID => EventBody::Commit,
             XA_PREPARE if input.rest.first() == Some(&1) => EventBody::Commit,
-            XA_PREPARE => unsupported("XA PREPARE"),
+            XA_PREPARE => EventBody::Prepare,
             WRITE_ROWS_V1..=DELETE_ROWS_V1
             | WRITE_ROWS..=DELETE_ROWS
             | WRITE_ROWS_COMPRESSED..=DELETE_ROWS_COMPRESSED

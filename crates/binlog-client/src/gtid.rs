@@ -144,6 +144,11 @@ impl GtidSet {
 }
 
 impl Gtid {
+    /// Whether this is in the format of MariaDB.
+    pub fn is_mariadb(&self) -> bool {
+        matches!(self.0, Id::MariaDb { .. })
+    }
+
     pub(crate) fn of_mysql(uuid: &[u8], tag: String, number: u64) -> Result<Self> {
         let uuid =
             Uuid::from_slice(uuid).ok().filter(|_| is_number(number) && (tag.is_empty() || is_tag(&tag)));

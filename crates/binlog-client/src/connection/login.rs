@@ -24,7 +24,8 @@ pub(super) async fn log_in(mut connection: Connection, options: &ConnectOptions)
     let greeting: HandshakePacket<'_> = ParseBuf(&packet).parse(())?;
     connection.server_version = lossy(greeting.server_version_ref());
     let uses_tls = match (options.tls.mode, greeting.capabilities().contains(CapabilityFlags::CLIENT_SSL)) {
-        (TlsMode::Disabled, _) | (TlsMode::Preferred, false) => false,
+        (TlsMode::Disabled, _) => false,
+        (TlsMode::Preferred, false) if options.tls.ca.is_empty() && !options.tls.verifies_host => false,
         (_, true) => true,
         (_, false) => return Err(ClientError::Tls("the server does not offer it".to_owned())),
     };

@@ -39,7 +39,7 @@ pub enum TlsMode {
     /// Never.
     #[default]
     Disabled,
-    /// If the server offers it.
+    /// If the server offers it, and always if its certificate is to be verified.
     Preferred,
     /// Always.
     Required,

@@ -1,0 +1,286 @@
+//! Groups events into units. It filters rows, skips what is already applied, and splits very large transactions.
+
+use std::collections::BTreeSet;
+
+use tidewater_binlog_client::{Event, EventBody, Gtid, GtidSet, Position, QueryEvent, RowsEvent};
+use tidewater_types::SqlError;
+
+use crate::config::{Config, Until};
+use crate::failure::{Failure, fatal};
+use crate::filter::is_system_database;
+use crate::pipeline::BATCH_COST;
+use crate::progress::{End, Origin, Partial, Progress, Unit};
+
+/// Memory per logged byte, row and column: the event, the decoded rows, the write buffer and the commit request.
+const BYTE_COST: usize = 5;
+const ROW_COST: usize = 1024;
+const COLUMN_COST: usize = 64;
+
+pub(crate) struct Assembler<'a> {
+    config: &'a Config,
+    /// The end of the last complete transaction.
+    position: Position,
+    gtids: GtidSet,
+    resumed: Option<Partial>,
+    skip_counter: u64,
+    current: Option<Group>,
+    met_until_gtid: bool,
+    ignored_system_tables: BTreeSet<String>,
+    /// Finished units, which the caller takes.
+    pub(crate) units: Vec<Unit>,
+}
+
+/// The transaction that is being read.
+#[derive(Default)]
+struct Group {
+    origin: Origin,
+    start: Position,
+    has_begin: bool,
+    is_skipped: bool,
+    /// Row events and statements read so far.
+    steps: u64,
+    /// Steps that are in earlier units, of this or an earlier run.
+    emitted_steps: u64,
+    is_split: bool,
+    pending: Vec<Step>,
+    cost: usize,
+    savepoints: Vec<(Vec<u8>, u64)>,
+}
+
+struct Step {
+    number: u64,
+    rows: RowsEvent,
+    count: usize,
+    cost: usize,
+}
+
+impl<'a> Assembler<'a> {
+    pub(crate) fn new(config: &'a Config, progress: Progress) -> Self {
+        Self {
+            config,
+            position: progress.position,
+            gtids: progress.gtids,
+            resumed: progress.partial,
+            skip_counter: progress.skip_counter,
+            current: None,
+            met_until_gtid: false,
+            ignored_system_tables: BTreeSet::new(),
+            units: Vec::new(),
+        }
+    }
+
+    pub(crate) fn position(&self) -> &Position {
+        &self.position
+    }
+
+    /// The source's time of a transaction that has been read in part.
+    pub(crate) fn incomplete_since(&self) -> Option<u32> {
+        self.current.as_ref().map(|group| group.origin.timestamp)
+    }
+
+    /// Whether the UNTIL condition holds.
+    pub(crate) fn is_finished(&self) -> bool {
+        match &self.config.until {
+            None => false,
+            Some(Until::Position(last)) => self.position >= *last,
+            Some(Until::AfterGtids(wanted)) => self.current.is_none() && self.gtids.contains_all(wanted),
+            Some(Until::BeforeGtids(_)) => self.met_until_gtid,
+        }
+    }
+
+    /// Adds the event that ends at `end`.
+    pub(crate) fn push(&mut self, event: Event, end: &Position) -> Result<(), Failure> {
+        self.add(event, end).map_err(|error| match &self.current {
+            Some(group) => Failure::Apply(error).at(&group.origin),
+            None => Failure::Apply(error).at(&format!("the event at {}", self.position)),
+        })
+    }
+
+    fn add(&mut self, event: Event, end: &Position) -> Result<(), SqlError> {
+        match (&event.body, &self.current) {
+            (EventBody::Heartbeat | EventBody::Other, None) => {
+                self.idle(end);
+                return Ok(());
+            }
+            (EventBody::Heartbeat, Some(_)) => return Ok(()),
+            (EventBody::Gtid(_) | EventBody::Begin(Some(_)), Some(_)) => {
+                return Err(fatal("the transaction has no end in the source's log"));
+            }
+            (EventBody::Gtid(gtid) | EventBody::Begin(gtid), None) => self.open(&event, gtid.clone(), end)?,
+            (_, None) => self.open(&event, None, end)?,
+            (_, Some(_)) => {}
+        }
+        self.skip_counter = self.skip_counter.saturating_sub(1);
+        let group = self.group();
+        match event.body {
+            EventBody::Gtid(_) | EventBody::Other => {}
+            EventBody::Begin(_) => group.has_begin = true,
+            EventBody::Query(query) => self.query(query, end)?,
+            EventBody::Rows(_) if !group.has_begin && !group.is_skipped => {
+                return Err(fatal("the position is in the middle of a transaction"));
+            }
+            EventBody::Rows(rows) => self.rows(rows)?,
+            EventBody::Commit => self.close(None, end),
+            EventBody::Prepare if group.is_skipped => self.close(None, end),
+            EventBody::Prepare => return Err(fatal("XA PREPARE is not supported")),
+            EventBody::Unsupported(what) if !group.is_skipped => {
+                return Err(fatal(format!("{what} is not supported")));
+            }
+            _ if !group.is_skipped => return Err(fatal("the event is not supported")),
+            _ if group.has_begin => {}
+            _ => self.close(None, end),
+        }
+        Ok(())
+    }
+
+    fn group(&mut self) -> &mut Group {
+        self.current.as_mut().expect("the first event of a transaction opens it")
+    }
+
+    /// Follows rotations, so that an idle replica does not depend on a file that the source may purge.
+    fn idle(&mut self, end: &Position) {
+        if *end > self.position {
+            self.position = end.clone();
+            let origin = Origin { position: end.clone(), ..Origin::default() };
+            self.units.push(Unit { origin, skip_counter: self.skip_counter, ..Unit::default() });
+        }
+    }
+
+    fn open(&mut self, event: &Event, gtid: Option<Gtid>, end: &Position) -> Result<(), SqlError> {
+        if let (Some(Until::BeforeGtids(limit)), Some(gtid)) = (&self.config.until, &gtid) {
+            self.met_until_gtid = limit.contains(gtid);
+        }
+        // MariaDB does not guarantee increasing sequence numbers, so a lower one proves nothing.
+        let is_applied = gtid.as_ref().is_some_and(|gtid| !gtid.is_mariadb() && self.gtids.contains(gtid));
+        let is_skipped =
+            is_applied || self.skip_counter > 0 || self.config.ignored_server_ids.contains(&event.server_id);
+        if self.config.uses_gtids
+            && gtid.is_none()
+            && !is_skipped
+            && !matches!(event.body, EventBody::Unsupported(_))
+        {
+            return Err(fatal("a transaction without a GTID needs SOURCE_AUTO_POSITION = 0"));
+        }
+        let emitted_steps = match self.resumed.take() {
+            Some(partial) if partial.start == *end => partial.steps,
+            Some(Partial { start, .. }) => {
+                return Err(fatal(format!(
+                    "the partly applied transaction near {start} must be completed from the same log"
+                )));
+            }
+            None => 0,
+        };
+        let origin = Origin { gtid, position: self.position.clone(), timestamp: event.timestamp };
+        self.current =
+            Some(Group { origin, start: end.clone(), is_skipped, emitted_steps, ..Group::default() });
+        Ok(())
+    }
+
+    fn close(&mut self, statement: Option<Box<QueryEvent>>, end: &Position) {
+        let mut group = self.current.take().expect("the first event of a transaction opens it");
+        group.origin.gtid.iter().for_each(|gtid| self.gtids.insert(gtid));
+        self.position = end.clone();
+        let end = if group.is_skipped { End::Skipped(end.clone()) } else { End::Committed(end.clone()) };
+        let unit = group.take_unit(group.pending.len(), end);
+        self.units.push(Unit { statement, skip_counter: self.skip_counter, ..unit });
+    }
+
+    fn rows(&mut self, rows: RowsEvent) -> Result<(), SqlError> {
+        let Config { filter, transaction_memory_limit: limit, .. } = self.config;
+        let (database, table) = (filter.rewrite(&rows.table.database), &rows.table.name);
+        if !self.group().next_step() || !filter.includes_table(database, table) {
+            return Ok(());
+        }
+        if is_system_database(database) {
+            if self.ignored_system_tables.insert(table.clone()) {
+                tracing::warn!(database, table, "rows of a system table are not replicated");
+            }
+            return Ok(());
+        }
+        let count = rows.row_count().map_err(|error| fatal(format!("table {database}.{table}: {error}")))?;
+        let cost = rows.size() * BYTE_COST + count * (ROW_COST + rows.table.column_count() * COLUMN_COST);
+        let group = self.group();
+        group.pending.push(Step { number: group.steps, rows, count, cost });
+        group.cost += cost;
+        if !group.is_split && *limit != 0 && group.cost > *limit {
+            tracing::warn!(origin = %group.origin, "transaction exceeds TRANSACTION_MEMORY_LIMIT and commits in parts");
+            group.is_split = true;
+        }
+        while let Some(part) = self.group().next_part(BATCH_COST.min(*limit)) {
+            self.units.push(part);
+        }
+        Ok(())
+    }
+
+    fn query(&mut self, query: Box<QueryEvent>, end: &Position) -> Result<(), SqlError> {
+        let group = self.group();
+        if !group.has_begin {
+            let statement = (!group.is_skipped).then_some(query);
+            self.close(statement, end);
+        } else if query.sql == b"ROLLBACK" {
+            group.roll_back_to(0)?;
+            self.close(None, end);
+        } else if let Some(name) = query.sql.strip_prefix(b"SAVEPOINT ") {
+            group.savepoints.push((name.to_vec(), group.steps));
+        } else if let Some(name) = query.sql.strip_prefix(b"ROLLBACK TO ") {
+            // A savepoint before the first change is not logged.
+            let savepoint = group.savepoints.iter().rfind(|(known, _)| known.eq_ignore_ascii_case(name));
+            group.roll_back_to(savepoint.map_or(0, |(_, steps)| *steps))?;
+        } else if !query.sql.starts_with(b"XA END ") && group.next_step() {
+            // Only CREATE TABLE .. SELECT logs a statement in a row-based transaction, and that precedes the rows.
+            if !group.pending.is_empty() {
+                return Err(crate::statement::not_row_based());
+            }
+            let unit = group.take_part(0, group.steps);
+            self.units.push(Unit { statement: Some(query), ..unit });
+        }
+        Ok(())
+    }
+}
+
+impl Group {
+    /// Counts a step, and returns whether it is still to be applied.
+    fn next_step(&mut self) -> bool {
+        self.steps += 1;
+        !self.is_skipped && self.steps > self.emitted_steps
+    }
+
+    fn roll_back_to(&mut self, steps: u64) -> Result<(), SqlError> {
+        // An earlier run has handled a rollback that precedes the last step that it committed.
+        if !self.is_skipped && steps < self.emitted_steps && self.emitted_steps <= self.steps {
+            return Err(fatal("the transaction rolls back a part that has been committed"));
+        }
+        while let Some(step) = self.pending.pop_if(|step| step.number > steps) {
+            self.cost -= step.cost;
+        }
+        Ok(())
+    }
+
+    fn next_part(&mut self, part_cost: usize) -> Option<Unit> {
+        if !self.is_split || self.cost < part_cost {
+            return None;
+        }
+        let mut total = 0;
+        let last = self.pending.iter().position(|step| {
+            total += step.cost;
+            total >= part_cost
+        })?;
+        Some(self.take_part(last + 1, self.pending[last].number))
+    }
+
+    fn take_part(&mut self, count: usize, steps: u64) -> Unit {
+        self.emitted_steps = steps;
+        self.take_unit(count, End::Partial(Partial { start: self.start.clone(), steps }))
+    }
+
+    fn take_unit(&mut self, count: usize, end: End) -> Unit {
+        let mut unit = Unit { origin: self.origin.clone(), end, ..Unit::default() };
+        for step in self.pending.drain(..count) {
+            unit.rows.push(step.rows);
+            unit.row_count += step.count as u64;
+            unit.cost += step.cost;
+        }
+        self.cost -= unit.cost;
+        unit
+    }
+}

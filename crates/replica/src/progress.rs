@@ -1,0 +1,106 @@
+//! How far a channel has applied its source's log, and the units in which it advances.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use tidewater_binlog_client::{Gtid, GtidSet, Position, QueryEvent, RowsEvent};
+
+/// The record that commits with the rows.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Progress {
+    /// Identifies the run that may replace this record.
+    pub(crate) epoch: u64,
+    /// Counts units. Each worker has its own record, and the one with the highest count is current.
+    pub(crate) sequence: u64,
+    /// The end of the last complete transaction.
+    pub(crate) position: Position,
+    pub(crate) gtids: GtidSet,
+    pub(crate) partial: Option<Partial>,
+    pub(crate) intent: Option<Intent>,
+    /// Events that remain to be skipped.
+    pub(crate) skip_counter: u64,
+    pub(crate) transactions: u64,
+    pub(crate) skipped_transactions: u64,
+    pub(crate) rows: u64,
+}
+
+/// The committed beginning of the transaction after [`Progress::position`].
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Partial {
+    /// The end of its first event, which identifies it.
+    pub(crate) start: Position,
+    /// The number of its row events and statements that are done.
+    pub(crate) steps: u64,
+}
+
+/// Records that the next statement may have run.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Intent {
+    /// The statement's jobs finish after this.
+    pub(crate) timestamp: u64,
+}
+
+/// The smallest piece that commits: a transaction, a part of one, a statement, or only a new position.
+#[derive(Debug, Default)]
+pub(crate) struct Unit {
+    pub(crate) rows: Vec<RowsEvent>,
+    pub(crate) statement: Option<Box<QueryEvent>>,
+    pub(crate) row_count: u64,
+    /// The estimated memory for applying it, in bytes.
+    pub(crate) cost: usize,
+    pub(crate) origin: Origin,
+    pub(crate) end: End,
+    pub(crate) skip_counter: u64,
+}
+
+/// The source's transaction to which a unit belongs.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Origin {
+    pub(crate) gtid: Option<Gtid>,
+    pub(crate) position: Position,
+    /// In seconds by the source's clock; zero without a transaction.
+    pub(crate) timestamp: u32,
+}
+
+#[derive(Debug, Default)]
+pub(crate) enum End {
+    Committed(Position),
+    Skipped(Position),
+    Partial(Partial),
+    /// The log has advanced to the unit's origin without a transaction.
+    #[default]
+    Idle,
+}
+
+impl Progress {
+    pub(crate) fn advance(&mut self, unit: &Unit) {
+        self.sequence += 1;
+        self.rows += unit.row_count;
+        self.skip_counter = unit.skip_counter;
+        match &unit.end {
+            End::Idle => self.position = unit.origin.position.clone(),
+            End::Partial(partial) => (self.partial, self.intent) = (Some(partial.clone()), None),
+            End::Committed(end) | End::Skipped(end) => {
+                self.move_to(end.clone());
+                unit.origin.gtid.iter().for_each(|gtid| self.gtids.insert(gtid));
+                match unit.end {
+                    End::Skipped(_) => self.skipped_transactions += 1,
+                    _ => self.transactions += 1,
+                }
+            }
+        }
+    }
+
+    pub(crate) fn move_to(&mut self, position: Position) {
+        (self.position, self.partial, self.intent) = (position, None, None);
+    }
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.gtid {
+            Some(gtid) => write!(f, "transaction {gtid} at {}", self.position),
+            None => write!(f, "the transaction at {}", self.position),
+        }
+    }
+}

@@ -103,6 +103,12 @@ SELECT CAST(query_id AS CHAR) AS id, UNIX_TIMESTAMP(start_time) AS started, CAST
 FROM information_schema.cluster_mpp_tasks
 ORDER BY query_id DESC, LENGTH(fragment) DESC, fragment DESC, store_id;
 
+-- name: replicaChannels
+SELECT channel_name AS name, source AS source, state AS state, lag_seconds AS lagSeconds,
+       CONCAT(applied_file, ':', applied_position) AS position, applied_transactions AS transactions,
+       skipped_transactions AS skipped, error_message AS error
+FROM information_schema.replica_status;
+
 -- name: resourceGroups
 SELECT name AS name, priority AS priority, burstable AS burstable,
        CAST(NULLIF(ru_per_sec, 'UNLIMITED') AS UNSIGNED) AS rateLimit, SUM(current_ru_per_sec) AS rate,

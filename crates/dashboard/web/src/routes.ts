@@ -1,4 +1,5 @@
 import {
+  ArrowRightLeft,
   Cpu,
   Flame,
   Gauge,
@@ -22,6 +23,7 @@ import { Jobs } from "./pages/Jobs";
 import { MppTasks } from "./pages/MppTasks";
 import { Overview } from "./pages/overview/Overview";
 import { Profile } from "./pages/profile/Profile";
+import { Replication } from "./pages/Replication";
 import { ResourceGroups } from "./pages/ResourceGroups";
 import { Sessions } from "./pages/sessions/Sessions";
 import { SqlPage } from "./pages/sql/SqlPage";
@@ -52,6 +54,7 @@ export const ROUTES: Route[] = [
   { path: "sessions", title: "Sessions and locks", icon: LockKeyhole, view: Sessions, section: "Operations" },
   { path: "jobs", title: "Jobs", icon: ListChecks, view: Jobs },
   { path: "cluster", title: "Cluster", icon: Server, view: Cluster },
+  { path: "replication", title: "Replication", icon: ArrowRightLeft, view: Replication },
   { path: "sql", title: "SQL", icon: SquareTerminal, view: SqlPage, section: "Tools", persistent: true },
   { path: "profile", title: "Profile", icon: Flame, view: Profile, persistent: true },
 ];

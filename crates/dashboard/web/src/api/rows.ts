@@ -35,6 +35,10 @@ export interface Rows {
   mppTasks: Text<"id" | "session" | "fragment" | "exchangeType" | "state"> &
     NullableText<"text" | "error"> &
     Numbers<"started" | "store" | "rowsSent" | "bytesSent" | "seconds" | "cpu" | "memory" | "spilled">;
+  replicaChannels: Text<"name" | "source" | "state" | "position"> &
+    NullableText<"error"> &
+    NullableNumbers<"lagSeconds"> &
+    Numbers<"transactions" | "skipped">;
   resourceGroups: Text<"name" | "priority" | "burstable"> &
     NullableNumbers<"rateLimit" | "rate"> &
     Numbers<"readUnits" | "writeUnits" | "cpu" | "waited" | "rejected">;

@@ -39,7 +39,6 @@ const HIDDEN_VARIABLES: &[&str] = &[
     "plugin_load",
     "slow_query_log",
     "slow_query_log_file",
-    "socket",
     "tidb_config",
     "tidb_enable_slow_log",
     "tidb_general_log",

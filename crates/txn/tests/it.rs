@@ -20,6 +20,8 @@ mod gate;
 mod guarded;
 #[path = "it/locking.rs"]
 mod locking;
+#[path = "it/prepared.rs"]
+mod prepared;
 #[path = "it/raw.rs"]
 mod raw;
 #[path = "it/reading.rs"]

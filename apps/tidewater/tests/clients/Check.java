@@ -1,4 +1,6 @@
 // The course of work for JDBC. Usage: java -cp mysql-connector-j.jar Check.java PORT
+import com.mysql.cj.jdbc.MysqlXADataSource;
+import com.mysql.cj.jdbc.MysqlXid;
 import java.math.BigDecimal;
 import java.math.BigInteger;
 import java.sql.Connection;
@@ -10,6 +12,10 @@ import java.sql.Statement;
 import java.sql.Types;
 import java.util.Arrays;
 import java.util.Properties;
+import javax.sql.XAConnection;
+import javax.transaction.xa.XAException;
+import javax.transaction.xa.XAResource;
+import javax.transaction.xa.Xid;
 
 public class Check {
     private static final String SEEN = "2024-02-29 01:02:03.456";
@@ -30,6 +36,7 @@ public class Check {
             }
         }
         logins(url);
+        xa(url);
         System.out.println("jdbc: ok");
     }
 
@@ -65,6 +72,37 @@ public class Check {
                 }
             }
         }
+    }
+
+    /** One connection prepares two branches; another finds them, commits one and rolls back the other. */
+    private static void xa(String url) throws SQLException, XAException {
+        MysqlXADataSource source = new MysqlXADataSource();
+        source.setUrl(url + "user=root");
+        XAConnection first = source.getXAConnection();
+        Xid[] branches = new Xid[2];
+        for (int n = 0; n < branches.length; n++) {
+            // Transaction managers use identifiers that are not valid text.
+            branches[n] = new MysqlXid(new byte[] {0, (byte) 0xff, (byte) 0x80}, new byte[] {(byte) n}, 0x20005);
+            Statement statement = first.getConnection().createStatement();
+            first.getXAResource().start(branches[n], XAResource.TMNOFLAGS);
+            statement.executeUpdate("DELETE FROM ship WHERE id = " + (n + 1));
+            first.getXAResource().end(branches[n], XAResource.TMSUCCESS);
+            expect(first.getXAResource().prepare(branches[n]) == XAResource.XA_OK, "prepared");
+        }
+        first.close();
+        XAConnection second = source.getXAConnection();
+        XAResource resource = second.getXAResource();
+        expect(Arrays.equals(resource.recover(XAResource.TMSTARTRSCAN), branches), "both branches are listed");
+        resource.commit(branches[0], false);
+        resource.rollback(branches[1]);
+        expect(number(second.getConnection().createStatement(), "SELECT MIN(id) FROM ship") == 2, "one is committed");
+        try {
+            resource.commit(branches[1], false);
+            expect(false, "a finished branch was committed");
+        } catch (XAException error) {
+            expect(error.errorCode == XAException.XAER_NOTA, "XAER_NOTA");
+        }
+        second.close();
     }
 
     private static void course(Connection conn) throws SQLException {

@@ -115,7 +115,6 @@ async fn repeated_queries_without_hints_are_captured_once() {
     assert_eq!(values(session, &hints).await, first);
     must(session, &format!("DROP GLOBAL BINDING FOR {query}; ADMIN CAPTURE BINDINGS")).await;
     assert_ne!(values(session, &hints).await, first);
-    assert!(values(session, "ADMIN EVOLVE BINDINGS; SHOW WARNINGS").await.contains("has no effect"));
 }
 
 #[tokio::test]

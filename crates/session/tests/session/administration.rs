@@ -1,0 +1,169 @@
+//! XA, FLASHBACK and plan evolution where they need several sessions, two nodes or garbage collection.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use crate::harness::{Regions, account, code, open, root, run};
+use crate::nodes::{Cluster, Sql, calm, must, simulate, values};
+
+/// Longer than the first pause of garbage collection.
+const GC_ROUND: Duration = Duration::from_secs(630);
+
+async fn two_nodes() -> (Cluster, Sql, Sql) {
+    let mut cluster = Cluster::new(1, calm()).await;
+    cluster.gc = true;
+    let (a, b) = (cluster.sql(1).await, cluster.sql(2).await);
+    let setup = "SET GLOBAL tidb_gc_life_time = '2m', GLOBAL innodb_lock_wait_timeout = 2; \
+                 CREATE TABLE t (id INT PRIMARY KEY, v INT, KEY (v)); INSERT INTO t VALUES (1, 1), (2, 2)";
+    must(&mut a.session(), setup).await;
+    (cluster, a, b)
+}
+
+#[test]
+fn a_prepared_branch_outlives_its_node_and_keeps_its_locks() {
+    simulate(1, async {
+        let (_cluster, a, b) = two_nodes().await;
+        let (on_a, on_b) = (&mut a.session(), &mut b.session());
+        must(on_b, "CREATE TABLE c (p INT, FOREIGN KEY (p) REFERENCES t (id))").await;
+        must(on_b, "XA START 'x'; UPDATE t SET v = 5 WHERE id = 1; INSERT INTO c VALUES (2); XA END 'x'")
+            .await;
+        assert_eq!(code(&mut b.session(), "XA START 'x'").await, 1440);
+        must(on_a, "XA START 'x'; INSERT INTO t VALUES (3, 3); XA END 'x'").await;
+        must(on_b, "XA PREPARE 'x'").await;
+        assert_eq!(code(on_a, "XA PREPARE 'x'").await, 1440);
+        b.plug(false);
+        sleep(GC_ROUND).await;
+
+        assert_eq!(values(on_a, "SELECT v FROM t ORDER BY id").await, "1 2");
+        for blocked in
+            ["UPDATE t SET v = 7", "DELETE FROM t WHERE id = 2", "SET lock_wait_timeout = 2; DROP TABLE c"]
+        {
+            assert_eq!(code(on_a, blocked).await, 1205, "{blocked}");
+        }
+        let index = a.spawn("CREATE UNIQUE INDEX u ON t (v, id)");
+        sleep(Duration::from_secs(30)).await;
+        assert!(!index.is_finished());
+        assert_eq!(values(on_a, "XA RECOVER").await, "1 1 0 x");
+        must(on_a, "XA COMMIT 'x'").await;
+        index.await.unwrap().unwrap();
+        assert_eq!(
+            values(on_a, "ADMIN CHECK TABLE t, c; SELECT v, p FROM t, c ORDER BY id").await,
+            "5 2 2 2"
+        );
+    });
+}
+
+#[test]
+fn a_deadlocked_branch_accepts_only_its_rollback() {
+    simulate(1, async {
+        let (_cluster, a, b) = two_nodes().await;
+        let (on_a, on_b) = (&mut a.session(), &mut b.session());
+        must(on_a, "XA START 'x'; UPDATE t SET v = 5 WHERE id = 1").await;
+        must(on_b, "XA START 'x'; UPDATE t SET v = 5 WHERE id = 2").await;
+        let codes =
+            tokio::join!(code(on_a, "DELETE FROM t WHERE id = 2"), code(on_b, "DELETE FROM t WHERE id = 1"));
+        let victim = if codes == (1213, 0) { on_a } else { on_b };
+        for (sql, expected) in [
+            ("INSERT INTO t VALUES (9, 9)", 1399),
+            ("XA END 'x'", 1402),
+            ("XA PREPARE 'x'", 1399),
+            ("XA ROLLBACK 'x'", 0),
+        ] {
+            assert_eq!(code(victim, sql).await, expected, "{sql}");
+        }
+    });
+}
+
+#[test]
+fn garbage_collection_spares_only_recovered_tables() {
+    simulate(1, async {
+        let (_cluster, a, b) = two_nodes().await;
+        let session = &mut a.session();
+        must(session, "CREATE TABLE lost AS SELECT * FROM t; DROP TABLE t, lost").await;
+        let (one, other) = tokio::join!(a.spawn("FLASHBACK TABLE t TO u"), b.spawn("FLASHBACK TABLE t TO w"));
+        assert_ne!(one.unwrap().is_ok(), other.unwrap().is_ok());
+        b.database.close().await;
+        sleep(GC_ROUND).await;
+        assert_eq!(code(session, "RECOVER TABLE lost").await, 9006);
+        let name = values(session, "SHOW TABLES").await;
+        assert_eq!(
+            values(session, &format!("ADMIN CHECK TABLE {name}; SELECT SUM(v) FROM {name}")).await,
+            "3"
+        );
+    });
+}
+
+#[tokio::test]
+async fn a_checksum_covers_rows_and_public_indexes() {
+    let session = &mut root(&open(Regions::Many).await);
+    must(session, "CREATE TABLE t (id INT PRIMARY KEY, v INT, KEY (v)) PARTITION BY HASH (id) PARTITIONS 2")
+        .await;
+    let first = values(session, "INSERT INTO t VALUES (1, 1), (2, 2), (3, 3); ADMIN CHECKSUM TABLE t").await;
+    assert_eq!(first.split(' ').nth(3), Some("6"));
+    assert_ne!(values(session, "UPDATE t SET v = 9 WHERE id = 1; ADMIN CHECKSUM TABLE t").await, first);
+    must(session, "UPDATE t SET v = id; CREATE INDEX i ON t (v, id); DROP INDEX i ON t; DROP TABLE t").await;
+    let job = values(session, "SELECT MAX(job_id) FROM information_schema.ddl_jobs").await;
+    assert_eq!(values(session, &format!("RECOVER TABLE BY JOB {job}; ADMIN CHECKSUM TABLE t")).await, first);
+}
+
+#[tokio::test]
+async fn each_dynamic_privilege_allows_its_statement() {
+    let database = open(Regions::One).await;
+    let admin = &mut root(&database);
+    must(admin, "CREATE USER u, other; GRANT ALL ON test.* TO u; CREATE TABLE t (a INT); DROP TABLE t").await;
+    let user = &mut account(&database, "u");
+    for (privilege, sql) in [
+        ("XA_RECOVER_ADMIN", "XA RECOVER"),
+        ("RESTORE_ADMIN", "FLASHBACK TABLE t"),
+        ("BACKUP_ADMIN", "ADMIN CHECKSUM TABLE t"),
+        ("CONFIG", "SHOW CONFIG"),
+        ("SET_ANY_DEFINER", "CREATE DEFINER = other PROCEDURE p() DO 1"),
+        ("ALLOW_NONEXISTENT_DEFINER", "CREATE DEFINER = nobody PROCEDURE q() DO 1"),
+        ("SYSTEM_USER", "CREATE DEFINER = root PROCEDURE r() DO 1"),
+    ] {
+        assert!(run(user, sql).await.expect_err(sql).message.contains(privilege), "{sql}");
+        must(admin, &format!("GRANT {privilege} ON *.* TO u")).await;
+        assert_eq!(code(user, sql).await, 0, "{sql}");
+    }
+    must(
+        admin,
+        "GRANT RESTRICTED_REPLICA_WRITER_ADMIN ON *.* TO u; SET GLOBAL tidb_restricted_read_only = ON",
+    )
+    .await;
+    assert_eq!((code(admin, "DELETE FROM t").await, code(user, "DELETE FROM t").await), (1836, 0));
+}
+
+#[tokio::test]
+async fn a_binding_evolves_only_to_a_faster_plan() {
+    let session = &mut root(&open(Regions::One).await);
+    let setup = "CREATE TABLE t (id INT PRIMARY KEY, a INT, b INT, c INT, KEY (a), KEY (b)); INSERT INTO t WITH RECURSIVE \
+                 n (i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 139) \
+                 SELECT x.i * 140 + y.i, x.i * 140 + y.i, 1, 1 FROM n x, n y";
+    must(session, setup).await;
+    let query = "SELECT SUM(c) FROM t WHERE a = 7 AND b > 0";
+    let bind = |query: &str, index| {
+        format!("CREATE GLOBAL BINDING USING {}", query.replace(" t ", &format!(" t FORCE INDEX ({index}) ")))
+    };
+    let evolve = |query: &str| format!("{query}; ADMIN EVOLVE BINDINGS; SHOW WARNINGS");
+    must(session, &bind(query, "b")).await;
+    assert!(values(session, &evolve(query)).await.contains("No global binding"));
+    must(session, "SET tidb_evolve_plan_baselines = ON; CREATE SEQUENCE s").await;
+    // Without statistics, the optimizer prefers an equality, although all rows match it.
+    let misjudged = "SELECT SUM(c) FROM t WHERE a < 2 AND b = 1";
+    let with_effect = &query.replace("SUM(c)", "NEXTVAL(s)");
+    must(session, &format!("{}; {}", bind(misjudged, "a"), bind(with_effect, "b"))).await;
+    for (query, expected) in [
+        (query, "has evolved"),
+        (query, "same plan"),
+        (misjudged, "unchanged: the bound plan took"),
+        (with_effect, "side effects"),
+    ] {
+        let report = values(session, &evolve(query)).await;
+        assert!(report.contains(expected), "{query}: {report}");
+    }
+    assert_eq!(
+        values(session, "SELECT source FROM mysql.bind_info ORDER BY 1").await,
+        "evolve manual manual"
+    );
+}

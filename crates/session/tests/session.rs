@@ -2,6 +2,8 @@
 
 #[path = "session/accounts.rs"]
 mod accounts;
+#[path = "session/administration.rs"]
+mod administration;
 #[path = "session/advisor.rs"]
 mod advisor;
 #[path = "session/auto_increment.rs"]

@@ -2,6 +2,7 @@
 
 mod backup;
 mod caches;
+mod changes;
 mod cluster;
 mod control;
 mod ctl;
@@ -44,6 +45,8 @@ enum Command {
     Backup(backup::Backup),
     /// Restore a backup into an empty database.
     Restore(backup::Restore),
+    /// Print the changes in the binary log of a server as JSON lines.
+    Changes(changes::Options),
     /// Verify the data directory of a stopped server, or a backup, without changing it.
     Check(recovery::Source),
     /// Copy what is readable in a damaged data directory or backup into a new one, and list what is not.
@@ -73,6 +76,7 @@ fn run(arguments: Arguments) -> anyhow::Result<()> {
         Command::Join(options) => cluster::run_join(*options),
         Command::Backup(options) => backup::run_backup(options),
         Command::Restore(options) => backup::run_restore(options),
+        Command::Changes(options) => changes::run(options),
         Command::Check(source) => recovery::run_check(source),
         Command::Salvage(options) => recovery::run_salvage(options),
         Command::Ctl(options) => ctl::run(options),

@@ -79,7 +79,7 @@ impl Binlog {
                     )));
                 }
                 Command::Binlog(BinlogCommand::PurgeTo(name)) => {
-                    check_admin(cx)?;
+                    cx.require_admin("SUPER or BINLOG_ADMIN")?;
                     if self.is_enabled() {
                         let (head, files) = self.store.files().await?;
                         let first = files
@@ -109,7 +109,7 @@ impl Binlog {
         time: Datum,
     ) -> BoxFuture<'a, Result<(), SqlError>> {
         Box::pin(async move {
-            check_admin(cx)?;
+            cx.require_admin("SUPER or BINLOG_ADMIN")?;
             let micros = match convert(&time, &FieldType::datetime(6), &convert_context(&cx.eval)) {
                 Ok(Datum::Time(time)) if !time.has_zero_part() => cx.eval.time_zone.utc_micros(time).ok(),
                 _ => None,
@@ -260,14 +260,6 @@ impl Binlog {
             }
         }
         Ok(rows)
-    }
-}
-
-fn check_admin(cx: &StatementContext) -> Result<(), SqlError> {
-    if cx.privileges.has_dynamic("BINLOG_ADMIN") {
-        Ok(())
-    } else {
-        cx.privileges.check_global(Rights::SUPER, "SUPER or BINLOG_ADMIN")
     }
 }
 

@@ -96,8 +96,8 @@ impl Table {
         Ok(Some(self.layout.decode_row(&physical_key::decode_row_key(key)?.1, value)?))
     }
 
-    /// Removes the internal columns from decoded rows.
-    pub(crate) fn change(
+    /// Builds a change from rows that have all of [`TableInfo::columns`], removing the internal ones.
+    pub fn change(
         self: &Arc<Self>,
         mut before: Option<Vec<Datum>>,
         mut after: Option<Vec<Datum>>,

@@ -27,6 +27,7 @@
 //! assert_eq!(report, run(&Options { steps: 3, ..Options::new(1, Workload::Bank) }).expect("again"));
 //! ```
 
+mod change_feed;
 mod check;
 mod client;
 mod clock;
@@ -64,6 +65,7 @@ use check::Finding;
 use history::Outcome;
 use world::World;
 
+pub use change_feed::FIRST_CHANGE_FEED_SEED;
 pub use incident::Incident;
 pub use journal::Tracing;
 pub use sabotage::{Habitat, Sabotage};

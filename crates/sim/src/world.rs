@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use rand::rngs::SmallRng;
@@ -18,6 +18,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use crate::Options;
+use crate::change_feed::Follower;
 use crate::check::{Finding, Truth, Version};
 use crate::client::{ClientHost, Worker, text, wire};
 use crate::history::{History, Outcome};
@@ -57,6 +58,7 @@ pub(crate) struct World {
     pub(crate) schema_changes: Arc<AtomicUsize>,
     pub(crate) history: Arc<History>,
     pub(crate) incidents: u64,
+    follower: OnceLock<Follower>,
 }
 
 /// A network that only takes its time.
@@ -118,6 +120,7 @@ impl World {
             schema_changes: Arc::default(),
             history,
             incidents: 0,
+            follower: OnceLock::new(),
         }
     }
 

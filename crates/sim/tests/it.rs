@@ -3,7 +3,9 @@
 use std::io::Write;
 use std::time::Duration;
 
-use tidewater_sim::{Habitat, Incident, Options, Report, Sabotage, SqlTable, Workload, run, shrink};
+use tidewater_sim::{
+    FIRST_CHANGE_FEED_SEED, Habitat, Incident, Options, Report, Sabotage, SqlTable, Workload, run, shrink,
+};
 
 /// Seeds of each workload with replicas: five stores and three members of the placement driver. Many short runs meet
 /// more than a few long ones, and most of a run is what befalls the cluster meanwhile.
@@ -350,4 +352,21 @@ fn a_failure_is_made_smaller() {
     let again = run(&smallest.options).expect_err("it fails again");
     assert_eq!(again.finding, smallest.finding);
     assert!(again.to_string().contains("--without"), "{again}");
+}
+
+#[test]
+fn the_change_feed_equals_the_snapshots_and_the_binary_log() {
+    let tables = [SqlTable::Items, SqlTable::Moves, SqlTable::Families].repeat(2);
+    let runs = (FIRST_CHANGE_FEED_SEED..).zip(tables);
+    play("with a change feed", runs.map(|(seed, table)| replicated(seed, Workload::Sql(table))));
+}
+
+#[test]
+fn a_change_that_the_feed_loses_is_found() {
+    let is_found = |seed| {
+        let options = Options::new(FIRST_CHANGE_FEED_SEED + seed, Workload::Sql(SqlTable::Accounts));
+        let options = Options { steps: SINGLE_SQL_STEPS, sabotage: Some(Sabotage::LoseChangeLog), ..options };
+        run(&options).is_err_and(|failure| failure.finding.starts_with("change feed"))
+    };
+    assert!((0..SABOTAGE_SEEDS).any(is_found));
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use tidewater_catalog::TableInfo;
-use tidewater_codec::{PhysicalTableId, physical_key};
+use tidewater_codec::{PhysicalTableId, TimeStamp, feed, physical_key};
 use tidewater_kv::Node;
 use tidewater_proto::{LockHint, StoreRequest, StoreResponse, kvrpcpb};
 
@@ -66,6 +66,11 @@ impl Meddler {
             }
             (Some(Sabotage::LoseChangeLog), StoreRequest::Prewrite(request)) => {
                 self.lose_writes(request, |table| table.change_log.into_iter().collect());
+            }
+            (Some(Sabotage::LoseChangeLog), StoreRequest::Coprocessor(request))
+                if request.tp == feed::Request::TYPE && self.is_turn() =>
+            {
+                request.start_ts -= TimeStamp::compose(100, 0).into_inner();
             }
             _ => {}
         }

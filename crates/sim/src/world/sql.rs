@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{START_LOOK, WORKERS_PER_CLIENT, World};
 use crate::Options;
+use crate::change_feed::{FIRST_CHANGE_FEED_SEED, Follower};
 use crate::check::Finding;
 use crate::clock::SimClock;
 use crate::columnar;
@@ -47,6 +48,13 @@ impl World {
             sleep(START_LOOK).await;
         };
         let mut session = connect(&database).expect("nobody forbids it");
+        if self.stores.seed >= FIRST_CHANGE_FEED_SEED {
+            while database.binlog().enable().await.is_err() {
+                sleep(START_LOOK).await;
+            }
+            let follower = Follower::start(self.calm_client(), self.history.clone()).await;
+            self.follower.get_or_init(|| follower);
+        }
         for statement in table.create().into_iter().chain(GC_SETTINGS.map(str::to_owned)) {
             insist(&mut session, &statement)
                 .await
@@ -107,6 +115,9 @@ impl World {
                 .map_err(|text| Finding { text, keys: Vec::new() })?;
             // The session now reads column files by MPP.
             self.read_tables(&mut session, table).await?;
+        }
+        if let Some(follower) = self.follower.get() {
+            follower.check_binlog(&mut session).await.map_err(|text| Finding { text, keys: Vec::new() })?;
         }
         session.close().await;
         database.close().await;

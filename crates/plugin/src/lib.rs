@@ -7,12 +7,13 @@
 //! * **A hook that fails denies access.**
 //!
 //! # Tour
-//! [`load`] reads a `manifest` and compiles the module. `sandbox` is the only module that sees the interpreter, and
+//! [`load`] reads a `manifest` and compiles the module. `sandbox` and `limiter` wrap the interpreter, and
 //! `pool` manages its instances. `lifecycle`, `hooks` and `functions` adapt the pool to the extension points.
 
 mod functions;
 mod hooks;
 mod lifecycle;
+mod limiter;
 mod manifest;
 mod pool;
 mod sandbox;

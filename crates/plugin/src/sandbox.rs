@@ -8,18 +8,19 @@ use std::path::Path;
 use tidewater_plugin_sdk::Value;
 use tidewater_plugin_sdk::abi::{self, Field, Operation};
 use tidewater_types::SqlError;
+use wasmi::errors::{ErrorKind, InstantiationError};
 use wasmi::{
-    Caller, CompilationMode, Config, Engine, Linker, Memory, Module, Store, StoreLimits, StoreLimitsBuilder,
-    TrapCode, TypedFunc, TypedResumableCall, Val,
+    Caller, CompilationMode, Config, Engine, Linker, Memory, Module, Store, TrapCode, TypedFunc,
+    TypedResumableCall, Val,
 };
 
 use crate::LoadError;
+use crate::limiter::Limiter;
 use crate::manifest::{Limits, Manifest};
 
 const FUEL_SLICE: u64 = 1_000_000;
 /// Fuel does not cover the work of the host, so its calls have a limit of their own.
 const HOST_CALLS_MAX: u32 = 1024;
-const TABLE_ELEMENTS_MAX: usize = 100_000;
 const MESSAGE_BYTES_MAX: usize = 1024;
 /// An idle instance does not keep larger buffers.
 const RETAINED_BYTES_MAX: usize = 64 << 10;
@@ -103,8 +104,7 @@ impl Program {
 
     /// Returns a new instance and its interface version.
     fn start(&self) -> Result<(Instance, u32), wasmi::Error> {
-        let limits = StoreLimitsBuilder::new().memories(1).memory_size(self.limits.memory_bytes());
-        let limits = limits.tables(4).table_elements(TABLE_ELEMENTS_MAX).trap_on_grow_failure(true).build();
+        let limits = Limiter { memory_bytes_max: self.limits.memory_bytes() };
         let mut store = Store::new(self.module.engine(), State { limits, ..State::default() });
         store.limiter(|state| &mut state.limits);
         store.set_fuel(self.limits.instructions.into())?;
@@ -179,7 +179,7 @@ impl Instance {
 /// What the imported functions work on.
 #[derive(Default)]
 struct State {
-    limits: StoreLimits,
+    limits: Limiter,
     memory: Option<Memory>,
     /// The fields that this call has fetched. Each is computed once.
     fields: Vec<u8>,
@@ -265,9 +265,12 @@ fn guest_bytes<'a>(
 }
 
 fn describe(error: &wasmi::Error, limits: Limits) -> String {
-    match error.as_trap_code() {
-        Some(TrapCode::OutOfFuel) => format!("exceeded the limit of {} instructions", limits.instructions),
-        Some(TrapCode::GrowthOperationLimited) => {
+    match (error.as_trap_code(), error.kind()) {
+        (Some(TrapCode::OutOfFuel), _) => {
+            format!("exceeded the limit of {} instructions", limits.instructions)
+        }
+        (Some(TrapCode::GrowthOperationLimited), _)
+        | (_, ErrorKind::Instantiation(InstantiationError::FailedToInstantiateMemory(_))) => {
             format!("exceeded the memory limit of {} MiB", limits.memory_mib)
         }
         _ => error.to_string(),

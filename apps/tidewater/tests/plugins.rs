@@ -26,7 +26,8 @@ async fn the_audit_log_of_one_node_is_controlled_from_another() -> anyhow::Resul
     let mut admin = accepted(&first).await;
     admin
         .query_drop(
-            "CREATE USER app; CREATE TABLE test.t (n INT); SET GLOBAL audit_log_include_users = 'app'",
+            "CREATE USER app; GRANT SYSTEM_VARIABLES_ADMIN ON *.* TO app; \
+             CREATE TABLE test.t (n INT); SET GLOBAL audit_log_include_users = 'app'",
         )
         .await?;
     let mut root = accepted(&second).await;

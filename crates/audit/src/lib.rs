@@ -27,11 +27,14 @@ use tidewater_session::extensions::PluginInfo;
 /// The name of the plugin.
 pub const NAME: &str = "audit";
 
+const PRIVILEGE: &str = "AUDIT_ADMIN";
+
 /// Adds the audit log and its variables. The database fails to open if the file cannot be written.
 pub fn register(extensions: &mut Extensions, path: &Path) {
     let log = Arc::new(log::AuditLog::new(path, settings::Variables::register(extensions)));
     let mut info = PluginInfo::new(NAME, "Audit", "1");
     info.description = "Logins, DDL, account changes and table access as JSON lines".to_owned();
+    info.privilege = Some(PRIVILEGE);
     info.license = env!("CARGO_PKG_LICENSE").to_owned();
     extensions.add_plugin(info, log.clone()).add_service(log.clone());
     extensions.add_connection_hook(log.clone()).add_observer(log);

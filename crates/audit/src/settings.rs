@@ -22,6 +22,7 @@ pub(crate) struct Variables {
 impl Variables {
     pub(crate) fn register(extensions: &mut Extensions) -> Self {
         let mut add = |variable: Variable| {
+            let variable = variable.requiring(crate::PRIVILEGE);
             extensions.add_variable(&variable);
             variable
         };

@@ -42,6 +42,8 @@ pub struct PluginInfo {
     pub description: String,
     /// Its license.
     pub license: String,
+    /// A dynamic privilege that permits enabling and disabling it, as `SUPER` does.
+    pub privilege: Option<&'static str>,
 }
 
 impl PluginInfo {
@@ -162,15 +164,16 @@ impl CommandHandler for Manager {
             Command::Plugin(PluginCommand::Flush(names)) => (names, None),
             _ => return Err(unsupported("this command")),
         };
-        match disabled {
-            Some(_) => cx.privileges.check_global(Rights::SUPER, "SUPER")?,
-            None => cx.privileges.check_global(Rights::RELOAD, "RELOAD")?,
-        }
         cx.privileges.check_restricted("RESTRICTED_VARIABLES_ADMIN")?;
         let now = format!("{:?}", cx.services.current_ts().await?);
         let (mut changes, mut flushed) = (Vec::new(), Vec::new());
         for name in names {
             let entry = find(&db.extensions, name.as_str())?;
+            match (disabled, entry.info.privilege) {
+                (Some(_), Some(privilege)) => cx.require_admin(&format!("SUPER or {privilege}"))?,
+                (Some(_), None) => cx.require_admin("SUPER")?,
+                (None, _) => cx.privileges.check_global(Rights::RELOAD, "RELOAD")?,
+            }
             changes.push(match disabled {
                 Some(value) => (entry.disabled.name(), value),
                 None => {

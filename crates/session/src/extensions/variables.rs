@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use tidewater_statement::text;
+use tidewater_statement::{Names, text};
 use tidewater_types::{Datum, ErrorCode, FieldType, SqlError};
 
 use super::Extensions;
@@ -22,6 +22,7 @@ pub struct Variable {
     default: String,
     kind: Kind,
     check: Option<Arc<Check>>,
+    privilege: &'static str,
     value: Arc<ArcSwap<String>>,
 }
 
@@ -38,7 +39,14 @@ impl Variable {
     /// Declares a variable that holds up to 64 KiB of text.
     pub fn text(name: &str, default: &str) -> Self {
         let value = Arc::new(ArcSwap::from_pointee(default.to_owned()));
-        Self { name: name.to_lowercase(), default: default.to_owned(), kind: Kind::Text, check: None, value }
+        Self {
+            name: name.to_lowercase(),
+            default: default.to_owned(),
+            kind: Kind::Text,
+            check: None,
+            privilege: "SYSTEM_VARIABLES_ADMIN",
+            value,
+        }
     }
 
     /// Declares a variable whose value is `ON` or `OFF`.
@@ -60,6 +68,11 @@ impl Variable {
         Self { check: Some(Arc::new(check)), ..self }
     }
 
+    /// Sets the dynamic privilege that `SET GLOBAL` requires instead of `SYSTEM_VARIABLES_ADMIN`.
+    pub fn requiring(self, privilege: &'static str) -> Self {
+        Self { privilege, ..self }
+    }
+
     /// Returns the name, in lower case.
     pub fn name(&self) -> &str {
         &self.name
@@ -78,6 +91,11 @@ impl Variable {
             Kind::Integer(_) => (value.parse().map_or(Datum::Null, Datum::Int), FieldType::int()),
             Kind::Text | Kind::Internal => (text(value.as_str()), FieldType::string()),
         }
+    }
+
+    pub(crate) fn check_privileges(&self, names: &Names) -> Result<(), SqlError> {
+        names.require_admin(&format!("SUPER or {}", self.privilege))?;
+        names.privileges.check_restricted("RESTRICTED_VARIABLES_ADMIN")
     }
 
     /// Validates an assignment and returns the text to store. `None` stands for `DEFAULT`.

@@ -178,7 +178,7 @@ async fn checked_extension(
     if matches!(scope, None | Some(VariableScope::Session)) {
         return Err(SqlError::with(ErrorCode::GlobalVariable, &[&name]));
     }
-    env.names().require_admin("SUPER or SYSTEM_VARIABLES_ADMIN")?;
+    variable.check_privileges(&env.names())?;
     let value = match value {
         SetValue::Default => None,
         SetValue::Expr(expr) => Some(variable_value(session, expr).await?),

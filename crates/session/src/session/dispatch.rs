@@ -6,7 +6,7 @@ use tidewater_accounts::{Rights, StatementKind};
 use tidewater_checks as checks;
 use tidewater_parser::ast::{
     AlterDatabase, AlterTable, BinlogCommand, ColumnarCommand, Command, Flush, FlushTarget, HandlerStatement,
-    Kill, Show, ShowFilter, ShowKind, Statement, Tuning,
+    Kill, ReplicaAction, Show, ShowFilter, ShowKind, Statement, Tuning,
 };
 use tidewater_statement::ResultTable;
 use tidewater_sysviews as sysviews;
@@ -244,6 +244,12 @@ impl Session {
             }
             ColumnarCommand::SetDatabase(name, _) => {
                 Statement::AlterDatabase(AlterDatabase { name: name.clone(), options: Vec::new() })
+            }
+            // Without the replica extension there is no channel.
+            (Command::Replica(command), _)
+                if matches!(command.action, ReplicaAction::ShowStatus | ReplicaAction::ShowSlaveStatus) =>
+            {
+                ResultTable::empty(&["Slave_IO_State", "Master_Host", "Master_User"])
             }
             _ => return Err(unsupported("this command")),
         };

@@ -27,7 +27,7 @@ pub(crate) fn engines() -> Vec<Row> {
         text("DEFAULT"),
         text("Supports transactions, row-level locking, and foreign keys"),
         text("YES"),
-        text("NO"),
+        text("YES"),
         text("YES"),
     ]]
 }

@@ -3,6 +3,7 @@
 mod administration;
 mod backup;
 mod bad_packets;
+mod binlog;
 mod charsets;
 mod clients;
 mod cluster_kill;

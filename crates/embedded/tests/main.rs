@@ -1,5 +1,6 @@
 //! The tests of the library, as one binary.
 
+mod changes;
 mod cluster;
 mod embedded;
 mod extensions;

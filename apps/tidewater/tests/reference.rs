@@ -100,6 +100,11 @@ fn compatibility_variables() -> String {
     for (effect, title, text) in [
         (Effect::AlwaysOn, "Always on", "The feature cannot be disabled. `OFF` raises warning 8144."),
         (Effect::Absent, "Absent features", "These stay `OFF`. Any other value raises warning 8144."),
+        (
+            Effect::Reported,
+            "Set by the server",
+            "These describe the binary log. Another value raises warning 8144.",
+        ),
         (Effect::Refused, "Fixed security settings", "Any value except the default fails with error 1235."),
         (
             Effect::None,

@@ -45,6 +45,11 @@ const fn absent(name: &'static str, scope: Scope, kind: Kind, default: &'static 
     Definition { name, scope, kind, default, effect: Effect::Absent }
 }
 
+/// A global setting of MySQL whose value the server determines.
+const fn reported(name: &'static str, scope: Scope, kind: Kind, default: &'static str) -> Definition {
+    Definition { name, scope, kind, default, effect: Effect::Reported }
+}
+
 /// A security setting that the server does not enforce.
 const fn refused(name: &'static str, scope: Scope, kind: Kind, default: &'static str) -> Definition {
     Definition { name, scope, kind, default, effect: Effect::Refused }

@@ -71,6 +71,8 @@ pub enum Effect {
     AlwaysOn,
     /// The feature does not exist: another value raises a warning, and the variable stays `OFF`.
     Absent,
+    /// The server determines the value, which clients rely on: another value raises a warning and is ignored.
+    Reported,
 }
 
 /// The type of a variable.
@@ -343,7 +345,7 @@ impl GlobalVariables {
     /// Sets a value that went through [`check()`].
     pub fn set(&self, id: VariableId, value: &str) {
         // Earlier releases stored values for these, which must not appear to be in force.
-        if id.definition().effect != Effect::Refused {
+        if !matches!(id.definition().effect, Effect::Refused | Effect::Reported) {
             self.change(|state| state.values.set_with_companion(id, value));
         }
     }

@@ -26,6 +26,10 @@ pub(crate) const REASONS: &[(&[&str], &str)] = &[
         &["tidb_analyze_version"],
         "There is one statistics format, with histograms and frequent values as in version 2.",
     ),
+    (
+        &["binlog_format", "binlog_row_image", "sql_log_bin"],
+        "The binary log is derived from the stored changes of all sessions, as full rows.",
+    ),
     (&["tidb_cost_model_version"], "There is one cost model."),
     (
         &["tidb_disable_txn_auto_retry"],

@@ -151,9 +151,7 @@ async fn checked_system(
     let (env, _) = session.state();
     check_meaning(env, definition, &value)?;
     let value = if definition.name == "tidb_session_alias" { alias(env, value) } else { value };
-    if matches!(definition.effect, Effect::None | Effect::AlwaysOn | Effect::Absent)
-        && value != env.db.services.variables.default_of(id).as_ref()
-    {
+    if is_ignored(env, definition) && value != env.db.services.variables.default_of(id).as_ref() {
         let reason = definition.reason().map(|reason| format!(". {reason}")).unwrap_or_default();
         warn(
             env,
@@ -184,6 +182,14 @@ async fn checked_extension(
         SetValue::Expr(expr) => Some(variable_value(session, expr).await?),
     };
     Ok(Change::Extension { name: variable.name().to_owned(), value: variable.validate(value.as_ref())? })
+}
+
+/// Whether a value other than the default deserves a warning.
+fn is_ignored(env: &Environment, definition: &Definition) -> bool {
+    match definition.name {
+        "binlog_format" | "binlog_row_image" | "sql_log_bin" => env.db.services.variables.is_on("log_bin"),
+        _ => !matches!(definition.effect, Effect::Works | Effect::Moot),
+    }
 }
 
 /// Rules of single variables.

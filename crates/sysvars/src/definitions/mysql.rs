@@ -2,7 +2,7 @@
 
 use super::Kind::{Bool, Enum, Float, Int, Text, Unsigned};
 use super::Scope::{Both, Global, ReadOnly, Session};
-use super::{BIG, Definition, I32, Kind, U32, YEAR, absent, always, fixed, idle, moot, refused};
+use super::{BIG, Definition, I32, Kind, U32, YEAR, absent, always, fixed, idle, moot, refused, reported};
 
 pub(super) const MYSQL: &[Definition] = &[
     fixed("admin_address", Text, ""),
@@ -16,12 +16,10 @@ pub(super) const MYSQL: &[Definition] = &[
     idle("big_tables", Both, Bool, "OFF"),
     fixed("bind_address", Text, "*"),
     moot("binlog_cache_size", Global, Int(4096, BIG), "32768"),
-    moot("binlog_checksum", Global, Text, "CRC32"),
+    reported("binlog_checksum", Global, Text, "CRC32"),
     moot("binlog_direct_non_transactional_updates", Both, Bool, "OFF"),
     refused("binlog_encryption", Global, Bool, "OFF"),
     idle("binlog_error_action", Both, Text, "IGNORE_ERROR"),
-    always("binlog_expire_logs_auto_purge", Global, Bool, "ON"),
-    moot("binlog_expire_logs_seconds", Global, Int(0, U32), "2592000"),
     moot("binlog_format", Both, Enum(&["MIXED", "STATEMENT", "ROW"]), "ROW"),
     idle("binlog_group_commit_sync_delay", Global, Text, ""),
     idle("binlog_group_commit_sync_no_delay_count", Global, Text, ""),
@@ -29,9 +27,9 @@ pub(super) const MYSQL: &[Definition] = &[
     idle("binlog_max_flush_queue_time", Global, Int(0, BIG), "0"),
     always("binlog_order_commits", Global, Bool, "ON"),
     moot("binlog_row_image", Both, Enum(&["MINIMAL", "FULL", "NOBLOB"]), "FULL"),
-    idle("binlog_row_metadata", Global, Enum(&["MINIMAL", "FULL"]), "MINIMAL"),
+    reported("binlog_row_metadata", Global, Enum(&["MINIMAL", "FULL"]), "MINIMAL"),
     idle("binlog_row_value_options", Both, Text, ""),
-    moot("binlog_rows_query_log_events", Both, Bool, "OFF"),
+    absent("binlog_rows_query_log_events", Both, Bool, "OFF"),
     moot("binlog_stmt_cache_size", Global, Int(0, BIG), "32768"),
     absent("binlog_transaction_compression", Both, Bool, "OFF"),
     idle("binlog_transaction_compression_level_zstd", Both, Int(1, 22), "3"),
@@ -62,7 +60,7 @@ pub(super) const MYSQL: &[Definition] = &[
     fixed("disabled_storage_engines", Text, ""),
     always("disconnect_on_expired_password", ReadOnly, Bool, "ON"),
     idle("end_markers_in_json", Both, Bool, "OFF"),
-    idle("enforce_gtid_consistency", Global, Text, "OFF"),
+    reported("enforce_gtid_consistency", Global, Text, "OFF"),
     idle("eq_range_index_dive_limit", Both, Int(0, U32), "200"),
     idle("executed_gtids_compression_period", Global, Text, ""),
     moot("expire_logs_days", Global, Int(0, 99), "0"),
@@ -78,10 +76,9 @@ pub(super) const MYSQL: &[Definition] = &[
     absent("global_connection_memory_tracking", Both, Bool, "OFF"),
     fixed("gtid_executed", Text, ""),
     idle("gtid_executed_compression_period", Global, Text, ""),
-    idle("gtid_mode", Global, Text, "OFF"),
+    reported("gtid_mode", Global, Text, "OFF"),
     idle("gtid_next", Session, Text, "AUTOMATIC"),
     fixed("gtid_owned", Text, ""),
-    idle("gtid_purged", Global, Text, ""),
     always("have_compress", ReadOnly, Text, "YES"),
     fixed("have_crypt", Text, "NO"),
     fixed("have_dynamic_loading", Text, "NO"),
@@ -141,7 +138,6 @@ pub(super) const MYSQL: &[Definition] = &[
     fixed("lower_case_table_names", Int(0, 2), "2"),
     refused("mandatory_roles", Global, Text, ""),
     moot("max_binlog_cache_size", Global, Unsigned(0), "18446744073709547520"),
-    moot("max_binlog_size", Global, Int(4096, 1_073_741_824), "1073741824"),
     moot("max_binlog_stmt_cache_size", Global, Unsigned(0), "18446744073709547520"),
     idle("max_connect_errors", Global, Int(1, BIG), "100"),
     idle("max_delayed_threads", Both, Int(0, 16384), "20"),
@@ -231,7 +227,6 @@ pub(super) const MYSQL: &[Definition] = &[
     idle("select_into_buffer_size", Both, Int(8192, 2_147_479_552), "131072"),
     absent("select_into_disk_sync", Both, Bool, "OFF"),
     idle("select_into_disk_sync_delay", Both, Int(0, YEAR), "0"),
-    idle("server_id", Global, Int(0, U32), "1"),
     fixed("server_id_bits", Int(0, BIG), "32"),
     fixed("server_uuid", Text, "00000000-0000-0000-0000-000000000001"),
     absent("session_track_gtids", Both, Enum(&["OFF", "OWN_GTID", "ALL_GTIDS"]), "OFF"),

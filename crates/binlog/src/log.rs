@@ -71,6 +71,8 @@ impl Binlog {
             let (switch, metadata) = if stored.is_some() { ("ON", "FULL") } else { ("OFF", "MINIMAL") };
             for (name, value) in [
                 ("log_bin", switch),
+                ("log_replica_updates", switch),
+                ("log_slave_updates", switch),
                 ("gtid_mode", switch),
                 ("enforce_gtid_consistency", switch),
                 ("binlog_row_metadata", metadata),

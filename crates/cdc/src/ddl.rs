@@ -69,6 +69,7 @@ impl Difference<'_> {
                 _ => {}
             }
         }
+        let mut emptied = Vec::new();
         for (database, table) in dropped {
             let successor = created.iter().position(|(home, other)| {
                 *home == database && other.name == table.name && other.is_view() == table.is_view()
@@ -76,13 +77,19 @@ impl Difference<'_> {
             let verb = match (successor, table.is_view()) {
                 (Some(_), true) => continue,
                 (Some(successor), false) => {
-                    created.remove(successor);
+                    emptied.push(created.remove(successor));
                     "TRUNCATE TABLE"
                 }
                 (None, true) => "DROP VIEW",
                 (None, false) => "DROP TABLE",
             };
             self.statement(database, format!("{verb} {}", quoted(&table.name)));
+        }
+        // An import can replace a table with one that has rows.
+        for (database, table) in emptied {
+            table
+                .physical_tables()
+                .for_each(|physical| self.copy((database, table), physical, Phase::Insert));
         }
         self.rename(&kept);
         created.sort_by_key(|(_, table)| table.is_view());

@@ -30,7 +30,7 @@ pub(super) fn compare(
         let [old, new] =
             stored.map(|table| table.physical_tables().collect::<std::collections::BTreeSet<_>>());
         changes.removed = old.difference(&new).copied().collect();
-        changes.added = new.difference(&old).copied().filter(|id| existed(*id)).collect();
+        changes.added = new.difference(&old).copied().collect();
     }
     match portable.map(|table| table.partition.as_ref()) {
         [None, None] => {}
@@ -38,7 +38,7 @@ pub(super) fn compare(
         // MySQL distributes the rows of KEY partitions differently.
         [Some(old), Some(_)]
             if !changes.removed.is_empty()
-                && changes.added.is_empty()
+                && !changes.added.iter().any(|id| existed(*id))
                 && old.method != PartitionMethod::Key =>
         {
             let removed = std::mem::take(&mut changes.removed);

@@ -1,0 +1,48 @@
+//! Why a migration cannot continue.
+
+use tidewater_binlog_client::ClientError;
+
+/// The failure of a migration. Running it again resumes it.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum MigrateError {
+    /// The options, or the state of a server, do not allow the step.
+    #[error("{0}")]
+    Refused(String),
+    /// A request has failed.
+    #[error("{server}: {error}")]
+    Server {
+        /// The role and address of the server.
+        server: String,
+        /// What went wrong.
+        error: ClientError,
+    },
+    /// A table could not be copied or compared.
+    #[error("table {table}: {error}")]
+    Table {
+        /// The quoted name.
+        table: String,
+        /// What went wrong.
+        error: Box<MigrateError>,
+    },
+    /// The report lists this many errors.
+    #[error(
+        "incompatibilities found: {0}; correct them on the source, or leave the objects out with --exclude"
+    )]
+    Incompatible(usize),
+    /// The target has stopped replicating.
+    #[error("replication has failed: {0}")]
+    Replication(String),
+    /// The rows of this many tables differ.
+    #[error("tables that differ from the source: {0}; do not switch, and copy again with --restart")]
+    Mismatch(usize),
+    /// The runtime could not be started.
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+}
+
+pub(crate) type Result<T, E = MigrateError> = std::result::Result<T, E>;
+
+pub(crate) fn refuse<T>(reason: impl Into<String>) -> Result<T> {
+    Err(MigrateError::Refused(reason.into()))
+}

@@ -1,0 +1,98 @@
+//! Creates the source's definitions on the target, which is also the test of their compatibility.
+
+use crate::accounts;
+use crate::check::Report;
+use crate::error::Result;
+use crate::inventory::{Definition, is_system_database};
+use crate::server::{SETTINGS, Server, identifier, rejection};
+
+/// Deprecations, which the source reports as well, and a definer that is created later.
+const HARMLESS_WARNINGS: [&str; 5] = ["1287", "1681", "3719", "3778", "1449"];
+
+/// Creates the objects, and reports those that the target rejects.
+pub(crate) async fn create(
+    target: &mut Server,
+    mut pending: Vec<&Definition>,
+
+    report: &mut Report,
+) -> Result<()> {
+    let accounts = accounts::existing(target).await?;
+    // Views can depend on each other, so those that fail are tried again while others succeed.
+    loop {
+        let mut failed = Vec::new();
+        for &definition in &pending {
+            let result = rejection(create_one(target, definition, &accounts, report).await)?;
+            failed.extend(result.err().map(|rejected| (definition, rejected.message)));
+            target.run(SETTINGS).await?;
+        }
+        if failed.len() == pending.len() {
+            for (Definition { kind, name, .. }, message) in failed {
+                report.error(format!("{} {name}: {message}", kind.to_lowercase()));
+            }
+            return Ok(());
+        }
+        pending = failed.into_iter().map(|(definition, _)| definition).collect();
+    }
+}
+
+async fn create_one(
+    target: &mut Server,
+    definition: &Definition,
+    accounts: &[String],
+    report: &mut Report,
+) -> Result<()> {
+    let Definition { kind, name, settings, .. } = definition;
+    let mut sql = definition.sql.clone();
+    // A definition omits the collation that is the default of its character set in MySQL.
+    target.run("SET default_collation_for_utf8mb4 = utf8mb4_general_ci").await?;
+    if kind != "DATABASE" {
+        target.run(&format!("USE {}", identifier(&definition.database))).await?;
+    }
+    if !settings.is_empty() {
+        target.run(&format!("SET {}", settings.join(", "))).await?;
+    }
+    if kind == "EVENT" {
+        // The source runs it until the switch.
+        sql = sql.replacen(" PRESERVE ENABLE ", " PRESERVE DISABLE ", 1);
+    }
+    if let Some(definer) =
+        root_definer(&definition.sql).filter(|definer| !accounts.iter().any(|name| name == definer))
+    {
+        report.warn(format!("objects with the definer {definer} get the account of --to as their definer"));
+        sql = sql.replacen(definer, "CURRENT_USER", 1);
+    }
+    target.run(&sql).await?;
+    for [_, code, message] in target.rows("SHOW WARNINGS").await? {
+        if !HARMLESS_WARNINGS.contains(&code.as_str()) {
+            report.warn(format!("{} {name}: {message}", kind.to_lowercase()));
+        }
+    }
+    Ok(())
+}
+
+/// Other definers are never replaced, because that could give their objects more privileges.
+fn root_definer(sql: &str) -> Option<&str> {
+    let definer = sql.split(' ').take(3).find_map(|word| word.strip_prefix("DEFINER="))?;
+    (definer.starts_with("`root`@`") && definer.ends_with('`')).then_some(definer)
+}
+
+/// Reports views and stored programs that cannot run on the target, because their definer does not exist.
+pub(crate) async fn check_definers(target: &mut Server, report: &mut Report) -> Result<()> {
+    let accounts = accounts::existing(target).await?;
+    for (view, prefix) in
+        [("views", "table"), ("routines", "routine"), ("triggers", "trigger"), ("events", "event")]
+    {
+        let sql = format!("SELECT {prefix}_schema, {prefix}_name, definer FROM information_schema.{view}");
+        for [database, name, definer] in target.rows(&sql).await? {
+            if !is_system_database(&database)
+                && let Some((user, host)) = definer.rsplit_once('@')
+                && !accounts.contains(&accounts::quoted(user, host))
+            {
+                report.warn(format!(
+                    "{database}.{name} has the definer {definer}; create this account on the target"
+                ));
+            }
+        }
+    }
+    Ok(())
+}

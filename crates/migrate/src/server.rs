@@ -1,0 +1,111 @@
+//! Sessions on the source and the target, and the quoting of what is sent to them.
+
+use tidewater_binlog_client::{ClientError, ConnectOptions, Connection, Row};
+
+use crate::error::{MigrateError, Result};
+use crate::options::Plan;
+
+/// Values are stored as the source has them, including zero and invalid dates.
+pub(crate) const SETTINGS: &str = "SET sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES', time_zone = '+00:00', \
+     character_set_client = utf8mb4, character_set_results = utf8mb4, collation_connection = utf8mb4_general_ci, \
+     autocommit = 1, foreign_key_checks = 0, sql_select_limit = 18446744073709551615, wait_timeout = 2000000, \
+     net_write_timeout = 3600";
+
+/// A connection whose errors name the server.
+pub(crate) struct Server {
+    pub(crate) connection: Connection,
+    label: String,
+}
+
+/// A statement that the server has rejected.
+pub(crate) struct Rejection {
+    pub(crate) code: u16,
+    pub(crate) message: String,
+}
+
+impl Server {
+    pub(crate) async fn source(plan: &Plan) -> Result<Self> {
+        let mut server = Self::open("source", &plan.source).await?;
+        server.run("SET SESSION TRANSACTION READ ONLY").await?;
+        // A lock request that waits blocks the application's statements behind it.
+        server.run("SET lock_wait_timeout = 10").await?;
+        Ok(server)
+    }
+
+    pub(crate) async fn target(plan: &Plan) -> Result<Self> {
+        Self::open("target", &plan.target).await
+    }
+
+    async fn open(role: &str, options: &ConnectOptions) -> Result<Self> {
+        let label = format!("{role} {options}");
+        let connection = Connection::open(options).await.map_err(|error| failure(&label, error))?;
+        let time_limit = if connection.is_mariadb() { "max_statement_time" } else { "max_execution_time" };
+        let mut server = Self { connection, label };
+        server.run(&format!("{SETTINGS}, {time_limit} = 0")).await?;
+        server.run("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ").await?;
+        Ok(server)
+    }
+
+    pub(crate) async fn run(&mut self, sql: &str) -> Result<()> {
+        self.rows::<0>(sql).await.map(drop)
+    }
+
+    /// Returns the first `N` values of each row. NULL and missing columns are empty.
+    pub(crate) async fn rows<const N: usize>(&mut self, sql: &str) -> Result<Vec<[String; N]>> {
+        let rows = Box::pin(self.connection.query(sql)).await.map_err(|error| failure(&self.label, error))?;
+        Ok(rows
+            .iter()
+            .map(|row| std::array::from_fn(|index| row.get(index).cloned().unwrap_or_default()))
+            .collect())
+    }
+
+    /// Returns the first row, or empty values.
+    pub(crate) async fn row<const N: usize>(&mut self, sql: &str) -> Result<[String; N]> {
+        Ok(self.rows(sql).await?.into_iter().next().unwrap_or([const { String::new() }; N]))
+    }
+
+    /// Starts a statement, and returns the names of its columns.
+    pub(crate) async fn execute(&mut self, sql: &[u8]) -> Result<Vec<String>> {
+        self.connection.execute(sql).await.map_err(|error| failure(&self.label, error))
+    }
+
+    pub(crate) async fn next_row(&mut self) -> Result<Option<Row<'_>>> {
+        self.connection.next_row().await.map_err(|error| failure(&self.label, error))
+    }
+
+    /// Begins a snapshot in which strings are read as they are stored.
+    pub(crate) async fn begin_snapshot(&mut self) -> Result<()> {
+        self.run("SET character_set_results = binary").await?;
+        self.run("START TRANSACTION WITH CONSISTENT SNAPSHOT").await
+    }
+}
+
+/// Separates the rejection of a statement from a failure of the connection.
+pub(crate) fn rejection<T>(result: Result<T>) -> Result<Result<T, Rejection>> {
+    match result {
+        Err(MigrateError::Server { error: ClientError::Server { code, message }, .. }) => {
+            Ok(Err(Rejection { code, message }))
+        }
+        result => result.map(Ok),
+    }
+}
+
+fn failure(label: &str, error: ClientError) -> MigrateError {
+    MigrateError::Server { server: label.to_owned(), error }
+}
+
+pub(crate) fn identifier(name: &str) -> String {
+    format!("`{}`", name.replace('`', "``"))
+}
+
+pub(crate) fn qualified(database: &str, name: &str) -> String {
+    format!("{}.{}", identifier(database), identifier(name))
+}
+
+pub(crate) fn literal(text: &str) -> String {
+    format!("'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
+}
+
+pub(crate) fn list(items: impl Iterator<Item = String>) -> String {
+    items.collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,76 @@
+//! The progress of a migration, in a table of the target. It has one row for the whole, and one for each copied table.
+
+use serde::{Deserialize, Serialize};
+
+use crate::error::{Result, refuse};
+use crate::options::Scope;
+use crate::server::{Server, literal, rejection};
+
+const TABLE: &str = "mysql.tidewater_migration";
+/// The key of the main row, which has the version of its format.
+const STATE: &str = "state.1";
+const NO_SUCH_TABLE: u16 = 1146;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct State {
+    pub(crate) scope: Scope,
+    pub(crate) phase: Phase,
+    pub(crate) fingerprint: u64,
+    /// What the migration has created, and may therefore drop.
+    pub(crate) databases: Vec<String>,
+    pub(crate) accounts: Vec<String>,
+    /// The definitions of the empty databases that it has replaced.
+    pub(crate) replaced: Vec<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, PartialOrd, Serialize, Deserialize)]
+pub(crate) enum Phase {
+    Checking,
+    Copying,
+    Following,
+    Verified,
+    /// Everything is applied, and the target may have writes of its own.
+    Switching,
+}
+
+impl State {
+    pub(crate) async fn load(target: &mut Server) -> Result<Option<Self>> {
+        let rows = target.rows(&format!("SELECT item, state FROM {TABLE} WHERE state IS NOT NULL")).await;
+        match rejection(rows)?.as_deref() {
+            Ok([]) => Ok(None),
+            Ok([[item, json], ..]) => match serde_json::from_str(json) {
+                Ok(state) if item == STATE => Ok(Some(state)),
+                _ => refuse(format!("{TABLE} is damaged or was written by a newer release")),
+            },
+            Err(rejected) if rejected.code == NO_SUCH_TABLE => Ok(None),
+            Err(rejected) => refuse(format!("cannot read {TABLE}: {}", rejected.message)),
+        }
+    }
+
+    pub(crate) async fn enter(&mut self, target: &mut Server, phase: Phase) -> Result<()> {
+        self.phase = phase;
+        let json = literal(&serde_json::to_string(self).expect("the state has no maps"));
+        target
+            .run(&format!(
+                "CREATE TABLE IF NOT EXISTS {TABLE} (item VARBINARY(1024) PRIMARY KEY, state LONGBLOB)"
+            ))
+            .await?;
+        target.run(&format!("REPLACE INTO {TABLE} VALUES ('{STATE}', {json})")).await
+    }
+}
+
+pub(crate) async fn remove(target: &mut Server) -> Result<()> {
+    target.run(&format!("DROP TABLE {TABLE}")).await
+}
+
+pub(crate) async fn copied_tables(target: &mut Server) -> Result<Vec<String>> {
+    Ok(target.rows::<1>(&format!("SELECT item FROM {TABLE} WHERE state IS NULL")).await?.into_flattened())
+}
+
+pub(crate) async fn mark_copied(target: &mut Server, table: &str) -> Result<()> {
+    target.run(&format!("REPLACE INTO {TABLE} VALUES ({}, NULL)", literal(table))).await
+}
+
+pub(crate) async fn unmark_copied(target: &mut Server, table: &str) -> Result<()> {
+    target.run(&format!("DELETE FROM {TABLE} WHERE item = {}", literal(table))).await
+}

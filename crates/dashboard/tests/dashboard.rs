@@ -21,7 +21,10 @@ struct Browser {
 
 /// Returns a browser that is logged in as root.
 async fn start() -> (Database, Browser) {
-    let database = Database::open_in_memory().await.unwrap();
+    let mut extensions = Default::default();
+    tidewater_replica::register(&mut extensions, Default::default());
+    let database =
+        Database::open_with_extensions(Default::default(), &Default::default(), extensions).await.unwrap();
     let router = Dashboard::new(database.sql().clone(), database.placement_driver().clone())
         .allow_hosts(["db.example".to_owned()])
         .router(CancellationToken::new());

@@ -15,6 +15,9 @@ use crate::worker::Worker;
 use rewrite::Local;
 
 const SHOWN_CHARS_MAX: usize = 300;
+/// The default collation of MariaDB 11, and its substitute.
+const MARIADB_UCA1400_AI_CI: u16 = 2304;
+const UTF8MB4_0900_AI_CI: u16 = 255;
 
 /// Runs the unit's statement and commits the progress after it. No batch may be outstanding.
 pub(crate) async fn apply(
@@ -103,6 +106,7 @@ async fn configure(cx: &Context, session: &mut Session, query: &QueryEvent) -> R
         ("collation_server", query.server_collation),
     ] {
         let Some(id) = id else { continue };
+        let id = if id == MARIADB_UCA1400_AI_CI { UTF8MB4_0900_AI_CI } else { id };
         let collation =
             Collation::from_id(id).ok_or_else(|| fatal(format!("{name} has the unknown id {id}")))?;
         settings.push(format!("{name} = '{}'", collation.name()));

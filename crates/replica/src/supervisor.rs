@@ -100,6 +100,7 @@ impl Service for Supervisor {
     async fn start(&self, db: &Arc<Database>) -> Result<(), SqlError> {
         self.0.db.get_or_init(|| Arc::downgrade(db));
         if self.0.on_start == OnStart::Stop {
+            db.set_variable_default("skip_replica_start", "ON");
             let client = &db.services().client;
             for channel in store::channels(client).await? {
                 let mut locked = Locked::open(client, &channel.name).await?;

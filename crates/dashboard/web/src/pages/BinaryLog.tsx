@@ -16,7 +16,7 @@ const COLUMNS: Column<Rows["binaryLog"]>[] = [
 
 /** Shown only while the binary log is enabled. */
 export function BinaryLog() {
-  const log = useLiveRows("binaryLog", []).data?.[0];
+  const log = useLiveRows("binaryLog", []).data?.rows[0];
   if (!log) return null;
   return (
     <Card title="Binary log">

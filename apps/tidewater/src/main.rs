@@ -41,6 +41,8 @@ enum Command {
     Playground(playground::Options),
     /// Add a store to a cluster, or to a server that was started with --cluster.
     Join(Box<cluster::Join>),
+    /// Move a running MySQL or MariaDB database to a Tidewater server.
+    Migrate(tidewater_migrate::Options),
     /// Write everything that a cluster or a server holds into a directory.
     Backup(backup::Backup),
     /// Restore a backup into an empty database.
@@ -74,6 +76,7 @@ fn run(arguments: Arguments) -> anyhow::Result<()> {
         Command::Demo(options) => demo::run(&options),
         Command::Playground(options) => playground::run(&options),
         Command::Join(options) => cluster::run_join(*options),
+        Command::Migrate(options) => Ok(tidewater_migrate::run(&options)?),
         Command::Backup(options) => backup::run_backup(options),
         Command::Restore(options) => backup::run_restore(options),
         Command::Changes(options) => changes::run(options),

@@ -1,6 +1,6 @@
 //! The description of a table that precedes its row events.
 
-use tidewater_types::{Charset, Collation, FieldType, TypeCode};
+use tidewater_types::{Charset, Collation, FieldType, TypeCode, TypeFlags};
 
 use super::EventReader;
 use crate::error::{ClientError, Result};
@@ -10,6 +10,9 @@ const SIGNEDNESS: u8 = 1;
 const DEFAULT_CHARSET: u8 = 2;
 const COLUMN_CHARSET: u8 = 3;
 const COLUMN_NAME: u8 = 4;
+const SET_MEMBERS: u8 = 5;
+const ENUM_MEMBERS: u8 = 6;
+const MEMBER_COLUMN_CHARSET: u8 = 11;
 
 /// The name of a table and the storage formats of its columns.
 #[derive(Debug)]
@@ -28,6 +31,7 @@ pub(super) struct Column {
     is_unsigned: Option<bool>,
     charset: Option<Charset>,
     name: Option<String>,
+    members: Vec<Vec<u8>>,
 }
 
 /// How a value is encoded. Numbers are sizes in bytes, and fractional digits for times.
@@ -60,6 +64,11 @@ impl TableMap {
         self.columns.len()
     }
 
+    /// Returns the names of the columns and types that can decode them, if the log has full metadata.
+    pub fn definitions(&self) -> Option<Vec<(String, FieldType)>> {
+        self.columns.iter().map(|column| column.name.clone().zip(column.field_type())).collect()
+    }
+
     /// Checks that a local column can hold every value of a logged one. The error describes the logged column.
     pub fn check_column(&self, index: usize, name: &str, local: &FieldType) -> Result<(), String> {
         let column = self.columns.get(index).ok_or("missing")?;
@@ -83,7 +92,13 @@ impl TableMap {
             let format =
                 if is_readable { Format::parse(code, &mut metadata)? } else { Format::Unknown { code } };
             is_readable = !matches!(format, Format::Unknown { .. });
-            table.columns.push(Column { format, is_unsigned: None, charset: None, name: None });
+            table.columns.push(Column {
+                format,
+                is_unsigned: None,
+                charset: None,
+                name: None,
+                members: Vec::new(),
+            });
         }
         input.take(codes.len().div_ceil(8))?;
         while is_readable && !input.rest.is_empty() {
@@ -124,6 +139,20 @@ impl TableMap {
                     column.charset = charset(field.packed()?);
                 }
             }
+            SET_MEMBERS | ENUM_MEMBERS => {
+                for column in columns.filter(|column| {
+                    matches!((kind, column.format), (SET_MEMBERS, Set(_)) | (ENUM_MEMBERS, Enum(_)))
+                }) {
+                    for _ in 0..field.packed()? {
+                        column.members.push(field.packed_bytes()?.to_vec());
+                    }
+                }
+            }
+            MEMBER_COLUMN_CHARSET => {
+                for column in columns.filter(|column| matches!(column.format, Enum(_) | Set(_))) {
+                    column.charset = charset(field.packed()?);
+                }
+            }
             COLUMN_NAME => {
                 for column in columns {
                     column.name = Some(lossy(field.packed_bytes()?));
@@ -136,6 +165,35 @@ impl TableMap {
 }
 
 impl Column {
+    fn field_type(&self) -> Option<FieldType> {
+        let charset = self.charset.unwrap_or(Charset::Binary);
+        let text = |code| FieldType::new(code).with_collation(charset.default_collation());
+        let elements = self.members.iter().map(|member| lossy(&charset.decode_lossy(member))).collect();
+        Some(match self.format {
+            Format::Integer(_) if self.is_unsigned? => FieldType::uint(),
+            Format::Integer(_) => FieldType::int(),
+            Format::Float => FieldType::float(),
+            Format::Double => FieldType::double(),
+            Format::Decimal { precision, scale } => FieldType::decimal(precision, scale),
+            Format::Bit { bits } => FieldType { length: bits as i32, ..FieldType::new(TypeCode::Bit) }
+                .with_flags(TypeFlags::UNSIGNED),
+            Format::Year => FieldType::new(TypeCode::Year),
+            Format::Date => FieldType::date(),
+            Format::Time(digits) => FieldType::duration(digits),
+            Format::DateTime(digits) => FieldType::datetime(digits),
+            Format::Timestamp(digits) => FieldType::timestamp(digits),
+            Format::Enum(_) => FieldType { elements, ..text(TypeCode::Enum) },
+            Format::Set(_) => FieldType { elements, ..text(TypeCode::Set) },
+            Format::Char(bytes) => {
+                FieldType { length: (bytes / charset.max_bytes()) as i32, ..text(TypeCode::String) }
+            }
+            Format::VarChar(_) | Format::Blob { .. } | Format::Vector => text(TypeCode::LongBlob),
+            Format::Geometry => text(TypeCode::Geometry),
+            Format::Json => FieldType::json(),
+            Format::Unknown { .. } => return None,
+        })
+    }
+
     fn fits(&self, local: &FieldType) -> bool {
         use TypeCode as T;
         let length = local.length.max(0) as usize;

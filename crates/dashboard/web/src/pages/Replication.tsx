@@ -8,6 +8,7 @@ import { Card, Page } from "../components/layout";
 import { StateBadge } from "../components/StateBadge";
 import { Empty, Loaded } from "../components/states";
 import { count, duration } from "../lib/format";
+import { BinaryLog } from "./BinaryLog";
 
 type Channel = Rows["replicaChannels"];
 
@@ -47,10 +48,11 @@ export function Replication() {
     </Empty>
   );
   return (
-    <Page title="Replication" description="The servers whose changes are applied here." actions={<PauseButton />}>
+    <Page title="Replication" description="Changes that arrive here and that leave." actions={<PauseButton />}>
       <Loaded query={channels} empty={empty}>
         {(rows) => <Channels channels={rows} />}
       </Loaded>
+      <BinaryLog />
     </Page>
   );
 }

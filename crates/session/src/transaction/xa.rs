@@ -90,7 +90,7 @@ impl TransactionState {
         writable: Result<(), SqlError>,
     ) -> Result<Option<ResultTable>, SqlError> {
         let state = self.xa.as_ref().map(|branch| branch.state);
-        let is_own = |xid| self.xa.as_ref().is_some_and(|branch| branch.xid == *xid);
+        let is_own = |xid: &Xid| self.xa.as_ref().is_some_and(|branch| branch.xid == *xid);
         match (command, state) {
             (XaCommand::Recover { convert_xid }, _) => {
                 return recover(env, if *convert_xid { hexadecimal } else { verbatim }).await.map(Some);

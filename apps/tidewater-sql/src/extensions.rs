@@ -6,6 +6,7 @@ mod plugins;
 use std::path::Path;
 
 use clap::Args;
+use tidewater_replica::OnStart;
 use tidewater_session::Extensions;
 
 /// The options of those features.
@@ -14,6 +15,9 @@ pub(crate) struct ExtensionOptions {
     /// Security Enhanced Mode: keep the host's files, logs and settings from accounts that only have SUPER.
     #[arg(long)]
     pub(crate) enable_sem: bool,
+    /// Stop all replication channels at startup, until START REPLICA.
+    #[arg(long, alias = "skip-slave-start")]
+    skip_replica_start: bool,
     #[command(flatten)]
     binlog: binlog::BinlogOptions,
     #[command(flatten)]
@@ -31,6 +35,8 @@ impl ExtensionOptions {
     pub(crate) fn assemble(&self, directories: &Directories<'_>) -> anyhow::Result<Extensions> {
         let mut extensions = Extensions::default();
         extensions.add_service(std::sync::Arc::new(self.binlog.clone()));
+        let on_start = if self.skip_replica_start { OnStart::Stop } else { OnStart::Resume };
+        tidewater_replica::register(&mut extensions, on_start);
         self.plugins.register(&mut extensions, directories.log)?;
         if self.enable_sem {
             extensions.enhance_security();

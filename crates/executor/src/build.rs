@@ -297,6 +297,11 @@ impl<L: Leaves> Builder<L> {
                 )?;
                 Box::new(groups.limited_to(wanted))
             }
+            PhysicalPlan::StreamAgg(_) => {
+                let mut groups = self.build(plan)?;
+                groups.expect_rows(wanted);
+                return Ok(groups);
+            }
             _ => return self.build(plan),
         };
         Ok(self.measured(plan, operator))

@@ -138,6 +138,12 @@ impl Operator for StreamAggregate {
         &self.plan.schema
     }
 
+    fn expect_rows(&mut self, rows: u64) {
+        if !self.plan.group_by.is_empty() {
+            self.child.expect_rows(rows);
+        }
+    }
+
     fn push_filter(&mut self, column: usize, filter: &RuntimeFilter) {
         self.filters.push(&self.plan, self.child.as_mut(), column, filter);
     }

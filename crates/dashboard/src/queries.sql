@@ -109,6 +109,13 @@ SELECT channel_name AS name, source AS source, state AS state, lag_seconds AS la
        skipped_transactions AS skipped, error_message AS error
 FROM information_schema.replica_status;
 
+-- name: binaryLog
+SELECT CONCAT(file, ':', position) AS position, executed_gtid_set AS gtids, lag_seconds AS lagSeconds,
+       total_bytes AS bytes, COALESCE(last_error, '') AS error,
+       (SELECT COUNT(*) FROM information_schema.cluster_binlog_consumers) AS consumers,
+       (SELECT COALESCE(MAX(bytes_behind), 0) FROM information_schema.cluster_binlog_consumers) AS bytesBehind
+FROM information_schema.cluster_binlog_status ORDER BY is_writer DESC LIMIT 1;
+
 -- name: resourceGroups
 SELECT name AS name, priority AS priority, burstable AS burstable,
        CAST(NULLIF(ru_per_sec, 'UNLIMITED') AS UNSIGNED) AS rateLimit, SUM(current_ru_per_sec) AS rate,

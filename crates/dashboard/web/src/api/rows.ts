@@ -35,6 +35,15 @@ export interface Rows {
   mppTasks: Text<"id" | "session" | "fragment" | "exchangeType" | "state"> &
     NullableText<"text" | "error"> &
     Numbers<"started" | "store" | "rowsSent" | "bytesSent" | "seconds" | "cpu" | "memory" | "spilled">;
+  binaryLog: {
+    position: string;
+    gtids: string;
+    lagSeconds: number;
+    bytes: number;
+    error: string;
+    consumers: number;
+    bytesBehind: number;
+  };
   replicaChannels: Text<"name" | "source" | "state" | "position"> &
     NullableText<"error"> &
     NullableNumbers<"lagSeconds"> &

@@ -1,0 +1,24 @@
+"""Runs one scenario in a temporary directory."""
+
+import argparse
+from pathlib import Path
+
+from . import chain, migration, speed
+from .servers import Lab
+
+SCENARIOS = {"chain": chain.run, "migrate": migration.run, "backlog": speed.backlog, "large": speed.large}
+
+parser = argparse.ArgumentParser(prog="cargo xtask replication")
+parser.add_argument("scenario", choices=SCENARIOS, nargs="?", default="chain")
+parser.add_argument("--program", type=Path, required=True, help=argparse.SUPPRESS)
+parser.add_argument("--mysqld", type=Path, required=True, help=argparse.SUPPRESS)
+parser.add_argument("--source", choices=["mysql", "mariadb"], default="mysql")
+parser.add_argument("--positions", action="store_true", help="chain: follow by file and position instead of GTID")
+parser.add_argument("--cluster", action="store_true", help="chain: run Tidewater as PD, a store and two SQL nodes")
+parser.add_argument("--rounds", type=int, default=3, help="chain: how often each process is killed")
+parser.add_argument("--seed", type=int, default=1)
+parser.add_argument("--transactions", type=int, default=30_000, help="backlog: its length")
+parser.add_argument("--mebibytes", type=int, default=1024, help="large: the size of the transaction")
+options = parser.parse_args()
+with Lab(options.program, options.mysqld) as lab:
+    SCENARIOS[options.scenario](lab, options)

@@ -1,0 +1,35 @@
+//! `cargo xtask replication`: runs a scenario of `xtask/replication` with real MySQL and MariaDB servers.
+
+use std::path::{PathBuf, absolute};
+use std::process::Command;
+
+use clap::Args;
+
+use crate::{command, system};
+
+/// Options of `cargo xtask replication`.
+#[derive(Args)]
+pub struct Options {
+    /// The `tidewater` program to test, instead of a fresh release build.
+    #[arg(long)]
+    program: Option<PathBuf>,
+    /// `chain` (the default), `migrate`, `backlog` or `large`, and its options; `chain --help` lists them.
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    scenario: Vec<String>,
+}
+
+/// Installs the other servers and the driver if they are missing, and runs the scenario.
+pub fn run(options: &Options) -> anyhow::Result<()> {
+    system::ensure_bench_packages()?;
+    let environment = absolute(command::target_dir().join("python-replication"))?;
+    let python = environment.join("bin/python");
+    if !python.exists() {
+        system::ensure_python()?;
+        command::run(Command::new("python3").args(["-m", "venv"]).arg(&environment))?;
+    }
+    command::output(Command::new(&python).args(["-m", "pip", "install", "pymysql[rsa]"]))?;
+    let mut scenario = Command::new(python);
+    scenario.env("PYTHONPATH", command::workspace_root().join("xtask")).args(["-B", "-m", "replication"]);
+    scenario.arg("--program").arg(absolute(command::release_program(options.program.as_deref())?)?);
+    command::run(scenario.arg("--mysqld").arg(system::ensure_mysql()?).args(&options.scenario))
+}

@@ -245,12 +245,6 @@ impl Session {
             ColumnarCommand::SetDatabase(name, _) => {
                 Statement::AlterDatabase(AlterDatabase { name: name.clone(), options: Vec::new() })
             }
-            // Without the replica extension there is no channel.
-            (Command::Replica(command), _)
-                if matches!(command.action, ReplicaAction::ShowStatus | ReplicaAction::ShowSlaveStatus) =>
-            {
-                ResultTable::empty(&["Slave_IO_State", "Master_Host", "Master_User"])
-            }
             _ => return Err(unsupported("this command")),
         };
         self.guard(&equivalent).await?;
@@ -298,6 +292,12 @@ impl Session {
             (Command::Recommend(request), _) => {
                 let input = PlanInput::new(self, &cx.eval, &[]);
                 on_heap(|| tidewater_advisor::recommend(cx, &input, request)).await?
+            }
+            // Without the replica extension there is no channel.
+            (Command::Replica(command), _)
+                if matches!(command.action, ReplicaAction::ShowStatus | ReplicaAction::ShowSlaveStatus) =>
+            {
+                ResultTable::empty(&["Slave_IO_State", "Master_Host", "Master_User"])
             }
             (Command::ShowSlow(show), _) => {
                 let source = sysviews::Source::new(&self.env.db.views, cx, self.env.db.schema());

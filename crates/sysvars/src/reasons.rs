@@ -10,10 +10,7 @@ pub(crate) const REASONS: &[(&[&str], &str)] = &[
         &["innodb_file_per_table"],
         "Each table has its own key range, not a file. Installers read ON as support for long index keys.",
     ),
-    (
-        &["innodb_flush_log_at_trx_commit"],
-        "Durability is a setting of the stores, which sync every commit by default.",
-    ),
+    (&["innodb_flush_log_at_trx_commit"], "A server syncs every commit to disk before it replies."),
     (
         &["optimizer_switch"],
         "These are switches of MySQL's optimizer. Use hints or tidewater_opt_disabled_rules.",

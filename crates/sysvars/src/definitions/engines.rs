@@ -2,7 +2,7 @@
 
 use super::Kind::{Bool, Enum, Int, Text, Unsigned};
 use super::Scope::{Both, Global, ReadOnly};
-use super::{BIG, Definition, U32, YEAR, absent, always, fixed, idle, moot, refused};
+use super::{BIG, Definition, U32, absent, always, fixed, idle, moot, refused};
 
 pub(super) const ENGINES: &[Definition] = &[
     idle("authentication_ldap_sasl_auth_method_name", Global, Text, "SCRAM-SHA-1"),
@@ -136,7 +136,7 @@ pub(super) const ENGINES: &[Definition] = &[
     idle("innodb_stats_transient_sample_pages", Global, Int(0, BIG), "8"),
     absent("innodb_status_output", Global, Bool, "OFF"),
     absent("innodb_status_output_locks", Global, Bool, "OFF"),
-    always("innodb_strict_mode", Both, Bool, "ON"),
+    absent("innodb_strict_mode", Both, Bool, "OFF"),
     always("innodb_support_xa", Both, Bool, "ON"),
     fixed("innodb_sync_array_size", Int(0, BIG), "1"),
     idle("innodb_sync_spin_loops", Global, Int(0, BIG), "30"),

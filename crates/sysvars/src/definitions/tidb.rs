@@ -2,7 +2,7 @@
 
 use super::Kind::{Auto, Bool, Enum, Float, Int, Text, Unsigned};
 use super::Scope::{Both, Global, Session};
-use super::{BIG, Definition, I32, Kind, U32, YEAR, absent, always, fixed, idle, moot};
+use super::{BIG, Definition, I32, Kind, U32, absent, always, fixed, idle, moot};
 
 pub(super) const TIDB: &[Definition] = &[
     idle("mpp_exchange_compression_mode", Both, Text, "UNSPECIFIED"),
@@ -104,7 +104,7 @@ pub(super) const TIDB: &[Definition] = &[
     absent("tidb_enable_parallel_apply", Both, Bool, "OFF"),
     always("tidb_enable_parallel_hashagg_spill", Both, Bool, "ON"),
     absent("tidb_enable_pipelined_window_function", Both, Bool, "OFF"),
-    always("tidb_enable_plan_cache_for_param_limit", Both, Bool, "ON"),
+    absent("tidb_enable_plan_cache_for_param_limit", Both, Bool, "OFF"),
     always("tidb_enable_plan_cache_for_subquery", Both, Bool, "ON"),
     absent("tidb_enable_plan_replayer_capture", Both, Bool, "OFF"),
     absent("tidb_enable_plan_replayer_continuous_capture", Both, Bool, "OFF"),
@@ -116,7 +116,7 @@ pub(super) const TIDB: &[Definition] = &[
     absent("tidb_enable_row_level_checksum", Global, Bool, "OFF"),
     idle("tidb_enable_shared_lock_promotion", Both, Bool, "OFF"),
     always("tidb_enable_stats_owner", Global, Bool, "ON"),
-    absent("tidb_enable_strict_double_type_check", Both, Bool, "OFF"),
+    always("tidb_enable_strict_double_type_check", Both, Bool, "ON"),
     always("tidb_enable_table_partition", Both, Enum(&["OFF", "ON", "AUTO"]), "ON"),
     absent("tidb_enable_telemetry", Global, Bool, "OFF"),
     absent("tidb_enable_tiflash_pipeline_model", Global, Bool, "OFF"),

@@ -18,6 +18,7 @@ mod config;
 mod dml;
 mod flashback;
 mod handler;
+mod import;
 mod json_table;
 mod placement;
 mod plugin;

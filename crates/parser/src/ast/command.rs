@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use super::{
-    BinlogCommand, Flashback, Ident, ObjectName, PluginCommand, ReplicaCommand, ResourceCommand, SetConfig,
-    Statement, XaCommand,
+    BinlogCommand, Flashback, Ident, Import, ObjectName, PluginCommand, ReplicaCommand, ResourceCommand,
+    SetConfig, Statement, XaCommand,
 };
 
 /// A top-level statement. Only [`Self::Statement`] can occur inside a stored program.
@@ -47,6 +47,8 @@ pub enum Command {
     Replica(ReplicaCommand),
     /// A statement on plugins.
     Plugin(PluginCommand),
+    /// `IMPORT INTO ...`.
+    Import(Box<Import>),
     /// A statement on the binary log.
     Binlog(BinlogCommand),
 }

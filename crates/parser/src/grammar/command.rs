@@ -27,6 +27,7 @@ const FAMILIES: &[Family] = &[
     |cursor| Ok(cursor.flashback()?.map(Command::Flashback)),
     |cursor| Ok(cursor.resource_command()?.map(Command::Resource)),
     |cursor| Ok(cursor.replica_command()?.map(Command::Replica)),
+    |cursor| Ok(cursor.import_command()?.map(Command::Import)),
     |cursor| Ok(cursor.plugin_command()?.map(Command::Plugin)),
     |cursor| Ok(cursor.binlog_command()?.map(Command::Binlog)),
 ];

@@ -10,6 +10,7 @@ mod measure;
 mod metrics;
 mod monitoring;
 mod python;
+mod replication;
 mod run;
 mod sim;
 mod sources;
@@ -48,6 +49,8 @@ enum Task {
     Dashboard(dashboard::Options),
     /// Run Prometheus, the MySQL exporter, Percona Toolkit, mytop, mycli and pprof against a server.
     Monitoring(monitoring::Options),
+    /// Replicate and migrate between MySQL, MariaDB and Tidewater, with kills; or time a replica.
+    Replication(replication::Options),
     /// Play seeds of the simulated cluster, and check what its clients saw.
     Sim(sim::Options),
     /// Install real applications, and run each against a fresh server.
@@ -82,6 +85,7 @@ fn main() -> anyhow::Result<()> {
         Task::Metrics(options) => metrics::run(&options),
         Task::Dashboard(options) => dashboard::run(&options),
         Task::Monitoring(options) => monitoring::run(&options),
+        Task::Replication(options) => replication::run(&options),
         Task::Sim(options) => sim::run(&options),
         Task::Applications(options) => measure::run("applications", &options),
         Task::Clients(options) => measure::run("clients", &options),

@@ -136,7 +136,8 @@ class Lab:
         return self._start_peer("mariadb", [program, *data, "--log-bin=log", "--binlog-format=ROW", "--sync-binlog=1"])
 
     def tidewater(self, name, *options):
-        return self._start_sql(name, ["serve", "--data", self.root / name, "--reserve-space=0", *options])
+        data = ["--data", self.root / name, "--reserve-space=0"]
+        return self._start_sql(name, ["serve", *data, "--status-port=0", *options])
 
     def cluster(self, *options):
         """Returns the first SQL node."""
@@ -145,7 +146,8 @@ class Lab:
         self._start("pd", [self.program, "pd", "--data-dir", self.root / "pd", "--max-replicas=1", *urls])
         addresses = [f"--addr={store}", f"--status-addr={HOST}:0", f"--pd-endpoints={pd}"]
         self._start("store", [self.program, "store", "--data-dir", self.root / "store", *addresses])
-        return [self._start_sql(name, ["sql", f"--path={pd}", *options]) for name in ("sql-1", "sql-2")][0]
+        node = ["sql", f"--host={HOST}", f"--path={pd}", "--status=0", *options]
+        return [self._start_sql(name, node) for name in ("sql-1", "sql-2")][0]
 
     def _data_options(self, name):
         return ["--no-defaults", f"--datadir={self.root / name}", f"--user={getpass.getuser()}"]
@@ -157,7 +159,7 @@ class Lab:
 
     def _start_sql(self, name, arguments):
         port = free_port()
-        return self._start(name, [self.program, *arguments, f"--port={port}", "--status-port=0"], port)
+        return self._start(name, [self.program, *arguments, f"--port={port}"], port)
 
     def _start(self, name, command, port=None):
         self.servers.append(Server(name, command, port, self.root / f"{name}.log"))

@@ -12,7 +12,8 @@
 //!
 //! # When one is made
 //! Reads earn *credit*, counted in rows, and making a segment spends it. A region that is written all the time never
-//! gathers enough, and no load of requests is slowed by more than what its reads of the engine cost anyway.
+//! gathers enough, and no load of requests is slowed by more than what its reads of the engine cost anyway. Where
+//! writes follow each other closely, a segment would not last long enough to repay that, so only long scans make one.
 //!
 //! # When memory is short
 //! Only a region that was not read for a minute gives way. A scan of more than fits would otherwise displace each
@@ -33,6 +34,10 @@ const IDLE_MS_MIN: u64 = 60_000;
 const SWEEP_INTERVAL_MS: u64 = 1_000;
 /// Credit is not saved beyond so many segments.
 const CREDIT_SEGMENTS_MAX: u64 = 64;
+/// A version is expected to end within this time if the one before it did.
+const SHORT_LIFE_MS: u64 = 1_000;
+/// Until then, credit for one segment per so many of its rows is held back: longer segments waste more.
+const ROWS_PER_RESERVED_SEGMENT: u64 = 128;
 
 /// The memory of all regions' segments. Its clock is the readers' timestamps.
 pub(crate) struct MemoryTier {
@@ -60,6 +65,8 @@ pub(crate) struct RegionColumns {
     bytes: AtomicU64,
     credit: AtomicU64,
     read_ms: AtomicU64,
+    first_read_ms: u64,
+    follows_short_life: bool,
 }
 
 impl MemoryTier {
@@ -82,7 +89,19 @@ impl MemoryTier {
         let columns = Arc::clone(held.get_or_insert_with(|| {
             let (cache, slot) = (Arc::clone(self), Arc::downgrade(slot));
             let (segments, bytes, credit, read_ms) = Default::default();
-            Arc::new(RegionColumns { cache, slot, version, segments, bytes, credit, read_ms })
+            let first_read_ms = read_ts.physical_ms();
+            let follows_short_life = outdated.as_ref().is_some_and(|before| before.is_young(first_read_ms));
+            Arc::new(RegionColumns {
+                cache,
+                slot,
+                version,
+                segments,
+                bytes,
+                credit,
+                read_ms,
+                first_read_ms,
+                follows_short_life,
+            })
         }));
         // Freeing many segments shall not hold up other readers.
         drop((held, outdated));
@@ -180,9 +199,19 @@ impl RegionColumns {
     pub(crate) fn spend(&self) -> bool {
         let price = self.segment_rows() as u64;
         let pay = |credit: u64| credit.checked_sub(price);
-        self.credit.load(Ordering::Relaxed) >= price
-            && self.cache.make_room(self.read_ms.load(Ordering::Relaxed))
+        let now_ms = self.read_ms.load(Ordering::Relaxed);
+        let reserved = if self.follows_short_life && self.is_young(now_ms) {
+            (price / ROWS_PER_RESERVED_SEGMENT).min(CREDIT_SEGMENTS_MAX / 2)
+        } else {
+            0
+        };
+        self.credit.load(Ordering::Relaxed) >= price * (1 + reserved)
+            && self.cache.make_room(now_ms)
             && self.credit.fetch_update(Ordering::Relaxed, Ordering::Relaxed, pay).is_ok()
+    }
+
+    fn is_young(&self, now_ms: u64) -> bool {
+        now_ms < self.first_read_ms.saturating_add(SHORT_LIFE_MS)
     }
 
     /// Keeps a segment, unless another request has made one of some of its keys meanwhile. Tells whether it is kept.

@@ -8,6 +8,7 @@ use tidewater_executor::{BoxedOperator, ExecError};
 use tidewater_plan::{KeyRange, PhysicalPlan, PointAccess, TableSource, key_offsets};
 use tidewater_types::{Datum, FieldType};
 
+use crate::by_key::KeyReader;
 use crate::context::ReadContext;
 use crate::key_ranges::KeyRanges;
 use crate::lookup::IndexLookUpReader;
@@ -34,7 +35,13 @@ pub fn build_lookup_reader(
 ) -> Result<Option<BoxedOperator>, ExecError> {
     let ranges = |table, index| lookup_ranges(ctx, table, index, keys).map(Some);
     Ok(Some(match plan {
-        PhysicalPlan::TableReader(node) => Box::new(CopReader::table(ctx, node, ranges(&node.table, None)?)?),
+        PhysicalPlan::TableReader(node) => {
+            let ranges = lookup_ranges(ctx, &node.table, None, keys)?;
+            match KeyReader::new(ctx, node, &ranges) {
+                Some(reader) => Box::new(reader),
+                None => Box::new(CopReader::table(ctx, node, Some(ranges))?),
+            }
+        }
         PhysicalPlan::IndexReader(node) => {
             Box::new(CopReader::index(ctx, node, ranges(&node.table, Some(&node.scan.index))?)?)
         }

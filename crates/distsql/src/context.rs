@@ -26,6 +26,10 @@ pub trait DirtyRows: Send + Sync {
     fn get(&self, key: &[u8]) -> Option<Option<Bytes>>;
     /// The writes to a range, in order of the keys.
     fn range(&self, range: &Range<Key>) -> Vec<(Bytes, Option<Bytes>)>;
+    /// Whether a range has a write, which may be a deletion.
+    fn has_any(&self, range: &Range<Key>) -> bool {
+        !self.range(range).is_empty()
+    }
     /// The first `count` values of a range in an order of their keys, without deletions.
     fn page(&self, range: &Range<Key>, order: SortOrder, count: usize) -> Vec<(Bytes, Bytes)> {
         first_values(self.range(range).iter().map(|(key, value)| (key, value)), order, count)
@@ -105,6 +109,10 @@ impl DirtyCopy {
 }
 
 impl DirtyRows for DirtyCopy {
+    fn has_any(&self, range: &Range<Key>) -> bool {
+        self.within(range).next().is_some()
+    }
+
     fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
         self.0.get(key).cloned()
     }

@@ -48,7 +48,7 @@ const PAGE_ROWS_MAX: u64 = 64 * 1024;
 /// Rows of a columnar replica cost so little that their chunks are this many times longer, and pages grow faster.
 const COLUMNAR_SIZE_FACTOR: usize = 4;
 /// Not less is asked for, whatever the hint: the round trip costs more.
-const PAGE_ROWS_MIN: u64 = 64;
+const PAGE_ROWS_MIN: u64 = 32;
 /// With fewer rows wanted than this, one region after the other is asked.
 const SERIAL_ROWS_MAX: u64 = 1024;
 /// After this many pages, a scan that was expected to be short runs in parallel.
@@ -239,6 +239,11 @@ impl Fetch {
                 self.ready.push_back(chunk.slice(offset, rows));
                 offset += rows;
             }
+        }
+        // The next page is probably not needed, so it waits until it is.
+        if self.serial_pages > 0 && self.in_flight.is_empty() {
+            page.rest.into_iter().rev().for_each(|pending| self.waiting.push_front(pending));
+            return Ok(());
         }
         for pending in page.rest.into_iter().rev() {
             match self.shared.order {

@@ -87,7 +87,7 @@ impl HandleReader {
                 _ => None,
             }),
             HandlePositions::Common(positions) => {
-                let mut bytes = Vec::new();
+                let mut bytes = Vec::with_capacity(9 * positions.len());
                 for (position, field_type) in positions.iter().zip(&self.types) {
                     let value = chunk.datum(row, *position, &schema[*position]);
                     if value.is_null() {

@@ -14,12 +14,14 @@
 //! # Tour
 //! [`build_reader`] makes the reader of a plan node. `key_ranges` turns value ranges into key ranges, `dag` writes plan
 //! fragments for the wire, `fetch` sends them region by region and page by page, `result_cache` keeps answers;
-//! `reader`, `lookup`, `point` and `union_scan` are the operators. `columnar` declares column files to the stores.
+//! `reader`, `lookup`, `by_key`, `point` and `union_scan` are the operators.
+//! `columnar` declares column files to the stores.
 //!
 //! [`Operator`]: tidewater_executor::Operator
 
 mod accounting;
 mod build;
+mod by_key;
 mod columnar;
 mod context;
 mod dag;

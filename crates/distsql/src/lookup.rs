@@ -5,6 +5,7 @@
 //! batch are put back into the order of its handles and batches come out in order.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 
 use arrow::array::UInt32Array;
 use async_trait::async_trait;
@@ -17,8 +18,9 @@ use tidewater_plan::{HandlePositions, IndexLookUp, ScanColumn, TableScan};
 use tidewater_types::{FieldType, TypeCode};
 
 use crate::accounting::Accounting;
+use crate::by_key::{TableAccess, is_few};
 use crate::context::ReadContext;
-use crate::dag::{DagBuilder, Fragment, handle_columns};
+use crate::dag::{DagBuilder, handle_columns};
 use crate::fetch::{Fetch, FetchOrder, FetchPlan};
 use crate::handles::HandleReader;
 use crate::key_ranges::{KeyRanges, place_ranges};
@@ -29,6 +31,8 @@ use crate::reader::{index_scan_ranges, order, rows_wanted};
 const BATCH_ROWS_FIRST: usize = 512;
 /// An order is mostly asked for by a limit: a page of rows, of which a filter drops some.
 const BATCH_ROWS_FIRST_ORDERED: usize = 32;
+/// The least that a hint reduces it to.
+const BATCH_ROWS_MIN: u64 = 8;
 /// A batch's rows come all at once, and take at most this part of the room in the quota.
 const BATCHES_IN_ROOM: u64 = 8;
 /// What a long text is taken for until rows have been seen.
@@ -36,12 +40,12 @@ const TEXT_BYTES_GUESS_MAX: usize = 16 << 10;
 
 /// See the module documentation.
 pub struct IndexLookUpReader {
-    ctx: ReadContext,
     schema: Vec<FieldType>,
     index: Fetch,
     index_schema: Vec<FieldType>,
     handles: HandleReader,
-    table_side: TableSide,
+    rows: Arc<TableAccess>,
+    keep_order: bool,
     /// The limit on the index side: rows to skip, rows to take.
     skip: u64,
     take: u64,
@@ -59,17 +63,7 @@ pub struct IndexLookUpReader {
     memory: MemoryReservation,
 }
 
-/// How rows are read; shared by all batches.
-#[derive(Clone)]
-struct TableSide {
-    ctx: ReadContext,
-    dag: Fragment,
-    accounting: Accounting,
-    /// To keep order the rows carry their handle behind the columns wanted.
-    restore: Option<RestoreOrder>,
-}
-
-#[derive(Clone)]
+/// To keep their order, the rows of a fragment carry their handles after the wanted columns.
 struct RestoreOrder {
     handles: HandleReader,
     schema: Vec<FieldType>,
@@ -106,12 +100,17 @@ impl IndexLookUpReader {
         let first_rows =
             if plan.keep_order && wanted.is_none() { BATCH_ROWS_FIRST_ORDERED } else { BATCH_ROWS_FIRST };
         Ok(IndexLookUpReader {
-            ctx: ctx.clone(),
             schema: plan.base.field_types(),
             index: Fetch::accounted(ctx, index_plan, accounting),
             index_schema: plan.index_scan.base.field_types(),
             handles: HandleReader::of_entries(table, &plan.index_scan.index, plan.handle.clone(), time_zone),
-            table_side: TableSide::new(ctx, plan)?,
+            rows: Arc::new(TableAccess {
+                ctx: ctx.clone(),
+                table: Arc::clone(table),
+                scan: TableScan { keep_order: false, desc: false, ..plan.table_scan.clone() },
+                steps: plan.table_cop.to_vec(),
+            }),
+            keep_order: plan.keep_order,
             skip,
             take,
             batch_rows: first_rows.min(ctx.lookup_batch_rows.max(1)),
@@ -129,10 +128,10 @@ impl IndexLookUpReader {
 
     /// Reads handles until a batch is full or the index is at its end, and sends the batch.
     async fn send_batch(&mut self) -> Result<(), ExecError> {
-        let affordable = self.ctx.exec.memory.room() / BATCHES_IN_ROOM / self.row_bytes.max(1) as u64;
+        let affordable = self.rows.ctx.exec.memory.room() / BATCHES_IN_ROOM / self.row_bytes.max(1) as u64;
         self.batch_rows = affordable.clamp(1, self.batch_rows as u64) as usize;
         while self.pending.len() < self.batch_rows && !self.index_done {
-            self.ctx.exec.kill.check()?;
+            self.rows.ctx.exec.kill.check()?;
             let chunk = if self.take == 0 { None } else { self.index.next().await? };
             let Some(chunk) = chunk else {
                 self.index_done = true;
@@ -156,8 +155,8 @@ impl IndexLookUpReader {
         let at = self.pending.len().min(self.batch_rows);
         let rest = self.pending.split_off(at);
         let batch = std::mem::replace(&mut self.pending, rest);
-        self.batch_rows = (self.batch_rows * 2).min(self.ctx.lookup_batch_rows.max(1));
-        let batch = self.table_side.clone().read(batch);
+        self.batch_rows = (self.batch_rows * 2).min(self.rows.ctx.lookup_batch_rows.max(1));
+        let batch = read_rows(Arc::clone(&self.rows), batch, self.keep_order);
         let is_awaited = self.in_flight.is_empty();
         self.in_flight.push_back(if is_awaited { Prefetch::awaited(batch) } else { Prefetch::beside(batch) });
         Ok(())
@@ -171,46 +170,49 @@ fn bytes_guess(field_type: &FieldType) -> usize {
     }
 }
 
-impl TableSide {
-    fn new(ctx: &ReadContext, plan: &IndexLookUp) -> Result<TableSide, ExecError> {
-        let table = &plan.table.info;
-        let scan = TableScan { keep_order: false, desc: false, ..plan.table_scan.clone() };
-        let (scan, restore) = if plan.keep_order { with_handles(ctx, plan, scan) } else { (scan, None) };
-        let accounting = Accounting::nodes_only(scan.base.id, &plan.table_cop);
-        let dag =
-            DagBuilder::table_scan(ctx, table, &scan)?.steps(&plan.table_cop)?.encode_for(ctx, &accounting);
-        Ok(TableSide { ctx: ctx.clone(), dag, accounting, restore })
+async fn read_rows(
+    rows: Arc<TableAccess>,
+    mut places: Vec<RowPlace>,
+    keep_order: bool,
+) -> Result<Batch, ExecError> {
+    if !is_few(&rows.ctx, places.len()) {
+        return Box::pin(read_by_fragment(&rows, places, keep_order)).await;
     }
-
-    async fn read(self, mut places: Vec<RowPlace>) -> Result<Batch, ExecError> {
-        let order: Option<HashMap<RowPlace, u32>> = self.restore.as_ref().map(|_| {
-            places.iter().enumerate().map(|(position, place)| (place.clone(), position as u32)).collect()
-        });
+    if !keep_order {
         places.sort_unstable();
         places.dedup();
-        let plan = FetchPlan {
-            dag: self.dag.clone(),
-            ranges: place_ranges(&places),
-            order: FetchOrder::Any,
-            rows_wanted: None,
-        };
-        let mut fetch = Fetch::accounted(&self.ctx, plan, self.accounting);
-        let mut chunks = Vec::new();
-        while let Some(chunk) = fetch.next().await? {
-            chunks.push(chunk);
-        }
-        match (self.restore, order) {
-            (Some(restore), Some(order)) => restore.sort(chunks, &order, self.ctx.exec.max_chunk_rows),
-            _ => Ok(Batch { chunks }),
-        }
+    }
+    Ok(Batch { chunks: rows.read_by_key(&places).await?.0 })
+}
+
+async fn read_by_fragment(
+    rows: &TableAccess,
+    mut places: Vec<RowPlace>,
+    keep_order: bool,
+) -> Result<Batch, ExecError> {
+    let TableAccess { ctx, table, scan, steps } = rows;
+    let (scan, restore) = if keep_order { with_handles(rows) } else { (scan.clone(), None) };
+    let accounting = Accounting::nodes_only(scan.base.id, steps);
+    let dag = DagBuilder::table_scan(ctx, table, &scan)?.steps(steps)?.encode_for(ctx, &accounting);
+    let order: Option<HashMap<RowPlace, u32>> = keep_order.then(|| places.iter().cloned().zip(0..).collect());
+    places.sort_unstable();
+    places.dedup();
+    let plan = FetchPlan { dag, ranges: place_ranges(&places), order: FetchOrder::Any, rows_wanted: None };
+    let mut fetch = Fetch::accounted(ctx, plan, accounting);
+    let mut chunks = Vec::new();
+    while let Some(chunk) = fetch.next().await? {
+        chunks.push(chunk);
+    }
+    match restore.zip(order) {
+        Some((restore, order)) => restore.sort(chunks, &order, ctx.exec.max_chunk_rows),
+        None => Ok(Batch { chunks }),
     }
 }
 
 /// Adds the handle's columns behind those of the scan.
 ///
 /// Only selections run above a scan whose order is kept, so the columns arrive where they were put.
-fn with_handles(ctx: &ReadContext, plan: &IndexLookUp, scan: TableScan) -> (TableScan, Option<RestoreOrder>) {
-    let table = &plan.table.info;
+fn with_handles(TableAccess { ctx, table, scan, .. }: &TableAccess) -> (TableScan, Option<RestoreOrder>) {
     let width = scan.columns.len();
     let mut columns = scan.columns.to_vec();
     let mut schema = scan.base.schema.to_vec();
@@ -250,7 +252,7 @@ fn with_handles(ctx: &ReadContext, plan: &IndexLookUp, scan: TableScan) -> (Tabl
         schema: types,
         width,
     };
-    let mut scan = TableScan { columns: columns.into(), ..scan };
+    let mut scan = TableScan { columns: columns.into(), ..scan.clone() };
     scan.base.schema = schema.into();
     (scan, Some(restore))
 }
@@ -292,13 +294,20 @@ impl Operator for IndexLookUpReader {
         &self.schema
     }
 
+    fn expect_rows(&mut self, rows: u64) {
+        if self.keep_order {
+            self.index.expect_rows(rows);
+            self.batch_rows = rows.saturating_mul(2).max(BATCH_ROWS_MIN).min(self.batch_rows as u64) as usize;
+        }
+    }
+
     async fn open(&mut self) -> Result<(), ExecError> {
         self.index.start().await
     }
 
     async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
         loop {
-            self.ctx.exec.kill.check()?;
+            self.rows.ctx.exec.kill.check()?;
             if let Some(chunk) = self.ready.pop_front() {
                 if self.ready.is_empty() {
                     self.memory.free();
@@ -317,7 +326,7 @@ impl Operator for IndexLookUpReader {
             };
             match batch {
                 Some(batch) => {
-                    self.batches_ahead = self.ctx.lookup_concurrency.max(1);
+                    self.batches_ahead = self.rows.ctx.lookup_concurrency.max(1);
                     for chunk in batch?.chunks {
                         self.memory.grow(chunk.memory_size())?;
                         self.ready.push_back(chunk);

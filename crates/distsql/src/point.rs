@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use tidewater_catalog::{HandleKind, IndexInfo};
+use tidewater_catalog::{HandleKind, IndexInfo, TableInfo};
 use tidewater_chunk::Chunk;
 use tidewater_codec::{Handle, Key, PhysicalTableId, RowPlace, datum, index_value, physical_key};
 use tidewater_executor::{ExecError, Operator};
@@ -20,15 +20,16 @@ use tidewater_types::{Datum, FieldType};
 
 use crate::context::ReadContext;
 use crate::error::ReadError;
-use crate::key_ranges::{index_types, stored};
-use crate::rows::RowReader;
+use crate::key_ranges::stored;
+use crate::rows::decode_rows;
 
 /// Rows by their keys.
 pub struct PointReader {
     ctx: ReadContext,
     table: TableSource,
     access: PointAccess,
-    keys: Vec<Vec<Expr>>,
+    /// Evaluated when the reader is built, which is cheaper than copying the expressions. Taken by the first read.
+    keys: Result<Vec<Vec<Datum>>, ExecError>,
     columns: Arc<[ScanColumn]>,
     schema: Vec<FieldType>,
     lock: Option<LockWait>,
@@ -50,7 +51,7 @@ impl PointReader {
             ctx: ctx.clone(),
             table: plan.table.clone(),
             access: plan.access.clone(),
-            keys: vec![plan.key.clone()],
+            keys: key_values(ctx, &plan.table.info, &plan.access, std::slice::from_ref(&plan.key)),
             columns: Arc::clone(&plan.columns),
             schema: plan.base.field_types(),
             lock: plan.lock.or(ctx.lock_points),
@@ -66,7 +67,7 @@ impl PointReader {
             ctx: ctx.clone(),
             table: plan.table.clone(),
             access: plan.access.clone(),
-            keys: plan.keys.clone(),
+            keys: key_values(ctx, &plan.table.info, &plan.access, &plan.keys),
             columns: Arc::clone(&plan.columns),
             schema: plan.base.field_types(),
             lock: plan.lock.or(ctx.lock_points),
@@ -76,11 +77,7 @@ impl PointReader {
         }
     }
 
-    async fn read(&self) -> Result<Vec<Chunk>, ExecError> {
-        let mut keys = Vec::with_capacity(self.keys.len());
-        for key in &self.keys {
-            keys.extend(self.key_values(key)?);
-        }
+    async fn read(&self, keys: Vec<Vec<Datum>>) -> Result<Vec<Chunk>, ExecError> {
         let mut places = match &self.access {
             PointAccess::Handle => {
                 let mut places = Vec::with_capacity(keys.len());
@@ -128,7 +125,7 @@ impl PointReader {
         if rows.is_empty() {
             return Ok(Vec::new());
         }
-        let chunk = RowReader::new(&self.ctx.exec, &self.table.info, &self.columns).read_placed(&rows)?;
+        let chunk = decode_rows(&self.ctx.exec, &self.table.info, &self.columns, &rows)?;
         let max_rows = self.ctx.exec.max_chunk_rows.max(1);
         if chunk.num_rows() <= max_rows {
             return Ok(vec![chunk]);
@@ -140,33 +137,6 @@ impl PointReader {
         // The operator pops.
         chunks.reverse();
         Ok(chunks)
-    }
-
-    /// Evaluates a key. Returns `None` if no row can have it.
-    fn key_values(&self, key: &[Expr]) -> Result<Option<Vec<Datum>>, ExecError> {
-        let (info, mut values) = (&self.table.info, Vec::with_capacity(key.len()));
-        for (position, expr) in key.iter().enumerate() {
-            let column = match &self.access {
-                PointAccess::Handle => info.handle_column(),
-                PointAccess::CommonHandle(index) | PointAccess::Index(index) => {
-                    Some(&info.columns[index.columns[position].offset])
-                }
-            };
-            let is_unsigned = column.is_some_and(|column| column.field_type.is_unsigned());
-            let changes_sign = column.is_none_or(|column| column.field_type.is_integer())
-                && is_unsigned != expr.field_type_ref().is_unsigned();
-            values.push(match expr.eval_datum(&self.ctx.exec.eval)? {
-                Datum::Int(value) if changes_sign && is_unsigned => {
-                    u64::try_from(value).map_or(Datum::Null, Datum::UInt)
-                }
-                Datum::UInt(value) if changes_sign && !is_unsigned => {
-                    i64::try_from(value).map_or(Datum::Null, Datum::Int)
-                }
-                value => value,
-            });
-        }
-        // NULL equals nothing.
-        Ok((!values.iter().any(Datum::is_null)).then_some(values))
     }
 
     /// Where the row with this key may be; `None`: in no partition that is read.
@@ -240,10 +210,11 @@ impl PointReader {
     }
 
     fn encode(&self, index: &IndexInfo, key: &[Datum]) -> Result<Vec<u8>, ReadError> {
-        let mut bytes = Vec::new();
-        for (value, field_type) in key.iter().zip(index_types(&self.table.info, index)) {
-            let value = stored(value, &field_type, &self.ctx.exec.eval.time_zone);
-            datum::encode_key_datum(&value, &field_type, &mut bytes)?;
+        let mut bytes = Vec::with_capacity(9 * key.len());
+        for (value, part) in key.iter().zip(&index.columns) {
+            let field_type = &self.table.info.columns[part.offset].field_type;
+            let value = stored(value, field_type, &self.ctx.exec.eval.time_zone);
+            datum::encode_key_datum(&value, field_type, &mut bytes)?;
         }
         Ok(bytes)
     }
@@ -292,6 +263,44 @@ impl PointReader {
     }
 }
 
+/// Evaluates keys, and leaves out those that no row can have.
+fn key_values(
+    ctx: &ReadContext,
+    table: &TableInfo,
+    access: &PointAccess,
+    keys: &[Vec<Expr>],
+) -> Result<Vec<Vec<Datum>>, ExecError> {
+    let mut all = Vec::with_capacity(keys.len());
+    for key in keys {
+        let mut values = Vec::with_capacity(key.len());
+        for (position, expr) in key.iter().enumerate() {
+            let column = match access {
+                PointAccess::Handle => table.handle_column(),
+                PointAccess::CommonHandle(index) | PointAccess::Index(index) => {
+                    Some(&table.columns[index.columns[position].offset])
+                }
+            };
+            let is_unsigned = column.is_some_and(|column| column.field_type.is_unsigned());
+            let changes_sign = column.is_none_or(|column| column.field_type.is_integer())
+                && is_unsigned != expr.field_type_ref().is_unsigned();
+            values.push(match expr.eval_datum(&ctx.exec.eval)? {
+                Datum::Int(value) if changes_sign && is_unsigned => {
+                    u64::try_from(value).map_or(Datum::Null, Datum::UInt)
+                }
+                Datum::UInt(value) if changes_sign && !is_unsigned => {
+                    i64::try_from(value).map_or(Datum::Null, Datum::Int)
+                }
+                value => value,
+            });
+        }
+        // NULL equals nothing.
+        if !values.iter().any(Datum::is_null) {
+            all.push(values);
+        }
+    }
+    Ok(all)
+}
+
 fn int_handle(key: &[Datum]) -> Option<Handle> {
     match key.first()? {
         Datum::Int(value) => Some(Handle::Int(*value)),
@@ -313,7 +322,8 @@ impl Operator for PointReader {
     async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
         self.ctx.exec.kill.check()?;
         if self.output.is_none() {
-            self.output = Some(self.read().await?);
+            let keys = std::mem::replace(&mut self.keys, Ok(Vec::new()))?;
+            self.output = Some(self.read(keys).await?);
         }
         Ok(self.output.as_mut().and_then(Vec::pop))
     }

@@ -1,15 +1,60 @@
 //! Stored rows into chunks on the SQL node: for point reads and buffered writes.
 
+use std::cell::RefCell;
+use std::sync::{Arc, Weak};
+
 use bytes::Bytes;
 use tidewater_catalog::{HandleKind, TableInfo};
 use tidewater_chunk::{Chunk, ColumnBuilder, ColumnToDecode, RowDecoder};
 use tidewater_codec::RowPlace;
 use tidewater_executor::ExecContext;
 use tidewater_plan::ScanColumn;
-use tidewater_types::{ConvertContext, FieldType};
+use tidewater_types::{ConvertContext, FieldType, TimeZone};
 
 use crate::dag::lenient;
 use crate::error::ReadError;
+
+/// The number of decoders that a thread keeps. A prime spreads the addresses by which they are found.
+const DECODERS: usize = 127;
+
+thread_local! {
+    static RECENT: RefCell<[Option<Box<Recent>>; DECODERS]> = const { RefCell::new([const { None }; DECODERS]) };
+}
+
+/// The decoder of a plan node. The weak references keep the addresses from being reused.
+struct Recent {
+    table: Weak<TableInfo>,
+    columns: Weak<[ScanColumn]>,
+    time_zone: TimeZone,
+    reader: RowReader,
+}
+
+/// Decodes rows for a plan node. Executions of a cached plan on one thread share the decoder and the row layouts that
+/// it has seen.
+pub(crate) fn decode_rows(
+    ctx: &ExecContext,
+    table: &Arc<TableInfo>,
+    columns: &Arc<[ScanColumn]>,
+    rows: &[(RowPlace, Bytes)],
+) -> Result<Chunk, ReadError> {
+    RECENT.with_borrow_mut(|recent| {
+        let slot = &mut recent[Arc::as_ptr(columns).addr() % DECODERS];
+        slot.take_if(|known| {
+            !std::ptr::eq(known.columns.as_ptr(), Arc::as_ptr(columns))
+                || !std::ptr::eq(known.table.as_ptr(), Arc::as_ptr(table))
+                || known.time_zone != ctx.eval.time_zone
+        });
+        let known = slot.get_or_insert_with(|| {
+            Box::new(Recent {
+                table: Arc::downgrade(table),
+                columns: Arc::downgrade(columns),
+                time_zone: ctx.eval.time_zone.clone(),
+                reader: RowReader::new(ctx, table, columns),
+            })
+        });
+        known.reader.read_placed(rows)
+    })
+}
 
 /// Decodes rows of one table into some of its columns.
 pub struct RowReader {

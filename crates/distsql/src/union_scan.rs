@@ -111,18 +111,29 @@ impl Operator for UnionScanReader {
         }
     }
 
+    fn expect_rows(&mut self, rows: u64) {
+        self.child.iter_mut().for_each(|child| child.expect_rows(rows));
+    }
+
     async fn open(&mut self) -> Result<(), ExecError> {
         let Some(mut merged) = self.child.take() else {
             return Ok(());
         };
         if let Some(dirty) = &self.ctx.dirty {
-            let exec = &self.ctx.exec;
-            let handles =
-                HandleReader::new(&self.plan.table.info, self.plan.handle.clone(), &exec.eval.time_zone);
-            merged =
-                Box::new(Unwritten { ctx: exec.clone(), child: merged, handles, dirty: Arc::clone(dirty) });
-            let ranges = self.candidates(&**dirty)?;
-            if !ranges.is_empty() {
+            let (exec, ranges) = (&self.ctx.exec, self.candidates(&**dirty)?);
+            // A write may have moved a row out of the ranges of an index, but not out of those of the table.
+            let is_written = ranges.iter().any(|range| dirty.has_any(range));
+            if is_written || !matches!(&*self.plan.child, PhysicalPlan::TableReader(_)) {
+                let handles =
+                    HandleReader::new(&self.plan.table.info, self.plan.handle.clone(), &exec.eval.time_zone);
+                merged = Box::new(Unwritten {
+                    ctx: exec.clone(),
+                    child: merged,
+                    handles,
+                    dirty: Arc::clone(dirty),
+                });
+            }
+            if is_written {
                 merged =
                     self.merge(merged, Box::new(Written::new(exec, &self.plan, Arc::clone(dirty), ranges)));
             }

@@ -9,7 +9,7 @@ use tidewater_codec::{ColumnId, TableId};
 use tidewater_expr::{EvalContext, Expr};
 use tidewater_parser::ast;
 use tidewater_plan::{InsertSource, PhysicalPlan, ScanColumn};
-use tidewater_stats::StatsProvider;
+use tidewater_stats::{StatsProvider, TableStats};
 use tidewater_types::{Charset, Collation, Datum, EvalType, FieldType, SqlMode, Time, TypeCode, TypeFlags};
 
 use crate::binder::{Binder, is_whole};
@@ -20,6 +20,9 @@ use crate::{Plan, PlanContext, PlanError};
 
 /// Estimates below this many rows are not distinguished.
 const FEW_ROWS: u64 = 16;
+/// Neither are those of values that occur in less than this share of the rows, and in fewer than so many.
+const RARE_SHARE: f64 = 0.02;
+const RARE_ROWS_MAX: f64 = 128.0;
 
 /// Where the parameters of a template come from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -211,11 +214,10 @@ impl ValueDependence {
                 let conditions =
                     own.iter().filter(|(ids, _)| ids.len() == 1 && ids.contains(&column.unique_id));
                 let conditions: Vec<Expr> = conditions.map(|(_, condition)| (*condition).clone()).collect();
-                // Without statistics, all single values have the same estimate.
-                let is_uniform =
-                    source.stats.pseudo && conditions.iter().all(|own| own.as_call("eq").is_some());
-                if !is_uniform && conditions.iter().any(has_parameter) {
-                    let (info, field_type) = (&source.table.info, column.field_type.clone());
+                let (info, field_type) = (&source.table.info, column.field_type.clone());
+                if conditions.iter().any(has_parameter)
+                    && !is_uniform(&source.table_stats, info.columns[*offset].id, &conditions)
+                {
                     self.filters.push(ColumnFilter {
                         table: info.id,
                         id: info.columns[*offset].id,
@@ -227,6 +229,17 @@ impl ValueDependence {
             }
         });
     }
+}
+
+/// Whether the conditions name single values, and no value of the column would call for another plan.
+fn is_uniform(stats: &TableStats, column: ColumnId, conditions: &[Expr]) -> bool {
+    let rare_rows = (stats.row_count * RARE_SHARE).clamp(FEW_ROWS as f64, RARE_ROWS_MAX);
+    conditions.iter().all(|own| own.as_call("eq").or_else(|| own.as_call("in")).is_some())
+        && stats.columns.get(&column).is_none_or(|own| {
+            let repeats = own.histogram.buckets.iter().map(|bucket| bucket.repeats);
+            let counts = own.top_n.iter().map(|top| top.count).chain(repeats);
+            counts.fold(stats.row_count / own.ndv.max(1.0), f64::max) < rare_rows
+        })
 }
 
 impl Guard {

@@ -147,11 +147,12 @@ impl LockRows {
     /// Creates the operator of a locking clause, which returns at most `wanted` rows.
     pub fn new(
         node: &SelectLock,
-        child: BoxedOperator,
+        mut child: BoxedOperator,
         wanted: u64,
         locks: Arc<LockList>,
         zone: &TimeZone,
     ) -> Self {
+        child.expect_rows(wanted);
         let reader = |target: &LockTarget| HandleReader::new(&target.table.info, target.handle.clone(), zone);
         let (schema, targets) = (node.base.field_types(), node.targets.iter().map(reader).collect());
         LockRows { child, schema, targets, kind: LockKind::of(node), locks, left: wanted, unseen: None }

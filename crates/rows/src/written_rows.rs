@@ -38,6 +38,10 @@ impl DirtyRows for WrittenRows {
         self.by_key.range(range)
     }
 
+    fn has_any(&self, range: &Range<Key>) -> bool {
+        self.by_key.has_any(range)
+    }
+
     fn page(&self, range: &Range<Key>, order: SortOrder, count: usize) -> Vec<(Bytes, Bytes)> {
         self.by_key.page(range, order, count)
     }

@@ -1,0 +1,159 @@
+//! The rows of a small index lookup or index join, read by their keys.
+//!
+//! Encoding a plan fragment and building its operators in the store costs more than reading a few dozen rows. These
+//! rows are therefore fetched whole, and the steps of the fragment run here, with the expressions of the plan.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use tidewater_catalog::TableInfo;
+use tidewater_chunk::Chunk;
+use tidewater_codec::large_value::may_be_omitted;
+use tidewater_codec::{Key, RowPlace, physical_key};
+use tidewater_executor::{ExecError, MemoryReservation, Operator, Values, build_step, collect};
+use tidewater_expr::filter_mask;
+use tidewater_plan::{CopNode, CopOp, PushdownTarget, TableReader, TableScan};
+use tidewater_types::FieldType;
+
+use crate::accounting::Accounting;
+use crate::context::{CopStats, ReadContext};
+use crate::error::ReadError;
+use crate::key_ranges::KeyRanges;
+use crate::large_values::snapshot_for;
+use crate::rows::decode_rows;
+
+const KEYS_MAX: usize = 128;
+/// Rows that may be large are fetched in groups no longer than the first chunk of a scan.
+const LARGE_ROWS_MAX: usize = 32;
+
+/// A table scan and the steps above it, for rows whose places are known.
+pub(crate) struct TableAccess {
+    pub(crate) ctx: ReadContext,
+    pub(crate) table: Arc<TableInfo>,
+    pub(crate) scan: TableScan,
+    pub(crate) steps: Vec<CopNode>,
+}
+
+/// Whether so many rows are read by their keys. Cached tables keep the pages of fragments, and EXPLAIN ANALYZE reports
+/// the stores' statistics of them.
+pub(crate) fn is_few(ctx: &ReadContext, rows: usize) -> bool {
+    rows <= KEYS_MAX
+        && ctx.protocol.target == PushdownTarget::Tidewater
+        && ctx.cached.is_none()
+        && ctx.cop_stats.as_ref().is_none_or(|stats| stats.row_counts().is_some())
+}
+
+impl TableAccess {
+    /// Returns the output of the steps, and the number of rows found. Filters keep the order of `places`.
+    pub(crate) async fn read_by_key(&self, places: &[RowPlace]) -> Result<(Vec<Chunk>, u64), ExecError> {
+        let may_be_large = self.table.columns.iter().any(|column| may_be_omitted(&column.field_type));
+        let group_rows = if may_be_large { LARGE_ROWS_MAX } else { KEYS_MAX };
+        let snapshot = snapshot_for(&self.ctx, &self.table, &self.scan.columns);
+        let (mut chunks, mut found) = (Vec::new(), 0);
+        for group in places.chunks(group_rows.min(self.ctx.exec.max_chunk_rows.max(1))) {
+            let keys: Vec<Key> =
+                group.iter().map(|place| physical_key::row_key(place.table, &place.handle)).collect();
+            let values = match &keys[..] {
+                [key] => vec![snapshot.get(key).await.map_err(ReadError::from)?],
+                keys => {
+                    let mut stored = snapshot.batch_get(keys).await.map_err(ReadError::from)?;
+                    keys.iter().map(|key| stored.remove(key)).collect()
+                }
+            };
+            let rows: Vec<_> =
+                group.iter().zip(values).filter_map(|(place, row)| Some((place.clone(), row?))).collect();
+            found += rows.len() as u64;
+            let rows = decode_rows(&self.ctx.exec, &self.table, &self.scan.columns, &rows)?;
+            chunks.append(&mut self.run_steps(rows).await?);
+        }
+        self.ctx.work.iter().for_each(|work| work.add(places.len(), found));
+        Ok((chunks, found))
+    }
+
+    async fn run_steps(&self, rows: Chunk) -> Result<Vec<Chunk>, ExecError> {
+        let (exec, mut node, mut steps, mut chunks) =
+            (&self.ctx.exec, &self.scan.base, self.steps.iter(), vec![rows]);
+        loop {
+            chunks.retain(|chunk| !chunk.is_empty());
+            if let Some(counts) = self.ctx.cop_stats.as_ref().and_then(CopStats::row_counts) {
+                counts.add(node.id, chunks.iter().map(Chunk::num_rows).sum::<usize>() as u64);
+            }
+            let Some(step) = steps.next() else { return Ok(chunks) };
+            if let CopOp::Selection(conditions) = &step.op {
+                for chunk in &mut chunks {
+                    *chunk = chunk.filter(&filter_mask(conditions, &exec.eval, chunk)?);
+                }
+            } else if !chunks.is_empty() {
+                let input = Box::new(Values::new(exec, node.field_types(), chunks));
+                let mut operator = build_step(exec, input, step.op.clone())?;
+                chunks = collect(&mut *operator).await?;
+            }
+            node = &step.base;
+        }
+    }
+}
+
+/// The inner side of an index join that looks up a few primary keys.
+pub(crate) struct KeyReader {
+    access: TableAccess,
+    accounting: Accounting,
+    schema: Vec<FieldType>,
+    /// Empty once they have been read.
+    places: Vec<RowPlace>,
+    chunks: std::vec::IntoIter<Chunk>,
+    memory: MemoryReservation,
+}
+
+impl KeyReader {
+    /// Returns `None` unless the ranges are a few single rows.
+    pub(crate) fn new(ctx: &ReadContext, plan: &TableReader, ranges: &KeyRanges) -> Option<Self> {
+        if !is_few(ctx, ranges.len()) || plan.scan.desc || plan.scan.reads_columns() {
+            return None;
+        }
+        let places = ranges.iter().map(|range| {
+            let key = range.end.as_bytes().strip_suffix(&[0]).filter(|key| *key == range.start.as_bytes())?;
+            physical_key::decode_row_key(key).ok().map(|(table, handle)| RowPlace { table, handle })
+        });
+        Some(Self {
+            places: places.collect::<Option<_>>()?,
+            access: TableAccess {
+                ctx: ctx.clone(),
+                table: Arc::clone(&plan.table.info),
+                scan: plan.scan.clone(),
+                steps: plan.cop.to_vec(),
+            },
+            accounting: Accounting::table(&plan.table, &plan.scan, &plan.cop),
+            schema: plan.base.field_types(),
+            chunks: Vec::new().into_iter(),
+            memory: ctx.exec.memory.reservation(),
+        })
+    }
+}
+
+#[async_trait]
+impl Operator for KeyReader {
+    fn schema(&self) -> &[FieldType] {
+        &self.schema
+    }
+
+    async fn open(&mut self) -> Result<(), ExecError> {
+        Ok(())
+    }
+
+    async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
+        self.access.ctx.exec.kill.check()?;
+        if !self.places.is_empty() {
+            let (chunks, found) = self.access.read_by_key(&self.places).await?;
+            self.accounting.record_read(std::mem::take(&mut self.places).len(), found);
+            self.chunks = chunks.into_iter();
+        }
+        let chunk = self.chunks.next();
+        self.memory.resize(self.chunks.as_slice().iter().map(Chunk::memory_size).sum())?;
+        Ok(chunk)
+    }
+
+    async fn close(&mut self) {
+        (self.places, self.chunks) = Default::default();
+        self.memory.free();
+    }
+}

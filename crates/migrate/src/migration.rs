@@ -24,6 +24,9 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
         state.phase == Phase::Checking || (options.restart && state.phase < Phase::Switching)
     };
     if let Some(state) = earlier.take_if(is_discarded) {
+        if !options.restart {
+            require_no_rows(&mut migration.target, &state).await?;
+        }
         migration.discard(state).await?;
     }
     let state = match earlier {
@@ -220,6 +223,20 @@ async fn empty_databases(target: &mut Server, wanted: &[String]) -> Result<Vec<S
         }
     }
     Ok(definitions)
+}
+
+/// Someone may have put data into what an interrupted check has left behind.
+async fn require_no_rows(target: &mut Server, state: &State) -> Result<()> {
+    for database in &state.databases {
+        for (kind, name) in inventory::objects(target, &Scope::default(), database).await? {
+            if kind == "TABLE" && target.row::<1>(&format!("SELECT 1 FROM {name} LIMIT 1")).await? == ["1"] {
+                return refuse(format!(
+                    "{name} is left from an interrupted migration and has rows; --restart drops it"
+                ));
+            }
+        }
+    }
+    Ok(())
 }
 
 async fn drop_databases(target: &mut Server, state: &State) -> Result<()> {

@@ -165,7 +165,8 @@ impl<'a> Assembler<'a> {
             Some(partial) if partial.start == *end => partial.steps,
             Some(Partial { start, .. }) => {
                 return Err(fatal(format!(
-                    "the partly applied transaction near {start} must be completed from the same log"
+                    "the partly applied transaction near {start} must be completed from the same log, or \
+                     abandoned with SOURCE_LOG_POS or SOURCE_GTID_SET"
                 )));
             }
             None => 0,

@@ -41,6 +41,8 @@ const QUERY_NO_FOREIGN_KEY_CHECKS: u32 = 1 << 26;
 
 /// Readers choose their parser by this, so it does not follow `--server-version`.
 const SERVER_VERSION: &str = "8.0.11-Tidewater";
+/// A MySQL replica discards the CHECK constraints of older sources.
+const DDL_SERVER_VERSION: u32 = 80016;
 /// The length of the fixed part of each event type, starting with type 1.
 const POST_HEADER_LENGTHS: [u8; 39] = [
     0, 13, 0, 8, 0, 0, 0, 0, 4, 0, 4, 0, 0, 0, 96, 0, 4, 26, 8, 0, 0, 0, 8, 8, 8, 2, 0, 0, 0, 10, 10, 10, 42,
@@ -149,9 +151,9 @@ impl Encoder {
     pub fn push(&mut self, event: &Event) -> Result<(), SqlError> {
         match event {
             Event::Begin(commit_ts) => {
-                self.gtid(commit_ts.0, 0);
+                self.gtid(commit_ts.0, None);
                 // Replicas evaluate generated columns and constraints in the time zone of this statement.
-                self.query(SUPPRESS_USE, b"\x05\x06+00:00", "", "BEGIN");
+                self.event(QUERY, SUPPRESS_USE, &query_body(b"\x05\x06+00:00", "", "BEGIN"));
             }
             Event::Row(change) => self.row(change)?,
             Event::Commit => {
@@ -164,21 +166,26 @@ impl Encoder {
         Ok(())
     }
 
-    fn gtid(&mut self, commit_ts: TimeStamp, flags: u8) {
+    fn gtid(&mut self, commit_ts: TimeStamp, statement: Option<&[u8]>) {
         self.time = commit_ts;
         let previous = self.next_gtid - self.first_gtid;
         let [number, last_committed, sequence, micros] =
             [self.next_gtid, previous, previous + 1, commit_ts.physical_ms() * 1000].map(u64::to_le_bytes);
-        self.event(
-            GTID,
-            0,
-            &[&[flags][..], &self.uuid, &number, &[2], &last_committed, &sequence, &micros[..7]].concat(),
-        );
+        let flags = [u8::from(statement.is_some())];
+        let mut body =
+            [&flags[..], &self.uuid, &number, &[2], &last_committed, &sequence, &micros[..7]].concat();
+        // The remaining fields are optional, and the length of a row transaction is not yet known.
+        if let Some(statement) = statement {
+            let transaction_len = 2 * (HEADER_LEN + CHECKSUM_LEN) + body.len() + 9 + 4 + statement.len();
+            body.push(0xfe);
+            body.extend((transaction_len as u64).to_le_bytes());
+            body.extend(DDL_SERVER_VERSION.to_le_bytes());
+        }
+        self.event(GTID, 0, &body);
         self.next_gtid += 1;
     }
 
     fn schema_change(&mut self, change: &SchemaChange) {
-        self.gtid(change.commit_ts.0, 1);
         let utf8 = tidewater_types::Collation::Utf8mb4Bin.id();
         let status: [&[u8]; 9] = [
             &[0],
@@ -192,14 +199,9 @@ impl Encoder {
             &[16, 1], // explicit_defaults_for_timestamp
         ];
         let flags = if change.uses_database { 0 } else { SUPPRESS_USE };
-        self.query(flags, &status.concat(), &change.database, &change.sql);
-    }
-
-    fn query(&mut self, flags: u16, status: &[u8], database: &str, sql: &str) {
-        let mut fixed = [0; 13];
-        fixed[8] = database.len() as u8;
-        fixed[11..].copy_from_slice(&(status.len() as u16).to_le_bytes());
-        self.event(QUERY, flags, &[&fixed[..], status, database.as_bytes(), &[0], sql.as_bytes()].concat());
+        let body = query_body(&status.concat(), &change.database, &change.sql);
+        self.gtid(change.commit_ts.0, Some(&body));
+        self.event(QUERY, flags, &body);
     }
 
     fn row(&mut self, change: &RowChange) -> Result<(), SqlError> {
@@ -260,6 +262,13 @@ impl Encoder {
         Header { seconds, kind, server_id: self.server_id, len: 0, end: self.position as u32, flags }
             .write(body, &mut self.out);
     }
+}
+
+fn query_body(status: &[u8], database: &str, sql: &str) -> Vec<u8> {
+    let mut fixed = [0; 13];
+    fixed[8] = database.len() as u8;
+    fixed[11..].copy_from_slice(&(status.len() as u16).to_le_bytes());
+    [&fixed[..], status, database.as_bytes(), &[0], sql.as_bytes()].concat()
 }
 
 pub(crate) fn rotate_body(file: &str, position: u64) -> Vec<u8> {

@@ -188,7 +188,7 @@ impl Difference<'_> {
         let context = ConvertContext { time_zone: TimeZone::utc(), ..ConvertContext::new(SqlMode::empty()) };
         self.statement(
             database,
-            show_create_table_of(database.as_str(), &portable(table), options, &context),
+            show_create_table_of(database.as_str(), &portable(self.new, table), options, &context),
         );
         // CREATE TABLE .. SELECT and FLASHBACK publish tables that already have rows.
         table.physical_tables().for_each(|physical| self.copy((database, table), physical, Phase::Insert));
@@ -196,7 +196,7 @@ impl Difference<'_> {
     }
 
     fn alter(&mut self, database: &CiName, before: &Arc<TableInfo>, after: &Arc<TableInfo>) {
-        let (old, new) = (portable(before), portable(after));
+        let (old, new) = (portable(self.old, before), portable(self.new, after));
         let jobs = if before.physical_tables().eq(after.physical_tables()) { &[] } else { self.jobs };
         let alteration = Alteration::new(&old, &new, jobs);
         let existed = |id| {

@@ -1,9 +1,10 @@
 //! Reduces a table definition to what MySQL accepts and a replica should have.
 
-use tidewater_catalog::{Caching, TableInfo};
+use tidewater_catalog::{Caching, CiName, IndexInfo, InfoSchema, TableInfo};
+use tidewater_codec::IndexId;
 use tidewater_types::{Collation, FieldType, TypeCode};
 
-pub(super) fn portable(table: &TableInfo) -> TableInfo {
+pub(super) fn portable(schema: &InfoSchema, table: &TableInfo) -> TableInfo {
     // Expired rows arrive as deletes, so a replica must not expire them itself.
     let mut table =
         TableInfo { ttl: None, placement_policy: None, caching: Caching::default(), ..table.clone() };
@@ -31,5 +32,35 @@ pub(super) fn portable(table: &TableInfo) -> TableInfo {
             column.field_type = if column.field_type.is_not_null() { blob.not_null() } else { blob };
         }
     }
+    add_required_indexes(schema, &mut table);
     table
+}
+
+/// MySQL needs an index for AUTO_INCREMENT and for both sides of a foreign key, also between the two steps of an ALTER
+/// TABLE that replaces it. A stand-in exists for as long as no other index serves.
+fn add_required_indexes(schema: &InfoSchema, table: &mut TableInfo) {
+    let mut required: Vec<Vec<CiName>> = table.foreign_keys.iter().map(|key| key.columns.clone()).collect();
+    required.extend(table.auto_increment_column().map(|column| vec![column.name.clone()]));
+    if let Some((database, _)) = schema.located_table(table.id) {
+        required.extend(
+            schema.references_to(database, &table.name).iter().map(|(.., key)| key.ref_columns.clone()),
+        );
+    }
+    for names in required {
+        let serves =
+            |index: &IndexInfo| index.columns.iter().map(|part| &part.name).take(names.len()).eq(&names);
+        let is_handle = table.handle_column().is_some_and(|column| names.iter().eq([&column.name]));
+        let parts = names.iter().map(|name| Some((name.as_str(), table.public_column(name.lower())?.offset)));
+        if !is_handle
+            && !table.indices.iter().any(serves)
+            && let Some(parts) = parts.collect::<Option<Vec<_>>>()
+        {
+            let suffix: Vec<_> = parts.iter().map(|(_, offset)| offset.to_string()).collect();
+            table.indices.push(IndexInfo::new(
+                IndexId(-1),
+                format!("_tidewater_{}", suffix.join("_")),
+                parts,
+            ));
+        }
+    }
 }

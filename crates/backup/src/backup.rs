@@ -19,7 +19,7 @@ use tokio::{task::spawn_blocking, time::sleep};
 use crate::{
     BackupError, FileEntry, KeyspaceEntry, Manifest, Progress,
     file::FileWriter,
-    protection::Protection,
+    protection::holding_gc,
     restore::unfinished,
     space::{Reader, Space},
 };
@@ -66,17 +66,13 @@ pub async fn backup(
     if at.0 > now || at.0.is_zero() {
         return Err(BackupError::NoSuchTime { at: at.0, now });
     }
-    let protection = Protection { pd, at };
-    protection.renew().await?;
-    if let Some(begun) = unfinished(client, at).await? {
-        return Err(BackupError::Unfinished { at: begun });
-    }
-    let copied = tokio::select! {
-        copied = copy(client, at, options, progress) => copied,
-        lost = protection.hold() => Err(lost),
+    let checked_copy = async {
+        match unfinished(client, at).await? {
+            Some(begun) => Err(BackupError::Unfinished { at: begun }),
+            None => copy(client, at, options, progress).await,
+        }
     };
-    protection.end().await;
-    let files = copied?;
+    let files = holding_gc(pd, at, "", checked_copy).await??;
     // After the keys: whoever wrote one had its keyspace before.
     let manifest = Manifest::new(at.into_inner(), keyspaces(pd).await?, files);
     manifest.store(&options.folder)?;

@@ -13,6 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
+use tokio::task::spawn_blocking;
 
 use crate::{BackupError, FileEntry, space::Space};
 
@@ -206,6 +207,27 @@ impl FileReader {
 
     fn fill(&mut self, buffer: &mut [u8]) -> Result<(), BackupError> {
         self.file.read_exact(buffer).map_err(BackupError::io(&self.path))
+    }
+}
+
+/// Reads a file of a backup on blocking threads.
+pub struct Blocks(Option<FileReader>);
+
+impl Blocks {
+    /// Verifies the file's length and checksum, and opens it.
+    pub async fn open(folder: &Path, entry: &FileEntry) -> Result<Self, BackupError> {
+        let (folder, entry) = (folder.to_owned(), entry.clone());
+        let opened = spawn_blocking(move || FileReader::open(&folder, &entry)).await;
+        Ok(Self(Some(opened.map_err(|_| BackupError::Stopped)??)))
+    }
+
+    /// Returns the keys and values of the next block, or `None` at the end.
+    pub async fn next(&mut self) -> Result<Option<Vec<(Bytes, Bytes)>>, BackupError> {
+        let mut reader = self.0.take().ok_or(BackupError::Stopped)?;
+        let read = spawn_blocking(move || reader.next_block().map(|block| (block, reader))).await;
+        let (block, reader) = read.map_err(|_| BackupError::Stopped)??;
+        self.0 = Some(reader);
+        Ok(block)
     }
 }
 

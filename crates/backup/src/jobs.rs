@@ -50,6 +50,8 @@ pub struct BackupJob {
     pub done: usize,
     /// All parts; 0 until they are known.
     pub total: usize,
+    /// The connection that runs the statement; `None` for a command-line program.
+    pub connection: Option<u64>,
 }
 
 /// Returns the running jobs and the most recent others, newest first.
@@ -84,9 +86,15 @@ impl JobReporter {
 
     fn new(kind: &str, directory: &Path) -> Self {
         let directory = std::path::absolute(directory).as_deref().unwrap_or(directory).display().to_string();
+        Self::at(kind, directory, None)
+    }
+
+    /// For a `backup` or `restore` at any location, which must contain no credentials.
+    pub fn at(kind: &str, location: String, connection: Option<u64>) -> Self {
         let job = BackupJob {
             kind: kind.to_owned(),
-            directory,
+            directory: location,
+            connection,
             state: "running".to_owned(),
             ..BackupJob::default()
         };

@@ -32,9 +32,11 @@ mod survey;
 
 pub use backup::{BackupOptions, backup};
 pub use error::BackupError;
+pub use file::Blocks;
 pub use jobs::{BackupJob, JobReporter, jobs};
 pub use manifest::{FileEntry, KeyspaceEntry, Manifest};
-pub use restore::{RestoreOptions, restore};
+pub use protection::holding_gc;
+pub use restore::{RestoreOptions, RestoreTarget, restore, verify};
 pub use space::Space;
 pub use survey::{BackupProblem, BackupSurvey, is_backup, survey};
 

@@ -16,6 +16,28 @@ const RENEWAL: Duration = Duration::from_secs(60);
 pub(crate) struct Protection<'p> {
     pub(crate) pd: &'p dyn PdService,
     pub(crate) at: StartTs,
+    /// Distinguishes the readers of one timestamp.
+    pub(crate) reader: &'p str,
+}
+
+/// Runs `work` while garbage collection keeps the versions as of `at`. `reader` must be unique for that timestamp.
+///
+/// # Errors
+/// [`BackupError::Collected`] if the versions are gone, or the failure to renew the claim.
+pub async fn holding_gc<T>(
+    pd: &dyn PdService,
+    at: StartTs,
+    reader: &str,
+    work: impl Future<Output = T>,
+) -> Result<T, BackupError> {
+    let protection = Protection { pd, at, reader };
+    protection.renew().await?;
+    let outcome = tokio::select! {
+        output = work => Ok(output),
+        lost = protection.hold() => Err(lost),
+    };
+    protection.end().await;
+    outcome
 }
 
 impl Protection<'_> {
@@ -45,7 +67,7 @@ impl Protection<'_> {
 
     async fn ask(&self, ttl_secs: i64) -> Result<(), PdError> {
         let request = pdpb::UpdateServiceGcSafePointRequest {
-            service_id: format!("backup-{}", self.at.into_inner()).into(),
+            service_id: format!("backup-{}{}", self.at.into_inner(), self.reader).into(),
             ttl: ttl_secs,
             safe_point: self.at.into_inner(),
             ..Default::default()

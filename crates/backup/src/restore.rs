@@ -13,11 +13,10 @@ use futures::{StreamExt, TryStreamExt, stream};
 use tidewater_codec::{Key, StartTs, TimeStamp, meta_key};
 use tidewater_proto::PdService;
 use tidewater_txn::{RawClient, Ttl, TxnClient, TxnError, TxnKind, TxnOptions};
-use tokio::task::spawn_blocking;
 
 use crate::{
     BackupError, FileEntry, KeyspaceEntry, Manifest, Progress,
-    file::{FileReader, Pair},
+    file::{Blocks, Pair},
     space::{Reader, Space, to_entry},
 };
 
@@ -50,9 +49,10 @@ pub async fn restore(
     progress: &(dyn Fn(Progress) + Sync),
 ) -> Result<Manifest, BackupError> {
     let manifest = Manifest::load(&options.folder)?;
-    check_cluster(client, options, &manifest).await?;
-    put_version(client, Some(mark(&manifest))).await?;
-    make_keyspaces(&**client.pd(), &manifest.keyspaces).await?;
+    let target =
+        RestoreTarget::check(client, TimeStamp::new(manifest.backup_ts), &manifest.keyspaces, options.resume)
+            .await?;
+    target.begin().await?;
     let first_keys = manifest.files.iter().filter_map(|file| {
         let key = hex::decode(&file.first_key).ok()?;
         file.space.boundary(&key)
@@ -76,13 +76,49 @@ pub async fn restore(
         }
     });
     let versions: Vec<_> = written.buffer_unordered(options.parallelism.max(1)).try_collect().await?;
-    put_version(client, versions.into_iter().flatten().next()).await?;
+    target.finish(versions.into_iter().flatten().next()).await?;
     Ok(manifest)
 }
 
-/// What stands in place of the version of the system tables until a backup is restored.
-fn mark(manifest: &Manifest) -> Bytes {
-    format!("-{}", manifest.backup_ts).into()
+/// Verifies the checksums of all files, so that damage is found before [`restore`] has written any of them.
+pub async fn verify(folder: &Path) -> Result<Manifest, BackupError> {
+    let manifest = Manifest::load(folder)?;
+    for file in &manifest.files {
+        Blocks::open(folder, file).await?;
+    }
+    Ok(manifest)
+}
+
+/// A cluster that may receive a backup.
+pub struct RestoreTarget<'a> {
+    client: &'a TxnClient,
+    at: TimeStamp,
+    keyspaces: &'a [KeyspaceEntry],
+}
+
+impl<'a> RestoreTarget<'a> {
+    /// Fails unless the cluster is empty or, with `resume`, holds an unfinished restore to the same time.
+    pub async fn check(
+        client: &'a TxnClient,
+        at: TimeStamp,
+        keyspaces: &'a [KeyspaceEntry],
+        resume: bool,
+    ) -> Result<Self, BackupError> {
+        let target = Self { client, at, keyspaces };
+        check_cluster(&target, resume).await?;
+        Ok(target)
+    }
+
+    /// Keeps SQL nodes from starting, and creates the keyspaces.
+    pub async fn begin(&self) -> Result<(), BackupError> {
+        put_version(self.client, Some(format!("-{}", self.at.into_inner()).into())).await?;
+        make_keyspaces(&**self.client.pd(), self.keyspaces).await
+    }
+
+    /// Ends the restore with the backup's value of `meta_key::bootstrap`, which the caller must not write itself.
+    pub async fn finish(self, version: Option<Bytes>) -> Result<(), BackupError> {
+        put_version(self.client, version).await
+    }
 }
 
 /// The timestamp of the backup whose restore has begun and not ended.
@@ -93,19 +129,16 @@ pub(crate) async fn unfinished(client: &TxnClient, now: StartTs) -> Result<Optio
     Ok(digits.map(|digits| TimeStamp::new(digits.parse().unwrap_or_default())))
 }
 
-async fn check_cluster(
-    client: &TxnClient,
-    options: &RestoreOptions,
-    manifest: &Manifest,
-) -> Result<(), BackupError> {
-    let (now, at) = (client.current_timestamp().await?, TimeStamp::new(manifest.backup_ts));
+async fn check_cluster(target: &RestoreTarget<'_>, resume: bool) -> Result<(), BackupError> {
+    let RestoreTarget { client, at, keyspaces } = *target;
+    let now = client.current_timestamp().await?;
     if now <= at {
         return Err(BackupError::ClockBehind { now, at });
     }
-    check_keyspaces(&**client.pd(), &manifest.keyspaces).await?;
+    check_keyspaces(&**client.pd(), keyspaces).await?;
     let now = StartTs(now);
     match unfinished(client, now).await? {
-        Some(begun) if options.resume && begun == at => return Ok(()),
+        Some(begun) if resume && begun == at => return Ok(()),
         Some(begun) => return Err(BackupError::Unfinished { at: begun }),
         None => {}
     }
@@ -154,15 +187,9 @@ async fn write_file(
 ) -> Result<Option<Bytes>, BackupError> {
     let raw = entry.space.raw_client(client);
     let path = folder.join(&entry.name);
-    let (folder, entry) = (folder.to_owned(), entry.clone());
-    let opened = spawn_blocking(move || FileReader::open(&folder, &entry)).await;
-    let mut reader = opened.map_err(|_| BackupError::Stopped)??;
-    let mut version = None;
+    let (mut blocks, mut version) = (Blocks::open(folder, entry).await?, None);
     loop {
-        let read = spawn_blocking(move || reader.next_block().map(|block| (block, reader))).await;
-        let (block, back) = read.map_err(|_| BackupError::Stopped)??;
-        reader = back;
-        let Some(mut pairs) = block else { return Ok(version) };
+        let Some(mut pairs) = blocks.next().await? else { return Ok(version) };
         let bytes = pairs.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum();
         let count = pairs.len() as u64;
         match &raw {

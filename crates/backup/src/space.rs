@@ -119,10 +119,12 @@ impl Pages {
     /// The next pairs as a file has them; `None` at the end.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<Pair>>, TxnError> {
         Ok(match self {
-            Self::Transactions(scan) => scan
-                .next_page()
-                .await?
-                .map(|page| page.into_iter().map(|(key, value)| (key.into_bytes().into(), value)).collect()),
+            Self::Transactions(scan) => scan.next_page().await?.map(|mut page| {
+                // The task can hold credentials, and a restored cluster must not continue it.
+                let log_backup = TxnClient::log_backup_key();
+                page.retain(|(key, _)| *key != log_backup);
+                page.into_iter().map(|(key, value)| (key.into_bytes().into(), value)).collect()
+            }),
             Self::Raw(entries) => {
                 entries.next_page().await?.map(|page| page.into_iter().map(to_pair).collect())
             }

@@ -2,12 +2,14 @@
 
 mod columnar;
 mod counter_owner;
+mod image;
 mod pending;
 mod policies;
 mod programs;
 mod resource_groups;
 
 pub use counter_owner::CounterOwner;
+pub use image::SchemaImage;
 mod update_times;
 
 use serde::{Deserialize, Serialize};

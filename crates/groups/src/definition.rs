@@ -214,6 +214,8 @@ impl TaskType {
     pub const DDL: Self = Self("ddl");
     /// Manual and automatic ANALYZE.
     pub const STATISTICS: Self = Self("stats");
+    /// BACKUP and RESTORE.
+    pub const BACKUP: Self = Self("br");
     /// Other jobs of the server.
     pub const OTHER: Self = Self("background");
 

@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use tidewater_codec::{Key, Pairs, TimeStamp};
+use tidewater_codec::{Key, Pairs, StartTs, TimeStamp, meta_key};
 use tidewater_proto::kvrpcpb::{Mutation, PrewriteRequest};
 
 use crate::backoff::Backoff;
@@ -43,6 +44,20 @@ impl Keyed for Pair {
 }
 
 impl TxnClient {
+    /// Returns the key of the log backup's task. While it exists, backdated writes are declined, because a log of
+    /// commits would miss them.
+    pub fn log_backup_key() -> Key {
+        meta_key::string_key(b"LogBackup")
+    }
+
+    /// This is checked again after a write, which the first snapshot of a new log backup may have missed.
+    fn may_backdate(&self) -> BoxFuture<'_, Result<bool, TxnError>> {
+        Box::pin(async move {
+            let now = StartTs(self.current_timestamp().await?);
+            Ok(self.snapshot(now).get(&Self::log_backup_key()).await?.is_none())
+        })
+    }
+
     /// Reserves a moment for [`Self::backdate`].
     pub async fn reserve_moment(&self) -> Result<ReservedMoment, TxnError> {
         let mut backoff = self.cluster.backoff(self.cluster.config.patience.timestamp);
@@ -63,12 +78,15 @@ impl TxnClient {
     /// after it, and that the caller keeps open.
     ///
     /// This is not atomic, and changes the past: it is only for keys that no client reads yet. `false` means that a
-    /// store declined, as any TiKV does; some pairs may have been written then.
+    /// store declined, as any TiKV does, or that log backup is running; some pairs may have been written then.
     pub async fn backdate(
         &self,
         mut pairs: Vec<(Key, Vec<u8>)>,
         moment: ReservedMoment,
     ) -> Result<bool, TxnError> {
+        if !self.may_backdate().await? {
+            return Ok(false);
+        }
         pairs.sort_unstable_by(|one, other| one.0.cmp(&other.0));
         let put = |(key, value): (Key, Vec<u8>)| {
             Pair(Mutation { key: key.into_bytes().into(), value: value.into(), ..Default::default() })
@@ -87,7 +105,8 @@ impl TxnClient {
             });
             (done, backoff)
         };
-        Ok(!cluster.for_each_batch(batches, &mut backoff, write).await?.contains(&false))
+        Ok(!cluster.for_each_batch(batches, &mut backoff, write).await?.contains(&false)
+            && self.may_backdate().await?)
     }
 
     /// Whether its store makes files of sorted runs: then [`Self::backdate_runs`] is the faster the more it is given.
@@ -103,7 +122,7 @@ impl TxnClient {
             let pairs = Vec::from_iter(merged.map(|(key, value)| (Key::new(key), value.to_vec())));
             return self.backdate(pairs, moment).await;
         }
-        let (mut writes, mut written) = (FuturesUnordered::new(), Ok(true));
+        let (mut writes, mut written) = (FuturesUnordered::new(), self.may_backdate().await);
         let mut left: usize = runs.iter().map(Pairs::size).sum();
         // No request may outlive the call, whatever becomes of the others.
         loop {
@@ -118,7 +137,7 @@ impl TxnClient {
                 left = left.saturating_sub(run.size());
                 writes.push(self.send_run(run, moment));
             }
-            let Some(one) = writes.next().await else { return written };
+            let Some(one) = writes.next().await else { return Ok(written? && self.may_backdate().await?) };
             written = written.and_then(|all| Ok(all & one?));
         }
     }

@@ -12,7 +12,7 @@ use crate::error::{DdlError, outdated};
 use crate::queue::give_way;
 use crate::worker::{Ddl, begin, may_retry};
 
-const REPLICAS: &[u8] = b"ColumnarReplicas";
+pub(super) const REPLICAS: &[u8] = b"ColumnarReplicas";
 /// Exists once any table has had a replica.
 const EVER_USED: &[u8] = b"ColumnarReplicasUsed";
 const TRIES_MAX: u32 = 64;

@@ -13,7 +13,7 @@ use crate::staged_tables::StagedRecord;
 /// Under the empty field: the metadata lock requests of all jobs.
 const LOCK_REQUESTS: &[u8] = b"TidewaterDDLLockRequests";
 /// Tables that are being filled, by id.
-const STAGED_TABLES: &[u8] = b"TidewaterStagedTables";
+pub(super) const STAGED_TABLES: &[u8] = b"TidewaterStagedTables";
 
 impl Meta<'_> {
     /// The lock requests by job. A request ends with its job, even if that did not withdraw it.

@@ -1,0 +1,183 @@
+//! The objects of an archive: its header, manifests and data.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use tidewater_backup::{BackupError, KeyspaceEntry};
+use tidewater_codec::Key;
+use tokio::task::spawn_blocking;
+
+use crate::chain::{Chain, Segment};
+use crate::error::{ArchiveError, Result, invalid};
+use crate::location::Location;
+use crate::ranges::Ranges;
+use crate::scope::Scope;
+use crate::seal::{Seal, random_id};
+use crate::storage::{self, Storage};
+
+const HEADER: &str = "archive.json";
+const MANIFEST_SUFFIX: &str = "manifest";
+const FORMAT: u32 = 1;
+
+/// The only object in plain text.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Header {
+    format: u32,
+    id: String,
+    is_encrypted: bool,
+    /// The sealed [`Origin`] in hexadecimal, which also tests the key.
+    origin: String,
+}
+
+/// What all segments of an archive are backups of.
+#[derive(PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Origin {
+    pub cluster_id: u64,
+    pub scope: Scope,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Manifest {
+    pub objects: Vec<DataObject>,
+    /// The ranges that the segment contains completely. Earlier segments do not count in them.
+    pub replaced: Ranges,
+    pub keyspaces: Vec<KeyspaceEntry>,
+}
+
+/// A sequence of `codec::feed::Change` records.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct DataObject {
+    pub name: String,
+    pub first_key: Key,
+    pub last_key: Key,
+}
+
+pub(crate) struct Archive {
+    pub origin: Origin,
+    location: Location,
+    storage: Box<dyn Storage>,
+    seal: Arc<Seal>,
+}
+
+impl Archive {
+    pub(crate) async fn open(location: &Location) -> Result<Self> {
+        let storage = storage::open(&location.place).map_err(failure(location))?;
+        let header = storage.get(HEADER).await.map_err(failure(location))?;
+        let header = header.ok_or_else(|| invalid(format!("{location} holds no backup archive")))?;
+        let header: Header =
+            serde_json::from_slice(&header).map_err(|_| damaged(HEADER, "is not valid JSON"))?;
+        if header.format > FORMAT {
+            return Err(BackupError::NewerFormat { found: header.format, supported: FORMAT }.into());
+        }
+        match (header.is_encrypted, &location.key_file) {
+            (true, None) => return Err(invalid(format!("{location} is encrypted; specify its key file"))),
+            (false, Some(_)) => {
+                return Err(invalid(format!("{location} is not encrypted; omit the key file")));
+            }
+            _ => {}
+        }
+        let seal = Arc::new(Seal::new(&header.id, location.key_file.as_deref())?);
+        let origin = match hex::decode(&header.origin).ok().and_then(|sealed| seal.open(HEADER, sealed)) {
+            Some(origin) => serde_json::from_slice(&origin)?,
+            None if header.is_encrypted => return Err(invalid(format!("the key does not open {location}"))),
+            None => return Err(damaged(HEADER, "has a wrong checksum")),
+        };
+        Ok(Self { origin, location: location.clone(), storage, seal })
+    }
+
+    /// Opens an archive of this origin for writing, or creates it in an empty location.
+    pub(crate) async fn open_or_create(location: &Location, origin: &Origin) -> Result<Self> {
+        let storage = storage::open(&location.place).map_err(failure(location))?;
+        if storage.get(HEADER).await.map_err(failure(location))?.is_none() {
+            let names = storage.list().await.map_err(failure(location))?;
+            if names.iter().any(|name| !name.starts_with(HEADER) && name != "lost+found") {
+                return Err(invalid(format!("{location} is neither empty nor a backup archive")));
+            }
+            let (id, is_encrypted) = (random_id(), location.key_file.is_some());
+            let sealed =
+                Seal::new(&id, location.key_file.as_deref())?.close(HEADER, &serde_json::to_vec(origin)?)?;
+            let header = Header { format: FORMAT, id, is_encrypted, origin: hex::encode(sealed) };
+            storage.create(HEADER, serde_json::to_vec_pretty(&header)?).await.map_err(failure(location))?;
+        }
+        let archive = Self::open(location).await?;
+        archive.check_origin(origin)?;
+        Ok(archive)
+    }
+
+    pub(crate) fn check_origin(&self, origin: &Origin) -> Result<()> {
+        let other = if self.origin.cluster_id == origin.cluster_id {
+            "other databases or tables"
+        } else {
+            "another cluster"
+        };
+        if self.origin == *origin {
+            Ok(())
+        } else {
+            Err(invalid(format!("{} holds backups of {other}", self.location)))
+        }
+    }
+
+    pub(crate) async fn chain(&self) -> Result<Chain> {
+        let names = self.storage.list().await.map_err(failure(&self.location))?;
+        let objects = names.iter().filter_map(|name| Segment::of_object(name));
+        let mut segments: Vec<_> =
+            objects.filter(|(_, suffix)| *suffix == MANIFEST_SUFFIX).map(|(it, _)| it).collect();
+        segments.sort_unstable();
+        Ok(Chain(segments))
+    }
+
+    pub(crate) async fn manifest(&self, segment: Segment) -> Result<Manifest> {
+        Ok(serde_json::from_slice(&self.read(segment.object(MANIFEST_SUFFIX)).await?)?)
+    }
+
+    /// Makes a segment a part of the archive.
+    pub(crate) async fn commit(&self, segment: Segment, manifest: &Manifest) -> Result<()> {
+        self.write(segment.object(MANIFEST_SUFFIX), serde_json::to_vec(manifest)?).await
+    }
+
+    pub(crate) async fn read(&self, name: String) -> Result<Vec<u8>> {
+        let stored = self.storage.get(&name).await.map_err(failure(&self.location))?;
+        let (stored, seal) = (stored.ok_or_else(|| damaged(&name, "is missing"))?, Arc::clone(&self.seal));
+        spawn_blocking(move || seal.open(&name, stored).ok_or_else(|| damaged(&name, "has a wrong checksum")))
+            .await?
+    }
+
+    pub(crate) async fn write(&self, name: String, content: Vec<u8>) -> Result<()> {
+        let (seal, label) = (Arc::clone(&self.seal), name.clone());
+        let stored = spawn_blocking(move || seal.close(&label, &content)).await??;
+        self.storage.create(&name, stored).await.map_err(failure(&self.location))
+    }
+
+    /// Returns the newest full backup that suffices for all restorable times from `time` on.
+    pub(crate) async fn oldest_needed(&self, time: u64) -> Result<Option<Segment>> {
+        let chain = self.chain().await?;
+        let from_then = |chain: &Chain| -> Vec<_> {
+            let spans = chain.restorable().into_iter().filter(|(_, last)| *last >= time);
+            spans.map(|(first, last)| (first.max(time), last)).collect()
+        };
+        let kept =
+            |base: &Segment| Chain(chain.0.iter().copied().filter(|it| it.until >= base.until).collect());
+        Ok(chain.bases(time).find(|base| from_then(&kept(base)) == from_then(&chain)))
+    }
+
+    /// Deletes the segments that end before `base`, and the objects of failed backups among them.
+    pub(crate) async fn delete_before(&self, base: Segment) -> Result<()> {
+        let mut names = self.storage.list().await.map_err(failure(&self.location))?;
+        names.retain(|name| Segment::of_object(name).is_some_and(|(segment, _)| segment.until < base.until));
+        // Manifests go first, so that an interruption leaves no segment without its data.
+        names.sort_by_key(|name| !name.ends_with(MANIFEST_SUFFIX));
+        for name in names {
+            self.storage.delete(&name).await.map_err(failure(&self.location))?;
+        }
+        Ok(())
+    }
+}
+
+fn failure(location: &Location) -> impl FnOnce(std::io::Error) -> ArchiveError + '_ {
+    move |source| ArchiveError::Storage { location: location.to_string(), source }
+}
+
+fn damaged(object: &str, problem: &'static str) -> ArchiveError {
+    ArchiveError::Damaged { object: object.to_owned(), problem }
+}

@@ -1,0 +1,219 @@
+//! Writes one segment.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use futures::FutureExt;
+use tidewater_backup::{KeyspaceEntry, holding_gc};
+use tidewater_cdc::KeyFeed;
+use tidewater_codec::feed::{Change, binlog_range};
+use tidewater_codec::physical_key::{index_range, table_range};
+use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp};
+use tidewater_ddl::SchemaImage;
+use tidewater_txn::{TxnClient, TxnError};
+
+use crate::archive::{Archive, DataObject, Manifest};
+use crate::chain::{Kind, Segment};
+use crate::error::Result;
+use crate::ranges::Ranges;
+use crate::scope::Selection;
+use crate::seal::random_id;
+use crate::transfer::Transfer;
+
+const OBJECT_BYTES: usize = 4 << 20;
+/// A snapshot is divided into at most this many tasks.
+const TASKS_MAX: usize = 256;
+
+/// All keys but those that belong to one cluster's history.
+pub(crate) fn whole_cluster() -> Vec<Range<Key>> {
+    let task = TxnClient::log_backup_key();
+    Ranges::from_iter([binlog_range(), task.clone()..task.next()]).complement()
+}
+
+pub(crate) struct Capture<'a> {
+    pub client: &'a TxnClient,
+    pub archive: &'a Archive,
+    pub transfer: &'a Transfer<'a>,
+    pub segment: Segment,
+}
+
+impl Capture<'_> {
+    /// Writes a full or incremental segment.
+    pub(crate) async fn backup(&self) -> Result<()> {
+        let Segment { after, until, kind } = self.segment;
+        let oldest = StartTs::new(if kind == Kind::Full { until } else { after });
+        let manifest =
+            holding_gc(&**self.client.pd(), oldest, &random_id(), self.copy_scope().boxed()).await??;
+        self.commit(manifest).await
+    }
+
+    /// Writes a log segment. The caller holds back garbage collection.
+    pub(crate) async fn log(&self, feed: &KeyFeed) -> Result<()> {
+        let objects = self.copy_changes(feed, &Ranges::default()).await?;
+        self.commit(Manifest { objects, ..Manifest::default() }).await
+    }
+
+    async fn commit(&self, mut manifest: Manifest) -> Result<()> {
+        let keyspaces = self.client.pd().keyspaces().await.map_err(TxnError::Pd)?;
+        manifest.keyspaces = keyspaces.into_iter().map(KeyspaceEntry::from).collect();
+        manifest.keyspaces.sort_by_key(|keyspace| keyspace.id);
+        self.archive.commit(self.segment, &manifest).await
+    }
+
+    async fn copy_scope(&self) -> Result<Manifest> {
+        let (scope, mut manifest) = (&self.archive.origin.scope, Manifest::default());
+        let schema = self.schema_at(self.segment.until).await?;
+        let selection = scope.require(&schema)?;
+        let ranges = if scope.is_everything() {
+            whole_cluster()
+        } else {
+            new_storage(&Vec::new(), &selection).as_slice().to_vec()
+        };
+        if self.segment.kind == Kind::Full {
+            manifest.objects = self.copy_snapshot(&ranges).await?;
+        } else {
+            manifest.replaced =
+                new_storage(&scope.select(&self.schema_at(self.segment.after).await?)?, &selection);
+            manifest.objects = self.copy_snapshot(manifest.replaced.as_slice()).await?;
+            let mut feed = KeyFeed::new(self.client.clone(), "incremental-backup", ranges);
+            feed.acknowledge(TimeStamp::new(self.segment.after));
+            manifest.objects.extend(self.copy_changes(&feed, &manifest.replaced).await?);
+        }
+        if !scope.is_everything() {
+            let mut writer = Writer::new(self);
+            for (database, tables) in &selection {
+                for (key, value) in schema.records(database.id, tables, scope.has_whole_databases()) {
+                    writer.put(key, value);
+                }
+            }
+            manifest.objects.extend(writer.finish().await?);
+            manifest.replaced =
+                manifest.replaced.as_slice().iter().cloned().chain(SchemaImage::ranges()).collect();
+        }
+        Ok(manifest)
+    }
+
+    async fn schema_at(&self, ts: u64) -> Result<SchemaImage> {
+        Ok(SchemaImage::read(&self.client.snapshot(StartTs::new(ts))).await?)
+    }
+
+    async fn copy_snapshot(&self, ranges: &[Range<Key>]) -> Result<Vec<DataObject>> {
+        let regions = self.client.split_ranges(ranges).await?;
+        let pieces: Vec<Range<Key>> = regions.into_iter().flat_map(|region| region.ranges).collect();
+        let groups = pieces.chunks(pieces.len().div_ceil(TASKS_MAX).max(1));
+        let tasks: Vec<_> = groups.map(|group| self.scan(group).boxed()).collect();
+        self.transfer.update(|progress| progress.total += tasks.len());
+        Ok(self.transfer.run_all(tasks).await?.concat())
+    }
+
+    async fn scan(&self, ranges: &[Range<Key>]) -> Result<Vec<DataObject>> {
+        let (snapshot, mut writer) =
+            (self.client.snapshot(StartTs::new(self.segment.until)), Writer::new(self));
+        for range in ranges {
+            let mut scan = snapshot.scan(range.clone());
+            while let Some((key, value)) = scan.next().await? {
+                writer.put(&key, &value);
+                writer.flush(OBJECT_BYTES).await?;
+            }
+        }
+        self.transfer.update(|progress| progress.done += 1);
+        writer.finish().await
+    }
+
+    async fn copy_changes(&self, feed: &KeyFeed, skipped: &Ranges) -> Result<Vec<DataObject>> {
+        let mut interval = feed.read(self.segment.after.into(), self.segment.until.into()).await?;
+        let mut writer = Writer::new(self);
+        while let Some(page) = interval.next_page().await? {
+            page.changes()?
+                .iter()
+                .filter(|change| !skipped.contains(change.key))
+                .for_each(|change| writer.add(change));
+            // A page has all versions of its keys.
+            writer.flush(OBJECT_BYTES).await?;
+        }
+        writer.finish().await
+    }
+}
+
+/// Returns the tables and indexes that were absent or unfinished `before`. They may have received backdated writes.
+fn new_storage(before: &Selection, now: &Selection) -> Ranges {
+    let mut known = BTreeSet::new();
+    for table in before.iter().flat_map(|(_, tables)| tables) {
+        for place in table.all_physical_tables() {
+            known.insert((place, None));
+            known.extend(table.public_indices().map(|index| (place, Some(index.id))));
+        }
+    }
+    let mut new = Vec::new();
+    for table in now.iter().flat_map(|(_, tables)| tables) {
+        for place in table.all_physical_tables() {
+            new.extend((!known.contains(&(place, None))).then(|| table_range(place)));
+            let indexes = table.indices.iter().filter(|index| !known.contains(&(place, Some(index.id))));
+            new.extend(indexes.map(|index| index_range(place, index.id)));
+        }
+    }
+    new.into_iter().collect()
+}
+
+struct Writer<'a> {
+    capture: &'a Capture<'a>,
+    /// Metadata has its own objects, so that a restore can read the schema without the rows.
+    buffers: [Buffer; 2],
+    written: Vec<DataObject>,
+}
+
+#[derive(Default)]
+struct Buffer {
+    records: Vec<u8>,
+    count: usize,
+    payload_bytes: usize,
+    first_key: Vec<u8>,
+    last_key: Vec<u8>,
+}
+
+impl<'a> Writer<'a> {
+    fn new(capture: &'a Capture<'a>) -> Self {
+        Self { capture, buffers: Default::default(), written: Vec::new() }
+    }
+
+    /// Adds a pair of the segment's snapshot.
+    fn put(&mut self, key: &Key, value: &[u8]) {
+        let (commit_ts, start_ts) = (CommitTs::new(self.capture.segment.until), StartTs::new(0));
+        self.add(&Change { commit_ts, start_ts, key: key.as_bytes(), value: Some(value), old_value: None });
+    }
+
+    fn add(&mut self, change: &Change<'_>) {
+        let buffer = &mut self.buffers[usize::from(change.key.starts_with(b"m"))];
+        if buffer.count == 0 || change.key < buffer.first_key.as_slice() {
+            change.key.clone_into(&mut buffer.first_key);
+        }
+        if change.key > buffer.last_key.as_slice() {
+            change.key.clone_into(&mut buffer.last_key);
+        }
+        change.write(&mut buffer.records);
+        buffer.count += 1;
+        buffer.payload_bytes += change.key.len() + change.value.map_or(0, <[u8]>::len);
+    }
+
+    async fn flush(&mut self, bytes_min: usize) -> Result<()> {
+        for buffer in &mut self.buffers {
+            if buffer.records.len() >= bytes_min {
+                let Buffer { records, count, payload_bytes, first_key, last_key } = std::mem::take(buffer);
+                let name = self.capture.segment.object(&format!("{}.data", random_id()));
+                self.capture.archive.write(name.clone(), records).await?;
+                self.written.push(DataObject {
+                    name,
+                    first_key: first_key.into(),
+                    last_key: last_key.into(),
+                });
+                self.capture.transfer.copied(count, payload_bytes).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn finish(mut self) -> Result<Vec<DataObject>> {
+        self.flush(1).await?;
+        Ok(self.written)
+    }
+}

@@ -1,0 +1,129 @@
+//! Which times an archive can restore, and from which segments.
+
+use crate::error::{ArchiveError, Result};
+use crate::time::describe;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Kind {
+    /// A snapshot.
+    Full,
+    /// Leads from the state at `after` to that at `until`.
+    Incremental,
+    /// Leads from any state in its interval to any later one.
+    Log,
+}
+
+impl Kind {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Full => "full",
+            Self::Incremental => "incremental",
+            Self::Log => "log",
+        }
+    }
+}
+
+/// The commits in `(after, until]`. Its manifest is named after it, so a listing describes the whole archive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Segment {
+    pub after: u64,
+    pub until: u64,
+    pub kind: Kind,
+}
+
+impl Segment {
+    pub(crate) fn full(until: u64) -> Self {
+        Self { after: 0, until, kind: Kind::Full }
+    }
+
+    /// Returns the name of one of its objects.
+    pub(crate) fn object(self, suffix: &str) -> String {
+        format!("{:020}-{:020}-{}.{suffix}", self.until, self.after, self.kind.name())
+    }
+
+    /// The inverse of [`Self::object`].
+    pub(crate) fn of_object(name: &str) -> Option<(Self, &str)> {
+        let (stem, suffix) = name.split_once('.')?;
+        let [until, after, kind] = stem.split('-').collect::<Vec<_>>()[..] else { return None };
+        let kind =
+            [Kind::Full, Kind::Incremental, Kind::Log].into_iter().find(|known| known.name() == kind)?;
+        Some((Self { after: after.parse().ok()?, until: until.parse().ok()?, kind }, suffix))
+    }
+}
+
+/// The segments of an archive, sorted by their start.
+pub(crate) struct Chain(pub Vec<Segment>);
+
+/// The first and last of consecutive restorable timestamps.
+pub(crate) type Span = (u64, u64);
+
+impl Chain {
+    pub(crate) fn latest(&self) -> Option<u64> {
+        self.0.iter().map(|segment| segment.until).max()
+    }
+
+    /// Returns the full backups up to a time, newest first.
+    pub(crate) fn bases(&self, time: u64) -> impl Iterator<Item = Segment> + '_ {
+        self.0
+            .iter()
+            .rev()
+            .copied()
+            .filter(move |segment| segment.kind == Kind::Full && segment.until <= time)
+    }
+
+    /// Returns the segments to apply, in order, to reach a time.
+    pub(crate) fn path_to(&self, time: u64) -> Result<Vec<Segment>> {
+        self.bases(time).find_map(|base| self.path_from(base, time)).ok_or_else(|| {
+            let text = |&(first, last): &Span| {
+                if first == last {
+                    describe(last)
+                } else {
+                    format!("{} to {}", describe(first), describe(last))
+                }
+            };
+            let latest: Vec<String> = self.restorable().iter().rev().take(3).map(text).collect();
+            let restorable = if latest.is_empty() { "nothing".to_owned() } else { latest.join(", ") };
+            ArchiveError::NotCovered { time: describe(time), restorable }
+        })
+    }
+
+    fn path_from(&self, base: Segment, time: u64) -> Option<Vec<Segment>> {
+        // Each entry is a segment that is reachable from the base, and the index of its predecessor.
+        let mut reached = vec![(base, None)];
+        for &next in self.0.iter().filter(|next| next.until > base.until && next.after < time) {
+            let start = if next.kind == Kind::Log { next.after.max(base.until) } else { next.after };
+            let predecessor =
+                reached.iter().rposition(|(earlier, _)| start >= base.until && reaches(*earlier, start));
+            reached.extend(predecessor.map(|index| (next, Some(index))));
+        }
+        let last = reached.iter().find(|(segment, _)| reaches(*segment, time));
+        let entries = std::iter::successors(Some(last?), |(_, index)| reached.get((*index)?));
+        let mut path: Vec<Segment> = entries.map(|(segment, _)| *segment).collect();
+        path.reverse();
+        Some(path)
+    }
+
+    /// Returns the restorable times in ascending order.
+    pub(crate) fn restorable(&self) -> Vec<Span> {
+        let mut spans: Vec<Span> = Vec::new();
+        for &Segment { after, until, kind } in &self.0 {
+            let entry = spans.iter().find(|(_, last)| after <= *last).map(|(first, _)| after.max(*first));
+            spans.extend(match kind {
+                Kind::Full => Some((until, until)),
+                Kind::Incremental => (entry == Some(after)).then_some((until, until)),
+                Kind::Log => entry.filter(|entry| *entry <= until).map(|entry| (entry, until)),
+            });
+            spans.sort_unstable();
+            spans.dedup_by(|next, kept| {
+                let touches = next.0 <= kept.1;
+                kept.1 = if touches { kept.1.max(next.1) } else { kept.1 };
+                touches
+            });
+        }
+        spans
+    }
+}
+
+fn reaches(segment: Segment, time: u64) -> bool {
+    time == segment.until || (segment.kind == Kind::Log && (segment.after..segment.until).contains(&time))
+}

@@ -1,0 +1,37 @@
+//! Backup archives: full, incremental and log backups, and restores to a point in time.
+//!
+//! Sits above `session`. An archive is a set of *segments*. Each has data objects and a manifest, which is written last.
+//!
+//! ```text
+//! full ──incremental──► ● ══log══► ══log══► ══log══►       restorable: each full, each ●, and any time in a log
+//!                                      full ───┘
+//! ```
+//!
+//! # Invariants
+//! * **Every object is bound to its name and archive** by a checksum or, if encrypted, an authentication tag.
+//! * **A restore reads and verifies all that it needs before it writes.**
+//! * **Within a segment, all versions of a key are in one object**, so its objects can be applied in any order.
+//! * **No backdated write is missed.** They are declined while log backup runs, and an incremental backup copies new
+//!   tables and indexes completely.
+//! * **Credentials appear in no output and in no backup.**
+
+mod archive;
+mod capture;
+mod chain;
+mod error;
+mod location;
+mod log;
+mod plan;
+mod ranges;
+mod scope;
+mod seal;
+mod sql;
+mod storage;
+mod time;
+mod transfer;
+
+pub use error::ArchiveError;
+pub use location::Location;
+pub use plan::RestorePlan;
+pub use sql::register;
+pub use time::parse_time;

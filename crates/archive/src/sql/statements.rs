@@ -1,0 +1,193 @@
+//! The statements that write to or read from an archive.
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use tidewater_backup::{BackupError, JobReporter};
+use tidewater_codec::StartTs;
+use tidewater_ddl::SchemaImage;
+use tidewater_parser::ast::{BackupCommand, BackupObjects};
+use tidewater_statement::error::{from_exec, unsupported};
+use tidewater_statement::{ResultTable, StatementContext};
+use tidewater_types::{ErrorCode, Warning};
+
+use super::options::Options;
+use super::{restore, show};
+use crate::archive::{Archive, Origin};
+use crate::capture::Capture;
+use crate::chain::{Kind, Segment};
+use crate::error::{ArchiveError, Result, invalid};
+use crate::log::LogTask;
+use crate::plan::RestorePlan;
+use crate::scope::Scope;
+use crate::time::describe;
+use crate::transfer::Transfer;
+
+const FLUSH_INTERVAL_SECS: u64 = 10;
+
+/// A statement that is listed as a job and returns the time of its backup.
+enum Job<'a> {
+    Backup(Scope),
+    StartLog,
+    Restore(Scope, Option<&'a str>),
+}
+
+pub(super) async fn run(cx: &StatementContext, command: &BackupCommand) -> Result<Option<ResultTable>> {
+    let table = match command {
+        BackupCommand::Backup(objects, clause) => {
+            let allowed = ["INCREMENTAL", "LAST_BACKUP", "SNAPSHOT", "CHECKSUM", "CONCURRENCY", "RATE_LIMIT"];
+            run_job(&Options::new(cx, clause, &allowed)?, Job::Backup(scope(cx, objects)?)).await
+        }
+        BackupCommand::StartLog(clause) => {
+            run_job(
+                &Options::new(cx, clause, &["FLUSH_INTERVAL", "CONCURRENCY", "RATE_LIMIT"])?,
+                Job::StartLog,
+            )
+            .await
+        }
+        BackupCommand::Restore(objects, name, clause) => {
+            let job = Job::Restore(scope(cx, objects)?, name.as_ref().map(|name| name.as_str()));
+            run_job(&Options::new(cx, clause, &["RESTORED_TS", "CONCURRENCY", "RATE_LIMIT"])?, job).await
+        }
+        BackupCommand::FlushLog => {
+            let (task, now) = running_log(cx).await?;
+            return killable(cx, task.flush(&cx.services.client, now).boxed()).await.map(|()| None);
+        }
+        BackupCommand::StopLog => return stop_log(cx).await.map(|()| None),
+        BackupCommand::Purge(clause) => {
+            return killable(cx, purge(&Options::new(cx, clause, &["UNTIL_TS"])?).boxed())
+                .await
+                .map(|()| None);
+        }
+        BackupCommand::ShowArchive(clause) => {
+            killable(cx, show::archive(&Options::new(cx, clause, &["CHECKSUM"])?).boxed()).await
+        }
+        BackupCommand::ShowLog => show::log(cx).await,
+        BackupCommand::ShowBackups(pattern) => show::jobs(cx, "backup", pattern.as_deref()).await,
+        BackupCommand::ShowRestores(pattern) => show::jobs(cx, "restore", pattern.as_deref()).await,
+        _ => Err(unsupported("this command").into()),
+    };
+    table.map(Some)
+}
+
+pub(super) async fn killable<T>(cx: &StatementContext, work: BoxFuture<'_, Result<T>>) -> Result<T> {
+    cx.interrupt.interruptible(work).await.map_err(from_exec)?
+}
+
+pub(super) fn warn(cx: &StatementContext, message: String) {
+    cx.warnings.push(Warning::new(ErrorCode::UnknownError, message));
+}
+
+fn scope(cx: &StatementContext, objects: &BackupObjects) -> Result<Scope> {
+    let mut scope =
+        Scope { databases: objects.databases.iter().map(|name| name.lower()).collect(), ..Scope::default() };
+    for table in &objects.tables {
+        scope.tables.insert((cx.database_name(table.schema.as_deref())?.to_lowercase(), table.name.lower()));
+    }
+    if scope.databases.contains(restore::SYSTEM)
+        || scope.tables.iter().any(|(name, _)| name == restore::SYSTEM)
+    {
+        return Err(invalid(
+            "the mysql database is backed up by DATABASE *, and restored by `tidewater restore`",
+        ));
+    }
+    Ok(scope)
+}
+
+async fn run_job(options: &Options<'_>, job: Job<'_>) -> Result<ResultTable> {
+    let (cx, kind) = (options.cx, if matches!(job, Job::Restore(..)) { "restore" } else { "backup" });
+    let reporter = JobReporter::at(kind, options.location.to_string(), Some(cx.connection_id()));
+    let (report, started_micros) = (|progress| reporter.update(progress), cx.services.clock.now_micros());
+    let transfer = &options.transfer(&report)?;
+    let work = match &job {
+        Job::Backup(scope) => killable(cx, backup(options, scope, transfer).boxed()).boxed(),
+        Job::StartLog => start_log(options, transfer).boxed(),
+        Job::Restore(scope, name) => restore::run(options, scope, *name, transfer).boxed(),
+    };
+    let time = reporter.run(&**cx.services.client.pd(), work).await?;
+    Ok(show::summary(options, transfer.progress().bytes, time, started_micros))
+}
+
+async fn backup(options: &Options<'_>, scope: &Scope, transfer: &Transfer<'_>) -> Result<u64> {
+    let (client, location) = (&*options.cx.services.client, &options.location);
+    let now = client.current_timestamp().await?.into_inner();
+    let (until, base) = (options.time("SNAPSHOT")?.unwrap_or(now), options.time("LAST_BACKUP")?);
+    if until > now || until == 0 {
+        return Err(BackupError::NoSuchTime { at: until.into(), now: now.into() }.into());
+    }
+    let (is_incremental, is_verified) =
+        (options.flag("INCREMENTAL")? || base.is_some(), options.flag("CHECKSUM")?);
+    // A mistyped name must not become the scope of a new archive.
+    scope.require(&SchemaImage::read(&client.snapshot(StartTs::new(until))).await?)?;
+    let origin = Origin { cluster_id: client.cluster_id().await?, scope: scope.clone() };
+    let archive = &Archive::open_or_create(location, &origin).await?;
+    let segment = if is_incremental { increment(archive, base, until).await? } else { Segment::full(until) };
+    Capture { client, archive, transfer, segment }.backup().await.map_err(|error| match error {
+        ArchiveError::Backup(BackupError::Collected { .. }) if is_incremental => invalid(
+            "the previous backup is older than the GC safe point; take a full backup, and raise tidb_gc_life_time or \
+             use BACKUP LOGS",
+        ),
+        error => error,
+    })?;
+    if is_verified {
+        verify(options, until).await?;
+    }
+    Ok(until)
+}
+
+async fn increment(archive: &Archive, base: Option<u64>, until: u64) -> Result<Segment> {
+    let chain = archive.chain().await?;
+    let latest = chain.restorable().into_iter().rfind(|(first, _)| *first < until);
+    let (_, last) =
+        latest.ok_or_else(|| invalid("an incremental backup goes into the archive of an earlier backup"))?;
+    let after = base.unwrap_or(last.min(until - 1));
+    if after >= until {
+        return Err(invalid("LAST_BACKUP must be earlier than the new backup"));
+    }
+    chain.path_to(after).map(|_| Segment { after, until, kind: Kind::Incremental })
+}
+
+async fn verify(options: &Options<'_>, time: u64) -> Result<()> {
+    RestorePlan::open(&options.location, Some(time.into())).await?.verify(None, &Transfer::silent()).await
+}
+
+async fn start_log(options: &Options<'_>, transfer: &Transfer<'_>) -> Result<u64> {
+    let (client, interval) = (&options.cx.services.client, options.number("FLUSH_INTERVAL", 1..=300)?);
+    let task = LogTask::register(client, &options.location, interval.unwrap_or(FLUSH_INTERVAL_SECS)).await?;
+    let result = killable(options.cx, task.start(client, transfer).boxed()).await;
+    if result.is_err() {
+        task.remove(client).await?;
+    }
+    result
+}
+
+async fn running_log(cx: &StatementContext) -> Result<(LogTask, u64)> {
+    LogTask::load(&cx.services.client).await?.ok_or_else(|| invalid("log backup is not running"))
+}
+
+/// A task whose storage is gone must still be able to stop.
+async fn stop_log(cx: &StatementContext) -> Result<()> {
+    let (task, now) = running_log(cx).await?;
+    if let Some(checkpoint) = task.checkpoint
+        && let Err(error) = killable(cx, task.flush(&cx.services.client, now).boxed()).await
+    {
+        warn(cx, format!("The log ends at {}: {error}", describe(checkpoint)));
+    }
+    task.remove(&cx.services.client).await
+}
+
+async fn purge(options: &Options<'_>) -> Result<()> {
+    let time = options.time("UNTIL_TS")?.ok_or_else(|| invalid("PURGE BACKUP LOGS requires UNTIL_TS"))?;
+    let (client, archive) = (&options.cx.services.client, Archive::open(&options.location).await?);
+    let mut task = LogTask::load(client).await?.map(|(task, _)| task);
+    task.take_if(|task| task.location.to_string() != options.location.to_string());
+    let Some(base) = archive.oldest_needed(time).await? else {
+        warn(options.cx, format!("Nothing was purged: there is no full backup before {}", describe(time)));
+        return Ok(());
+    };
+    // Older backups are the last resort if this one is damaged.
+    verify(options, base.until).await?;
+    if let Some(task) = task {
+        task.update(client, &|task| task.start = task.start.map(|start| start.max(base.until))).await?;
+    }
+    archive.delete_before(base).await
+}

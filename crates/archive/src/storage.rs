@@ -1,0 +1,37 @@
+//! A flat set of objects in a directory or under an S3 prefix.
+
+mod directory;
+#[cfg(feature = "s3")]
+mod http;
+#[cfg(feature = "s3")]
+mod s3;
+
+use std::io;
+
+use async_trait::async_trait;
+
+use crate::location::Place;
+
+#[async_trait]
+pub(crate) trait Storage: Send + Sync {
+    /// Writes a new object atomically and durably. Fails if the name is taken.
+    async fn create(&self, name: &str, content: Vec<u8>) -> io::Result<()>;
+
+    async fn get(&self, name: &str) -> io::Result<Option<Vec<u8>>>;
+
+    async fn delete(&self, name: &str) -> io::Result<()>;
+
+    async fn list(&self) -> io::Result<Vec<String>>;
+}
+
+pub(crate) fn open(place: &Place) -> io::Result<Box<dyn Storage>> {
+    match place {
+        Place::Directory(path) => Ok(Box::new(directory::Directory(path.clone()))),
+        #[cfg(feature = "s3")]
+        Place::S3 { bucket, prefix, parameters } => {
+            Ok(Box::new(s3::Bucket::new(bucket, prefix, parameters)?))
+        }
+        #[cfg(not(feature = "s3"))]
+        Place::S3 { .. } => Err(io::Error::other("this program was built without the feature s3")),
+    }
+}

@@ -1,0 +1,66 @@
+//! The concurrency, rate and progress of one backup or restore.
+
+use futures::future::BoxFuture;
+use futures::{StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
+use tidewater_backup::Progress;
+use tidewater_resource::TokenBucket;
+
+use crate::error::Result;
+
+pub(crate) const CONCURRENCY_DEFAULT: usize = 4;
+
+pub(crate) struct Transfer<'a> {
+    pub concurrency: usize,
+    /// Bytes of keys and values.
+    pub rate: TokenBucket,
+    progress: Mutex<Progress>,
+    report: &'a (dyn Fn(Progress) + Sync),
+}
+
+impl<'a> Transfer<'a> {
+    pub(crate) fn new(report: &'a (dyn Fn(Progress) + Sync)) -> Self {
+        Self {
+            concurrency: CONCURRENCY_DEFAULT,
+            rate: TokenBucket::default(),
+            progress: Mutex::default(),
+            report,
+        }
+    }
+
+    pub(crate) fn silent() -> Self {
+        Self::new(&|_| {})
+    }
+
+    pub(crate) fn progress(&self) -> Progress {
+        *self.progress.lock()
+    }
+
+    pub(crate) fn update(&self, change: impl FnOnce(&mut Progress)) {
+        let mut progress = self.progress.lock();
+        change(&mut progress);
+        (self.report)(*progress);
+    }
+
+    /// Counts copied pairs, and waits for the rate limit and the resource group.
+    pub(crate) async fn copied(&self, pairs: usize, bytes: usize) {
+        self.update(|progress| {
+            progress.pairs += pairs as u64;
+            progress.bytes += bytes as u64;
+        });
+        if let Some(debt) = self.rate.charge(bytes as f64) {
+            debt.wait().await;
+        }
+        if let Some(pause) = tidewater_meter::pause() {
+            pause.await;
+        }
+    }
+
+    /// Runs tasks concurrently and returns their results in order.
+    pub(crate) fn run_all<'t, T: Send + 't>(
+        &self,
+        tasks: Vec<BoxFuture<'t, Result<T>>>,
+    ) -> BoxFuture<'t, Result<Vec<T>>> {
+        Box::pin(stream::iter(tasks).buffered(self.concurrency).try_collect())
+    }
+}

@@ -1,0 +1,309 @@
+//! Backups and restores of an embedded database.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tidewater_archive::{Location, RestorePlan};
+use tidewater_backup::BackupOptions;
+use tidewater_codec::{Key, StartTs};
+use tidewater_embedded::{Database, KeyValueStore, OpenOptions};
+use tidewater_session::{Extensions, Session, SessionOptions};
+use tidewater_statement::datum_text;
+use tidewater_txn::TxnClient;
+use tidewater_types::SqlError;
+
+const SHOP: &str = "CREATE DATABASE shop; USE shop;
+    CREATE TABLE t (id INT PRIMARY KEY AUTO_INCREMENT, v INT, s VARCHAR(20));
+    INSERT INTO t (v, s) VALUES (1, 'one'), (2, 'two'), (3, 'three')";
+
+struct Fixture {
+    database: Database,
+    session: Session,
+    directory: tempfile::TempDir,
+    /// Replaces `$archive` in statements.
+    url: String,
+}
+
+impl Fixture {
+    async fn local() -> Self {
+        let (directory, mut extensions) = (tempfile::tempdir().unwrap(), Extensions::default());
+        tidewater_archive::register(&mut extensions);
+        let database =
+            Database::open_with_extensions(OpenOptions::default(), &Default::default(), extensions)
+                .await
+                .unwrap();
+        let url = directory.path().join("archive").display().to_string();
+        let mut fixture = Self { session: database.session().unwrap(), database, directory, url };
+        fixture.run(SHOP).await;
+        fixture
+    }
+
+    async fn new() -> Self {
+        let mut fixture = Self::local().await;
+        if let Ok(url) = std::env::var("TIDEWATER_TEST_S3") {
+            fixture.url = url.replace("{}", fixture.directory.path().file_name().unwrap().to_str().unwrap());
+        }
+        fixture
+    }
+
+    async fn try_run(&mut self, sql: &str) -> Result<Vec<String>, SqlError> {
+        let (fields, chunks) =
+            self.session.query(&sql.replace("$archive", &format!("'{}'", self.url))).await?;
+        let types: Vec<_> = fields.iter().map(|field| field.field_type.clone()).collect();
+        let rows =
+            chunks.iter().flat_map(|chunk| (0..chunk.num_rows()).flat_map(|row| chunk.row(row, &types)));
+        Ok(rows.map(|value| datum_text(&value)).collect())
+    }
+
+    async fn run(&mut self, sql: &str) -> Vec<String> {
+        self.try_run(sql).await.unwrap_or_else(|error| panic!("{sql}: {error}"))
+    }
+
+    async fn refuse(&mut self, sql: &str, expected: &str) {
+        let message = self.try_run(sql).await.expect_err(sql).message;
+        assert!(message.contains(expected), "{sql}: {message}");
+    }
+
+    async fn backup(&mut self, sql: &str) -> u64 {
+        self.run(sql).await[2].parse().unwrap()
+    }
+
+    /// Restores the whole cluster, and compares all its keys with the source's snapshot.
+    async fn assert_restores(&self, time: u64) {
+        let target = KeyValueStore::open(OpenOptions::default()).await.unwrap();
+        let plan =
+            RestorePlan::open(&Location::parse(&self.url, None).unwrap(), Some(time.into())).await.unwrap();
+        plan.restore_cluster(&target.client, false, &|_| {}).await.unwrap();
+        let mut expected = snapshot(self.database.client(), time).await;
+        expected.remove(&TxnClient::log_backup_key());
+        let found = snapshot(&target.client, now(&target.client).await).await;
+        assert_eq!(
+            expected.keys().chain(found.keys()).find(|key| expected.get(*key) != found.get(*key)),
+            None,
+            "at {time}"
+        );
+    }
+
+    fn files(&self, part_of_name: &str) -> Vec<PathBuf> {
+        let mut files: Vec<_> = fs::read_dir(&self.url).unwrap().map(|entry| entry.unwrap().path()).collect();
+        files.retain(|path| path.file_name().unwrap().to_string_lossy().contains(part_of_name));
+        files.sort();
+        files
+    }
+}
+
+async fn now(client: &TxnClient) -> u64 {
+    client.current_timestamp().await.unwrap().into_inner()
+}
+
+async fn snapshot(client: &TxnClient, time: u64) -> BTreeMap<Key, Bytes> {
+    let scan = client.snapshot(StartTs::new(time)).scan(Key::default()..Key::default());
+    scan.collect(usize::MAX).await.unwrap().into_iter().collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn twenty_times_amid_writes_and_schema_changes_equal_their_snapshots() {
+    let mut fixture = Fixture::new().await;
+    fixture.run("BACKUP LOGS TO $archive").await;
+    let (client, mut writer) = (fixture.database.client().clone(), fixture.database.session().unwrap());
+    let (stop, stopped) = tokio::sync::watch::channel(false);
+    let writes = tokio::spawn(async move {
+        let mut times = Vec::new();
+        while !*stopped.borrow() || times.len() < 20 {
+            let sql = match times.len() % 3 {
+                0 => "DELETE FROM shop.t ORDER BY RAND() LIMIT 1",
+                1 => "UPDATE shop.t SET v = v + 1 WHERE RAND() < 0.3",
+                _ => "INSERT INTO shop.t (v, s) VALUES (RAND() * 100, 'new'), (7, NULL)",
+            };
+            writer.execute(sql).await.unwrap();
+            times.push(now(&client).await);
+        }
+        times
+    });
+    for change in [
+        "CREATE INDEX v ON t (v)",
+        "ALTER TABLE t ADD w INT DEFAULT 5, ADD INDEX (s)",
+        "BACKUP DATABASE * TO $archive",
+        "ALTER TABLE t MODIFY v VARCHAR(20)",
+        "BACKUP DATABASE * TO $archive INCREMENTAL",
+        "ALTER TABLE t PARTITION BY HASH (id) PARTITIONS 2",
+    ] {
+        fixture.run(&format!("{change}; FLUSH BACKUP LOGS")).await;
+    }
+    stop.send_replace(true);
+    let times = writes.await.unwrap();
+    fixture.run("STOP BACKUP LOGS").await;
+    for number in 0..20 {
+        let time = times[number * (times.len() - 1) / 19];
+        fixture.assert_restores(time).await;
+        fixture.run(&format!("RESTORE TABLE t AS r{number} FROM $archive RESTORED_TS = {time}")).await;
+        let expected =
+            fixture.run(&format!("SET tidb_snapshot = {time}; SELECT id, v, s FROM t ORDER BY id")).await;
+        assert_eq!(
+            fixture.run(&format!("SET tidb_snapshot = ''; SELECT id, v, s FROM r{number} ORDER BY id")).await,
+            expected
+        );
+        fixture.run(&format!("INSERT INTO r{number} (v) VALUES (1); ADMIN CHECK TABLE r{number}")).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backdated_writes_are_declined_only_during_log_backup() {
+    let mut fixture = Fixture::new().await;
+    for (sql, is_accepted) in [("BACKUP LOGS TO $archive", false), ("STOP BACKUP LOGS", true)] {
+        fixture.run(sql).await;
+        let client = fixture.database.client();
+        let moment = client.reserve_moment().await.unwrap();
+        assert_eq!(client.backdate(vec![(Key::new("key"), vec![1])], moment).await.unwrap(), is_accepted);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn incremental_backups_restore_a_database_with_its_objects() {
+    let mut fixture = Fixture::new().await;
+    let objects = "CREATE TABLE p (a INT, b INT, UNIQUE (b) GLOBAL) PARTITION BY HASH (a) PARTITIONS 3;
+        INSERT INTO p VALUES (1, 10), (2, 20), (3, 30); CREATE SEQUENCE s NOCACHE; DO NEXTVAL(s);
+        CREATE TABLE child (id INT, FOREIGN KEY (id) REFERENCES t (id)); CREATE VIEW total AS SELECT SUM(v) FROM t;
+        CREATE FUNCTION twice(n INT) RETURNS INT DETERMINISTIC RETURN 2 * n; CREATE TABLE gone (a INT);
+        CREATE TRIGGER doubled BEFORE INSERT ON t FOR EACH ROW SET NEW.v = twice(NEW.v)";
+    fixture.run(objects).await;
+    let first = fixture.backup("BACKUP DATABASE shop TO $archive CHECKSUM = TRUE").await;
+    // A table that leaves the scope and returns must not keep the rows that were deleted meanwhile.
+    fixture.run("RENAME TABLE p TO test.p; DELETE FROM test.p WHERE a = 1; DROP TABLE gone").await;
+    fixture.run(&format!("BACKUP DATABASE shop TO $archive LAST_BACKUP = {first}")).await;
+    fixture.run("RENAME TABLE test.p TO p; CREATE INDEX v ON t (v); DELETE FROM t WHERE id = 3").await;
+    fixture.run("BACKUP DATABASE shop TO $archive INCREMENTAL").await;
+
+    fixture.refuse("BACKUP TABLE t TO $archive", "other databases or tables").await;
+    fixture.refuse("RESTORE DATABASE shop FROM $archive", "already exists").await;
+    fixture.refuse("RESTORE TABLE gone FROM $archive", "doesn't exist").await;
+    fixture
+        .refuse(&format!("RESTORE POINT FROM $archive RESTORED_TS = {}", first + 1), "does not cover")
+        .await;
+    fixture
+        .run("DROP DATABASE shop; RESTORE DATABASE * FROM $archive; USE shop; ADMIN CHECK TABLE t, p")
+        .await;
+    fixture.refuse("INSERT INTO child VALUES (3)", "foreign key").await;
+    let query = "INSERT INTO t (v) VALUES (5); SELECT *, LAST_INSERT_ID() > 3, NEXTVAL(s),
+        (SELECT SUM(a) FROM p USE INDEX (b) WHERE b > 0) FROM total";
+    assert_eq!(fixture.run(query).await, ["13", "1", "2", "5"]);
+    fixture.run(&format!("RESTORE DATABASE shop AS old FROM $archive RESTORED_TS = {first}")).await;
+    assert_eq!(fixture.run("SELECT COUNT(*) FROM old.p").await, ["3"]);
+    assert_eq!(fixture.run("SHOW RESTORES").await[2], "finished");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restarted_log_continues_and_purging_keeps_later_times() {
+    let mut fixture = Fixture::new().await;
+    let first = fixture.backup("BACKUP LOGS TO $archive").await;
+    fixture.refuse("BACKUP LOGS TO $archive", "is running").await;
+    fixture
+        .run("STOP BACKUP LOGS; CREATE INDEX v ON t (v); BACKUP LOGS TO $archive FLUSH_INTERVAL = 1")
+        .await;
+    fixture.run("DELETE FROM t WHERE id = 1").await;
+    let time = now(fixture.database.client()).await;
+    let flushed = async {
+        while fixture.run("SHOW BACKUP LOGS STATUS").await[4].parse::<u64>().unwrap() < time {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), flushed).await.unwrap();
+    fixture.assert_restores(time).await;
+
+    let full = fixture.backup("BACKUP DATABASE * TO $archive").await;
+    fixture
+        .run(&format!("TRUNCATE t; STOP BACKUP LOGS; PURGE BACKUP LOGS FROM $archive UNTIL_TS = {full}"))
+        .await;
+    let span = fixture.run("SHOW BACKUP METADATA FROM $archive CHECKSUM = TRUE").await;
+    assert_eq!((span.len(), &span[2]), (4, &full.to_string()));
+    fixture.assert_restores(span[3].parse().unwrap()).await;
+    fixture.refuse(&format!("RESTORE POINT FROM $archive RESTORED_TS = {first}"), "does not cover").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damage_and_gaps_are_found_before_anything_is_written() {
+    let mut fixture = Fixture::local().await;
+    fixture
+        .run("BACKUP LOGS TO $archive FLUSH_INTERVAL = 300; DELETE FROM t WHERE id = 1; FLUSH BACKUP LOGS")
+        .await;
+    fixture.run("DELETE FROM t WHERE id = 2; STOP BACKUP LOGS").await;
+    let target = KeyValueStore::open(OpenOptions::default()).await.unwrap();
+    let location = Location::parse(&fixture.url, None).unwrap();
+    let restore = async || {
+        RestorePlan::open(&location, None).await?.restore_cluster(&target.client, false, &|_| {}).await
+    };
+    let last_manifest = fixture.files(".manifest").pop().unwrap();
+    for file in fixture.files("-") {
+        let original = fs::read(&file).unwrap();
+        let mut changed = original.clone();
+        changed[original.len() / 2] ^= 1;
+        fs::write(&file, changed).unwrap();
+        assert!(restore().await.unwrap_err().to_string().contains("wrong checksum"));
+        fs::remove_file(&file).unwrap();
+        assert!(file == last_manifest || restore().await.is_err(), "{file:?}");
+        fs::write(&file, original).unwrap();
+    }
+    assert!(snapshot(&target.client, now(&target.client).await).await.is_empty());
+    restore().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_encrypted_archive_needs_its_key() {
+    let mut fixture = Fixture::local().await;
+    let [right, wrong] = ["a", "b"].map(|digit| {
+        let path = fixture.directory.path().join(digit);
+        fs::write(&path, digit.repeat(64) + "\n").unwrap();
+        format!("ENCRYPTION_KEYFILE = '{}'", path.display())
+    });
+    fixture.run(&format!("BACKUP TABLE t TO $archive {right}; DROP TABLE t")).await;
+    assert!(
+        fixture
+            .files("")
+            .iter()
+            .all(|file| !String::from_utf8_lossy(&fs::read(file).unwrap()).contains("three"))
+    );
+    fixture.refuse("RESTORE TABLE t FROM $archive", "is encrypted").await;
+    fixture.refuse(&format!("RESTORE TABLE t FROM $archive {wrong}"), "key does not open").await;
+    assert_eq!(
+        fixture.run(&format!("RESTORE TABLE t FROM $archive {right}; SELECT SUM(v) FROM t")).await,
+        ["6"]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_is_restored_from_a_snapshot_backup() {
+    let mut fixture = Fixture::local().await;
+    let client = fixture.database.client().clone();
+    tidewater_backup::backup(&client, &**client.pd(), &BackupOptions::new(&fixture.url), &|_| {})
+        .await
+        .unwrap();
+    assert_eq!(fixture.run("DROP TABLE t; RESTORE TABLE t FROM $archive; SELECT SUM(v) FROM t").await, ["6"]);
+    fixture.refuse("BACKUP DATABASE * TO $archive", "neither empty nor").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn invalid_requests_are_refused_and_credentials_are_not_shown() {
+    let mut fixture = Fixture::local().await;
+    for (sql, message) in [
+        ("BACKUP DATABASE typo TO $archive", "Unknown database"),
+        ("BACKUP DATABASE * TO 'relative'", "absolute"),
+        ("BACKUP DATABASE * TO $archive SPEED = 1", "unknown option"),
+        ("BACKUP DATABASE * TO $archive SNAPSHOT = 'noon'", "neither a time"),
+        ("BACKUP DATABASE * TO $archive INCREMENTAL", "earlier backup"),
+        ("BACKUP LOGS TO 's3://b/p?endpoint=invalid&access-key=k&secret-access-key=hunter2'", "s3://b/p: "),
+        ("FLUSH BACKUP LOGS", "not running"),
+    ] {
+        fixture.refuse(sql, message).await;
+    }
+    for sql in ["SHOW BACKUPS", "SELECT query_sample_text FROM information_schema.statements_summary"] {
+        assert!(!fixture.run(sql).await.concat().contains("hunter2"), "{sql}");
+    }
+    fixture.run("CREATE USER u; GRANT ALL ON shop.* TO u").await;
+    let options = SessionOptions { account: Some(("u".into(), "%".into())), ..Default::default() };
+    fixture.session = fixture.database.sql().session(options).unwrap();
+    fixture.refuse("BACKUP DATABASE shop TO $archive", "BACKUP_ADMIN").await;
+    fixture.refuse("RESTORE DATABASE shop FROM $archive", "RESTORE_ADMIN").await;
+}

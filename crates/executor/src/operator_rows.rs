@@ -55,6 +55,10 @@ impl Operator for Counted {
         self.inner.schema()
     }
 
+    fn expect_rows(&mut self, rows: u64) {
+        self.inner.expect_rows(rows);
+    }
+
     fn push_filter(&mut self, column: usize, filter: &RuntimeFilter) {
         self.inner.push_filter(column, filter);
     }

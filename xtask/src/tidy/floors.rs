@@ -63,6 +63,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("tidewater-recovery", 16),
     ("tidewater-dashboard", 16),
     ("tidewater-audit", 16),
+    ("tidewater-archive", 16),
     ("tidewater-plugin", 16),
     ("tidewater-shell", 16),
     ("tidewater-replica", 16),

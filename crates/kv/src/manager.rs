@@ -67,7 +67,7 @@ impl RegionManager {
         let (split_checks, grown) = mpsc::unbounded_channel();
         let (split_gate, measured_rounds, is_open) = Default::default();
         let manager = Arc::new_cyclic(|this| Self {
-            thresholds: SplitThresholds::new(&config),
+            thresholds: SplitThresholds::new(&config, regions.clone()),
             config,
             store_id,
             pd,

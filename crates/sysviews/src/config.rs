@@ -57,7 +57,13 @@ pub fn set_config<'a>(source: &'a Source, set: &'a SetConfig) -> BoxFuture<'a, R
         let describe = |(Instance { kind, address, .. }, error): &(&Instance, ConfigError)| {
             format!("Cannot set '{}' on {kind} instance {address}: {error}", set.name)
         };
-        if failures.len() < instances.len() {
+        let is_accepted = failures.len() < instances.len();
+        // The components of a standalone server share an address, but not their items.
+        let is_known = is_accepted || failures.iter().any(|(_, error)| *error != ConfigError::Unknown);
+        if is_known && matches!(set.target, ConfigTarget::Instance(_)) {
+            failures.retain(|(_, error)| *error != ConfigError::Unknown);
+        }
+        if is_accepted {
             failures.retain(|(_, error)| *error != ConfigError::NotLeader);
             failures.iter().for_each(|failure| source.warn(describe(failure)));
             return Ok(());

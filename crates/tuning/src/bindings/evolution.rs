@@ -254,15 +254,7 @@ fn by_digest(
 
 fn has_side_effects(plan: &Plan) -> bool {
     let traits = &plan.traits;
-    // The text of the plan includes the expressions of views.
-    let uses_sequence = planner::explain(&plan.root)
-        .iter()
-        .any(|row| row.operator_info.contains("nextval(") || row.operator_info.contains("setval("));
-    traits.takes_locks
-        || traits.may_wait
-        || traits.calls_functions
-        || traits.reads_virtual_tables
-        || uses_sequence
+    traits.takes_locks || traits.may_wait || traits.calls_functions || traits.reads_virtual_tables
 }
 
 fn with_hints(statement: &Statement, hinted: &Statement) -> Statement {

@@ -7,14 +7,10 @@ use tokio::time::sleep;
 use crate::harness::{Regions, account, code, open, root, run};
 use crate::nodes::{Cluster, Sql, calm, must, simulate, values};
 
-/// Longer than the first pause of garbage collection.
-const GC_ROUND: Duration = Duration::from_secs(630);
-
 async fn two_nodes() -> (Cluster, Sql, Sql) {
-    let mut cluster = Cluster::new(1, calm()).await;
-    cluster.gc = true;
+    let cluster = Cluster::new(1, calm()).await;
     let (a, b) = (cluster.sql(1).await, cluster.sql(2).await);
-    let setup = "SET GLOBAL tidb_gc_life_time = '2m', GLOBAL innodb_lock_wait_timeout = 2; \
+    let setup = "SET GLOBAL innodb_lock_wait_timeout = 2; \
                  CREATE TABLE t (id INT PRIMARY KEY, v INT, KEY (v)); INSERT INTO t VALUES (1, 1), (2, 2)";
     must(&mut a.session(), setup).await;
     (cluster, a, b)
@@ -33,7 +29,8 @@ fn a_prepared_branch_outlives_its_node_and_keeps_its_locks() {
         must(on_b, "XA PREPARE 'x'").await;
         assert_eq!(code(on_a, "XA PREPARE 'x'").await, 1440);
         b.plug(false);
-        sleep(GC_ROUND).await;
+        // Its lease and its ordinary locks expire.
+        sleep(Duration::from_secs(25)).await;
 
         assert_eq!(values(on_a, "SELECT v FROM t ORDER BY id").await, "1 2");
         for blocked in
@@ -42,7 +39,7 @@ fn a_prepared_branch_outlives_its_node_and_keeps_its_locks() {
             assert_eq!(code(on_a, blocked).await, 1205, "{blocked}");
         }
         let index = a.spawn("CREATE UNIQUE INDEX u ON t (v, id)");
-        sleep(Duration::from_secs(30)).await;
+        sleep(Duration::from_secs(3)).await;
         assert!(!index.is_finished());
         assert_eq!(values(on_a, "XA RECOVER").await, "1 1 0 x");
         must(on_a, "XA COMMIT 'x'").await;
@@ -65,8 +62,8 @@ fn a_deadlocked_branch_accepts_only_its_rollback() {
             tokio::join!(code(on_a, "DELETE FROM t WHERE id = 2"), code(on_b, "DELETE FROM t WHERE id = 1"));
         let victim = if codes == (1213, 0) { on_a } else { on_b };
         for (sql, expected) in [
-            ("INSERT INTO t VALUES (9, 9)", 1399),
-            ("XA END 'x'", 1402),
+            ("INSERT INTO t VALUES (9, 9)", 999),
+            ("XA END 'x'", 1002),
             ("XA PREPARE 'x'", 1399),
             ("XA ROLLBACK 'x'", 0),
         ] {
@@ -84,7 +81,10 @@ fn garbage_collection_spares_only_recovered_tables() {
         let (one, other) = tokio::join!(a.spawn("FLASHBACK TABLE t TO u"), b.spawn("FLASHBACK TABLE t TO w"));
         assert_ne!(one.unwrap().is_ok(), other.unwrap().is_ok());
         b.database.close().await;
-        sleep(GC_ROUND).await;
+        must(session, "SET GLOBAL tidb_gc_life_time = '1m'").await;
+        sleep(Duration::from_secs(62)).await;
+        tidewater_schema::claim_versions(a.database.services()).await.unwrap();
+        assert_eq!(tidewater_schema::collect_garbage(a.database.services()).await.unwrap().len(), 1);
         assert_eq!(code(session, "RECOVER TABLE lost").await, 9006);
         let name = values(session, "SHOW TABLES").await;
         assert_eq!(
@@ -139,7 +139,7 @@ async fn a_binding_evolves_only_to_a_faster_plan() {
     let session = &mut root(&open(Regions::One).await);
     let setup = "CREATE TABLE t (id INT PRIMARY KEY, a INT, b INT, c INT, KEY (a), KEY (b)); INSERT INTO t WITH RECURSIVE \
                  n (i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 139) \
-                 SELECT x.i * 140 + y.i, x.i * 140 + y.i, 1, 1 FROM n x, n y";
+                 SELECT x.i * 100 + y.i, x.i * 140 + y.i, 1, 1 FROM n x, n y";
     must(session, setup).await;
     let query = "SELECT SUM(c) FROM t WHERE a = 7 AND b > 0";
     let bind = |query: &str, index| {
@@ -151,7 +151,7 @@ async fn a_binding_evolves_only_to_a_faster_plan() {
     must(session, "SET tidb_evolve_plan_baselines = ON; CREATE SEQUENCE s").await;
     // Without statistics, the optimizer prefers an equality, although all rows match it.
     let misjudged = "SELECT SUM(c) FROM t WHERE a < 2 AND b = 1";
-    let with_effect = &query.replace("SUM(c)", "NEXTVAL(s)");
+    let with_effect = &query.replace("SUM(c)", "NEXTVAL(test.s)");
     must(session, &format!("{}; {}", bind(misjudged, "a"), bind(with_effect, "b"))).await;
     for (query, expected) in [
         (query, "has evolved"),

@@ -76,7 +76,8 @@ async fn a_crash_at_any_step_leaves_all_writes_or_none() {
             is_promised = prepare(&crashing, AFTER).await?;
             crashing.finish_prepared(&crashing.prepared_transactions().await?[0], Decision::Commit).await
         };
-        let _ = timeout(Duration::from_millis(millis), work).await;
+        let outcome = timeout(Duration::from_millis(millis), work).await;
+        assert!(matches!(outcome, Err(_) | Ok(Ok(Some(Decision::Commit)))), "{millis}: {outcome:?}");
         sleep(Duration::from_secs(60)).await;
         assert!([BEFORE, AFTER].contains(&&*cluster.read("a b c").await), "{millis}");
         for prepared in cluster.client.recover_prepared().await.unwrap() {

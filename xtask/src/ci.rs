@@ -33,7 +33,9 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     steps.time("tidy", tidy::run)?;
     steps.time("dashboard sources", dashboard::check)?;
     steps.time("Python scripts", python::check)?;
-    let plugins = steps.time("example plugins", xtask::plugins::build)?;
+    // Only the full run installs a second compiler for them.
+    let builds_plugins = options.full || xtask::plugins::has_target();
+    let plugins = builds_plugins.then(|| steps.time("example plugins", xtask::plugins::build)).transpose()?;
     let library = if options.unity_rocksdb {
         steps.time("RocksDB", || rocksdb::environment(None))
     } else {
@@ -52,7 +54,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         let mut tests = cargo();
         tests.args(["test", "--workspace", "--no-fail-fast", targets]);
         tests.env("RUSTC_WORKSPACE_WRAPPER", command::wrapper("rustc"));
-        tests.env("TIDEWATER_PLUGIN_EXAMPLES", &plugins);
+        tests.envs(plugins.iter().map(|folder| ("TIDEWATER_PLUGIN_EXAMPLES", folder)));
         if options.full {
             tests.env("TIDEWATER_FULL_TESTS", "1").env("TIDEWATER_TPCH_SCALE", "0.1");
         }

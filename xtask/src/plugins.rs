@@ -3,11 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 
 use crate::command;
 
 const TARGET: &str = "wasm32-unknown-unknown";
+const CONDA_RUST: &str = "1.96.0";
 
 /// Builds the examples of the plugin SDK, and returns a directory for `--plugin-dir`.
 pub fn build() -> anyhow::Result<PathBuf> {
@@ -15,8 +16,8 @@ pub fn build() -> anyhow::Result<PathBuf> {
     let mut build = command::cargo();
     build.args(["build", "--release", "--examples", "--package", "tidewater-plugin-sdk", "--target", TARGET]);
     build.arg("--target-dir").arg(output.join("build")).env("CARGO_PROFILE_RELEASE_STRIP", "symbols");
-    if let Some(sysroot) = extra_sysroot(&output)? {
-        build.env("CARGO_ENCODED_RUSTFLAGS", format!("--sysroot={}", sysroot.display()));
+    if !has_target() {
+        build.env("RUSTC", install_compiler(&output)?);
     }
     command::run(&mut build)?;
     let modules = output.join("build").join(TARGET).join("release/examples");
@@ -32,26 +33,27 @@ pub fn build() -> anyhow::Result<PathBuf> {
     Ok(output)
 }
 
-/// Installs the target's standard library from conda-forge if the toolchain lacks it.
-fn extra_sysroot(parent: &Path) -> anyhow::Result<Option<PathBuf>> {
-    let rustc = |option| command::output(Command::new("rustc").arg(option));
-    let has_target = |sysroot: &Path| sysroot.join("lib/rustlib").join(TARGET).exists();
-    if has_target(Path::new(rustc("--print=sysroot")?.trim())) {
-        return Ok(None);
-    }
-    let version = rustc("--version")?;
-    let version = version.split_whitespace().nth(1).context("cannot read the version of rustc")?;
-    let sysroot = parent.join(format!("rust-{version}"));
-    if !has_target(&sysroot) {
+/// Whether the current toolchain can build plugins, so that [`build`] installs nothing.
+pub fn has_target() -> bool {
+    let sysroot = command::output(Command::new("rustc").arg("--print=sysroot"));
+    sysroot.is_ok_and(|sysroot| includes_target(Path::new(sysroot.trim())))
+}
+
+fn includes_target(sysroot: &Path) -> bool {
+    sysroot.join("lib/rustlib").join(TARGET).exists()
+}
+
+/// Installs the target from conda-forge, with the compiler that its standard library was built for.
+fn install_compiler(parent: &Path) -> anyhow::Result<PathBuf> {
+    let prefix = parent.join("rust");
+    if !includes_target(&prefix) {
         ensure!(
             command::exists("micromamba"),
             "the WebAssembly target is missing: run `rustup target add {TARGET}`"
         );
-        let create =
-            ["create", "-y", "--quiet", "--no-deps", "--override-channels", "-c", "conda-forge", "-p"];
-        command::run(
-            Command::new("micromamba").args(create).arg(&sysroot).arg(format!("rust-std-{TARGET}={version}")),
-        )?;
+        let create = ["create", "-y", "--no-deps", "--override-channels", "-c", "conda-forge", "-p"];
+        let packages = [format!("rust={CONDA_RUST}"), format!("rust-std-{TARGET}={CONDA_RUST}")];
+        command::output(Command::new("micromamba").args(create).arg(&prefix).args(packages))?;
     }
-    Ok(Some(sysroot))
+    Ok(prefix.join("bin/rustc"))
 }

@@ -22,6 +22,7 @@ mod plugins;
 mod reference;
 mod refusals;
 mod released;
+mod replication;
 mod rolling;
 mod server_process;
 mod shell;

@@ -1,0 +1,53 @@
+//! CSV and Parquet files as rows of text in MySQL's notation.
+//!
+//! Sits above `types`, and below `import` and `shell`.
+//!
+//! # Invariants
+//! * **An ambiguous file is an error** that names the option which resolves it. Lesser assumptions are warnings.
+//! * **Files are streamed.** Detection sees only their beginning, and a later value that contradicts it is an error.
+//! * **Nothing here knows tables or SQL statements.**
+//!
+//! # Tour
+//! A [`Reader`] matches a file with the [`Expected`] columns and returns it in [`Batch`]es. The [`Notation`] of its
+//! [`Layout`] rewrites each field. A [`Writer`] produces files that read back unchanged.
+
+mod batch;
+mod columns;
+mod csv;
+mod infer;
+mod notation;
+mod options;
+#[cfg(feature = "parquet")]
+mod parquet_file;
+mod reader;
+mod writer;
+
+pub use batch::Batch;
+pub use columns::{Expected, Kind};
+pub use notation::Notation;
+pub use options::{Format, Options};
+pub use reader::{Layout, Reader};
+pub use writer::{OutputType, Writer};
+
+/// Why a file cannot be read or written.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// An option is unknown or has an invalid value.
+    #[error("{0}")]
+    Option(String),
+    /// The file as a whole is malformed, ambiguous or unsupported.
+    #[error("{0}")]
+    File(String),
+    /// The record that begins in this line is malformed.
+    #[error("line {0}: {1}")]
+    Line(u64, String),
+    /// Input or output failed.
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+}
+
+#[cfg(not(feature = "parquet"))]
+fn without_parquet() -> Error {
+    Error::File("this program was built without the feature parquet".to_owned())
+}

@@ -27,7 +27,7 @@ const BY_PREFIX: &[(Classes, &[&str])] = &[
     (Classes::ACCOUNT, &["create_user", "alter_user", "drop_user", "rename_user", "set_password"]),
     (Classes::ACCOUNT, &["create_role", "drop_role", "set_role", "grant", "revoke"]),
     (Classes::DDL, &["create_", "alter_", "drop_", "rename_", "truncate"]),
-    (Classes::WRITE, &["insert", "replace", "update", "delete", "load"]),
+    (Classes::WRITE, &["insert", "replace", "update", "delete", "load", "import"]),
     (Classes::READ, &["checksum", "ha_open"]),
     (Classes::OTHER, &["begin", "commit", "rollback", "savepoint", "release_", "xa_", "lock_", "unlock_"]),
     (Classes::OTHER, &["select", "do", "call_", "prepare_", "execute_", "dealloc_", "ha_", "set_option"]),

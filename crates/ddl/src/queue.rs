@@ -179,7 +179,7 @@ impl Ddl {
                 Box::pin(async move {
                     job.start_ts = meta.now();
                     if is_staged {
-                        meta.confirm_staged_table(job.table_id).await?;
+                        meta.confirm_staged_table(crate::staged_tables::published_by(&job)).await?;
                     }
                     meta.queue_job(&job, plan)
                 })

@@ -135,7 +135,7 @@ impl RowMaker {
     }
 
     /// Messages speak of this row from now on.
-    pub(crate) fn set_row(&mut self, row: u64) {
+    pub fn set_row(&mut self, row: u64) {
         self.convert.row = row;
         for context in self.contexts.iter_mut().filter_map(OnceLock::get_mut) {
             context.row = row;

@@ -65,7 +65,15 @@ pub(crate) async fn verify_foreign_key(
     table: TableId,
     key: &ForeignKeyInfo,
 ) -> Result<(), SqlError> {
-    let schema = cx.services.schema();
+    verify_foreign_key_in(host, cx.services.schema(), table, key).await
+}
+
+pub(crate) async fn verify_foreign_key_in(
+    host: &mut dyn SchemaHost,
+    schema: Arc<InfoSchema>,
+    table: TableId,
+    key: &ForeignKeyInfo,
+) -> Result<(), SqlError> {
     let Some((database, table)) = schema.located_table(table) else { return Ok(()) };
     // Other changes of the statement may have renamed what the key refers to.
     let key = table.foreign_keys.iter().find(|own| own.id == key.id).unwrap_or(key);

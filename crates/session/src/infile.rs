@@ -25,6 +25,7 @@ impl std::panic::RefUnwindSafe for LocalInfile {}
 /// What takes the pieces of a file.
 pub(crate) enum Destination {
     Rows(Box<Loader>),
+    Import(Box<dyn crate::extensions::PendingImport>),
     /// The file so far.
     Statistics(Vec<u8>),
     /// Likewise.

@@ -3,6 +3,7 @@
 pub(crate) mod analyze;
 mod dispatch;
 pub(crate) mod evolution;
+mod import;
 mod lifecycle;
 mod login;
 mod plans;
@@ -249,6 +250,7 @@ impl Session {
             let meter = infile.running.as_ref().and_then(|running| running.meter());
             let result = match &mut infile.destination {
                 Destination::Rows(loader) => metered(meter, loader.feed(self, &data)).await,
+                Destination::Import(import) => import.receive(&data),
                 Destination::Statistics(json) | Destination::Replay(json) => {
                     tidewater_analyze::append_file(json, &data)
                 }
@@ -269,6 +271,13 @@ impl Session {
                 Destination::Rows(loader) => {
                     metered(infile.running.as_ref().and_then(|running| running.meter()), loader.finish(self))
                         .await
+                }
+                Destination::Import(pending) => {
+                    metered(
+                        infile.running.as_ref().and_then(|running| running.meter()),
+                        import::finish(self, pending),
+                    )
+                    .await
                 }
                 Destination::Statistics(json) => {
                     let cx = self.env.context(&self.transaction);

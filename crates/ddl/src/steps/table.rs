@@ -89,7 +89,15 @@ pub(super) async fn truncate(meta: &mut Meta<'_>, job: &Job, new_id: TableId) ->
         meta.set_columnar_replica(new_id, Some(&replica))?;
     }
     let mut storage = empty_storage(&table, new_id.unpartitioned());
-    number_partitions(meta, &mut storage).await?;
+    match meta.staged_tables().await?.into_iter().find(|staged| staged.table.id == new_id) {
+        // An import has filled the new storage.
+        Some(staged) => {
+            meta.check_empty(&table).await?;
+            meta.put_staged_table(new_id, None)?;
+            storage = staged.table.partition.map_or(storage, Storage::Partitions);
+        }
+        None => number_partitions(meta, &mut storage).await?,
+    }
     table.id = new_id;
     table.set_storage(storage);
     table.row_ids_repeat = false;

@@ -264,6 +264,14 @@ impl Session {
         if let Some((handler, effect)) = self.env.db.extensions.handler(command) {
             return on_heap(|| self.run_extension(&*handler, effect, command, arguments)).await;
         }
+        if let Command::Import(import) = command {
+            self.guard(&Statement::AlterTable(AlterTable {
+                table: import.table.clone(),
+                actions: Vec::new(),
+            }))
+            .await?;
+            return on_heap(|| super::import::begin(self, import)).await;
+        }
         // The same limits apply as to any statement that uses no table. TRACE is checked as its statement.
         if !matches!(command, Command::Trace { .. }) {
             self.guard(&Statement::Do(Vec::new())).await?;

@@ -1,0 +1,242 @@
+//! Turns fields into rows: conversions, the SET clause, defaults and NOT NULL.
+
+use tidewater_catalog::ColumnInfo;
+use tidewater_expr::{EvalContext, Expr};
+use tidewater_parser::ast::{self, Import, LoadTarget};
+use tidewater_planner::{InsertSource, PhysicalPlan, WriteTable};
+use tidewater_rows::{RowMaker, layout_of};
+use tidewater_schema::BulkTarget;
+use tidewater_session::extensions::ImportHost;
+use tidewater_statement::error::unsupported;
+use tidewater_statement::{StatementContext, convert_context};
+use tidewater_table::TableLayout;
+use tidewater_tabular::{Batch, Expected, Kind, Layout};
+use tidewater_types::{Datum, ErrorCode, FieldType, SqlError, TypeCode, deeper};
+
+use crate::files::Input;
+
+/// A row and the line in which it begins.
+pub(crate) type Row = (u64, Vec<Datum>);
+
+pub(crate) struct Converter {
+    pub(crate) table: WriteTable,
+    pub(crate) eval: EvalContext,
+    /// The table was derived from the file, which must be read as it was then.
+    pub(crate) is_inferred: bool,
+    has_column_list: bool,
+    fields: Vec<(String, Kind)>,
+    /// In step with `fields`: the offset of a stored column. A variable is the parameter with its field's number.
+    offsets: Vec<Option<usize>>,
+    assignments: Vec<(usize, Option<Expr>)>,
+    types: Vec<FieldType>,
+}
+
+impl Converter {
+    pub(crate) fn plan(
+        cx: &StatementContext,
+        host: &mut dyn ImportHost,
+        target: &BulkTarget,
+        command: &Import,
+    ) -> Result<Self, SqlError> {
+        let info = &target.table;
+        let describe = |column: &ColumnInfo| match column.is_generated() {
+            true => ((column.name.to_string(), Kind::Generated), None),
+            false => ((column.name.to_string(), Kind::of(&column.field_type)), Some(column.offset)),
+        };
+        let mut fields =
+            Vec::from_iter(info.visible_columns().filter(|_| command.columns.is_empty()).map(describe));
+        for listed in &command.columns {
+            let field = match listed {
+                LoadTarget::Variable(name) => ((name.clone(), Kind::Text), None),
+                LoadTarget::Column(column) => {
+                    let unknown =
+                        || SqlError::with(ErrorCode::BadFieldError, &[&column.name.as_str(), &"field list"]);
+                    describe(info.public_column(&column.name).ok_or_else(unknown)?)
+                }
+            };
+            if field.1.is_some() && fields.contains(&field) {
+                return Err(SqlError::with(ErrorCode::FieldSpecifiedTwice, &[&field.0.0]));
+            }
+            fields.push(field);
+        }
+        let (plan, eval) = host.plan_insert(&target.schema(cx), &insert_of(command)?, fields.len())?;
+        let too_complex = || unsupported("subqueries, sequences and stored functions in IMPORT INTO");
+        let PhysicalPlan::Insert(insert) = &*plan.root else { return Err(too_complex()) };
+        let InsertSource::Values(values) = &insert.source else { return Err(too_complex()) };
+        let (fields, offsets) = fields.into_iter().unzip();
+        Ok(Self {
+            table: insert.table.clone(),
+            eval,
+            is_inferred: false,
+            has_column_list: !command.columns.is_empty(),
+            fields,
+            offsets,
+            assignments: insert.columns.iter().copied().zip(values[0].clone()).collect(),
+            types: info.columns.iter().map(|column| column.field_type.clone()).collect(),
+        })
+    }
+
+    pub(crate) fn expected(&self) -> Expected<'_> {
+        match (self.is_inferred, self.has_column_list) {
+            (true, _) => Expected::Unknown,
+            (false, true) => Expected::ByPosition(&self.fields),
+            (false, false) => Expected::ByName(&self.fields),
+        }
+    }
+
+    /// Returns the state that a task needs for itself.
+    pub(crate) fn row_maker(&self) -> (RowMaker, TableLayout) {
+        let layout = layout_of(&self.table, &self.eval.time_zone);
+        (RowMaker::new(&self.table, &layout, &self.eval, &convert_context(&self.eval)), layout)
+    }
+
+    pub(crate) fn convert(
+        &self,
+        input: &Input,
+        layout: &Layout,
+        batch: &Batch,
+    ) -> Result<Vec<Row>, SqlError> {
+        let mut builder = RowBuilder {
+            converter: self,
+            layout,
+            maker: self.row_maker().0,
+            eval: self.eval.clone(),
+            defaulted: self.defaulted(layout)?,
+            buffer: Vec::new(),
+            source_types: [FieldType::string(), FieldType::binary_string(), FieldType::uint()],
+        };
+        let mut rows = Vec::with_capacity(batch.rows().len());
+        for (line, fields) in batch.rows() {
+            builder.maker.set_row(line);
+            let row = builder.build(fields).map_err(|mut error| {
+                if line == 1 && !layout.has_header {
+                    error.message += " (if this line is a header, set skip_rows = 1)";
+                }
+                input.at_line(line, error)
+            });
+            rows.push((line, row?));
+        }
+        Ok(rows)
+    }
+
+    /// Returns the columns that get their defaults. Expressions come last, because they can read other columns.
+    fn defaulted(&self, layout: &Layout) -> Result<Vec<usize>, SqlError> {
+        let mut is_given = vec![false; self.types.len()];
+        layout
+            .targets
+            .iter()
+            .filter_map(|target| self.offsets[(*target)?])
+            .for_each(|offset| is_given[offset] = true);
+        self.assignments.iter().for_each(|(offset, value)| is_given[*offset] = value.is_some());
+        let columns = self.table.source.info.columns.iter();
+        let mut columns: Vec<_> =
+            columns.filter(|column| !is_given[column.offset] && !column.is_generated()).collect();
+        if columns.iter().any(|column| column.default_sequence.is_some()) {
+            return Err(unsupported("defaults from sequences in IMPORT INTO"));
+        }
+        columns.sort_by_key(|column| column.default_is_expr);
+        Ok(columns.iter().map(|column| column.offset).collect())
+    }
+}
+
+struct RowBuilder<'a> {
+    converter: &'a Converter,
+    layout: &'a Layout,
+    maker: RowMaker,
+    eval: EvalContext,
+    defaulted: Vec<usize>,
+    /// Spares an allocation per field.
+    buffer: Vec<u8>,
+    source_types: [FieldType; 3],
+}
+
+impl RowBuilder<'_> {
+    fn build<'f>(&mut self, fields: impl Iterator<Item = Option<&'f [u8]>>) -> Result<Vec<Datum>, SqlError> {
+        let Converter { offsets, assignments, types, .. } = self.converter;
+        let mut row = self.maker.blank();
+        let mut variables = vec![Datum::Null; if assignments.is_empty() { 0 } else { offsets.len() }];
+        for (field, target) in fields.zip(&self.layout.targets) {
+            let Some((field, target)) = field.zip(*target) else { continue };
+            if let Some(offset) = offsets[target] {
+                self.assign(&mut row, offset, target, field)?;
+            } else if let Some(variable) = variables.get_mut(target) {
+                *variable = Datum::Bytes(field.to_vec());
+            }
+        }
+        if !assignments.is_empty() {
+            self.eval.params = variables.into();
+            // An assignment can read a column that the file lacks. A missing default is reported below.
+            self.defaulted.iter().for_each(|offset| _ = self.maker.assign_default(&mut row, *offset));
+        }
+        for (offset, expr) in assignments {
+            let Some(expr) = expr else { continue };
+            let value = expr.eval_row(&self.eval, &row, types).map_err(|error| error.to_sql_error())?;
+            self.maker.assign(&mut row, *offset, &value, expr.field_type_ref())?;
+        }
+        self.defaulted.iter().try_for_each(|offset| self.maker.assign_default(&mut row, *offset))?;
+        self.maker.check_nulls(&mut row, false)?;
+        Ok(row)
+    }
+
+    fn assign(
+        &mut self,
+        row: &mut [Datum],
+        offset: usize,
+        target: usize,
+        field: &[u8],
+    ) -> Result<(), SqlError> {
+        let ((name, kind), to) = (&self.converter.fields[target], &self.converter.types[offset]);
+        let invalid = |problem: String| {
+            SqlError::new(ErrorCode::TruncatedWrongValueForField, format!("column '{name}': {problem}"))
+        };
+        let Some(field) = self.layout.notation.normalize(*kind, field).map_err(invalid)? else {
+            return Ok(());
+        };
+        let [text, binary, unsigned] = &self.source_types;
+        // As text, the digits themselves would be the bits, and the year 0 would be 2000.
+        if to.code == TypeCode::Bit || (to.code == TypeCode::Year && *field == *b"0") {
+            let bits = String::from_utf8_lossy(&field)
+                .parse()
+                .map_err(|_| invalid("expected a number".to_owned()))?;
+            return Ok(self.maker.assign(row, offset, &Datum::UInt(bits), unsigned)?);
+        }
+        let is_binary = *kind == Kind::Binary && !(to.is_vector() && matches!(*field, [b'[', .., b']']));
+        (*field).clone_into(&mut self.buffer);
+        let value = Datum::Bytes(std::mem::take(&mut self.buffer));
+        self.maker.assign(row, offset, &value, if is_binary { binary } else { text })?;
+        if let Datum::Bytes(buffer) = value {
+            self.buffer = buffer;
+        }
+        Ok(())
+    }
+}
+
+/// Returns an INSERT of the SET clause, whose plan also has the table's defaults and constraints.
+fn insert_of(command: &Import) -> Result<ast::Statement, SqlError> {
+    let sql = format!("INSERT INTO {} () VALUES ()", command.table);
+    let mut statement = tidewater_parser::parse_one(&sql, &Default::default())
+        .map_err(|error| error.to_sql_error())?
+        .statement;
+    if let ast::Statement::Insert(insert) = &mut statement {
+        let (columns, mut values): (Vec<_>, Vec<_>) =
+            command.assignments.iter().map(|set| (set.column.clone(), set.value.clone())).unzip();
+        values.iter_mut().try_for_each(|value| bind_variables(value, &command.columns))?;
+        (insert.columns, insert.source) = (Some(columns), ast::InsertSource::Values(vec![values]));
+    }
+    Ok(statement)
+}
+
+fn bind_variables(expr: &mut ast::Expr, targets: &[LoadTarget]) -> Result<(), SqlError> {
+    match expr {
+        // Rows are converted in parallel.
+        ast::Expr::Assign { .. } | ast::Expr::Parameter(_) => Err(unsupported(":= and ? in IMPORT INTO")),
+        ast::Expr::UserVariable(name) => {
+            let is_same = |target: &LoadTarget| matches!(target, LoadTarget::Variable(own) if own.to_lowercase() == name.to_lowercase());
+            if let Some(field) = targets.iter().rposition(is_same) {
+                *expr = ast::Expr::Parameter(field);
+            }
+            Ok(())
+        }
+        _ => deeper(|| expr.children_mut().into_iter().try_for_each(|child| bind_variables(child, targets))),
+    }
+}

@@ -1,0 +1,106 @@
+//! The input files and the temporary files of an import.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use tidewater_accounts::Rights;
+use tidewater_delimited::statement_file;
+use tidewater_statement::StatementContext;
+use tidewater_tabular::{Expected, Options, Reader};
+use tidewater_types::{ErrorCode, SqlError};
+
+use crate::failure;
+
+/// A file on the server, or one that the client has sent.
+#[derive(Clone)]
+pub(crate) struct Input {
+    pub(crate) path: PathBuf,
+    pub(crate) upload: Option<Arc<File>>,
+}
+
+impl Input {
+    /// Returns the files that match a path, in which the file name can have one `*`.
+    pub(crate) fn matching(cx: &StatementContext, pattern: &str) -> Result<Vec<Self>, SqlError> {
+        cx.privileges.check_global(Rights::FILE, "FILE")?;
+        if pattern.contains("://") {
+            return Err(tidewater_statement::error::unsupported("IMPORT INTO from a URL"));
+        }
+        let allowed = cx.services.global_variable("secure_file_priv").unwrap_or_default();
+        let path = Path::new(".").join(statement_file(&allowed, pattern)?);
+        let parts = path.file_name().and_then(|name| name.to_str()?.split_once('*'));
+        let Some(((prefix, suffix), directory)) = parts.zip(path.parent()) else {
+            return Ok(vec![Self { path, upload: None }]);
+        };
+        let mut inputs = Vec::new();
+        for entry in directory.read_dir().map_err(|error| not_found(directory, error))? {
+            let entry = entry.map_err(|error| not_found(directory, error))?;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if !name.starts_with('.') && name.strip_prefix(prefix).is_some_and(|rest| rest.ends_with(suffix))
+            {
+                inputs.push(Self {
+                    path: statement_file(&allowed, &entry.path().to_string_lossy())?,
+                    upload: None,
+                });
+            }
+        }
+        inputs.sort_by(|one, other| one.path.cmp(&other.path));
+        if inputs.is_empty() { Err(not_found(&path, "no file matches")) } else { Ok(inputs) }
+    }
+
+    pub(crate) fn open(&self, options: &Options, expected: Expected<'_>) -> Result<Reader, SqlError> {
+        let file = match &self.upload {
+            Some(file) => file.try_clone(),
+            // Opening a pipe could block forever.
+            None if self.path.exists() && !self.path.is_file() => Err(io::Error::other("not a regular file")),
+            None => File::open(&self.path),
+        };
+        let file = file.map_err(|error| not_found(&self.path, error))?;
+        Reader::open(file, options, expected).map_err(|error| self.invalid(&error))
+    }
+
+    pub(crate) fn name(&self) -> impl std::fmt::Display {
+        self.path.file_name().unwrap_or_default().display()
+    }
+
+    pub(crate) fn invalid(&self, error: &tidewater_tabular::Error) -> SqlError {
+        failure(format!("{}: {error}", self.name()))
+    }
+
+    pub(crate) fn at_line(&self, line: u64, error: SqlError) -> SqlError {
+        SqlError { message: format!("{}: line {line}: {}", self.name(), error.message), ..error }
+    }
+}
+
+fn not_found(path: &Path, reason: impl std::fmt::Display) -> SqlError {
+    SqlError::new(ErrorCode::FileNotFound, format!("Can't find file '{}' ({reason})", path.display()))
+}
+
+/// A temporary file that is subject to the quota for spilling.
+pub(crate) struct Scratch {
+    pub(crate) file: Arc<File>,
+    pub(crate) length: u64,
+    pub(crate) quota: u64,
+}
+
+impl Scratch {
+    pub(crate) fn new(cx: &StatementContext) -> Result<Self, SqlError> {
+        let (directory, quota) =
+            cx.services.variables.spilling().unwrap_or((std::env::temp_dir().into(), u64::MAX));
+        let file = std::fs::create_dir_all(&directory).and_then(|()| tempfile::tempfile_in(&directory));
+        Ok(Self { file: Arc::new(file.map_err(scratch_error)?), length: 0, quota })
+    }
+
+    pub(crate) fn append(&mut self, data: &[u8]) -> Result<(), SqlError> {
+        self.length += data.len() as u64;
+        if self.length > self.quota {
+            return Err(scratch_error(io::ErrorKind::QuotaExceeded.into()));
+        }
+        (&*self.file).write_all(data).map_err(scratch_error)
+    }
+}
+
+pub(crate) fn scratch_error(error: io::Error) -> SqlError {
+    failure(format!("Cannot use a temporary file for the import: {error}"))
+}

@@ -1,0 +1,259 @@
+//! An external merge sort of several streams of keys, which finds duplicates.
+//!
+//! One run is collected while the previous one is sorted and appended to the temporary file. The runs of a stream are
+//! then merged in one pass. An entry is the lengths of its key and value, its origin, the key and the value.
+
+use std::cmp::{Ordering, Reverse};
+use std::collections::BinaryHeap;
+use std::collections::binary_heap::PeekMut;
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+
+use tidewater_codec::Pairs;
+use tidewater_types::SqlError;
+
+use crate::files::Scratch;
+use crate::{Task, blocking};
+
+pub(crate) const RUN_BYTES: usize = 48 << 20;
+const HEADER_BYTES: usize = 16;
+const WRITE_BYTES: usize = 256 << 10;
+/// A merge keeps this much of every run in memory.
+const READ_BYTES: usize = 32 << 10;
+
+/// Entries in one buffer.
+#[derive(Clone, Default)]
+pub(crate) struct Entries(Vec<u8>);
+
+impl Entries {
+    pub(crate) fn push(&mut self, key: &[u8], value: &[u8], origin: u64) {
+        let header = u128::from(origin) << 64 | (value.len() as u128) << 32 | key.len() as u128;
+        self.0.extend_from_slice(&header.to_le_bytes());
+        self.0.extend_from_slice(key);
+        self.0.extend_from_slice(value);
+    }
+
+    fn iter(&self) -> impl Iterator<Item = Entry<'_>> {
+        let mut rest = &self.0[..];
+        std::iter::from_fn(move || Entry::first(rest).inspect(|entry| rest = &rest[entry.0.len()..]))
+    }
+}
+
+/// Bytes that begin with an entry.
+#[derive(Clone, Copy)]
+struct Entry<'a>(&'a [u8]);
+
+impl<'a> Entry<'a> {
+    /// Returns exactly the first entry, if it is complete.
+    fn first(bytes: &'a [u8]) -> Option<Self> {
+        let header = u128::from_le_bytes(*bytes.first_chunk()?);
+        bytes.get(..HEADER_BYTES + header as u32 as usize + (header >> 32) as u32 as usize).map(Self)
+    }
+
+    fn header(self) -> u128 {
+        u128::from_le_bytes(*self.0.first_chunk().expect("an entry has a header"))
+    }
+
+    fn key(self) -> &'a [u8] {
+        &self.0[HEADER_BYTES..][..self.header() as u32 as usize]
+    }
+
+    fn value(self) -> &'a [u8] {
+        &self.0[HEADER_BYTES + self.key().len()..][..(self.header() >> 32) as u32 as usize]
+    }
+
+    fn origin(self) -> u64 {
+        (self.header() >> 64) as u64
+    }
+}
+
+pub(crate) struct Sorter {
+    /// By batch, then by stream.
+    collected: Vec<Vec<Entries>>,
+    collected_bytes: usize,
+    run_bytes: usize,
+    spilling: Task<Runs>,
+}
+
+impl Sorter {
+    pub(crate) fn new(scratch: Scratch, streams: usize, run_bytes: usize) -> Self {
+        let runs = Runs { scratch, extents: vec![Vec::new(); streams], entries: 0 };
+        Self { collected: Vec::new(), collected_bytes: 0, run_bytes, spilling: Box::pin(async { Ok(runs) }) }
+    }
+
+    /// Must not be called again after an error.
+    pub(crate) async fn add(&mut self, streams: Vec<Entries>) -> Result<(), SqlError> {
+        self.collected_bytes += streams.iter().map(|entries| entries.0.len()).sum::<usize>();
+        self.collected.push(streams);
+        if self.collected_bytes >= self.run_bytes { self.spill().await } else { Ok(()) }
+    }
+
+    pub(crate) async fn finish(mut self) -> Result<Runs, SqlError> {
+        self.spill().await?;
+        self.spilling.await
+    }
+
+    async fn spill(&mut self) -> Result<(), SqlError> {
+        let (mut runs, batches) = ((&mut self.spilling).await?, std::mem::take(&mut self.collected));
+        self.collected_bytes = 0;
+        self.spilling = blocking(move || {
+            (0..runs.extents.len()).try_for_each(|stream| runs.append(stream, &batches))?;
+            Ok(runs)
+        });
+        Ok(())
+    }
+}
+
+/// The sorted runs in the temporary file.
+pub(crate) struct Runs {
+    scratch: Scratch,
+    extents: Vec<Vec<Range<u64>>>,
+    pub(crate) entries: u64,
+}
+
+impl Runs {
+    pub(crate) fn into_merges(self) -> Vec<Merge> {
+        let merge = |unopened| Merge {
+            file: Arc::clone(&self.scratch.file),
+            unopened,
+            heads: BinaryHeap::new(),
+            last: None,
+            entries: 0,
+        };
+        self.extents.into_iter().map(merge).collect()
+    }
+
+    fn append(&mut self, stream: usize, batches: &[Vec<Entries>]) -> Result<(), SqlError> {
+        let mut entries: Vec<_> =
+            batches.iter().flat_map(|batch| batch[stream].iter()).map(|entry| (0, entry)).collect();
+        let Some(mut prefix) = entries.first().map(|(_, entry)| entry.key()) else { return Ok(()) };
+        for (_, entry) in &entries {
+            while !entry.key().starts_with(prefix) {
+                prefix = &prefix[..prefix.len() - 1];
+            }
+        }
+        // The bytes after the common prefix decide most comparisons without a cache miss.
+        for (head, entry) in &mut entries {
+            let mut bytes = [0; 16];
+            bytes.iter_mut().zip(&entry.key()[prefix.len()..]).for_each(|(to, from)| *to = *from);
+            *head = u128::from_be_bytes(bytes);
+        }
+        entries
+            .sort_unstable_by(|one, other| one.0.cmp(&other.0).then_with(|| one.1.key().cmp(other.1.key())));
+        self.entries += entries.len() as u64;
+        let (start, mut buffer) = (self.scratch.length, Vec::new());
+        for (_, entry) in entries {
+            buffer.extend_from_slice(entry.0);
+            if buffer.len() >= WRITE_BYTES {
+                self.scratch.append(&buffer)?;
+                buffer.clear();
+            }
+        }
+        self.scratch.append(&buffer)?;
+        self.extents[stream].push(start..self.scratch.length);
+        Ok(())
+    }
+}
+
+/// The entries of one stream in key order.
+pub(crate) struct Merge {
+    file: Arc<File>,
+    unopened: Vec<Range<u64>>,
+    heads: BinaryHeap<Reverse<Box<Cursor>>>,
+    /// The key and the origin of the previous entry.
+    last: Option<(Vec<u8>, u64)>,
+    /// The number of entries returned.
+    pub(crate) entries: u64,
+}
+
+#[derive(Debug)]
+pub(crate) enum MergeError {
+    /// The origins of two entries with the same key.
+    Duplicate([u64; 2]),
+    Io(io::Error),
+}
+
+impl Merge {
+    /// Returns about this many bytes of pairs, and none at the end.
+    pub(crate) fn next_pairs(&mut self, bytes: usize) -> Result<Pairs, MergeError> {
+        for unread in self.unopened.drain(..) {
+            let mut cursor = Box::new(Cursor { unread, buffer: Vec::new(), position: 0 });
+            cursor.load(&self.file)?;
+            self.heads.push(Reverse(cursor));
+        }
+        let mut pairs = Pairs::with_capacity(if self.heads.is_empty() { 0 } else { bytes + READ_BYTES });
+        while pairs.size() < bytes {
+            let Some(mut head) = self.heads.peek_mut() else { break };
+            let entry = head.0.entry();
+            let (key, value, origin) = (entry.key(), entry.value(), entry.origin());
+            if let Some((_, other)) = self.last.as_ref().filter(|(last, _)| last == key) {
+                return Err(MergeError::Duplicate([origin.min(*other), origin.max(*other)]));
+            }
+            let last = self.last.get_or_insert_default();
+            key.clone_into(&mut last.0);
+            last.1 = origin;
+            pairs.push(key, value);
+            self.entries += 1;
+            let length = HEADER_BYTES + key.len() + value.len();
+            head.0.position += length;
+            let loaded = head.0.load(&self.file);
+            if !matches!(loaded, Ok(true)) {
+                PeekMut::pop(head);
+                loaded?;
+            }
+        }
+        Ok(pairs)
+    }
+}
+
+/// A position in a run, ordered by the key there.
+struct Cursor {
+    unread: Range<u64>,
+    buffer: Vec<u8>,
+    position: usize,
+}
+
+impl Cursor {
+    fn entry(&self) -> Entry<'_> {
+        Entry(&self.buffer[self.position..])
+    }
+
+    /// Reads until the current entry is complete. Returns false at the end of the run.
+    fn load(&mut self, file: &File) -> Result<bool, MergeError> {
+        while Entry::first(&self.buffer[self.position..]).is_none() {
+            if self.unread.is_empty() {
+                return Ok(false);
+            }
+            self.buffer.drain(..std::mem::take(&mut self.position));
+            let (kept, length) =
+                (self.buffer.len(), (self.unread.end - self.unread.start).min(READ_BYTES as u64));
+            self.buffer.resize(kept + length as usize, 0);
+            file.read_exact_at(&mut self.buffer[kept..], self.unread.start).map_err(MergeError::Io)?;
+            self.unread.start += length;
+        }
+        Ok(true)
+    }
+}
+
+impl Ord for Cursor {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.entry().key().cmp(other.entry().key())
+    }
+}
+
+impl PartialOrd for Cursor {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Cursor {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for Cursor {}

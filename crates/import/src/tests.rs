@@ -1,0 +1,153 @@
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tidewater_embedded::blocking::{Connection, Database};
+use tidewater_embedded::{Extensions, OpenOptions};
+
+use crate::files::Scratch;
+use crate::sorter::{Entries, MergeError, Sorter};
+
+#[tokio::test]
+async fn merged_runs_equal_a_sorted_map_and_reveal_distant_duplicates() {
+    let scratch = Scratch { file: Arc::new(tempfile::tempfile().unwrap()), length: 0, quota: u64::MAX };
+    let (mut sorter, mut model) = (Sorter::new(scratch, 2, 50_000), BTreeMap::new());
+    for n in 0..5000u64 {
+        let key = format!("{}{}", "prefix".repeat(1 + n as usize % 5), n * 7919 % 5003).into_bytes();
+        let (value, mut streams) =
+            (vec![n as u8; if n % 1000 == 0 { 70_000 } else { 9 }], vec![Entries::default(); 2]);
+        streams[0].push(&key, &value, n);
+        streams[1].push(&(n % 4999).to_be_bytes(), b"", n);
+        sorter.add(streams).await.unwrap();
+        model.insert(key, value);
+    }
+    let (mut merges, mut merged) = (sorter.finish().await.unwrap().into_merges(), Vec::new());
+    while let Some(pairs) = Some(merges[0].next_pairs(1000).unwrap()).filter(|pairs| pairs.size() > 0) {
+        merged.extend(pairs.iter().map(|(key, value)| (key.to_vec(), value.to_vec())));
+    }
+    assert!(merged.into_iter().eq(model));
+    merges[1].next_pairs(1).unwrap();
+    assert!(matches!(merges[1].next_pairs(1), Err(MergeError::Duplicate([0, 4999]))));
+}
+
+#[test]
+fn an_import_equals_load_data() {
+    let mut fixture = Fixture::new();
+    let rows: String = (1..=2500).map(|n| format!("{},name {},{}.5\n", n * 7 % 2503, n % 100, n)).collect();
+    let file = fixture.file("rows.csv", &rows);
+    for rest in [
+        ", PRIMARY KEY (a), KEY (b(6), c), d INT AS (a * 2), KEY (d))",
+        ", PRIMARY KEY (b, a), d INT DEFAULT (a + 1), UNIQUE (c)) COLLATE utf8mb4_0900_ai_ci",
+        ", d INT AUTO_INCREMENT, KEY (d), UNIQUE (c) GLOBAL) AUTO_INCREMENT 50 PARTITION BY HASH (a) PARTITIONS 3",
+    ] {
+        let mut sums = Vec::new();
+        for load in [
+            format!(
+                "LOAD DATA INFILE {file} INTO TABLE t FIELDS TERMINATED BY ',' (a, b, @c) SET c = @c + a / 1e4"
+            ),
+            format!("IMPORT INTO t (a, b, @c) SET c = @c + a / 1e4 FROM {file}"),
+        ] {
+            fixture.run(&format!(
+                "DROP TABLE IF EXISTS t; CREATE TABLE t (a INT, b CHAR(9), c DECIMAL(9, 4) {rest}"
+            ));
+            fixture.run(&load);
+            fixture.run("INSERT INTO t (a, b) VALUES (-1, ''), (-2, ''), (-3, ''); ADMIN CHECK TABLE t");
+            sums.push(
+                fixture.value("SELECT CONCAT(COUNT(*), ' ', SUM(CRC32(CONCAT_WS(',', a, b, c, d)))) FROM t"),
+            );
+        }
+        assert_eq!(sums[0], sums[1], "{rest}");
+    }
+}
+
+#[test]
+fn a_failed_import_leaves_the_table_as_it_was() {
+    let mut fixture = Fixture::new();
+    fixture.run(
+        "CREATE TABLE t (id INT PRIMARY KEY CHECK (id > 0), name CHAR(3) COLLATE utf8mb4_general_ci NOT NULL UNIQUE, \
+         boss INT, FOREIGN KEY (boss) REFERENCES t (id)); SET sql_mode = ''",
+    );
+    fixture.file("a.csv", "name,id,boss\nann,1,2\nbob,2,\n");
+    let import = format!("IMPORT INTO t FROM '{}/*.csv'", fixture.directory.path().display());
+    for (row, expected) in [
+        ("2,cy,", "'t.PRIMARY' in a.csv line 3 and b.csv line 1"),
+        ("3,ANN,", "'t.name' in a.csv line 2 and b.csv line 1"),
+        ("3,cy,4", "foreign key constraint fails"),
+        ("0,cy,", "b.csv: line 1: Check constraint"),
+        ("3,\\N,", "cannot be null"),
+        ("3,cyril,", "Data too long"),
+    ] {
+        fixture.file("b.csv", row);
+        fixture.fails(&import, expected);
+        assert_eq!(fixture.value("SELECT CONCAT(COUNT(*)) FROM t"), "0");
+    }
+    fixture.file("b.csv", "3;cy;1");
+    fixture.fails(&format!("{import} WITH detached"), "unsupported option detached");
+    fixture.run(&import);
+    fixture.fails(&import, "is not empty");
+    fixture.fails("DELETE FROM t WHERE id = 1", "foreign key constraint fails");
+}
+
+#[test]
+fn a_row_that_commits_during_an_import_is_kept() {
+    let mut fixture = Fixture::new();
+    fixture.run("CREATE TABLE t (n INT); BEGIN; INSERT INTO t VALUES (7)");
+    let import = format!("IMPORT INTO test.t FROM {}", fixture.file("a.csv", "1"));
+    let mut other = fixture.database.connect().unwrap();
+    let running = std::thread::spawn(move || other.execute(&import, ()));
+    let waiting = "SELECT CONCAT(COUNT(*)) FROM information_schema.processlist WHERE state LIKE 'Waiting%'";
+    while fixture.value(waiting) == "0" && !running.is_finished() {}
+    fixture.run("COMMIT");
+    assert!(running.join().unwrap().unwrap_err().to_string().contains("is not empty"));
+    assert_eq!(fixture.value("SELECT GROUP_CONCAT(n) FROM t"), "7");
+}
+
+#[test]
+fn a_table_is_created_only_if_its_rows_load() {
+    let mut fixture = Fixture::new();
+    let import = format!(
+        "IMPORT INTO t FROM {} WITH create_table",
+        fixture.file("a.csv", "a` INT;Day\n1,5;1/2/2024\n")
+    );
+    fixture.fails(&import, "date_order");
+    fixture.fails("SELECT * FROM t", "doesn't exist");
+    fixture.run(&format!("{import}, date_order = 'dmy'"));
+    assert_eq!(fixture.value("SELECT CONCAT(`a`` INT`, ' ', day) FROM t"), "1.5 2024-02-01");
+}
+
+struct Fixture {
+    sql: Connection,
+    database: Database,
+    directory: tempfile::TempDir,
+}
+
+impl Fixture {
+    fn new() -> Self {
+        let mut extensions = Extensions::default();
+        crate::register(&mut extensions);
+        let database = Database::open_with_extensions(OpenOptions::default(), extensions).unwrap();
+        let mut fixture =
+            Self { sql: database.connect().unwrap(), database, directory: tempfile::tempdir().unwrap() };
+        fixture.run("USE test");
+        fixture
+    }
+
+    /// Returns the path as a literal.
+    fn file(&self, name: &str, content: &str) -> String {
+        let path = self.directory.path().join(name);
+        std::fs::write(&path, content).unwrap();
+        format!("'{}'", path.display())
+    }
+
+    fn run(&mut self, sql: &str) {
+        self.sql.execute(sql, ()).expect(sql);
+    }
+
+    fn value(&mut self, sql: &str) -> String {
+        self.sql.query_one(sql, ()).expect(sql)
+    }
+
+    fn fails(&mut self, sql: &str, expected: &str) {
+        let message = self.sql.execute(sql, ()).expect_err(sql).to_string();
+        assert!(message.contains(expected), "{message}");
+    }
+}

@@ -1,0 +1,49 @@
+//! The interface between a session and the implementation of `IMPORT INTO`.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use tidewater_catalog::{InfoSchema, TableInfo};
+use tidewater_codec::PhysicalTableId;
+use tidewater_expr::EvalContext;
+use tidewater_parser::ast::{Import, Statement};
+use tidewater_planner::Plan;
+use tidewater_schema::{Outcome, SchemaHost};
+use tidewater_types::SqlError;
+
+use super::StatementContext;
+
+/// Checks the options and privileges of `IMPORT INTO`. Register it with [`Extensions::provide`](super::Extensions).
+pub type Importer =
+    fn(&StatementContext, &dyn ImportHost, &Import) -> Result<Box<dyn PendingImport>, SqlError>;
+
+/// An import that has not read its files yet.
+#[async_trait]
+pub trait PendingImport: Send + Sync {
+    /// Takes a piece of the client's file, for `FROM LOCAL`.
+    fn receive(&mut self, data: &[u8]) -> Result<(), SqlError>;
+
+    /// Imports the rows.
+    async fn run(
+        self: Box<Self>,
+        cx: &StatementContext,
+        host: &mut dyn ImportHost,
+    ) -> Result<Outcome, SqlError>;
+}
+
+/// The session that runs an import.
+pub trait ImportHost: SchemaHost {
+    /// Plans an INSERT for any values of its text parameters, and checks its privileges.
+    fn plan_insert(
+        &mut self,
+        schema: &Arc<InfoSchema>,
+        insert: &Statement,
+        parameters: usize,
+    ) -> Result<(Plan, EvalContext), SqlError>;
+
+    /// Sets the `State` column of the process list.
+    fn report_progress(&self, state: String);
+
+    /// Counts the new rows of a table or partition for the statistics.
+    fn count_rows(&self, table: &TableInfo, partition: PhysicalTableId, rows: u64);
+}

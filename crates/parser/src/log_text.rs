@@ -65,6 +65,9 @@ fn secret_start(lower: &str) -> Option<usize> {
         followed("passwd", &["=", ":="]),
         followed("pwd", &["=", ":="]),
         followed("authentication_string", &["=", ",", ")"]),
+        // The URL of a backup. Any of its parameters may be a misspelled credential.
+        followed("s3:", &["/"]).filter(|end| lower[*end..].contains(['?', '&', '@'])),
+        followed("access-key", &["="]),
         followed("crypt", &["("]),
         // A misspelled IDENTIFIED, or the syntax of another database system.
         followed(" by", &["'", "\""]).filter(|_| names_account),

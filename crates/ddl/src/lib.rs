@@ -63,7 +63,7 @@ pub use job_wait::JobOptions;
 pub use layout::table_layout;
 pub use lease_recovery::LeaseRecovery;
 pub use members::{Membership, NODE_NUMBERS, NodeInfo};
-pub use meta::{CounterOwner, DeleteRange, Meta, Notices, SchemaDiff};
+pub use meta::{CounterOwner, DeleteRange, Meta, Notices, SchemaDiff, SchemaImage};
 pub use metadata_locks::{HeldLock, LockConflict, LockMode, LockScope, LockSet, MetadataLocks};
 pub use modified_rows::StatsScope;
 pub use prepared::XaNote;

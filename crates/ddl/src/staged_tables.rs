@@ -25,7 +25,7 @@ pub struct StagedTable {
 pub(crate) struct StagedRecord {
     node: i64,
     database: DbId,
-    table: TableInfo,
+    pub(crate) table: TableInfo,
 }
 
 impl StagedTable {

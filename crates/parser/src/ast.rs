@@ -7,6 +7,7 @@
 
 mod account;
 mod admin;
+mod backup;
 mod binding;
 mod binlog;
 mod command;
@@ -33,6 +34,7 @@ mod xa;
 
 pub use account::*;
 pub use admin::*;
+pub use backup::*;
 pub use binding::*;
 pub use binlog::*;
 pub use command::*;

@@ -7,6 +7,7 @@
 mod account;
 mod admin;
 mod alter;
+mod backup;
 mod binding;
 mod binlog;
 mod clause;

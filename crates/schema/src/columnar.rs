@@ -111,7 +111,8 @@ pub(crate) async fn copy_setting(
     copy_replica(cx, database, table, replica).await
 }
 
-pub(crate) async fn copy_replica(
+/// Gives a new table the columnar replica setting of the table that it was copied from.
+pub async fn copy_replica(
     cx: &StatementContext,
     database: &DbInfo,
     table: TableId,

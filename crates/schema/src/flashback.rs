@@ -46,7 +46,7 @@ pub fn flashback<'a>(
         let new_name = if let Flashback::Table(_, name) = command { name.as_ref() } else { None };
         for (table, _) in &mut tables {
             check_right(cx, &dropped.database, table.name.as_str(), Rights::SELECT, "SELECT")?;
-            adapt(cx, table, &dropped.database, &target, new_name)?;
+            adapt_table(cx, table, &dropped.database, &target, new_name)?;
         }
 
         let is_database = matches!(command, Flashback::Database(..));
@@ -131,17 +131,23 @@ async fn target_database(
         return writable_database(cx, &schema, Some(old.name.as_str())).map(|found| DbInfo::clone(&found));
     };
     let name = new_name.as_ref().map_or(old.name.as_str(), Ident::as_str);
+    let database = adapt_database(cx, old, name)?;
+    Ok(DbInfo { id: DbId(new_id(cx).await?), ..database })
+}
+
+/// Checks that an old database can be created again under a name. The caller assigns a new ID.
+pub fn adapt_database(cx: &StatementContext, old: &DbInfo, name: &str) -> Result<DbInfo, SqlError> {
     cx.privileges.check_database(&name.to_lowercase(), Rights::CREATE)?;
     check_name(name, ErrorCode::WrongDbName)?;
-    if schema.database(name).is_some() {
+    if cx.services.schema().database(name).is_some() {
         return Err(SqlError::with(ErrorCode::DbCreateExists, &[&name]));
     }
     check_policies(cx, old.placement_policy.iter())?;
-    Ok(DbInfo { id: DbId(new_id(cx).await?), name: name.into(), ..old.clone() })
+    Ok(DbInfo { name: name.into(), ..old.clone() })
 }
 
 /// Fits an old definition into the present schema.
-fn adapt(
+pub fn adapt_table(
     cx: &StatementContext,
     table: &mut TableInfo,
     source: &DbInfo,

@@ -33,6 +33,8 @@ pub enum Command {
     ShowReplicas,
     /// A statement on columnar replicas.
     Columnar(ColumnarCommand),
+    /// A statement on backups.
+    Backup(super::BackupCommand),
     /// `ALTER INSTANCE RELOAD TLS`.
     ReloadTls,
     /// An XA transaction statement.

@@ -26,6 +26,7 @@ const FAMILIES: &[Family] = &[
     |cursor| Ok(cursor.set_config()?.map(Command::SetConfig)),
     |cursor| Ok(cursor.flashback()?.map(Command::Flashback)),
     |cursor| Ok(cursor.resource_command()?.map(Command::Resource)),
+    |cursor| Ok(cursor.backup_command()?.map(Command::Backup)),
     |cursor| Ok(cursor.replica_command()?.map(Command::Replica)),
     |cursor| Ok(cursor.import_command()?.map(Command::Import)),
     |cursor| Ok(cursor.plugin_command()?.map(Command::Plugin)),

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use tidewater_catalog::TableInfo;
+use tidewater_catalog::{Job, JobKind, TableInfo};
 use tidewater_codec::{DbId, TableId};
 
 use crate::error::DdlError;
@@ -26,6 +26,11 @@ pub(crate) struct StagedRecord {
     node: i64,
     database: DbId,
     pub(crate) table: TableInfo,
+}
+
+/// Returns the id of the staged table that a job would publish. TRUNCATE puts it in the place of an empty table.
+pub(crate) fn published_by(job: &Job) -> TableId {
+    if let JobKind::TruncateTable { new_id } = job.kind { new_id } else { job.table_id }
 }
 
 impl StagedTable {
@@ -65,6 +70,15 @@ impl StagedTable {
         Ok(Some(staged))
     }
 
+    /// Fails unless a table is empty, so that a staged one can replace it.
+    pub async fn check_replaceable(ddl: &Ddl, table: &Arc<TableInfo>) -> Result<(), DdlError> {
+        ddl.with_meta(|meta| {
+            let table = Arc::clone(table);
+            Box::pin(async move { meta.check_empty(&table).await })
+        })
+        .await
+    }
+
     /// Hands the rows of tables that will never be published to garbage collection.
     pub async fn discard_abandoned(ddl: &Arc<Ddl>) -> Result<(), DdlError> {
         ddl.with_meta(|meta| {
@@ -75,7 +89,7 @@ impl StagedTable {
                         true => !ddl.staged.lock().contains(&table.id),
                         false => is_gone(meta, Some(node)).await?,
                     };
-                    if !is_abandoned || meta.jobs().await?.iter().any(|job| job.table_id == table.id) {
+                    if !is_abandoned || meta.jobs().await?.iter().any(|job| published_by(job) == table.id) {
                         continue;
                     }
                     meta.put_staged_table(table.id, None)?;

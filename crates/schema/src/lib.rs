@@ -26,6 +26,7 @@ mod admin;
 mod alter;
 mod auto_increment;
 mod built_in;
+mod bulk_target;
 mod charsets;
 mod check;
 mod checksum;
@@ -62,6 +63,7 @@ mod view;
 mod view_text;
 
 pub use admin::{check_admin, run_admin};
+pub use bulk_target::{BulkTarget, IfMissing};
 pub use charsets::note_replaced_collations;
 pub use checksum::checksum_tables;
 pub use columnar::{ColumnarStatus, ColumnarSync, copy_replica, run_columnar};

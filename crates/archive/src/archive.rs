@@ -19,6 +19,11 @@ const HEADER: &str = "archive.json";
 const MANIFEST_SUFFIX: &str = "manifest";
 const FORMAT: u32 = 1;
 
+/// Whether a directory holds an archive.
+pub fn is_archive(directory: &std::path::Path) -> bool {
+    directory.join(HEADER).exists()
+}
+
 /// The only object in plain text.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]

@@ -30,6 +30,7 @@ mod storage;
 mod time;
 mod transfer;
 
+pub use archive::is_archive;
 pub use error::ArchiveError;
 pub use location::Location;
 pub use plan::RestorePlan;

@@ -149,9 +149,9 @@ fn leaving_a_group_needs_a_privilege() {
 #[test]
 fn a_backfill_waits_for_the_background_group() {
     with_group("PRIORITY LOW", async |_, [a, _], admin| {
-        let setup = "INSERT INTO t (id, v)
-            WITH RECURSIVE n (i) AS (SELECT 3 UNION ALL SELECT i + 1 FROM n WHERE i < 200) SELECT i, i FROM n;
-            ALTER RESOURCE GROUP tidewater_background RU_PER_SEC 1";
+        // The only batch of the first change leaves a debt, for which the second waits.
+        let setup = "ALTER RESOURCE GROUP tidewater_background RU_PER_SEC 1;
+            UPDATE t SET pad = REPEAT('x', 50000); ALTER TABLE t MODIFY v VARCHAR(9)";
         must(admin, setup).await;
         let job = a.spawn("ALTER TABLE t ADD UNIQUE (v)");
         sleep(PERIOD).await;

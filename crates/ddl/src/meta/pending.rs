@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use tidewater_codec::{TableId, meta_key};
+use tidewater_catalog::TableInfo;
+use tidewater_codec::{TableId, meta_key, physical_key};
+use tidewater_types::ErrorCode;
 
 use super::{Meta, QUEUE, job_key, parse};
-use crate::error::{DdlError, outdated};
+use crate::error::{DdlError, outdated, reject};
 use crate::metadata_locks::Request;
 use crate::signals::Topic;
 use crate::staged_tables::StagedRecord;
@@ -43,6 +45,17 @@ impl Meta<'_> {
 
     pub(crate) async fn staged_tables(&mut self) -> Result<Vec<StagedRecord>, DdlError> {
         self.scan_with(meta_key::hash_prefix(STAGED_TABLES), |_| true, parse_staged).await
+    }
+
+    pub(crate) async fn check_empty(&mut self, table: &TableInfo) -> Result<(), DdlError> {
+        for physical in Vec::from_iter(table.physical_tables()) {
+            if !self.txn.scan(physical_key::row_range(physical)).collect(1).await?.is_empty() {
+                let message =
+                    format!("Cannot import: table '{}' is not empty; use LOAD DATA to add rows", table.name);
+                return Err(reject(ErrorCode::UnknownError, message));
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn put_staged_table(

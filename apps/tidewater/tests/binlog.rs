@@ -24,7 +24,7 @@ fn changes(server: &ServerProcess, user: &str, from: &str) -> Result<Vec<Value>,
 async fn run(server: &ServerProcess, statements: &[&str]) {
     let mut connection = server.connect().await;
     for statement in statements {
-        connection.query_drop(statement).await.unwrap();
+        connection.query_drop(*statement).await.unwrap();
     }
 }
 

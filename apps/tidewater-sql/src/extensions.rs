@@ -24,20 +24,14 @@ pub(crate) struct ExtensionOptions {
     plugins: plugins::PluginOptions,
 }
 
-/// The directories of the process. They may not exist yet.
-pub(crate) struct Directories<'a> {
-    pub(crate) data: Option<&'a Path>,
-    pub(crate) log: Option<&'a Path>,
-}
-
 impl ExtensionOptions {
     /// Also runs to validate the options, so it must not create files or threads. That is for `Service::start`.
-    pub(crate) fn assemble(&self, directories: &Directories<'_>) -> anyhow::Result<Extensions> {
+    pub(crate) fn assemble(&self, log_directory: Option<&Path>) -> anyhow::Result<Extensions> {
         let mut extensions = Extensions::default();
         extensions.add_service(std::sync::Arc::new(self.binlog.clone()));
         let on_start = if self.skip_replica_start { OnStart::Stop } else { OnStart::Resume };
         tidewater_replica::register(&mut extensions, on_start);
-        self.plugins.register(&mut extensions, directories.log)?;
+        self.plugins.register(&mut extensions, log_directory)?;
         if self.enable_sem {
             extensions.enhance_security();
         }

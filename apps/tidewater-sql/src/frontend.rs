@@ -16,7 +16,7 @@ use tidewater_txn::TxnClient;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use crate::extensions::{Directories, ExtensionOptions};
+use crate::extensions::ExtensionOptions;
 use crate::{Settings, own_address};
 
 /// Options of every process that serves MySQL clients.
@@ -53,8 +53,7 @@ impl FrontendOptions {
 
     /// Returns the extensions that the options ask for.
     pub fn extensions(&self) -> anyhow::Result<Extensions> {
-        self.extensions
-            .assemble(&Directories { data: self.data.as_deref(), log: self.log_directory().as_deref() })
+        self.extensions.assemble(self.log_directory().as_deref())
     }
 
     /// Checks certificates, ports and paths, so that a start is refused before recovery changes any file.

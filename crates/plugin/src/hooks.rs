@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tidewater_parser::ast::Command;
 use tidewater_parser::mask_passwords;
-use tidewater_plugin_sdk::abi::{Field, Operation};
+use tidewater_plugin_sdk::abi::Field;
 use tidewater_session::Extensions;
 use tidewater_session::extensions::{
     Admission, ConnectionEvent, ConnectionHook, ConnectionInfo, StatementInfo, StatementKind,

@@ -54,7 +54,9 @@ impl Sample {
             let sample = Self::new(text, Dialect::new(options, &[separator]));
             let regular = sample.rows.iter().filter(|row| row.cells.len() == sample.width);
             let has_header = regular.clone().take(HEADER_ROWS_MAX).any(|row| row.names(expected));
-            let fits = sample.width == expected.columns().len();
+            let columns = expected.columns().len();
+            let fits =
+                sample.width >= columns && sample.width <= columns + 1 && sample.column(columns).is_empty();
             // Decimal commas can divide all rows evenly, but then they cut through fields of another separator.
             let is_cut = separator == b','
                 && regular.clone().all(|row| row.filled().any(|cell| cell.contains([';', '\t'])));

@@ -1,4 +1,4 @@
-//! `LOAD DATA LOCAL INFILE`.
+//! `LOAD DATA LOCAL INFILE` and `IMPORT INTO`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -20,6 +20,36 @@ pub fn run(options: &Options, program: &Path) -> anyhow::Result<()> {
         println!("| {} | {rows} | {:.2} | {speed:.0} |", server.name, elapsed.as_secs_f64());
     }
     println!("ratio: {:.2}", speeds[0] / speeds[1]);
+    Ok(())
+}
+
+/// Fills all tables, with indexes on their foreign keys, from files on the server.
+pub fn run_import(options: &Options, program: &Path) -> anyhow::Result<()> {
+    let (folder, mut results) = (data_folder(options.scale)?, Vec::new());
+    println!("| server | rows | s |\n| --- | --- | --- |");
+    for (server, statement) in [
+        (Server::tidewater(program)?, "IMPORT INTO {table} FROM '{file}'"),
+        (
+            Server::mariadb()?,
+            r"LOAD DATA INFILE '{file}' INTO TABLE {table} FIELDS TERMINATED BY '|' LINES TERMINATED BY '|\n'",
+        ),
+    ] {
+        server.sql("", "CREATE DATABASE tpch")?;
+        for script in ["schema.sql", "foreign_key_indexes.sql"] {
+            server.sql("tpch", &std::fs::read_to_string(tpch::folder().join(script))?)?;
+        }
+        let (mut rows, mut seconds) = (0, 0.0);
+        for table in tpch::TABLES {
+            let file = folder.join(format!("{table}.tbl"));
+            let load = statement.replace("{table}", table).replace("{file}", &file.to_string_lossy());
+            seconds += servers::timed(|| server.sql("tpch", &load))?.1.as_secs_f64();
+            rows += server.sql("tpch", &format!("SELECT COUNT(*) FROM {table}"))?.trim().parse::<u64>()?;
+        }
+        println!("| {} | {rows} | {seconds:.2} |", server.name);
+        results.push((rows, seconds));
+    }
+    anyhow::ensure!(results[0].0 == results[1].0, "the servers loaded different numbers of rows");
+    println!("ratio: {:.2}", results[1].1 / results[0].1);
     Ok(())
 }
 

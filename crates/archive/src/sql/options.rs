@@ -39,7 +39,7 @@ impl<'a> Options<'a> {
         }
         let location = Location::parse(&clause.url, key_file.map(Into::into))?;
         if location.uses_host() {
-            cx.privileges.check_restricted("RESTRICTED_TABLES_ADMIN")?;
+            cx.privileges.check_restricted("RESTRICTED_PRIV_ADMIN")?;
         }
         if location.directory().into_iter().chain(location.key_file.as_deref()).any(|path| path.is_relative())
         {

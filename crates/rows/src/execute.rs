@@ -58,6 +58,9 @@ pub async fn write(
         }
         let stage = open.undo_point();
         let result = write_plan(session, planned, context, &mut attempts).await;
+        // An interrupted function, such as SLEEP, may have returned a value that must not be stored.
+        let result =
+            result.and_then(|counts| session.interrupt().check().map(|()| counts).map_err(DmlError::from));
         let mut result = session.check_definitions(planned).and(result);
         let mut duplicate = None;
         let Some(open) = session.transaction() else { return result };

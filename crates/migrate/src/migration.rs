@@ -136,7 +136,7 @@ impl Migration {
         for trigger in inventory.triggers() {
             self.target.run(&format!("DROP TRIGGER IF EXISTS {}", trigger.name)).await?;
         }
-        let snapshot = Snapshot::take(&self.plan, &inventory.tables).await?;
+        let snapshot = Snapshot::take_for_copy(&self.plan, &inventory.tables).await?;
         if self.inventory().await?.fingerprint() != state.fingerprint {
             return refuse(
                 "a definition or an account changed on the source during the check; run this command again",

@@ -16,12 +16,11 @@ pub(crate) async fn create(
 
     report: &mut Report,
 ) -> Result<()> {
-    let accounts = accounts::existing(target).await?;
     // Views can depend on each other, so those that fail are tried again while others succeed.
     loop {
         let mut failed = Vec::new();
         for &definition in &pending {
-            let result = rejection(create_one(target, definition, &accounts, report).await)?;
+            let result = rejection(create_one(target, definition, report).await)?;
             failed.extend(result.err().map(|rejected| (definition, rejected.message)));
             target.run(SETTINGS).await?;
         }
@@ -35,12 +34,7 @@ pub(crate) async fn create(
     }
 }
 
-async fn create_one(
-    target: &mut Server,
-    definition: &Definition,
-    accounts: &[String],
-    report: &mut Report,
-) -> Result<()> {
+async fn create_one(target: &mut Server, definition: &Definition, report: &mut Report) -> Result<()> {
     let Definition { kind, name, settings, .. } = definition;
     let mut sql = definition.sql.clone();
     // A definition omits the collation that is the default of its character set in MySQL.
@@ -55,12 +49,6 @@ async fn create_one(
         // The source runs it until the switch.
         sql = sql.replacen(" PRESERVE ENABLE ", " PRESERVE DISABLE ", 1);
     }
-    if let Some(definer) =
-        root_definer(&definition.sql).filter(|definer| !accounts.iter().any(|name| name == definer))
-    {
-        report.warn(format!("objects with the definer {definer} get the account of --to as their definer"));
-        sql = sql.replacen(definer, "CURRENT_USER", 1);
-    }
     target.run(&sql).await?;
     for [_, code, message] in target.rows("SHOW WARNINGS").await? {
         if !HARMLESS_WARNINGS.contains(&code.as_str()) {
@@ -68,12 +56,6 @@ async fn create_one(
         }
     }
     Ok(())
-}
-
-/// Other definers are never replaced, because that could give their objects more privileges.
-fn root_definer(sql: &str) -> Option<&str> {
-    let definer = sql.split(' ').take(3).find_map(|word| word.strip_prefix("DEFINER="))?;
-    (definer.starts_with("`root`@`") && definer.ends_with('`')).then_some(definer)
 }
 
 /// Reports views and stored programs that cannot run on the target, because their definer does not exist.
@@ -86,7 +68,7 @@ pub(crate) async fn check_definers(target: &mut Server, report: &mut Report) -> 
         for [database, name, definer] in target.rows(&sql).await? {
             if !is_system_database(&database)
                 && let Some((user, host)) = definer.rsplit_once('@')
-                && !accounts.contains(&accounts::quoted(user, host))
+                && ![host, "%"].iter().any(|host| accounts.contains(&accounts::quoted(user, host)))
             {
                 report.warn(format!(
                     "{database}.{name} has the definer {definer}; create this account on the target"

@@ -9,10 +9,12 @@ use crate::options::Plan;
 use crate::server::{Server, list, rejection};
 
 const LOCK_WAIT_TIMEOUT: u16 = 1205;
+const ATTEMPTS_MAX: u32 = 10;
 
 pub(crate) struct Snapshot {
     pub(crate) readers: Vec<Server>,
     pub(crate) coordinates: Coordinates,
+    has_prepared_xa: bool,
     /// Holds read locks on the tables whose engine has no snapshots.
     _guard: Server,
 }
@@ -25,6 +27,17 @@ pub(crate) struct Coordinates {
 }
 
 impl Snapshot {
+    /// The rows of a prepared XA transaction are neither in a snapshot nor in the log that follows it.
+    pub(crate) async fn take_for_copy(plan: &Plan, tables: &[Table]) -> Result<Self> {
+        for _ in 0..ATTEMPTS_MAX {
+            let snapshot = Self::take(plan, tables).await?;
+            if !snapshot.has_prepared_xa {
+                return Ok(snapshot);
+            }
+        }
+        refuse("the source has prepared XA transactions; finish those that XA RECOVER lists, then try again")
+    }
+
     /// Blocks writes to the source while the transactions begin.
     pub(crate) async fn take(plan: &Plan, tables: &[Table]) -> Result<Self> {
         let (mut barrier, mut guard, mut readers) =
@@ -47,8 +60,10 @@ impl Snapshot {
             reader.begin_snapshot().await?;
         }
         let coordinates = Coordinates::current(&mut barrier).await?;
+        let has_prepared_xa =
+            rejection(barrier.rows::<0>("XA RECOVER").await)?.is_ok_and(|rows| !rows.is_empty());
         barrier.run("UNLOCK TABLES").await?;
-        Ok(Self { readers, coordinates, _guard: guard })
+        Ok(Self { readers, coordinates, has_prepared_xa, _guard: guard })
     }
 }
 

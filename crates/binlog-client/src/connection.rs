@@ -71,8 +71,8 @@ pub struct Connection {
     codec: PacketCodec,
     received: BytesMut,
     /// The last packet read.
-    pub(crate) packet: Vec<u8>,
-    pub(crate) read_timeout: Option<Duration>,
+    packet: Vec<u8>,
+    read_timeout: Option<Duration>,
     server_version: String,
     has_unread_rows: bool,
 }

@@ -20,6 +20,7 @@ use crate::input::{Input, lossy};
 use compression::Payload;
 pub use query::QueryEvent;
 pub use rows::{Image, RowChange, RowsEvent};
+use table_map::EncodedMap;
 pub use table_map::TableMap;
 
 /// The first event of a file follows the magic number.
@@ -96,6 +97,8 @@ pub enum EventBody {
     Gtid(Option<Gtid>),
     /// Begins a transaction. MariaDB identifies it here.
     Begin(Option<Gtid>),
+    /// Like `Begin`, for an XA transaction, which may end with `Prepare`.
+    BeginXa(Option<Gtid>),
     /// Commits the transaction.
     Commit,
     /// Ends the first phase of an XA transaction. A later statement commits it or rolls it back.
@@ -118,8 +121,8 @@ pub struct EventReader {
     pub(crate) has_checksums: bool,
     is_mariadb: bool,
     position: Position,
-    /// Each with its encoded form. The source repeats it before every statement.
-    tables: HashMap<u64, (Vec<u8>, Arc<TableMap>)>,
+    /// The source repeats a map before every statement; an unchanged one is not parsed again.
+    tables: HashMap<u64, Arc<TableMap>>,
     payload: Option<Payload>,
 }
 
@@ -225,9 +228,12 @@ impl EventReader {
             | PARTIAL_UPDATE_ROWS => self.rows(&mut input, header.code)?,
             TABLE_MAP => {
                 let id = input.little(6)?;
-                if self.tables.get(&id).is_none_or(|(encoded, _)| encoded != input.rest) {
-                    let table = TableMap::parse(input.rest, self)?;
-                    self.tables.insert(id, (input.rest.to_vec(), Arc::new(table)));
+                if self.tables.get(&id).is_none_or(|known| known.encoded.bytes != input.rest) {
+                    let table = TableMap::try_from(EncodedMap {
+                        bytes: input.rest.to_vec(),
+                        is_mariadb: self.is_mariadb,
+                    })?;
+                    self.tables.insert(id, Arc::new(table));
                 }
                 EventBody::Other
             }
@@ -253,7 +259,7 @@ impl EventReader {
     }
 
     fn rows(&mut self, input: &mut Input<'_>, code: u8) -> Result<EventBody> {
-        let (_, table) = self
+        let table = self
             .tables
             .get(&input.little(6)?)
             .ok_or(ClientError::Malformed("row event without a table map"))?;
@@ -267,9 +273,14 @@ impl EventReader {
 
 fn mariadb_gtid(input: &mut Input<'_>, server: u32) -> Result<EventBody> {
     const STANDALONE: u8 = 1;
+    const PREPARED_XA: u8 = 64;
     let gtid =
         Some(Gtid(Id::MariaDb { sequence: input.little(8)?, domain: input.little(4)? as u32, server }));
-    Ok(if input.byte()? & STANDALONE != 0 { EventBody::Gtid(gtid) } else { EventBody::Begin(gtid) })
+    Ok(match input.byte()? {
+        flags if flags & STANDALONE != 0 => EventBody::Gtid(gtid),
+        flags if flags & PREPARED_XA != 0 => EventBody::BeginXa(gtid),
+        _ => EventBody::Begin(gtid),
+    })
 }
 
 /// Reads the first fields of a message in MySQL's serialization format, each of which follows its id.

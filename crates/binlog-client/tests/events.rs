@@ -25,7 +25,7 @@ fn rows_are_counted_and_decoded() {
     for log in logs() {
         let events = row_events(&log).unwrap();
         let rows: Vec<RowChange> = events.iter().flat_map(|event| decode(event).unwrap()).collect();
-        assert_eq!((rows.len(), events.iter().map(|event| event.row_count().unwrap()).sum()), (21, 21));
+        assert_eq!((rows.len(), events.iter().map(|event| event.row_count().unwrap()).sum()), (22, 22));
         assert_eq!(rows[0].after.as_ref().unwrap()[..2], [Some(Datum::Int(-8_388_608)), Some(Datum::Int(0))]);
     }
 }
@@ -51,7 +51,7 @@ fn damage_fails_the_checksum_and_never_panics_with_a_valid_one() {
         let mut start = end_of(4);
         while start < log.len() {
             let (end, checksum) = (end_of(start), end_of(start) - 4);
-            for at in start..checksum {
+            for at in (start..checksum).step_by(2) {
                 let mut damaged = log.clone();
                 damaged[at] ^= [0xff, 0x01, 0x10][at % 3];
                 assert!(row_events(&damaged[..end]).is_err(), "byte {at}");

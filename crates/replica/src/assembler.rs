@@ -1,6 +1,7 @@
 //! Groups events into units. It filters rows, skips what is already applied, and splits very large transactions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 
 use tidewater_binlog_client::{Event, EventBody, Gtid, GtidSet, Position, QueryEvent, RowsEvent};
 use tidewater_types::SqlError;
@@ -9,6 +10,7 @@ use crate::config::{Config, Until};
 use crate::failure::{Failure, fatal};
 use crate::filter::is_system_database;
 use crate::pipeline::BATCH_COST;
+use crate::prepared::{PREPARED_COST_MAX, Prepared, XaStep};
 use crate::progress::{End, Origin, Partial, Progress, Unit};
 
 /// Memory per logged byte, row and column: the event, the decoded rows, the write buffer and the commit request.
@@ -24,6 +26,7 @@ pub(crate) struct Assembler<'a> {
     resumed: Option<Partial>,
     skip_counter: u64,
     current: Option<Group>,
+    prepared: BTreeMap<String, Prepared>,
     met_until_gtid: bool,
     ignored_system_tables: BTreeSet<String>,
     /// Finished units, which the caller takes.
@@ -36,6 +39,8 @@ struct Group {
     origin: Origin,
     start: Position,
     has_begin: bool,
+    /// Set for an XA transaction, and empty until `XA END` names it.
+    xid: Option<String>,
     is_skipped: bool,
     /// Row events and statements read so far.
     steps: u64,
@@ -55,7 +60,7 @@ struct Step {
 }
 
 impl<'a> Assembler<'a> {
-    pub(crate) fn new(config: &'a Config, progress: Progress) -> Self {
+    pub(crate) fn new(config: &'a Config, progress: Progress, prepared: BTreeMap<String, Prepared>) -> Self {
         Self {
             config,
             position: progress.position,
@@ -63,6 +68,7 @@ impl<'a> Assembler<'a> {
             resumed: progress.partial,
             skip_counter: progress.skip_counter,
             current: None,
+            prepared,
             met_until_gtid: false,
             ignored_system_tables: BTreeSet::new(),
             units: Vec::new(),
@@ -103,10 +109,12 @@ impl<'a> Assembler<'a> {
                 return Ok(());
             }
             (EventBody::Heartbeat, Some(_)) => return Ok(()),
-            (EventBody::Gtid(_) | EventBody::Begin(Some(_)), Some(_)) => {
+            (EventBody::Gtid(_) | EventBody::Begin(Some(_)) | EventBody::BeginXa(Some(_)), Some(_)) => {
                 return Err(fatal("the transaction has no end in the source's log"));
             }
-            (EventBody::Gtid(gtid) | EventBody::Begin(gtid), None) => self.open(&event, gtid.clone(), end)?,
+            (EventBody::Gtid(gtid) | EventBody::Begin(gtid) | EventBody::BeginXa(gtid), None) => {
+                self.open(&event, gtid.clone(), end)?
+            }
             (_, None) => self.open(&event, None, end)?,
             (_, Some(_)) => {}
         }
@@ -115,6 +123,7 @@ impl<'a> Assembler<'a> {
         match event.body {
             EventBody::Gtid(_) | EventBody::Other => {}
             EventBody::Begin(_) => group.has_begin = true,
+            EventBody::BeginXa(_) => (group.has_begin, group.xid) = (true, Some(String::new())),
             EventBody::Query(query) => self.query(query, end)?,
             EventBody::Rows(_) if !group.has_begin && !group.is_skipped => {
                 return Err(fatal("the position is in the middle of a transaction"));
@@ -122,7 +131,7 @@ impl<'a> Assembler<'a> {
             EventBody::Rows(rows) => self.rows(rows)?,
             EventBody::Commit => self.close(None, end),
             EventBody::Prepare if group.is_skipped => self.close(None, end),
-            EventBody::Prepare => return Err(fatal("XA PREPARE is not supported")),
+            EventBody::Prepare => self.prepare(end)?,
             EventBody::Unsupported(what) if !group.is_skipped => {
                 return Err(fatal(format!("{what} is not supported")));
             }
@@ -203,6 +212,10 @@ impl<'a> Assembler<'a> {
         let group = self.group();
         group.pending.push(Step { number: group.steps, rows, count, cost });
         group.cost += cost;
+        // It may still be rolled back, so no part of it can commit.
+        if group.xid.is_some() {
+            return check_prepared_cost(group.cost);
+        }
         if !group.is_split && *limit != 0 && group.cost > *limit {
             tracing::warn!(origin = %group.origin, "transaction exceeds TRANSACTION_MEMORY_LIMIT and commits in parts");
             group.is_split = true;
@@ -213,8 +226,52 @@ impl<'a> Assembler<'a> {
         Ok(())
     }
 
+    fn prepare(&mut self, end: &Position) -> Result<(), SqlError> {
+        check_prepared_cost(
+            self.group().cost + self.prepared.values().map(|prepared| prepared.cost).sum::<usize>(),
+        )?;
+        let xid = self.group().xid.take().ok_or_else(|| fatal("XA PREPARE has no XA START"))?;
+        self.close(None, end);
+        let unit = self.units.last_mut().expect("closing adds a unit");
+        let prepared = Prepared {
+            xid,
+            rows: take(&mut unit.rows),
+            row_count: take(&mut unit.row_count),
+            cost: unit.cost,
+        };
+        self.prepared.insert(prepared.xid.clone(), prepared.clone());
+        unit.xa = Some(XaStep::Prepare(prepared));
+        Ok(())
+    }
+
+    fn xa_statement(&mut self, sql: &str, end: &Position) -> Result<(), SqlError> {
+        let (xid, commits) = match sql.splitn(3, ' ').collect::<Vec<_>>()[..] {
+            [_, "END", xid] => {
+                self.group().xid = Some(xid.to_owned());
+                return Ok(());
+            }
+            [_, "COMMIT", xid] => (xid, !self.group().is_skipped),
+            [_, "ROLLBACK", xid] => (xid, false),
+            _ => return Err(fatal("the XA statement is not supported")),
+        };
+        let prepared = self.prepared.remove(xid).filter(|_| commits);
+        if commits && prepared.is_none() {
+            return Err(fatal(format!("XA transaction {xid} was prepared before replication began")));
+        }
+        self.close(None, end);
+        let unit = self.units.last_mut().expect("closing adds a unit");
+        unit.xa = Some(XaStep::Finish(xid.to_owned()));
+        if let Some(Prepared { rows, row_count, cost, .. }) = prepared {
+            (unit.rows, unit.row_count, unit.cost) = (rows, row_count, cost);
+        }
+        Ok(())
+    }
+
     fn query(&mut self, query: Box<QueryEvent>, end: &Position) -> Result<(), SqlError> {
         let group = self.group();
+        if query.sql.starts_with(b"XA ") {
+            return self.xa_statement(&String::from_utf8_lossy(&query.sql), end);
+        }
         if !group.has_begin {
             let statement = (!group.is_skipped).then_some(query);
             self.close(statement, end);
@@ -227,7 +284,7 @@ impl<'a> Assembler<'a> {
             // A savepoint before the first change is not logged.
             let savepoint = group.savepoints.iter().rfind(|(known, _)| known.eq_ignore_ascii_case(name));
             group.roll_back_to(savepoint.map_or(0, |(_, steps)| *steps))?;
-        } else if !query.sql.starts_with(b"XA END ") && group.next_step() {
+        } else if group.next_step() {
             // Only CREATE TABLE .. SELECT logs a statement in a row-based transaction, and that precedes the rows.
             if !group.pending.is_empty() {
                 return Err(crate::statement::not_row_based());
@@ -236,6 +293,13 @@ impl<'a> Assembler<'a> {
             self.units.push(Unit { statement: Some(query), ..unit });
         }
         Ok(())
+    }
+}
+
+fn check_prepared_cost(cost: usize) -> Result<(), SqlError> {
+    match cost {
+        ..=PREPARED_COST_MAX => Ok(()),
+        _ => Err(fatal(format!("XA transactions need more than {} MiB of memory", PREPARED_COST_MAX >> 20))),
     }
 }
 

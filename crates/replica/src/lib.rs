@@ -27,6 +27,7 @@ mod decode;
 mod failure;
 mod filter;
 mod pipeline;
+mod prepared;
 mod progress;
 mod receiver;
 mod run;

@@ -5,6 +5,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use tidewater_binlog_client::{Gtid, GtidSet, Position, QueryEvent, RowsEvent};
 
+use crate::prepared::XaStep;
+
 /// The record that commits with the rows.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Progress {
@@ -45,6 +47,7 @@ pub(crate) struct Intent {
 pub(crate) struct Unit {
     pub(crate) rows: Vec<RowsEvent>,
     pub(crate) statement: Option<Box<QueryEvent>>,
+    pub(crate) xa: Option<XaStep>,
     pub(crate) row_count: u64,
     /// The estimated memory for applying it, in bytes.
     pub(crate) cost: usize,

@@ -8,6 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use crate::assembler::Assembler;
 use crate::failure::Failure;
+use crate::prepared;
 use crate::progress::{Progress, Unit};
 use crate::run::{Context, setting};
 use crate::status::Activity;
@@ -25,7 +26,8 @@ pub(crate) async fn receive(
     progress: Progress,
     queue: mpsc::UnboundedSender<Queued>,
 ) -> Result<(), Failure> {
-    let mut assembler = Assembler::new(&cx.channel.config, progress.clone());
+    let prepared = prepared::load(&cx.db.services().client, &cx.channel.name).await?;
+    let mut assembler = Assembler::new(&cx.channel.config, progress.clone(), prepared);
     if assembler.is_finished() {
         return Ok(());
     }

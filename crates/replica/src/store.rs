@@ -142,7 +142,7 @@ async fn get_for_update<T: DeserializeOwned>(
         .transpose()
 }
 
-async fn scan<T: DeserializeOwned>(client: &TxnClient, hash: &[u8]) -> Result<Vec<T>, SqlError> {
+pub(crate) async fn scan<T: DeserializeOwned>(client: &TxnClient, hash: &[u8]) -> Result<Vec<T>, SqlError> {
     let (txn, prefix) = (begin(client, TxnKind::Optimistic).await?, meta_key::hash_prefix(hash));
     let pairs = txn.scan(prefix.clone()..prefix.prefix_next()).collect(usize::MAX).await;
     pairs.map_err(|error| from_txn(&error))?.iter().map(|(_, value)| decode(value)).collect()

@@ -113,7 +113,7 @@ impl Worker {
         turn: u64,
         after: &Progress,
     ) -> Result<(), Failure> {
-        if let Err(failure) = Box::pin(self.write(changes, turn, after)).await {
+        if let Err(failure) = Box::pin(self.write(changes, units, turn, after)).await {
             self.applier.rollback().await;
             return Err(failure);
         }
@@ -122,7 +122,13 @@ impl Worker {
         Ok(())
     }
 
-    async fn write(&mut self, changes: Changes, turn: u64, after: &Progress) -> Result<(), Failure> {
+    async fn write(
+        &mut self,
+        changes: Changes,
+        units: &[Unit],
+        turn: u64,
+        after: &Progress,
+    ) -> Result<(), Failure> {
         let (key, on_mismatch) =
             (store::progress_key(&self.cx.channel.name, self.number), self.on_mismatch());
         let txn = self.applier.transaction().await?;
@@ -132,6 +138,7 @@ impl Worker {
             return Err(Failure::Superseded);
         }
         store::put(txn, key, after)?;
+        units.iter().flat_map(|unit| &unit.xa).try_for_each(|step| step.write(txn, &self.cx.channel.name))?;
         self.applier.apply(&changes.tables, changes.rows, on_mismatch).await?;
         timeout(TURN_TIMEOUT, self.order.turn(turn)).await.map_err(fatal)?;
         Ok(self.applier.commit().await?)

@@ -39,6 +39,8 @@ impl RowApplier {
         ] {
             session.state().0.vars.set_known(name, value);
         }
+        // As in MySQL. Tools that kill idle connections look for "Sleep".
+        session.process().show_command("Connect");
         Ok(Self { session })
     }
 

@@ -61,7 +61,7 @@ pub(super) fn parse(input: &mut Input<'_>, header: &Header) -> Result<EventBody>
         sql => sql.to_vec(),
     };
     if sql.starts_with(b"XA START ") {
-        return Ok(EventBody::Begin(None));
+        return Ok(EventBody::BeginXa(None));
     }
     let now_micros = u64::from(header.timestamp) * 1_000_000;
     let mut query =

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
 use tidewater_types::{Datum, FieldType};
 
 use super::table_map::{Format, TableMap};
@@ -26,7 +27,7 @@ pub struct RowChange {
 }
 
 /// Encoded changes to the rows of one table.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct RowsEvent {
     /// The table.
     pub table: Arc<TableMap>,
@@ -36,7 +37,7 @@ pub struct RowsEvent {
     data: Vec<u8>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 enum Kind {
     Insert,
     Update,

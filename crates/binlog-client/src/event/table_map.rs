@@ -1,8 +1,8 @@
 //! The description of a table that precedes its row events.
 
+use serde::{Deserialize, Serialize, Serializer};
 use tidewater_types::{Charset, Collation, FieldType, TypeCode, TypeFlags};
 
-use super::EventReader;
 use crate::error::{ClientError, Result};
 use crate::input::{Input, lossy};
 
@@ -15,13 +15,22 @@ const ENUM_MEMBERS: u8 = 6;
 const MEMBER_COLUMN_CHARSET: u8 = 11;
 
 /// The name of a table and the storage formats of its columns.
-#[derive(Debug)]
+#[derive(Debug, Deserialize)]
+#[serde(try_from = "EncodedMap")]
 pub struct TableMap {
     /// The database.
     pub database: String,
     /// The table.
     pub name: String,
     pub(super) columns: Vec<Column>,
+    pub(super) encoded: EncodedMap,
+}
+
+/// The body of the event, which is also the serialized form of a [`TableMap`].
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct EncodedMap {
+    pub(super) bytes: Vec<u8>,
+    pub(super) is_mariadb: bool,
 }
 
 /// The optional parts depend on `binlog_row_metadata`.
@@ -79,13 +88,18 @@ impl TableMap {
         }
     }
 
-    pub(super) fn parse(encoded: &[u8], reader: &EventReader) -> Result<Self> {
-        let mut input = Input::new(encoded, "table map");
+    fn parse(encoded: &EncodedMap) -> Result<Self> {
+        let mut input = Input::new(&encoded.bytes, "table map");
         input.take(2)?;
         let (database, _, name, _) = (input.counted(1)?, input.byte()?, input.counted(1)?, input.byte()?);
         let codes = input.packed_bytes()?;
         let mut metadata = Input::new(input.packed_bytes()?, "table map");
-        let mut table = Self { database: lossy(database), name: lossy(name), columns: Vec::new() };
+        let mut table = Self {
+            database: lossy(database),
+            name: lossy(name),
+            columns: Vec::new(),
+            encoded: encoded.clone(),
+        };
         let mut is_readable = true;
         for &code in codes {
             // A consumer may filter this table out, so an unknown type is not yet an error.
@@ -103,18 +117,18 @@ impl TableMap {
         input.take(codes.len().div_ceil(8))?;
         while is_readable && !input.rest.is_empty() {
             let (kind, field) = (input.byte()?, input.packed_bytes()?);
-            table.read_optional(kind, &mut Input::new(field, "table metadata"), reader)?;
+            table.read_optional(kind, &mut Input::new(field, "table metadata"))?;
         }
         Ok(table)
     }
 
-    fn read_optional(&mut self, kind: u8, field: &mut Input<'_>, reader: &EventReader) -> Result<()> {
+    fn read_optional(&mut self, kind: u8, field: &mut Input<'_>) -> Result<()> {
         use Format::*;
         let charset = |id: u64| Collation::from_id(id as u16).map(Collation::charset);
         let has_sign = |format| matches!(format, Integer(_) | Float | Double | Decimal { .. } | Year);
         let has_charset = |format| {
             matches!(format, Char(_) | VarChar(_) | Blob { .. } | Vector)
-                || (format == Geometry && reader.is_mariadb)
+                || (format == Geometry && self.encoded.is_mariadb)
         };
         let columns = self.columns.iter_mut();
         match kind {
@@ -161,6 +175,20 @@ impl TableMap {
             _ => {}
         }
         Ok(())
+    }
+}
+
+impl TryFrom<EncodedMap> for TableMap {
+    type Error = ClientError;
+
+    fn try_from(encoded: EncodedMap) -> Result<Self> {
+        Self::parse(&encoded)
+    }
+}
+
+impl Serialize for TableMap {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.encoded.serialize(serializer)
     }
 }
 

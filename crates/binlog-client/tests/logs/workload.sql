@@ -32,4 +32,6 @@ DELETE FROM child WHERE p = 4 LIMIT 1;
 COMMIT;
 CREATE TABLE copied AS SELECT id FROM parent;
 ALTER TABLE journal ADD m INT DEFAULT 7 FIRST;
-INSERT INTO journal (n) VALUES (9);
+/*M! SET GLOBAL log_bin_compress = OFF */;
+XA START 'a'; INSERT INTO journal (n) VALUES (8); XA END 'a'; XA PREPARE 'a'; XA ROLLBACK 'a';
+XA START 'b'; INSERT INTO journal (n) VALUES (9); XA END 'b'; XA PREPARE 'b'; XA COMMIT 'b';

@@ -105,12 +105,22 @@ async fn split_transactions_apply_once_across_lost_connections() {
 }
 
 #[tokio::test]
+async fn a_prepared_transaction_stays_invisible_and_survives_a_stop() {
+    for log in [MYSQL, MARIADB] {
+        let mut replica = Replica::of(decode(log), UNINTERRUPTED).await;
+        assert_eq!(replica.replicate_to(find(&replica.log, "XA END X'62'")).await, "0");
+        assert_eq!(replica.run("SELECT CONCAT(MAX(n)) FROM d.journal").await, "3");
+        replica.assert_converges().await;
+    }
+}
+
+#[tokio::test]
 async fn executed_gtids_survive_a_reset() {
     let mut replica = Replica::before_parents().await;
     replica.run("RESET REPLICA").await;
     replica.assert_converges().await;
     let status = replica.run("SELECT CONCAT(applied_gtid_set, ' ', skipped_transactions) FROM information_schema.replica_status").await;
-    assert!(status.ends_with(":1-10:tag:1-4 7"), "{status}");
+    assert!(status.ends_with(":1-10:tag:1-7 7"), "{status}");
 }
 
 #[tokio::test]

@@ -23,9 +23,6 @@ mod numbering;
 mod pipeline;
 mod sorter;
 
-#[cfg(test)]
-mod tests;
-
 use std::sync::Arc;
 
 use tidewater_session::Extensions;

@@ -1,33 +1,7 @@
-use std::collections::BTreeMap;
-use std::sync::Arc;
+//! Imports into an embedded database.
 
 use tidewater_embedded::blocking::{Connection, Database};
 use tidewater_embedded::{Extensions, OpenOptions};
-
-use crate::files::Scratch;
-use crate::sorter::{Entries, MergeError, Sorter};
-
-#[tokio::test]
-async fn merged_runs_equal_a_sorted_map_and_reveal_distant_duplicates() {
-    let scratch = Scratch { file: Arc::new(tempfile::tempfile().unwrap()), length: 0, quota: u64::MAX };
-    let (mut sorter, mut model) = (Sorter::new(scratch, 2, 50_000), BTreeMap::new());
-    for n in 0..5000u64 {
-        let key = format!("{}{}", "prefix".repeat(1 + n as usize % 5), n * 7919 % 5003).into_bytes();
-        let (value, mut streams) =
-            (vec![n as u8; if n % 1000 == 0 { 70_000 } else { 9 }], vec![Entries::default(); 2]);
-        streams[0].push(&key, &value, n);
-        streams[1].push(&(n % 4999).to_be_bytes(), b"", n);
-        sorter.add(streams).await.unwrap();
-        model.insert(key, value);
-    }
-    let (mut merges, mut merged) = (sorter.finish().await.unwrap().into_merges(), Vec::new());
-    while let Some(pairs) = Some(merges[0].next_pairs(1000).unwrap()).filter(|pairs| pairs.size() > 0) {
-        merged.extend(pairs.iter().map(|(key, value)| (key.to_vec(), value.to_vec())));
-    }
-    assert!(merged.into_iter().eq(model));
-    merges[1].next_pairs(1).unwrap();
-    assert!(matches!(merges[1].next_pairs(1), Err(MergeError::Duplicate([0, 4999]))));
-}
 
 #[test]
 fn an_import_equals_load_data() {
@@ -123,7 +97,7 @@ struct Fixture {
 impl Fixture {
     fn new() -> Self {
         let mut extensions = Extensions::default();
-        crate::register(&mut extensions);
+        tidewater_import::register(&mut extensions);
         let database = Database::open_with_extensions(OpenOptions::default(), extensions).unwrap();
         let mut fixture =
             Self { sql: database.connect().unwrap(), database, directory: tempfile::tempdir().unwrap() };

@@ -25,10 +25,10 @@ fn unreliable(cluster: &TestCluster, seed: u64) -> TxnClient {
     TxnClient::new(cluster.pd.clone(), network, TxnConfig { seed, ..TxnConfig::default() })
 }
 
-async fn prepare(client: &TxnClient, writes: &str) -> Result<bool, TxnError> {
+async fn prepare(client: &TxnClient, name: u64, writes: &str) -> Result<bool, TxnError> {
     let mut txn = client.begin(TxnOptions::default()).await?;
     apply(&mut txn, writes);
-    txn.prepare(value("name"), value("note")).await
+    txn.prepare(value(&name.to_string()), value("note")).await
 }
 
 #[tokio::test(start_paused = true)]
@@ -37,8 +37,8 @@ async fn garbage_collection_passes_a_prepared_transaction() {
     let (client, long) = (&cluster.client, "v".repeat(300));
     // More locks than one page of the collector's scan, and more bytes than one piece of the record.
     let many: Vec<_> = (0..1100).map(|number| format!("d{number}={long}")).collect();
-    assert!(prepare(client, &format!("{AFTER} {}", many.join(" "))).await.unwrap());
-    assert!(!prepare(client, "e=1").await.unwrap());
+    assert!(prepare(client, 0, &format!("{AFTER} {}", many.join(" "))).await.unwrap());
+    assert!(!prepare(client, 0, "e=1").await.unwrap());
     sleep(Duration::from_secs(600)).await;
     let now = StartTs(client.current_timestamp().await.unwrap());
     assert_eq!(client.collect_garbage(now).await.unwrap(), now);
@@ -63,7 +63,7 @@ async fn a_duplicate_key_fails_the_preparation() {
 #[tokio::test(start_paused = true)]
 async fn a_store_that_cannot_amend_locks_fails_the_preparation() {
     let cluster = TestCluster::start(StoreKind::Fake, TxnConfig::default()).await;
-    assert!(matches!(prepare(&cluster.client, AFTER).await, Err(TxnError::Store { .. })));
+    assert!(matches!(prepare(&cluster.client, 0, AFTER).await, Err(TxnError::Store { .. })));
     assert_eq!(cluster.client.prepared_transactions().await.unwrap(), []);
 }
 
@@ -73,7 +73,7 @@ async fn a_crash_at_any_step_leaves_all_writes_or_none() {
     for millis in 0..150 {
         let (crashing, mut is_promised) = (unreliable(&cluster, millis), false);
         let work = async {
-            is_promised = prepare(&crashing, AFTER).await?;
+            is_promised = prepare(&crashing, millis, AFTER).await?;
             crashing.finish_prepared(&crashing.prepared_transactions().await?[0], Decision::Commit).await
         };
         let outcome = timeout(Duration::from_millis(millis), work).await;
@@ -95,7 +95,7 @@ async fn a_crash_at_any_step_leaves_all_writes_or_none() {
 async fn competing_coordinators_agree() {
     let cluster = start().await;
     for seed in 0..60 {
-        assert!(prepare(&cluster.client, AFTER).await.unwrap());
+        assert!(prepare(&cluster.client, 0, AFTER).await.unwrap());
         let prepared = &cluster.client.prepared_transactions().await.unwrap()[0];
         let [one, other] = [seed, seed + 100].map(|seed| unreliable(&cluster, seed));
         let watch = async {

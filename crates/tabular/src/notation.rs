@@ -141,7 +141,7 @@ impl Notation {
             (None, _) | (_, Some(DateOrder::MonthFirst)) => date.parts,
             (Some([day, month]), Some(DateOrder::DayFirst)) => [month, day],
             (Some([day, month]), None) if day > 12 || day == month || date.is_dotted => [month, day],
-            (Some([_, 13..]), None) => date.parts,
+            (Some([_, day]), None) if day > 12 => date.parts,
             (Some(_), None) => return Err("is ambiguous; set date_order to 'dmy' or 'mdy'"),
         };
         if month > 12 {

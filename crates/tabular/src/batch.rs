@@ -25,7 +25,7 @@ impl Batch {
             .map(move |(row, line)| (*line, self.values(row * width..(row + 1) * width)))
     }
 
-    pub(crate) fn values(&self, fields: Range<usize>) -> impl Iterator<Item = Option<&[u8]>> + Clone {
+    pub(crate) fn values(&self, fields: Range<usize>) -> impl Iterator<Item = Option<&[u8]>> {
         self.fields[fields].iter().map(|field| field.clone().map(|range| &self.bytes[range]))
     }
 

@@ -65,16 +65,16 @@ impl CsvRows {
 
     /// Brings the record that begins at field `first` to the width of the file.
     fn check(&self, batch: &mut Batch, first: usize) -> Result<(), String> {
-        let (fields, width) = (batch.values(first..batch.fields.len()), self.targets.len());
+        let (fields, width) = (|| batch.values(first..batch.fields.len()), self.targets.len());
         let found = batch.fields.len() - first;
         let is_stray = |(index, field): (usize, Option<&[u8]>)| {
             self.targets.get(index).is_none_or(Option::is_none)
                 && !field.unwrap_or_default().trim_ascii().is_empty()
         };
-        let stray = fields.clone().enumerate().position(is_stray);
+        let stray = fields().enumerate().position(is_stray);
         let is_header = width > 1
             && !self.header.is_empty()
-            && fields.zip(&self.header).all(|(field, name)| field == Some(name.as_bytes()));
+            && fields().zip(&self.header).all(|(field, name)| field == Some(name.as_bytes()));
         if found < width || stray >= Some(width) {
             let separator = String::from_utf8_lossy(&self.dialect.separator);
             return Err(format!("expected {width} fields separated by {separator:?}, but found {found}"));

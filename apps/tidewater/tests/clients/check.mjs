@@ -18,7 +18,8 @@ async function logins() {
       assert.strictEqual(row.who, `${user}@%`);
       await conn.end();
     }
-    await assert.rejects(mysql.createConnection({ host: "127.0.0.1", port, user, password: "wrong" }), { errno: 1045 });
+    const wrong = { host: "127.0.0.1", port, user, password: "wrong", allowPublicKeyRetrieval: true };
+    await assert.rejects(mysql.createConnection(wrong), { errno: 1045 });
   }
   await root.end();
 }

@@ -52,7 +52,7 @@ async fn plan_cache_settings_limit_reuse() {
         ("tidb_enable_prepared_plan_cache = OFF", "0"),
     ] {
         let sql = format!(
-            "SET GLOBAL tidb_enable_instance_plan_cache = OFF; SET {setting};
+            "SET {setting};
              PREPARE a FROM 'SELECT v FROM t WHERE k > 5'; PREPARE b FROM 'SELECT k FROM t WHERE v > 5';
              EXECUTE a; EXECUTE b; EXECUTE a; SELECT @@last_plan_from_cache"
         );

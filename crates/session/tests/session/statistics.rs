@@ -157,7 +157,7 @@ fn a_partition_that_fills_is_analyzed_alone_and_for_all_nodes() {
                 "0",
                 "7200 2000 2000 2000 1200",
             ),
-            ("SET GLOBAL tidb_auto_analyze_ratio = 0.1", "1200", "7200 2000 2000 2000 1200"),
+            ("SET GLOBAL tidb_auto_analyze_ratio = 0.5", "1200", "7200 2000 2000 2000 1200"),
         ] {
             must(&mut other, change).await;
             sleep(Duration::from_secs(30)).await;

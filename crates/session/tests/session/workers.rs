@@ -54,7 +54,7 @@ async fn workers_change_no_answer() {
         assert!(plan.contains(shared), "{query}: {plan}");
     }
 
-    let join = "EXPLAIN ANALYZE SELECT t.id + u.id FROM t JOIN u ON t.k = u.k";
+    let join = "EXPLAIN ANALYZE SELECT t.id + u.id FROM t JOIN t u ON t.k = u.k";
     for name in ["tidb_hash_join_concurrency", "tidb_projection_concurrency"] {
         for (value, cores) in [(2, "cores:2"), (-1, "cores:3")] {
             let measured = values(&mut session, &format!("SET {name} = {value}; {join}")).await;

@@ -166,8 +166,8 @@ impl Difference<'_> {
                 let (from, to, _) = pending.remove(free);
                 pairs.push(format!("{from} TO {to}"));
             } else {
-                let (from, _, (home, table)) = &mut pending[0];
-                let temporary = format!("{}.`_tidewater_rename_{}`", quoted(home), table.id);
+                let (from, _, (home, _)) = &mut pending[0];
+                let temporary = format!("{}.`_tidewater_rename_{}`", quoted(home), pairs.len());
                 pairs.push(format!("{from} TO {temporary}"));
                 *from = temporary;
             }

@@ -19,7 +19,8 @@ const SET_VALUES: u8 = 5;
 const ENUM_VALUES: u8 = 6;
 const GEOMETRY_TYPE: u8 = 7;
 const SIMPLE_PRIMARY_KEY: u8 = 8;
-const ENUM_AND_SET_COLUMN_CHARSET: u8 = 11;
+/// Debezium 2.7 cannot parse the alternative, a list with one collation per column.
+const ENUM_AND_SET_DEFAULT_CHARSET: u8 = 10;
 const COLUMN_VISIBILITY: u8 = 12;
 
 pub(super) fn body(table: &Table) -> Vec<u8> {
@@ -68,6 +69,7 @@ fn column_type(column: &FieldType) -> (u8, Vec<u8>) {
 
 fn optional_metadata(table: &Table) -> BTreeMap<u8, Vec<u8>> {
     let (mut fields, mut unsigned) = (BTreeMap::<u8, Vec<u8>>::new(), Vec::new());
+    let mut member_collations = Vec::new();
     for column in table.columns() {
         write_string(column.name.as_str().as_bytes(), fields.entry(COLUMN_NAME).or_default());
         let own = &column.field_type;
@@ -78,7 +80,7 @@ fn optional_metadata(table: &Table) -> BTreeMap<u8, Vec<u8>> {
             }
             T::Year => unsigned.push(true),
             T::Enum | T::Set => {
-                write_packed(collation, fields.entry(ENUM_AND_SET_COLUMN_CHARSET).or_default());
+                member_collations.push(collation);
                 let members =
                     fields.entry(if own.code == T::Set { SET_VALUES } else { ENUM_VALUES }).or_default();
                 write_packed(own.elements.len(), members);
@@ -92,6 +94,12 @@ fn optional_metadata(table: &Table) -> BTreeMap<u8, Vec<u8>> {
             ),
             _ if own.is_string() => write_packed(collation, fields.entry(COLUMN_CHARSET).or_default()),
             _ => {}
+        }
+    }
+    if let Some(&default) = member_collations.first() {
+        let exceptions = member_collations.into_iter().enumerate().filter(|(_, own)| *own != default);
+        for number in [default].into_iter().chain(exceptions.flat_map(<[usize; 2]>::from)) {
+            write_packed(number, fields.entry(ENUM_AND_SET_DEFAULT_CHARSET).or_default());
         }
     }
     for key in table.info().primary_key_columns() {

@@ -20,7 +20,6 @@ use tidewater_proto::metapb;
 use crate::{
     WriteBatch,
     data_version::{DataVersions, WriteMarks},
-    meta,
     mvcc::large_values,
     region::Region,
     replication::Outcome,
@@ -100,9 +99,7 @@ impl ApplyStream {
     pub(crate) fn before_write(&self, batch: &mut WriteBatch, served: &[Arc<Region>]) -> Applying {
         let mut records = WriteBatch::new();
         let applying = self.before(&RegionEvent::Write { batch, served }, &mut records);
-        if large_values::are_written_by(batch) {
-            meta::put_format(batch, meta::LARGE_VALUES_FORMAT_VERSION);
-        }
+        large_values::note_format(batch);
         batch.append(records);
         applying
     }

@@ -39,7 +39,7 @@ pub(crate) fn unused_columns(
         && reads_one_table(rows)
         && !runs_programs(planned)
         // The conditions of a view use columns that the statement does not name.
-        && planned.plan.tables.windows(2).all(|pair| pair[0].database == pair[1].database && pair[0].table == pair[1].table)
+        && planned.plan.tables.chunk_by(|a, b| a.database == b.database && a.table == b.table).count() == 1
         && assignments.is_none_or(|assignments| updates_in_place(info, assignments, planned));
     if may_omit { unused } else { Vec::new() }
 }

@@ -10,8 +10,8 @@ const PROBE_INTERVAL: u32 = 32;
 
 /// Returns the queued items in batches of up to `len_max`.
 ///
-/// Tokio runs a woken task next, ahead of the other senders that are ready, and each item would go out alone. So a batch
-/// first lets these run. It waits for no timer.
+/// Tokio runs a woken task next, ahead of the other senders that are ready, and each item would go out alone. So a
+/// batch first lets these run. It waits for no timer.
 pub(crate) fn batches<T: Send>(
     queue: UnboundedReceiver<T>,
     len_max: usize,

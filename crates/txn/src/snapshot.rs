@@ -128,7 +128,7 @@ impl Snapshot {
         self
     }
 
-    /// The same snapshot, whose reads of rows may return [`large_value::PLACEHOLDER`] for large values of these columns.
+    /// The same snapshot, whose reads may return [`large_value::PLACEHOLDER`] for large values of these columns.
     #[must_use]
     pub fn omitting_large_values(mut self, columns: &[ColumnId]) -> Self {
         self.large_value_hint = (!columns.is_empty()).then(|| large_value::hint(columns).into());

@@ -1,4 +1,4 @@
-//! Keeps large column values apart from their rows, so that statements that do not use them need not read or write them.
+//! Keeps large column values apart from their rows, so that statements need not read or write unused ones.
 //!
 //! ```text
 //!  data key + start ts                     an ordinary long value
@@ -28,7 +28,7 @@ use super::key::DATA_PREFIX;
 use super::{DataKey, MvccReader};
 use crate::error::CommandError;
 use crate::limits::LimitError;
-use crate::{Cf, EngineError, IteratorOptions, Snapshot, WriteBatch, WriteOp};
+use crate::{Cf, EngineError, IteratorOptions, Snapshot, WriteBatch, WriteOp, meta};
 
 const PIECE_BYTES: usize = 32 << 10;
 
@@ -144,9 +144,15 @@ pub(crate) fn is_separated(key: &[u8]) -> bool {
     key.first() == Some(&DATA_PREFIX) && matches!(key.len() % 9, 1 | 8)
 }
 
-/// Whether older releases could not read what the batch writes.
-pub(crate) fn are_written_by(batch: &WriteBatch) -> bool {
-    batch.ops().iter().any(|op| matches!(op, WriteOp::Put { cf: Cf::Default, key, .. } if is_separated(key)))
+/// Raises the format of the store with a batch that older releases could not read.
+pub(crate) fn note_format(batch: &mut WriteBatch) {
+    if batch
+        .ops()
+        .iter()
+        .any(|op| matches!(op, WriteOp::Put { cf: Cf::Default, key, .. } if is_separated(key)))
+    {
+        meta::put_format(batch, meta::LARGE_VALUES_FORMAT_VERSION);
+    }
 }
 
 /// Reads a value that is too long for its write record, and returns whether it is complete.

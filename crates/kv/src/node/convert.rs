@@ -129,6 +129,10 @@ fn assertion(mutation: &kvrpcpb::Mutation) -> Result<Assertion, CommandError> {
 }
 
 pub(super) fn assertion_level(level: i32) -> Result<AssertionLevel, CommandError> {
+    // A prewrite with placeholders for large values has this level, so that older stores refuse it.
+    if level == -1 {
+        return Ok(AssertionLevel::Off);
+    }
     Ok(match known("assertion level", level)? {
         kvrpcpb::AssertionLevel::Off => AssertionLevel::Off,
         kvrpcpb::AssertionLevel::Fast => AssertionLevel::Fast,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tidewater_codec::{CommitTs, TimeStamp, large_value};
+use tidewater_codec::{CommitTs, TimeStamp, large_value, row::RowView};
 use tidewater_proto::STRICT_PREWRITE_SOURCE;
 use tidewater_proto::kvrpcpb::prewrite_request::ForUpdateTsConstraint;
 use tidewater_proto::kvrpcpb::{self, LockInfo};
@@ -25,6 +25,9 @@ use crate::{ConflictReason, TxnError};
 const OPTIMISTIC_TTL_MIN: Duration = Duration::from_secs(3);
 const OPTIMISTIC_TTL_MAX: Duration = Duration::from_secs(120);
 const OPTIMISTIC_TTL_PER_ROOT_MIB: Duration = Duration::from_secs(6);
+
+/// An assertion level that stores of release 0.1.0 refuse. They would take placeholders for data.
+const KEEPS_LARGE_VALUES: i32 = -1;
 
 /// So long a pessimistic transaction that commits waits for an optimistic one, and so much longer for each of its keys.
 const OPTIMIST_WAITED_FOR: Duration = Duration::from_millis(500);
@@ -187,12 +190,20 @@ impl TwoPhase {
             // TiKV does not look at them in an optimistic transaction, and then checks every key.
             pessimistic_actions: mutations.iter().map(|mutation| mutation.check as i32).collect(),
             guarded: true,
+            assertion_level: if self.has_placeholders(mutations) { KEEPS_LARGE_VALUES } else { 0 },
             txn_size: self.mutations.len() as u64,
             for_update_ts,
             min_commit_ts,
             for_update_ts_constraints: mutations.iter().zip(0..).filter_map(constraint).collect(),
             ..Default::default()
         }
+    }
+
+    fn has_placeholders(&self, mutations: &[Mutation]) -> bool {
+        self.kept_columns.iter().any(|column| {
+            let mut rows = mutations.iter().filter_map(|mutation| RowView::parse(&mutation.value).ok());
+            rows.any(|row| row.find(*column) == Some(Some(large_value::PLACEHOLDER)))
+        })
     }
 
     fn ttl(&self) -> Duration {

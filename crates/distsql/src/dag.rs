@@ -588,6 +588,9 @@ pub(crate) fn scan_column(
 
 /// What rows written before the column existed have in it.
 fn default_value(ctx: &ExecContext, column: &ColumnInfo) -> Result<Option<bytes::Bytes>, ReadError> {
+    if column.origin_default.is_none() && column.origin_default_bytes.is_none() {
+        return Ok(None);
+    }
     let value = column.origin_default_datum(&lenient(ctx));
     if value.is_null() {
         return Ok(None);

@@ -62,6 +62,7 @@ impl PointReader {
 
     /// A row per key at most.
     pub fn batch(ctx: &ReadContext, plan: &BatchPointGet) -> PointReader {
+        let has_parameters = plan.keys.iter().flatten().any(|value| !matches!(value, Expr::Literal { .. }));
         let sorting = if plan.desc { Sorting::Descending } else { Sorting::Ascending };
         PointReader {
             ctx: ctx.clone(),
@@ -72,7 +73,7 @@ impl PointReader {
             schema: plan.base.field_types(),
             lock: plan.lock.or(ctx.lock_points),
             // The planner sorts literals. A list of parameters must give its rows in the same order.
-            sort: (plan.keep_order || plan.table.partitions.is_none()).then_some(sorting),
+            sort: (plan.keep_order || has_parameters).then_some(sorting),
             output: None,
         }
     }

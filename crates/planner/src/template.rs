@@ -51,6 +51,7 @@ pub struct ValueDependence {
 enum Guard {
     Any,
     Ascii,
+    Charset(Charset),
     Integer,
     Date,
     DateTime { fsp: u8 },
@@ -161,7 +162,9 @@ impl ValueDependence {
 
     /// Restricts the plan to the current value of a parameter.
     pub(crate) fn pin(&mut self, index: usize, eval: &EvalContext) {
-        self.guards.extend(eval.params.get(index).map(|value| (index, Guard::Equal(value.clone()))));
+        let Some(value) = eval.params.get(index) else { return };
+        self.constant_bytes += if let Datum::Bytes(text) = value { text.len() } else { 0 };
+        self.guards.push((index, Guard::Equal(value.clone())));
     }
 
     /// Returns the size of the plan's constants. Folding can make them much longer than the statement.
@@ -179,7 +182,15 @@ impl ValueDependence {
 
     /// Guards the parameters of a comparison, or replaces all of them by their values.
     pub(crate) fn compare(&mut self, args: &mut [Expr], cx: &PlanContext<'_>) {
-        let ([column, values @ ..], ParameterOrigin::Literals) = (args, self.origin) else { return };
+        let [column, values @ ..] = args else { return };
+        // A bound value has its own type, but years of two digits and foreign characters are treated as in a literal.
+        let own = column.field_type_ref();
+        let is_narrow = own.is_text() && !own.charset().is_unicode();
+        let is_converted = own.code == TypeCode::Year
+            || (is_narrow && values.iter().all(|value| value.field_type_ref().is_text()));
+        if self.origin == ParameterOrigin::Bound && !(is_converted && matches!(column, Expr::Column(_))) {
+            return;
+        }
         let guard = |value: &Expr| {
             let (Expr::Column(column), Expr::Parameter { index, field_type }) = (&*column, value) else {
                 return None;
@@ -259,6 +270,7 @@ impl Guard {
             (EvalType::String, EvalType::String) if column.collation.charset() == Charset::Utf8mb4 => {
                 Self::Any
             }
+            (EvalType::String, EvalType::String) if column.is_text() => Self::Charset(column.charset()),
             (EvalType::String, EvalType::String) => Self::Ascii,
             (_, EvalType::String) if column.code == TypeCode::Date => Self::Date,
             (_, EvalType::String) if matches!(column.code, TypeCode::DateTime | TypeCode::Timestamp) => {
@@ -274,6 +286,7 @@ impl Guard {
             (Self::Equal(own), _) => own == value,
             (Self::Integer, _) => is_whole(value),
             (Self::Ascii, Datum::Bytes(text)) => text.is_ascii(),
+            (Self::Charset(charset), Datum::Bytes(text)) => charset.accepts(text).is_ok(),
             (Self::Date, Datum::Bytes(text)) => is_ordinary_time(text, 10),
             (Self::DateTime { fsp }, Datum::Bytes(text)) => is_ordinary_time(text, 20 + usize::from(*fsp)),
             _ => false,

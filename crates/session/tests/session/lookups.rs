@@ -65,14 +65,14 @@ const PREPARED: &[(&str, &str, bool)] = &[
     ("id = ?", "@double", true),
     ("id IN (?, ?)", "@digits, @double", true),
     ("id = ? AND state = ?", "@number, @usual", true),
-    ("a = ? AND s <> ?", "@number, @name", false),
+    ("a = ? AND s <> ?", "@number, @name", true),
     ("id = ? OR id = ?", "@number, @digits", true),
     ("id = ? OR a = ?", "@number, @number", false),
     ("(? IS NULL OR a = ?)", "@number, @number", false),
-    ("a <=> ?", "@number", false),
-    ("(a, id) IN ((?, ?), (?, ?))", "@number, @number, @double, @digits", false),
+    ("a <=> ?", "@number", true),
+    ("(a, id) IN ((?, ?), (?, ?))", "@number, @number, @double, @digits", true),
     ("price = ?", "@digits", false),
-    ("state = ?", "@rare", false),
+    ("state = ?", "@rare", true),
 ];
 
 /// The same rows in `test`, with indexes, and in `bare`.
@@ -172,6 +172,7 @@ async fn prepared_statements_find_their_rows_by_keys() {
     let (mut session, mut watcher) = (root(&database), root(&database));
     fill(&mut session).await;
     let explain = format!("EXPLAIN FOR CONNECTION {}", session.id());
+    let mut unexpected = Vec::new();
     for (condition, arguments, is_kept) in PREPARED {
         let run = format!("EXECUTE s USING {arguments}");
         let prepared = format!("PREPARE s FROM 'SELECT id FROM t WHERE {condition}'; {run}");
@@ -182,8 +183,9 @@ async fn prepared_statements_find_their_rows_by_keys() {
         let plan = values(&mut watcher, &explain).await;
         assert!(!scans_all(&plan), "{condition}: {plan}");
         let was_kept = values(&mut session, "SELECT @@last_plan_from_cache").await == "1";
-        assert_eq!(was_kept, *is_kept, "{condition}");
+        unexpected.extend((was_kept != *is_kept).then_some((condition, was_kept)));
     }
+    assert!(unexpected.is_empty(), "{unexpected:?}");
 }
 
 #[tokio::test]

@@ -15,7 +15,7 @@ use tidewater_planner::{
     ValueDependence,
 };
 use tidewater_statement::Planned;
-use tidewater_types::{Datum, deeper};
+use tidewater_types::deeper;
 
 use super::StatementKey;
 use crate::{ChosenPlan, NodePlans, PlanInput};
@@ -69,9 +69,6 @@ impl<A: Clone> Variant<A> {
         input.eval.check_killed().ok()?;
         // A lookup by unique keys is the best plan for all values.
         let has_class = rejection.is_some() || !scanned.is_empty();
-        // A guard and the plan may each hold a copy of a string.
-        let copies = |value: &Datum| if let Datum::Bytes(text) = value { 2 * text.len() } else { 0 };
-        let strings = input.eval.params.iter().filter(|_| matches!(id, StatementKey::Text(_))).map(copies);
         let setting = |name: &&'static str| (*name, session.vars().by_name(name).to_owned());
         Some(Self {
             class: has_class.then(|| dependence.selectivity(session.statistics(), input.eval)),
@@ -79,8 +76,7 @@ impl<A: Clone> Variant<A> {
             settings: dependence.variables().iter().map(setting).collect(),
             bytes: operator_bytes(&plan.root)
                 + statement.to_string().len() * BYTES_PER_TEXT_BYTE
-                + dependence.constant_bytes()
-                + strings.sum::<usize>(),
+                + dependence.constant_bytes(),
             plan: rejection.map_or(Ok(plan), Err).map(|plan| {
                 let ChosenPlan { planned, fingerprint, attachment, .. } =
                     node.adopt(plan, Arc::clone(schema));

@@ -209,9 +209,13 @@ impl<A> State<A> {
     }
 }
 
+/// A session that asks for another capacity gets a cache of its own.
+const DEFAULT_SESSION_CAPACITY: usize = 100;
+
 fn is_shared(input: &PlanInput<'_>, id: StatementKey, schema: &Arc<InfoSchema>) -> bool {
     // Temporary tables and reads of the past give a session its own schema.
     Arc::ptr_eq(schema, &input.session.stored_schema())
-        && (matches!(id, StatementKey::Text(_))
-            || input.session.globals().is_on("tidb_enable_instance_plan_cache"))
+        && (matches!(id, StatementKey::Text(_) | StatementKey::Unbound(_))
+            || (input.session.vars().hot.plan_cache_size == DEFAULT_SESSION_CAPACITY
+                && input.session.globals().is_on("tidb_enable_instance_plan_cache")))
 }

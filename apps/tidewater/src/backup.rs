@@ -1,6 +1,6 @@
 //! `tidewater backup` and `tidewater restore`: a whole cluster, or a one-binary server, into a directory and back.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use anyhow::{Context, bail};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use tidewater::{DataDirectory, KeyValueStore, OpenOptions};
+use tidewater_archive::{Location, RestorePlan, parse_time};
 use tidewater_backup::{BackupOptions, JobReporter, Progress, RestoreOptions, backup, restore};
 use tidewater_codec::StartTs;
 use tidewater_daemon::Size;
@@ -15,6 +16,7 @@ use tidewater_kv::{DiskWatch, FolderDisk};
 use tidewater_proto::PdService;
 use tidewater_rpc::{ChannelOptions, GrpcConnector, GrpcPd};
 use tidewater_txn::{TxnClient, TxnConfig};
+use tidewater_types::TimeZone;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -58,9 +60,15 @@ pub struct Backup {
 pub struct Restore {
     #[command(flatten)]
     place: Place,
-    /// The directory of the backup.
+    /// The directory of the backup, or the directory or S3 URL of an archive that BACKUP wrote.
     #[arg(long, value_name = "DIR")]
     from: PathBuf,
+    /// The date and time, or the timestamp, to restore from an archive; its latest if absent.
+    #[arg(long, value_name = "TIME")]
+    at: Option<String>,
+    /// The key of an encrypted archive.
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
     /// Go on after a restore that did not end.
     #[arg(long)]
     resume: bool,
@@ -98,6 +106,11 @@ impl Place {
 
 /// Runs `tidewater backup`.
 pub fn run_backup(options: Backup) -> anyhow::Result<()> {
+    if is_url(&options.to) {
+        bail!(
+            "--to takes a directory; for S3, encryption, incremental and log backup, use the BACKUP statement"
+        );
+    }
     let log = options.place.log_level.clone();
     tidewater_daemon::serve(&log, |compute, stop| async move {
         if let Some(folder) = options.place.data.as_ref().filter(|folder| !folder.is_dir()) {
@@ -146,8 +159,15 @@ pub fn run_backup(options: Backup) -> anyhow::Result<()> {
 pub fn run_restore(options: Restore) -> anyhow::Result<()> {
     let log = options.place.log_level.clone();
     tidewater_daemon::serve(&log, |compute, stop| async move {
+        if is_url(&options.from) || tidewater_archive::is_archive(&options.from) {
+            return restore_archive(options, compute, &stop).await;
+        }
+        if options.at.is_some() || options.key_file.is_some() {
+            bail!("{} is not an archive, so --at and --key-file do not apply", options.from.display());
+        }
         // Before anything is made for it.
-        let total_bytes = tidewater_backup::Manifest::load(&options.from)?.bytes;
+        let verified = stop.run_until_cancelled(tidewater_backup::verify(&options.from)).await;
+        let total_bytes = verified.context("stopped")??.bytes;
         let opened = options.place.open(compute, &stop).await?;
         let (bar, job) = (progress_bar("Restoring")?, JobReporter::restore(&options.from));
         let wanted = RestoreOptions { resume: options.resume, ..RestoreOptions::new(&options.from) };
@@ -168,6 +188,28 @@ pub fn run_restore(options: Restore) -> anyhow::Result<()> {
         );
         Ok(())
     })
+}
+
+fn is_url(path: &Path) -> bool {
+    path.to_string_lossy().contains("://")
+}
+
+async fn restore_archive(options: Restore, compute: Handle, stop: &CancellationToken) -> anyhow::Result<()> {
+    let location = Location::parse(options.from.to_str().context("--from is not UTF-8")?, options.key_file)?;
+    let time = options.at.map(|text| parse_time(&text, &TimeZone::system())).transpose()?;
+    let plan = stop.run_until_cancelled(RestorePlan::open(&location, time)).await.context("stopped")??;
+    let (opened, time) = (options.place.open(compute, stop).await?, plan.time().into_inner());
+    let (bar, job) = (progress_bar("Restoring")?, JobReporter::at("restore", location.to_string(), None));
+    let show = |progress: Progress| {
+        job.update(progress);
+        show_progress(&bar, progress.done as u64, progress.total as u64, progress.bytes);
+    };
+    let restoring = job.run(&*opened.pd, plan.restore_cluster(&opened.client, options.resume, &show));
+    let restored = stop.run_until_cancelled(restoring).await;
+    let restored = restored.with_context(|| format!("stopped; continue with --resume --at {time}"))??;
+    bar.finish_and_clear();
+    println!("Restored {} from {location} as of timestamp {time}.", Size::b(restored.bytes));
+    Ok(())
 }
 
 /// A bar on standard error. It is hidden unless that is a terminal, and erased when dropped.

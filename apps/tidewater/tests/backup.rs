@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
+use tidewater::{KeyValueStore, OpenOptions};
+use tidewater_backup::{BackupError, Manifest, RestoreOptions, restore};
 
 use crate::cluster_process::ClusterProcess;
 use crate::refusals::refused;
@@ -24,6 +26,16 @@ fn tidewater(arguments: &[&str], folder: &Path) -> Result<String, String> {
         true => Ok(text(&output.stdout)),
         false => Err(text(&output.stderr)),
     }
+}
+
+/// Uses a runtime of its own, whose end closes the data directory.
+fn restore_unverified(backup: &Path, data: &Path) -> Result<Manifest, BackupError> {
+    let run = async {
+        let options = OpenOptions { path: Some(data.to_owned()), ..OpenOptions::default() };
+        let store = KeyValueStore::open(options).await.expect("a new store");
+        restore(&store.client, &RestoreOptions::new(backup), &|_| {}).await
+    };
+    tokio::task::block_in_place(|| tokio::runtime::Runtime::new().expect("a runtime").block_on(run))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -75,6 +87,8 @@ async fn a_cluster_under_load_becomes_a_directory_and_then_a_server() {
     let (lost, away) = (pairs.max().expect("files"), folder.path().join("away"));
     std::fs::rename(&lost, &away).expect("a file is away");
     tidewater(&["restore", "--data", data_text, "--from"], &to).expect_err("a file is away");
+    assert!(!data.exists(), "the damage is found before anything is written");
+    restore_unverified(&to, &data).expect_err("it stops at the missing file");
     let said = refused(&data, 0);
     assert!(said.contains("--resume"), "{said}");
     std::fs::rename(&away, &lost).expect("it is back");
@@ -134,4 +148,31 @@ async fn a_server_backs_itself_up_while_it_serves() {
     let count: Option<i64> =
         server.connect().await.query_first("SELECT COUNT(*) FROM test.t").await.expect("a count");
     assert_eq!(count, Some(2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn log_backup_survives_a_kill_and_restores_a_server_to_a_point_in_time() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let [source, archive, target] = ["source", "archive", "target"].map(|name| folder.path().join(name));
+    let mut server = ServerProcess::start(&source);
+    let mut conn = server.connect().await;
+    conn.query_drop(format!("BACKUP LOGS TO '{}'", archive.display())).await.expect("it starts");
+    conn.query_drop("CREATE TABLE test.t SELECT 42 AS answer").await.expect("a table");
+    let time: Option<String> = conn
+        .query_first("SELECT CONCAT(UTC_TIMESTAMP(3) + INTERVAL 1000 MICROSECOND, 'Z')")
+        .await
+        .expect("a time");
+    server.kill();
+
+    let server = ServerProcess::start(&source);
+    for statement in ["DROP TABLE test.t", "STOP BACKUP LOGS"] {
+        server.connect().await.query_drop(statement).await.expect(statement);
+    }
+    let (time, target_text) = (time.expect("a row"), target.to_str().expect("a plain path"));
+    tidewater(&["restore", "--data", target_text, "--at", &time, "--from"], &archive)
+        .expect("it is restored");
+    let restored = ServerProcess::start(&target);
+    let answer: Option<i64> =
+        restored.connect().await.query_first("SELECT * FROM test.t").await.expect("the table");
+    assert_eq!(answer, Some(42));
 }

@@ -131,6 +131,11 @@ SELECT LEFT(sample_sql, 300) AS text, resource_group_name AS name, action AS act
 FROM mysql.tidb_runaway_queries
 ORDER BY start_time DESC;
 
+-- name: logBackup
+SELECT destination AS destination, state AS state, UNIX_TIMESTAMP(restorable_from) AS earliest,
+       UNIX_TIMESTAMP(restorable_to) AS latest, lag_seconds AS lagSeconds, last_error AS error
+FROM information_schema.log_backup_status;
+
 -- name: keyTraffic
 SELECT UNIX_TIMESTAMP(start_time) AS time, TIMESTAMPDIFF(SECOND, start_time, end_time) AS seconds,
        start_key AS startKey, end_key AS endKey, db_name AS db, table_name AS `table`, index_name AS `index`,

@@ -52,6 +52,9 @@ export interface Rows {
     NullableNumbers<"rateLimit" | "rate"> &
     Numbers<"readUnits" | "writeUnits" | "cpu" | "waited" | "rejected">;
   runawayQueries: Text<"text" | "name" | "action" | "cause"> & Numbers<"repeats" | "time">;
+  logBackup: Text<"destination" | "state"> &
+    NullableText<"error"> &
+    NullableNumbers<"earliest" | "latest" | "lagSeconds">;
   keyTraffic: Text<"startKey" | "endKey"> &
     NullableText<"db" | "table" | "index"> &
     Numbers<"time" | "seconds" | "readKeys" | "readBytes" | "writtenKeys" | "writtenBytes">;

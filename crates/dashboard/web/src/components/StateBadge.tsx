@@ -4,7 +4,7 @@ const STATES_BY_COLOR = {
   teal: ["up", "healthy", "finished", "done"],
   blue: ["running"],
   orange: ["draining", "waiting", "catching up", "idle in transaction", "cancelling", "rollingback", "paused"],
-  red: ["down", "disconnected", "failed", "deadlock", "replica down", "no leader", "rollback done"],
+  red: ["down", "disconnected", "failed", "retrying", "deadlock", "replica down", "no leader", "rollback done"],
 };
 
 /** The state of a session, job, store or region. */

@@ -43,8 +43,18 @@ const BACKGROUND_COLUMNS: Column<Rows["backgroundJobs"]>[] = [
   numberColumn("Duration", (job) => job.seconds, duration),
 ];
 
+const LOG_BACKUP_COLUMNS: Column<Rows["logBackup"]>[] = [
+  { title: "Destination", value: (log) => log.destination },
+  { title: "State", value: (log) => log.state, render: (log) => <StateBadge state={log.state} /> },
+  numberColumn("Restorable from", (log) => log.earliest, dateTime),
+  numberColumn("Restorable to", (log) => log.latest, dateTime),
+  numberColumn("Lag", (log) => log.lagSeconds, duration),
+  { title: "Last error", wide: true, value: (log) => log.error, render: (log) => <ErrorText error={log.error} /> },
+];
+
 export function Jobs() {
   const jobs = useLiveRows("jobs", []);
+  const logBackup = useLiveRows("logBackup", []);
   const background = useLiveRows("backgroundJobs", []);
   const now = useServer()?.now ?? 0;
   const kind = useChoice("kind", { all: "All", ddl: "DDL", analyze: "ANALYZE", "backup,restore": "Backups" });
@@ -99,6 +109,11 @@ export function Jobs() {
         <Card title="Running and recent jobs" actions={<SegmentedControl aria-label="Kind" {...kind} />}>
           <Loaded query={jobs} empty={empty}>
             {() => (shown.length > 0 ? <DataTable rows={shown} columns={columns} noun="job" pageSize={10} /> : empty)}
+          </Loaded>
+        </Card>
+        <Card title="Log backup">
+          <Loaded query={logBackup} empty={<Empty icon={ListChecks} title="Log backup is not running" />}>
+            {(rows) => <DataTable rows={rows} columns={LOG_BACKUP_COLUMNS} />}
           </Loaded>
         </Card>
         <Card title="Background tasks">

@@ -12,6 +12,7 @@ const COLUMN_CHARSET: u8 = 3;
 const COLUMN_NAME: u8 = 4;
 const SET_MEMBERS: u8 = 5;
 const ENUM_MEMBERS: u8 = 6;
+const MEMBER_DEFAULT_CHARSET: u8 = 10;
 const MEMBER_COLUMN_CHARSET: u8 = 11;
 
 /// The name of a table and the storage formats of its columns.
@@ -127,6 +128,9 @@ impl TableMap {
         let charset = |id: u64| Collation::from_id(id as u16).map(Collation::charset);
         let has_sign = |format| matches!(format, Integer(_) | Float | Double | Decimal { .. } | Year);
         let has_charset = |format| {
+            if kind >= MEMBER_DEFAULT_CHARSET {
+                return matches!(format, Enum(_) | Set(_));
+            }
             matches!(format, Char(_) | VarChar(_) | Blob { .. } | Vector)
                 || (format == Geometry && self.encoded.is_mariadb)
         };
@@ -138,7 +142,7 @@ impl TableMap {
                         field.rest.get(index / 8).map(|byte| byte & (0x80 >> (index % 8)) != 0);
                 }
             }
-            DEFAULT_CHARSET => {
+            DEFAULT_CHARSET | MEMBER_DEFAULT_CHARSET => {
                 let mut strings: Vec<_> = columns.filter(|column| has_charset(column.format)).collect();
                 let default = charset(field.packed()?);
                 strings.iter_mut().for_each(|column| column.charset = default);
@@ -148,7 +152,7 @@ impl TableMap {
                     column.charset = charset(field.packed()?);
                 }
             }
-            COLUMN_CHARSET => {
+            COLUMN_CHARSET | MEMBER_COLUMN_CHARSET => {
                 for column in columns.filter(|column| has_charset(column.format)) {
                     column.charset = charset(field.packed()?);
                 }
@@ -160,11 +164,6 @@ impl TableMap {
                     for _ in 0..field.packed()? {
                         column.members.push(field.packed_bytes()?.to_vec());
                     }
-                }
-            }
-            MEMBER_COLUMN_CHARSET => {
-                for column in columns.filter(|column| matches!(column.format, Enum(_) | Set(_))) {
-                    column.charset = charset(field.packed()?);
                 }
             }
             COLUMN_NAME => {

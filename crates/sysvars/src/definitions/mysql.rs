@@ -43,7 +43,6 @@ pub(super) const MYSQL: &[Definition] = &[
     idle("connection_memory_limit", Both, Unsigned(2097152), "18446744073709551615"),
     fixed("core_file", Bool, "OFF"),
     fixed("create_admin_listener_thread", Bool, "OFF"),
-    idle("cte_max_recursion_depth", Both, Int(0, U32), "1000"),
     fixed("datadir", Text, "/usr/local/var/tidewater/"),
     fixed("date_format", Text, "%Y-%m-%d"),
     fixed("datetime_format", Text, "%Y-%m-%d %H:%i:%s"),

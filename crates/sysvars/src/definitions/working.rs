@@ -27,6 +27,7 @@ pub(super) const WORKING: &[Definition] = &[
     var("collation_server", Both, Kind::Collation, "utf8mb4_bin"),
     var("completion_type", Both, Enum(&["NO_CHAIN", "CHAIN", "RELEASE"]), "NO_CHAIN"),
     var("connect_timeout", Global, Int(2, YEAR), "10"),
+    var("cte_max_recursion_depth", Both, Int(0, U32), "1000"),
     var("default_authentication_plugin", Global, Text, "mysql_native_password"),
     var("default_collation_for_utf8mb4", Both, Kind::Collation, "utf8mb4_bin"),
     var("default_password_lifetime", Global, Int(0, 65535), "0"),

@@ -22,6 +22,7 @@ struct Browser {
 /// Returns a browser that is logged in as root.
 async fn start() -> (Database, Browser) {
     let mut extensions = Default::default();
+    tidewater_archive::register(&mut extensions);
     tidewater_replica::register(&mut extensions, Default::default());
     let database =
         Database::open_with_extensions(Default::default(), &Default::default(), extensions).await.unwrap();

@@ -14,7 +14,7 @@ use tidewater_types::{Datum, FieldType, TypeCode};
 
 const HEARTBEAT_PERIOD: Duration = Duration::from_secs(5);
 
-/// The password is read from the environment variable MYSQL_PWD.
+/// Options of the command.
 #[derive(Args)]
 pub struct Options {
     /// Address of a server that runs with --log-bin.
@@ -77,7 +77,11 @@ async fn print(options: Options, out: &mut dyn Write) -> anyhow::Result<()> {
     let end = parse(&connection.value("SELECT @@global.gtid_executed").await?)?;
     let mut position = match options.from.as_str() {
         "now" => end.clone(),
-        "oldest" => parse(&connection.value("SELECT @@global.gtid_purged").await?)?,
+        "oldest" => {
+            // The second event lists the GTIDs before the oldest file. A dump may have overwritten `gtid_purged`.
+            let events = connection.query("SHOW BINLOG EVENTS LIMIT 1, 1").await?;
+            parse(events.first().and_then(|event| event.last()).context("the binary log has no file")?)?
+        }
         text => parse(text)?,
     };
     let server_id = 1 << 31 | std::process::id();

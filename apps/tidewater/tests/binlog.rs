@@ -52,6 +52,8 @@ async fn the_log_survives_a_kill_and_refuses_positions_that_it_lacks() {
     assert!(changes(&server, "nobody", "oldest").unwrap_err().contains("REPLICATION SLAVE"));
 
     run(&server, &["PURGE BINARY LOGS TO 'binlog.000002'"]).await;
+    assert!(server.connect().await.query_drop("SET sql_log_bin = 0").await.is_err());
+    assert!(changes(&server, "root", "oldest").unwrap() == all[3..]);
     assert!(after(0).unwrap_err().contains("1236"));
     assert!(after(2).unwrap() == all[3..]);
     run(&server, &["RESET BINARY LOGS AND GTIDS"]).await;

@@ -16,7 +16,7 @@ use crate::format::{
     rotate_body,
 };
 use crate::reader::{Reader, fatal};
-use crate::request::{DumpRequest, Start, check_privilege};
+use crate::request::{DumpRequest, GtidRange, Start, check_privilege};
 use crate::sequencer::{POLL_INTERVAL, setting};
 use crate::store::{File, Head, disabled};
 use crate::{Binlog, Replica};
@@ -155,7 +155,7 @@ impl Dump {
         &mut self,
         head: &Head,
         files: &[File],
-        executed: &[(Vec<u8>, Range<u64>)],
+        executed: &[GtidRange],
     ) -> Result<(), SqlError> {
         let uuid = head.uuid();
         let mut own: Vec<_> =

@@ -38,11 +38,14 @@ pub(crate) struct DumpRequest {
     pub start: Start,
 }
 
+/// The UUID of a server, and numbers of its transactions.
+pub(crate) type GtidRange = (Vec<u8>, Range<u64>);
+
 pub(crate) enum Start {
     /// An empty name means the oldest file.
     Position(String, u64),
     /// The untagged transactions that the replica has.
-    Gtids(Vec<(Vec<u8>, Range<u64>)>),
+    Gtids(Vec<GtidRange>),
 }
 
 impl DumpRequest {
@@ -81,7 +84,7 @@ impl<'a> Input<'a> {
         self.take(len as usize)
     }
 
-    fn gtids(&mut self) -> Result<Vec<(Vec<u8>, Range<u64>)>, SqlError> {
+    fn gtids(&mut self) -> Result<Vec<GtidRange>, SqlError> {
         let count = if self.0.is_empty() { 0 } else { self.number(8)? };
         // Since MySQL 8.3, the first and last byte of the count can mark a set with tags.
         let has_tags = count >> 56 == 1;

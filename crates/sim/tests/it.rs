@@ -356,7 +356,7 @@ fn a_failure_is_made_smaller() {
 
 #[test]
 fn the_change_feed_equals_the_snapshots_and_the_binary_log() {
-    let tables = [SqlTable::Items, SqlTable::Moves, SqlTable::Families].repeat(2);
+    let tables = [SqlTable::Items, SqlTable::Moves, SqlTable::Families, SqlTable::Lists];
     let runs = (FIRST_CHANGE_FEED_SEED..).zip(tables);
     play("with a change feed", runs.map(|(seed, table)| replicated(seed, Workload::Sql(table))));
 }

@@ -58,10 +58,11 @@ pub(crate) async fn settings(source: &mut Server, target: &mut Server, report: &
     if !grants.contains("REPLICATION SLAVE") && !grants.contains("ALL PRIVILEGES ON *.*") {
         report.error("the source account needs the REPLICATION SLAVE privilege".to_owned());
     }
-    for privilege in ["TRIGGER", "EVENT"] {
-        if !grants.contains(privilege) && !grants.contains("ALL PRIVILEGES") {
+    for (privilege, objects) in [("SELECT", "tables"), ("TRIGGER", "triggers"), ("EVENT", "events")] {
+        let mut on_databases = grants.lines().filter(|grant| grant.contains(".* TO "));
+        if !on_databases.any(|grant| grant.contains(privilege) || grant.contains("ALL PRIVILEGES")) {
             report.warn(format!(
-                "without the {privilege} privilege on the source, such objects are not seen or copied"
+                "the source account lacks {privilege} on whole databases, so {objects} may be left out"
             ));
         }
     }

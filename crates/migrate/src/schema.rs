@@ -49,6 +49,9 @@ async fn create_one(target: &mut Server, definition: &Definition, report: &mut R
         // The source runs it until the switch.
         sql = sql.replacen(" PRESERVE ENABLE ", " PRESERVE DISABLE ", 1);
     }
+    if sql.contains(char::REPLACEMENT_CHARACTER) {
+        report.warn(format!("the definition of {name} has bytes that are not UTF-8; check its constants"));
+    }
     target.run(&sql).await?;
     for [_, code, message] in target.rows("SHOW WARNINGS").await? {
         if !HARMLESS_WARNINGS.contains(&code.as_str()) {

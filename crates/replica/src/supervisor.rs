@@ -26,11 +26,13 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub(crate) struct Supervisor(Arc<Shared>);
 
+type Run = (Arc<Control>, AbortOnDropHandle<()>);
+
 #[derive(Default)]
 struct Shared {
     on_start: OnStart,
     db: OnceLock<Weak<Database>>,
-    runs: Mutex<BTreeMap<String, (Arc<Control>, AbortOnDropHandle<()>)>>,
+    runs: Mutex<BTreeMap<String, Run>>,
     changed: Notify,
     shutdown: CancellationToken,
     tasks: TaskTracker,
@@ -83,7 +85,7 @@ impl Supervisor {
         Ok(is_active)
     }
 
-    fn spawn(&self, db: Arc<Database>, name: String) -> (Arc<Control>, AbortOnDropHandle<()>) {
+    fn spawn(&self, db: Arc<Database>, name: String) -> Run {
         let control = Arc::new(Control { stop: self.0.shutdown.child_token(), activity: Mutex::default() });
         let (shared, own) = (Arc::clone(&self.0), Arc::clone(&control));
         let task = self.0.tasks.spawn(on_growing_stack(Box::pin(async move {

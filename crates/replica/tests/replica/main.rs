@@ -108,7 +108,7 @@ async fn split_transactions_apply_once_across_lost_connections() {
 async fn a_prepared_transaction_stays_invisible_and_survives_a_stop() {
     for log in [MYSQL, MARIADB] {
         let mut replica = Replica::of(decode(log), UNINTERRUPTED).await;
-        assert_eq!(replica.replicate_to(find(&replica.log, "XA END X'62'")).await, "0");
+        assert_eq!(replica.replicate_to(find(&replica.log, "X'62'")).await, "0");
         assert_eq!(replica.run("SELECT CONCAT(MAX(n)) FROM d.journal").await, "3");
         replica.assert_converges().await;
     }

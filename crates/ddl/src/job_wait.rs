@@ -1,14 +1,16 @@
 //! A client's wait for its DDL job: the lock wait timeout, cancellation, and jobs that finish in the background.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tidewater_catalog::{Job, JobError, JobKind, JobState};
-use tidewater_codec::TableId;
+use tidewater_codec::{StartTs, TableId};
 use tidewater_types::{ErrorCode, SqlError};
 use tokio::time::{Instant, sleep};
 
 use crate::error::DdlError;
 use crate::metadata_locks::Request;
+use crate::prepared::on_tables;
 use crate::runner::Reach;
 use crate::worker::Ddl;
 
@@ -113,12 +115,12 @@ impl JobWait<'_> {
 
     /// Returns when the job has been blocked for `limit` at the same `position`.
     async fn blocked_for<P: PartialEq>(&self, limit: Duration, position: fn(&Blocked) -> P) -> Job {
-        let (mut last, mut waited) = (None, Duration::ZERO);
+        let (mut last, mut waited, mut prepared) = (None, Duration::ZERO, BTreeSet::new());
         loop {
             let started = Instant::now();
             sleep(STATUS_INTERVAL).await;
             // The worker reports storage failures; here they only delay the timeout.
-            let blocked = self.status().await.unwrap_or_default();
+            let blocked = self.status(&mut prepared).await.unwrap_or_default();
             if let Some(observer) = self.options.on_lock_wait {
                 observer(&match &blocked {
                     Some(Blocked { request: Some(request), .. }) => request.tables.iter().copied().collect(),
@@ -136,12 +138,17 @@ impl JobWait<'_> {
         }
     }
 
-    async fn status(&self) -> Result<Option<Blocked>, DdlError> {
+    /// `prepared` holds the XA transactions that the last call saw.
+    async fn status(&self, prepared: &mut BTreeSet<StartTs>) -> Result<Option<Blocked>, DdlError> {
         let request = self.ddl.locks.request_of(self.id);
         if let Some(request) = &request
             && self.ddl.is_granted(request.id).await?
         {
-            return Ok(None);
+            // Only the owner knows which of them the job waits for. One that lingers blocks this step or the next.
+            let earlier = std::mem::replace(prepared, on_tables(&self.ddl.client, &request.tables).await?);
+            if earlier.is_disjoint(prepared) {
+                return Ok(None);
+            }
         }
         let Some(job) = self.ddl.stored_job(self.id).await? else { return Ok(None) };
         let is_ahead = |other: &Job| other.id != job.id && Reach::of(other).meets(&Reach::of(&job));

@@ -40,12 +40,18 @@ impl PreparedBlockers {
         client: &TxnClient,
         tables: &BTreeSet<TableId>,
     ) -> Result<bool, DdlError> {
-        let mut all = client.prepared_transactions().await?;
-        all.retain(|prepared| {
-            self.0.as_ref().is_none_or(|known| known.contains(&prepared.start))
-                && XaNote::of(prepared).is_some_and(|note| !note.tables.is_disjoint(tables))
-        });
-        self.0 = Some(all.iter().map(|prepared| prepared.start).collect());
-        Ok(all.is_empty())
+        let mut current = on_tables(client, tables).await?;
+        current.retain(|start| self.0.as_ref().is_none_or(|known| known.contains(start)));
+        Ok(self.0.insert(current).is_empty())
     }
+}
+
+/// Returns the prepared transactions that use any of the tables.
+pub(crate) async fn on_tables(
+    client: &TxnClient,
+    tables: &BTreeSet<TableId>,
+) -> Result<BTreeSet<StartTs>, DdlError> {
+    let mut all = client.prepared_transactions().await?;
+    all.retain(|prepared| XaNote::of(prepared).is_some_and(|note| !note.tables.is_disjoint(tables)));
+    Ok(all.iter().map(|prepared| prepared.start).collect())
 }

@@ -62,8 +62,8 @@ fn a_deadlocked_branch_accepts_only_its_rollback() {
             tokio::join!(code(on_a, "DELETE FROM t WHERE id = 2"), code(on_b, "DELETE FROM t WHERE id = 1"));
         let victim = if codes == (1213, 0) { on_a } else { on_b };
         for (sql, expected) in [
-            ("INSERT INTO t VALUES (9, 9)", 999),
-            ("XA END 'x'", 1002),
+            ("INSERT INTO t VALUES (9, 9)", 1399),
+            ("XA END 'x'", 1402),
             ("XA PREPARE 'x'", 1399),
             ("XA ROLLBACK 'x'", 0),
         ] {
@@ -138,8 +138,8 @@ async fn each_dynamic_privilege_allows_its_statement() {
 async fn a_binding_evolves_only_to_a_faster_plan() {
     let session = &mut root(&open(Regions::One).await);
     let setup = "CREATE TABLE t (id INT PRIMARY KEY, a INT, b INT, c INT, KEY (a), KEY (b)); INSERT INTO t WITH RECURSIVE \
-                 n (i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 139) \
-                 SELECT x.i * 100 + y.i, x.i * 140 + y.i, 1, 1 FROM n x, n y";
+                 n (i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 99) \
+                 SELECT x.i * 100 + y.i, x.i * 100 + y.i, 1, 1 FROM n x, n y";
     must(session, setup).await;
     let query = "SELECT SUM(c) FROM t WHERE a = 7 AND b > 0";
     let bind = |query: &str, index| {

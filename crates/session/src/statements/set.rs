@@ -187,7 +187,7 @@ async fn checked_extension(
 /// Whether a value other than the default deserves a warning.
 fn is_ignored(env: &Environment, definition: &Definition) -> bool {
     match definition.name {
-        "binlog_format" | "binlog_row_image" | "sql_log_bin" => env.db.services.variables.is_on("log_bin"),
+        "binlog_format" | "binlog_row_image" => env.db.services.variables.is_on("log_bin"),
         _ => !matches!(definition.effect, Effect::Works | Effect::Moot),
     }
 }
@@ -196,6 +196,10 @@ fn is_ignored(env: &Environment, definition: &Definition) -> bool {
 fn check_meaning(env: &Environment, definition: &Definition, value: &str) -> Result<(), SqlError> {
     env.db.recorders.check_variable(definition.name, value)?;
     match definition.name {
+        "sql_log_bin" if value == "OFF" && env.db.binlog().is_enabled() => {
+            let what = "sql_log_bin = OFF with --log-bin (for mysqldump, use --set-gtid-purged=OFF)";
+            Err(crate::error::unsupported(what))
+        }
         "session_track_system_variables" => {
             for name in value.split(',').map(str::trim) {
                 if !matches!(name, "" | "*") && variables::find(name).is_none() {

@@ -32,6 +32,7 @@ impl ExtensionOptions {
         let on_start = if self.skip_replica_start { OnStart::Stop } else { OnStart::Resume };
         tidewater_replica::register(&mut extensions, on_start);
         self.plugins.register(&mut extensions, log_directory)?;
+        tidewater_import::register(&mut extensions);
         if self.enable_sem {
             extensions.enhance_security();
         }

@@ -35,6 +35,10 @@ enum Command {
     Serve(Box<serve::Options>),
     /// Run SQL interactively or from a script.
     Shell(tidewater_shell::Options),
+    /// Load a CSV or Parquet file into an empty or new table.
+    Import(tidewater_shell::ImportOptions),
+    /// Write a table or the result of a query to a CSV or Parquet file.
+    Export(tidewater_shell::ExportOptions),
     /// Start a temporary server with sample data and a running workload.
     Demo(demo::Options),
     /// Start a cluster of processes on this machine, and stop it with Ctrl-C.
@@ -73,6 +77,8 @@ fn run(arguments: Arguments) -> anyhow::Result<()> {
     match arguments.command {
         Command::Serve(options) => serve::run(*options),
         Command::Shell(options) => Ok(tidewater_shell::run(&options)?),
+        Command::Import(options) => Ok(tidewater_shell::import(&options)?),
+        Command::Export(options) => Ok(tidewater_shell::export(&options)?),
         Command::Demo(options) => demo::run(&options),
         Command::Playground(options) => playground::run(&options),
         Command::Join(options) => cluster::run_join(*options),

@@ -12,6 +12,7 @@ mod columnar;
 mod connections;
 mod ctl;
 mod grow;
+mod import;
 mod interrupt;
 mod join;
 mod kill;

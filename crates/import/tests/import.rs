@@ -68,7 +68,8 @@ fn a_row_that_commits_during_an_import_is_kept() {
     let import = format!("IMPORT INTO test.t FROM {}", fixture.file("a.csv", "1"));
     let mut other = fixture.database.connect().unwrap();
     let running = std::thread::spawn(move || other.execute(&import, ()));
-    let waiting = "SELECT CONCAT(COUNT(*)) FROM information_schema.processlist WHERE state LIKE 'Waiting%'";
+    let waiting =
+        "SELECT CONCAT(COUNT(*)) FROM information_schema.processlist WHERE state RLIKE 'Waiting|publishing'";
     while fixture.value(waiting) == "0" && !running.is_finished() {}
     fixture.run("COMMIT");
     assert!(running.join().unwrap().unwrap_err().to_string().contains("is not empty"));

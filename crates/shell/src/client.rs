@@ -8,18 +8,22 @@ use futures::{FutureExt, StreamExt};
 use mysql_async::consts::StatusFlags;
 use mysql_async::prelude::{FromRow, GlobalHandler, Queryable};
 use mysql_async::{Conn, DriverError, Error, InfileData, LocalInfileError, OptsBuilder, Value};
+use tidewater_parser::ast::Command;
+use tidewater_parser::{ParserOptions, parse_command};
+use tidewater_types::SqlMode;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tokio_util::io::ReaderStream;
 
-use crate::options::SslMode;
+use crate::ShellError;
+use crate::options::{Connection, SslMode};
 use crate::output::{Column, Printer, Style, printable};
-use crate::{Options, ShellError};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
+const UPLOAD_BYTES: usize = 64 << 10;
 
 pub(crate) struct Client {
-    connection: Conn,
+    pub connection: Conn,
     /// The running statement, for [`LocalFiles`].
     statement: watch::Sender<Vec<u8>>,
     /// The handshake has room for only 32 bits of it.
@@ -29,10 +33,14 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub async fn connect(options: &Options, password: Option<String>) -> Result<Self, ShellError> {
+    pub async fn connect(
+        options: &Connection,
+        database: Option<&String>,
+        password: Option<String>,
+    ) -> Result<Self, ShellError> {
         let statement = watch::Sender::default();
         let driver = options
-            .driver_options()?
+            .driver_options(database)?
             .pass(password)
             .local_infile_handler(Some(LocalFiles(statement.subscribe())));
         let connection = match open(driver.clone()).await {
@@ -185,7 +193,7 @@ fn rows(count: u64) -> String {
 }
 
 /// Sends files for `LOAD DATA LOCAL`. The protocol lets a server request any file at any time, so only a file that the
-/// running LOAD statement names is sent.
+/// running LOAD or IMPORT statement names is sent.
 struct LocalFiles(watch::Receiver<Vec<u8>>);
 
 impl GlobalHandler for LocalFiles {
@@ -196,13 +204,20 @@ impl GlobalHandler for LocalFiles {
             if !is_named {
                 return Err(LocalInfileError::PathIsNotInTheWhiteList(name));
             }
-            Ok(ReaderStream::new(tokio::fs::File::open(name).await?).boxed())
+            Ok(ReaderStream::with_capacity(tokio::fs::File::open(name).await?, UPLOAD_BYTES).boxed())
         }
         .boxed()
     }
 }
 
 fn loads_file(sql: &str, name: &str) -> bool {
+    let imports = |sql_mode| {
+        let parsed = parse_command(sql, &ParserOptions { sql_mode });
+        parsed.is_ok_and(|parsed| matches!(&parsed.command, Command::Import(import) if import.local && import.path == name))
+    };
+    if imports(SqlMode::empty()) || imports(SqlMode::NO_BACKSLASH_ESCAPES) {
+        return true;
+    }
     let Some((head, rest)) = sql.split_once(['\'', '"']) else { return false };
     head.split_whitespace().any(|word| word.eq_ignore_ascii_case("LOAD"))
         && rest.strip_prefix(name).is_some_and(|rest| rest.starts_with(['\'', '"']))

@@ -10,7 +10,7 @@
 //!
 //! # Tour
 //! [`run`] takes lines from the `editor` or a script. `splitter` turns them into statements and commands, `client`
-//! sends the statements, and `output` prints their results.
+//! sends the statements, and `output` prints their results. [`import`] and [`export`] use the same client.
 //!
 //! ```no_run
 //! use clap::Parser;
@@ -23,12 +23,16 @@ mod client;
 mod completion;
 mod editor;
 mod error;
+mod export;
 mod history;
+mod import;
 mod options;
 mod output;
 mod shell;
 mod splitter;
 
 pub use error::ShellError;
+pub use export::{ExportOptions, export};
+pub use import::{ImportOptions, import};
 pub use options::Options;
 pub use shell::run;

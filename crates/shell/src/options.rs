@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{ArgAction, Parser, ValueEnum};
+use clap::{ArgAction, Args, Parser, ValueEnum};
 use mysql_async::{ClientIdentity, OptsBuilder, SslOpts};
 
 use crate::ShellError;
@@ -15,9 +15,31 @@ const PACKET_BYTES_MAX: usize = 1 << 30;
 #[command(disable_help_flag = true)]
 pub struct Options {
     /// Database to use.
-    database: Option<String>,
-    /// Database to use, as an option.
-    #[arg(long = "database", short = 'D', value_name = "NAME", conflicts_with = "database")]
+    #[arg(conflicts_with = "database_option")]
+    pub(crate) database: Option<String>,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+    /// Run these statements and exit.
+    #[arg(long, short = 'e', value_name = "SQL", allow_hyphen_values = true)]
+    pub(crate) execute: Option<String>,
+    /// Continue a script after an error.
+    #[arg(long, short = 'f')]
+    pub(crate) force: bool,
+    /// Print tab-separated values; the default unless the output is a terminal.
+    #[arg(long, short = 'B', conflicts_with = "table")]
+    pub(crate) batch: bool,
+    /// Print tables.
+    #[arg(long, short = 't')]
+    pub(crate) table: bool,
+    /// Omit the column names.
+    #[arg(long, short = 'N')]
+    pub(crate) skip_column_names: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct Connection {
+    /// Database to use.
+    #[arg(long = "database", short = 'D', value_name = "NAME")]
     database_option: Option<String>,
     /// Host of the server.
     #[arg(long, short = 'h', default_value = "127.0.0.1")]
@@ -35,21 +57,6 @@ pub struct Options {
     /// Ask for the password. --password=TEXT or TIDEWATER_PASSWORD sets it without asking.
     #[arg(long, short = 'p', require_equals = true)]
     pub(crate) password: Option<Option<String>>,
-    /// Run these statements and exit.
-    #[arg(long, short = 'e', value_name = "SQL", allow_hyphen_values = true)]
-    pub(crate) execute: Option<String>,
-    /// Continue a script after an error.
-    #[arg(long, short = 'f')]
-    pub(crate) force: bool,
-    /// Print tab-separated values; the default unless the output is a terminal.
-    #[arg(long, short = 'B', conflicts_with = "table")]
-    pub(crate) batch: bool,
-    /// Print tables.
-    #[arg(long, short = 't')]
-    pub(crate) table: bool,
-    /// Omit the column names.
-    #[arg(long, short = 'N')]
-    pub(crate) skip_column_names: bool,
     /// Use of TLS. The default is preferred, or verify-identity with --ssl-ca.
     #[arg(long, value_name = "MODE", ignore_case = true)]
     ssl_mode: Option<SslMode>,
@@ -76,7 +83,7 @@ pub(crate) enum SslMode {
     VerifyIdentity,
 }
 
-impl Options {
+impl Connection {
     pub(crate) fn address(&self) -> String {
         self.socket.clone().unwrap_or_else(|| format!("{}:{}", self.host, self.port))
     }
@@ -89,14 +96,14 @@ impl Options {
         })
     }
 
-    pub(crate) fn driver_options(&self) -> Result<OptsBuilder, ShellError> {
+    pub(crate) fn driver_options(&self, database: Option<&String>) -> Result<OptsBuilder, ShellError> {
         Ok(OptsBuilder::default()
             .ip_or_hostname(&self.host)
             .tcp_port(self.port)
             .socket(self.socket.as_ref())
             .prefer_socket(false)
             .user(Some(&self.user))
-            .db_name(self.database.as_ref().or(self.database_option.as_ref()))
+            .db_name(database.or(self.database_option.as_ref()))
             .max_allowed_packet(Some(PACKET_BYTES_MAX))
             .ssl_opts(self.tls()?))
     }

@@ -10,6 +10,7 @@ use tokio::runtime::{Builder, Runtime};
 use crate::client::Client;
 use crate::completion::{self, Name};
 use crate::editor::{Editor, read_password};
+use crate::options::Connection;
 use crate::output::{Layout, Style, printable};
 use crate::splitter::{Item, Splitter};
 use crate::{Options, ShellError};
@@ -29,8 +30,7 @@ const HELP: &str = r"End a statement with ; to run it, with \G to print it verti
 /// Connects, and runs the statements of `--execute`, of standard input, or that the user types.
 pub fn run(options: &Options) -> Result<(), ShellError> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
-    let client = connect(&runtime, options)
-        .map_err(|reason| ShellError::Connect { address: options.address(), reason: reason.into() })?;
+    let client = connect(&runtime, &options.connection, options.database.as_ref())?;
     let is_terminal = io::stdout().is_terminal();
     let is_interactive = options.execute.is_none() && is_terminal && io::stdin().is_terminal();
     let layout = if options.table || (is_terminal && !options.batch) { Layout::Table } else { Layout::Tabs };
@@ -51,7 +51,7 @@ pub fn run(options: &Options) -> Result<(), ShellError> {
     };
     let outcome = match &options.execute {
         Some(sql) => shell.run_script("", &mut sql.as_bytes()),
-        None if is_interactive => shell.interact(&options.address()),
+        None if is_interactive => shell.interact(&options.connection.address()),
         None => shell.run_script("", &mut io::stdin().lock()),
     };
     runtime.block_on(shell.client.close());
@@ -61,19 +61,24 @@ pub fn run(options: &Options) -> Result<(), ShellError> {
     }
 }
 
-fn connect(runtime: &Runtime, options: &Options) -> Result<Client, ShellError> {
+pub(crate) fn connect(
+    runtime: &Runtime,
+    options: &Connection,
+    database: Option<&String>,
+) -> Result<Client, ShellError> {
     let password = match &options.password {
         Some(None) => Some(read_password()?),
         Some(given) => given.clone(),
         None => std::env::var("TIDEWATER_PASSWORD").ok(),
     };
     let may_ask = password.is_none() && io::stdin().is_terminal();
-    match runtime.block_on(Client::connect(options, password)) {
+    match runtime.block_on(Client::connect(options, database, password)) {
         Err(ShellError::Server { code, .. }) if may_ask && code == ErrorCode::AccessDeniedError.number() => {
-            runtime.block_on(Client::connect(options, Some(read_password()?)))
+            runtime.block_on(Client::connect(options, database, Some(read_password()?)))
         }
         outcome => outcome,
     }
+    .map_err(|reason| ShellError::Connect { address: options.address(), reason: reason.into() })
 }
 
 struct Shell<'r> {

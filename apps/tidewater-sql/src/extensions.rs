@@ -31,6 +31,7 @@ impl ExtensionOptions {
         extensions.add_service(std::sync::Arc::new(self.binlog.clone()));
         let on_start = if self.skip_replica_start { OnStart::Stop } else { OnStart::Resume };
         tidewater_replica::register(&mut extensions, on_start);
+        tidewater_archive::register(&mut extensions);
         self.plugins.register(&mut extensions, log_directory)?;
         tidewater_import::register(&mut extensions);
         if self.enable_sem {

@@ -36,6 +36,8 @@ pub(crate) trait Input {
     }
 
     fn check_interrupted(&self) -> Result<(), SqlError> {
+        // Lets the other clients of this thread move to another.
+        tidewater_types::checkpoint();
         Ok(())
     }
 }

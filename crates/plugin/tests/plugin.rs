@@ -111,8 +111,9 @@ async fn an_instance_keeps_its_state_until_it_traps() -> Result<(), Error> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_time_limit_interrupts_a_function() -> Result<(), Error> {
+    // The query runs on the test's thread, which leaves the worker free for the timer.
     let database =
         open(&MANIFEST.replace("20000", "1000000000"), &[("probe", on(Operation::Function, LOOP))]).await?;
     let query = "SELECT /*+ MAX_EXECUTION_TIME(50) */ probe_echo('a')";

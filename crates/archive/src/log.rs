@@ -103,9 +103,8 @@ impl LogTask {
             self.update(client, &|task| task.error = Some(message.clone())).await?;
             return Err(error);
         }
-        // The hold moves first. In the other order, it could outlive a concurrent STOP.
-        let feed = self.feed(client, after);
-        feed.hold_gc(GC_HOLD).await?;
+        // The hold comes first, so that the update releases it after a concurrent STOP.
+        self.feed(client, after).hold_gc(GC_HOLD).await?;
         self.update(client, &|task| (task.checkpoint, task.error) = (task.checkpoint.max(Some(until)), None))
             .await
     }

@@ -49,6 +49,12 @@ enum Part {
     File(PathBuf, FileEntry),
 }
 
+/// A part whose checksum has been verified.
+enum Content {
+    Records(Bytes),
+    Blocks(Blocks),
+}
+
 impl RestorePlan {
     /// Reads the manifests that lead to a time, by default the latest in the backup.
     pub fn open(location: &Location, time: Option<TimeStamp>) -> BoxFuture<'_, Result<Self>> {
@@ -155,7 +161,7 @@ impl RestorePlan {
     }
 
     pub(crate) fn part_count(&self, wanted: Option<&Ranges>) -> usize {
-        self.layers.iter().flat_map(|layer| &layer.parts).filter(|part| part.overlaps(wanted)).count()
+        self.parts(wanted).len()
     }
 
     pub(crate) async fn verify(&self, wanted: Option<&Ranges>, transfer: &Transfer<'_>) -> Result<()> {
@@ -169,30 +175,41 @@ impl RestorePlan {
         transfer: &Transfer<'_>,
         sink: Sink<'_>,
     ) -> Result<()> {
-        for layer in &self.layers {
-            let mut tasks = Vec::new();
-            for part in layer.parts.iter().filter(|part| part.overlaps(wanted)) {
-                let replay = layer.replay(part, wanted, sink);
-                tasks.push(
-                    async move { replay.await.map(|()| transfer.update(|progress| progress.done += 1)) }
-                        .boxed(),
-                );
+        // A log has many small layers. They are fetched together, but applied one after another.
+        for window in self.parts(wanted).chunks(transfer.concurrency) {
+            let fetches: Vec<_> = window.iter().map(|(_, part)| part.fetch().boxed()).collect();
+            let fetched = transfer.run_all(fetches).await?;
+            let mut by_layer: BTreeMap<usize, Vec<_>> = BTreeMap::new();
+            for (&(layer, _), content) in window.iter().zip(fetched) {
+                by_layer
+                    .entry(layer)
+                    .or_default()
+                    .push(self.layers[layer].replay(content, wanted, sink).boxed());
             }
-            transfer.run_all(tasks).await?;
+            while let Some((_, tasks)) = by_layer.pop_first() {
+                transfer.run_all(tasks).await?;
+            }
+            transfer.update(|progress| progress.done += window.len());
         }
         Ok(())
+    }
+
+    /// Returns the parts that may have wanted keys, each with the index of its layer.
+    fn parts(&self, wanted: Option<&Ranges>) -> Vec<(usize, &Part)> {
+        let all = self
+            .layers
+            .iter()
+            .enumerate()
+            .flat_map(|(index, layer)| layer.parts.iter().map(move |part| (index, part)));
+        all.filter(|(_, part)| part.overlaps(wanted)).collect()
     }
 }
 
 impl Layer {
-    async fn replay(&self, part: &Part, wanted: Option<&Ranges>, sink: Sink<'_>) -> Result<()> {
-        match part {
-            Part::Object(archive, object) => {
-                let records = Bytes::from(archive.read(object.name.clone()).await?);
-                sink(self.decode(&records, wanted)?).await
-            }
-            Part::File(directory, entry) => {
-                let mut blocks = Blocks::open(directory, entry).await?;
+    async fn replay(&self, content: Content, wanted: Option<&Ranges>, sink: Sink<'_>) -> Result<()> {
+        match content {
+            Content::Records(records) => sink(self.decode(&records, wanted)?).await,
+            Content::Blocks(mut blocks) => {
                 while let Some(mut pairs) = blocks.next().await? {
                     pairs.retain(|(key, _)| self.includes(key, wanted));
                     let writes =
@@ -225,6 +242,15 @@ impl Layer {
 }
 
 impl Part {
+    async fn fetch(&self) -> Result<Content> {
+        Ok(match self {
+            Self::Object(archive, object) => {
+                Content::Records(archive.read(object.name.clone()).await?.into())
+            }
+            Self::File(directory, entry) => Content::Blocks(Blocks::open(directory, entry).await?),
+        })
+    }
+
     fn overlaps(&self, wanted: Option<&Ranges>) -> bool {
         wanted.is_none_or(|wanted| match self {
             Self::Object(_, object) => {

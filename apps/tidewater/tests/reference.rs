@@ -113,8 +113,9 @@ fn compatibility_variables() -> String {
         ),
         (
             Effect::Moot,
-            "Ignored silently",
-            "Drivers and dump files set these routinely. The value is stored.",
+            "Other ignored settings",
+            "Drivers and dump files set these routinely, so the value is stored without a warning. While the binary \
+             log is\nenabled, changing its format raises warning 8144, and `sql_log_bin = OFF` is an error.",
         ),
     ] {
         body += &format!("\n### {title}\n\n{text}\n\n");

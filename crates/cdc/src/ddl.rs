@@ -213,7 +213,7 @@ impl Difference<'_> {
         }
         let [first, main, last] = alteration.clauses(database.as_str()).map(|clauses| clauses.join(", "));
         for clauses in
-            [first, format!("{main} {}", partitions.scheme), last].iter().chain(&partitions.operations)
+            partitions.operations.iter().chain(&[first, format!("{main} {}", partitions.scheme), last])
         {
             if !clauses.trim().is_empty() {
                 self.statement(database, format!("ALTER TABLE {name} {}", clauses.trim()));

@@ -9,7 +9,7 @@ use super::quoted;
 pub(super) struct PartitionChanges {
     /// A new partitioning scheme, which keeps all rows. It can follow other clauses.
     pub scheme: String,
-    /// Clauses that each need their own statement.
+    /// Clauses that each need their own statement, before the others.
     pub operations: Vec<String>,
     /// Storage whose rows must be deleted one by one.
     pub removed: Vec<PhysicalTableId>,
@@ -34,7 +34,7 @@ pub(super) fn compare(
     }
     match portable.map(|table| table.partition.as_ref()) {
         [None, None] => {}
-        [Some(_), None] => changes.scheme = "REMOVE PARTITIONING".to_owned(),
+        [Some(_), None] => changes.operations.push("REMOVE PARTITIONING".to_owned()),
         // MySQL distributes the rows of KEY partitions differently.
         [Some(old), Some(_)]
             if !changes.removed.is_empty()

@@ -148,11 +148,18 @@ fn matches_literal_plan(
     let literal =
         input.with_context(schema, |cx| planner::plan(statement, &PlanContext { eval: &quiet, ..cx }));
     let Ok(literal) = literal else { return false };
+    let is_text = matches!(id, StatementKey::Text(_));
+    if is_text && (quiet.warnings.count() > 0 || generic.output != literal.output) {
+        return false;
+    }
     // Literals may reveal that keys repeat or cannot exist, which saves next to nothing.
-    let is_lookup = generic.traits.scanned_tables.is_empty() && generic.traits.stored_tables.len() <= 1;
-    let behaves_alike = quiet.warnings.count() == 0 && generic.output == literal.output;
-    (behaves_alike || !matches!(id, StatementKey::Text(_)))
-        && (is_lookup || planner::fingerprint(&generic.root) == planner::fingerprint(&literal.root))
+    let (own, other) = (&generic.traits, &literal.traits);
+    let is_lookup = own.scanned_tables.is_empty() && own.stored_tables.len() <= 1;
+    // Short ranges are as cheap as point reads. But only those lock absent keys, which caching a text must not change.
+    let is_short = other.scanned_tables.is_empty()
+        && own.rows_max <= other.rows_max.max(1.0)
+        && (!is_text || other.stored_tables.is_empty());
+    is_lookup || is_short || planner::fingerprint(&generic.root) == planner::fingerprint(&literal.root)
 }
 
 fn operator_bytes(plan: &PhysicalPlan) -> usize {

@@ -62,9 +62,9 @@ class Server:
             return cursor.fetchone()
 
     def follow(self, source, gtids=True):
-        # The account must not replicate, because the next server of a chain creates its own.
+        # The next server of a chain creates its own account. Tidewater never logs accounts.
         source.sql(
-            "SET sql_log_bin = 0",
+            *(["SET sql_log_bin = 0"] if source.name in ("mysql", "mariadb") else []),
             f"CREATE USER IF NOT EXISTS repl IDENTIFIED BY '{PASSWORD}'",
             "GRANT REPLICATION SLAVE ON *.* TO repl",
         )
@@ -143,7 +143,7 @@ class Lab:
         """Returns the first SQL node."""
         pd, peer, store = (f"{HOST}:{free_port()}" for _ in range(3))
         urls = [f"--client-urls=http://{pd}", f"--peer-urls=http://{peer}"]
-        self._start("pd", [self.program, "pd", "--data-dir", self.root / "pd", "--max-replicas=1", *urls])
+        self._start("pd", [self.program, "pd", "--data-dir", self.root / "pd", *urls])
         addresses = [f"--addr={store}", f"--status-addr={HOST}:0", f"--pd-endpoints={pd}"]
         self._start("store", [self.program, "store", "--data-dir", self.root / "store", *addresses])
         node = ["sql", f"--host={HOST}", f"--path={pd}", "--status=0", *options]

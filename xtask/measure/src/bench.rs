@@ -123,6 +123,8 @@ enum What {
     Operators,
     /// `LOAD DATA LOCAL INFILE` of lineitem, rows per second.
     Load,
+    /// `IMPORT INTO` of all TPC-H tables with their indexes, against `LOAD DATA`.
+    Import,
     /// Statements per second on one process, on one store apart, and on three stores with three replicas; syncs of the
     /// Raft logs.
     Ladder,
@@ -178,6 +180,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         ])),
         What::Optimizer => optimizer::run(&program()?),
         What::Operators => operators::run(options.program.as_deref()),
+        What::Import => load::run_import(&options, &program()?),
         What::Load => load::run(&options, &program()?),
         What::Ladder => ladder::run(&options, &program()?),
         What::Replica => replica::run(&program()?),

@@ -70,7 +70,7 @@ const PREPARED: &[(&str, &str, bool)] = &[
     ("id = ? OR a = ?", "@number, @number", false),
     ("(? IS NULL OR a = ?)", "@number, @number", false),
     ("a <=> ?", "@number", true),
-    ("(a, id) IN ((?, ?), (?, ?))", "@number, @number, @double, @digits", false),
+    ("(a, id) IN ((?, ?), (?, ?))", "@number, @number, @double, @digits", true),
     ("price = ?", "@digits", false),
     ("state = ?", "@rare", true),
 ];

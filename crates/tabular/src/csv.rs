@@ -52,6 +52,9 @@ impl CsvRows {
                 .warnings
                 .push(format!("assumed {}; set character_set if that is wrong", text.encoding().name()));
         }
+        layout
+            .warnings
+            .extend(sample.dialect.trims.then(|| "removed the spaces around unquoted fields".to_owned()));
         match_columns(&mut layout, &sample, &header, &options, expected)?;
         let (encoding, separator) =
             (text.encoding().name(), String::from_utf8_lossy(&sample.dialect.separator));

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{Read, Seek};
 
 use crate::csv::CsvRows;
-use crate::{Batch, Error, Expected, Format, Notation, Options, infer};
+use crate::{Batch, Error, Expected, Format, Kind, Notation, Options, infer};
 
 /// What was found at the beginning of a file.
 #[derive(Debug, Clone, Default)]
@@ -44,7 +44,7 @@ impl Reader {
         (&file).take(4).read_to_end(&mut magic)?;
         file.rewind()?;
         let detected = if magic == b"PAR1" { Format::Parquet } else { Format::Csv };
-        let (layout, rows) = match (options.format.unwrap_or(detected), &options.csv_option, &magic[..]) {
+        let (mut layout, rows) = match (options.format.unwrap_or(detected), &options.csv_option, &magic[..]) {
             (Format::Parquet, Some(name), _) => {
                 return Err(Error::Option(format!("{name} does not apply to Parquet")));
             }
@@ -62,6 +62,11 @@ impl Reader {
             }
             _ => CsvRows::open(Box::new(file), options, expected)?,
         };
+        for (index, (name, kind)) in expected.columns().iter().enumerate() {
+            if *kind != Kind::Generated && !layout.targets.contains(&Some(index)) {
+                layout.warnings.push(format!("the file has no column '{name}'"));
+            }
+        }
         Ok(Self { layout, rows })
     }
 

@@ -17,7 +17,7 @@ fn spreadsheet_dialects_give_the_same_rows() {
         b"Report;;;\r\n;;;\r\nOrder ID;Name;Price;Day;\r\n1;Zo\xe9;1.234,5;13.02.2024;\r\n2;A;;4.3.2024;\r\n;;;;\r\n",
         "\u{feff}day,price,name,order_id\r2/13/2024,\"1,234.5\",Zoé,1.0\r3/4/2024,NULL,\"A\",2".as_bytes(),
         "sep=|\nTRUE|Zoé|1 234,5|13/02/2024|\n2|A||04/03/2024|\n".as_bytes(),
-        "1, \"Zoé\", 1234.5, 13-Feb-2024\n\n2, A, , \"March 4, 2024\"\n".as_bytes(),
+        "1, \"Zoé\", 1234.5, 13-Feb-2024\n\n2, A,,\"March 4, 2024\"\n".as_bytes(),
         &utf16.collect::<Vec<_>>(),
     ] {
         let rows = read(temporary(file), ORDERS, &[]);

@@ -76,10 +76,12 @@ impl Sample {
     fn new(text: &Text, mut dialect: Dialect) -> Self {
         let unread = text.unread();
         if let [separator @ (b',' | b';' | b'|' | b'\t')] = dialect.separator[..] {
-            let mut pairs = unread.windows(2).filter(|pair| pair[0] == separator);
+            let count =
+                |text: &[u8], part: &[u8]| text.windows(part.len()).filter(|own| *own == part).count();
             let first_line = unread.split(|byte| b"\r\n".contains(byte)).next().unwrap_or_default();
-            dialect.trims = first_line.windows(2).any(|pair| pair == [separator, b' '])
-                && pairs.all(|pair| pair[1].is_ascii_whitespace());
+            let (bare, padded) = (&[separator], &[separator, b' ']);
+            dialect.trims = count(first_line, padded) == count(first_line, bare).max(1)
+                && 2 * count(unread, padded) > count(unread, bare);
         }
         let (mut rows, mut end, mut widths) = (Vec::new(), 0, BTreeMap::<usize, usize>::new());
         while end < unread.len() && rows.len() < ROWS_MAX {

@@ -16,8 +16,8 @@
 //! * **What cannot be applied stops the channel**, after everything before it has committed.
 //!
 //! # Tour
-//! `commands` changes the records in `store`. On the node that owns schema changes, `supervisor` starts a `run` for each
-//! running channel. `status` reports on all of them from any node.
+//! `commands` changes the records in `store`. On the node that owns schema changes, `supervisor` starts a `run` for
+//! each running channel. `status` reports on all of them from any node.
 #![recursion_limit = "256"]
 
 mod assembler;

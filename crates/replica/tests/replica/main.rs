@@ -119,7 +119,8 @@ async fn executed_gtids_survive_a_reset() {
     let mut replica = Replica::before_parents().await;
     replica.run("RESET REPLICA").await;
     replica.assert_converges().await;
-    let status = replica.run("SELECT CONCAT(applied_gtid_set, ' ', skipped_transactions) FROM information_schema.replica_status").await;
+    let columns = "CONCAT(applied_gtid_set, ' ', skipped_transactions)";
+    let status = replica.run(&format!("SELECT {columns} FROM information_schema.replica_status")).await;
     assert!(status.ends_with(":1-10:tag:1-7 7"), "{status}");
 }
 

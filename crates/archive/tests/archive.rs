@@ -307,3 +307,21 @@ async fn invalid_requests_are_refused_and_credentials_are_not_shown() {
     fixture.refuse("BACKUP DATABASE shop TO $archive", "BACKUP_ADMIN").await;
     fixture.refuse("RESTORE DATABASE shop FROM $archive", "RESTORE_ADMIN").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn destroyed_tables_stay_gone_and_recovered_ones_do_not() {
+    let mut fixture = Fixture::new().await;
+    let client = fixture.database.client().clone();
+    fixture.run("BACKUP LOGS TO $archive FLUSH_INTERVAL = 300").await;
+    fixture.run("CREATE TABLE gone SELECT * FROM t; DROP TABLE gone, t; FLASHBACK TABLE t").await;
+    let mut txn = client.begin(Default::default()).await.unwrap();
+    let mut meta = tidewater_ddl::Meta::new(&mut txn);
+    for (key, range) in meta.delete_ranges().await.unwrap() {
+        client.destroy_range(Key::new(range.start)..Key::new(range.end)).await.unwrap();
+        meta.forget_delete_range(key).unwrap();
+    }
+    txn.commit().await.unwrap();
+    let time = now(&client).await;
+    fixture.run("STOP BACKUP LOGS").await;
+    fixture.assert_restores(time).await;
+}

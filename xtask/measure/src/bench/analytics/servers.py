@@ -95,7 +95,10 @@ class Process:
         with self.log.open("a") as log:
             self.child = subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         try:
-            wait_until("the server to start", self._listens, 120)
+            # A server binds its port briefly to test it, before it opens its data.
+            for _ in range(2):
+                time.sleep(0.1)
+                wait_until("the server to start", self._listens, 120)
         except BaseException:
             self.child.kill()
             raise

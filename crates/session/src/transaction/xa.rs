@@ -18,7 +18,6 @@ use tidewater_ddl::XaNote;
 use tidewater_locks::{Mode, Tables};
 use tidewater_observe::Counter;
 use tidewater_parser::ast::{XaCommand, Xid};
-use tidewater_planner::PushdownTarget;
 use tidewater_statement::{Planned, ResultTable, text, text_type};
 use tidewater_txn::{Decision, PreparedTransaction, TxnError};
 use tidewater_types::{Datum, ErrorCode, ErrorDefinition, FieldType, SqlError, on_heap};
@@ -161,9 +160,6 @@ impl TransactionState {
     }
 
     async fn start_branch(&mut self, env: &Environment, xid: &Xid) -> Result<(), SqlError> {
-        if env.db.services.protocol.target == PushdownTarget::Tikv {
-            return Err(unsupported("XA transactions on TiKV"));
-        }
         if self.is_active(env) || self.table_locks.locked_tables().is_some() {
             return Err(OUTSIDE.with(&[]));
         }

@@ -9,9 +9,9 @@ use crate::cluster_process::{ClusterProcess, accepted};
 
 const SETUP: &str = r#"
 CREATE TABLE test.source (
-    id INT PRIMARY KEY, a BIGINT UNSIGNED, b DECIMAL(65, 30), c FLOAT, d DOUBLE, e BIT(9), f YEAR, g DATE, h DATETIME(6),
-    i TIMESTAMP(3) NULL, j TIME(2), k VARCHAR(9) CHARSET latin1 UNIQUE, l BLOB, m ENUM('2', '1'), n SET('x', 'y'),
-    o JSON, p POINT, q VECTOR(2), r INT AS (id + 1));
+    id INT PRIMARY KEY, a BIGINT UNSIGNED, b DECIMAL(65, 30), c FLOAT, d DOUBLE, e BIT(9), f YEAR, g DATE,
+    h DATETIME(6), i TIMESTAMP(3) NULL, j TIME(2), k VARCHAR(9) CHARSET latin1 UNIQUE, l BLOB, m ENUM('2', '1'),
+    n SET('x', 'y'), o JSON, p POINT, q VECTOR(2), r INT AS (id + 1));
 INSERT INTO test.source VALUES (
     1, ~0, -0.5, 1.2345678, 1e-300, 257, 0, '1000-01-01', '9999-12-31 23:59:59.999999', '2024-10-27 00:30:00.5',
     '-838:59:58.25', 'é",\n', x'ff005c78', '1', 'x,y', '{"a": [null]}', POINT(1, 2), '[1,2.5]', DEFAULT);

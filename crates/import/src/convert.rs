@@ -231,7 +231,10 @@ fn bind_variables(expr: &mut ast::Expr, targets: &[LoadTarget]) -> Result<(), Sq
         // Rows are converted in parallel.
         ast::Expr::Assign { .. } | ast::Expr::Parameter(_) => Err(unsupported(":= and ? in IMPORT INTO")),
         ast::Expr::UserVariable(name) => {
-            let is_same = |target: &LoadTarget| matches!(target, LoadTarget::Variable(own) if own.to_lowercase() == name.to_lowercase());
+            let is_same = |target: &LoadTarget| match target {
+                LoadTarget::Variable(own) => own.to_lowercase() == name.to_lowercase(),
+                LoadTarget::Column(_) => false,
+            };
             if let Some(field) = targets.iter().rposition(is_same) {
                 *expr = ast::Expr::Parameter(field);
             }

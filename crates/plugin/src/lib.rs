@@ -62,7 +62,11 @@ pub enum LoadError {
     #[error("invalid manifest {path}: {1}", path = .0.display())]
     Manifest(PathBuf, String),
     /// The manifest or the module is for another version of the interface.
-    #[error("{path} needs plugin interface {1}, but this server supports {own}", path = .0.display(), own = abi::VERSION)]
+    #[error(
+        "{path} needs plugin interface {1}, but this server supports {own}",
+        path = .0.display(),
+        own = abi::VERSION
+    )]
     Interface(PathBuf, u32),
     /// The module is malformed, exceeds a limit, or has the wrong imports or exports.
     #[error("invalid module {path}: {1}", path = .0.display())]

@@ -213,7 +213,8 @@ impl GlobalHandler for LocalFiles {
 fn loads_file(sql: &str, name: &str) -> bool {
     let imports = |sql_mode| {
         let parsed = parse_command(sql, &ParserOptions { sql_mode });
-        parsed.is_ok_and(|parsed| matches!(&parsed.command, Command::Import(import) if import.local && import.path == name))
+        let Ok(Command::Import(import)) = parsed.as_ref().map(|parsed| &parsed.command) else { return false };
+        import.local && import.path == name
     };
     if imports(SqlMode::empty()) || imports(SqlMode::NO_BACKSLASH_ESCAPES) {
         return true;

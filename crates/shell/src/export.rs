@@ -14,6 +14,8 @@ use crate::ShellError;
 use crate::options::Connection;
 
 const BINARY_COLLATION: u16 = 63;
+const SETUP: &str =
+    "SET time_zone = '+00:00', sql_select_limit = 18446744073709551615, SESSION transaction_read_only = ON";
 
 /// Write a table or the result of a query to a CSV or Parquet file.
 #[derive(Parser)]
@@ -78,7 +80,7 @@ async fn copy(
     output: Box<dyn Write + Send>,
     format: Format,
 ) -> Result<u64, ShellError> {
-    connection.query_drop("SET time_zone = '+00:00', sql_select_limit = 18446744073709551615, SESSION transaction_read_only = ON").await?;
+    connection.query_drop(SETUP).await?;
     // The text protocol would round FLOAT to six digits.
     let mut result = connection.exec_iter(query, ()).await?;
     let columns = result.columns().filter(|columns| !columns.is_empty());

@@ -18,7 +18,8 @@ pub struct Limit {
 
 impl Limit {
     /// Skips `offset` rows, then passes `count` rows on.
-    pub fn new(ctx: &ExecContext, child: BoxedOperator, offset: u64, count: u64) -> Limit {
+    pub fn new(ctx: &ExecContext, mut child: BoxedOperator, offset: u64, count: u64) -> Limit {
+        child.expect_rows(offset.saturating_add(count));
         Limit { ctx: ctx.clone(), child, skip: offset, left: count }
     }
 }

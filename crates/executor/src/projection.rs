@@ -65,6 +65,10 @@ impl Operator for Projection {
         &self.schema
     }
 
+    fn expect_rows(&mut self, rows: u64) {
+        self.child.expect_rows(rows);
+    }
+
     fn push_filter(&mut self, column: usize, filter: &RuntimeFilter) {
         if let Some(input) = filterable_column(&self.expressions[column])
             && can_skip_rows(&self.expressions)

@@ -12,7 +12,8 @@
 //! A session has a [`PlanManager`], and all sessions of a node share one [`NodePlans`]. A statement passes through
 //! [`PlanManager::recognize`] (in place of parsing, if its text recurs),
 //! [`PlanManager::rewrite`] (bindings), [`HintedVariables::follow`], [`PlanManager::plan`] (the caches) and
-//! [`PlanManager::watch`] (regressions). [`ExplainFormat`] and [`TraceFormat`] produce the results of EXPLAIN and TRACE.
+//! [`PlanManager::watch`] (regressions). [`ExplainFormat`] and [`TraceFormat`] produce the results of EXPLAIN and
+//! TRACE.
 
 mod bindings;
 mod column_use;

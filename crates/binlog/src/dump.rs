@@ -21,6 +21,8 @@ use crate::sequencer::{POLL_INTERVAL, setting};
 use crate::store::{File, Head, disabled};
 use crate::{Binlog, Replica};
 
+const NEEDS_CHECKSUM: &str =
+    "Replica can not handle replication events with the checksum that source is configured to log";
 const BATCH_BYTES: usize = 256 << 10;
 
 /// A connection that is reading the log.
@@ -63,7 +65,7 @@ impl Binlog {
             let listed = if follows { self.store.files().await } else { self.current_files().await };
             let (head, files) = listed.map_err(fatal_if_disabled)?;
             let checksum = user_variable(cx, ["source_binlog_checksum", "master_binlog_checksum"])
-                .ok_or_else(|| fatal("Replica can not handle replication events with the checksum that source is configured to log"))?;
+                .ok_or_else(|| fatal(NEEDS_CHECKSUM))?;
             let period = user_variable(cx, ["source_heartbeat_period", "master_heartbeat_period"]);
             let period = period.and_then(|nanos| nanos.parse::<f64>().ok()).filter(|nanos| *nanos > 0.0);
             let mut dump = Dump {

@@ -133,9 +133,14 @@ impl Binlog {
             let current = Arc::clone(&current);
             let rows = Rows::fetched(move |source| {
                 let binlog = current().filter(|binlog| binlog.is_enabled());
-                async move { if let Some(binlog) = binlog { read(&binlog, source).await } else { Ok(Vec::new()) } }
+                async move {
+                    let Some(binlog) = binlog else { return Ok(Vec::new()) };
+                    read(&binlog, source).await
+                }
             });
-            VirtualTable::new("information_schema", name, columns, rows).requiring(Privilege::Process).with_cluster_form()
+            VirtualTable::new("information_schema", name, columns, rows)
+                .requiring(Privilege::Process)
+                .with_cluster_form()
         })
     }
 

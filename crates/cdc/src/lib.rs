@@ -11,7 +11,7 @@
 //! * Writers never wait for a consumer. One that falls behind garbage collection gets an error, never a gap.
 //!
 //! # Not included
-//! Raw keys; ranges destroyed by garbage collection; and backfills that commit in the past, which write only new indexes
+//! Raw keys; ranges destroyed by garbage collection; and backfills that commit in the past, which write new indexes
 //! and unpublished tables. A physical log built on [`KeyFeed`] must copy those when they become public.
 
 mod ddl;

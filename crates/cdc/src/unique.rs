@@ -1,6 +1,6 @@
 //! Orders the updates of one transaction that change unique keys.
 //!
-//! The store keeps only a transaction's net effect, so two rows may have swapped their values. An update whose old value
+//! The store keeps only a transaction's net effect, so two rows may have swapped values. An update whose old value
 //! another update takes is split into a delete, before all others, and an insert, after them.
 
 use std::collections::BTreeSet;

@@ -334,10 +334,12 @@ fn wants_values(source: &DataSource, path: &Path) -> bool {
         |(condition, used): (&Expr, &bool)| *used && matches!(as_call(condition), Some(("in" | "or", _)));
     let conditions = || source.conditions.iter().zip(&shape.used);
     let next = &columns[shape.equal_columns..];
+    let next = &next[..next.len().min(if conditions().any(is_list) { 2 } else { 1 })];
     let is_in_ranges = |condition: &Expr| match &path.ranges {
         Ranges::Dynamic(ranges) => ranges.conditions.iter().any(|own| same(own, condition)),
         _ => false,
     };
+    conditions().any(|(condition, used)| !used && reads(condition, next) && !is_in_ranges(condition))
 }
 
 /// The leading columns of an index that the source can read.

@@ -34,6 +34,8 @@ pub fn flashback<'a>(
         let history = cx.services.ddl.with_meta(|meta| Box::pin(meta.history(HISTORY_JOBS_MAX))).await;
         let mut history = history.map_err(from_ddl)?;
         history.retain(|job| job.error.is_none());
+        // Each node takes job ids from its own batch, so they are not in order of time.
+        history.sort_by_key(|job| std::cmp::Reverse(job.finish_ts));
         let (mut dropped, later) = find(cx, &history, command).await?;
         // A table that has returned before may have been altered since, so that this definition does not fit its rows.
         let has_returned = |table: &TableInfo| later.iter().any(|job| job.table_id == table.id);

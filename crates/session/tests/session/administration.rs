@@ -73,6 +73,21 @@ fn a_deadlocked_branch_accepts_only_its_rollback() {
 }
 
 #[test]
+fn the_latest_drop_is_undone_whichever_node_ran_it() {
+    simulate(1, async {
+        let (_cluster, a, b) = two_nodes().await;
+        for (creating, dropping, value) in [(&a, &b, "1"), (&b, &a, "2")] {
+            let create = format!("DROP TABLE t; CREATE TABLE t AS SELECT {value} AS v");
+            must(&mut creating.session(), &create).await;
+            assert_eq!(
+                values(&mut dropping.session(), "DROP TABLE t; RECOVER TABLE t; SELECT v FROM t").await,
+                value
+            );
+        }
+    });
+}
+
+#[test]
 fn garbage_collection_spares_only_recovered_tables() {
     simulate(1, async {
         let (_cluster, a, b) = two_nodes().await;

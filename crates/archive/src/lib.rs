@@ -1,6 +1,6 @@
 //! Backup archives: full, incremental and log backups, and restores to a point in time.
 //!
-//! Sits above `session`. An archive is a set of *segments*. Each has data objects and a manifest, which is written last.
+//! Sits above `session`. An archive is a set of *segments*. Each has data objects and a manifest, written last.
 //!
 //! ```text
 //! full ──incremental──► ● ══log══► ══log══► ══log══►       restorable: each full, each ●, and any time in a log

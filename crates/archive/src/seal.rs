@@ -1,5 +1,5 @@
-//! The stored form of an object: an LZ4 block followed by its SHA-256, or encrypted with AES-256-GCM and followed by the
-//! tag and a random nonce. Both forms also cover the archive's ID and the object's name.
+//! The stored form of an object: an LZ4 block followed by its SHA-256, or encrypted with AES-256-GCM and followed by
+//! the tag and a random nonce. Both forms also cover the archive's ID and the object's name.
 
 use std::io::Read;
 use std::path::Path;

@@ -61,7 +61,7 @@ pub enum Sabotage {
     /// Writers keep no copies of the rows that are being moved to other partitions.
     LosePartitionCopies,
     /// Writers do not note their changes of a table that is being rebuilt, and stores do not persist which rows
-    /// of a column file have changed. The change feed omits the last commits of some intervals.
+    /// of a column file have changed. The change feed omits the last second of each interval.
     LoseChangeLog,
     /// A transaction that only locks a row, as a child does its parent, leaves no record there: its shared locks are
     /// neither verified nor remembered at its commit.

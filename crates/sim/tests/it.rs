@@ -363,10 +363,7 @@ fn the_change_feed_equals_the_snapshots_and_the_binary_log() {
 
 #[test]
 fn a_change_that_the_feed_loses_is_found() {
-    let is_found = |seed| {
-        let options = Options::new(FIRST_CHANGE_FEED_SEED + seed, Workload::Sql(SqlTable::Accounts));
-        let options = Options { steps: SINGLE_SQL_STEPS, sabotage: Some(Sabotage::LoseChangeLog), ..options };
-        run(&options).is_err_and(|failure| failure.finding.starts_with("change feed"))
-    };
-    assert!((0..SABOTAGE_SEEDS).any(is_found));
+    let options = Options::new(FIRST_CHANGE_FEED_SEED + 2, Workload::Sql(SqlTable::Accounts));
+    let failure = run(&Options { steps: 2, sabotage: Some(Sabotage::LoseChangeLog), ..options }).unwrap_err();
+    assert!(failure.finding.starts_with("change feed"), "{failure}");
 }

@@ -68,9 +68,9 @@ impl Meddler {
                 self.lose_writes(request, |table| table.change_log.into_iter().collect());
             }
             (Some(Sabotage::LoseChangeLog), StoreRequest::Coprocessor(request))
-                if request.tp == feed::Request::TYPE && self.is_turn() =>
+                if request.tp == feed::Request::TYPE =>
             {
-                request.start_ts -= TimeStamp::compose(100, 0).into_inner();
+                request.start_ts -= TimeStamp::compose(1000, 0).into_inner();
             }
             _ => {}
         }

@@ -16,6 +16,7 @@ use tonic_prost::ProstCodec;
 use crate::encoded::{BytesCodec, decode, encode};
 
 type Call<'a, R> = BoxFuture<'a, Result<Response<R>, Status>>;
+type Method<S, Q, R> = for<'a> fn(&'a S, Request<Q>) -> Call<'a, R>;
 type Responses<R> = BoxStream<'static, Result<R, Status>>;
 
 /// One method of a service.
@@ -56,7 +57,7 @@ pub(super) struct Methods<'r, S> {
 }
 
 impl<S: Send + Sync + 'static> Methods<'_, S> {
-    pub fn unary<Q, R>(&mut self, name: &str, method: for<'a> fn(&'a S, Request<Q>) -> Call<'a, R>)
+    pub fn unary<Q, R>(&mut self, name: &str, method: Method<S, Q, R>)
     where
         Q: Message + Default + 'static,
         R: Message + 'static,
@@ -84,11 +85,8 @@ impl<S: Send + Sync + 'static> Methods<'_, S> {
     }
 
     /// Adds a method that streams in both directions.
-    pub fn streaming<Q, R>(
-        &mut self,
-        name: &str,
-        method: for<'a> fn(&'a S, Request<Streaming<Q>>) -> Call<'a, Responses<R>>,
-    ) where
+    pub fn streaming<Q, R>(&mut self, name: &str, method: Method<S, Streaming<Q>, Responses<R>>)
+    where
         Q: Message + Default + 'static,
         R: Message + 'static,
     {

@@ -152,8 +152,8 @@ async fn each_dynamic_privilege_allows_its_statement() {
 #[tokio::test]
 async fn a_binding_evolves_only_to_a_faster_plan() {
     let session = &mut root(&open(Regions::One).await);
-    let setup = "CREATE TABLE t (id INT PRIMARY KEY, a INT, b INT, c INT, KEY (a), KEY (b)); INSERT INTO t WITH RECURSIVE \
-                 n (i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 99) \
+    let setup = "CREATE TABLE t (id INT PRIMARY KEY, a INT, b INT, c INT, KEY (a), KEY (b)); INSERT INTO t \
+                 WITH RECURSIVE n (i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 99) \
                  SELECT x.i * 100 + y.i, x.i * 100 + y.i, 1, 1 FROM n x, n y";
     must(session, setup).await;
     let query = "SELECT SUM(c) FROM t WHERE a = 7 AND b > 0";

@@ -39,6 +39,8 @@ async fn a_plan_that_got_worse_is_undone_by_its_third_run() {
     let cache = Arc::new(ResultCache::keeping_from(Duration::ZERO));
     let mut session =
         fill(root(&open_with(Regions::One, Default::default(), Some(Arc::clone(&cache))).await)).await;
+    // Both bad runs must send the same fragments to hit the result cache, so both use the generic plan.
+    must(&mut session, "SET tidb_enable_non_prepared_plan_cache = ON").await;
     let statements = [
         "SELECT city FROM t WHERE a = 1 AND b = 1",
         "SELECT SQL_NO_CACHE land FROM t WHERE a = 1 AND b = 1",

@@ -1,5 +1,7 @@
 //! XA across `kill -9`, SET CONFIG, and Security Enhanced Mode.
 
+use std::time::Duration;
+
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error, OptsBuilder};
 
@@ -45,6 +47,15 @@ async fn prepared_branches_and_pd_settings_survive_a_crash() {
 async fn set_config_reaches_other_processes() {
     let cluster = ClusterProcess::start(1);
     let (_second, options) = cluster.another_sql("sql-2");
+    let mut connection = accepted(&options).await;
+    // The nodes start at the same time, so the first may not have published its address yet.
+    let nodes = "SELECT COUNT(DISTINCT instance) FROM information_schema.cluster_config WHERE type = 'tidb'";
+    let both_respond = async {
+        while connection.query_first(nodes).await.unwrap() != Some(2_u64) {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), both_respond).await.expect("a SQL node is missing");
     let script = "SET CONFIG tidb log.level = 'error'
         SET CONFIG tikv log.level = 'error'
         SELECT type FROM information_schema.cluster_config WHERE value = 'error' ORDER BY 1 => tidb tidb tikv
@@ -56,7 +67,7 @@ async fn set_config_reaches_other_processes() {
         SET CONFIG tikv coprocessor.region-split-size = 96 => 1105
         SET CONFIG pd schedule.store-limit = -1 => 1105
         SET CONFIG tiflash log.level = 'info' => 1105";
-    check(&mut accepted(&options).await, script).await;
+    check(&mut connection, script).await;
 }
 
 #[tokio::test]

@@ -35,6 +35,7 @@ async fn every_type_survives_an_export_and_an_import_into_a_cluster() -> anyhow:
     };
     let mut sql = accepted(&cluster.options()).await;
     sql.query_drop(SETUP).await?;
+    accepted(&other).await.disconnect().await?;
     for format in ["csv"].into_iter().chain(cfg!(feature = "parquet").then_some("parquet")) {
         let (table, file) = (format!("test.{format}"), format!("it's.{format}"));
         sql.query_drop(format!("CREATE TABLE {table} LIKE test.source")).await?;

@@ -151,6 +151,10 @@ impl Node {
             }
             request => return Err(request),
         };
+        // A client that resolves a lock retries at once, and at the same index it would find the lock again.
+        if !matches!(&response, StoreResponse::Coprocessor(page) if page.locked.is_none()) {
+            check.forget_read_index(read_ts);
+        }
         match check.holds() {
             true => Ok(response),
             false => Ok(refuse(*not_ready(check.region.id(), "the replica changed during the read"))),

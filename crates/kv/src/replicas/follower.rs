@@ -55,6 +55,11 @@ struct SafeUntil {
 }
 
 impl FollowerRead {
+    /// Makes the next read at this timestamp ask the leader for a new read index.
+    pub(crate) fn forget_read_index(&self, read_ts: u64) {
+        self.replica.follower.read_indexes.lock().forget(read_ts);
+    }
+
     /// Whether the replica is still what it was when the read began.
     pub(crate) fn holds(&self) -> bool {
         let shape = self.replica.shape.lock();

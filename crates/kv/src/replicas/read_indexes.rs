@@ -32,6 +32,10 @@ impl ReadIndexes {
         found.map(|(_, index, _)| *index)
     }
 
+    pub(super) fn forget(&mut self, read_ts: u64) {
+        self.0.retain(|(scope, ..)| scope.read_ts != read_ts);
+    }
+
     pub(super) fn insert(&mut self, mut scope: ScanScope, index: u64) {
         // The greatest timestamp means the newest data, which is not a snapshot.
         if scope.read_ts == u64::MAX || scope.ranges.len() > RANGES_MAX {
@@ -81,6 +85,9 @@ mod tests {
         for (version, read_ts) in [(2, 10), (1, 11), (1, u64::MAX)] {
             assert_eq!(indexes.find(&scope(version, read_ts, "b", "m")), None);
         }
+        indexes.insert(scope(1, 12, "b", "m"), 9);
+        indexes.forget(12);
+        assert_eq!([10, 12].map(|read_ts| indexes.find(&scope(1, read_ts, "b", "m"))), [Some(7), None]);
         tokio::time::sleep(AGE_MAX).await;
         assert_eq!(indexes.find(&scope(1, 10, "c", "m")), None);
     }

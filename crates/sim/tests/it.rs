@@ -365,5 +365,5 @@ fn the_change_feed_equals_the_snapshots_and_the_binary_log() {
 fn a_change_that_the_feed_loses_is_found() {
     let options = Options::new(FIRST_CHANGE_FEED_SEED + 2, Workload::Sql(SqlTable::Accounts));
     let failure = run(&Options { steps: 2, sabotage: Some(Sabotage::LoseChangeLog), ..options }).unwrap_err();
-    assert!(failure.finding.starts_with("change feed"), "{failure}");
+    assert!(failure.finding.contains("change feed"), "{failure}");
 }

@@ -157,9 +157,10 @@ fn an_index_is_unused_only_if_no_node_reads_it() {
 fn every_listed_table_can_be_read_without_warnings() {
     on_two_nodes(async |a, _| {
         let mut admin = root(a);
-        // Log and load come from the listeners of stores, which this cluster lacks.
+        // Log, load and configuration come from the listeners of stores, which this cluster lacks.
         let list = "SELECT CONCAT(table_schema, '.', table_name) FROM information_schema.tables
-            WHERE table_type <> 'BASE TABLE' AND table_name NOT IN ('cluster_log', 'cluster_load_history')";
+            WHERE table_type <> 'BASE TABLE'
+            AND table_name NOT IN ('cluster_log', 'cluster_load_history', 'cluster_config')";
         for table in values(&mut admin, list).await.split(' ') {
             values(&mut admin, &format!("TABLE {table}")).await;
             assert_eq!(values(&mut admin, "SHOW WARNINGS").await, "", "{table}");

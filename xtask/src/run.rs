@@ -54,7 +54,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
 fn explain_first_build(release: bool) {
     eprintln!(
         "The first build takes {} on two cores. It compiles",
-        if release { "well over half an hour" } else { "up to 25 minutes" }
+        if release { "well over half an hour" } else { "20 minutes or more" }
     );
     eprintln!("  1. RocksDB and the libraries");
     eprintln!(

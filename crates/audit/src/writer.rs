@@ -1,6 +1,6 @@
 //! The queue of records and the thread that writes them in batches.
 //!
-//! Hot path: a statement copies its line under one short lock and wakes nobody.
+//! Hot path: a statement copies its line under one short lock and wakes no thread.
 
 use std::io;
 use std::sync::Arc;

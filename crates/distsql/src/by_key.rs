@@ -34,7 +34,7 @@ pub(crate) struct TableAccess {
     pub(crate) steps: Vec<CopNode>,
 }
 
-/// Whether so many rows are read by their keys. Cached tables keep the pages of fragments, and EXPLAIN ANALYZE reports
+/// Whether a lookup of this size reads by key. Cached tables keep the pages of fragments, and EXPLAIN ANALYZE reports
 /// the stores' statistics of them.
 pub(crate) fn is_few(ctx: &ReadContext, rows: usize) -> bool {
     rows <= KEYS_MAX

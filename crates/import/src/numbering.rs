@@ -1,6 +1,6 @@
 //! Assigns AUTO_INCREMENT values and hidden row ids in the order of the files.
 //!
-//! Nobody else writes to a staged table, so the stored counters are raised only once, at the end.
+//! A staged table has no other writer, so the stored counters are raised only once, at the end.
 
 use std::sync::Arc;
 

@@ -523,7 +523,7 @@ impl Replicas {
             match self.admit_snapshot(request.group_id, piece).await {
                 Ok(None) => {}
                 Ok(Some(landing)) => {
-                    // It goes on if the one who asked goes away.
+                    // A separate task completes the installation even if the request is canceled.
                     let raft = self.raft.clone();
                     let landed = tokio::spawn(async move {
                         let response = raft.handle(request).await;

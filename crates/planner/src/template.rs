@@ -20,7 +20,7 @@ use crate::{Plan, PlanContext, PlanError};
 
 /// Estimates below this many rows are not distinguished.
 const FEW_ROWS: u64 = 16;
-/// Neither are those of values that occur in less than this share of the rows, and in fewer than so many.
+/// Neither are those of values that occur in less than this share of the rows, and in fewer than this number.
 const RARE_SHARE: f64 = 0.02;
 const RARE_ROWS_MAX: f64 = 128.0;
 

@@ -36,7 +36,7 @@ const SWEEP_INTERVAL_MS: u64 = 1_000;
 const CREDIT_SEGMENTS_MAX: u64 = 64;
 /// A version is expected to end within this time if the one before it did.
 const SHORT_LIFE_MS: u64 = 1_000;
-/// Until then, credit for one segment per so many of its rows is held back: longer segments waste more.
+/// Until then, credit for one segment per this number of its rows is withheld: longer segments waste more.
 const ROWS_PER_RESERVED_SEGMENT: u64 = 128;
 
 /// The memory of all regions' segments. Its clock is the readers' timestamps.

@@ -25,7 +25,7 @@ use super::{BIND_SQL, Binding, DIGEST, GlobalBindings, Identity};
 use crate::regressions::PlanSample;
 use crate::{PlanInput, Regressions};
 
-/// A candidate must be so many times faster, and save this much time, over all samples.
+/// The minimum speedup and time saving of a candidate, over all samples.
 const SPEEDUP_MIN: f64 = 1.5;
 const SAVING_MIN: Duration = Duration::from_millis(1);
 /// The fastest of these runs counts, so that a cold cache or a busy moment does not decide.

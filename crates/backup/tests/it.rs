@@ -300,7 +300,7 @@ async fn the_future_cannot_be_backed_up() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn jobs_report_progress_failure_and_abandonment() {
     let clock = Arc::new(ManualClock::new(START_MICROS));
     let (_client, pd) = cluster_by(clock.clone()).await;

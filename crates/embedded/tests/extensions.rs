@@ -87,7 +87,7 @@ fn variables_are_typed_and_global() -> Result<(), Error> {
     Ok(())
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn an_authenticator_that_fails_denies_access() -> Result<(), Error> {
     struct Faulty;
     #[async_trait]

@@ -24,7 +24,7 @@ async fn results_agree_with_files_on_disk() {
 }
 
 /// One store receives every row of an exchange, so only several can show that rows are partitioned wrongly.
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn results_agree_across_stores() {
     let (case, rows, column_cache_segment_rows) = case(0);
     let (region_keys_max, region_keys_split) = (rows, rows / 3);

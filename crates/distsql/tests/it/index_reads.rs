@@ -123,7 +123,7 @@ async fn a_look_up_reads_rows_by_handle_and_keeps_the_order_when_asked() {
     assert_eq!(read(&ctx, &filtered).await, expected);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_look_up_that_nobody_reads_on_holds_nobody_up() {
     let cluster = TestCluster::start(300, 11).await;
     for keep_order in [false, true] {

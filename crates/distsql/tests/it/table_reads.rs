@@ -234,7 +234,7 @@ async fn large_regions_are_read_page_by_page() {
     assert!(scan.tasks > 1, "{scan:?}");
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_scan_that_nobody_reads_on_holds_nobody_up() {
     let cluster = TestCluster::start(60, 10).await;
     for keep_order in [false, true] {

@@ -155,7 +155,7 @@ async fn who_commits_a_pessimistic_transaction_need_not_wait() {
     assert_eq!(ttl(prewrite(10, &[("index", "2")])).await, 3000);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_deadlock_names_the_key_by_its_hash() {
     let store = std::sync::Arc::new(Store::memory().await);
     store.lock(lock(10, 10, &["a"])).await;
@@ -199,7 +199,7 @@ async fn raw_get(stores: &Stores, key: &str) -> Option<String> {
     (!answer.not_found).then(|| text(&answer.value))
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_deleted_raw_range_stays_deleted_under_another_leader() {
     let stores = Stores::start(3).await;
     let leader = stores.leader("k").await;

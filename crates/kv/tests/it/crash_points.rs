@@ -136,7 +136,7 @@ impl Run {
 
 fn run_with_crash(ops: &[Op], crash_at: usize) {
     let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+        testkit::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(async {
         let engine = Mortal::new(usize::MAX);
         let mut run = Run::begin(engine.clone()).await;

@@ -34,7 +34,7 @@ async fn start(
     task
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_waiter_gets_the_lock_when_it_is_given_up() {
     let store = store().await;
     store.lock(lock(10, 10, &["k"])).await;
@@ -48,7 +48,7 @@ async fn a_waiter_gets_the_lock_when_it_is_given_up() {
     assert_eq!(store.lock(lock(30, 30, &["k"])).await.errors[0].locked.as_ref().unwrap().lock_version, 20);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_waiter_meets_the_conflict_of_a_commit() {
     let store = store().await;
     store.lock(lock(10, 10, &["k"])).await;
@@ -79,7 +79,7 @@ async fn a_waiter_meets_the_conflict_of_a_commit() {
     assert_eq!(waiter.await.unwrap().errors, []);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn waiting_ends_in_time() {
     let store = store().await;
     store.lock(lock(10, 10, &["k"])).await;
@@ -95,7 +95,7 @@ async fn waiting_ends_in_time() {
     assert_eq!(store.node.lock_wait_count(), 0);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn the_oldest_transaction_comes_first_and_all_get_their_turn() {
     let store = store().await;
     store.lock(lock(10, 10, &["k"])).await;
@@ -112,7 +112,7 @@ async fn the_oldest_transaction_comes_first_and_all_get_their_turn() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_caller_that_hangs_up_leaves_the_queue() {
     let store = store().await;
     store.lock(lock(10, 10, &["k"])).await;
@@ -125,7 +125,7 @@ async fn a_caller_that_hangs_up_leaves_the_queue() {
     assert_eq!(second.await.unwrap().errors, []);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_circle_of_two_is_a_deadlock() {
     let store = store().await;
     store.lock(lock(10, 10, &["a"])).await;
@@ -145,7 +145,7 @@ async fn a_circle_of_two_is_a_deadlock() {
     assert_eq!(waiter.await.unwrap().errors, [], "the other one goes on");
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_circle_of_three_is_a_deadlock() {
     let store = store().await;
     for (start_ts, key) in [(10, "a"), (20, "b"), (30, "c")] {
@@ -157,7 +157,7 @@ async fn a_circle_of_three_is_a_deadlock() {
     assert_eq!(deadlock.wait_chain.len(), 3);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_circle_closed_by_a_change_of_hands_is_a_deadlock() {
     let store = store().await;
     store.lock(lock(1, 1, &["k"])).await;

@@ -29,7 +29,7 @@ async fn until_empty(stores: &Stores, index: usize) {
     stores.wait("the replica stays", || (node.replica_count() == 0).then_some(())).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_learner_that_misses_its_removal_is_destroyed() {
     for idle in [Duration::ZERO, IDLE] {
         let stores = Stores::start(3).await;
@@ -50,7 +50,7 @@ async fn a_learner_that_misses_its_removal_is_destroyed() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_member_that_is_cut_off_keeps_its_replica() {
     let stores = Stores::start(3).await;
     let (region_id, index, peer) = follower(&stores).await;
@@ -60,7 +60,7 @@ async fn a_member_that_is_cut_off_keeps_its_replica() {
     assert_eq!(stores.machines[index].replica(region_id).map(|replica| replica.peer_id), Some(peer.id));
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_replica_that_gets_no_snapshot_stops_and_remembers_its_vote() {
     let stores = Stores::start(1).await;
     let machine = &stores.machines[0];
@@ -89,7 +89,7 @@ async fn a_replica_that_gets_no_snapshot_stops_and_remembers_its_vote() {
     assert!(votes_for(78).await);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_learner_that_is_refused_or_unreachable_holds_up_no_other_order() {
     for is_refused in [true, false] {
         let stores = Stores::start(3).await;

@@ -437,7 +437,7 @@ impl Run {
 
 fn run(engine: Arc<dyn Engine>, ops: &[Op]) {
     let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+        testkit::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(async {
         let mut run = Run::begin(engine).await;
         for op in ops {

@@ -164,7 +164,7 @@ async fn a_scan_may_tell_when_keys_expire_and_then_ends_early_if_they_are_large(
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn what_expires_is_gone_at_once_and_swept_later() {
     let clock = Arc::new(ManualClock::new(1_000_000_000));
     let engine = Arc::new(MemoryEngine::new());

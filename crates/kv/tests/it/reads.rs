@@ -126,7 +126,7 @@ async fn stale_get(store: &Store, version: u64) -> Result<Option<String>, errorp
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn stale_reads_are_served_below_the_oldest_lock() {
     let store = Store::open(NodeConfig::default(), Arc::new(MemoryEngine::new()), Arc::default()).await;
     store.pd.set_ts(at_ms(100));
@@ -191,7 +191,7 @@ fn lock_of(key: &str) -> kvrpcpb::PessimisticLockRequest {
     lock(60, 60, &[key])
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn who_waits_for_whom_is_told() {
     let store = Arc::new(Store::memory().await);
     store.lock(lock(10, 10, &["k"])).await;

@@ -185,7 +185,7 @@ async fn a_region_splits_by_bytes() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn regions_report_regularly() {
     let store = Store::memory().await;
     let before = store.pd.heartbeats.load(Ordering::SeqCst);
@@ -193,7 +193,7 @@ async fn regions_report_regularly() {
     assert_eq!(store.pd.heartbeats.load(Ordering::SeqCst), before + 3);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn garbage_goes_when_the_safe_point_moves() {
     let store = Store::memory().await;
     for start_ts in [10, 20, 30] {
@@ -242,7 +242,7 @@ async fn merge(store: &Store, source: u64, target: u64) -> Vec<metapb::Region> {
     store.pd.regions()
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn regions_merge_amid_transactions() {
     let store = Store::memory().await;
     store.write(5, &[("a", "1"), ("h", "2"), ("p", "3")]).await;
@@ -275,7 +275,7 @@ async fn regions_merge_amid_transactions() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn an_order_that_came_too_late_merges_nothing() {
     let store = Store::memory().await;
     let parts = split(&store, &["d", "h", "p"]).await;
@@ -291,7 +291,7 @@ async fn an_order_that_came_too_late_merges_nothing() {
     assert_eq!(store.node.region_count(), 4);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_merge_survives_a_crash_whole() {
     let engine = Arc::new(MemoryEngine::with_crashes());
     let store = Store::open(NodeConfig::default(), engine.clone(), Arc::default()).await;
@@ -313,7 +313,7 @@ async fn a_merge_survives_a_crash_whole() {
     store.write(50, &[("a", "2")]).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn an_emptied_region_says_so() {
     let store = Store::memory().await;
     let hour = Duration::from_secs(3600);

@@ -32,7 +32,7 @@ impl Transport for NoWay {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn the_log_of_a_member_whose_region_is_not_here_yet_is_left_alone() {
     let stores = Stores::start(1).await;
     let machine = &stores.machines[0];
@@ -55,7 +55,7 @@ async fn the_log_of_a_member_whose_region_is_not_here_yet_is_left_alone() {
     assert_eq!(of_group().collect::<Vec<_>>(), before);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn parts_that_a_power_failure_has_taken_back_are_there_when_the_store_opens() {
     let mut stores = Stores::start(1).await;
     let whole = stores.pd.regions()[0].id;
@@ -100,7 +100,7 @@ async fn write_locked(stores: &Stores, key: &str, (start, now): (u64, u64)) -> V
     answer.errors
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_lock_does_not_outlive_another_leader_of_a_part() {
     let stores = Stores::start(3).await;
     let first = stores.leader("k").await;
@@ -120,7 +120,7 @@ async fn a_lock_does_not_outlive_another_leader_of_a_part() {
     assert_eq!(stores.value("k").await.as_deref(), Some("meanwhile"));
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn locks_go_with_the_leadership() {
     let stores = Stores::start(3).await;
     let region_id = stores.pd.regions()[0].id;
@@ -148,7 +148,7 @@ async fn locks_go_with_the_leadership() {
     assert_eq!(call!(stores.machines[first], PessimisticLock, rival).errors, []);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn who_waits_for_a_lock_hears_that_the_region_was_cut() {
     let stores = Stores::start(1).await;
     let txn = lock_key(&stores, "k").await;
@@ -164,7 +164,7 @@ async fn who_waits_for_a_lock_hears_that_the_region_was_cut() {
     assert!(answer.region_error.is_some_and(|error| error.epoch_not_match.is_some()));
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn who_writes_at_a_leader_that_is_cut_off_hears_that_nobody_knows() {
     let stores = Stores::start(3).await;
     stores.write("k", "1").await;
@@ -178,7 +178,7 @@ async fn who_writes_at_a_leader_that_is_cut_off_hears_that_nobody_knows() {
     assert_eq!(stores.value("k").await.as_deref(), Some("3"));
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_silent_placement_driver_keeps_no_leader_from_serving() {
     let stores = Stores::start(3).await;
     let (whole, part) = (stores.pd.regions()[0].id, stores.split("m").await);
@@ -225,7 +225,7 @@ async fn write_until(stores: &Stores, index: usize, is_refused: bool) {
     panic!("refused: {}", !is_refused);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn full_disks_of_followers_are_not_filled_by_their_leader() {
     let rooms = [0; 3].map(|_| Arc::new(Room(AtomicU64::new(1 << 29))));
     let disks = rooms.iter().map(|disk| Some(DiskWatch { disk: disk.clone(), reserve_bytes: RESERVE }));
@@ -258,7 +258,7 @@ async fn full_disks_of_followers_are_not_filled_by_their_leader() {
     stores.wait("it stays behind", || (applied(one) == applied(leader)).then_some(())).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_store_whose_engine_fails_says_so() {
     let stores = Stores::start(3).await;
     stores.write("k", "1").await;
@@ -272,7 +272,7 @@ async fn a_store_whose_engine_fails_says_so() {
 }
 
 /// Everything was applied, and yet others may rely on what is missing: the vote, and entries that came after.
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_log_that_has_lost_its_end_is_noticed() {
     let mut stores = Stores::start(3).await;
     for number in 0..10 {
@@ -292,7 +292,7 @@ async fn a_log_that_has_lost_its_end_is_noticed() {
     assert_eq!(stores.value("k").await.as_deref(), Some("on"));
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn regions_report_themselves_as_often_as_there_is_need() {
     let stores = Stores::start(1).await;
     let pd = &stores.pd;

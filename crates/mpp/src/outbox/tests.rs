@@ -54,7 +54,7 @@ async fn drain(outbox: &Outbox, receiver: u32) {
     panic!("receiver {receiver} starved");
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_sender_stops_without_credit() {
     let outbox = broadcast(&small_quota());
     outbox.pull(pull(0, 0)).await.unwrap();
@@ -64,7 +64,7 @@ async fn a_sender_stops_without_credit() {
     assert!(outbox.pull(pull(2, 0)).await.is_err(), "an unknown receiver");
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn receivers_that_read_in_opposite_orders_do_not_deadlock() {
     let ctx = small_quota();
     let (left, right) = (broadcast(&ctx), broadcast(&ctx));
@@ -74,7 +74,7 @@ async fn receivers_that_read_in_opposite_orders_do_not_deadlock() {
     assert_eq!(ctx.memory.consumed(), 0);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn rows_for_a_closed_receiver_are_discarded() {
     let outbox = broadcast(&ExecContext { spill: None, ..small_quota() });
     outbox.close(1);
@@ -82,7 +82,7 @@ async fn rows_for_a_closed_receiver_are_discarded() {
     assert!(outbox.is_delivered());
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_filter_reaches_the_task_only_if_all_receivers_have_one() {
     let outbox = Outbox::new(&small_quota(), vec![FieldType::int()], 3);
     for (receiver, keys) in [(0, 1..3), (1, 7..9)] {

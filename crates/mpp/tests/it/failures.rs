@@ -27,7 +27,7 @@ async fn queries_after(cluster: &Cluster, seconds: u64) -> usize {
     cluster.stores.iter().map(|(_, store)| store.query_count()).sum()
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_store_that_is_lost_at_any_moment_causes_a_retry_or_an_error() {
     let (cluster, mut retries) = (Cluster::start().await, 0);
     let ctx = cluster.context().await;
@@ -52,7 +52,7 @@ async fn a_store_that_is_lost_at_any_moment_causes_a_retry_or_an_error() {
     assert!(retries > 3 && ctx.exec.eval.warnings.is_empty(), "{retries} retries");
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_store_that_is_lost_after_the_first_row_causes_an_error() {
     let cluster = Cluster::start().await;
     let operator = begin_large_result(&cluster, &cluster.context().await).await;
@@ -60,7 +60,7 @@ async fn a_store_that_is_lost_after_the_first_row_causes_an_error() {
     assert_fails(operator).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_failed_store_gets_no_tasks_until_its_ttl_expires() {
     let mut cluster = Cluster::start().await;
     cluster.store_fail_ttl = Duration::from_secs(60);
@@ -87,7 +87,7 @@ pub async fn assert_fails(mut operator: BoxedOperator) {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn tasks_end_with_their_statement() {
     let cluster = Cluster::start().await;
     let ctx = cluster.context().await;
@@ -101,7 +101,7 @@ async fn tasks_end_with_their_statement() {
     assert!(cluster.mpp.tasks().iter().all(|task| matches!(task.state, "finished" | "cancelled")));
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn tasks_outlast_a_slow_client_but_not_their_sql_node() {
     let cluster = Cluster::start().await;
     let own = Network(Arc::new(Mutex::new(cluster.network.0.lock().clone())));
@@ -112,7 +112,7 @@ async fn tasks_outlast_a_slow_client_but_not_their_sql_node() {
     assert_eq!(queries_after(&cluster, 16).await, 0);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn statements_queue_for_admission_for_a_limited_time() {
     let cluster = Cluster::start().await;
     let ctx = cluster.context().await;

@@ -20,7 +20,7 @@ const QUERIES: &[&str] = &[
      FROM t WINDOW w AS (PARTITION BY g ORDER BY id)",
 ];
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn results_equal_those_of_the_fallback_for_older_stores() {
     let (cluster, mut results) = (Cluster::start().await, Vec::new());
     let ctx = cluster.context().await;
@@ -39,7 +39,7 @@ async fn results_equal_those_of_the_fallback_for_older_stores() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_snapshot_is_unaffected_by_later_writes_and_splits() {
     let cluster = Cluster::start().await;
     let ctx = cluster.context().await;
@@ -52,7 +52,7 @@ async fn a_snapshot_is_unaffected_by_later_writes_and_splits() {
     assert_ne!(cluster.query(&cluster.context().await, QUERIES[0]).await.unwrap(), before);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn queries_beside_steady_commits_see_whole_transactions() {
     let sql = "SELECT g, COUNT(DISTINCT id) FROM t GROUP BY g";
     let cluster = Cluster::start().await;
@@ -81,7 +81,7 @@ async fn queries_beside_steady_commits_see_whole_transactions() {
     assert!(cluster.mpp.tasks().iter().all(|task| task.state == "finished"));
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn warnings_and_errors_of_tasks_reach_the_statement() {
     let cluster = Cluster::start().await;
     let mut ctx = cluster.context().await;
@@ -96,7 +96,7 @@ async fn warnings_and_errors_of_tasks_reach_the_statement() {
     assert_eq!((error.code, &error.sqlstate), (1690, b"22003"));
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn tasks_spill_or_fail_at_the_quota() {
     let sql =
         "SELECT a.name, b.name, RANK() OVER (PARTITION BY a.id ORDER BY b.id) FROM t a, t b WHERE b.id < 200";

@@ -320,7 +320,7 @@ proptest! {
 
     #[test]
     fn keys_are_as_in_a_map_for_each_revision(ops in prop::collection::vec(op(), 1..60), from in 0..40i64) {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+        let runtime = testkit::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
         runtime.block_on(async {
             let storage = Arc::new(MemoryStorage::new());
             let mut space = open(&storage);
@@ -363,7 +363,7 @@ proptest! {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_lease_takes_its_keys_along_unless_it_is_kept_alive() {
     let storage = Arc::new(MemoryStorage::new());
     let space = open(&storage);
@@ -396,7 +396,7 @@ async fn a_lease_takes_its_keys_along_unless_it_is_kept_alive() {
     assert_eq!(space.put(late).await.unwrap_err(), KeyValueError::LeaseNotFound);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn what_cannot_be_is_refused() {
     let space = open(&Arc::default());
     let large = Bytes::from(vec![b'v'; KeyValueError::REQUEST_BYTES_MAX]);
@@ -448,7 +448,7 @@ async fn what_cannot_be_is_refused() {
     assert_eq!(revision_of(&space.range(all(0)).await.unwrap().header), 1);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_transaction_sees_what_it_writes_and_compares_what_was_before() {
     let space = open(&Arc::default());
     space.put(put("a", "1")).await.unwrap();
@@ -490,7 +490,7 @@ async fn a_transaction_sees_what_it_writes_and_compares_what_was_before() {
     assert_eq!(kinds, [bytes("b"), bytes("c"), bytes("a")], "in the order of the operations");
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_slow_watch_ends_where_the_history_is_not_known_any_more() {
     let space = open(&Arc::default());
     let mut watch = watch_from(&space, 0).await.unwrap();

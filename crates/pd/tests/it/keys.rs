@@ -43,7 +43,7 @@ async fn read(members: &Members, key: &'static str) -> (Option<Bytes>, i64) {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn keys_and_leases_outlive_the_leader() {
     let members = Members::start(3).await;
     let (first, leader) = members.leader().await;
@@ -104,7 +104,7 @@ async fn add_one(leader: &Arc<Member>) -> Result<bool, KeyValueError> {
     Ok(leader.txn(request).await?.succeeded)
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_counter_counts_what_was_acknowledged() {
     let members = Arc::new(Members::start(3).await);
     members.settled(&["pd-1", "pd-2", "pd-3"]).await;

@@ -58,7 +58,7 @@ async fn stores(members: &Members) -> BTreeSet<u64> {
     all.stores.iter().map(|store| store.id).collect()
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_dead_leader_is_replaced_within_two_seconds() {
     let members = Members::start(3).await;
     let (mut last, mut last_id, mut waits) = ((0, 0), 0, Vec::new());
@@ -87,7 +87,7 @@ async fn a_dead_leader_is_replaced_within_two_seconds() {
     assert!(waits[waits.len() - 1] < Duration::from_secs(5), "{waits:?}");
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_leader_that_is_cut_off_falls_silent_before_another_speaks() {
     let members = Members::start(3).await;
     for _ in 0..5 {
@@ -226,21 +226,21 @@ async fn chaos(seed: u64, count: usize) {
     seed_randomness(None);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn clients_see_one_driver_whatever_happens_to_three_members() {
     for seed in 1..=4 {
         chaos(seed, 3).await;
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn clients_see_one_driver_whatever_happens_to_five_members() {
     for seed in 1..=2 {
         chaos(seed, 5).await;
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_cluster_of_one_grows_to_three_and_shrinks_again() {
     let mut members = Members::start(1).await;
     put_store(&members, 1).await;
@@ -281,7 +281,7 @@ async fn a_cluster_of_one_grows_to_three_and_shrinks_again() {
     members.settled(&["pd-1", "pd-2", "pd-3"]).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_newcomer_to_a_long_history_gets_a_snapshot() {
     let mut members = Members::start(1).await;
     members.kill("pd-1").await;
@@ -301,7 +301,7 @@ async fn a_newcomer_to_a_long_history_gets_a_snapshot() {
     assert_eq!(stores(&members).await.len(), 100);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn what_cannot_be_is_refused_with_advice() {
     let mut members = Members::start(3).await;
     members.settled(&["pd-1", "pd-2", "pd-3"]).await;
@@ -363,7 +363,7 @@ async fn what_cannot_be_is_refused_with_advice() {
     assert!(answer.reason.contains("no such member"), "{}", answer.reason);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_founder_that_has_lost_its_data_unseen_gives_no_vote() {
     let mut members = Members::start(3).await;
     members.settled(&["pd-1", "pd-2", "pd-3"]).await;
@@ -385,7 +385,7 @@ async fn a_founder_that_has_lost_its_data_unseen_gives_no_vote() {
     assert!(!members.member(witness).is_leading());
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_clock_that_the_others_contradict_moves_no_timestamps() {
     const DAY_MICROS: i64 = 86_400_000_000;
     let members = Members::start(3).await;
@@ -404,7 +404,7 @@ async fn a_clock_that_the_others_contradict_moves_no_timestamps() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn data_from_before_there_were_members_are_taken_over_and_not_given_back() {
     let mut members = Members::default();
     members.add("pd", |_| {});

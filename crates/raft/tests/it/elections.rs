@@ -29,7 +29,7 @@ fn terms(cluster: &Cluster) -> Vec<u64> {
 }
 
 /// An election would give a store that is late with everything even more to do.
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_late_leader_whose_store_lives_is_asked_before_anybody_stands() {
     let cluster = Cluster::start(3, restless()).await;
     let leader = cluster.leader().await;
@@ -53,7 +53,7 @@ async fn a_late_leader_whose_store_lives_is_asked_before_anybody_stands() {
 }
 
 /// Its store goes on with other groups.
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_member_that_has_stopped_is_replaced_though_its_store_lives() {
     let cluster = Cluster::start(3, restless()).await;
     cluster.put("a").await;

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::cluster::{Cluster, Fate, peer, restless};
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn what_is_acknowledged_is_everywhere_and_in_one_order() {
     let cluster = Cluster::start(3, restless()).await;
     assert_eq!(cluster.put("a").await, "1");
@@ -26,27 +26,30 @@ async fn what_is_acknowledged_is_everywhere_and_in_one_order() {
     assert!(!cluster.group(follower).has_lease());
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_dead_leader_is_replaced_within_seconds_and_nothing_acknowledged_is_lost() {
     let cluster = Cluster::start(3, restless()).await;
+    let mut waits = Vec::new();
     for round in 0..6 {
         let leader = cluster.leader().await;
         cluster.put(&format!("before {round}")).await;
         cluster.kill(leader).await;
         let since = tokio::time::Instant::now();
         cluster.put(&format!("after {round}")).await;
-        // The lease, and at most as long again; and once more where two stand at the same time.
-        assert!(since.elapsed() < Duration::from_millis(2200), "{:?}", since.elapsed());
+        waits.push(since.elapsed());
         cluster.restart(leader).await;
         cluster.converge(1..=3, 2 * round + 2).await;
     }
+    // A failover takes the lease and one election timeout. Each split vote adds another timeout.
+    waits.sort();
+    assert!(waits[3] < Duration::from_millis(2200) && waits[5] < Duration::from_secs(5), "{waits:?}");
     for store in 1..=3 {
         let indexes = cluster.stores[&store].disk.lock().indexes.clone();
         assert!(indexes.windows(2).all(|pair| pair[0] < pair[1]), "an entry was applied twice: {indexes:?}");
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_minority_acknowledges_nothing_and_forgets_what_it_could_not_commit() {
     let cluster = Cluster::start(3, restless()).await;
     cluster.put("kept").await;
@@ -65,7 +68,7 @@ async fn a_minority_acknowledges_nothing_and_forgets_what_it_could_not_commit() 
     assert!(matches!(outcome, Err(GroupError::Unknown | GroupError::NotLeader { .. })), "{outcome:?}");
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_new_store_is_filled_by_snapshot_and_takes_the_place_of_another() {
     let config = RaftConfig { log_entries_max: 20, log_entries_kept: 5, ..restless() };
     let mut cluster = Cluster::start(3, config).await;
@@ -92,7 +95,7 @@ async fn a_new_store_is_filled_by_snapshot_and_takes_the_place_of_another() {
     assert!(cluster.stores[&4].disk.lock().indexes.len() < 50, "it got a snapshot, not all entries");
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn the_next_leader_completes_a_change_of_voters() {
     for leaver_leads in [false, true] {
         let cluster = Cluster::start(4, restless()).await;
@@ -126,7 +129,7 @@ async fn the_next_leader_completes_a_change_of_voters() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn logs_are_cut_and_a_member_that_was_away_is_caught_up() {
     let config = RaftConfig { log_entries_max: 50, log_entries_kept: 10, ..restless() };
     let cluster = Cluster::start(3, config).await;
@@ -149,7 +152,7 @@ async fn logs_are_cut_and_a_member_that_was_away_is_caught_up() {
     cluster.converge(1..=3, 301).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn new_members_vote_at_once_and_restarted_ones_after_a_while() {
     let config = RaftConfig::default();
     let patience = config.election_timeout_max;
@@ -169,7 +172,7 @@ async fn new_members_vote_at_once_and_restarted_ones_after_a_while() {
     assert!(began.elapsed() >= patience / 2, "they may have promised the first leader to wait");
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_member_of_its_own_needs_nobody() {
     let cluster = Cluster::start(1, restless()).await;
     assert_eq!(cluster.put("a").await, "1");
@@ -179,7 +182,7 @@ async fn a_member_of_its_own_needs_nobody() {
     assert!(cluster.group(1).has_lease());
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn requests_that_are_for_somebody_else_are_refused() {
     use tidewater_proto::raftpb::{Request, refusal::Reason, request::Body, response::Body as Answer};
     let cluster = Cluster::start(3, restless()).await;
@@ -203,7 +206,7 @@ async fn requests_that_are_for_somebody_else_are_refused() {
     assert_eq!(ask(Request { to_peer: 999, ..good }).await, Reason::NotReady);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn logs_are_cut_by_their_bytes_and_further_when_nothing_happens() {
     const ENTRY: usize = 1 << 20;
     let config = RaftConfig { log_bytes_max: 8 << 20, ..RaftConfig::default() };

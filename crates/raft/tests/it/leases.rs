@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::cluster::{Cluster, peer, restless};
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn who_is_cut_off_loses_the_lease_before_another_leads() {
     let cluster = Cluster::start(3, restless()).await;
     for _ in 0..5 {
@@ -28,7 +28,7 @@ async fn who_is_cut_off_loses_the_lease_before_another_leads() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn who_hands_over_gives_up_the_lease_first() {
     let cluster = Cluster::start(3, restless()).await;
     for _ in 0..5 {
@@ -53,7 +53,7 @@ async fn who_hands_over_gives_up_the_lease_first() {
 
 /// Neither the old leader, which has given its lease up, nor anybody else, as long as its heart beats come: somebody
 /// has to give in.
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_hand_over_that_nobody_takes_ends_with_a_new_leader() {
     let cluster = Cluster::start(3, restless()).await;
     for _ in 0..3 {
@@ -71,7 +71,7 @@ async fn a_hand_over_that_nobody_takes_ends_with_a_new_leader() {
 }
 
 /// A follower that restarts has forgotten that it promised the leader not to vote for others.
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_restarted_follower_does_not_break_its_promise() {
     let cluster = Cluster::start(3, restless()).await;
     let leader = cluster.leader().await;
@@ -111,7 +111,7 @@ async fn a_restarted_follower_does_not_break_its_promise() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_barrier_needs_a_majority() {
     let cluster = Cluster::start(3, restless()).await;
     cluster.put("a").await;
@@ -127,7 +127,7 @@ async fn a_barrier_needs_a_majority() {
     );
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn who_stands_down_votes_and_never_leads_again() {
     let cluster = Cluster::start(3, restless()).await;
     let leader = cluster.leader().await;

@@ -24,7 +24,7 @@ fn messages(cluster: &Cluster) -> u64 {
     cluster.network.sent.load(Ordering::Relaxed)
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn nothing_is_said_while_nothing_happens_and_a_proposal_wakes_everybody() {
     let cluster = sleeping_cluster().await;
     let before = messages(&cluster);
@@ -48,7 +48,7 @@ async fn nothing_is_said_while_nothing_happens_and_a_proposal_wakes_everybody() 
     cluster.converge(1..=3, 2).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_leader_that_dies_while_all_sleep_is_missed() {
     let cluster = sleeping_cluster().await;
     let leader = (1..=3).find(|store| cluster.role(*store) == Role::Leader).unwrap();
@@ -61,7 +61,7 @@ async fn a_leader_that_dies_while_all_sleep_is_missed() {
     cluster.converge(others, 2).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn members_that_are_away_keep_nobody_awake_and_are_brought_up_to_date() {
     let cluster = sleeping_cluster().await;
     let all_sleep = async |stores: &[u64]| {
@@ -92,7 +92,7 @@ async fn members_that_are_away_keep_nobody_awake_and_are_brought_up_to_date() {
 
 /// A store that has too much to do answers late. To wake all groups that it leads would give it more to do, and so on
 /// for ever.
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_leader_that_answers_late_is_not_taken_for_dead() {
     let cluster = sleeping_cluster().await;
     let leader = (1..=3).find(|store| cluster.role(*store) == Role::Leader).unwrap();
@@ -125,7 +125,7 @@ async fn a_leader_that_answers_late_is_not_taken_for_dead() {
 
 /// A heart beat may be on its way when its leader falls asleep. The clock of a member that it woke would run alone,
 /// miss the leader, and wake everybody.
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_late_heart_beat_wakes_nobody() {
     let cluster =
         Cluster::start(3, RaftConfig { sleep_after: Some(Duration::from_secs(1)), ..RaftConfig::default() })

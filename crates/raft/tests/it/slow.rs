@@ -28,7 +28,7 @@ async fn follower(cluster: &Cluster) -> u64 {
     (1..=3).find(|store| *store != leader).unwrap()
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn one_group_keeps_little_for_a_follower_that_does_not_answer() {
     const ENTRY: usize = 200 << 10;
     let cluster = Cluster::start(3, restless()).await;
@@ -46,7 +46,7 @@ async fn one_group_keeps_little_for_a_follower_that_does_not_answer() {
     cluster.converge(1..=3, 200).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn many_groups_together_keep_no_more_than_the_limit() {
     const LIMIT: usize = 3 << 20;
     const GROUPS: u64 = 12;
@@ -86,7 +86,7 @@ async fn many_groups_together_keep_no_more_than_the_limit() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_large_entry_crosses_a_slow_link() {
     let cluster = Cluster::start(3, restless()).await;
     // 2 MB a second.

@@ -62,7 +62,7 @@ fn watch(
     sent
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_snapshot_goes_on_where_it_was_when_messages_are_lost() {
     let mut cluster = filled(SnapshotLimits::default(), |number| number.to_string()).await;
     let sent = watch(&cluster, |piece, times| match (piece.number, times) {
@@ -88,7 +88,7 @@ async fn a_snapshot_goes_on_where_it_was_when_messages_are_lost() {
     assert_eq!(again, BTreeMap::from([(4, 2), (7, 3), (8, 3), (last, 2)]));
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn damaged_pieces_are_sent_again_the_last_one_too() {
     let mut cluster = filled(SnapshotLimits::default(), |number| format!("command {number}")).await;
     let sent = watch(&cluster, |piece, times| {
@@ -108,7 +108,7 @@ async fn damaged_pieces_are_sent_again_the_last_one_too() {
     assert_eq!(again, [3, *pieces.keys().last().unwrap()]);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_partition_that_lasts_begins_a_new_snapshot_and_leaves_nothing_behind() {
     let folder = tempfile::tempdir().unwrap();
     let mut cluster = filled(SnapshotLimits::default(), |number| number.to_string()).await;
@@ -136,7 +136,7 @@ async fn a_partition_that_lasts_begins_a_new_snapshot_and_leaves_nothing_behind(
     cluster.wait("a file is left", || (files() == 0).then_some(())).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn pieces_wait_in_a_file_and_not_in_memory() {
     const COMMAND_BYTES: usize = 20_000;
     let folder = tempfile::tempdir().unwrap();
@@ -160,7 +160,7 @@ async fn pieces_wait_in_a_file_and_not_in_memory() {
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn snapshots_are_no_faster_than_they_may_be() {
     let limits = SnapshotLimits { bytes_per_second_max: 2_000, ..SnapshotLimits::default() };
     let mut cluster = filled(limits, |number| format!("{number:0200}")).await;

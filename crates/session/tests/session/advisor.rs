@@ -74,7 +74,7 @@ async fn advice_requires_access_to_the_statement_and_its_tables() {
     );
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn maintenance_spares_used_unique_and_foreign_key_indexes() {
     // Executions count only after the last schema change, so the clock must keep up with timestamps.
     let cluster = Cluster::new(1, calm()).await;

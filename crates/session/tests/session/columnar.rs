@@ -90,12 +90,12 @@ async fn check_columns(session: &mut Session, columns: &[(&str, [&str; 3])]) {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn every_type_reads_the_same_from_columns() {
     check_columns(&mut root(&open(Regions::One).await), TYPES).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn every_collation_reads_the_same_from_columns() {
     let mut session = root(&open(Regions::One).await);
     let names = values(&mut session, "SELECT collation_name FROM information_schema.collations").await;
@@ -106,7 +106,7 @@ async fn every_collation_reads_the_same_from_columns() {
     check_columns(&mut session, &columns).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn files_follow_schema_changes() {
     let mut session = root(&open(Regions::One).await);
     let setup = "CREATE TABLE t (id INT NOT NULL, a INT, s VARCHAR(9) NOT NULL); SET time_zone = '-03:00';
@@ -156,7 +156,7 @@ fn every_node_sees_a_replica_come_and_go() {
     });
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn replicas_need_privileges_and_a_writable_server() {
     let database = open(Regions::One).await;
     let mut admin = root(&database);

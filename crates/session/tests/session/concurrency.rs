@@ -189,7 +189,7 @@ fn rows(rows: &[&[&str]]) -> Answer {
 }
 
 /// A queue of jobs: each worker takes those that nobody has, and as many as it asks for.
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn workers_share_a_queue_by_skipping_what_is_locked() {
     for regions in [Regions::One, Regions::Many] {
         let database = open(regions).await;
@@ -230,7 +230,7 @@ async fn workers_share_a_queue_by_skipping_what_is_locked() {
 }
 
 /// Only the rows that come out are locked.
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_limit_limits_the_locks() {
     let database = open(Regions::One).await;
     let (mut first, mut second) = (root(&database), root(&database));
@@ -286,7 +286,7 @@ impl StoreService for Interposed<dyn StoreService> {
 }
 
 /// There is a row with this key at every moment; only which one changes, between the reads of the index and of the row.
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_read_through_a_unique_index_sees_one_moment() {
     let between = Between::default();
     let hook = between.clone();
@@ -308,7 +308,7 @@ async fn a_read_through_a_unique_index_sees_one_moment() {
 }
 
 /// What was committed after BEGIN counts for the first statement that writes, too.
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn the_first_statement_that_writes_sees_what_is_committed() {
     let statements = [
         "DELETE FROM t WHERE state = 1",
@@ -334,7 +334,7 @@ async fn the_first_statement_that_writes_sees_what_is_committed() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_statement_under_autocommit_waits_for_locks_as_long_as_it_is_told() {
     let database = open(Regions::One).await;
     let (mut holder, mut session) = (root(&database), root(&database));

@@ -22,7 +22,7 @@ async fn transaction(database: &Arc<Database>, kind: &str, write: &str, seconds:
     true
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_new_child_and_the_end_of_its_parent() {
     const KINDS: [&str; 2] = ["PESSIMISTIC", "OPTIMISTIC"];
     let orders = [[0, 1, 2], [0, 1, 5], [0, 1, 7], [0, 5, 5], [0, 5, 7], [0, 7, 8]];

@@ -9,7 +9,7 @@ use crate::harness::{Regions, open, root};
 use crate::random::Client;
 
 /// The files were recorded on MySQL 8.4 with `cargo xtask fuzz-sql --clients N --recordings DIR`.
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn results_and_waits_match_mysql() {
     let folder = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("tests/interleavings");
     let mut waits = 0;

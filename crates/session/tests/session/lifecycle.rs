@@ -153,7 +153,7 @@ async fn a_statement_that_is_not_admitted_has_no_effect() {
     assert_eq!(events.take()[1..], ["sent 3, affected 0"]);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_time_limit_hint_applies_to_its_own_statement_only() {
     let database = open(Regions::One).await;
     let (mut holder, mut waiter) = (root(&database), root(&database));
@@ -164,7 +164,7 @@ async fn a_time_limit_hint_applies_to_its_own_statement_only() {
     assert_eq!(code(&mut waiter, "SELECT * FROM t FOR UPDATE").await, 1205);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn jobs_report_their_rounds_and_do_not_keep_the_database_alive() {
     let database = open(Regions::One).await;
     tokio::time::sleep(Duration::from_millis(3500)).await;

@@ -2,7 +2,7 @@
 
 use crate::harness::{Regions, code, login, open, root};
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn the_statements_of_other_users_require_process() {
     let database = open(Regions::One).await;
     let mut root = root(&database);

@@ -44,7 +44,7 @@ async fn play(database: &Arc<Database>, case: &'static str) {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn clients_wait_and_deadlock_as_in_mysql() {
     let (setup, cases) = include_str!("row_locks.txt").split_once("\n\n").expect("a setup");
     for regions in [Regions::One, Regions::Many, Regions::Alone] {
@@ -57,7 +57,7 @@ async fn clients_wait_and_deadlock_as_in_mysql() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn read_committed_releases_a_row_that_no_longer_matches() {
     let database = open(Regions::One).await;
     let case = "a: CREATE TABLE t (id INT PRIMARY KEY, v INT); INSERT INTO t VALUES (1, 0); BEGIN; UPDATE t SET v = 1\n\
@@ -70,7 +70,7 @@ async fn read_committed_releases_a_row_that_no_longer_matches() {
 }
 
 /// Whenever the statement reads, there is a new row that another transaction is about to change.
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_full_table_update_finishes_beside_a_stream_of_new_rows() {
     let database = open(Regions::One).await;
     let [mut updater, mut holder, mut next] = [(); 3].map(|()| root(&database));
@@ -89,7 +89,7 @@ async fn a_full_table_update_finishes_beside_a_stream_of_new_rows() {
     database.close().await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_full_table_update_follows_a_row_that_keeps_moving() {
     let database = open(Regions::One).await;
     let [mut updater, mut mover, mut holder, mut next] = [(); 4].map(|()| root(&database));

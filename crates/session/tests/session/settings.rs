@@ -122,7 +122,7 @@ impl StoreService for Distant<dyn StoreService> {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn read_settings_save_round_trips() {
     let wrap = |inner| Arc::new(Distant(inner)) as Arc<dyn StoreConnector>;
     let session = &mut root(&open_behind(Regions::One, StoreProtocol::default(), None, wrap).await);

@@ -81,7 +81,7 @@ enum Keep {
 
 /// Runs the files, each on a database of its own; tells how many answers were given again.
 fn check_all(regions: Regions, protocol: StoreProtocol, keep: Keep, share: Share) -> u64 {
-    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let mut runtime = testkit::runtime::Builder::new_current_thread();
     match regions {
         Regions::Faulty => runtime.enable_time().start_paused(true),
         _ => runtime.enable_all(),

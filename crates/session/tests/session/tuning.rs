@@ -39,7 +39,7 @@ async fn a_replay_gives_the_same_plan_on_an_empty_server() {
     assert_eq!(values(&mut there, "SHOW TABLES").await, "t v");
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_replay_includes_columnar_replicas() {
     let (mut here, mut there) = (root(&open(Regions::One).await), root(&open(Regions::One).await));
     must(&mut here, "CREATE TABLE t (a INT); ALTER TABLE t SET TIFLASH REPLICA 1; ALTER TABLE t COMPACT")

@@ -19,7 +19,7 @@ async fn counts(session: &mut Session) -> Vec<String> {
     rows.iter().map(|row| row.join(" ")).collect()
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn nested_writes_count_once() {
     let mut session = root(&open(Regions::One).await);
     run(&mut session, TABLES).await.unwrap();
@@ -35,7 +35,7 @@ async fn nested_writes_count_once() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_repeated_statement_counts_once() {
     let database = open(Regions::One).await;
     let (mut holder, mut waiter) = (root(&database), root(&database));

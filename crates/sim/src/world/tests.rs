@@ -80,7 +80,7 @@ fn a_crash_at_any_write_of_a_move_loses_and_doubles_nothing() {
         // A Raft log is probed regularly, so the writes never end.
         for writes in 1..=MOVE_WRITES {
             let runtime =
-                tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+                testkit::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
             if !runtime.expect("a runtime").block_on(move_with_crash(stores, victim, writes)) {
                 break;
             }
@@ -100,7 +100,7 @@ fn a_transaction_goes_by_the_schema_of_its_snapshot() {
         clients: 1,
         ..Options::new(1, Workload::Sql(SqlTable::Accounts))
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+    let runtime = testkit::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     runtime.expect("a runtime").block_on(async {
         let world = World::new(&options);
         world.start().await;
@@ -177,7 +177,8 @@ async fn write_to_a_new_leader(sabotage: Option<Sabotage>) -> Result<(), Finding
 #[test]
 fn a_new_leader_commits_above_the_reads_of_the_old_one() {
     let play = |sabotage| {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+        let runtime =
+            testkit::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
         runtime.expect("a runtime").block_on(write_to_a_new_leader(sabotage))
     };
     play(None).expect("the write is above the read");
@@ -228,8 +229,8 @@ async fn read_column_files_after_faults(seed: u64) {
 fn learners_read_column_files_after_lag_splits_and_crashes() {
     // Changes stay in the delta with seed 5, and cause rebuilds with seed 2.
     for seed in [5, 2] {
-        tidewater_raft::seed_randomness(Some(seed));
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+        let runtime =
+            testkit::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
         runtime.expect("a runtime").block_on(read_column_files_after_faults(seed));
     }
 }

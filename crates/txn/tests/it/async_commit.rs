@@ -28,7 +28,7 @@ async fn cut_cluster(kind: StoreKind) -> TestCluster {
     cluster
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn one_round_of_requests_is_enough() {
     for kind in KINDS {
         let cluster = cut_cluster(kind).await;
@@ -75,7 +75,7 @@ impl CommitGate for CountingGate {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn every_request_goes_through_the_gate() {
     for kind in KINDS {
         for (refuse_from, expected, read) in
@@ -95,7 +95,7 @@ async fn every_request_goes_through_the_gate() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_commit_that_comes_too_late_for_the_gate_takes_two_phases() {
     for kind in KINDS {
         for writes in ["a=1 n=1 z=1", "a=1 b=1"] {
@@ -131,7 +131,7 @@ impl CommitGate for Held {
 /// Time stands still, so the placement driver's next timestamp is the next tick. Commits that bring old lower bounds
 /// and follow one another must all be at most one tick ahead of it, in one phase or async, committed by their clients
 /// or by others.
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn commits_never_run_ahead_of_the_next_timestamp() {
     for kind in KINDS {
         let cluster = cut_cluster(kind).await;
@@ -229,7 +229,7 @@ impl Abandoned<'_> {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn anybody_can_tell_the_end_of_an_abandoned_commit() {
     let all = ["a", "n", "z"];
     // What was locked, and what is read afterwards.
@@ -284,7 +284,7 @@ async fn anybody_can_tell_the_end_of_an_abandoned_commit() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_plain_lock_says_that_the_primary_decides() {
     for kind in KINDS {
         let cluster = cut_cluster(kind).await;
@@ -298,7 +298,7 @@ async fn a_plain_lock_says_that_the_primary_decides() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn garbage_collection_settles_async_commits() {
     for kind in KINDS {
         for complete in [true, false] {
@@ -358,7 +358,7 @@ impl StoreService for SeveredStore {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_client_may_die_between_any_two_messages() {
     let mut seen = BTreeMap::new();
     for kind in KINDS {
@@ -393,7 +393,7 @@ async fn a_client_may_die_between_any_two_messages() {
     assert_eq!(seen.len(), 3, "acknowledged, committed without that, and neither: {seen:?}");
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn an_answer_that_is_lost_once_is_made_up_for() {
     for kind in KINDS {
         for seed in 0..60 {

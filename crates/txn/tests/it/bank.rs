@@ -136,7 +136,7 @@ pub async fn cut(cluster: &TestCluster) {
     cluster.split_at(&["account02", "account03", "account05", "account08", "account09"]).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn money_is_neither_made_nor_lost() {
     for kind in [StoreKind::Fake, StoreKind::Real] {
         let cluster = TestCluster::start(kind, TxnConfig::default()).await;
@@ -159,7 +159,7 @@ async fn money_is_neither_made_nor_lost_on_threads() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn no_update_is_lost() {
     for kind in [StoreKind::Fake, StoreKind::Real] {
         let cluster = TestCluster::start(kind, TxnConfig::default()).await;

@@ -76,7 +76,7 @@ pub fn optimistic() -> TxnOptions {
     TxnOptions { kind: TxnKind::Optimistic, ..Default::default() }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn an_unknown_outcome_is_called_unknown() {
     let (answers, requests) =
         (Faults { lose_answer: 1.0, ..no_faults() }, Faults { lose_request: 1.0, ..no_faults() });
@@ -105,7 +105,7 @@ async fn an_unknown_outcome_is_called_unknown() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_commit_that_is_dropped_half_way_leaves_no_lock() {
     let cases = [
         // Before the primary's commit is sent the transaction is rolled back; afterwards it is what the store makes of
@@ -144,7 +144,7 @@ async fn a_commit_that_is_dropped_half_way_leaves_no_lock() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn locking_that_is_dropped_half_way_leaves_no_lock() {
     for kind in [StoreKind::Fake, StoreKind::Real] {
         let cluster = TestCluster::start(kind, TxnConfig::default()).await;
@@ -167,7 +167,7 @@ async fn locking_that_is_dropped_half_way_leaves_no_lock() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn who_was_deposed_may_have_committed() {
     // The store that answers so has committed; whoever asks for the outcome hears of it.
     for times in [1, usize::MAX] {

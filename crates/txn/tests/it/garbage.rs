@@ -11,7 +11,7 @@ use crate::cluster::{StoreKind, TestCluster, key, pairs};
 const DAY: Duration = Duration::from_secs(86_400);
 const FIVE_MINUTES: Duration = Duration::from_secs(300);
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn claimed_versions_are_kept_and_others_are_missed() {
     let cluster = TestCluster::start(StoreKind::Real, TxnConfig::default()).await;
     let collector = cluster.another_client(TxnConfig::default());
@@ -47,7 +47,7 @@ async fn claimed_versions_are_kept_and_others_are_missed() {
 }
 
 /// Locks go no further than the safe point does: their transactions may be alive.
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn locks_of_transactions_that_are_claimed_stay() {
     let cluster = TestCluster::start(StoreKind::Real, TxnConfig::default()).await;
     let collector = cluster.another_client(TxnConfig::default());

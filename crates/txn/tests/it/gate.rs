@@ -126,7 +126,7 @@ async fn prepare(kind: StoreKind, fate: Fate, passes: usize, (writes, two_phases
     Commit { cluster, txn, gate, seen }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_commit_without_an_answer_leaves_the_gate_to_others() {
     // Seconds: at once where nothing was done, else when it is too late for what may arrive.
     let cases = [(Fate::Refused, 0.0..0.1), (Fate::Hangs, 1.0..2.5)];
@@ -149,7 +149,7 @@ async fn a_commit_without_an_answer_leaves_the_gate_to_others() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_commit_that_was_given_up_keeps_the_gate_while_it_may_happen() {
     for kind in KINDS {
         let Commit { mut txn, gate, .. } = prepare(kind, Fate::Hangs, usize::MAX, WRITES[0]).await;
@@ -161,7 +161,7 @@ async fn a_commit_that_was_given_up_keeps_the_gate_while_it_may_happen() {
 }
 
 /// The answer to the only request that was let through gets lost: the keys know.
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn the_keys_tell_what_a_lost_answer_said() {
     for kind in KINDS {
         for writes in WRITES {

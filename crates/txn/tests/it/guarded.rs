@@ -110,7 +110,7 @@ async fn live(kind: StoreKind, seed: u64) {
 #[test]
 fn entries_agree_with_their_rows_while_they_are_backfilled() {
     for seed in 0..SEEDS {
-        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let mut runtime = testkit::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_time().start_paused(true).build().unwrap();
         runtime.block_on(live(StoreKind::Real, seed));
     }

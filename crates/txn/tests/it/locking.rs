@@ -21,7 +21,7 @@ fn values(locked: &Locked) -> String {
         .join(" ")
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn locks_return_what_they_guard() {
     on_each_store(|cluster| async move {
         cluster.write("a=1 e=1").await;
@@ -41,7 +41,7 @@ async fn locks_return_what_they_guard() {
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn only_existing_keys_may_be_locked() {
     on_each_store(|cluster| async move {
         cluster.write("a=1").await;
@@ -59,7 +59,7 @@ async fn only_existing_keys_may_be_locked() {
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_lock_is_waited_for() {
     on_each_store(|cluster| async move {
         cluster.write("a=1").await;
@@ -92,7 +92,7 @@ async fn a_lock_is_waited_for() {
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn waiting_has_limits() {
     on_each_store(|cluster| async move {
         cluster.write("a=1 b=1 e=1").await;
@@ -126,7 +126,7 @@ async fn waiting_has_limits() {
 }
 
 /// The lock that keeps all others alive is one of ours, whatever was left out before it.
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_key_that_is_left_out_is_never_the_primary() {
     on_each_store(|cluster| async move {
         cluster.write("a=1 c=1 z=1").await;
@@ -154,7 +154,7 @@ async fn a_key_that_is_left_out_is_never_the_primary() {
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_transaction_goes_on_after_locking_was_given_up() {
     on_each_store(|cluster| async move {
         let mut holder = cluster.pessimistic().await;
@@ -174,7 +174,7 @@ async fn a_transaction_goes_on_after_locking_was_given_up() {
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_commit_waits_for_locks_as_long_as_the_transaction_is_set_to() {
     on_each_store(|cluster| async move {
         let mut holder = cluster.pessimistic().await;
@@ -191,7 +191,7 @@ async fn a_commit_waits_for_locks_as_long_as_the_transaction_is_set_to() {
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_circle_of_waiters_is_broken() {
     on_each_store(|cluster| async move {
         cluster.write("a=1 e=1").await;
@@ -220,7 +220,7 @@ async fn a_circle_of_waiters_is_broken() {
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_statement_sees_what_it_locks() {
     on_each_store(|cluster| async move {
         cluster.write("a=1").await;
@@ -241,7 +241,7 @@ async fn a_statement_sees_what_it_locks() {
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn inserts_are_checked_when_locked() {
     on_each_store(|cluster| async move {
         cluster.write("a=1 e=1").await;
@@ -268,7 +268,7 @@ async fn inserts_are_checked_when_locked() {
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_living_holder_keeps_its_locks_a_dropped_one_does_not() {
     on_each_store(|cluster| async move {
         let mut holder = cluster.pessimistic().await;
@@ -287,7 +287,7 @@ async fn a_living_holder_keeps_its_locks_a_dropped_one_does_not() {
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn abandoned_pessimistic_locks_lapse() {
     on_each_store(|cluster| async move {
         let mut holder = cluster.pessimistic().await;
@@ -303,7 +303,7 @@ async fn abandoned_pessimistic_locks_lapse() {
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn readers_do_not_wait_for_pessimistic_locks_nor_long_for_commits() {
     on_each_store(|cluster| async move {
         cluster.write("a=1 e=1").await;
@@ -323,7 +323,7 @@ async fn readers_do_not_wait_for_pessimistic_locks_nor_long_for_commits() {
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn optimistic_locks_are_checked_at_commit() {
     on_each_store(|cluster| async move {
         cluster.write("a=1 e=1").await;
@@ -337,7 +337,7 @@ async fn optimistic_locks_are_checked_at_commit() {
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_get_for_update_sees_the_latest_value_and_keeps_it() {
     on_each_store(|cluster| async move {
         cluster.write("a=1 k=1").await;
@@ -365,7 +365,7 @@ async fn a_get_for_update_sees_the_latest_value_and_keeps_it() {
 
 /// Two transactions that had to give up, and waited for each other's locks before they did, would wait for the longest
 /// time there is.
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_commit_that_has_failed_waits_for_no_lock() {
     on_each_store(|cluster| async move {
         cluster.write("a=1 e=1").await;
@@ -386,7 +386,7 @@ async fn a_commit_that_has_failed_waits_for_no_lock() {
 }
 
 /// Each has locked in one region what the other wants there, and no store sees both waits.
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_pessimistic_commit_does_not_wait_for_an_optimistic_one_that_waits_for_it() {
     on_each_store(|cluster| async move {
         cluster.write("a=1 e=1").await;
@@ -413,7 +413,7 @@ async fn a_pessimistic_commit_does_not_wait_for_an_optimistic_one_that_waits_for
 }
 
 /// Whoever commits after our snapshot leaves us in conflict: there is nothing to wait for.
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn an_optimistic_commit_does_not_wait_for_a_younger_one() {
     on_each_store(|cluster| async move {
         let mut old = cluster.optimistic().await;
@@ -427,7 +427,7 @@ async fn an_optimistic_commit_does_not_wait_for_a_younger_one() {
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn an_insert_that_is_taken_back_was_right_only_if_the_key_did_not_exist() {
     on_each_store(|cluster| async move {
         cluster.write("a=1").await;

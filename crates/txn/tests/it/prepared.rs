@@ -31,7 +31,7 @@ async fn prepare(client: &TxnClient, name: u64, writes: &str) -> Result<bool, Tx
     txn.prepare(value(&name.to_string()), value("note")).await
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn garbage_collection_passes_a_prepared_transaction() {
     let cluster = start().await;
     let (client, long) = (&cluster.client, "v".repeat(300));
@@ -52,7 +52,7 @@ async fn garbage_collection_passes_a_prepared_transaction() {
     assert_eq!(cluster.read("a b c d999 e").await, format!("{AFTER} d999={long} e=-"));
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_duplicate_key_fails_the_preparation() {
     let cluster = start().await;
     let mut txn = cluster.pessimistic().await;
@@ -60,14 +60,14 @@ async fn a_duplicate_key_fails_the_preparation() {
     assert!(matches!(txn.prepare(value("name"), value("")).await, Err(TxnError::KeyExists { .. })));
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_store_that_cannot_amend_locks_fails_the_preparation() {
     let cluster = TestCluster::start(StoreKind::Fake, TxnConfig::default()).await;
     assert!(matches!(prepare(&cluster.client, 0, AFTER).await, Err(TxnError::Store { .. })));
     assert_eq!(cluster.client.prepared_transactions().await.unwrap(), []);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_crash_at_any_step_leaves_all_writes_or_none() {
     let (cluster, mut commits) = (start().await, 0);
     for millis in 0..150 {
@@ -91,7 +91,7 @@ async fn a_crash_at_any_step_leaves_all_writes_or_none() {
     assert!((10..140).contains(&commits), "{commits}");
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn competing_coordinators_agree() {
     let cluster = start().await;
     for seed in 0..60 {

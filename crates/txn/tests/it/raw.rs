@@ -48,7 +48,7 @@ fn in_keyspace(id: u32) -> TxnConfig {
     TxnConfig { keyspace: Keyspace::new(id), ..Default::default() }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn raw_calls_do_what_they_say() {
     for config in [TxnConfig::default(), in_keyspace(5)] {
         let cluster = TestCluster::start(StoreKind::Fake, TxnConfig::default()).await;
@@ -139,7 +139,7 @@ proptest! {
     fn raw_calls_agree_with_a_map(ops in proptest::collection::vec(raw_op(), 1..60), seed: u64) {
         // 40 as an end is no end.
         let name = |index: u8| if index >= 40 { Key::default() } else { key(&format!("k{index:02}")) };
-        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap().block_on(async {
+        testkit::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap().block_on(async {
             let cluster = TestCluster::start(StoreKind::Fake, TxnConfig::default()).await;
             cut_plain(&cluster, &["k07", "k20", "k21", "k33"]).await;
             // Without duplicates: a write that comes late is another write.
@@ -189,7 +189,7 @@ proptest! {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn keyspaces_do_not_see_each_other() {
     for kind in [StoreKind::Fake, StoreKind::Real] {
         for cuts in [&[][..], &["x\0\0\u{1}", "x\0\0\u{1}m", "x\0\0\u{2}", "x\0\0\u{2}c"][..]] {
@@ -217,7 +217,7 @@ async fn keyspaces_do_not_see_each_other() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn errors_and_locks_speak_of_the_callers_keys() {
     for kind in [StoreKind::Fake, StoreKind::Real] {
         let cluster = TestCluster::start(kind, TxnConfig::default()).await;

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::cluster::{StoreKind, TestCluster, key, on_each_store, pairs, text};
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_snapshot_does_not_change() {
     on_each_store(|cluster| async move {
         cluster.write("a=1 b=1 m=1").await;
@@ -31,7 +31,7 @@ async fn a_snapshot_does_not_change() {
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn scans_cross_regions_and_pages_both_ways() {
     on_each_store(|cluster| async move {
         let names: Vec<_> = (0..200).map(|i| format!("{}{i:03}", ["a", "c", "m", "x"][i % 4])).collect();
@@ -81,7 +81,7 @@ async fn scans_cross_regions_and_pages_both_ways() {
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_client_with_old_regions_finds_its_way() {
     for kind in [StoreKind::Fake, StoreKind::Real] {
         let cluster = TestCluster::start(kind, TxnConfig::default()).await;
@@ -102,7 +102,7 @@ async fn a_client_with_old_regions_finds_its_way() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn ranges_are_cut_along_regions() {
     let cluster = TestCluster::start(StoreKind::Fake, TxnConfig::default()).await;
     cluster.split_at(&["c", "f", "k"]).await;
@@ -160,7 +160,7 @@ impl StoreConnector for NotReadyConnector {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_stale_read_that_comes_too_early_asks_the_leader() {
     for kind in [StoreKind::Fake, StoreKind::Real] {
         let cluster = TestCluster::start(kind, TxnConfig::default()).await;
@@ -182,7 +182,7 @@ async fn a_stale_read_that_comes_too_early_asks_the_leader() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_timestamp_of_low_resolution_is_not_older_than_its_limit() {
     let config = TxnConfig { low_resolution_age_max: Duration::from_secs(1), ..Default::default() };
     let cluster = TestCluster::start(StoreKind::Fake, config).await;

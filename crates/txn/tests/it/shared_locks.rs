@@ -84,7 +84,7 @@ async fn with_each_commit(test: impl AsyncFn(TestCluster, Store)) {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_store_without_shared_locks_grants_exclusive_ones() {
     for (kind, expected) in [(StoreKind::Real, "ok"), (StoreKind::Fake, "lock not available")] {
         let cluster = TestCluster::start(kind, TxnConfig::default()).await;
@@ -95,7 +95,7 @@ async fn a_store_without_shared_locks_grants_exclusive_ones() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn of_an_optimistic_holder_and_writer_the_first_to_commit_wins() {
     on_each_store(|cluster| async move {
         for first in [0, 1] {
@@ -110,7 +110,7 @@ async fn of_an_optimistic_holder_and_writer_the_first_to_commit_wins() {
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn shared_locks_last_as_long_as_their_heartbeats() {
     let config = TxnConfig { lifetime_max: Duration::from_secs(60), ..TxnConfig::default() };
     let cluster = TestCluster::start(StoreKind::Real, config).await;
@@ -124,7 +124,7 @@ async fn shared_locks_last_as_long_as_their_heartbeats() {
     assert_eq!(commit(holder, "c=1").await, "rolled back");
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_lost_shared_lock_fails_the_commit_only_if_the_key_was_written() {
     with_each_commit(async |cluster, store| {
         for (write, expected) in [("q=1", "ok"), ("p=2", "rolled back")] {
@@ -138,7 +138,7 @@ async fn a_lost_shared_lock_fails_the_commit_only_if_the_key_was_written() {
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_writer_that_read_before_a_holder_committed_reads_again_with_its_lock() {
     with_each_commit(async |cluster, store| {
         for restarts in [false, true] {
@@ -156,7 +156,7 @@ async fn a_writer_that_read_before_a_holder_committed_reads_again_with_its_lock(
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_writer_fails_if_a_holder_may_have_committed_while_its_lock_was_lost() {
     with_each_commit(async |cluster, store| {
         let (mut holder, mut writer) = (cluster.pessimistic().await, cluster.pessimistic().await);
@@ -170,7 +170,7 @@ async fn a_writer_fails_if_a_holder_may_have_committed_while_its_lock_was_lost()
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_delayed_duplicate_does_not_restore_a_lost_lock() {
     with_each_commit(async |cluster, store| {
         for is_shared in [false, true] {
@@ -187,7 +187,7 @@ async fn a_delayed_duplicate_does_not_restore_a_lost_lock() {
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_waiter_keeps_its_place_while_holders_come_and_go() {
     let cluster = &TestCluster::start(StoreKind::Real, TxnConfig::default()).await;
     let served = &Mutex::new(Vec::new());

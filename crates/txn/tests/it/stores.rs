@@ -161,7 +161,7 @@ impl Stores {
 
 const COLUMNAR: [&str; 2] = ["columnar", "tiflash"];
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn learners_serve_exact_snapshots_beside_writers() {
     let mut stores = Stores::new(true);
     for name in ["a", "tiflash", "columnar", "b", "c"] {
@@ -197,7 +197,7 @@ async fn learners_serve_exact_snapshots_beside_writers() {
     stores.await_regions(COLUMNAR, [0, 0]).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn reads_fall_back_to_another_learner_and_then_to_the_leader() {
     let mut stores = Stores::new(false);
     for name in ["a", "tiflash", "columnar"] {
@@ -224,7 +224,7 @@ async fn reads_fall_back_to_another_learner_and_then_to_the_leader() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_sleeping_leader_completes_an_interrupted_and_slow_snapshot() {
     let mut stores = Stores::new(false);
     for name in ["a", "tiflash", "columnar"] {
@@ -242,7 +242,7 @@ async fn a_sleeping_leader_completes_an_interrupted_and_slow_snapshot() {
     stores.await_regions(COLUMNAR, [1, 1]).await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn single_copies_become_raft_groups_and_move() {
     let mut stores = Stores::new(false);
     stores.start_without_raft("a").await;
@@ -258,7 +258,7 @@ async fn single_copies_become_raft_groups_and_move() {
     assert_eq!(stores.count_now().await, (4, "a b".to_owned()));
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_move_interrupted_before_the_upgrade_leaves_one_owner() {
     for was_received in [false, true] {
         let mut stores = Stores::new(false);

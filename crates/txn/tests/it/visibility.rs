@@ -180,7 +180,7 @@ fn acknowledged_commits_are_whole_and_seen_by_whoever_begins_later() {
     for kind in [StoreKind::Fake, StoreKind::Real] {
         let mut commits = 0;
         for seed in 0..SEEDS {
-            let mut runtime = tokio::runtime::Builder::new_current_thread();
+            let mut runtime = testkit::runtime::Builder::new_current_thread();
             let runtime = runtime.enable_time().start_paused(true).build().unwrap();
             commits += runtime.block_on(live(kind, seed));
         }

@@ -6,7 +6,7 @@ use tidewater_txn::{OnePhaseCommit, TxnConfig, TxnError};
 
 use crate::cluster::{StoreKind, TestCluster, apply, key, name, on_each_store, pairs, read, value};
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_transaction_reads_its_own_writes() {
     on_each_store(|cluster| async move {
         cluster.write("a=1 c=1 e=1 g=1").await;
@@ -27,7 +27,7 @@ async fn a_transaction_reads_its_own_writes() {
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn commits_are_seen_from_their_timestamp_on() {
     for one_phase_commit in [OnePhaseCommit::WhenPossible, OnePhaseCommit::Never] {
         for kind in [StoreKind::Fake, StoreKind::Real] {
@@ -50,7 +50,7 @@ async fn commits_are_seen_from_their_timestamp_on() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn the_first_committer_wins() {
     on_each_store(|cluster| async move {
         cluster.write("a=1 d=1").await;
@@ -67,7 +67,7 @@ async fn the_first_committer_wins() {
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn inserts_of_existing_keys_fail() {
     on_each_store(|cluster| async move {
         cluster.write("a=1 z=1").await;
@@ -95,7 +95,7 @@ async fn inserts_of_existing_keys_fail() {
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn large_transactions_take_many_requests() {
     let config = TxnConfig { request_bytes_max: 200, request_keys_max: 7, ..Default::default() };
     for kind in [StoreKind::Fake, StoreKind::Real] {
@@ -117,7 +117,7 @@ async fn large_transactions_take_many_requests() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn limits_have_names() {
     let config = TxnConfig { txn_bytes_max: 100, entry_bytes_max: 50, ..Default::default() };
     let cluster = TestCluster::start(StoreKind::Fake, config).await;
@@ -129,7 +129,7 @@ async fn limits_have_names() {
     txn.commit().await.unwrap();
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_refused_commit_leaves_nothing() {
     on_each_store(|cluster| async move {
         for writes in ["a=1", "a=1 e=1 z=1"] {
@@ -147,7 +147,7 @@ async fn a_refused_commit_leaves_nothing() {
     .await;
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn the_locks_of_the_dead_are_settled() {
     // A client that stops after its first phase, by a check that never returns an answer in time: its locks lapse.
     for kind in [StoreKind::Fake, StoreKind::Real] {
@@ -177,7 +177,7 @@ async fn the_locks_of_the_dead_are_settled() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn old_locks_are_settled_by_garbage_collection() {
     on_each_store(|cluster| async move {
         cluster.write("a=1 e=1").await;

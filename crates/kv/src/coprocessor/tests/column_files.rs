@@ -238,7 +238,7 @@ impl Query {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn random_histories_read_the_same_from_files_and_rows() {
     let seeds = std::env::var("TIDEWATER_COLUMNAR_SEEDS").map_or(3, |count| count.parse().unwrap());
     for seed in 0..seeds {
@@ -312,7 +312,7 @@ async fn random_history(rng: &mut SmallRng) -> [u64; 3] {
     sources
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn files_and_changes_survive_gc_and_a_crash() {
     let engine = Arc::new(MemoryEngine::with_crashes());
     let store = Store::loaded(engine.clone());
@@ -329,7 +329,7 @@ async fn files_and_changes_survive_gc_and_a_crash() {
     assert_eq!(status.ready, all_rows());
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_rebuilt_file_serves_older_snapshots() {
     let mut store = Store::loaded(Arc::new(MemoryEngine::new()));
     (0..40).for_each(|at| store.write(commit([-1, 5], 50 + 2 * at, Some(row(at as i64, 300)))));
@@ -350,7 +350,7 @@ async fn a_rebuilt_file_serves_older_snapshots() {
 }
 
 #[cfg(feature = "rocksdb")]
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_clean_shutdown_saves_changed_rows_and_the_columns_in_use() {
     let directory = tempfile::tempdir().unwrap();
     let engine = Arc::new(crate::RocksEngine::open(directory.path()).unwrap());
@@ -374,7 +374,7 @@ async fn a_clean_shutdown_saves_changed_rows_and_the_columns_in_use() {
     assert_eq!([store.sources(60).await, store.sources(80).await], [[298, 2, 0], [298, 1, 0]]);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn locks_block_or_are_read_through_as_in_rows() {
     let store = Store::loaded(Arc::new(MemoryEngine::new()));
     let mut batch = commit([200], 30, Some(row(1, 1)));
@@ -391,7 +391,7 @@ async fn locks_block_or_are_read_through_as_in_rows() {
     assert!(Query::all().compare(&view, UNORDERED).await.file_rows >= 206);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn zone_maps_skip_blocks_but_not_their_changed_rows() {
     let store = Store::loaded(Arc::new(MemoryEngine::new()));
     store.write(commit([3], 30, Some(row(999, 1))));
@@ -399,7 +399,7 @@ async fn zone_maps_skip_blocks_but_not_their_changed_rows() {
     assert_eq!(query.compare(&store.view(40), FLAG_COLUMNAR).await.skipped_blocks, 74);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_bulk_load_a_range_deletion_and_a_failed_write_cause_rebuilds() {
     let mut store = Store::loaded(Arc::new(MemoryEngine::new()));
     let mut batch = commit(ROWS..2 * ROWS, 30, Some(row(1, 1)));
@@ -417,7 +417,7 @@ async fn a_bulk_load_a_range_deletion_and_a_failed_write_cause_rebuilds() {
     assert_eq!(store.sources(70).await, [0, 20, 0]);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_full_disk_is_reported() {
     struct Full;
     impl Disk for Full {
@@ -436,7 +436,7 @@ async fn a_full_disk_is_reported() {
 }
 
 #[cfg(feature = "rocksdb")]
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn damaged_files_are_rebuilt_and_dropped_ones_are_deleted() {
     let directory = tempfile::tempdir().unwrap();
     let engine = Arc::new(crate::RocksEngine::open(directory.path()).unwrap());

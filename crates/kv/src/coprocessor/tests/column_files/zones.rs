@@ -19,7 +19,7 @@ async fn compare(view: &ReadView, range: &KeyRange, steps: &[tipb::Executor]) ->
     counts.skipped_blocks
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn top_rows_and_extremes_ignore_deleted_and_excluded_rows() {
     let store = Store::loaded(Arc::new(MemoryEngine::new()));
     store.write(commit([0, 297, 299], 50, None));

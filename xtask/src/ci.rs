@@ -1,10 +1,10 @@
-//! `cargo xtask ci`: everything that must be green, in the order in which it fails fastest.
+//! `cargo xtask ci`: everything that must be green, with the quick checks first.
 
 use std::fmt;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use clap::Args;
 
 use crate::totals::Totals;
@@ -46,10 +46,8 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         cargo.envs(library.clone());
         cargo
     };
-    let lints = ["clippy", "--workspace", "--all-targets", "--", "--deny", "warnings"];
-    steps.time("clippy", || command::run(cargo().args(lints)))?;
     // Builds the programs, too. `cargo build` would compile most libraries once more: without the features that only
-    // tests need. Clippy has checked the examples, so only the full run links them.
+    // tests need. Clippy checks the examples, so only the full run links them.
     let tests = |targets: &str| {
         let mut tests = cargo();
         tests.args(["test", "--workspace", "--no-fail-fast", targets]);
@@ -57,6 +55,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         tests.envs(plugins.iter().map(|folder| ("TIDEWATER_PLUGIN_EXAMPLES", folder)));
         if options.full {
             tests.env("TIDEWATER_FULL_TESTS", "1").env("TIDEWATER_TPCH_SCALE", "0.1");
+            tests.env("PROPTEST_RNG_SEED", std::process::id().to_string());
         }
         tests
     };
@@ -68,16 +67,28 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     }
     let mut documentation = with_low_priority(&documentation);
     let program = command::target_dir().join("debug/tidewater");
-    // Documentation tests mostly compile, so they can use the time in which other tests wait or use one core.
-    let (mut totals, output) = std::thread::scope(|scope| {
-        let background = scope.spawn(|| documentation.output());
+    let mut lints = with_low_priority(cargo().args([
+        "clippy",
+        "--workspace",
+        "--all-targets",
+        "--",
+        "--deny",
+        "warnings",
+    ]));
+    // Documentation tests and Clippy mostly compile, so they can use the time in which other tests wait or use one
+    // core. Clippy comes second because it holds Cargo's lock, which the tests need in order to start.
+    let (mut totals, (documented, linted)) = std::thread::scope(|scope| {
+        let background = scope.spawn(|| (documentation.output(), lints.output()));
         let totals = steps.time("tests", || Totals::of(&mut tests("--tests")))?;
         steps.time("browser tests", || dashboard::test(&program))?;
         steps.time("monitoring", || monitoring::check(&program))?;
-        let output = steps.time("documentation tests", || background.join().expect("it only runs a command"));
-        anyhow::Ok((totals, output.context("cannot start the documentation tests")?))
+        let outputs = steps.time("rest of documentation tests and clippy", || background.join());
+        anyhow::Ok((totals, outputs.expect("it only runs commands")))
     })?;
-    totals += Totals::of_output(&documentation, &output)?;
+    totals +=
+        Totals::of_output(&documentation, &documented.context("cannot start the documentation tests")?)?;
+    let linted = linted.context("cannot start Clippy")?;
+    eprintln!("$ {}\n{}", command::display(&lints), String::from_utf8_lossy(&linted.stderr));
     if options.full && !options.no_docs {
         let mut docs = cargo();
         docs.args(["doc", "--workspace", "--no-deps"]).env("RUSTDOCFLAGS", "--deny warnings");
@@ -85,12 +96,16 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     }
     println!("{steps}");
     println!("{totals}");
+    ensure!(linted.status.success(), "Clippy failed: {}", linted.status);
     totals.must_be_green()
 }
 
 fn with_low_priority(command: &Command) -> Command {
     let mut nice = Command::new("nice");
-    nice.arg(command.get_program()).args(command.get_args()).current_dir(command::workspace_root());
+    nice.args(["-n", "19"])
+        .arg(command.get_program())
+        .args(command.get_args())
+        .current_dir(command::workspace_root());
     for (name, value) in command.get_envs() {
         match value {
             Some(value) => nice.env(name, value),

@@ -1,7 +1,6 @@
 //! A cluster of processes on a temporary directory: a placement driver, stores, a SQL node. All end when dropped.
 
 use std::io::{BufRead, BufReader};
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -9,6 +8,7 @@ use std::time::Duration;
 use mysql_async::{Conn, Opts, OptsBuilder};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
+pub use testkit::reserve_port as free_port;
 use tokio::time::Instant;
 
 /// How long a node may take to let a client in: the first one makes the system tables, perhaps on a busy machine.
@@ -208,16 +208,10 @@ pub async fn accepted(node: &Opts) -> Conn {
     }
 }
 
-/// An address of this machine that nobody had a moment ago, and its port.
+/// A reserved loopback address, and its port.
 pub fn free_address() -> (String, String) {
     let port = free_port();
     (format!("127.0.0.1:{port}"), port.to_string())
-}
-
-/// A port that nobody had a moment ago.
-pub fn free_port() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    listener.local_addr().expect("its address").port()
 }
 
 fn text_of(path: &Path) -> String {

@@ -75,7 +75,7 @@ pub async fn until(what: &str, mut holds: impl FnMut() -> bool) {
 async fn an_operator_sees_and_changes_a_cluster() {
     let cluster = ClusterProcess::start_with(3, 3);
     // The first address is of nobody; the second may be of a member that does not lead.
-    let ctl = Ctl(format!("http://127.0.0.1:1,http://{}", cluster.pd_address_of(1)));
+    let ctl = Ctl(format!("http://127.0.0.1:{},http://{}", free_port(), cluster.pd_address_of(1)));
 
     let members = ctl.text(&["members"]);
     assert!(members.starts_with("NAME") && members.contains("pd-2"), "{members}");
@@ -157,6 +157,7 @@ async fn cut_and_merge(ctl: &Ctl, region: &str) {
     until("the region is cut", || end() != whole).await;
     let border = end();
     let border = border.as_str().expect("a key");
+    until("the right part is reported", || ctl.run(&["region", "--key", border]).status.success()).await;
     let right = ctl.json(&["region", "--key", border])["id"].to_string();
     ctl.text(&["operators", "add", "scatter-region", &right, "--group", "ctl"]);
     // A part is not well at once.
@@ -240,9 +241,10 @@ fn refusals(ctl: &Ctl, region: &str) {
         let refusal = ctl.refusal(arguments);
         assert!(refusal.contains(words) && !refusal.contains("panicked"), "{arguments:?}: {refusal}");
     }
-    let nobody = Ctl("http://127.0.0.1:1,127.0.0.1:2,this is none".to_owned()).refusal(&["stores"]);
-    for address in ["http://127.0.0.1:1/", "http://127.0.0.1:2/", "this is none"] {
-        assert!(nobody.contains(address), "{nobody}");
+    let [first, second] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
+    let nobody = Ctl(format!("http://{first},{second},this is none")).refusal(&["stores"]);
+    for address in [format!("http://{first}/"), format!("http://{second}/"), "this is none".to_owned()] {
+        assert!(nobody.contains(&address), "{nobody}");
     }
 }
 

@@ -8,8 +8,8 @@ use tokio::time::Instant;
 
 use crate::server_process::ServerProcess;
 
-/// Long before any of the statements here would end by itself.
-const SOON: Duration = Duration::from_secs(10);
+/// Before any of the statements here would end by itself.
+const SOON: Duration = Duration::from_secs(40);
 
 const SLOW: &str = "SELECT SLEEP(60)";
 

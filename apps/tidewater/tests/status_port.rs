@@ -13,7 +13,14 @@ use crate::server_process::ServerProcess;
 
 pub async fn status_address(conn: &mut Conn, kind: &str) -> String {
     let query = "SELECT status_address FROM information_schema.cluster_info WHERE type = ?";
-    conn.exec_first(query, (kind,)).await.unwrap().unwrap()
+    // A node publishes its address in the background.
+    for _ in 0..1200 {
+        match conn.exec_first::<Option<String>, _, _>(query, (kind,)).await.unwrap().flatten() {
+            Some(address) if !address.is_empty() => return address,
+            _ => tokio::time::sleep(Duration::from_millis(50)).await,
+        }
+    }
+    panic!("no {kind} has a status address");
 }
 
 pub fn request(address: &str, line: &str, headers: &str) -> String {

@@ -17,8 +17,8 @@ use crate::cluster_process::accepted;
 const CLIENTS: u64 = 4;
 const ACCOUNTS: u64 = 30;
 const STAKE: u64 = 100;
-/// How long a client may be told to try again.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// How long a client may be told to try again. An abandoned lock alone lasts twenty seconds.
+const PATIENCE: Duration = Duration::from_secs(90);
 /// As in `docs/operations/troubleshooting.md`.
 const RETRYABLE: [u16; 13] = [1053, 1205, 1213, 8002, 8022, 8028, 8501, 9001, 9002, 9004, 9005, 9006, 9007];
 

@@ -28,3 +28,5 @@ mod replicated;
 mod rotten;
 #[path = "it/tls.rs"]
 mod tls;
+#[path = "it/waiting.rs"]
+mod waiting;

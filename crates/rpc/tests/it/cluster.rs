@@ -18,6 +18,8 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::diagnostics::{lock_as, statements};
 
+use crate::waiting::{TIMEOUT, attempts};
+
 /// Shows what is logged, as the environment's `RUST_LOG` asks.
 pub fn show_logs() {
     let filter = tracing_subscriber::EnvFilter::from_default_env();
@@ -25,16 +27,9 @@ pub fn show_logs() {
     let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
 }
 
-/// Waits for an address whose last owner is about to go.
-async fn bind(address: &str) -> RpcServer {
-    let deadline = Instant::now() + Duration::from_secs(10);
-    loop {
-        match RpcServer::bind(address, Security::default()).await {
-            Ok(server) => return server,
-            Err(error) if Instant::now() > deadline => panic!("{error}"),
-            Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
-        }
-    }
+/// An address that stays free while its server is down.
+pub fn reserved_address() -> String {
+    format!("127.0.0.1:{}", testkit::reserve_port())
 }
 
 /// A placement driver behind a socket until `stop`: a client of it, its address, the cluster's id.
@@ -48,7 +43,7 @@ pub async fn start_pd_at(
     config: PdConfig,
     stop: &CancellationToken,
 ) -> (Arc<GrpcPd>, String, u64) {
-    let server = bind(address).await;
+    let server = RpcServer::bind(address, Security::default()).await.unwrap();
     let address = server.local_addr().unwrap().to_string();
     let pd = PlacementDriver::open(config, Arc::new(MemoryStorage::new()), Arc::new(SystemClock)).unwrap();
     let cluster_id = pd.cluster_id();
@@ -212,7 +207,7 @@ async fn money_is_kept_while_regions_split_and_move() {
         tokio::spawn(async move {
             let mut done = 0;
             for round in 0.. {
-                if round >= ROUNDS && balanced.is_cancelled() {
+                if round >= ROUNDS && done > ROUNDS / 4 && balanced.is_cancelled() {
                     break;
                 }
                 let kind = if worker % 2 == 0 { TxnKind::Pessimistic } else { TxnKind::Optimistic };
@@ -256,7 +251,7 @@ async fn a_deadlock_over_two_stores_is_found_before_the_wait_ends() {
     client.split_regions([Key::new("m")]).await.unwrap();
     let (one, two) = (Key::new("a"), Key::new("z"));
     let mut apart = false;
-    for _ in 0..200 {
+    for _ in attempts() {
         let client = cluster.client();
         let (low, high) = (client.locate(&one).await.unwrap(), client.locate(&two).await.unwrap());
         apart = low.leader_store() != high.leader_store();
@@ -284,8 +279,7 @@ async fn a_deadlock_over_two_stores_is_found_before_the_wait_ends() {
             },
         )
     };
-    let (first, second) =
-        tokio::time::timeout(Duration::from_secs(10), crossing).await.expect("nobody was told");
+    let (first, second) = tokio::time::timeout(TIMEOUT, crossing).await.expect("nobody was told");
     let results = [first, second];
     let told = results.iter().filter(|result| matches!(result, Err(TxnError::Deadlock { .. }))).count();
     assert_eq!(told, 1, "{results:?}");

@@ -11,6 +11,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::{Builder, Runtime};
 use tokio_util::sync::CancellationToken;
 
+use crate::cluster::reserved_address;
+use crate::waiting::{TIMEOUT, attempts, crash, with_stopped_clock};
+
 /// Answers a get with its key, after as many milliseconds as its version says.
 struct Echo;
 
@@ -18,7 +21,9 @@ struct Echo;
 impl StoreService for Echo {
     async fn call(&self, request: StoreRequest) -> Result<StoreResponse, TransportError> {
         let StoreRequest::Get(get) = request else { return Err(TransportError::Closed) };
-        tokio::time::sleep(Duration::from_millis(get.version)).await;
+        if get.version > 0 {
+            tokio::time::sleep(Duration::from_millis(get.version)).await;
+        }
         Ok(StoreResponse::Get(kvrpcpb::GetResponse { value: get.key, ..Default::default() }))
     }
 }
@@ -57,7 +62,7 @@ async fn answers_find_their_askers_in_any_order() {
     stop.cancel();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_server_that_stops_answers_what_was_asked_and_waits_for_nobody() {
     let stop = CancellationToken::new();
     let (address, running) = serve("127.0.0.1:0", &stop).await;
@@ -67,18 +72,18 @@ async fn a_server_that_stops_answers_what_was_asked_and_waits_for_nobody() {
         let store = store.clone();
         tokio::spawn(async move { get(&*store, "under way", 200).await })
     };
-    tokio::time::sleep(Duration::from_millis(50)).await;
-    let told = tokio::time::Instant::now();
-    stop.cancel();
-    // Where its regions are now, for example.
-    assert_eq!(get(&*store, "a moment later", 0).await.unwrap(), "a moment later");
+    with_stopped_clock(async {
+        // This round trip lets the spawned request reach the server.
+        assert_eq!(get(&*store, "beside it", 0).await.unwrap(), "beside it");
+        stop.cancel();
+        // Where its regions are now, for example.
+        assert_eq!(get(&*store, "a moment later", 0).await.unwrap(), "a moment later");
+    })
+    .await;
     assert_eq!(asked.await.unwrap().unwrap(), "under way");
-    running.await.unwrap();
-    assert!(
-        told.elapsed() < Duration::from_secs(2),
-        "the client keeps its stream open: {:?}",
-        told.elapsed()
-    );
+    // Once the server takes no more commands, it ends although the client keeps its stream open.
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    with_stopped_clock(running).await.unwrap();
 }
 
 /// A server on a runtime of its own, which ends at once and with everything, as a process does.
@@ -90,7 +95,7 @@ fn serve_apart(address: &str) -> (String, Runtime) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_waits_for_a_store_that_goes_is_told_and_finds_it_when_it_is_back() {
-    let (address, process) = tokio::task::spawn_blocking(|| serve_apart("127.0.0.1:0")).await.unwrap();
+    let (address, process) = tokio::task::spawn_blocking(|| serve_apart(&reserved_address())).await.unwrap();
     let connector = GrpcConnector::new(ChannelOptions::default());
     let store = connector.connect(&address).await.unwrap();
     assert_eq!(get(&*store, "one", 0).await.unwrap(), "one");
@@ -99,14 +104,14 @@ async fn who_waits_for_a_store_that_goes_is_told_and_finds_it_when_it_is_back() 
         tokio::spawn(async move { get(&*store, "never", 600_000).await })
     };
     tokio::time::sleep(Duration::from_millis(50)).await;
-    process.shutdown_background();
+    crash(process);
     let lost =
-        tokio::time::timeout(Duration::from_secs(10), waiting).await.expect("somebody hangs up").unwrap();
+        tokio::time::timeout(Duration::from_secs(50), waiting).await.expect("somebody hangs up").unwrap();
     assert!(lost.is_err());
     assert!(get(&*store, "gone", 0).await.is_err());
     let (_, process) = tokio::task::spawn_blocking(move || serve_apart(&address)).await.unwrap();
     let mut back = Err(TransportError::Closed);
-    for _ in 0..100 {
+    for _ in attempts() {
         back = get(&*store, "back", 0).await;
         if back.is_ok() {
             break;
@@ -114,7 +119,7 @@ async fn who_waits_for_a_store_that_goes_is_told_and_finds_it_when_it_is_back() 
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     assert_eq!(back.unwrap(), "back");
-    process.shutdown_background();
+    crash(process);
 }
 
 #[tokio::test]
@@ -123,8 +128,8 @@ async fn an_answer_that_takes_too_long_is_given_up() {
     let (address, _) = serve("127.0.0.1:0", &stop).await;
     let options = ChannelOptions { request_timeout: Duration::from_millis(50), ..ChannelOptions::default() };
     let store = GrpcConnector::new(options).connect(&address).await.unwrap();
-    assert_eq!(get(&*store, "slow", 10_000).await, Err(TransportError::Timeout));
-    assert_eq!(get(&*store, "quick", 0).await.unwrap(), "quick");
+    assert_eq!(get(&*store, "slow", 600_000).await, Err(TransportError::Timeout));
+    assert_eq!(with_stopped_clock(get(&*store, "quick", 0)).await.unwrap(), "quick");
     stop.cancel();
 }
 
@@ -141,27 +146,26 @@ async fn stay_silent(address: &str) -> (String, tokio::task::JoinHandle<()>) {
     (address, silent)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn a_store_that_says_nothing_is_given_up_soon_and_found_when_it_is_back() {
-    let (address, silent) = stay_silent("127.0.0.1:0").await;
+    let (address, silent) = stay_silent(&reserved_address()).await;
     let store = GrpcConnector::new(ChannelOptions::default()).connect(&address).await.unwrap();
     let asked = tokio::time::Instant::now();
-    let (command, fragment) =
-        tokio::join!(get(&*store, "a command", 0), store.call(StoreRequest::Coprocessor(Default::default())));
+    let both = async {
+        tokio::join!(get(&*store, "a command", 0), store.call(StoreRequest::Coprocessor(Default::default())))
+    };
+    // The probe takes under two seconds; HTTP/2 keep-alive would take thirteen.
+    let (command, fragment) = tokio::time::timeout(Duration::from_secs(12), both).await.unwrap();
     assert!(matches!(command, Err(TransportError::Unreachable { .. })), "{command:?}");
     assert!(matches!(fragment, Err(TransportError::Unreachable { .. })), "{fragment:?}");
-    assert!(asked.elapsed() < Duration::from_secs(5), "told after {:?}", asked.elapsed());
     // From now on nobody waits.
-    let asked = tokio::time::Instant::now();
-    assert!(get(&*store, "another", 0).await.is_err());
-    assert!(asked.elapsed() < Duration::from_millis(500), "told after {:?}", asked.elapsed());
-
+    assert!(with_stopped_clock(get(&*store, "another", 0)).await.is_err());
     silent.abort();
     let _ = silent.await;
     let stop = CancellationToken::new();
     serve(&address, &stop).await;
     let mut back = Err(TransportError::Closed);
-    while back.is_err() && asked.elapsed() < Duration::from_secs(10) {
+    while back.is_err() && asked.elapsed() < TIMEOUT {
         tokio::time::sleep(Duration::from_millis(20)).await;
         back = get(&*store, "back", 0).await;
     }

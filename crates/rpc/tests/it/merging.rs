@@ -11,6 +11,7 @@ use tidewater_proto::{PdService, pdpb};
 use tidewater_txn::{TxnKind, TxnOptions};
 
 use crate::cluster::{Cluster, is_rivalry, put_accounts, total, transfer};
+use crate::waiting::attempts;
 
 const ACCOUNTS: u32 = 20;
 /// Rows that come and go beside the accounts.
@@ -35,7 +36,7 @@ async fn row_regions(cluster: &Cluster) -> usize {
 }
 
 async fn wait_for(what: &str, cluster: &Cluster, holds: impl Fn(usize) -> bool) {
-    for _ in 0..600 {
+    for _ in attempts() {
         if holds(row_regions(cluster).await) {
             return;
         }
@@ -69,15 +70,18 @@ async fn emptied_regions_are_merged_while_money_moves() {
     let client = cluster.client();
     put_accounts(&client, ACCOUNTS).await;
     let stop = Arc::new(AtomicBool::new(false));
+    // Workers hold it during their transactions, so that the safe point never passes one.
+    let active = Arc::new(tokio::sync::RwLock::new(()));
     let workers: Vec<_> = (0..3u32)
         .map(|worker| {
-            let (client, stop) = (cluster.client(), stop.clone());
+            let (client, stop, active) = (cluster.client(), stop.clone(), active.clone());
             tokio::spawn(async move {
                 let mut done = 0;
                 for round in worker.. {
-                    if stop.load(Ordering::Relaxed) {
+                    if stop.load(Ordering::Relaxed) && done >= 7 {
                         break;
                     }
+                    let _active = active.read().await;
                     let kind = if worker == 0 { TxnKind::Optimistic } else { TxnKind::Pessimistic };
                     let (from, to) = (round * 7 % ACCOUNTS, (round * 11 + 1) % ACCOUNTS);
                     match transfer(&client, kind, from, to).await {
@@ -112,6 +116,7 @@ async fn emptied_regions_are_merged_while_money_moves() {
         while !stopper.load(Ordering::Relaxed) {
             let now = cluster.pd.timestamps(1).await.unwrap();
             tokio::time::sleep(Duration::from_secs(2)).await;
+            drop(active.write().await);
             let safe_point = u64::try_from((now.physical << 18) + now.logical).unwrap();
             let request = pdpb::UpdateGcSafePointRequest { safe_point, ..Default::default() };
             cluster.pd.update_gc_safe_point(request).await.unwrap();
@@ -132,9 +137,15 @@ async fn emptied_regions_are_merged_while_money_moves() {
     for index in 0..ROWS {
         assert_eq!(txn.get(&row(index)).await.unwrap(), None);
     }
-    // Whoever asks finds a region for every key, without gaps.
-    let regions = cluster.pd.scan_regions(pdpb::ScanRegionsRequest::default()).await.unwrap().regions;
-    let metas: Vec<_> = regions.into_iter().filter_map(|region| region.region).collect();
-    assert!(metas[0].start_key.is_empty() && metas[metas.len() - 1].end_key.is_empty());
-    assert!(metas.windows(2).all(|pair| pair[0].end_key == pair[1].start_key));
+    // Every key has a region, once the splits and merges in progress are reported.
+    for _ in attempts() {
+        let regions = cluster.pd.scan_regions(pdpb::ScanRegionsRequest::default()).await.unwrap().regions;
+        let metas: Vec<_> = regions.into_iter().filter_map(|region| region.region).collect();
+        let is_unbounded = metas[0].start_key.is_empty() && metas[metas.len() - 1].end_key.is_empty();
+        if is_unbounded && metas.windows(2).all(|pair| pair[0].end_key == pair[1].start_key) {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    panic!("the regions have gaps");
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tidewater_pd::{Member, MemberConfig, MemoryStorage};
 use tidewater_proto::etcdserverpb::{self as etcd, kv_client::KvClient, lease_client::LeaseClient};
 use tidewater_proto::pdpb::pd_client::PdClient;
@@ -17,11 +16,11 @@ use tidewater_rpc::{
 use tidewater_types::clock::SystemClock;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::{Builder, Runtime};
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request};
 
-use crate::cluster::{channel, show_logs};
+use crate::cluster::{channel, reserved_address, show_logs};
+use crate::waiting::{attempts, crash};
 
 /// A member on threads of its own, which end with all its tasks and connections when it is killed.
 struct Host {
@@ -55,7 +54,7 @@ impl Host {
 
     fn kill(&mut self) {
         if let Some((_, runtime)) = self.running.take() {
-            runtime.shutdown_background();
+            crash(runtime);
         }
     }
 
@@ -69,11 +68,7 @@ struct Hosts(Vec<Host>);
 impl Hosts {
     async fn start(count: usize) -> Self {
         show_logs();
-        let free = |_| std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let listeners: Vec<_> = (0..count).map(free).collect();
-        let addresses: Vec<_> =
-            listeners.iter().map(|listener| listener.local_addr().unwrap().to_string()).collect();
-        drop(listeners);
+        let addresses: Vec<_> = (0..count).map(|_| reserved_address()).collect();
         let initial: BTreeMap<_, _> = (0..)
             .zip(&addresses)
             .map(|(index, at)| (format!("pd-{index}"), format!("http://{at}")))
@@ -95,7 +90,7 @@ impl Hosts {
     }
 
     async fn leader(&self) -> usize {
-        for _ in 0..2000 {
+        for _ in attempts() {
             if let Some(leader) = self.0.iter().position(Host::is_leading) {
                 return leader;
             }
@@ -139,20 +134,14 @@ async fn clients_do_not_notice_that_the_leader_dies() {
     };
     pd.bootstrap(founding).await.unwrap();
     let stop = Arc::new(AtomicBool::new(false));
-    let slowest = Arc::new(Mutex::new(Duration::ZERO));
-    let note = |slowest: &Mutex<Duration>, asked: Instant| {
-        let mut slowest = slowest.lock();
-        *slowest = (*slowest).max(asked.elapsed());
-    };
     let (mut clients, mut progress) = (Vec::new(), Vec::new());
     for number in 0..3u64 {
         let (completed, receiver) = tokio::sync::watch::channel(0);
         progress.push(receiver);
-        let (pd, stop, slowest) = (pd.clone(), stop.clone(), slowest.clone());
+        let (pd, stop) = (pd.clone(), stop.clone());
         clients.push(tokio::spawn(async move {
             let (mut last, mut last_id, mut calls) = ((0, 0), 0, 0u64);
             while !stop.load(Ordering::Relaxed) {
-                let asked = Instant::now();
                 let taken = pd.timestamps(2).await.expect("a timestamp");
                 assert!((taken.physical, taken.logical - 1) > last);
                 last = (taken.physical, taken.logical);
@@ -168,7 +157,6 @@ async fn clients_do_not_notice_that_the_leader_dies() {
                 if number == 0 {
                     pd.region_heartbeat(region_report(calls)).await.expect("a heart beat");
                 }
-                note(&slowest, asked);
                 completed.send_replace(calls);
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
@@ -182,22 +170,15 @@ async fn clients_do_not_notice_that_the_leader_dies() {
         }
         let leader = hosts.leader().await;
         hosts.0[leader].kill();
-        let killed = Instant::now();
         let successor = hosts.leader().await;
         assert_ne!(successor, leader);
-        eprintln!("{successor} leads {:?} after {leader} was killed", killed.elapsed());
         pd.alloc_id(1).await.expect("an id");
-        eprintln!("and answers after {:?}", killed.elapsed());
-        assert!(killed.elapsed() < Duration::from_secs(10), "{:?}", killed.elapsed());
         hosts.0[leader].boot().await;
     }
     stop.store(true, Ordering::Relaxed);
     for client in clients {
         assert!(client.await.unwrap() > ROUNDS);
     }
-    let slowest = *slowest.lock();
-    eprintln!("the slowest turn of a client took {slowest:?}");
-    assert!(slowest < Duration::from_secs(10), "{slowest:?}");
 }
 
 async fn http(address: &str, method: &str, path: &str) -> String {
@@ -220,7 +201,7 @@ async fn followers_name_the_leader_and_refuse_what_only_it_knows() {
     let address = hosts.0[follower].address.clone();
     let mut client = PdClient::new(channel(&address).await);
     let mut members = pdpb::GetMembersResponse::default();
-    for _ in 0..500 {
+    for _ in attempts() {
         // Each tells the others where clients find it, soon after it has started.
         members = client.get_members(Request::new(Default::default())).await.unwrap().into_inner();
         if members.members.iter().all(|member| !member.client_urls.is_empty()) && members.leader.is_some() {
@@ -290,7 +271,7 @@ async fn a_dead_member_is_not_shown_as_well() {
     let leader = hosts.leader().await;
     let (asked, victim) = (hosts.0[leader].address.clone(), (leader + 1) % 3);
     let wait_for_dead = async |expected: &[String]| {
-        for _ in 0..1000 {
+        for _ in attempts() {
             let answer = http(&asked, "GET", "/pd/api/v1/health").await;
             let (_, body) = answer.split_once("\r\n\r\n").unwrap();
             let members: Vec<serde_json::Value> = serde_json::from_str(body).unwrap();

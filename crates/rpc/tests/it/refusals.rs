@@ -10,7 +10,8 @@ use tidewater_types::clock::{ManualClock, SystemClock, WallClock};
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::{start_pd, start_pd_at};
+use crate::cluster::{reserved_address, start_pd, start_pd_at};
+use crate::waiting::crash;
 
 async fn open(
     engine: &Arc<MemoryEngine>,
@@ -48,14 +49,15 @@ async fn a_copy_of_a_store_that_runs_does_not_start() {
         let connector = Arc::new(GrpcConnector::new(ChannelOptions::default()));
         Node::open_in_cluster(config, engine.clone(), pd.clone(), connector).await
     };
-    let server = RpcServer::bind("127.0.0.1:0", Security::default()).await.unwrap();
+    let server = RpcServer::bind(&reserved_address(), Security::default()).await.unwrap();
     let node = open_at(&server.local_addr().unwrap().to_string()).await.unwrap();
     let serving = tokio::spawn(server.run(store_routes(node), stop_store.clone()));
-    let refused = open_at("127.0.0.1:1").await.err().expect("there is one already").to_string();
+    let elsewhere = reserved_address();
+    let refused = open_at(&elsewhere).await.err().expect("there is one already").to_string();
     assert!(refused.contains("runs at 127.0.0.1:") && refused.contains("copy"), "{refused}");
     stop_store.cancel();
     serving.await.unwrap().unwrap();
-    open_at("127.0.0.1:1").await.expect("it has moved");
+    open_at(&elsewhere).await.expect("it has moved");
     stop.cancel();
 }
 
@@ -98,18 +100,18 @@ async fn start_pd_apart(address: String, cluster_id: u64) -> (String, Runtime) {
 
 #[tokio::test]
 async fn a_client_stays_with_its_cluster() {
-    let (address, first) = start_pd_apart("127.0.0.1:0".to_owned(), 11).await;
+    let (address, first) = start_pd_apart(reserved_address(), 11).await;
     let pd = GrpcPd::connect(&[format!("http://{address}")], ChannelOptions::default()).await.unwrap();
     pd.alloc_id(1).await.unwrap();
-    first.shutdown_background();
+    crash(first);
     let (_, other) = start_pd_apart(address.clone(), 12).await;
     // The first call may only find out that the connection is lost.
     let _ = pd.alloc_id(1).await;
     let refused = pd.alloc_id(1).await.unwrap_err().to_string();
     assert!(refused.contains("of cluster 12, not of cluster 11"), "{refused}");
-    other.shutdown_background();
+    crash(other);
     let (_, back) = start_pd_apart(address, 11).await;
     let _ = pd.alloc_id(1).await;
     pd.alloc_id(1).await.unwrap();
-    back.shutdown_background();
+    crash(back);
 }

@@ -13,6 +13,7 @@ use tidewater_txn::{TxnKind, TxnOptions};
 
 use crate::cluster::{put_accounts, total};
 use crate::replicated::{ACCOUNTS, Replicated, quick, tellers};
+use crate::waiting::attempts;
 
 /// Nobody compares replicas but on request.
 fn on_request() -> NodeConfig {
@@ -45,7 +46,7 @@ async fn filled(config: NodeConfig) -> Replicated {
 
 /// Waits until a peer is gone and the region has three others.
 async fn wait_for_successor(cluster: &Replicated, damaged: u64) {
-    for _ in 0..600 {
+    for _ in attempts() {
         let now = region(cluster).await;
         if now.peers.len() == 3 && now.peers.iter().all(|peer| peer.id != damaged) {
             return cluster.wait_for_replicas(3).await;
@@ -58,7 +59,7 @@ async fn wait_for_successor(cluster: &Replicated, damaged: u64) {
 /// Waits until all three replicas have the same, by their own word.
 async fn wait_until_equal(cluster: &Replicated) {
     let mut last = None;
-    for _ in 0..100 {
+    for _ in attempts() {
         let leader = cluster.leading_store().await;
         let id = region(cluster).await.id;
         if let Ok(report) = cluster.node(leader).check_consistency(id).await {
@@ -89,7 +90,7 @@ async fn damage_and_repair(of_leader: bool) {
     assert_eq!(total(&cluster.client(), ACCOUNTS).await, u64::from(ACCOUNTS) * 100);
     for index in 0..3 {
         let node = cluster.node(index).clone();
-        for _ in 0..100 {
+        for _ in attempts() {
             if node.damaged_count() == 0 {
                 break;
             }
@@ -132,7 +133,7 @@ async fn a_damaged_follower_answers_nobody() {
         let is_gone = region(&cluster).await.peers.iter().all(|peer| peer.id != victim.id);
         is_gone || victim_node.damaged_count() > 0
     };
-    for _ in 0..200 {
+    for _ in attempts() {
         if is_known().await {
             break;
         }
@@ -140,7 +141,7 @@ async fn a_damaged_follower_answers_nobody() {
     }
     assert!(is_known().await);
     // From then on it has none, until its successor has the right one.
-    for _ in 0..600 {
+    for _ in attempts() {
         let answers = cluster.ask_followers(ts, false).await;
         assert!(answers.iter().flatten().all(|balance| *balance == 100), "{answers:?}");
         let now = region(&cluster).await;
@@ -166,7 +167,7 @@ async fn damage_is_found_on_schedule_and_only_damage() {
     let stop = Arc::new(AtomicBool::new(false));
     let (tellers, done) = tellers(&cluster, 3, &stop);
     // Regions are written, cut and merged meanwhile.
-    for _ in 0..600 {
+    for _ in attempts() {
         if done.load(Ordering::Relaxed) >= 150 {
             break;
         }
@@ -184,7 +185,7 @@ async fn damage_is_found_on_schedule_and_only_damage() {
     let meta = region(&cluster).await;
     let victim = *meta.peers.iter().find(|peer| index_of(&cluster, peer) != leader).unwrap();
     cluster.stores[index_of(&cluster, &victim)].engine.flip(ACCOUNTS_RANGE.0, ACCOUNTS_RANGE.1);
-    for _ in 0..600 {
+    for _ in attempts() {
         let has_victim = |region: &pdpb::Region| {
             region.region.as_ref().is_some_and(|meta| meta.peers.iter().any(|peer| peer.id == victim.id))
         };
@@ -221,7 +222,7 @@ async fn a_replica_that_cannot_be_read_is_replaced() {
             Some(u64::from_be_bytes(value[..].try_into().unwrap()))
         };
         let mut found = None;
-        for _ in 0..300 {
+        for _ in attempts() {
             found = read().await;
             if found.is_some() {
                 break;

@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cluster::{is_rivalry, put_accounts, show_logs, start_pd, total, transfer};
 use crate::rotten::RottenEngine;
+use crate::waiting::{TIMEOUT, attempts, crash};
 
 pub const ACCOUNTS: u32 = 20;
 
@@ -132,7 +133,7 @@ impl Replicated {
     /// The store stops without a word to anybody.
     pub fn kill(&mut self, index: usize) {
         if let Some(running) = self.stores[index].running.take() {
-            running.runtime.shutdown_background();
+            crash(running.runtime);
         }
     }
 
@@ -150,7 +151,7 @@ impl Replicated {
 
     /// Waits until every region has so many voters, and a leader.
     pub async fn wait_for_replicas(&self, replicas: usize) {
-        for _ in 0..600 {
+        for _ in attempts() {
             let regions = self.regions().await;
             let voters = |region: &metapb::Region| {
                 region.peers.iter().filter(|peer| peer.role() == metapb::PeerRole::Voter).count()
@@ -168,7 +169,7 @@ impl Replicated {
 
     /// The index of the store that leads the first account.
     pub async fn leading_store(&self) -> usize {
-        for _ in 0..600 {
+        for _ in attempts() {
             let located = self.client().locate(&Key::new("account 0000")).await;
             let store_id = located.ok().map(|region| region.leader_store());
             let runs = |store: &Store| {
@@ -266,9 +267,9 @@ async fn followers_serve_what_their_leader_would() {
     txn.rollback().await.unwrap();
     for stale_read in [false, true] {
         let mut answers = Vec::new();
-        for _ in 0..100 {
+        for _ in attempts() {
             answers = cluster.ask_followers(ts, stale_read).await;
-            if answers.iter().all(Result::is_ok) {
+            if answers.len() == 2 && answers.iter().all(Result::is_ok) {
                 break;
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -326,7 +327,7 @@ async fn a_store_may_die_while_money_moves() {
         let before = done.load(Ordering::Relaxed);
         let leader = cluster.leading_store().await;
         cluster.kill(leader);
-        for _ in 0..600 {
+        for _ in attempts() {
             if done.load(Ordering::Relaxed) >= before + 20 {
                 break;
             }
@@ -358,7 +359,7 @@ async fn regions_split_and_get_replicas_while_money_moves() {
         }
         txn.commit().await.unwrap();
     }
-    for _ in 0..600 {
+    for _ in attempts() {
         if cluster.regions().await.len() >= 8 && done.load(Ordering::Relaxed) >= 50 {
             break;
         }
@@ -378,7 +379,7 @@ async fn regions_split_and_get_replicas_while_money_moves() {
     }
     // On a busy machine leaders change.
     let mut counts = (Vec::new(), 0);
-    for _ in 0..200 {
+    for _ in attempts() {
         counts =
             ((0..4).map(|index| cluster.node(index).region_count()).collect(), cluster.regions().await.len());
         if counts.0.iter().sum::<usize>() == counts.1 {
@@ -396,7 +397,7 @@ async fn a_leader_that_slept_answers_the_first_request() {
     cluster.wait_for_replicas(3).await;
     let region = cluster.regions().await[0].region.clone().unwrap();
     let mut sleeper = None;
-    for _ in 0..400 {
+    for _ in attempts() {
         let sleeps = |index: &usize| {
             let infos = cluster.node(*index).replica_infos();
             infos.iter().any(|info| {
@@ -436,8 +437,7 @@ async fn regions_are_merged_while_money_moves_and_a_store_dies() {
     for round in 0..3 {
         // The first region and the last one stay as they are; the four between them have room in one.
         let cuts = (1..6).map(|cut| Key::new(format!("account {:04}", cut * 3)));
-        cluster.client().split_regions(cuts).await.unwrap();
-        assert!(cluster.regions().await.len() > 3);
+        assert!(!cluster.client().split_regions(cuts).await.unwrap().is_empty());
         let victim = (round == 2).then_some(cluster.leading_store().await);
         victim.iter().for_each(|index| cluster.kill(*index));
         if let Some(index) = victim {
@@ -445,7 +445,7 @@ async fn regions_are_merged_while_money_moves_and_a_store_dies() {
             cluster.boot(index).await;
         }
         let before = done.load(Ordering::Relaxed);
-        for _ in 0..1200 {
+        for _ in attempts() {
             if cluster.regions().await.len() <= 3 && done.load(Ordering::Relaxed) >= before + 20 {
                 break;
             }
@@ -476,12 +476,11 @@ async fn a_slow_disk_loses_its_leaders() {
     let slow = cluster.leading_store().await;
     cluster.stores[slow].log.slow_down(Duration::from_millis(600));
     let begun = tokio::time::Instant::now();
-    while cluster.node(slow).region_count() > 0 {
-        assert!(begun.elapsed() < Duration::from_secs(10), "score {}", cluster.node(slow).slow_score());
+    while cluster.node(slow).slow_score() < 60 || cluster.node(slow).region_count() > 0 {
+        assert!(begun.elapsed() < TIMEOUT, "score {}", cluster.node(slow).slow_score());
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     println!("the slow store led nothing after {:?}", begun.elapsed());
-    assert!(cluster.node(slow).slow_score() >= 60);
     assert_eq!(total(&cluster.client(), ACCOUNTS).await, u64::from(ACCOUNTS) * 100);
 }
 
@@ -502,7 +501,7 @@ async fn a_full_disk_takes_nothing_in_but_what_makes_room() {
     let client = cluster.client();
     put_accounts(&client, ACCOUNTS).await;
     room.0.store(1 << 10, Ordering::Relaxed);
-    for _ in 0..100 {
+    for _ in attempts() {
         if cluster.node(0).is_disk_full() {
             break;
         }

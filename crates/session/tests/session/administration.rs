@@ -149,9 +149,11 @@ async fn each_dynamic_privilege_allows_its_statement() {
     assert_eq!((code(admin, "DELETE FROM t").await, code(user, "DELETE FROM t").await), (1836, 0));
 }
 
-#[tokio::test]
+/// In virtual time, a plan takes as long as its sequential round trips.
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_binding_evolves_only_to_a_faster_plan() {
-    let session = &mut root(&open(Regions::One).await);
+    let session = &mut crate::settings::distant_session().await;
+    must(session, "SET GLOBAL tidb_index_lookup_size = 100, GLOBAL tidb_index_lookup_concurrency = 1").await;
     let setup = "CREATE TABLE t (id INT PRIMARY KEY, a INT, b INT, c INT, KEY (a), KEY (b)); INSERT INTO t \
                  WITH RECURSIVE n (i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 99) \
                  SELECT x.i * 100 + y.i, x.i * 100 + y.i, 1, 1 FROM n x, n y";

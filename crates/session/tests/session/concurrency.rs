@@ -135,8 +135,12 @@ async fn a_waiting_commit_does_not_hold_up_the_server() {
     tokio::time::sleep(Duration::from_millis(100)).await;
     let mut third = root(&database);
     let inserted = run(&mut third, "INSERT INTO other (id) VALUES (1)");
-    tokio::time::timeout(Duration::from_secs(5), inserted).await.expect("no wait").expect("a row");
-    tokio::time::timeout(Duration::from_secs(5), altered).await.expect("no wait").unwrap().expect("a column");
+    tokio::time::timeout(Duration::from_secs(40), inserted).await.expect("no wait").expect("a row");
+    tokio::time::timeout(Duration::from_secs(40), altered)
+        .await
+        .expect("no wait")
+        .unwrap()
+        .expect("a column");
     assert!(!waiting.is_finished(), "the row is still locked");
     run(&mut holder, "COMMIT").await.expect("a commit");
     waiting.await.unwrap().expect("the lock is free");

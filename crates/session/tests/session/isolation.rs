@@ -64,13 +64,13 @@ async fn one_stays(settings: &'static str) {
     database.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn serializable_transactions_do_not_skew_each_others_writes() {
     one_stays("SET SESSION TRANSACTION ISOLATION LEVEL SERIALIZABLE").await;
 }
 
 /// Rows that are not there yet cannot be locked: two transactions that find a room free must not both book it.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn serializable_transactions_see_no_phantoms() {
     let (database, mut session) =
         prepared(&["CREATE TABLE bookings (id INT AUTO_INCREMENT PRIMARY KEY)"]).await;
@@ -100,7 +100,7 @@ async fn serializable_transactions_see_no_phantoms() {
 }
 
 /// A transaction whose first statement waited for another one sees what that has written.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_transaction_sees_what_it_waited_for() {
     for first in ["SELECT v FROM t WHERE id = 1 FOR UPDATE", "UPDATE t SET v = v + 1 WHERE id = 1"] {
         let (database, mut holder) = prepared(&[
@@ -129,7 +129,7 @@ async fn a_transaction_sees_what_it_waited_for() {
 }
 
 /// MySQL rolls back the statement that waited in vain, and the whole transaction of a deadlock's victim.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_timeout_undoes_the_statement_and_a_deadlock_the_transaction() {
     let (database, mut a) = prepared(&[
         "CREATE TABLE t (id INT PRIMARY KEY, v INT)",

@@ -104,6 +104,12 @@ async fn recording_follows_its_switches() {
     }
 }
 
+/// A session of a new database, each of whose store requests takes a millisecond.
+pub async fn distant_session() -> Session {
+    let wrap = |inner| Arc::new(Distant(inner)) as Arc<dyn StoreConnector>;
+    root(&open_behind(Regions::One, StoreProtocol::default(), None, wrap).await)
+}
+
 /// Delays every request, so that the time of a query counts its sequential round trips.
 struct Distant<T: ?Sized>(Arc<T>);
 
@@ -124,8 +130,7 @@ impl StoreService for Distant<dyn StoreService> {
 
 #[tokio::test(crate = "testkit", start_paused = true)]
 async fn read_settings_save_round_trips() {
-    let wrap = |inner| Arc::new(Distant(inner)) as Arc<dyn StoreConnector>;
-    let session = &mut root(&open_behind(Regions::One, StoreProtocol::default(), None, wrap).await);
+    let session = &mut distant_session().await;
     must(session, FILL).await;
     must(session, "SPLIT TABLE t BY (25), (50), (75), (100), (125), (150), (175); SELECT SUM(v) FROM t")
         .await;

@@ -51,7 +51,7 @@ local RETRIED = { [1213] = true, [1205] = true, [9007] = true }
 local client, statements, connection = {}, {}, nil
 
 local function fail(code, message, sql)
-  error(RETRIED[code] and RETRIED or ("error %d: %s, in: %.200s"):format(code, ffi.string(message), sql), 0)
+  error(RETRIED[code] and RETRIED or ("error %d: %s, in: %s"):format(code, ffi.string(message), sql:sub(1, 200)), 0)
 end
 
 -- Values are integers, strings that need no escaping, and results of this function.

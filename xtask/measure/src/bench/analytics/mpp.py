@@ -15,7 +15,10 @@ from options import Options
 from servers import SETTLING_SECONDS, Client, Process
 from suites import Duck, Suite
 
-PD_SETTINGS = "[schedule]\nstore-limit = 6000\nmerge-schedule-limit = 0\nlow-space-ratio = 0.99\n"
+# Balancing would move replicas to new stores just before a higher count brings them back.
+PD_SETTINGS = (
+    "[schedule]\nstore-limit = 6000\nmerge-schedule-limit = 0\nregion-schedule-limit = 0\nlow-space-ratio = 0.99\n"
+)
 STORE_SETTINGS = "[raftstore]\nreplicated = false\n"
 
 

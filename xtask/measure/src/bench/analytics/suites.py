@@ -71,18 +71,13 @@ class Suite(ABC):
         client.run("SET GLOBAL tidb_enable_auto_analyze = OFF")
         client.run(f"CREATE DATABASE {self.name} COLLATE utf8mb4_bin")
         client.run(f"USE {self.name}")
-        for statement in self.schema(duck):
+        for statement in [*self.schema(duck), *self.indexes()]:
             client.run(statement)
         for table in client.tables():
             with tempfile.TemporaryDirectory() as folder:
-                file = f"{folder}/rows.tsv"
-                duck.execute(f"COPY {table} TO ? (DELIMITER '\t', NULL '\\N', HEADER false, QUOTE '')", [file])
-                client.run(f"LOAD DATA LOCAL INFILE %s INTO TABLE {table}", file)
-            # Below scale 0.01, for example, TPC-H has duplicate keys.
-            if client.cursor.rowcount != len(duck.table(table)):
-                raise SystemExit(f"rows of {table} were skipped: {client.run('SHOW WARNINGS LIMIT 1')}")
-        for statement in self.indexes():
-            client.run(statement)
+                file = f"{folder}/rows.parquet"
+                duck.execute(f"COPY {table} TO ? (FORMAT parquet)", [file])
+                client.run(f"IMPORT INTO {table} FROM LOCAL %s FORMAT 'parquet'", file)
         for table in client.tables():
             client.run(f"ANALYZE TABLE {table} {self.analyze_options}")
 

@@ -25,6 +25,9 @@ const HEADER_BYTES: usize = 43;
 /// A larger filter would miss the processor's caches as often as the join table does.
 const BITS_MAX: u64 = 16 << 20;
 const BITMAP_BITS_PER_KEY_MAX: u64 = 4096;
+/// A bitmap may exceed [`BITS_MAX`] while it is smaller than the join table, since it is exact and often read in order.
+const LARGE_BITMAP_BITS_MAX: u64 = 64 << 20;
+const LARGE_BITMAP_BITS_PER_KEY_MAX: u64 = 256;
 const BLOOM_BITS_PER_KEY: u64 = 16;
 const BLOOM_BITS_PER_KEY_MIN: u64 = 8;
 
@@ -75,10 +78,13 @@ impl KeyFilter {
             keys += (column.len() - column.null_count()) as u64;
         }
         let bits_max = BITS_MAX.min(bytes_max.saturating_mul(8));
-        let (kind, word_count) = if max <= min || keys * BLOOM_BITS_PER_KEY_MIN > bits_max {
-            (Kind::Range, 0)
-        } else if max - min < i128::from(bits_max.min(keys * BITMAP_BITS_PER_KEY_MAX)) {
+        let bitmap_bits_max = bits_max.min(keys * BITMAP_BITS_PER_KEY_MAX).max(
+            LARGE_BITMAP_BITS_MAX.min(keys * LARGE_BITMAP_BITS_PER_KEY_MAX).min(bytes_max.saturating_mul(8)),
+        );
+        let (kind, word_count) = if (1..i128::from(bitmap_bits_max)).contains(&(max - min)) {
             (Kind::Bitmap, (max - min) as u64 / 64 + 2)
+        } else if max <= min || keys * BLOOM_BITS_PER_KEY_MIN > bits_max {
+            (Kind::Range, 0)
         } else {
             (Kind::Bloom, bits_max.min(keys * BLOOM_BITS_PER_KEY) / 64 + 16)
         };
@@ -281,6 +287,13 @@ mod tests {
                 assert!(mask.count_set_bits() < 2 * keys.len(), "from {first} by {step}");
             }
         }
+    }
+
+    #[test]
+    fn many_keys_in_a_short_range_stay_exact() {
+        let keys: Vec<i128> = (0..1000).map(|row| row % 50 * 2).collect();
+        let filter = KeyFilter::within_budget(&[array(&keys)], 64).unwrap();
+        assert!(filter.contains(4) && !filter.contains(5));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Combines the filters of several tasks that each hold a part of a join's keys.
 
-use super::{BITS_MAX, HEADER_BYTES, Header, KeyFilter, Kind, Word};
+use super::{HEADER_BYTES, Header, KeyFilter, Kind, LARGE_BITMAP_BITS_MAX, Word};
 
 impl KeyFilter {
     /// Returns a filter that passes whatever one of `filters` passes, or `None` if there are none.
@@ -21,7 +21,7 @@ impl KeyFilter {
         };
         let is_exact =
             parts().all(|part| part.header.kind == Kind::Bitmap || part.header.min == part.header.max);
-        if !is_exact || !(1..i128::from(BITS_MAX)).contains(&(header.max - header.min)) {
+        if !is_exact || !(1..i128::from(LARGE_BITMAP_BITS_MAX)).contains(&(header.max - header.min)) {
             return Some(header.into_range());
         }
         let header = Header { kind: Kind::Bitmap, ..header };

@@ -14,7 +14,8 @@ use super::build::{build, first_cut, fit_one_file};
 use super::change_log::{ChangeLog, Pressure};
 use super::control::Catalog;
 use super::planning::{Held, Job, Pace, RETRY_DELAY, Urgency, next_job};
-use super::{Barrier, ColumnStore, ColumnarError, Part, Parts, records, warm_start};
+use super::warm_start::Preload;
+use super::{Barrier, ColumnStore, ColumnarError, Part, Parts, records};
 use crate::{Durability, WriteBatch, WriteCost, meta};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -37,8 +38,8 @@ pub(crate) struct Maintenance {
     writes: Option<(usize, Instant)>,
     /// Whether the changes from before the last restart have been loaded.
     has_caught_up: bool,
-    /// The recovered parts whose columns are still to be preloaded. `None` before the first step.
-    cold: Option<Vec<Arc<Part>>>,
+    /// `None` before the first step.
+    preload: Option<Preload>,
     /// This store's share of the gauges. A process can have several stores.
     published: [f64; 5],
 }
@@ -106,9 +107,8 @@ impl Maintenance {
         };
         self.catch_up(store);
         store.parts().iter().for_each(|part| part.expire_past());
-        let cold = self.cold.get_or_insert_with(|| store.parts().to_vec());
-        warm_start::preload(store, cold);
-        let pause = if cold.is_empty() { pause } else { pause.min(BARRIER_INTERVAL) };
+        let is_preloading = self.preload.get_or_insert_with(|| Preload::new(store)).step(store);
+        let pause = if is_preloading { pause.min(BARRIER_INTERVAL) } else { pause };
         self.measure(store);
         (self.started.is_some() || !store.restore_format()).then_some(pause)
     }

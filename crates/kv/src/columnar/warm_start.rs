@@ -3,8 +3,9 @@
 //! Loading a change costs a random read of the engine and the keys of a block, which the first query would wait for.
 //! The saved state is only a cache: the change log decides which versions exist, so a stale state is harmless.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use prost::Message;
@@ -94,20 +95,49 @@ pub(super) fn restore(part: &Part, state: WarmState) {
     part.delta.lock().restore(versions);
 }
 
-/// Loads the columns that were in use before the restart, until half of the cache is used. Removes finished parts.
-pub(super) fn preload(store: &ColumnStore, parts: &mut Vec<Arc<Part>>) {
-    let began = Instant::now();
-    while began.elapsed() < PRELOADING_SLICE
-        && let Some(part) = parts.pop()
-    {
-        let blocks = 0..part.file.blocks().len();
-        let loaded = blocks
-            .take_while(|_| part.log.is_current() && store.blocks.bytes() < store.cache_bytes / 2)
-            .try_for_each(|block| {
-                part.read_columns().try_for_each(|column| part.file.column(block, column).map(drop))
-            });
-        if let Err(error) = loaded {
-            part.mark_damaged(&error);
-        }
+/// The columns that were in use before the restart and are still to be loaded.
+pub(super) struct Preload {
+    /// The cheapest come last and are loaded first, since a query on numbers loses the most time to a cold cache.
+    columns: Vec<(Weak<Part>, usize)>,
+    /// The cache's number of lookups if no scan has used it since the last step.
+    lookups: u64,
+}
+
+impl Preload {
+    pub(super) fn new(store: &ColumnStore) -> Self {
+        let parts = store.parts();
+        let mut columns =
+            Vec::from_iter(parts.iter().flat_map(|part| part.read_columns().map(move |at| (part, at))));
+        columns.sort_by_key(|(part, at)| {
+            Reverse(part.file.blocks().first().map(|block| block.zone(*at).text_bytes / block.rows().max(1)))
+        });
+        let columns = columns.into_iter().map(|(part, at)| (Arc::downgrade(part), at)).collect();
+        Self { columns, lookups: lookups(store) }
     }
+
+    /// Loads columns until half of the cache is used, and returns whether to continue at once. It gives way to scans,
+    /// which need the cores and load their own columns.
+    pub(super) fn step(&mut self, store: &ColumnStore) -> bool {
+        let began = Instant::now();
+        while began.elapsed() < PRELOADING_SLICE {
+            if store.blocks.bytes() >= store.cache_bytes / 2 {
+                self.columns.clear();
+            }
+            if std::mem::replace(&mut self.lookups, lookups(store)) != self.lookups {
+                return false;
+            }
+            let Some((part, column)) = self.columns.pop() else { return false };
+            let Some(part) = part.upgrade().filter(|part| part.log.is_current()) else { continue };
+            let blocks = part.file.blocks().len();
+            self.lookups += blocks as u64;
+            if let Err(error) = (0..blocks).try_for_each(|block| part.file.column(block, column).map(drop)) {
+                part.mark_damaged(&error);
+            }
+        }
+        true
+    }
+}
+
+fn lookups(store: &ColumnStore) -> u64 {
+    store.blocks.hits() + store.blocks.misses()
 }

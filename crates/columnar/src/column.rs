@@ -69,15 +69,6 @@ pub struct Zone {
     pub text_bytes: usize,
 }
 
-impl Zone {
-    /// The least and the greatest value of a packed column of this type, which must not be all NULL.
-    pub fn extremes(&self, data_type: &DataType) -> Option<Column> {
-        let (min, max) = self.bounds?;
-        let codes = Codes::U64(vec![0, (max - min) as u64]);
-        Some(Column::Packed(Packed { data_type: data_type.clone(), nulls: None, min, max, shift: 0, codes }))
-    }
-}
-
 impl Column {
     /// Chooses an encoding for an array.
     pub fn encode(array: ArrayRef) -> Self {

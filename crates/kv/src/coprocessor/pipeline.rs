@@ -9,7 +9,7 @@ use tidewater_executor::{
     BoxedOperator, ExecContext, KeyFilter, KillFlag, MemoryTracker, RuntimeFilter, RuntimeStats, build_step,
     instrument,
 };
-use tidewater_expr::{AggregateCall, AggregateFunction, EvalContext, Expr, pushdown};
+use tidewater_expr::{AggregateCall, EvalContext, Expr, pushdown};
 use tidewater_plan::{CopOp, SampleSpec, SortItem};
 use tidewater_proto::tipb;
 use tidewater_types::{EvalType, FieldType, SqlMode, TimeZone};
@@ -155,8 +155,7 @@ impl Layout {
         demand.is_unordered = dag.flags & FLAG_ANY_ORDER != 0 && !steps.iter().any(needs_order);
         demand.nearest = super::source::Nearest::of(dag.flags, &steps, &ctx.eval).map(Arc::new);
         demand.top = super::source::TopRows::of(&steps);
-        demand.extremes = (demand.filter.is_empty() && steps.first().is_some_and(needs_only_extremes))
-            .then(|| schema.iter().map(arrow_type).collect());
+        demand.extremes = super::source::Extremes::of(&steps);
         let mut root: BoxedOperator = Box::new(Scan::new(&ctx, source, outputs, schema, demand));
         let mut stats = Vec::new();
         let steps = std::iter::repeat_with(|| None).take(skip).chain(steps.into_iter().map(Some));
@@ -200,9 +199,10 @@ fn demand(
             demand.filter.add_keys(column.index, RuntimeFilter::new(keys));
         }
     }
-    let Some(first @ CopOp::Selection(_)) = steps.first_mut() else { return Ok(demand) };
-    check_columns(first, schema)?;
-    if let CopOp::Selection(conditions) = first {
+    if let Some(first @ CopOp::Selection(_)) = steps.first() {
+        check_columns(first, schema)?;
+    }
+    if let Some(CopOp::Selection(conditions)) = steps.first_mut() {
         demand.filter.take_over(conditions, eval);
     }
     let selections = steps.iter().take_while(|step| matches!(step, CopOp::Selection(_))).count();
@@ -213,17 +213,6 @@ fn demand(
         }
     }
     Ok(demand)
-}
-
-fn needs_only_extremes(step: &CopOp) -> bool {
-    let is_extreme = |call: &AggregateCall| {
-        matches!(
-            (call.function, &call.args[..]),
-            (AggregateFunction::Min | AggregateFunction::Max, [Expr::Column(_)])
-        )
-    };
-    matches!(step, CopOp::Aggregation { group_by, aggregates, .. }
-        if group_by.is_empty() && aggregates.iter().all(is_extreme))
 }
 
 fn needs_order(step: &CopOp) -> bool {

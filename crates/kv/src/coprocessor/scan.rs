@@ -4,7 +4,6 @@
 
 use std::sync::Arc;
 
-use arrow::datatypes::DataType;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use tidewater_chunk::{Chunk, RowDecodeError};
@@ -15,7 +14,7 @@ use tidewater_types::FieldType;
 use super::batch::{Batch, materialize_except};
 use super::outputs::Outputs;
 use super::scan_filter::ScanFilter;
-use super::source::{RangeSource, RowSource, ScanSource, TopRows, columnar_source};
+use super::source::{Extremes, RangeSource, RowSource, ScanSource, TopRows, columnar_source};
 use crate::error::CommandError;
 
 /// Reads after which a scan lets other tasks run.
@@ -48,7 +47,7 @@ pub(super) type SharedSource = Arc<Mutex<RangeSource>>;
 #[derive(Default)]
 pub(super) struct Demand {
     pub(super) filter: ScanFilter,
-    /// Outputs that only the filter reads.
+    /// Outputs that no step above the filter reads.
     pub(super) unread: Vec<usize>,
     /// The limit directly above the scan, if any.
     pub(super) limit: Option<u64>,
@@ -60,8 +59,8 @@ pub(super) struct Demand {
     pub(super) nearest: Option<Arc<super::source::Nearest>>,
     /// Only the first rows of an order are needed.
     pub(super) top: Option<TopRows>,
-    /// Only the least and the greatest value of each output are needed. These are their types.
-    pub(super) extremes: Option<Vec<DataType>>,
+    /// Only the least or the greatest values of some outputs are needed.
+    pub(super) extremes: Option<Extremes>,
 }
 
 /// TableScan and IndexScan.
@@ -140,6 +139,11 @@ impl Scan {
             && let Some(bound) = top.bound(&mut source, &self.outputs, demand, eval)
         {
             demand.filter.add_keys(top.column, RuntimeFilter::new(bound));
+        }
+        if columns.reads_blocks()
+            && let Some(sample) = Extremes::sample(&mut source, &self.outputs, demand, eval)
+        {
+            return Ok(Some(sample));
         }
         let batches = match columns.read(&mut source, cached_rows, demand, eval)? {
             None => self.rows.read(&mut source, rows, demand, eval)?,

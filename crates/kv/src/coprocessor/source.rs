@@ -3,6 +3,7 @@
 //! All sources advance one cursor, [`RangeSource`], so a scan can change between them at any key. It asks its columnar
 //! source first, [`files`] or [`memory`], and reads [`rows`] wherever that declines.
 
+mod extremes;
 mod files;
 mod memory;
 mod ranges;
@@ -24,6 +25,7 @@ use crate::key_traffic::KeyTraffic;
 use crate::mvcc::{IsolationLevel, PassableLocks};
 use crate::row_cache::{RowCache, Ticket};
 
+pub(super) use extremes::Extremes;
 pub(super) use files::Nearest;
 pub(crate) use memory::CachedRegion;
 pub(super) use ranges::RangeSource;

@@ -116,7 +116,9 @@ impl ScanSource for FileSource {
             self.open = None;
             let Some(open) = self.enter(cursor) else { return Ok(None) };
             if demand.nearest.is_none() {
-                (0..self.names.len()).for_each(|output| open.part.note_read(open.position(output)));
+                (0..self.names.len())
+                    .filter(|output| demand.filter.reads(*output) || !demand.unread.contains(output))
+                    .for_each(|output| open.part.note_read(open.position(output)));
             }
             self.open = Some(open);
         }

@@ -7,13 +7,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tidewater_chunk::arrow_type;
-use tidewater_columnar::{gather, integers};
+use tidewater_columnar::{Zone, gather, integers};
 use tidewater_executor::KeyFilter;
 use tidewater_expr::{EvalContext, Expr};
 use tidewater_plan::{CopOp, SortItem};
 use tidewater_proto::coprocessor::KeyRange;
 
 use super::{RangeSource, columnar_source};
+use crate::coprocessor::batch::Batch;
 use crate::coprocessor::outputs::Outputs;
 use crate::coprocessor::scan::Demand;
 use crate::mvcc::Direction;
@@ -27,8 +28,7 @@ pub(in crate::coprocessor) struct TopRows {
 
 impl TopRows {
     pub(in crate::coprocessor) fn of(steps: &[CopOp]) -> Option<Self> {
-        let step = steps.iter().find(|step| !matches!(step, CopOp::Selection(left) if left.is_empty()))?;
-        let CopOp::TopN { by, limit } = step else { return None };
+        let CopOp::TopN { by, limit } = first_step(steps)? else { return None };
         let SortItem { expr: Expr::Column(column), desc } = by.first()? else { return None };
         let top = Self { column: column.index, is_descending: *desc, count: usize::try_from(*limit).ok()? };
         arrow_type(&column.field_type).is_integer().then_some(top)
@@ -42,39 +42,81 @@ impl TopRows {
         demand: &mut Demand,
         eval: &EvalContext,
     ) -> Option<KeyFilter> {
-        let ranges = self.best_ranges(cursor, outputs)?;
-        let mut sample = RangeSource::new(cursor.view().clone(), ranges, Direction::Forward, false);
-        let mut values = Vec::new();
-        for batch in columnar_source(&sample, outputs)?.read(&mut sample, self.count, demand, eval).ok()?? {
-            let keys = gather(&[(&*batch.columns[self.column], &batch.rows)]);
-            let valid = integers(&keys)?.into_iter().enumerate().filter(|(row, _)| keys.is_valid(*row));
-            values.extend(valid.map(|(_, value)| if self.is_descending { -value } else { value }));
+        let ranking = Ranking { column: self.column, is_descending: self.is_descending };
+        let start = ranking.best_block(cursor, outputs, self.count)?;
+        if start <= cursor.next_key()? {
+            return None;
         }
+        let batches = Ranking::read(cursor, start, outputs, demand, eval)?;
+        let mut values =
+            Vec::from_iter(batches.iter().flat_map(|own| ranking.ranks(own)).map(|(rank, _)| rank));
         let last = self.count.checked_sub(1).filter(|last| *last < values.len())?;
         let value = *values.select_nth_unstable(last).1;
         Some(if self.is_descending { KeyFilter::at_least(-value) } else { KeyFilter::at_most(value) })
     }
+}
 
-    /// The ranges of the scan from the best block on, unless it begins there anyway.
-    fn best_ranges(&self, cursor: &mut RangeSource, outputs: &Outputs) -> Option<Vec<KeyRange>> {
+/// An order of the values of one output. The best value has the lowest rank.
+#[derive(Clone, Copy)]
+pub(super) struct Ranking {
+    pub(super) column: usize,
+    pub(super) is_descending: bool,
+}
+
+impl Ranking {
+    pub(super) fn best_in(self, zone: Zone) -> Option<i128> {
+        zone.bounds.map(|(min, max)| if self.is_descending { -max } else { min })
+    }
+
+    /// The rank of each value that is not NULL, with its position among the selected rows.
+    pub(super) fn ranks(self, batch: &Batch) -> impl Iterator<Item = (i128, usize)> + use<> {
+        let keys = gather(&[(&*batch.columns[self.column], &batch.rows)]);
+        let (values, nulls) = (integers(&keys).unwrap_or_default(), keys.nulls().cloned());
+        let ranks = values.into_iter().map(move |value| if self.is_descending { -value } else { value });
+        ranks.zip(0..).filter(move |(_, at)| nulls.as_ref().is_none_or(|nulls| nulls.is_valid(*at)))
+    }
+
+    /// The start of the block that the zone maps rank best, among those with at least `rows_min` rows.
+    pub(super) fn best_block(
+        self,
+        cursor: &mut RangeSource,
+        outputs: &Outputs,
+        rows_min: usize,
+    ) -> Option<Bytes> {
         let (name, start, end) = (&outputs.names_in_files()?[self.column], cursor.next_key()?, cursor.end());
         let ranked = cursor.view().parts.overlapping(&start, end).iter().flat_map(|part| {
             let position = part.file.position(name);
-            part.file.blocks().iter().filter_map(move |block| {
-                let (min, max) = block.zone(position?).bounds?;
-                Some((if self.is_descending { -max } else { min }, block))
-            })
+            part.file
+                .blocks()
+                .iter()
+                .filter_map(move |block| Some((self.best_in(block.zone(position?))?, block)))
         });
         // The last block may have too few rows in the ranges.
         let (_, best) = ranked
             .filter(|(_, block)| *block.end() > *start && (end.is_empty() || block.last_key() < end))
-            .filter(|(_, block)| block.rows() >= self.count)
+            .filter(|(_, block)| block.rows() >= rows_min)
             .min_by_key(|(rank, _)| *rank)?;
-        let first = Some(Bytes::copy_from_slice(best.start())).filter(|first| *first > start)?;
-        let rest = cursor.ranges_mut().iter().filter(|range| range.end.is_empty() || range.end > first);
-        Some(
-            rest.map(|range| KeyRange { start: (&range.start).max(&first).clone(), end: range.end.clone() })
-                .collect(),
-        )
+        Some(Bytes::copy_from_slice(best.start()))
     }
+
+    /// The scan's rows in one block from `first` on. Does not move the cursor.
+    pub(super) fn read(
+        cursor: &mut RangeSource,
+        first: Bytes,
+        outputs: &Arc<Outputs>,
+        demand: &mut Demand,
+        eval: &EvalContext,
+    ) -> Option<Vec<Batch>> {
+        let rest = cursor.ranges_mut().iter().filter(|range| range.end.is_empty() || range.end > first);
+        let ranges = rest
+            .map(|range| KeyRange { start: (&range.start).max(&first).clone(), end: range.end.clone() })
+            .collect();
+        let mut sample = RangeSource::new(cursor.view().clone(), ranges, Direction::Forward, false);
+        columnar_source(&sample, outputs)?.read(&mut sample, 1, demand, eval).ok()?
+    }
+}
+
+/// The step that receives the rows of the scan's own filter.
+pub(super) fn first_step(steps: &[CopOp]) -> Option<&CopOp> {
+    steps.iter().find(|step| !matches!(step, CopOp::Selection(left) if left.is_empty()))
 }

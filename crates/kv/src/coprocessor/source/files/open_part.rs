@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use arrow::array::{AsArray, BooleanBufferBuilder, NullArray};
-use arrow::datatypes::{DataType, UInt64Type};
+use arrow::datatypes::UInt64Type;
 use tidewater_codec::mvcc::Lock;
 use tidewater_columnar::{Column, ColumnName, Rows, Zone, gather};
 use tidewater_expr::{EvalContext, ExprError};
@@ -78,7 +78,8 @@ impl OpenPart {
 
     /// Whether the zone maps rule out all rows of a block.
     pub(super) fn is_excluded(&self, block: usize, demand: &Demand) -> bool {
-        demand.filter.excludes(&|output| self.zone(block, output))
+        let zone_of = |output| self.zone(block, output);
+        demand.filter.excludes(&zone_of) || demand.extremes.as_ref().is_some_and(|own| own.excludes(&zone_of))
     }
 
     /// The unchanged rows of a window that pass the filter.
@@ -91,9 +92,6 @@ impl OpenPart {
         if let Some(candidates) = &self.candidates {
             return Ok(candidates.select(self, window)?);
         }
-        if let Some(extremes) = demand.extremes.as_ref().and_then(|types| self.extremes(window, types)) {
-            return Ok(Some(extremes));
-        }
         let mut columns = self.columns(window.block, |output| demand.filter.reads(output))?;
         let Some(rows) = demand.filter.select(&columns, window.run.clone(), window.visible.clone(), eval)?
         else {
@@ -101,19 +99,6 @@ impl OpenPart {
         };
         self.load(window.block, &mut columns, |output| !demand.unread.contains(&output))?;
         Ok(Some(Batch::new(columns.into(), rows)))
-    }
-
-    /// Two rows with the bounds of each output, if the window is a whole block whose zones have them.
-    fn extremes(&self, window: &Window, types: &[DataType]) -> Option<Batch> {
-        let block =
-            Some(&self.part.file.blocks()[window.block]).filter(|block| block.rows() == window.rows)?;
-        let columns = self.columns.iter().zip(types).map(|((position, time_zone), data_type)| {
-            let zone = block.zone(*position);
-            zone.extremes(data_type)
-                .filter(|_| time_zone.is_none() && zone.null_count < block.rows())
-                .map(Arc::new)
-        });
-        Some(Batch::new(columns.collect::<Option<_>>()?, Rows::run(0..2)))
     }
 
     /// The changed rows that pass the filter, by block of the delta.

@@ -44,6 +44,7 @@ async fn top_rows_and_extremes_ignore_deleted_and_excluded_rows() {
     for view in [store.view(40), store.view(60)] {
         for range in [between(0, ROWS), between(5, 201)] {
             assert!(compare(&view, &range, &[top(true)]).await > 40);
+            assert!(compare(&view, &range, &[filter.clone(), extremes.clone()]).await > 40);
             for step in [top(true), top(false), extremes.clone()] {
                 compare(&view, &range, &[filter.clone(), step.clone()]).await;
                 compare(&view, &range, &[step]).await;

@@ -1,5 +1,6 @@
 //! The SQL node's side: dispatching, retrying and observing queries.
 
+mod alignment;
 mod attempt;
 mod blocks;
 mod gather;

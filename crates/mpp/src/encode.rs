@@ -34,6 +34,7 @@ pub(crate) fn encode(
                 ExchangeType::Hash(keys) => Some(encoder.list(keys)?),
                 _ => None,
             },
+            intervals: Vec::new(),
         };
         let nodes = fragment.nodes.iter().map(|node| encoder.node(node)).collect::<Result<_>>()?;
         encoded.push(wire::Fragment { sender, nodes, is_single: encoder.is_single, stores: Vec::new() });
@@ -121,7 +122,13 @@ impl Encoder<'_> {
         ranges.sort_by(|left, right| left.start.cmp(&right.start));
         self.scans.push(ScanInput { ranges, is_single: self.is_single });
         let filtered = filtered.iter().map(|column| column.map_or(-1, |column| column as i64)).collect();
-        Ok(wire::Scan { number, request: fetch.dag.data, rows_wanted: fetch.rows_wanted, filtered })
+        Ok(wire::Scan {
+            number,
+            request: fetch.dag.data,
+            rows_wanted: fetch.rows_wanted,
+            filtered,
+            keep_order: reader.scan.keep_order,
+        })
     }
 
     fn aggregation(&self, node: &plan::Aggregation) -> Result<wire::Aggregation> {

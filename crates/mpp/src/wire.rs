@@ -18,7 +18,7 @@ use crate::error::MppError;
 /// The type of the coprocessor requests that carry a [`Request`].
 pub(crate) const REQUEST_TYPE: i64 = 1100;
 /// Stores refuse other versions. Raise it for any change that an older store must not ignore, and if the hash changes.
-pub(crate) const VERSION: u32 = 2;
+pub(crate) const VERSION: u32 = 3;
 /// Longer than any wait within a store.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 

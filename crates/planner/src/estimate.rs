@@ -430,7 +430,7 @@ impl<'a> Estimator<'a> {
     }
 }
 
-fn source_ndv(source: &DataSource, scan: &ScanColumn) -> f64 {
+pub(crate) fn source_ndv(source: &DataSource, scan: &ScanColumn) -> f64 {
     let rows = source.stats.row_count.max(1.0);
     match scan {
         ScanColumn::RowId => rows,

@@ -426,6 +426,7 @@ fn table_pipeline(
     options.mark_pseudo(&mut out.info, table);
     match scan.method() {
         ScanMethod::RowsBecause(reason) => add_row_store_reason(&mut out.info, reason),
+        ScanMethod::ColumnsByKey => out.info.push_str(", divided by key"),
         ScanMethod::VectorIndex(name) => add_vector_index(options, &mut out, table, name, cop),
         _ => {}
     }

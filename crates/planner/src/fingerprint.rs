@@ -46,7 +46,7 @@ impl Fnv {
             self.field([reader.is_full(), reader.keep_order, reader.desc].map(u8::from));
             self.steps(reader.steps);
             match reader.method {
-                ScanMethod::Columns => self.field("columns"),
+                ScanMethod::Columns | ScanMethod::ColumnsByKey => self.field("columns"),
                 ScanMethod::VectorIndex(name) => self.field(name),
                 _ => {}
             }

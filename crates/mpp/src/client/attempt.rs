@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::alignment::AlignedInputs;
 use super::placement::{Placement, place, stores_of};
 use super::{MppClient, MppStatement, TaskRecord};
 use crate::encode::encode;
@@ -47,12 +48,18 @@ impl Attempt {
         failed: &BTreeSet<u64>,
     ) -> Result<Option<(Self, Inbox)>, MppError> {
         let (mut encoded, scans) = encode(ctx, fragments)?;
-        let placement = place(ctx, &statement.client.0.blocks, &scans, failed).await?;
+        let aligned = AlignedInputs::find(fragments);
+        let (placement, cuts) = place(ctx, &statement.client.0.blocks, &scans, &aligned, failed).await?;
         if placement.is_empty() {
             return Ok(None);
         }
         for fragment in &mut encoded {
             fragment.stores = stores_of(fragment, &placement);
+            let cuts = cuts.get(&fragment.sender.receiver_id).into_iter().flat_map(|cuts| &cuts.0);
+            fragment.sender.intervals.extend(cuts.map(|(first, store_id)| wire::plan::Interval {
+                first: *first,
+                receiver: placement.range(..store_id).count() as u32,
+            }));
         }
         let query_id = ctx.client.current_timestamp().await?.into_inner();
         let dispatch = Dispatch {

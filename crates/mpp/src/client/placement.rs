@@ -13,6 +13,7 @@ use tidewater_distsql::ReadContext;
 use tidewater_proto::coprocessor::KeyRange;
 use tidewater_txn::ColumnarRoute;
 
+use super::alignment::{AlignedInputs, AlignedScan, Cuts};
 use super::blocks::{BlockCache, BlockStarts};
 use crate::encode::ScanInput;
 use crate::error::MppError;
@@ -30,12 +31,14 @@ const EXCESS_DIVISOR: usize = 32;
 pub(super) type Placement = BTreeMap<u64, Vec<ScanRanges>>;
 
 /// Gives each key to exactly one store. A region whose own stores get no tasks is read remotely by another.
+/// Also returns the cuts that exchanges must follow, by the IDs of their receivers.
 pub(super) async fn place(
     ctx: &ReadContext,
     cache: &BlockCache,
     scans: &[ScanInput],
+    aligned: &[AlignedInputs],
     failed: &BTreeSet<u64>,
-) -> Result<Placement, MppError> {
+) -> Result<(Placement, BTreeMap<u32, Cuts>), MppError> {
     // Where columnar stores exist, the others are reserved for transactions.
     let columnar =
         ctx.client.columnar_stores().await.map_err(|error| MppError::Refused(error.to_string()))?;
@@ -54,8 +57,9 @@ pub(super) async fn place(
         return Err(MppError::Refused("no store with a columnar replica is available".to_owned()));
     }
     let stores = Vec::from_iter(stores);
+    let leaders = choose_leaders(aligned, &mut routes, &stores);
     let blocks = join_all(routes.iter().map(|own| weigh(ctx, cache, own, stores.len()))).await;
-    let mut placement = Placement::new();
+    let (mut placement, mut routing) = (Placement::new(), BTreeMap::new());
     // Single fragments come last, when the first store is known.
     let mut numbers = Vec::from_iter(0..scans.len());
     numbers.sort_by_key(|number| scans[*number].is_single);
@@ -69,12 +73,52 @@ pub(super) async fn place(
             };
             RegionScan::new(&route.task.ranges, candidates, starts)
         });
-        for (store_id, ranges) in divide(&Vec::from_iter(regions)) {
-            let own = placement.entry(store_id).or_insert_with(|| vec![ScanRanges::default(); scans.len()]);
-            own[number].ranges = ranges;
+        let shares = divide(&Vec::from_iter(regions));
+        let empty = || vec![ScanRanges::default(); scans.len()];
+        let divided = match leaders.get(&number) {
+            None => vec![(number, shares)],
+            Some((leader, inputs)) => {
+                let cuts = Cuts::near(&leader.format, &shares);
+                for (_, store_id) in &cuts.0 {
+                    placement.entry(*store_id).or_insert_with(empty);
+                }
+                routing.extend(inputs.receivers.iter().map(|id| (*id, cuts.clone())));
+                let divide =
+                    |own: &AlignedScan| (own.number, cuts.divide(&own.format, &scans[own.number].ranges));
+                inputs.scans.iter().map(divide).collect()
+            }
+        };
+        for (number, shares) in divided {
+            for (store_id, ranges) in shares {
+                placement.entry(store_id).or_insert_with(empty)[number].ranges = ranges;
+            }
         }
     }
-    Ok(placement)
+    Ok((placement, routing))
+}
+
+/// Returns the scans whose division other inputs follow, by number, and removes the routes of their followers.
+fn choose_leaders<'a>(
+    aligned: &'a [AlignedInputs],
+    routes: &mut [Vec<ColumnarRoute>],
+    stores: &[u64],
+) -> BTreeMap<usize, (&'a AlignedScan, &'a AlignedInputs)> {
+    let mut leaders = BTreeMap::new();
+    for inputs in aligned {
+        let has_keys = |route: &ColumnarRoute| route.task.ranges.iter().any(|range| range.start < range.end);
+        let scans = inputs.scans.iter().filter(|scan| routes[scan.number].iter().any(has_keys));
+        let Some(leader) = scans.max_by(|one, other| one.rows.total_cmp(&other.rows)) else { continue };
+        let mut own = std::mem::take(&mut routes[leader.number]);
+        inputs.scans.iter().for_each(|scan| routes[scan.number].clear());
+        // Reading a table from other stores is better than leaving its whole join to the few that have it.
+        let holders = BTreeSet::from_iter(own.iter().flat_map(|route| &route.candidates).copied());
+        for route in own.iter_mut().filter(|_| inputs.is_joined()) {
+            route.candidates.extend(stores.iter().filter(|id| !holders.contains(id)));
+        }
+        routes[leader.number] = own;
+        leaders.insert(leader.number, (leader, inputs));
+    }
+    leaders
 }
 
 /// Returns the stores on which a fragment has any input, and at least one. Each task costs its receivers a request.

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use tidewater_codec::{Key, StartTs, TimeStamp};
 use tidewater_distsql::{CopReader, CopStats, FetchOrder, FetchPlan, Fragment, ReadContext};
 use tidewater_executor::{
-    BoxedOperator, ExchangeReceiver, ExecContext, KillFlag, NodeStats, OperatorRows, Workers,
+    BoxedOperator, ExchangeReceiver, ExchangeSender, ExecContext, KillFlag, NodeStats, OperatorRows, Workers,
 };
 use tidewater_meter::{RequestTag, nanos};
 use tidewater_proto::tipb;
@@ -127,6 +127,12 @@ impl Query {
             plan.field_types(),
             if sender.is_gathered { 1 } else { dispatch.stores.len() },
         );
+        let intervals = Vec::from_iter(sender.intervals.iter().map(|own| (own.first, own.receiver as usize)));
+        let exchange = match hash_keys {
+            None => ExchangeSender::broadcast(&read.exec, outbox.sinks()),
+            Some(keys) if intervals.is_empty() => ExchangeSender::by_hash(&read.exec, keys, outbox.sinks()),
+            Some(keys) => ExchangeSender::by_interval(&read.exec, keys, intervals, outbox.sinks())?,
+        };
         let task = Task::new(
             &read.exec,
             outbox,
@@ -139,7 +145,7 @@ impl Query {
         let mut builder =
             leaves::builder(read, inputs, Workers { joins, aggregates, sorts }, self.stats.clone());
         builder.count_rows(self.rows.clone());
-        Ok(Box::pin(task.run(move || builder.build(&plan), hash_keys, joins)))
+        Ok(Box::pin(task.run(move || builder.build(&plan), exchange, joins)))
     }
 
     /// Returns the streams into a receiver of the fragment at `parent`. Only later fragments qualify, which rules out
@@ -239,7 +245,7 @@ fn reader(
             is_worth_keeping: false,
         },
         ranges: own.ranges.iter().map(|range| Key::new(&range.start[..])..Key::new(&range.end[..])).collect(),
-        order: FetchOrder::Any,
+        order: if scan.keep_order { FetchOrder::Ascending } else { FetchOrder::Any },
         rows_wanted: scan.rows_wanted,
     };
     let filtered = scan.filtered.iter().map(|column| usize::try_from(*column).ok()).collect();

@@ -10,7 +10,6 @@ use tidewater_chunk::{Chunk, to_ipc};
 use tidewater_executor::{
     BoxedOperator, ExchangeSender, ExecContext, ExecError, Handover, RuntimeFilter, TimeSliced,
 };
-use tidewater_expr::Expr;
 use tidewater_meter::{Meter, RequestTag, nanos};
 use tidewater_types::{ErrorCode, ErrorDefinition, SqlError};
 use tokio::time::Instant;
@@ -62,7 +61,7 @@ impl Task {
     pub(super) async fn run(
         self: Arc<Self>,
         build: impl FnOnce() -> Result<BoxedOperator, ExecError>,
-        hash_keys: Option<Vec<Expr>>,
+        sender: ExchangeSender,
         workers: usize,
     ) {
         let work = Box::pin(async {
@@ -74,10 +73,6 @@ impl Task {
                 root.push_filter(column, &RuntimeFilter::new(filter));
             }
             root.open().await?;
-            let sender = match hash_keys {
-                Some(keys) => ExchangeSender::by_hash(&self.ctx, keys, self.outbox.sinks()),
-                None => ExchangeSender::broadcast(&self.ctx, self.outbox.sinks()),
-            };
             sender.run(root, workers).await
         });
         let outcome = match self.meter.run(TimeSliced::new(AssertUnwindSafe(work).catch_unwind())).await {

@@ -43,6 +43,19 @@ pub(crate) struct ExchangeSender {
     /// Without them every receiver gets all rows.
     #[prost(message, optional, tag = "3")]
     pub hash_keys: Option<Exprs>,
+    /// If there are any, the only key is looked up here instead of being hashed.
+    #[prost(message, repeated, tag = "4")]
+    pub intervals: Vec<Interval>,
+}
+
+/// The keys from `first` up to the next interval.
+#[derive(Clone, Message)]
+pub(crate) struct Interval {
+    #[prost(sint64, tag = "1")]
+    pub first: i64,
+    /// The position of a store.
+    #[prost(uint32, tag = "2")]
+    pub receiver: u32,
 }
 
 #[derive(Clone, Message)]
@@ -140,6 +153,8 @@ pub(crate) struct Scan {
     /// For each output, the scan column that takes its runtime filters, or -1.
     #[prost(sint64, repeated, tag = "4")]
     pub filtered: Vec<i64>,
+    #[prost(bool, tag = "5")]
+    pub keep_order: bool,
 }
 
 #[derive(Clone, Message)]

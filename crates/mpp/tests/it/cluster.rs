@@ -67,6 +67,8 @@ pub struct Cluster {
     pub client: TxnClient,
     pub mpp: MppClient,
     pub store_fail_ttl: Duration,
+    /// At 0, all scans are divided by key.
+    pub broadcast_rows_max: u64,
     schema: InfoSchema,
 }
 
@@ -105,6 +107,7 @@ impl Cluster {
             client,
             mpp: MppClient::default(),
             store_fail_ttl: Duration::ZERO,
+            broadcast_rows_max: PlannerVars::default().engines().broadcast_rows_max,
         }
     }
 
@@ -119,6 +122,7 @@ impl Cluster {
         let mut vars = PlannerVars::default();
         let engines = vars.engines_mut();
         (engines.enforces_mpp, engines.has_remote_stores) = (true, true);
+        engines.broadcast_rows_max = self.broadcast_rows_max;
         let context = PlanContext {
             info_schema: &self.schema,
             stats: &BTreeMap::new(),

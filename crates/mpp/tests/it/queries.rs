@@ -110,3 +110,28 @@ async fn tasks_spill_or_fail_at_the_quota() {
     assert_eq!(chunks.iter().map(|chunk| chunk.num_rows() as i64).sum::<i64>(), ROWS * 200);
     assert!(cluster.mpp.tasks().iter().any(|task| task.spilled_bytes > 0));
 }
+
+#[tokio::test(start_paused = true)]
+async fn scans_that_are_divided_by_key_need_fewer_exchanges() {
+    let mut cluster = Cluster::start().await;
+    let ctx = cluster.context().await;
+    for from in [
+        "t a JOIN t b ON a.id = b.id WHERE b.g > 3",
+        "t a LEFT JOIN t b ON a.id = b.id AND b.id BETWEEN 150 AND 420",
+        "t a LEFT JOIN t b ON a.g * 20 - 40 = b.id",
+        "t a LEFT JOIN t b ON a.id = b.g * 20",
+        "t a JOIN (SELECT g * 20 AS id, COUNT(DISTINCT name) AS g FROM t GROUP BY 1) b ON a.id = b.id",
+        "t a JOIN (SELECT id, g FROM t UNION ALL SELECT 500 - id, g FROM t) b ON a.id = b.id",
+    ] {
+        let sql = format!("SELECT /*+ SHUFFLE_JOIN(a, b) */ a.id, a.g, b.id, b.g FROM {from}");
+        let mut outcomes = Vec::new();
+        for rows_max in [1_000_000, 0] {
+            cluster.broadcast_rows_max = rows_max;
+            let before = cluster.mpp.tasks().len();
+            outcomes.push((cluster.query(&ctx, &sql).await.expect(from), cluster.mpp.tasks().len() - before));
+        }
+        assert_eq!(outcomes[0].0, outcomes[1].0, "{from}");
+        assert!((3..outcomes[0].1).contains(&outcomes[1].1), "{from}");
+        assert_eq!(ctx.exec.eval.warnings.take(), [], "{from}");
+    }
+}

@@ -3,10 +3,11 @@
 //! [`TableScan`] cannot gain a field without breaking its callers. A scan has no input to distribute, so the method is
 //! kept in its otherwise unused [`Distribution`]. Only this module knows the encoding.
 
+use tidewater_catalog::HandleKind;
 use tidewater_expr::Expr;
 use tidewater_types::Datum;
 
-use super::{Distribution, IndexScan, TableScan};
+use super::{Distribution, IndexScan, TableScan, TableSource};
 
 /// How a store reads the rows of a [`TableScan`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,6 +19,9 @@ pub enum ScanMethod<'p> {
     RowsBecause(&'p str),
     /// From the columnar replica, in any order.
     Columns,
+    /// Like `Columns`, in an MPP fragment. Rows with equal values of [`TableSource::dividing_column`] are read by one
+    /// task, and the hash exchanges and scans that are joined with them follow that division.
+    ColumnsByKey,
     /// From the columnar replica. The top-N step above the scan may be approximated with the named index.
     VectorIndex(&'p str),
 }
@@ -29,6 +33,7 @@ impl<'p> ScanMethod<'p> {
     fn decode(distribution: &'p Distribution) -> Self {
         let fields = match distribution {
             Distribution::InTurn => return Self::Columns,
+            Distribution::ByJoinKeys => return Self::ColumnsByKey,
             Distribution::ByKeys(fields) => &fields[..],
             _ => return Self::Rows,
         };
@@ -50,6 +55,7 @@ impl<'p> ScanMethod<'p> {
             Self::Rows => Distribution::Single,
             Self::RowsBecause(reason) => tagged(ROWS_BECAUSE, reason),
             Self::Columns => Distribution::InTurn,
+            Self::ColumnsByKey => Distribution::ByJoinKeys,
             Self::VectorIndex(name) => tagged(VECTOR_INDEX, name),
         }
     }
@@ -68,7 +74,19 @@ impl TableScan {
 
     /// Whether the scan reads the columnar replica.
     pub fn reads_columns(&self) -> bool {
-        matches!(self.method(), ScanMethod::Columns | ScanMethod::VectorIndex(_))
+        matches!(self.method(), ScanMethod::Columns | ScanMethod::ColumnsByKey | ScanMethod::VectorIndex(_))
+    }
+}
+
+impl TableSource {
+    /// Returns the offset of the first column of the clustered key, if it is an integer and the table has no partitions.
+    pub fn dividing_column(&self) -> Option<usize> {
+        let offset = match self.info.handle() {
+            HandleKind::RowId => return None,
+            HandleKind::IntColumn(column) => column.offset,
+            HandleKind::Common(index) => index.columns.first()?.offset,
+        };
+        (self.info.partition.is_none() && self.info.columns[offset].field_type.is_integer()).then_some(offset)
     }
 }
 
@@ -93,7 +111,7 @@ mod tests {
 
     #[test]
     fn methods_survive_encoding() {
-        for method in [Rows, RowsBecause("cost"), Columns, VectorIndex("größe")] {
+        for method in [Rows, RowsBecause("cost"), Columns, ColumnsByKey, VectorIndex("größe")] {
             assert_eq!(ScanMethod::decode(&method.encode()), method);
         }
     }

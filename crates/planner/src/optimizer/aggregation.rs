@@ -110,7 +110,7 @@ impl Optimizer<'_> {
         Ok(Some(merge_partials(partial, merge, groups, plan.schema())))
     }
 
-    fn can_split(&self, task: &Task, agg: &LogicalAggregation) -> bool {
+    pub(super) fn can_split(&self, task: &Task, agg: &LogicalAggregation) -> bool {
         self.vars.cop_push_down
             && matches!(&task.node, Node::Reader(reader) if reader.takes_filters())
             && agg.group_by.iter().all(|(expr, _)| self.can_push(expr))

@@ -19,13 +19,14 @@ mod exchange;
 mod join;
 
 use tidewater_expr::{ColumnRef, Expr};
-use tidewater_plan::{Distribution, PhysicalPlan, ScanMethod};
+use tidewater_plan::{Distribution, PhysicalPlan, ScanColumn, ScanMethod};
 use tidewater_types::deeper;
 
 pub(crate) use self::exchange::{Layout, Placement};
 use super::explore::COST_SHARE_MAX;
-use super::reader::Task;
+use super::reader::{Node, ReaderKind, Task};
 use super::{Optimizer, Required};
+use crate::estimate::source_ndv;
 use crate::hints::JoinHint;
 use crate::logical::{DataSource, Logical};
 use crate::{EngineSettings, PlanError};
@@ -148,11 +149,30 @@ impl Optimizer<'_> {
             None if !self.stores_can_evaluate(plan) => return Ok(None),
             None => {
                 let required = Required { on_stores: Some(Layout::Any), ..Required::none() };
-                return self.read_columns(source, ScanMethod::Columns, &required).map(Some);
+                let task = self.read_columns(source, ScanMethod::Columns, &required)?;
+                return Ok(Some(self.divided_by_key(source, task)));
             }
         };
         self.report_obstacle(format_args!("{obstacle} (table `{}`)", source.table.alias));
         Ok(None)
+    }
+
+    /// Has a scan divided between the values of its first key column, if it has enough of them to occupy all tasks.
+    fn divided_by_key(&self, source: &DataSource, mut task: Task) -> Task {
+        if let Some(key) = source.table.dividing_column().map(ScanColumn::Column)
+            && let Some(column) = source.column(&key)
+            && let Node::Reader(reader) = &mut task.node
+            && let ReaderKind::Table(scan) = &mut reader.kind
+        {
+            let is_known = !source.stats.pseudo || source.table.info.handle_column().is_some();
+            let values = if is_known { source_ndv(source, &key) } else { 0.0 };
+            let share = scan.base.rows / source.stats.row_count.max(1.0);
+            if values * share >= self.vars.engines().broadcast_rows_max as f64 * self.mpp.tasks() {
+                scan.set_method(ScanMethod::ColumnsByKey);
+                task.placement = Placement::Partitioned(vec![vec![column.unique_id]]);
+            }
+        }
+        task
     }
 
     fn union_on_stores(

@@ -10,7 +10,7 @@ use crate::logical::{Aggregation, Logical};
 use crate::optimizer::Optimizer;
 use crate::optimizer::aggregation::merge_partials;
 use crate::optimizer::distribution::column_id;
-use crate::optimizer::reader::{Node, Task};
+use crate::optimizer::reader::{Node, ReaderKind, Task};
 
 /// A reader aggregates each piece of a scan separately. With more groups than this, a piece combines few rows, so the
 /// first phase runs above the reader, over all rows of the task.
@@ -36,7 +36,11 @@ impl Optimizer<'_> {
         }
         let Some(mut input) = input else { return Ok(Vec::new()) };
         let mut candidates = Vec::new();
+        if can_split && hint.is_none() && is_stored_in_groups(agg) {
+            candidates.extend(self.runs_in_tasks(plan, agg, input.clone()));
+        }
         if can_split && hint != Some(Phases::One) {
+            input.placement = Placement::ARBITRARY;
             let (partial, mut merge) = if is_stored_in_groups(agg) {
                 self.partial_aggregation(input, agg, groups, Priced::StreamAgg)
             } else {
@@ -65,6 +69,22 @@ impl Optimizer<'_> {
                 .push(self.in_place(input, |this, input| Ok(this.group(input, agg, groups, plan.schema())))?);
         }
         Ok(candidates)
+    }
+
+    /// Groups a scan by the column that divides it. Read in order, it needs neither an exchange nor a hash table.
+    fn runs_in_tasks(&mut self, plan: &Logical, agg: &Aggregation, mut input: Task) -> Option<Task> {
+        let ([(key, shown)], Node::Reader(reader)) = (&agg.group_by[..], &mut input.node) else {
+            return None;
+        };
+        let ReaderKind::Table(scan) = &mut reader.kind else { return None };
+        (scan.keep_order, reader.keep_order) = (true, true);
+        if !input.placement.keys().contains(&vec![column_id(key)?]) || !self.can_split(&input, agg) {
+            return None;
+        }
+        let groups = self.estimator.rows(plan);
+        let (partial, merge) = self.partial_aggregation(input, agg, groups, Priced::StreamAgg);
+        let placement = Placement::Partitioned(vec![vec![shown.unique_id]]);
+        Some(Task { placement, ..merge_partials(partial, merge, groups, plan.schema()) })
     }
 
     fn has_two_phases(&self, call: &AggregateCall, agg: &Aggregation) -> bool {

@@ -41,7 +41,8 @@ impl Layout {
 /// The division that a plan on the stores delivers.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Placement {
-    /// Each row is in one task. For each of these lists of column ids, that is the task that their values hash to.
+    /// Each row is in one task. For each of these lists of column ids, that is the task that their values hash to,
+    /// or that reads these values of a scan that is divided by key.
     Partitioned(Vec<Vec<u64>>),
     /// A chain of operators above a pass-through exchange.
     Single,

@@ -161,7 +161,7 @@ async fn start(cx: &StatementContext, channels: &[Channel], until: Option<Until>
         // In this order a crash loses the request, and cannot repeat it.
         cx.services.system_sql()?.query("SET GLOBAL sql_replica_skip_counter = 0").await?;
     }
-    let declared = declared_gtids(cx);
+    let (declared, cluster_id) = (declared_gtids(cx), store::cluster_id(&cx.services.client).await?);
     for Channel { name, .. } in channels {
         let mut locked = Locked::open(&cx.services.client, name).await?;
         let Locked { channel, progress, .. } = &mut locked;
@@ -181,6 +181,7 @@ async fn start(cx: &StatementContext, channels: &[Channel], until: Option<Until>
         progress.skip_counter = skip_counter;
         (channel.state, channel.config.until) = (State::Running, until.clone());
         (channel.source_error, channel.apply_error) = (None, None);
+        locked.bind(cluster_id);
         locked.fence()?;
         locked.commit().await?;
     }

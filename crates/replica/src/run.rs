@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use crate::failure::{Failure, fatal};
 use crate::pipeline;
 use crate::status::Activity;
-use crate::store::{Channel, LastError, Locked, State};
+use crate::store::{self, Channel, LastError, Locked, State};
 
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(250);
 const UNAVAILABLE_DELAY: Duration = Duration::from_secs(1);
@@ -62,10 +62,19 @@ async fn attempt(
     control: &Arc<Control>,
     retries: &mut Retries,
 ) -> Result<Option<Duration>, SqlError> {
+    let cluster_id = store::cluster_id(&db.services().client).await?;
     let mut locked = Locked::open(&db.services().client, name).await?;
     match locked.channel.state {
         State::Stopped => return Ok(None),
         State::Stopping => return mark_stopped(locked).await.map(|()| None),
+        // Catching up would repeat the very mistake that a restore to an earlier time is meant to undo.
+        State::Running if locked.channel.cluster_id != cluster_id => {
+            let error = fatal(
+                "The channel was restored from a backup. Run START REPLICA to follow the source again.",
+            );
+            locked.channel.source_error = Some(last_error(db, error));
+            return mark_stopped(locked).await.map(|()| None);
+        }
         State::Running => locked.fence()?,
     }
     locked.commit().await?;

@@ -22,6 +22,9 @@ pub(crate) struct Channel {
     pub(crate) name: String,
     pub(crate) config: Config,
     pub(crate) state: State,
+    /// The cluster in which the channel was last started. A restored copy has another ID.
+    #[serde(default)]
+    pub(crate) cluster_id: u64,
     /// Identifies the replica to its source unless `server_id` is set.
     pub(crate) replica_id: u32,
     /// The values of `gtid_purged` and `gtid_slave_pos` that the channel has last taken into account.
@@ -57,15 +60,21 @@ impl Locked {
     /// Waits for the commits in progress. A channel that does not exist has the default settings.
     pub(crate) async fn open(client: &TxnClient, name: &str) -> Result<Self, SqlError> {
         let mut txn = begin(client, TxnKind::Pessimistic).await?;
-        let replica_id = (txn.start_ts().into_inner() % u64::from(u32::MAX >> 1)) as u32 | (1 << 31);
         let channel = get_for_update(&mut txn, &channel_key(name)).await?;
-        let channel =
-            channel.unwrap_or_else(|| Channel { name: name.to_owned(), replica_id, ..Channel::default() });
+        let channel = channel.unwrap_or_else(|| Channel { name: name.to_owned(), ..Channel::default() });
         let mut records = Vec::new();
         for worker in 0..WORKERS_MAX {
             records.extend(get_for_update::<Progress>(&mut txn, &progress_key(name, worker)).await?);
         }
         Ok(Self { txn, channel, progress: latest(records) })
+    }
+
+    /// Lets the channel run in a cluster. A copy gets its own identity, or the source would disconnect the original.
+    pub(crate) fn bind(&mut self, cluster_id: u64) {
+        if std::mem::replace(&mut self.channel.cluster_id, cluster_id) != cluster_id {
+            self.channel.replica_id =
+                (self.txn.start_ts().into_inner() % u64::from(u32::MAX >> 1)) as u32 | (1 << 31);
+        }
     }
 
     /// Stores the progress under a new epoch, so that no earlier run can commit after this.
@@ -94,6 +103,10 @@ impl Channel {
     pub(crate) fn has_source(&self) -> bool {
         !self.config.source.host.is_empty()
     }
+}
+
+pub(crate) async fn cluster_id(client: &TxnClient) -> Result<u64, SqlError> {
+    client.cluster_id().await.map_err(|error| from_txn(&error))
 }
 
 pub(crate) async fn channels(client: &TxnClient) -> Result<Vec<Channel>, SqlError> {

@@ -4,6 +4,7 @@
 //! rolled back, and may use syntax that MySQL lacks.
 
 mod alter;
+mod checks;
 mod partitions;
 mod portable;
 
@@ -212,8 +213,9 @@ impl Difference<'_> {
             self.copy((database, before), physical, Phase::Delete);
         }
         let [first, main, last] = alteration.clauses(database.as_str()).map(|clauses| clauses.join(", "));
+        let main = format!("{main} {}", partitions.scheme);
         for clauses in
-            partitions.operations.iter().chain(&[first, format!("{main} {}", partitions.scheme), last])
+            partitions.operations.iter().chain(&[checks::rename_for_mariadb(&old, &new), first, main, last])
         {
             if !clauses.trim().is_empty() {
                 self.statement(database, format!("ALTER TABLE {name} {}", clauses.trim()));

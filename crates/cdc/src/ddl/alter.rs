@@ -1,12 +1,10 @@
 //! The ALTER TABLE clauses between two versions of a table.
 
-use tidewater_catalog::{
-    CheckInfo, ColumnInfo, DefaultValue, ForeignKeyInfo, IndexInfo, Job, JobKind, TableInfo,
-};
+use tidewater_catalog::{ColumnInfo, DefaultValue, ForeignKeyInfo, IndexInfo, Job, JobKind, TableInfo};
 use tidewater_codec::IndexId;
 use tidewater_types::TypeCode;
 
-use super::{default_charset, quoted};
+use super::{checks, default_charset, quoted};
 
 pub(super) struct Alteration<'t> {
     old: &'t TableInfo,
@@ -70,23 +68,9 @@ impl<'t> Alteration<'t> {
         for key in new.foreign_keys.iter().filter(|key| lacks_key(old, key)) {
             last.push(format!("ADD {}", key.clause(database)));
         }
-        // Generated names follow a renamed table.
-        let renamed = |check: &CheckInfo| {
-            let number = check.generated_number(old.name.as_str());
-            let name = number.map_or_else(
-                || check.name.clone(),
-                |number| CheckInfo::generated_name(new.name.as_str(), number),
-            );
-            CheckInfo { name, ..check.clone() }
-        };
-        let old_checks: Vec<_> = old.checks.iter().map(renamed).collect();
-        for check in old_checks.iter().filter(|check| !new.checks.contains(check)) {
-            first.push(format!("DROP CONSTRAINT {}", quoted(&check.name)));
-        }
-        for check in new.checks.iter().filter(|check| !old_checks.contains(check)) {
-            let enforcement = if check.enforced { "" } else { " NOT ENFORCED" };
-            last.push(format!("ADD CONSTRAINT {} CHECK ({}){enforcement}", quoted(&check.name), check.expr));
-        }
+        let (dropped, added) = checks::compare(old, new);
+        first.extend(dropped);
+        last.extend(added);
         main.extend(
             (old.default_collation() != new.default_collation())
                 .then(|| default_charset(new.default_collation())),

@@ -10,6 +10,7 @@ pub(super) fn portable(schema: &InfoSchema, table: &TableInfo) -> TableInfo {
         TableInfo { ttl: None, placement_policy: None, caching: Caching::default(), ..table.clone() };
     table.foreign_keys.retain(|key| key.state.is_public());
     table.checks.retain(|check| check.state.is_public());
+    table.checks.iter_mut().for_each(super::checks::make_portable);
     table.indices.retain(|index| {
         index.state.is_public() && index.condition.is_none() && index.vector_metric().is_none()
     });

@@ -1,0 +1,51 @@
+//! Changes of CHECK constraints, written so that both MySQL and MariaDB follow them.
+//!
+//! Only MariaDB executes the content of `/*M! */`, and it skips that of `/*!80016 */`.
+
+use tidewater_catalog::{CheckInfo, TableInfo};
+
+use super::quoted;
+
+/// MariaDB enforces every constraint, so one that is not enforced must always hold there.
+pub(super) fn make_portable(check: &mut CheckInfo) {
+    if !check.enforced {
+        check.expr = format!("/*M! TRUE OR */ {}", check.expr);
+    }
+}
+
+/// Returns the clauses that drop constraints, and those that add them.
+pub(super) fn compare(old: &TableInfo, new: &TableInfo) -> (Vec<String>, Vec<String>) {
+    let before: Vec<_> = old.checks.iter().map(|check| renamed(check, old, new)).collect();
+    let dropped = before.iter().filter(|check| !new.checks.contains(check));
+    let added = new.checks.iter().filter(|check| !before.contains(check));
+    (
+        dropped.map(|check| format!("DROP CONSTRAINT /*M! IF EXISTS */ {}", quoted(&check.name))).collect(),
+        added.map(add_clause).collect(),
+    )
+}
+
+/// Returns the clauses that give MariaDB's constraints the generated names of a renamed table, as MySQL does by itself.
+pub(super) fn rename_for_mariadb(old: &TableInfo, new: &TableInfo) -> String {
+    let replace = |check: &CheckInfo| {
+        let successor = renamed(check, old, new);
+        let clauses =
+            format!("DROP CONSTRAINT IF EXISTS {}, {}", quoted(&check.name), add_clause(&successor));
+        // A name or a string could otherwise end the comment and be executed. Such a constraint keeps its name.
+        (successor.name != check.name && !clauses.contains("*/") && !clauses.contains("/*"))
+            .then_some(clauses)
+    };
+    let clauses: Vec<_> = old.checks.iter().filter_map(replace).collect();
+    if clauses.is_empty() { String::new() } else { format!("/*M! {} */", clauses.join(", ")) }
+}
+
+fn renamed(check: &CheckInfo, old: &TableInfo, new: &TableInfo) -> CheckInfo {
+    let number = check.generated_number(old.name.as_str());
+    let name = number
+        .map_or_else(|| check.name.clone(), |number| CheckInfo::generated_name(new.name.as_str(), number));
+    CheckInfo { name, ..check.clone() }
+}
+
+fn add_clause(check: &CheckInfo) -> String {
+    let enforcement = if check.enforced { "" } else { " /*!80016 NOT ENFORCED */" };
+    format!("ADD CONSTRAINT {} CHECK ({}){enforcement}", quoted(&check.name), check.expr)
+}

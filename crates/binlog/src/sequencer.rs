@@ -15,6 +15,9 @@ use crate::store::{Store, disabled, failure};
 use crate::writer::Writer;
 
 pub(crate) const CONSUMER: &str = "tidewater-binlog";
+/// A round that logs anything costs a commit, for which other writers wait. This trades that cost against lag.
+const ROUND_INTERVAL: Duration = Duration::from_millis(100);
+/// How often readers look for events that another node has written.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(40);
 /// A log that makes no progress holds back garbage collection for this long.
 pub(crate) const GC_HOLD: Duration = Duration::from_secs(24 * 3600);
@@ -86,7 +89,7 @@ async fn lead(services: &Services, progress: &Progress, held: &mut u64) -> Resul
         progress.error.lock().take();
         report_lag(services, progress);
         let _ = timeout(
-            POLL_INTERVAL.saturating_sub(started.elapsed()).max(POLL_INTERVAL / 4),
+            ROUND_INTERVAL.saturating_sub(started.elapsed()).max(ROUND_INTERVAL / 10),
             progress.wake.notified(),
         )
         .await;

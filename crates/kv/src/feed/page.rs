@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tidewater_codec::{CommitTs, Key, Pair, TimeStamp, feed::Change, mvcc::WriteType};
+use tidewater_codec::{CommitTs, Key, Pair, StartTs, TimeStamp, feed::Change, mvcc::WriteType};
 
 use super::{Selection, window::PREFIX_LEN};
 use crate::error::CommandError;
@@ -22,11 +22,28 @@ pub(super) struct Page {
     raw_key: Vec<u8>,
     /// A cursor on the current range's snapshot, for previous values.
     versions: Option<Box<dyn EngineIterator>>,
+    values: Values,
+}
+
+/// How long values are read.
+enum Values {
+    /// One by one, through the block cache.
+    Recent,
+    /// With a cursor that bypasses the block cache, which a large transaction would otherwise fill.
+    Scanned(Box<dyn EngineIterator>),
 }
 
 impl Page {
     pub(super) fn new(selection: Selection, data: Vec<u8>) -> Self {
-        Self { selection, data, records: 0, last_key: Vec::new(), raw_key: Vec::new(), versions: None }
+        Self {
+            selection,
+            data,
+            records: 0,
+            last_key: Vec::new(),
+            raw_key: Vec::new(),
+            versions: None,
+            values: Values::Recent,
+        }
     }
 
     pub(super) fn finish(self) -> Vec<u8> {
@@ -39,7 +56,7 @@ impl Page {
         snapshot: &Arc<dyn Snapshot>,
         records: &[Pair<'_>],
     ) -> Result<Option<Key>, CommandError> {
-        self.versions = None;
+        (self.versions, self.values) = (None, Values::Recent);
         records.iter().find_map(|record| self.add(&**snapshot, *record).transpose()).transpose()
     }
 
@@ -54,6 +71,7 @@ impl Page {
         self.versions = None;
         let options =
             IteratorOptions { fill_cache: false, ..IteratorOptions::range(lower.clone(), Some(upper)) };
+        self.values = Values::Scanned(snapshot.iterator(Cf::Default, options.clone()));
         let mut records = snapshot.iterator(Cf::Write, options);
         records.seek(&lower)?;
         while records.valid() {
@@ -90,7 +108,7 @@ impl Page {
             return Ok(None);
         }
         let key = DataKey::from_engine(key);
-        let value = value_of(snapshot, &key, write)?;
+        let value = self.values.of(snapshot, &key, write)?;
         let old_value =
             if self.selection.row_images { self.value_at(snapshot, &key, commit_ts.prev())? } else { None };
         self.raw_key.clear();
@@ -120,7 +138,7 @@ impl Page {
         while versions.valid() && versions.key().starts_with(key.as_bytes()) {
             let write = WriteRef::parse(versions.value())?;
             if matches!(write.write_type, WriteType::Put | WriteType::Delete) {
-                return value_of(snapshot, key, write);
+                return self.values.of(snapshot, key, write);
             }
             versions.next()?;
         }
@@ -128,14 +146,33 @@ impl Page {
     }
 }
 
-fn value_of(
-    snapshot: &dyn Snapshot,
-    key: &DataKey,
-    write: WriteRef<'_>,
-) -> Result<Option<Bytes>, CommandError> {
-    Ok(match (write.write_type, write.short_value) {
-        (WriteType::Put, Some(value)) => Some(Bytes::copy_from_slice(value)),
-        (WriteType::Put, None) => Some(load_long_value(snapshot, key, write.start_ts)?),
-        _ => None,
-    })
+impl Values {
+    fn of(
+        &mut self,
+        snapshot: &dyn Snapshot,
+        key: &DataKey,
+        write: WriteRef<'_>,
+    ) -> Result<Option<Bytes>, CommandError> {
+        Ok(match (write.write_type, write.short_value) {
+            (WriteType::Put, Some(value)) => Some(Bytes::copy_from_slice(value)),
+            (WriteType::Put, None) => Some(self.long(snapshot, key, write.start_ts)?),
+            _ => None,
+        })
+    }
+
+    fn long(
+        &mut self,
+        snapshot: &dyn Snapshot,
+        key: &DataKey,
+        start_ts: StartTs,
+    ) -> Result<Bytes, CommandError> {
+        if let Self::Scanned(values) = self {
+            let wanted = key.with_ts(start_ts.0);
+            let is_next = values.valid() && values.next()? && values.key() == wanted;
+            if is_next || (values.seek(&wanted)? && values.key() == wanted) {
+                return Ok(Bytes::copy_from_slice(values.value()));
+            }
+        }
+        load_long_value(snapshot, key, start_ts)
+    }
 }

@@ -3,10 +3,17 @@
 import argparse
 from pathlib import Path
 
-from . import chain, migration, speed
+from . import chain, fanout, large, migration, speed
 from .servers import Lab
 
-SCENARIOS = {"chain": chain.run, "migrate": migration.run, "backlog": speed.backlog, "large": speed.large}
+SCENARIOS = {
+    "chain": chain.run,
+    "fanout": fanout.run,
+    "migrate": migration.run,
+    "backlog": speed.backlog,
+    "overhead": speed.overhead,
+    "large": large.run,
+}
 
 parser = argparse.ArgumentParser(prog="cargo xtask replication")
 parser.add_argument("scenario", choices=SCENARIOS, nargs="?", default="chain")
@@ -15,10 +22,13 @@ parser.add_argument("--mysqld", type=Path, required=True, help=argparse.SUPPRESS
 parser.add_argument("--source", choices=["mysql", "mariadb"], default="mysql")
 parser.add_argument("--positions", action="store_true", help="chain: follow by file and position instead of GTID")
 parser.add_argument("--cluster", action="store_true", help="chain: run Tidewater as PD, a store and two SQL nodes")
-parser.add_argument("--rounds", type=int, default=3, help="chain: how often each process is killed")
+parser.add_argument("--rounds", type=int, default=3, help="chain: kills of each process; overhead: runs of each kind")
+parser.add_argument("--seconds", type=int, default=5, help="overhead: the length of a run")
 parser.add_argument("--seed", type=int, default=1)
 parser.add_argument("--transactions", type=int, default=30_000, help="backlog: its length")
 parser.add_argument("--mebibytes", type=int, default=1024, help="large: the size of the transaction")
+parser.add_argument("--direction", choices=["in", "out", "both"], default="both", help="large: what to measure")
+parser.add_argument("--kill", action="store_true", help="large: kill the replica while it applies the transaction")
 options = parser.parse_args()
 with Lab(options.program, options.mysqld) as lab:
     SCENARIOS[options.scenario](lab, options)

@@ -59,7 +59,9 @@ class Server:
     def replica_status(self):
         with self.connect() as connection, connection.cursor(pymysql.cursors.DictCursor) as cursor:
             cursor.execute("SHOW REPLICA STATUS")
-            return cursor.fetchone()
+            status = cursor.fetchone() or {}
+        # MariaDB has the older column names.
+        return {name.replace("Master", "Source").replace("Slave", "Replica"): value for name, value in status.items()}
 
     def follow(self, source, gtids=True):
         # The next server of a chain creates its own account. Tidewater never logs accounts.
@@ -68,6 +70,13 @@ class Server:
             f"CREATE USER IF NOT EXISTS repl IDENTIFIED BY '{PASSWORD}'",
             "GRANT REPLICATION SLAVE ON *.* TO repl",
         )
+        if self.name == "mariadb":
+            self.sql(
+                f"CHANGE MASTER TO MASTER_HOST = '{HOST}', MASTER_PORT = {source.port}, MASTER_USER = 'repl', "
+                f"MASTER_PASSWORD = '{PASSWORD}', MASTER_USE_GTID = no",
+                "START REPLICA",
+            )
+            return
         self.sql(
             f"CHANGE REPLICATION SOURCE TO SOURCE_HOST = '{HOST}', SOURCE_PORT = {source.port}, SOURCE_USER = 'repl', "
             f"SOURCE_PASSWORD = '{PASSWORD}', SOURCE_SSL = {int(source.name != 'mariadb')}, "

@@ -13,7 +13,7 @@ pub struct Options {
     /// The `tidewater` program to test, instead of a fresh release build.
     #[arg(long)]
     program: Option<PathBuf>,
-    /// `chain` (the default), `migrate`, `backlog` or `large`, and its options; `chain --help` lists them.
+    /// `chain` (the default), `fanout`, `migrate`, `backlog`, `overhead` or `large`; `chain --help` lists the options.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     scenario: Vec<String>,
 }

@@ -95,7 +95,7 @@ fn failure(label: &str, error: ClientError) -> MigrateError {
 }
 
 pub(crate) fn identifier(name: &str) -> String {
-    format!("`{}`", name.replace('`', "``"))
+    tidewater_parser::ast::Ident::new(name).to_string()
 }
 
 pub(crate) fn qualified(database: &str, name: &str) -> String {

@@ -90,12 +90,13 @@ impl Converter {
         (RowMaker::new(&self.table, &layout, &self.eval, &convert_context(&self.eval)), layout)
     }
 
-    pub(crate) fn convert(
-        &self,
-        input: &Input,
-        layout: &Layout,
-        batch: &Batch,
-    ) -> Result<Vec<Row>, SqlError> {
+    /// Converts each row when it is asked for.
+    pub(crate) fn convert<'a>(
+        &'a self,
+        input: &'a Input,
+        layout: &'a Layout,
+        batch: &'a Batch,
+    ) -> Result<impl ExactSizeIterator<Item = Result<Row, SqlError>>, SqlError> {
         let mut builder = RowBuilder {
             converter: self,
             layout,
@@ -105,8 +106,7 @@ impl Converter {
             buffer: Vec::new(),
             source_types: [FieldType::string(), FieldType::binary_string(), FieldType::uint()],
         };
-        let mut rows = Vec::with_capacity(batch.rows().len());
-        for (line, fields) in batch.rows() {
+        Ok(batch.rows().map(move |(line, fields)| {
             builder.maker.set_row(line);
             let row = builder.build(fields).map_err(|mut error| {
                 if line == 1 && !layout.has_header {
@@ -114,9 +114,8 @@ impl Converter {
                 }
                 input.at_line(line, error)
             });
-            rows.push((line, row?));
-        }
-        Ok(rows)
+            Ok((line, row?))
+        }))
     }
 
     /// Returns the columns that get their defaults. Expressions come last, because they can read other columns.

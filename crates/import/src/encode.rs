@@ -22,11 +22,13 @@ pub(crate) fn encode(
     input: &Input,
     first_origin: u64,
     first_row_id: u64,
-    rows: Vec<Row>,
+    rows: impl ExactSizeIterator<Item = Result<Row, SqlError>>,
 ) -> Result<Encoded, SqlError> {
     let ((mut maker, mut layout), info) = (converter.row_maker(), &converter.table.source.info);
-    let mut encoded =
-        Encoded { streams: vec![Entries::default(); 1 + info.indices.len()], rows: BTreeMap::new() };
+    let mut encoded = Encoded {
+        streams: vec![Entries::expecting(rows.len()); 1 + info.indices.len()],
+        rows: BTreeMap::new(),
+    };
     let shard = info.row_id_sharding().map_or(0, |bits| bits.shard_of(first_row_id));
     let (numbered, unsigned) = (info.auto_increment_column().map(|column| column.offset), FieldType::uint());
     let mut add = |row_id: u64, line: u64, mut row: Vec<Datum>| -> Result<(), DmlError> {
@@ -59,7 +61,8 @@ pub(crate) fn encode(
         }
         Ok(())
     };
-    for (row_id, (line, row)) in (first_row_id..).zip(rows) {
+    for (row_id, row) in (first_row_id..).zip(rows) {
+        let (line, row) = row?;
         add(row_id, line, row).map_err(|error| input.at_line(line, error.into()))?;
     }
     Ok(encoded)

@@ -29,10 +29,11 @@ pub(crate) async fn write(
     cx: &StatementContext,
     host: &dyn ImportHost,
     table: &TableInfo,
-    runs: Runs,
+    mut runs: Runs,
     origins: &Origins,
 ) -> Result<(), SqlError> {
     let client = &cx.services.client;
+    client.split_regions(runs.borders.choose()).await.map_err(|error| from_txn(&error))?;
     let bytes = if client.ingests_runs() { FILE_BYTES } else { REPLICATED_BYTES };
     let (mut writes, total, mut done) = (VecDeque::<Task<()>>::new(), runs.entries.max(1), 0);
     let start_writes = async {

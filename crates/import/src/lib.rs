@@ -7,13 +7,14 @@
 //!
 //! # Invariants
 //! * **No client sees a row before all are checked.** They go to a staged table, which one schema change publishes.
-//! * **Memory does not grow with the files.** Keys are sorted in a temporary file that has no name.
+//! * **Memory hardly grows with the files.** Keys are sorted in a temporary file that has no name.
 //! * **Rows follow the rules of a strict INSERT**, and an error names the file and the line.
 //!
 //! # Tour
 //! `job` coordinates. `pipeline` passes the batches of the `files` through `convert`, `numbering` and `encode` to the
-//! `sorter`, and `ingest` writes its output.
+//! `sorter`, and `ingest` writes its output to the regions that `borders` chooses.
 
+mod borders;
 mod convert;
 mod encode;
 mod files;

@@ -35,10 +35,20 @@ impl Numbering {
         }
     }
 
+    /// Returns the id of the first of `count` rows, unless they must pass [`Self::number`].
+    pub(crate) fn reserve(&mut self, count: usize) -> Option<u64> {
+        self.table.auto_increment_column().is_none().then(|| self.take_ids(count))
+    }
+
+    fn take_ids(&mut self, count: usize) -> u64 {
+        let first = self.rows + 1;
+        self.rows += count as u64;
+        first
+    }
+
     /// Returns the id of the first row. A generated value is a `UInt` that still needs its column's type.
     pub(crate) fn number(&mut self, rows: &mut [Row]) -> Result<u64, SqlError> {
-        let first = self.rows + 1;
-        self.rows += rows.len() as u64;
+        let first = self.take_ids(rows.len());
         let Some(column) = self.table.auto_increment_column() else { return Ok(first) };
         let (max, shard) =
             column.auto_random.map_or((u64::MAX, 0), |bits| (bits.counter_max(), bits.shard_of(first)));

@@ -19,6 +19,8 @@ use crate::{Task, blocking, joined};
 
 /// The bits of an origin that hold the line. The others hold the number of the file.
 const LINE_BITS: u32 = 40;
+/// With fewer in progress, threads would idle while the oldest batch is awaited.
+const BATCHES_PER_THREAD: usize = 2;
 
 pub(crate) struct Pipeline {
     converter: Arc<Converter>,
@@ -95,21 +97,28 @@ impl Pipeline {
             if let Some(read) = reading.take() {
                 let (batch, reader) = read.await?;
                 if let Some(batch) = batch.map_err(|error| input.invalid(&error))? {
-                    let layout = Arc::clone(&layout);
-                    converting.push_back(
-                        self.spawn(input, move |converter, input| converter.convert(input, &layout, &batch)),
-                    );
+                    let (layout, count) = (Arc::clone(&layout), batch.rows().len());
+                    match self.numbering.reserve(count) {
+                        // Each row is encoded while it is in the processor's cache.
+                        Some(first_id) => encoding.push_back(self.spawn(input, move |converter, input| {
+                            let rows = converter.convert(input, &layout, &batch)?;
+                            encode(converter, input, first_origin, first_id, rows)
+                        })),
+                        None => converting.push_back(self.spawn(input, move |converter, input| {
+                            converter.convert(input, &layout, &batch)?.collect::<Result<Vec<_>, _>>()
+                        })),
+                    }
                     reading = Some(read_next(reader));
                 }
             }
-            let ahead = if reading.is_some() { self.threads } else { 0 };
+            let ahead = if reading.is_some() { BATCHES_PER_THREAD * self.threads } else { 0 };
             if converting.len() >= ahead
                 && let Some(task) = converting.pop_front()
             {
                 let mut rows = task.await?;
                 let first_id = self.numbering.number(&mut rows)?;
                 encoding.push_back(self.spawn(input, move |converter, input| {
-                    encode(converter, input, first_origin, first_id, rows)
+                    encode(converter, input, first_origin, first_id, rows.into_iter().map(Ok))
                 }));
             }
             if encoding.len() >= ahead

@@ -15,29 +15,43 @@ use std::sync::Arc;
 use tidewater_codec::Pairs;
 use tidewater_types::SqlError;
 
+use crate::borders::Borders;
 use crate::files::Scratch;
 use crate::{Task, blocking};
 
 pub(crate) const RUN_BYTES: usize = 48 << 20;
 const HEADER_BYTES: usize = 16;
+const RESERVED_BYTES_MAX: usize = 1 << 20;
 const WRITE_BYTES: usize = 256 << 10;
 /// A merge keeps this much of every run in memory.
 const READ_BYTES: usize = 32 << 10;
 
 /// Entries in one buffer.
 #[derive(Clone, Default)]
-pub(crate) struct Entries(Vec<u8>);
+pub(crate) struct Entries {
+    bytes: Vec<u8>,
+    expected: usize,
+}
 
 impl Entries {
+    /// The first entry reserves room for `count` of about its size.
+    pub(crate) fn expecting(count: usize) -> Self {
+        Self { bytes: Vec::new(), expected: count }
+    }
+
     pub(crate) fn push(&mut self, key: &[u8], value: &[u8], origin: u64) {
+        if self.bytes.is_empty() {
+            let typical = HEADER_BYTES + key.len() + value.len() * 3 / 2;
+            self.bytes.reserve(RESERVED_BYTES_MAX.min(typical * self.expected));
+        }
         let header = u128::from(origin) << 64 | (value.len() as u128) << 32 | key.len() as u128;
-        self.0.extend_from_slice(&header.to_le_bytes());
-        self.0.extend_from_slice(key);
-        self.0.extend_from_slice(value);
+        self.bytes.extend_from_slice(&header.to_le_bytes());
+        self.bytes.extend_from_slice(key);
+        self.bytes.extend_from_slice(value);
     }
 
     fn iter(&self) -> impl Iterator<Item = Entry<'_>> {
-        let mut rest = &self.0[..];
+        let mut rest = &self.bytes[..];
         std::iter::from_fn(move || Entry::first(rest).inspect(|entry| rest = &rest[entry.0.len()..]))
     }
 }
@@ -80,13 +94,14 @@ pub(crate) struct Sorter {
 
 impl Sorter {
     pub(crate) fn new(scratch: Scratch, streams: usize, run_bytes: usize) -> Self {
-        let runs = Runs { scratch, extents: vec![Vec::new(); streams], entries: 0 };
+        let runs =
+            Runs { scratch, extents: vec![Vec::new(); streams], entries: 0, borders: Borders::default() };
         Self { collected: Vec::new(), collected_bytes: 0, run_bytes, spilling: Box::pin(async { Ok(runs) }) }
     }
 
     /// Must not be called again after an error.
     pub(crate) async fn add(&mut self, streams: Vec<Entries>) -> Result<(), SqlError> {
-        self.collected_bytes += streams.iter().map(|entries| entries.0.len()).sum::<usize>();
+        self.collected_bytes += streams.iter().map(|entries| entries.bytes.capacity()).sum::<usize>();
         self.collected.push(streams);
         if self.collected_bytes >= self.run_bytes { self.spill().await } else { Ok(()) }
     }
@@ -112,6 +127,7 @@ pub(crate) struct Runs {
     scratch: Scratch,
     extents: Vec<Vec<Range<u64>>>,
     pub(crate) entries: u64,
+    pub(crate) borders: Borders,
 }
 
 impl Runs {
@@ -137,15 +153,14 @@ impl Runs {
         }
         // The bytes after the common prefix decide most comparisons without a cache miss.
         for (head, entry) in &mut entries {
-            let mut bytes = [0; 16];
-            bytes.iter_mut().zip(&entry.key()[prefix.len()..]).for_each(|(to, from)| *to = *from);
-            *head = u128::from_be_bytes(bytes);
+            *head = head_of(&entry.key()[prefix.len()..]);
         }
         entries
             .sort_unstable_by(|one, other| one.0.cmp(&other.0).then_with(|| one.1.key().cmp(other.1.key())));
         self.entries += entries.len() as u64;
         let (start, mut buffer) = (self.scratch.length, Vec::new());
         for (_, entry) in entries {
+            self.borders.observe(entry.key(), entry.0.len());
             buffer.extend_from_slice(entry.0);
             if buffer.len() >= WRITE_BYTES {
                 self.scratch.append(&buffer)?;
@@ -156,6 +171,15 @@ impl Runs {
         self.extents[stream].push(start..self.scratch.length);
         Ok(())
     }
+}
+
+/// The first bytes of a key, as a number that sorts like them.
+fn head_of(key: &[u8]) -> u128 {
+    u128::from_be_bytes(key.first_chunk().copied().unwrap_or_else(|| {
+        let mut padded = [0; 16];
+        padded[..key.len()].copy_from_slice(key);
+        padded
+    }))
 }
 
 /// The entries of one stream in key order.

@@ -50,11 +50,15 @@ impl Node {
         let keys = || pairs.iter().map(|(key, _)| key);
         try_region!(self.check_room(request.context.as_ref()));
         try_command!(api::check_keys(request.context.as_ref(), KeyMode::Txn, keys()));
-        try_command!(pairs.iter().try_for_each(|pair| self.config.limits().check([pair])));
-        try_region!(keys().take(1).chain(keys().last()).try_for_each(|key| region.check_key(key)));
+        let (limits, mut last, mut is_sorted) = (self.config.limits(), None, true);
+        for pair @ (key, _) in pairs.iter() {
+            try_command!(limits.check([pair]));
+            is_sorted &= last.replace(key) < Some(key);
+        }
+        try_region!(keys().take(1).chain(last).try_for_each(|key| region.check_key(key)));
         try_command!(self.scheduler.replication.check_writable());
         if region.lead.is_some()
-            || !keys().is_sorted_by(|one, other| one < other)
+            || !is_sorted
             || !may_backdate(start_ts, commit_ts, &self.scheduler.concurrency)
         {
             return kvrpcpb::PrewriteResponse::default();
@@ -88,6 +92,7 @@ fn versions(pairs: &Pairs, start_ts: StartTs, commit_ts: CommitTs) -> (Pairs, Pa
     // Encoding and timestamps make a short pair half as large again.
     let (mut values, mut records) = (Pairs::default(), Pairs::with_capacity(2 * pairs.size()));
     let (mut key, mut record) = (Vec::new(), Vec::new());
+    let mut previous = None;
     for (raw, value) in pairs.iter() {
         key.clear();
         write_data_key(raw, &mut key);
@@ -99,8 +104,11 @@ fn versions(pairs: &Pairs, start_ts: StartTs, commit_ts: CommitTs) -> (Pairs, Pa
             key.truncate(key_len);
         }
         number::write_u64_desc(commit_ts.into_inner(), &mut key);
-        record.clear();
-        Write::new(WriteType::Put, start_ts, is_short.then(|| value.to_vec())).encode(&mut record);
+        // The entries of an index mostly have the same value.
+        if previous.replace(value) != Some(value) {
+            record.clear();
+            Write::new(WriteType::Put, start_ts, is_short.then(|| value.to_vec())).encode(&mut record);
+        }
         records.push(&key, &record);
     }
     (values, records)

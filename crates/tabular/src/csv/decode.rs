@@ -82,7 +82,7 @@ fn read(input: &mut dyn Read) -> Result<Vec<u8>, Error> {
 }
 
 fn count_lines(text: &[u8]) -> u64 {
-    let count = |end| text.iter().filter(|byte| **byte == end).count() as u64;
+    let count = |end| memchr::memchr_iter(end, text).count() as u64;
     match count(b'\n') {
         0 => count(b'\r'),
         lines => lines,

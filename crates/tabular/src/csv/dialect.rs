@@ -3,6 +3,8 @@
 //! The `csv` crate is not used because it accepts unbalanced quotes, which silently merges rows, and does not tell a
 //! quoted `\N` from NULL. Hot path: nothing is allocated per record.
 
+use memchr::memchr3;
+
 use crate::{Batch, Options};
 
 #[derive(Clone)]
@@ -45,6 +47,31 @@ impl Dialect {
 
     /// Appends the fields of the first record. `is_complete` says that no text follows.
     pub(super) fn parse(&self, text: &[u8], is_complete: bool, batch: &mut Batch) -> Result<Record, Problem> {
+        self.parse_plain(text, batch).map_or_else(|| self.parse_any(text, is_complete, batch), Ok)
+    }
+
+    /// Takes a line without quotes, escapes or padding, which is copied in one piece. Otherwise it appends nothing.
+    fn parse_plain(&self, text: &[u8], batch: &mut Batch) -> Option<Record> {
+        let (&[separator], false) = (&self.separator[..], self.trims) else { return None };
+        let (line, rest) = text.split_at(memchr3(b'\n', b'\r', self.quote.unwrap_or(b'\n'), text)?);
+        let ([b'\r', b'\n', after @ ..] | [b'\n', after @ ..]) = rest else { return None };
+        if after.is_empty() || self.escape.is_some_and(|escape| line.contains(&escape)) {
+            return None;
+        }
+        let (offset, mut start) = (batch.bytes.len(), 0);
+        batch.bytes.extend_from_slice(line);
+        let mut end_field = |end: usize| {
+            let is_null = end - start == self.null.len() && line[start..end].iter().eq(&self.null);
+            batch.fields.push((!is_null).then_some(offset + start..offset + end));
+            start = end + 1;
+        };
+        for_each_position(line, separator, &mut end_field);
+        end_field(line.len());
+        let is_blank = line.iter().all(|byte| *byte == separator || byte.is_ascii_whitespace());
+        Some(Record { bytes: text.len() - after.len(), is_blank })
+    }
+
+    fn parse_any(&self, text: &[u8], is_complete: bool, batch: &mut Batch) -> Result<Record, Problem> {
         let (mut rest, mut is_blank) = (text, true);
         loop {
             let (field, start) = (self.skip_padding(rest), batch.bytes.len());
@@ -118,6 +145,41 @@ impl Dialect {
     }
 }
 
+/// Visits the occurrences of a byte that is too frequent for `memchr`. The search itself has no branch to mispredict.
+fn for_each_position(text: &[u8], wanted: u8, mut visit: impl FnMut(usize)) {
+    for (start, block) in (0..).step_by(64).zip(text.chunks(64)) {
+        let mut found = block.iter().rfold(0u64, |found, byte| 2 * found + u64::from(*byte == wanted));
+        while found != 0 {
+            visit(start + found.trailing_zeros() as usize);
+            found &= found - 1;
+        }
+    }
+}
+
 fn unescape(byte: u8) -> u8 {
     b"0bnrtZ".iter().position(|letter| *letter == byte).map_or(byte, |index| b"\0\x08\n\r\t\x1a"[index])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_lines_are_split_like_any_other() {
+        let (long, mut taken) = ("x".repeat(63), 0);
+        let pieces = [",", "\"", "\r", "\n", " ", "\\N", &long];
+        for escape in [None, Some(b'\\')] {
+            let dialect = Dialect::new(&Options { escape, ..Options::default() }, b",");
+            for number in 0..7usize.pow(5) {
+                let text: String = (0..5).map(|place| pieces[number / 7usize.pow(place) % 7]).collect();
+                let (mut plain, mut any) = (Batch::default(), Batch::default());
+                let Some(record) = dialect.parse_plain(text.as_bytes(), &mut plain) else { continue };
+                let expected = dialect.parse_any(text.as_bytes(), false, &mut any).ok().expect(&text);
+                assert_eq!((record.bytes, record.is_blank), (expected.bytes, expected.is_blank), "{text:?}");
+                assert!(plain.values(0..plain.fields.len()).eq(any.values(0..any.fields.len())), "{text:?}");
+                taken += 1;
+            }
+        }
+        assert!(taken > 1000);
+    }
 }

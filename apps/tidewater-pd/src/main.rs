@@ -3,11 +3,10 @@
 use clap::Parser;
 use tidewater_daemon::Allocator;
 use tidewater_pd_server::Options;
-use tidewater_telemetry::SamplingAllocator;
 
 /// Small, short-lived allocations on many threads are most of what a server asks for.
 #[global_allocator]
-static ALLOCATOR: SamplingAllocator<Allocator> = SamplingAllocator(Allocator);
+static ALLOCATOR: Allocator = Allocator;
 
 /// The placement driver as a server: timestamps, cluster metadata, safe points over gRPC.
 #[derive(Parser)]

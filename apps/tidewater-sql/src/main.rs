@@ -3,11 +3,10 @@
 use clap::Parser;
 use tidewater_daemon::Allocator;
 use tidewater_sql_server::Options;
-use tidewater_telemetry::SamplingAllocator;
 
 /// Small, short-lived allocations on many threads are most of what a server asks for.
 #[global_allocator]
-static ALLOCATOR: SamplingAllocator<Allocator> = SamplingAllocator(Allocator);
+static ALLOCATOR: Allocator = Allocator;
 
 /// The SQL layer as a server: MySQL clients in front, a cluster of stores behind.
 #[derive(Parser)]

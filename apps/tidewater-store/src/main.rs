@@ -3,11 +3,10 @@
 use clap::Parser;
 use tidewater_daemon::Allocator;
 use tidewater_store_server::Options;
-use tidewater_telemetry::SamplingAllocator;
 
 /// Small, short-lived allocations on many threads are most of what a server asks for.
 #[global_allocator]
-static ALLOCATOR: SamplingAllocator<Allocator> = SamplingAllocator(Allocator);
+static ALLOCATOR: Allocator = Allocator;
 
 /// The transactional key-value store as a server, in TiKV's protocol.
 #[derive(Parser)]

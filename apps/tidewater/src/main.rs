@@ -15,11 +15,10 @@ mod tls;
 
 use clap::{Parser, Subcommand};
 use tidewater_daemon::Allocator;
-use tidewater_telemetry::SamplingAllocator;
 
 /// Small, short-lived allocations on many threads are most of what a server asks for.
 #[global_allocator]
-static ALLOCATOR: SamplingAllocator<Allocator> = SamplingAllocator(Allocator);
+static ALLOCATOR: Allocator = Allocator;
 
 /// Tidewater, a distributed SQL database that MySQL clients use unchanged.
 #[derive(Parser)]

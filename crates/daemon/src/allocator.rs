@@ -6,19 +6,49 @@ use std::alloc::{GlobalAlloc, Layout};
 use std::time::Duration;
 
 use mimalloc::MiMalloc;
+use tidewater_telemetry::SamplingAllocator;
 
 use free_lists::SizeClass;
+
+/// The allocator of the server programs: mimalloc with a per-thread cache, and sampling for heap profiles.
+///
+/// Its layers are combined here, because the programs' own crates are not optimized enough to inline them.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Allocator;
+
+// SAFETY: every call is forwarded unchanged.
+unsafe impl GlobalAlloc for Allocator {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        // SAFETY: the caller's guarantees are passed on.
+        unsafe { SamplingAllocator(Cached).alloc(layout) }
+    }
+
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        // SAFETY: the caller's guarantees are passed on.
+        unsafe { SamplingAllocator(Cached).alloc_zeroed(layout) }
+    }
+
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        // SAFETY: the caller's guarantees are passed on.
+        unsafe { SamplingAllocator(Cached).dealloc(block, layout) }
+    }
+
+    unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        // SAFETY: the caller's guarantees are passed on.
+        unsafe { SamplingAllocator(Cached).realloc(block, layout, size) }
+    }
+}
 
 /// mimalloc behind a per-thread cache of the most recently freed blocks.
 ///
 /// mimalloc hands out every free block of a page before it reuses one, so each statement would work in memory that has
 /// left the processor's caches.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct Allocator;
+struct Cached;
 
 // SAFETY: all blocks are mimalloc's, which frees and resizes them however they were requested. A layout that has a size
 // class always receives a block of the full class size, so any block of that class satisfies it.
-unsafe impl GlobalAlloc for Allocator {
+unsafe impl GlobalAlloc for Cached {
+    #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         match SizeClass::of(layout) {
             Some(class) => free_lists::allocate(class),

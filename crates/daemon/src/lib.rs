@@ -9,6 +9,8 @@
 
 #[cfg(feature = "allocator")]
 mod allocator;
+#[cfg(target_os = "linux")]
+mod code_pages;
 mod live_config;
 mod logs;
 mod option_file;
@@ -189,6 +191,11 @@ pub fn serve_with<F: Future<Output = anyhow::Result<()>>>(
 ) -> anyhow::Result<()> {
     logs::start(log_level, telemetry.log_format)?;
     allow_all_files();
+    // An unoptimized program is several times as large, and gains little.
+    #[cfg(target_os = "linux")]
+    if !cfg!(debug_assertions) {
+        code_pages::request_huge_pages();
+    }
     let compute = runtime("compute", false)?;
     let network = runtime("network", true)?;
     let outcome = network.block_on(async {

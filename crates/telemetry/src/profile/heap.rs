@@ -86,7 +86,7 @@ pub(super) fn live_samples() -> Option<Samples> {
 pub(super) fn trim_allocator_frames(frames: &mut Vec<Arc<str>>) {
     let is_allocator = |name: &str| {
         let name = name.trim_start_matches('<');
-        [module_path!(), "__rust", "alloc::", "core::", "hashbrown::"]
+        [module_path!(), "tidewater_daemon::allocator", "__rust", "alloc::", "core::", "hashbrown::"]
             .iter()
             .any(|prefix| name.starts_with(prefix))
     };
@@ -104,8 +104,7 @@ fn allocated(block: *mut u8, size: usize) -> *mut u8 {
     block
 }
 
-/// Not inlined: at the optimization level of the main program, an atomic load is itself a call with a branch.
-#[inline(never)]
+#[inline]
 fn freeing(address: usize) {
     if OCCUPANCY[bucket(address)].load(Relaxed) != 0 {
         forget(address);

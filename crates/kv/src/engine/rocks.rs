@@ -1,7 +1,7 @@
 //! The RocksDB engine: one database with a column family for each [`Cf`]; `writer` tells how batches become durable.
 //!
 //! Reads of one key are what this store does most. Hence whole-key bloom filters on `default` and `lock`, a filter over
-//! the key without its timestamp on `write` (an iterator opened for [`IteratorUse::Versions`] asks it), index and
+//! the key without its timestamp on `write` (an iterator opened for `IteratorUse::Versions` asks it), index and
 //! filter blocks of level 0 kept in the cache. Scans read in total order and ignore the filters.
 
 #[cfg(test)]
@@ -10,11 +10,13 @@ mod dead_spans;
 mod empty_locks;
 mod gauges;
 mod ingest;
+mod iterator;
 mod journal;
 mod offline;
 mod quarantine;
 mod reclaim;
 mod settler;
+mod snapshot;
 mod table_file;
 mod verify;
 mod writer;
@@ -30,29 +32,25 @@ use std::{
 
 use bytes::Bytes;
 use rocksdb::{
-    BlockBasedOptions, BoundColumnFamily, Cache, ColumnFamilyDescriptor, DBCompressionType,
-    DBRawIteratorWithThreadMode, DBRecoveryMode, DBWithThreadMode, LogLevel, MultiThreaded, Options, Range,
-    ReadOptions, SliceTransform, SnapshotWithThreadMode,
+    BlockBasedOptions, BoundColumnFamily, Cache, ColumnFamilyDescriptor, DBCompressionType, DBRecoveryMode,
+    DBWithThreadMode, LogLevel, MultiThreaded, Options, Range, SliceTransform,
 };
-use tidewater_codec::{Pairs, TimeStamp};
+use tidewater_codec::Pairs;
 use tidewater_disk::{DirectoryLock, RocksState, RocksWatermark};
 
 pub use self::offline::{KeySpan, Loss, OfflineStore, StoreProblem, StoreSurvey};
 pub use self::verify::VerifiedEngine;
 use self::{
     dead_spans::{DeadSpans, Verifier},
-    empty_locks::{EmptyLocks, NoEntries},
+    empty_locks::EmptyLocks,
     ingest::Ingester,
     quarantine::Quarantine,
     reclaim::{CollectedVersions, DeletedRanges},
     settler::Settler,
+    snapshot::take_snapshot,
     writer::Writer,
 };
-use super::{
-    Cf, Durability, Engine, EngineError, EngineIterator, IteratorOptions, IteratorUse, Snapshot, WriteBatch,
-    WriteCost, WriteOp,
-};
-use crate::mvcc::Direction;
+use super::{Cf, Durability, Engine, EngineError, IteratorOptions, Snapshot, WriteBatch, WriteCost, WriteOp};
 
 type Db = DBWithThreadMode<MultiThreaded>;
 
@@ -133,7 +131,8 @@ impl RocksEngine {
         let db = OpenDb::new(db, quarantine, watermark, lock)?;
         let writer = Arc::new(Writer::recover(db.clone(), path)?);
         let ingester = Ingester::new(path, Cf::ALL.map(|cf| family_options(cf, config, &cache)));
-        let settler = Settler::start(db.clone(), config.memtable_bytes, settler::LOOK_INTERVAL)?;
+        let settler =
+            Settler::start(db.clone(), writer.clone(), config.memtable_bytes, settler::LOOK_INTERVAL)?;
         let source = (db.clone(), writer.clone());
         let _verifier = Verifier::start(db.dead.clone(), move || take_snapshot(&source.0, &source.1))?;
         let block_cache = (cache, config.block_cache_bytes).into();
@@ -156,6 +155,7 @@ impl RocksEngine {
 
     /// Compacts everything, so that reads meet one sorted run.
     pub fn compact(&self) {
+        self.writer.latest.release();
         for cf in Cf::ALL {
             self.db.db.compact_range_cf(self.db.family(cf), None::<&[u8]>, None::<&[u8]>);
         }
@@ -337,7 +337,7 @@ impl Engine for RocksEngine {
         let value =
             self.db.db.get_pinned_cf(self.db.family(cf), key).map_err(read_failed(&self.db, "read"))?;
         match self.writer.hidden_behind() {
-            Some(inner) => RocksSnapshot { inner, has_no_locks: false, dead_epoch: 0 }.get(cf, key),
+            Some(snapshot) => snapshot.get(cf, key),
             None => Ok(value.map(|value| Bytes::copy_from_slice(&value))),
         }
     }
@@ -394,6 +394,7 @@ impl Engine for RocksEngine {
                 self.writer.write(writes, Durability::Buffered)
             },
         )?;
+        self.writer.latest.release();
         self.db.deleted.add(cf, start, end);
         Ok(())
     }
@@ -406,6 +407,7 @@ impl Engine for RocksEngine {
     fn compact_range(&self, start: &[u8], end: &[u8]) -> Result<(), EngineError> {
         self.flush()?;
         Cf::ALL.into_iter().for_each(|cf| reclaim::compact(&self.db, cf, start, end));
+        self.writer.latest.release();
         self.db.background_error().map_or(Ok(()), Err)
     }
 
@@ -522,163 +524,6 @@ impl Drop for OpenDb {
     fn drop(&mut self) {
         // SAFETY: dropped here only, and `db` is still open.
         unsafe { ManuallyDrop::drop(&mut self.families) };
-    }
-}
-
-/// A snapshot that keeps its database open.
-struct HeldSnapshot {
-    // Fields drop in order: the snapshot is released while `db` still holds the database open.
-    snapshot: SnapshotWithThreadMode<'static, Db>,
-    db: Arc<OpenDb>,
-}
-
-impl HeldSnapshot {
-    fn new(db: Arc<OpenDb>) -> Self {
-        let snapshot = db.db.snapshot();
-        // SAFETY: the snapshot borrows `db.db`, which sits in an `Arc` this struct holds until after the snapshot is
-        // dropped.
-        let snapshot = unsafe {
-            std::mem::transmute::<SnapshotWithThreadMode<'_, Db>, SnapshotWithThreadMode<'static, Db>>(
-                snapshot,
-            )
-        };
-        Self { snapshot, db }
-    }
-}
-
-struct RocksSnapshot {
-    inner: Arc<HeldSnapshot>,
-    has_no_locks: bool,
-    dead_epoch: u64,
-}
-
-fn take_snapshot(db: &OpenDb, writer: &Writer) -> Arc<dyn Snapshot> {
-    let dead_epoch = db.dead.epoch();
-    let (inner, has_no_locks) = db.locks.around_read(|| writer.snapshot());
-    Arc::new(RocksSnapshot { inner, has_no_locks, dead_epoch })
-}
-
-impl Snapshot for RocksSnapshot {
-    fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        if cf == Cf::Lock && self.has_no_locks {
-            return Ok(None);
-        }
-        let HeldSnapshot { snapshot, db } = &*self.inner;
-        let value = snapshot.get_pinned_cf(db.family(cf), key).map_err(read_failed(db, "read"))?;
-        Ok(value.map(|value| Bytes::copy_from_slice(&value)))
-    }
-
-    fn iterator(&self, cf: Cf, options: IteratorOptions) -> Box<dyn EngineIterator> {
-        if cf == Cf::Lock && self.has_no_locks {
-            return Box::new(NoEntries);
-        }
-        let mut read = ReadOptions::default();
-        match options.usage {
-            IteratorUse::Range => read.set_total_order_seek(true),
-            IteratorUse::Versions => read.set_prefix_same_as_start(true),
-        }
-        read.fill_cache(options.fill_cache);
-        if !options.lower.is_empty() {
-            read.set_iterate_lower_bound(options.lower);
-        }
-        if let Some(upper) = options.upper {
-            read.set_iterate_upper_bound(upper);
-        }
-        let iterator = self.inner.snapshot.raw_iterator_cf_opt(self.inner.db.family(cf), read);
-        // SAFETY: the iterator borrows the snapshot, which `_snapshot` holds until after the iterator is dropped.
-        let iterator = unsafe {
-            std::mem::transmute::<DBRawIteratorWithThreadMode<'_, Db>, DBRawIteratorWithThreadMode<'static, Db>>(
-                iterator,
-            )
-        };
-        Box::new(RocksIterator { iterator, entry: None, _snapshot: self.inner.clone() })
-    }
-
-    fn skip_deleted(&self, key: &[u8], direction: Direction, read_ts: TimeStamp) -> Option<Vec<u8>> {
-        self.inner.db.dead.skip(key, direction, read_ts, self.dead_epoch)
-    }
-
-    fn report_deleted(&self, start: &[u8], end: &[u8]) {
-        self.inner.db.dead.report(start, end);
-    }
-}
-
-struct RocksIterator {
-    // Before `_snapshot`: see `RocksSnapshot::iterator`.
-    iterator: DBRawIteratorWithThreadMode<'static, Db>,
-    /// Where the current key and value are, fetched once per move instead of once per question.
-    entry: Option<Entry>,
-    _snapshot: Arc<HeldSnapshot>,
-}
-
-struct Entry {
-    key: (*const u8, usize),
-    value: (*const u8, usize),
-}
-
-// SAFETY: the pointers lead into memory the iterator owns, and the iterator itself is `Send`.
-unsafe impl Send for RocksIterator {}
-
-impl RocksIterator {
-    #[inline(always)]
-    fn landed(&mut self) -> Result<bool, EngineError> {
-        self.entry = self.iterator.item().map(|(key, value)| Entry {
-            key: (key.as_ptr(), key.len()),
-            value: (value.as_ptr(), value.len()),
-        });
-        if self.entry.is_none() {
-            self.iterator.status().map_err(read_failed(&self._snapshot.db, "iterate"))?;
-        }
-        Ok(self.entry.is_some())
-    }
-}
-
-impl EngineIterator for RocksIterator {
-    fn seek(&mut self, key: &[u8]) -> Result<bool, EngineError> {
-        self.iterator.seek(key);
-        self.landed()
-    }
-
-    fn seek_for_prev(&mut self, key: &[u8]) -> Result<bool, EngineError> {
-        self.iterator.seek_for_prev(key);
-        self.landed()
-    }
-
-    fn seek_to_last(&mut self) -> Result<bool, EngineError> {
-        self.iterator.seek_to_last();
-        self.landed()
-    }
-
-    fn next(&mut self) -> Result<bool, EngineError> {
-        if self.entry.is_some() {
-            self.iterator.next();
-        }
-        self.landed()
-    }
-
-    fn prev(&mut self) -> Result<bool, EngineError> {
-        if self.entry.is_some() {
-            self.iterator.prev();
-        }
-        self.landed()
-    }
-
-    fn valid(&self) -> bool {
-        self.entry.is_some()
-    }
-
-    fn key(&self) -> &[u8] {
-        // SAFETY: RocksDB keeps key and value in place until the iterator moves, and every move takes `&mut self`.
-        self.entry
-            .as_ref()
-            .map_or(&[], |entry| unsafe { std::slice::from_raw_parts(entry.key.0, entry.key.1) })
-    }
-
-    fn value(&self) -> &[u8] {
-        // SAFETY: as in `key`.
-        self.entry
-            .as_ref()
-            .map_or(&[], |entry| unsafe { std::slice::from_raw_parts(entry.value.0, entry.value.1) })
     }
 }
 

@@ -13,6 +13,7 @@ use std::time::Duration;
 use crossbeam_channel::{RecvTimeoutError, Sender};
 
 use super::OpenDb;
+use super::writer::Writer;
 use crate::{Cf, EngineError};
 
 /// Files in level 0 at which a store that does not rest compacts them.
@@ -31,7 +32,12 @@ pub(super) struct Settler {
 
 impl Settler {
     /// Settling may rewrite a whole level, so `bytes_min` must have been written since the last time.
-    pub(super) fn start(db: Arc<OpenDb>, bytes_min: usize, interval: Duration) -> Result<Self, EngineError> {
+    pub(super) fn start(
+        db: Arc<OpenDb>,
+        writer: Arc<Writer>,
+        bytes_min: usize,
+        interval: Duration,
+    ) -> Result<Self, EngineError> {
         let (stop, stopped) = crossbeam_channel::bounded(1);
         let written = Arc::new(AtomicUsize::new(0));
         let (counter, mut policy) = (written.clone(), Policy::new(bytes_min));
@@ -39,6 +45,7 @@ impl Settler {
             db.quarantine.scrub(&db.db);
             db.locks.probe(&db);
             while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
+                writer.latest.release();
                 db.quarantine.release_deleted(&db.db);
                 db.locks.probe(&db);
                 db.deleted.reclaim(&db);
@@ -132,7 +139,8 @@ mod tests {
     fn settling_empties_the_memtable_and_level_0() {
         let folder = tempfile::tempdir().unwrap();
         let mut engine = RocksEngine::open(folder.path()).unwrap();
-        engine.settler = Settler::start(engine.db.clone(), 3000, Duration::from_millis(5)).unwrap();
+        engine.settler =
+            Settler::start(engine.db.clone(), engine.writer.clone(), 3000, Duration::from_millis(5)).unwrap();
         for value in 1..=3 {
             engine.flush().unwrap();
             let mut batch = WriteBatch::new();

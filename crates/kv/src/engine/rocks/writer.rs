@@ -28,7 +28,8 @@ use rocksdb::{WriteBatch, WriteOptions};
 use tidewater_disk::Progress;
 
 use super::journal::{Journal, Lap, Salt, new_salt};
-use super::{Db, HeldSnapshot, OpenDb, failed, read_failed};
+use super::snapshot::{HeldSnapshot, LatestSnapshot};
+use super::{Db, OpenDb, failed, read_failed};
 use crate::{Durability, EngineError};
 
 /// The family that holds the salt. A release that knows no journal refuses a database with it.
@@ -49,6 +50,7 @@ pub(super) struct Writer {
     state: RwLock<State>,
     /// What readers see while the database is ahead of the journal. After a failed sync it stays.
     synced: RwLock<Option<Arc<HeldSnapshot>>>,
+    pub(super) latest: LatestSnapshot,
 }
 
 struct State {
@@ -122,7 +124,12 @@ impl Writer {
         let progress = Synced { log_syncs: recovered.log_syncs, ..Synced::default() };
         let mut state = State { journal, is_durable: false, progress };
         state.log(&db, WriteBatch::default(), Some(salt), Durability::Sync)?;
-        Ok(Self { db, state: RwLock::new(state), synced: RwLock::default() })
+        Ok(Self {
+            db,
+            state: RwLock::new(state),
+            synced: RwLock::default(),
+            latest: LatestSnapshot::default(),
+        })
     }
 
     /// Fails if a write is stuck or the journal has failed.
@@ -138,7 +145,7 @@ impl Writer {
     pub(super) fn snapshot(&self) -> Arc<HeldSnapshot> {
         // The lock keeps the next batch out until the snapshot is taken.
         let synced = self.synced.read();
-        synced.clone().unwrap_or_else(|| Arc::new(HeldSnapshot::new(self.db.clone())))
+        synced.clone().unwrap_or_else(|| self.latest.get(&self.db))
     }
 
     /// Asked after a read without snapshot: where to read again, if it may have seen a batch that waits for its sync.
@@ -190,7 +197,9 @@ impl Writer {
     /// Lets `add` give the database a file, which readers see when this returns.
     pub(super) fn ingest(&self, add: impl FnOnce() -> Result<(), EngineError>) -> Result<(), EngineError> {
         self.end_lap()?;
-        add()?;
+        let added = add();
+        self.latest.release();
+        added?;
         self.db.watermark.refresh();
         // A batch that waits for its sync may hold readers at a snapshot without the file.
         self.check_synced(&self.state.read())
@@ -206,6 +215,7 @@ impl Writer {
 
     /// Makes all batches durable without the journal: none of them is replayed over what comes next.
     pub(super) fn end_lap(&self) -> Result<(), EngineError> {
+        self.latest.release();
         self.bypass(&mut self.state.write(), WriteBatch::default(), Durability::Sync)
     }
 

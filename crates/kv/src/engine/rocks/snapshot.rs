@@ -1,0 +1,130 @@
+//! Snapshots of the RocksDB engine.
+//!
+//! Creating a snapshot and an iterator costs more than a short read. Reads between two writes therefore share one
+//! snapshot, which keeps the iterators that they have finished with.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use rocksdb::{DBRawIteratorWithThreadMode, ReadOptions, SnapshotWithThreadMode};
+use tidewater_codec::TimeStamp;
+
+use super::empty_locks::NoEntries;
+use super::iterator::RocksIterator;
+use super::writer::Writer;
+use super::{Db, OpenDb, read_failed};
+use crate::mvcc::Direction;
+use crate::{Cf, EngineError, EngineIterator, IteratorOptions, IteratorUse, Snapshot};
+
+/// Of each use. An idle iterator holds one block of each sorted run.
+const IDLE_ITERATORS_MAX: usize = 8;
+
+pub(super) type RawIterator = DBRawIteratorWithThreadMode<'static, Db>;
+
+/// A snapshot that keeps its database open.
+pub(super) struct HeldSnapshot {
+    // Fields drop in order, and each borrows from the next.
+    idle: [Mutex<Vec<RawIterator>>; 2],
+    snapshot: SnapshotWithThreadMode<'static, Db>,
+    pub(super) db: Arc<OpenDb>,
+}
+
+impl HeldSnapshot {
+    fn new(db: Arc<OpenDb>) -> Self {
+        let snapshot = db.db.snapshot();
+        // SAFETY: the snapshot borrows `db.db`, which sits in an `Arc` this struct holds until after the snapshot is
+        // dropped.
+        let snapshot = unsafe {
+            std::mem::transmute::<SnapshotWithThreadMode<'_, Db>, SnapshotWithThreadMode<'static, Db>>(
+                snapshot,
+            )
+        };
+        Self { idle: Default::default(), snapshot, db }
+    }
+
+    pub(super) fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        let value =
+            self.snapshot.get_pinned_cf(self.db.family(cf), key).map_err(read_failed(&self.db, "read"))?;
+        Ok(value.map(|value| Bytes::copy_from_slice(&value)))
+    }
+
+    /// # Safety
+    /// The iterator must not outlive this snapshot.
+    pub(super) unsafe fn open(&self, cf: Cf, options: ReadOptions) -> RawIterator {
+        let iterator = self.snapshot.raw_iterator_cf_opt(self.db.family(cf), options);
+        // SAFETY: the caller limits the lifetime.
+        unsafe { std::mem::transmute::<DBRawIteratorWithThreadMode<'_, Db>, RawIterator>(iterator) }
+    }
+
+    /// # Safety
+    /// As for [`Self::open`].
+    pub(super) unsafe fn take_idle(&self, usage: IteratorUse) -> Option<RawIterator> {
+        self.idle[usage as usize].lock().pop()
+    }
+
+    /// Keeps an unbounded iterator of this snapshot over [`Cf::Write`].
+    pub(super) fn keep_idle(&self, usage: IteratorUse, iterator: RawIterator) {
+        let mut idle = self.idle[usage as usize].lock();
+        if idle.len() < IDLE_ITERATORS_MAX {
+            idle.push(iterator);
+        }
+    }
+}
+
+/// The most recent snapshot, with the database's sequence number from just before it was taken.
+#[derive(Default)]
+pub(super) struct LatestSnapshot(Mutex<Option<(u64, Arc<HeldSnapshot>)>>);
+
+impl LatestSnapshot {
+    /// Returns a snapshot of the current state.
+    pub(super) fn get(&self, db: &Arc<OpenDb>) -> Arc<HeldSnapshot> {
+        let (mut latest, sequence) = (self.0.lock(), db.db.latest_sequence_number());
+        let outdated = latest.take_if(|(taken_at, _)| *taken_at != sequence);
+        let current =
+            latest.get_or_insert_with(|| (sequence, Arc::new(HeldSnapshot::new(db.clone())))).1.clone();
+        drop((latest, outdated));
+        current
+    }
+
+    /// Required after a change that takes no sequence number, and so that obsolete data can be removed.
+    pub(super) fn release(&self) {
+        let _outdated = self.0.lock().take();
+    }
+}
+
+struct RocksSnapshot {
+    inner: Arc<HeldSnapshot>,
+    has_no_locks: bool,
+    dead_epoch: u64,
+}
+
+pub(super) fn take_snapshot(db: &OpenDb, writer: &Writer) -> Arc<dyn Snapshot> {
+    let dead_epoch = db.dead.epoch();
+    let (inner, has_no_locks) = db.locks.around_read(|| writer.snapshot());
+    Arc::new(RocksSnapshot { inner, has_no_locks, dead_epoch })
+}
+
+impl Snapshot for RocksSnapshot {
+    fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        if cf == Cf::Lock && self.has_no_locks {
+            return Ok(None);
+        }
+        self.inner.get(cf, key)
+    }
+
+    fn iterator(&self, cf: Cf, options: IteratorOptions) -> Box<dyn EngineIterator> {
+        if cf == Cf::Lock && self.has_no_locks {
+            return Box::new(NoEntries);
+        }
+        Box::new(RocksIterator::new(self.inner.clone(), cf, options))
+    }
+
+    fn skip_deleted(&self, key: &[u8], direction: Direction, read_ts: TimeStamp) -> Option<Vec<u8>> {
+        self.inner.db.dead.skip(key, direction, read_ts, self.dead_epoch)
+    }
+
+    fn report_deleted(&self, start: &[u8], end: &[u8]) {
+        self.inner.db.dead.report(start, end);
+    }
+}

@@ -34,6 +34,7 @@
 mod batch;
 mod builder;
 mod decimal;
+mod index_decoder;
 mod ipc;
 mod row_decoder;
 mod text;
@@ -44,6 +45,7 @@ mod wire;
 pub use batch::{Chunk, INITIAL_CHUNK_ROWS, MAX_CHUNK_ROWS, concat_arrays, filter_array, take_array};
 pub use builder::{ChunkBuilder, ColumnBuilder};
 pub use decimal::{DECIMAL128_DIGITS, DecimalVec, decimal_scale, fits_decimal128};
+pub use index_decoder::IndexDecoder;
 pub use ipc::{IpcError, from_ipc, to_ipc};
 pub use row_decoder::{ColumnToDecode, RowDecodeError, RowDecoder};
 pub use text::{longest_text, text_word};

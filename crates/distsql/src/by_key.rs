@@ -12,7 +12,7 @@ use tidewater_codec::large_value::may_be_omitted;
 use tidewater_codec::{Key, RowPlace, physical_key};
 use tidewater_executor::{ExecError, MemoryReservation, Operator, Values, build_step, collect};
 use tidewater_expr::filter_mask;
-use tidewater_plan::{CopNode, CopOp, PushdownTarget, TableReader, TableScan};
+use tidewater_plan::{CopNode, CopOp, PlanBase, PushdownTarget, TableReader, TableScan};
 use tidewater_types::FieldType;
 
 use crate::accounting::Accounting;
@@ -34,7 +34,7 @@ pub(crate) struct TableAccess {
     pub(crate) steps: Vec<CopNode>,
 }
 
-/// Whether a lookup of this size reads by key. Cached tables keep the pages of fragments, and EXPLAIN ANALYZE reports
+/// Whether so few rows are read without a fragment. Cached tables keep the pages of fragments, and EXPLAIN ANALYZE reports
 /// the stores' statistics of them.
 pub(crate) fn is_few(ctx: &ReadContext, rows: usize) -> bool {
     rows <= KEYS_MAX
@@ -53,43 +53,48 @@ impl TableAccess {
         for group in places.chunks(group_rows.min(self.ctx.exec.max_chunk_rows.max(1))) {
             let keys: Vec<Key> =
                 group.iter().map(|place| physical_key::row_key(place.table, &place.handle)).collect();
-            let values = match &keys[..] {
-                [key] => vec![snapshot.get(key).await.map_err(ReadError::from)?],
-                keys => {
-                    let mut stored = snapshot.batch_get(keys).await.map_err(ReadError::from)?;
-                    keys.iter().map(|key| stored.remove(key)).collect()
-                }
-            };
+            let keys: Vec<&Key> = keys.iter().collect();
+            let values = snapshot.get_each(&keys).await.map_err(ReadError::from)?;
             let rows: Vec<_> =
                 group.iter().zip(values).filter_map(|(place, row)| Some((place.clone(), row?))).collect();
             found += rows.len() as u64;
             let rows = decode_rows(&self.ctx.exec, &self.table, &self.scan.columns, &rows)?;
-            chunks.append(&mut self.run_steps(rows).await?);
+            count_rows(&self.ctx, &self.scan.base, rows.num_rows());
+            chunks.append(&mut run_steps(&self.ctx, &self.scan.base, &self.steps, vec![rows]).await?);
         }
         self.ctx.work.iter().for_each(|work| work.add(places.len(), found));
         Ok((chunks, found))
     }
+}
 
-    async fn run_steps(&self, rows: Chunk) -> Result<Vec<Chunk>, ExecError> {
-        let (exec, mut node, mut steps, mut chunks) =
-            (&self.ctx.exec, &self.scan.base, self.steps.iter(), vec![rows]);
-        loop {
-            chunks.retain(|chunk| !chunk.is_empty());
-            if let Some(counts) = self.ctx.cop_stats.as_ref().and_then(CopStats::row_counts) {
-                counts.add(node.id, chunks.iter().map(Chunk::num_rows).sum::<usize>() as u64);
+/// Runs steps of a fragment on the rows of the node `input`.
+pub(crate) async fn run_steps<'p>(
+    ctx: &ReadContext,
+    mut input: &'p PlanBase,
+    steps: &'p [CopNode],
+    mut chunks: Vec<Chunk>,
+) -> Result<Vec<Chunk>, ExecError> {
+    chunks.retain(|chunk| !chunk.is_empty());
+    for step in steps {
+        if let CopOp::Selection(conditions) = &step.op {
+            for chunk in &mut chunks {
+                *chunk = chunk.filter(&filter_mask(conditions, &ctx.exec.eval, chunk)?);
             }
-            let Some(step) = steps.next() else { return Ok(chunks) };
-            if let CopOp::Selection(conditions) = &step.op {
-                for chunk in &mut chunks {
-                    *chunk = chunk.filter(&filter_mask(conditions, &exec.eval, chunk)?);
-                }
-            } else if !chunks.is_empty() {
-                let input = Box::new(Values::new(exec, node.field_types(), chunks));
-                let mut operator = build_step(exec, input, step.op.clone())?;
-                chunks = collect(&mut *operator).await?;
-            }
-            node = &step.base;
+        } else if !chunks.is_empty() {
+            let rows = Box::new(Values::new(&ctx.exec, input.field_types(), chunks));
+            let mut operator = build_step(&ctx.exec, rows, step.op.clone())?;
+            chunks = collect(&mut *operator).await?;
         }
+        chunks.retain(|chunk| !chunk.is_empty());
+        count_rows(ctx, &step.base, chunks.iter().map(Chunk::num_rows).sum());
+        input = &step.base;
+    }
+    Ok(chunks)
+}
+
+pub(crate) fn count_rows(ctx: &ReadContext, node: &PlanBase, rows: usize) {
+    if let Some(counts) = ctx.cop_stats.as_ref().and_then(CopStats::row_counts) {
+        counts.add(node.id, rows as u64);
     }
 }
 

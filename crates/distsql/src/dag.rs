@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use prost::Message;
 use tidewater_catalog::{
-    ColumnInfo, EntryText, HandleKind, IndexInfo, PARTITION_ID_COLUMN, ROW_ID_COLUMN, TableInfo,
+    ColumnInfo, EntryText, HandleKind, IndexColumn, IndexInfo, PARTITION_ID_COLUMN, ROW_ID_COLUMN, TableInfo,
 };
 use tidewater_codec::datum;
 use tidewater_columnar::replica::{FLAG_ANY_ORDER, FLAG_COLUMNAR, SEARCH_WIDTH_SHIFT};
@@ -57,11 +57,21 @@ pub struct Fragment {
 
 /// In which form an index gives the strings of a clustered primary key.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum HandleForm {
+pub(crate) enum HandleForm {
     /// The texts, for whoever reads the columns.
     Values,
     /// The sort keys that the row's key is made of. Every entry has them, and nothing needs to be weighed again.
     Keys,
+}
+
+impl HandleForm {
+    /// The planner asks no index for texts that it does not have, but may count its entries by the handle.
+    pub(crate) fn for_reading(index: &IndexInfo) -> Self {
+        match index.entry_text() {
+            EntryText::WithHandle => Self::Values,
+            EntryText::IndexOnly => Self::Keys,
+        }
+    }
 }
 
 /// Whether stores report what each step did (EXPLAIN ANALYZE).
@@ -125,12 +135,7 @@ impl<'a> DagBuilder<'a> {
         table: &'a TableInfo,
         scan: &IndexScan,
     ) -> Result<Self, ReadError> {
-        // The planner asks no index for texts that it does not have, but may count its entries by the handle.
-        let form = match scan.index.entry_text() {
-            EntryText::WithHandle => HandleForm::Values,
-            EntryText::IndexOnly => HandleForm::Keys,
-        };
-        Self::entries(ctx, table, scan, form)
+        Self::entries(ctx, table, scan, HandleForm::for_reading(&scan.index))
     }
 
     /// Begins with a scan of an index for the handles of its entries, which [`HandleReader::of_entries`] reads.
@@ -151,14 +156,7 @@ impl<'a> DagBuilder<'a> {
         form: HandleForm,
     ) -> Result<Self, ReadError> {
         let (protocol, ctx) = (ctx.protocol, &ctx.exec);
-        let handle = handle_columns(table);
-        let mut listed: Vec<ScanColumn> =
-            scan.index.columns.iter().map(|part| ScanColumn::Column(part.offset)).collect();
-        let key_columns = listed.len();
-        let handle_columns = handle.len();
-        listed.extend(handle);
-        // Stores look for it at the end.
-        listed.extend(scan.columns.iter().find(|column| **column == ScanColumn::Partition).cloned());
+        let (listed, key_columns) = (entry_columns(table, scan), scan.index.columns.len());
         let mut columns = Vec::with_capacity(listed.len());
         for column in &listed {
             columns.push(scan_column(ctx, table, column)?);
@@ -169,12 +167,7 @@ impl<'a> DagBuilder<'a> {
                 column.collation = -i32::from(Collation::Binary.id());
             }
         }
-        let primary_column_ids = match table.handle() {
-            HandleKind::Common(_) => {
-                columns[key_columns..][..handle_columns].iter().map(|column| column.column_id).collect()
-            }
-            HandleKind::RowId | HandleKind::IntColumn(_) => Vec::new(),
-        };
+        let primary_column_ids = primary_column_ids(table);
         let first = columns.first().map_or_else(FieldType::int, column_type);
         let executor = tipb::Executor {
             tp: tipb::ExecType::TypeIndexScan.into(),
@@ -202,17 +195,14 @@ impl<'a> DagBuilder<'a> {
             has_duration: false,
             columnar_flags: 0,
         };
-        builder.pick(scan, &listed, key_columns)?;
+        builder.pick(scan, &listed)?;
         Ok(builder)
     }
 
-    fn pick(&mut self, scan: &IndexScan, listed: &[ScanColumn], key_columns: usize) -> Result<(), ReadError> {
+    fn pick(&mut self, scan: &IndexScan, listed: &[ScanColumn]) -> Result<(), ReadError> {
         let mut exprs = Vec::with_capacity(scan.columns.len());
         for (column, reference) in scan.columns.iter().zip(scan.base.schema.iter()) {
-            // A column of the key whole in the index serves as well as the handle's; a prefix of it does not.
-            let position = listed.iter().enumerate().position(|(position, candidate)| {
-                candidate == column && !is_cut(&scan.index, position, key_columns)
-            });
+            let position = position_in_entry(&scan.index, listed, column);
             let index =
                 position.ok_or_else(|| ReadError::NotPushable { expression: reference.name.to_string() })?;
             exprs.push(Expr::Column(tidewater_expr::ColumnRef { index, ..reference.clone() }));
@@ -532,8 +522,23 @@ fn limit(rows: u64) -> tipb::Executor {
     }
 }
 
-fn is_cut(index: &IndexInfo, position: usize, key_columns: usize) -> bool {
-    position < key_columns && index.columns[position].length != tidewater_catalog::FULL_LENGTH
+/// The columns of an index entry: those of the index in key order, the handle's, and the partition if it is wanted.
+pub(crate) fn entry_columns(table: &TableInfo, scan: &IndexScan) -> Vec<ScanColumn> {
+    let key = scan.index.columns.iter().map(|part| ScanColumn::Column(part.offset));
+    let partition = scan.columns.iter().find(|column| **column == ScanColumn::Partition).cloned();
+    key.chain(handle_columns(table)).chain(partition).collect()
+}
+
+/// The first of the [`entry_columns`] that has the whole value of a column, and not only a prefix.
+pub(crate) fn position_in_entry(
+    index: &IndexInfo,
+    listed: &[ScanColumn],
+    column: &ScanColumn,
+) -> Option<usize> {
+    let is_whole = |at| {
+        index.columns.get(at).is_none_or(|part: &IndexColumn| part.length == tidewater_catalog::FULL_LENGTH)
+    };
+    (0..listed.len()).find(|at| listed[*at] == *column && is_whole(*at))
 }
 
 /// The columns a row's handle is made of.

@@ -37,6 +37,7 @@ mod reader;
 mod result_cache;
 mod rows;
 mod runtime_filters;
+mod scan;
 mod table_cache;
 mod union_scan;
 mod unpartitioned;

@@ -20,12 +20,13 @@ use tidewater_types::{FieldType, TypeCode};
 use crate::accounting::Accounting;
 use crate::by_key::{TableAccess, is_few};
 use crate::context::ReadContext;
-use crate::dag::{DagBuilder, handle_columns};
+use crate::dag::{DagBuilder, HandleForm, handle_columns};
 use crate::fetch::{Fetch, FetchOrder, FetchPlan};
 use crate::handles::HandleReader;
 use crate::key_ranges::{KeyRanges, place_ranges};
 use crate::prefetch::Prefetch;
 use crate::reader::{index_scan_ranges, order, rows_wanted};
+use crate::scan::{Scan, ScanPlan};
 
 /// Handles of the first batch.
 const BATCH_ROWS_FIRST: usize = 512;
@@ -41,7 +42,7 @@ const TEXT_BYTES_GUESS_MAX: usize = 16 << 10;
 /// See the module documentation.
 pub struct IndexLookUpReader {
     schema: Vec<FieldType>,
-    index: Fetch,
+    index: Scan,
     index_schema: Vec<FieldType>,
     handles: HandleReader,
     rows: Arc<TableAccess>,
@@ -85,23 +86,23 @@ impl IndexLookUpReader {
         let time_zone = &ctx.exec.eval.time_zone;
         let ranges = ranges.map_or_else(|| index_scan_ranges(ctx, &plan.table, &plan.index_scan), Ok)?;
         let (skip, take) = plan.limit.unwrap_or((0, u64::MAX));
-        let mut dag = DagBuilder::handle_scan(ctx, table, &plan.index_scan)?.steps(&plan.index_cop)?;
-        let accounting = Accounting::index(&plan.table, &plan.index_scan, &plan.index_cop);
-        let mut wanted = rows_wanted(&plan.index_cop);
-        if plan.limit.is_some() {
-            let limit = skip.saturating_add(take);
-            dag = dag.limit(limit);
-            wanted = Some(wanted.map_or(limit, |wanted| wanted.min(limit)));
-        }
-        let order = order(plan.index_scan.keep_order || plan.keep_order, plan.index_scan.desc);
-        let index_plan =
-            FetchPlan { dag: dag.encode_for(ctx, &accounting), ranges, order, rows_wanted: wanted };
+        let mut scan = ScanPlan::index(&plan.table, &plan.index_scan, &plan.index_cop, HandleForm::Keys);
+        scan.limit = plan.limit.map(|_| skip.saturating_add(take));
+        let wanted = rows_wanted(&plan.index_cop).into_iter().chain(scan.limit).min();
+        let index = scan.build(ctx, ranges, |ranges, accounting| {
+            let mut dag = DagBuilder::handle_scan(ctx, table, &plan.index_scan)?.steps(&plan.index_cop)?;
+            if let Some(limit) = scan.limit {
+                dag = dag.limit(limit);
+            }
+            let order = order(plan.index_scan.keep_order || plan.keep_order, plan.index_scan.desc);
+            Ok(FetchPlan { dag: dag.encode_for(ctx, accounting), ranges, order, rows_wanted: wanted })
+        })?;
         // A limit of its own is filled at once.
         let first_rows =
             if plan.keep_order && wanted.is_none() { BATCH_ROWS_FIRST_ORDERED } else { BATCH_ROWS_FIRST };
         Ok(IndexLookUpReader {
             schema: plan.base.field_types(),
-            index: Fetch::accounted(ctx, index_plan, accounting),
+            index,
             index_schema: plan.index_scan.base.field_types(),
             handles: HandleReader::of_entries(table, &plan.index_scan.index, plan.handle.clone(), time_zone),
             rows: Arc::new(TableAccess {
@@ -132,6 +133,7 @@ impl IndexLookUpReader {
         self.batch_rows = affordable.clamp(1, self.batch_rows as u64) as usize;
         while self.pending.len() < self.batch_rows && !self.index_done {
             self.rows.ctx.exec.kill.check()?;
+            let is_direct = !self.index.must_fetch();
             let chunk = if self.take == 0 { None } else { self.index.next().await? };
             let Some(chunk) = chunk else {
                 self.index_done = true;
@@ -148,6 +150,10 @@ impl IndexLookUpReader {
             places.truncate(usize::try_from(self.take).unwrap_or(usize::MAX));
             self.take -= places.len() as u64;
             self.pending.append(&mut places);
+            // The entries that were read directly may satisfy a limit.
+            if self.keep_order && is_direct && self.index.must_fetch() {
+                break;
+            }
         }
         if self.pending.is_empty() {
             return Ok(());
@@ -158,7 +164,22 @@ impl IndexLookUpReader {
         self.batch_rows = (self.batch_rows * 2).min(self.rows.ctx.lookup_batch_rows.max(1));
         let batch = read_rows(Arc::clone(&self.rows), batch, self.keep_order);
         let is_awaited = self.in_flight.is_empty();
+        if is_awaited && self.index_done && self.pending.is_empty() {
+            let last = Box::pin(batch).await?;
+            return self.take_in(last);
+        }
         self.in_flight.push_back(if is_awaited { Prefetch::awaited(batch) } else { Prefetch::beside(batch) });
+        Ok(())
+    }
+
+    fn take_in(&mut self, batch: Batch) -> Result<(), ExecError> {
+        self.batches_ahead = self.rows.ctx.lookup_concurrency.max(1);
+        for chunk in batch.chunks {
+            self.memory.grow(chunk.memory_size())?;
+            self.ready.push_back(chunk);
+        }
+        let rows = self.ready.iter().map(Chunk::num_rows).sum();
+        self.row_bytes = (self.memory.bytes() as usize).checked_div(rows).unwrap_or(self.row_bytes);
         Ok(())
     }
 }
@@ -315,6 +336,13 @@ impl Operator for IndexLookUpReader {
                 return Ok(Some(chunk));
             }
             let finished = self.index_done && self.pending.is_empty();
+            if self.in_flight.is_empty() {
+                if finished {
+                    return Ok(None);
+                }
+                self.send_batch().await?;
+                continue;
+            }
             // What is there comes first: to read on in the index may take long.
             let batch = match self.in_flight.next().now_or_never() {
                 Some(Some(batch)) => Some(batch),
@@ -325,16 +353,7 @@ impl Operator for IndexLookUpReader {
                 _ => self.in_flight.next().await,
             };
             match batch {
-                Some(batch) => {
-                    self.batches_ahead = self.rows.ctx.lookup_concurrency.max(1);
-                    for chunk in batch?.chunks {
-                        self.memory.grow(chunk.memory_size())?;
-                        self.ready.push_back(chunk);
-                    }
-                    let rows = self.ready.iter().map(Chunk::num_rows).sum();
-                    self.row_bytes =
-                        (self.memory.bytes() as usize).checked_div(rows).unwrap_or(self.row_bytes);
-                }
+                Some(batch) => self.take_in(batch?)?,
                 None => return Ok(None),
             }
         }

@@ -246,8 +246,8 @@ impl PointReader {
             [(key, value)] => **value = snapshot.get(key).await.map_err(ReadError::from)?,
             several => {
                 let keys: Vec<&Key> = several.iter().map(|(key, _)| *key).collect();
-                let stored = snapshot.batch_get(keys).await.map_err(ReadError::from)?;
-                several.iter_mut().for_each(|(key, value)| **value = stored.get(*key).cloned());
+                let stored = snapshot.get_each(&keys).await.map_err(ReadError::from)?;
+                several.iter_mut().zip(stored).for_each(|((_, value), stored)| **value = stored);
             }
         }
         if let Some(cached) = &self.ctx.cached {

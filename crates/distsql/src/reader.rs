@@ -10,18 +10,19 @@ use tidewater_types::FieldType;
 
 use crate::accounting::Accounting;
 use crate::context::{CopStats, ReadContext};
-use crate::dag::DagBuilder;
+use crate::dag::{DagBuilder, HandleForm};
 use crate::error::ReadError;
 use crate::fetch::{Fetch, FetchOrder, FetchPlan};
 use crate::key_ranges::{KeyRanges, physical_index_ranges, physical_row_ranges};
 use crate::runtime_filters::scan_column;
+use crate::scan::{Scan, ScanPlan};
 
 /// Reads rows or index entries through the stores' pipelines.
 pub struct CopReader {
     schema: Vec<FieldType>,
     /// For each output, the scan column that takes its runtime filters.
     filtered: Vec<Option<usize>>,
-    fetch: Fetch,
+    scan: Scan,
 }
 
 impl CopReader {
@@ -31,20 +32,23 @@ impl CopReader {
         plan: &TableReader,
         ranges: Option<KeyRanges>,
     ) -> Result<CopReader, ExecError> {
-        Ok(Self::of_table(ctx, plan, table_request(ctx, plan, ranges, 0)?))
+        let ranges = ranges.map_or_else(|| planned_ranges(ctx, &plan.table, None, &plan.scan.ranges), Ok)?;
+        let scan = ScanPlan::table(&plan.table, &plan.scan, &plan.cop);
+        Ok(Self::of_table(
+            plan,
+            scan.build(ctx, ranges, |ranges, _| table_request(ctx, plan, Some(ranges), 0))?,
+        ))
     }
 
     /// A table reader whose top-N searches a vector index, keeping `search_width` candidates (HNSW's `ef`).
     pub fn nearest(ctx: &ReadContext, plan: &TableReader, search_width: u64) -> Result<CopReader, ExecError> {
-        Ok(Self::of_table(ctx, plan, table_request(ctx, plan, None, search_width)?))
+        let request = table_request(ctx, plan, None, search_width)?;
+        let fetch = Fetch::accounted(ctx, request, Accounting::table(&plan.table, &plan.scan, &plan.cop));
+        Ok(Self::of_table(plan, fetch.into()))
     }
 
-    fn of_table(ctx: &ReadContext, plan: &TableReader, request: FetchPlan) -> CopReader {
-        CopReader {
-            schema: plan.base.field_types(),
-            filtered: filtered_columns(plan),
-            fetch: Fetch::accounted(ctx, request, Accounting::table(&plan.table, &plan.scan, &plan.cop)),
-        }
+    fn of_table(plan: &TableReader, scan: Scan) -> CopReader {
+        CopReader { schema: plan.base.field_types(), filtered: filtered_columns(plan), scan }
     }
 
     /// A reader of columnar replicas, for the result of [`plan_fetch`].
@@ -55,7 +59,7 @@ impl CopReader {
         filtered: Vec<Option<usize>>,
     ) -> CopReader {
         let accounting = Accounting::columnar(&plan.dag);
-        CopReader { schema, filtered, fetch: Fetch::accounted(ctx, plan, accounting) }
+        CopReader { schema, filtered, scan: Fetch::accounted(ctx, plan, accounting).into() }
     }
 
     /// An index reader.
@@ -65,22 +69,28 @@ impl CopReader {
         ranges: Option<KeyRanges>,
     ) -> Result<CopReader, ExecError> {
         let ranges = ranges.map_or_else(|| index_scan_ranges(ctx, &plan.table, &plan.scan), Ok)?;
-        let accounting = Accounting::index(&plan.table, &plan.scan, &plan.cop);
-        let dag = DagBuilder::index_scan(ctx, &plan.table.info, &plan.scan)?
-            .steps(&plan.cop)?
-            .encode_for(ctx, &accounting);
-        let order = order(plan.scan.keep_order, plan.scan.desc);
-        let rows_wanted = rows_wanted(&plan.cop);
+        let form = HandleForm::for_reading(&plan.scan.index);
+        let scan = ScanPlan::index(&plan.table, &plan.scan, &plan.cop, form).build(
+            ctx,
+            ranges,
+            |ranges, accounting| {
+                let dag = DagBuilder::index_scan(ctx, &plan.table.info, &plan.scan)?
+                    .steps(&plan.cop)?
+                    .encode_for(ctx, accounting);
+                let order = order(plan.scan.keep_order, plan.scan.desc);
+                Ok(FetchPlan { dag, ranges, order, rows_wanted: rows_wanted(&plan.cop) })
+            },
+        )?;
         Ok(CopReader {
             schema: plan.base.field_types(),
             filtered: (0..plan.base.schema.len()).map(|output| scan_column(&plan.cop, output)).collect(),
-            fetch: Fetch::accounted(ctx, FetchPlan { dag, ranges, order, rows_wanted }, accounting),
+            scan,
         })
     }
 
     /// A reader of a given request.
     pub fn new(ctx: &ReadContext, schema: Vec<FieldType>, plan: FetchPlan) -> CopReader {
-        CopReader { schema, filtered: Vec::new(), fetch: Fetch::new(ctx, plan) }
+        CopReader { schema, filtered: Vec::new(), scan: Fetch::new(ctx, plan).into() }
     }
 }
 
@@ -92,24 +102,24 @@ impl Operator for CopReader {
 
     fn push_filter(&mut self, column: usize, filter: &RuntimeFilter) {
         if let Some(Some(scan_column)) = self.filtered.get(column) {
-            self.fetch.push_filter(*scan_column, filter);
+            self.scan.push_filter(*scan_column, filter);
         }
     }
 
     fn expect_rows(&mut self, rows: u64) {
-        self.fetch.expect_rows(rows);
+        self.scan.expect_rows(rows);
     }
 
     async fn open(&mut self) -> Result<(), ExecError> {
-        self.fetch.start().await
+        self.scan.start().await
     }
 
     async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
-        self.fetch.next().await
+        self.scan.next().await
     }
 
     async fn close(&mut self) {
-        self.fetch.stop();
+        self.scan.stop();
     }
 }
 

@@ -1,21 +1,21 @@
-//! Stored rows into chunks on the SQL node: for point reads and buffered writes.
+//! Stored rows and index entries into chunks on the SQL node: for point reads, short scans and buffered writes.
 
 use std::cell::RefCell;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use tidewater_catalog::{HandleKind, TableInfo};
-use tidewater_chunk::{Chunk, ColumnBuilder, ColumnToDecode, RowDecoder};
-use tidewater_codec::RowPlace;
+use tidewater_catalog::{EntryText, HandleKind, TableInfo};
+use tidewater_chunk::{Chunk, ColumnBuilder, ColumnToDecode, IndexDecoder, RowDecoder};
+use tidewater_codec::{IndexId, RowPlace, physical_key};
 use tidewater_executor::ExecContext;
-use tidewater_plan::ScanColumn;
-use tidewater_types::{ConvertContext, FieldType, TimeZone};
+use tidewater_plan::{IndexScan, ScanColumn};
+use tidewater_types::{Collation, ConvertContext, FieldType, TimeZone};
 
-use crate::dag::lenient;
+use crate::dag::{HandleForm, entry_columns, lenient, position_in_entry, primary_column_ids};
 use crate::error::ReadError;
 
 /// The number of decoders that a thread keeps. A prime spreads the addresses by which they are found.
-const DECODERS: usize = 127;
+const DECODERS: usize = 509;
 
 thread_local! {
     static RECENT: RefCell<[Option<Box<Recent>>; DECODERS]> = const { RefCell::new([const { None }; DECODERS]) };
@@ -25,35 +25,117 @@ thread_local! {
 struct Recent {
     table: Weak<TableInfo>,
     columns: Weak<[ScanColumn]>,
+    index: Option<(IndexId, HandleForm)>,
     time_zone: TimeZone,
-    reader: RowReader,
+    decoder: Decoder,
 }
 
-/// Decodes rows for a plan node. Executions of a cached plan on one thread share the decoder and the row layouts that
-/// it has seen.
+/// What a plan node decodes: columns of the rows of a table, or of the entries of an index.
+#[derive(Clone, Copy)]
+pub(crate) struct Decoded<'p> {
+    pub(crate) table: &'p Arc<TableInfo>,
+    pub(crate) columns: &'p Arc<[ScanColumn]>,
+    pub(crate) index: Option<(&'p IndexScan, HandleForm)>,
+}
+
+pub(crate) enum Decoder {
+    Rows(RowReader),
+    Entries(IndexDecoder, Vec<FieldType>),
+}
+
+impl Decoded<'_> {
+    /// Executions of a cached plan on one thread share the decoder and the row layouts that it has seen.
+    pub(crate) fn with_decoder<T>(
+        self,
+        ctx: &ExecContext,
+        work: impl FnOnce(&mut Decoder) -> T,
+    ) -> Result<T, ReadError> {
+        let (table, columns) = (self.table, self.columns);
+        let index = self.index.map(|(scan, form)| (scan.index.id, form));
+        RECENT.with_borrow_mut(|recent| {
+            let slot = &mut recent[Arc::as_ptr(columns).addr() % DECODERS];
+            slot.take_if(|known| {
+                !std::ptr::eq(known.columns.as_ptr(), Arc::as_ptr(columns))
+                    || !std::ptr::eq(known.table.as_ptr(), Arc::as_ptr(table))
+                    || known.index != index
+                    || known.time_zone != ctx.eval.time_zone
+            });
+            let known = match slot {
+                Some(known) => known,
+                None => slot.insert(Box::new(Recent {
+                    table: Arc::downgrade(table),
+                    columns: Arc::downgrade(columns),
+                    index,
+                    time_zone: ctx.eval.time_zone.clone(),
+                    decoder: self.decoder(ctx)?,
+                })),
+            };
+            Ok(work(&mut known.decoder))
+        })
+    }
+
+    #[cold]
+    fn decoder(self, ctx: &ExecContext) -> Result<Decoder, ReadError> {
+        let Some((scan, form)) = self.index else {
+            return Ok(Decoder::Rows(RowReader::new(ctx, self.table, self.columns)));
+        };
+        let (listed, convert) = (entry_columns(self.table, scan), lenient(ctx));
+        let mut columns: Vec<_> =
+            listed.iter().map(|column| column_to_decode(&convert, self.table, column)).collect();
+        if form == HandleForm::Keys {
+            for column in &mut columns[scan.index.columns.len()..] {
+                column.field_type.collation = Collation::Binary;
+            }
+        }
+        let (mut outputs, mut types) = (vec![Vec::new(); listed.len()], Vec::new());
+        for (column, reference) in self.columns.iter().zip(scan.base.schema.iter()) {
+            let position = position_in_entry(&scan.index, &listed, column)
+                .ok_or_else(|| ReadError::NotPushable { expression: reference.name.to_string() })?;
+            outputs[position].push(types.len());
+            types.push(columns[position].field_type.clone());
+        }
+        let decoder =
+            IndexDecoder::new(columns, &primary_column_ids(self.table), &outputs, convert.time_zone);
+        Ok(Decoder::Entries(decoder.counting_spaces(scan.index.entry_text() == EntryText::IndexOnly), types))
+    }
+}
+
+impl Decoder {
+    pub(crate) fn builders(&self, rows: usize) -> Vec<ColumnBuilder> {
+        match self {
+            Self::Rows(reader) => reader.decoder.builders(rows),
+            Self::Entries(_, types) => types.iter().map(|own| ColumnBuilder::new(own, rows)).collect(),
+        }
+    }
+
+    pub(crate) fn decode(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+        builders: &mut [ColumnBuilder],
+    ) -> Result<(), ReadError> {
+        match self {
+            Self::Rows(RowReader { decoder }) => {
+                let (table, handle) = physical_key::decode_row_key_ref(key)?;
+                decoder.set_table(table.0);
+                Ok(decoder.decode_row(handle, value, builders)?)
+            }
+            Self::Entries(decoder, _) => Ok(decoder.decode(key, value, builders)?),
+        }
+    }
+}
+
+/// Decodes rows for a plan node.
 pub(crate) fn decode_rows(
     ctx: &ExecContext,
     table: &Arc<TableInfo>,
     columns: &Arc<[ScanColumn]>,
     rows: &[(RowPlace, Bytes)],
 ) -> Result<Chunk, ReadError> {
-    RECENT.with_borrow_mut(|recent| {
-        let slot = &mut recent[Arc::as_ptr(columns).addr() % DECODERS];
-        slot.take_if(|known| {
-            !std::ptr::eq(known.columns.as_ptr(), Arc::as_ptr(columns))
-                || !std::ptr::eq(known.table.as_ptr(), Arc::as_ptr(table))
-                || known.time_zone != ctx.eval.time_zone
-        });
-        let known = slot.get_or_insert_with(|| {
-            Box::new(Recent {
-                table: Arc::downgrade(table),
-                columns: Arc::downgrade(columns),
-                time_zone: ctx.eval.time_zone.clone(),
-                reader: RowReader::new(ctx, table, columns),
-            })
-        });
-        known.reader.read_placed(rows)
-    })
+    Decoded { table, columns, index: None }.with_decoder(ctx, |decoder| match decoder {
+        Decoder::Rows(reader) => reader.read_placed(rows),
+        Decoder::Entries(..) => unreachable!("no index was named"),
+    })?
 }
 
 /// Decodes rows of one table into some of its columns.

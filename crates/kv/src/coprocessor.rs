@@ -25,7 +25,6 @@ mod checksum;
 mod columns;
 mod cuts;
 mod hot_range;
-mod index_entry;
 mod loose_scan;
 mod outputs;
 mod pacing;

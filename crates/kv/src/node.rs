@@ -20,6 +20,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidewater_meter::{Span, as_store, attribute_to_store};
+use tidewater_proto::{DirectStore, KeyLock, Keys, Visitor};
 use tidewater_proto::{
     PdService, StoreRequest, StoreResponse, StoreService, TransportError, command_index, context_of,
     diagnosticspb, errorpb, kvrpcpb, metapb, raftpb, tikvpb,
@@ -198,22 +199,30 @@ impl Drop for Node {
     }
 }
 
-impl StoreService for Node {
-    fn try_get(
+impl DirectStore for Node {
+    fn get(&self, context: &kvrpcpb::Context, key: &[u8], version: u64) -> Option<(Option<Bytes>, Duration)> {
+        self.metrics.time_direct(metrics::GET, || self.try_read_key(context, key, version))
+    }
+
+    fn read(
         &self,
         context: &kvrpcpb::Context,
-        key: &[u8],
+        parts: &[Keys<'_>],
         version: u64,
-    ) -> Option<(Option<Bytes>, Duration)> {
-        if !self.is_plain_read(Some(context), version) {
-            return None;
-        }
-        let started = Instant::now();
-        let value = self.try_read_key(context, key, version)?;
-        let elapsed = started.elapsed();
-        attribute_to_store(elapsed);
-        self.metrics.record(metrics::GET, elapsed);
-        Some((value, elapsed))
+        visit: &mut Visitor<'_>,
+    ) -> Option<(u64, Duration)> {
+        let command = if let [Keys::One(_), ..] = parts { metrics::BATCH_GET } else { metrics::SCAN };
+        self.metrics.time_direct(command, || self.try_read(context, parts, version, visit))
+    }
+
+    fn lock(&self, context: &kvrpcpb::Context, lock: &KeyLock<'_>) -> Option<((bool, u64), Duration)> {
+        self.metrics.time_direct(metrics::PESSIMISTIC_LOCK, || self.try_lock(context, lock))
+    }
+}
+
+impl StoreService for Node {
+    fn direct(&self) -> Option<&dyn DirectStore> {
+        Some(self)
     }
 
     // Written out, so that the frequent commands get small futures of their own.

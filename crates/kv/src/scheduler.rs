@@ -4,6 +4,7 @@ mod commit_wait;
 
 use std::sync::Arc;
 
+use futures::FutureExt;
 use smallvec::SmallVec;
 use tidewater_codec::mvcc::LockType;
 use tidewater_meter::{Span, Timer, current_tag};
@@ -158,6 +159,18 @@ impl Scheduler {
             }
             region.check_service().map_err(CommandError::Region)?;
         }
+    }
+
+    /// Locks all keys if that needs no wait, and otherwise none.
+    pub(crate) fn try_lock(
+        &self,
+        region: &Region,
+        command: &PessimisticLock<'_>,
+    ) -> Option<Vec<LockedValue>> {
+        self.replication.check_writable().ok()?;
+        let _latches = self.latches.acquire(command.keys().map(DataKey::as_bytes)).now_or_never()?;
+        let (txn, found) = self.execute(command).ok()?;
+        self.grant(region, txn).ok().map(|()| found)
     }
 
     fn execute<C: WriteCommand>(&self, command: &C) -> Result<(MvccTxn, C::Answer), CommandError> {

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -18,7 +17,6 @@ use prost::Message;
 use tidewater_executor::ExecContext;
 use tidewater_proto::{
     PdService, StoreConnector, StoreRequest, StoreResponse, StoreService, TransportError, coprocessor,
-    kvrpcpb,
 };
 use tidewater_txn::{TxnClient, TxnConfig};
 use tokio::runtime::Handle;
@@ -166,13 +164,8 @@ impl StoreService for MppStore {
         })
     }
 
-    fn try_get(
-        &self,
-        context: &kvrpcpb::Context,
-        key: &[u8],
-        version: u64,
-    ) -> Option<(Option<Bytes>, Duration)> {
-        self.store.try_get(context, key, version)
+    fn direct(&self) -> Option<&dyn tidewater_proto::DirectStore> {
+        self.store.direct()
     }
 }
 

@@ -30,6 +30,7 @@
 //! ```
 
 mod diagnostics;
+mod direct;
 mod key_values;
 mod lock_hint;
 mod pd;
@@ -46,6 +47,7 @@ mod packages {
 pub const COMPACTION_SOURCE: &str = "internal_compaction";
 
 pub use diagnostics::RequestCost;
+pub use direct::{DirectStore, KeyLock, Keys, Visitor};
 pub use key_values::{KeyValueError, KeyValues, KeyWatch};
 pub use lock_hint::{AMEND_LOCKS_SOURCE, LockHint, STRICT_PREWRITE_SOURCE};
 pub use packages::{

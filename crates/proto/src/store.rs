@@ -1,10 +1,8 @@
 //! The seam between a client and a storage node.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
-use bytes::Bytes;
 
 use crate::{kvrpcpb, tikvpb};
 
@@ -39,15 +37,8 @@ pub trait StoreService: Send + Sync {
     /// Executes one command. Errors of the command travel inside the response.
     async fn call(&self, request: StoreRequest) -> Result<StoreResponse, TransportError>;
 
-    /// Reads a key without building messages, and returns its value and the time that the read took.
-    ///
-    /// Returns `None` if the store is in another process, or if a `Get` would wait or fail. The caller then sends one.
-    fn try_get(
-        &self,
-        _context: &kvrpcpb::Context,
-        _key: &[u8],
-        _version: u64,
-    ) -> Option<(Option<Bytes>, Duration)> {
+    /// The direct interface of a store in this process.
+    fn direct(&self) -> Option<&dyn crate::DirectStore> {
         None
     }
 }

@@ -13,11 +13,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tidewater_codec::{Key, TimeStamp};
 use tidewater_meter::{Span, current_trace};
+use tidewater_proto::{DirectStore, StoreService};
 use tidewater_proto::{PdError, PdService, StoreConnector, errorpb, kvrpcpb, metapb, pdpb};
 use tidewater_types::on_heap;
 use tokio::time::Instant;
@@ -26,7 +26,7 @@ use crate::backoff::{Backoff, Pause};
 use crate::columnar::Learners;
 use crate::command::Command;
 use crate::keyspace::{KeyForm, Mode, Prefix};
-use crate::metering::{TxnMetrics, record_get, record_request};
+use crate::metering::{TxnMetrics, record_request};
 use crate::open_snapshots::OpenSnapshots;
 use crate::oracle::Oracle;
 use crate::resolver::Outcomes;
@@ -324,20 +324,25 @@ impl Cluster {
         }
     }
 
-    /// Reads a key from a leader in this process. Returns `None` if a request is needed.
-    pub(crate) fn try_get(
+    /// Calls the leader of a key without a message, if it is in this process.
+    pub(crate) fn call_directly<T>(
         &self,
         context: &mut kvrpcpb::Context,
         key: &[u8],
-        version: u64,
-    ) -> Option<Option<Bytes>> {
+        call: impl FnOnce(&dyn DirectStore, &kvrpcpb::Context) -> Option<(T, Duration)>,
+    ) -> Option<T> {
+        let store = self.direct_leader(context, key)?;
+        let (result, elapsed) = call(store.direct()?, context)?;
+        record_request(None, elapsed);
+        Some(result)
+    }
+
+    /// Addresses the leader of a key. Keyspaces and traces need messages.
+    fn direct_leader(&self, context: &mut kvrpcpb::Context, key: &[u8]) -> Option<Arc<dyn StoreService>> {
         if self.key_form.prefix().is_some() || current_trace().is_some() {
             return None;
         }
-        let store_id = self.regions.find(key)?.address(context);
-        let (value, elapsed) = self.stores.opened(store_id)?.try_get(context, key, version)?;
-        record_get(value.is_some(), elapsed);
-        Some(value)
+        self.stores.opened(self.regions.find(key)?.address(context))
     }
 
     fn handle<'a>(

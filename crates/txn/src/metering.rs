@@ -83,14 +83,6 @@ pub(crate) fn record_failed_commit(error: &TxnError) {
     counter!("tidewater_txn_commit_failures_total", "reason" => reason).increment(1);
 }
 
-pub(crate) fn record_get(is_found: bool, elapsed: Duration) {
-    record(|usage| {
-        usage.requests += 1;
-        usage.request_ns += nanos(elapsed);
-        usage.keys_read += u64::from(is_found);
-    });
-}
-
 pub(crate) fn record_request(response: Option<&StoreResponse>, elapsed: Duration) {
     record(|usage| {
         usage.requests += 1;

@@ -1,12 +1,14 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tidewater_codec::{ColumnId, Key, StartTs, TimeStamp, large_value};
 use tidewater_proto::kvrpcpb::{self, LockInfo};
+use tidewater_proto::{DirectStore, Keys, Visitor};
 use tidewater_types::on_heap;
 
 use crate::TxnError;
@@ -16,6 +18,9 @@ use crate::grouping::{Batch, Done};
 use crate::key_error::KeyFailure;
 use crate::open_snapshots::Open;
 use crate::scan::{Direction, Scan};
+
+/// More keys share the cost of a message well enough.
+const DIRECT_KEYS_MAX: usize = 256;
 
 /// Which committed versions a read sees.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -149,10 +154,50 @@ impl Snapshot {
     }
 
     fn try_get(&self, key: &[u8]) -> Option<Option<Bytes>> {
+        let value =
+            self.read_directly(key, |store, context| store.get(context, key, self.ts.into_inner()))?;
+        tidewater_meter::record(|usage| usage.keys_read += u64::from(value.is_some()));
+        Some(value)
+    }
+
+    /// Reads from one region of a store in this process, without waiting. If this returns `None`, any visited rows must
+    /// be discarded and read in another way.
+    pub fn try_read(&self, parts: &[Keys<'_>], visit: &mut Visitor<'_>) -> Option<()> {
+        let (first, version) = (parts.first()?.start(), self.ts.into_inner());
+        let count = self.read_directly(first, |store, context| store.read(context, parts, version, visit))?;
+        tidewater_meter::record(|usage| usage.keys_read += count);
+        Some(())
+    }
+
+    fn read_directly<T>(
+        &self,
+        key: &[u8],
+        read: impl FnOnce(&dyn DirectStore, &kvrpcpb::Context) -> Option<(T, Duration)>,
+    ) -> Option<T> {
         if self.replica != ReplicaRead::Leader {
             return None;
         }
-        self.cluster.try_get(&mut self.context(), key, self.ts.into_inner()).filter(|_| self.is_claimed())
+        self.cluster.call_directly(&mut self.context(), key, read).filter(|_| self.is_claimed())
+    }
+
+    /// The value of each key, in the order of the keys.
+    pub async fn get_each(&self, keys: &[&Key]) -> Result<Vec<Option<Bytes>>, TxnError> {
+        if let [key] = keys {
+            return Ok(vec![self.get(key).await?]);
+        }
+        if keys.len() <= DIRECT_KEYS_MAX {
+            let parts: Vec<_> = keys.iter().map(|key| Keys::One(key.as_bytes())).collect();
+            let mut values = vec![None; keys.len()];
+            let mut keep = |position: usize, _: &[u8], value: &[u8]| {
+                values[position] = Some(Bytes::copy_from_slice(value));
+                true
+            };
+            if keys.is_empty() || self.try_read(&parts, &mut keep).is_some() {
+                return Ok(values);
+            }
+        }
+        let found = self.batch_get(keys.to_vec()).await?;
+        Ok(keys.iter().map(|key| found.get(*key).cloned()).collect())
     }
 
     fn get_bytes(&self, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>, TxnError>> {

@@ -6,16 +6,17 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use tidewater_catalog::TableInfo;
 use tidewater_chunk::Chunk;
 use tidewater_codec::{Key, RowPlace, physical_key};
 use tidewater_executor::{ChunkSizer, ExecContext, ExecError, Operator, SortOrder};
 use tidewater_expr::{Expr, filter_mask};
-use tidewater_plan::UnionScan;
+use tidewater_plan::{ScanColumn, UnionScan};
 use tidewater_types::FieldType;
 
 use crate::context::DirtyRows;
 use crate::error::ReadError;
-use crate::rows::RowReader;
+use crate::rows::decode_rows;
 
 /// The rows in some ranges of row keys that fulfil the scan's conditions, in the scan's direction.
 pub(super) struct Written {
@@ -25,7 +26,8 @@ pub(super) struct Written {
     ranges: VecDeque<Range<Key>>,
     order: SortOrder,
     sizer: ChunkSizer,
-    rows: RowReader,
+    table: Arc<TableInfo>,
+    columns: Arc<[ScanColumn]>,
     conditions: Vec<Expr>,
     schema: Vec<FieldType>,
 }
@@ -46,7 +48,8 @@ impl Written {
             ranges: ranges.into(),
             order: super::order_of(plan),
             sizer: ctx.chunk_sizer(),
-            rows: RowReader::new(ctx, &plan.table.info, &plan.columns),
+            table: Arc::clone(&plan.table.info),
+            columns: Arc::clone(&plan.columns),
             conditions: plan.conditions.clone(),
             schema: plan.base.field_types(),
         }
@@ -92,7 +95,7 @@ impl Operator for Written {
             if page.is_empty() {
                 return Ok(None);
             }
-            let rows = self.rows.read_placed(&page)?;
+            let rows = decode_rows(&self.ctx, &self.table, &self.columns, &page)?;
             let rows = rows.filter(&filter_mask(&self.conditions, &self.ctx.eval, &rows)?);
             if !rows.is_empty() {
                 return Ok(Some(rows));

@@ -1,5 +1,6 @@
 //! Reads: one key, many keys, a range. They take no latches.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -9,7 +10,8 @@ use crate::{
     Snapshot,
     error::CommandError,
     mvcc::{
-        IsolationLevel, PassableLocks, PointGetter, ScanStep, Scanner, ScannerOptions, large_values::Omitted,
+        Direction, IsolationLevel, PassableLocks, PointGetter, ScanStep, Scanner, ScannerOptions,
+        large_values::Omitted,
     },
 };
 
@@ -27,6 +29,25 @@ pub(crate) struct ReadOptions {
 }
 
 impl ReadOptions {
+    pub(crate) fn scanner(
+        &self,
+        snapshot: &Arc<dyn Snapshot>,
+        keys: Range<&[u8]>,
+        direction: Direction,
+    ) -> Scanner {
+        let options = ScannerOptions {
+            start: keys.start.to_vec(),
+            end: keys.end.to_vec(),
+            direction,
+            read_ts: self.read_ts,
+            isolation: self.isolation,
+            passable: self.passable.clone(),
+            key_only: false,
+            fill_cache: self.fill_cache,
+        };
+        Scanner::new(snapshot, options).omitting(Omitted { listed: self.omitted.clone(), decoder: None })
+    }
+
     pub(crate) fn point_getter<'a>(&'a self, snapshot: &'a Arc<dyn Snapshot>) -> PointGetter<'a> {
         PointGetter::new(snapshot, self.read_ts, self.isolation, &self.passable, self.fill_cache)
             .omitting(Omitted { listed: self.omitted.clone(), decoder: None })

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use arrow::array::{Array, ArrayRef};
 use prost::Message;
-use tidewater_chunk::{ColumnBuilder, RowDecoder};
+use tidewater_chunk::{ColumnBuilder, IndexDecoder, RowDecoder};
 use tidewater_codec::{ColumnId, HandleRef, physical_key};
 use tidewater_columnar::ColumnName;
 use tidewater_proto::tipb;
@@ -12,7 +12,6 @@ use tidewater_types::{Datum, FieldType, TimeZone, TypeCode, TypeFlags};
 
 use super::CoprocessorError;
 use super::columns::{HANDLE_COLUMN, ScanColumn, TABLE_COLUMN};
-use super::index_entry::IndexDecoder;
 use super::scan::ScanError;
 use crate::mvcc::large_values::DecodesColumns;
 
@@ -111,8 +110,8 @@ impl Outputs {
             Leaf::Index(scan) => {
                 let mut wanted = vec![Vec::new(); self.columns.len()];
                 picked.enumerate().for_each(|(output, column)| wanted[column].push(output));
-                let decoder =
-                    IndexDecoder::new(self.columns.clone(), &scan.primary_column_ids, &wanted, time_zone);
+                let columns = self.columns.iter().map(|column| column.to_decode(&[])).collect();
+                let decoder = IndexDecoder::new(columns, &scan.primary_column_ids, &wanted, time_zone);
                 EntryDecoder::Index(decoder.counting_spaces(scan.counts_spaces))
             }
         }
@@ -242,7 +241,7 @@ impl EntryDecoder {
                 };
                 Ok(decoder.stage_row(handle, value, builders)?)
             }
-            EntryDecoder::Index(decoder) => decoder.decode(key, value, builders),
+            EntryDecoder::Index(decoder) => Ok(decoder.decode(key, value, builders)?),
         }
     }
 

@@ -17,9 +17,18 @@ macro_rules! span_names {
 
 store_commands!(span_names);
 
-/// The index of the `Get` command.
-pub(super) const GET: usize = 0;
-const _: () = assert!(matches!(COMMAND_NAMES[GET].as_bytes(), b"get"));
+pub(super) const GET: usize = index_of("get");
+pub(super) const BATCH_GET: usize = index_of("batch_get");
+pub(super) const SCAN: usize = index_of("scan");
+pub(super) const PESSIMISTIC_LOCK: usize = index_of("pessimistic_lock");
+
+const fn index_of(command: &str) -> usize {
+    let mut index = 0;
+    while !COMMAND_NAMES[index].eq_ignore_ascii_case(command) {
+        index += 1;
+    }
+    index
+}
 
 pub(super) struct CommandMetrics {
     handles: [(metrics::Counter, metrics::Histogram); COMMAND_NAMES.len()],
@@ -33,6 +42,19 @@ impl CommandMetrics {
                 (count, metrics::histogram!("tidewater_kv_command_duration_seconds", "command" => name))
             }),
         }
+    }
+
+    /// Times a direct call. One that gives up is repeated as a message, and is counted then.
+    pub(super) fn time_direct<T>(
+        &self,
+        command: usize,
+        run: impl FnOnce() -> Option<T>,
+    ) -> Option<(T, Duration)> {
+        let started = tokio::time::Instant::now();
+        let (result, elapsed) = (run()?, started.elapsed());
+        tidewater_meter::attribute_to_store(elapsed);
+        self.record(command, elapsed);
+        Some((result, elapsed))
     }
 
     pub(super) fn record(&self, command: usize, duration: Duration) {

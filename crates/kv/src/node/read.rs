@@ -2,10 +2,12 @@
 //!
 //! The order matters: note the read, look at the locks in memory, then take the snapshot (see `concurrency`).
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use tidewater_codec::TimeStamp;
+use tidewater_proto::{Keys, Visitor};
 use tidewater_proto::{coprocessor as wire, kvrpcpb};
 
 use super::{Node, convert, follower::ReadAt, try_command, try_region};
@@ -19,7 +21,7 @@ use crate::{
     coprocessor,
     error::{CommandError, lock_info},
     key_traffic::{Access, KeyTraffic},
-    mvcc::{DataKey, Direction, IsolationLevel, ScannerOptions, lock_error},
+    mvcc::{DataKey, Direction, IsolationLevel, ScanStep, ScannerOptions, lock_error},
     region::{Region, RegionError},
     row_cache::Ticket,
 };
@@ -54,10 +56,81 @@ impl Node {
         key: &[u8],
         version: u64,
     ) -> Option<Option<Bytes>> {
-        let region = self.regions.check(Some(context)).ok()?;
+        let region =
+            self.regions.check(Some(context)).ok().filter(|_| self.is_plain_read(Some(context), version))?;
         region.check_key(key).ok()?;
         api::check_keys(Some(context), KeyMode::Txn, std::iter::once(key)).ok()?;
         self.read_key(&region, key, &convert::read_options(Some(context), version)).ok()
+    }
+
+    /// See [`tidewater_proto::DirectStore::read`].
+    pub(super) fn try_read(
+        &self,
+        context: &kvrpcpb::Context,
+        parts: &[Keys<'_>],
+        version: u64,
+        visit: &mut Visitor<'_>,
+    ) -> Option<u64> {
+        let region =
+            self.regions.check(Some(context)).ok().filter(|_| self.is_plain_read(Some(context), version))?;
+        let is_inside = |part: &Keys<'_>| match *part {
+            Keys::One(key) => region.contains(key),
+            Keys::Ascending(start, end) | Keys::Descending(start, end) => {
+                region.contains(start) && region.clamp(start, end).1 == end
+            }
+        };
+        api::check_keys(Some(context), KeyMode::Txn, parts.iter().map(|part| part.start())).ok()?;
+        let options = parts.iter().all(is_inside).then(|| convert::read_options(Some(context), version))?;
+        let (mut total, mut continues) = (0, true);
+        for (position, part) in parts.iter().enumerate() {
+            let mut visit = |key: &[u8], value: &[u8]| {
+                (total, continues) = (total + 1, visit(position, key, value));
+                continues
+            };
+            match *part {
+                Keys::One(key) => {
+                    if let Some(value) = self.read_key(&region, key, &options).ok()? {
+                        visit(key, &value);
+                    }
+                }
+                Keys::Ascending(start, end) => {
+                    self.read_range(&region, start..end, Direction::Forward, &options, &mut visit).ok()?
+                }
+                Keys::Descending(start, end) => {
+                    self.read_range(&region, start..end, Direction::Backward, &options, &mut visit).ok()?
+                }
+            }
+            if !continues {
+                break;
+            }
+        }
+        Some(total)
+    }
+
+    fn read_range(
+        &self,
+        region: &Region,
+        Range { start, end }: Range<&[u8]>,
+        direction: Direction,
+        options: &ReadOptions,
+        visit: &mut impl FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<(), CommandError> {
+        let mut scanner =
+            options.scanner(&self.snapshot_for_range(start, end, options)?, start..end, direction);
+        let (mut first, mut rows, mut bytes) = (None, 0, 0);
+        while scanner.next()? == ScanStep::Row {
+            let (key, value) = scanner.key_and_value()?;
+            first.get_or_insert_with(|| key.to_vec());
+            (rows, bytes) = (rows + 1, bytes + value.len());
+            if !visit(key, value) {
+                break;
+            }
+        }
+        region.load.reads.note_ranges([(start, end)].into_iter(), rows, bytes);
+        if let Some(first) = first {
+            self.traffic.record(Access::Read, [&first[..]; 2], rows as u64, bytes as u64);
+        }
+        Ok(())
     }
 
     fn read_key(

@@ -8,6 +8,7 @@ use std::{
 
 use smallvec::SmallVec;
 use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp, large_value};
+use tidewater_proto::KeyLock;
 use tidewater_proto::{AMEND_LOCKS_SOURCE, LockHint, STRICT_PREWRITE_SOURCE, kvrpcpb};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
@@ -22,7 +23,7 @@ use crate::{
         cleanup::Cleanup,
         commit::Commit,
         confirm_shared::ConfirmShared,
-        pessimistic_lock::{LockedValue, PessimisticLock},
+        pessimistic_lock::{KeyToLock, LockedValue, PessimisticLock},
         pessimistic_rollback::PessimisticRollback,
         prewrite::{CommitPath, Prewrite},
         resolve_lock::{LockToResolve, ResolveLocks},
@@ -199,6 +200,30 @@ impl Node {
             }
             Err(error) => super::ErrorSlots::command(&error),
         }
+    }
+
+    /// See [`tidewater_proto::DirectStore::lock`].
+    pub(super) fn try_lock(&self, context: &kvrpcpb::Context, lock: &KeyLock<'_>) -> Option<(bool, u64)> {
+        let region = self.regions.check(Some(context)).ok().filter(|region| region.contains(lock.key))?;
+        api::check_keys(Some(context), KeyMode::Txn, std::iter::once(lock.key)).ok()?;
+        self.config.limits().check_keys(std::iter::once(lock.key)).ok()?;
+        let for_update_ts = TimeStamp::new(lock.for_update_ts);
+        let command = PessimisticLock {
+            keys: &[KeyToLock { key: DataKey::from_raw(lock.key), must_not_exist: lock.must_not_exist }],
+            primary: &Key::new(lock.primary),
+            mode: LockMode::Exclusive,
+            // Only the weights of waiting requests are compared.
+            fair_weight: Some(0),
+            start_ts: StartTs::new(lock.start_ts),
+            for_update_ts,
+            ttl_ms: lock.ttl_ms,
+            min_commit_ts: for_update_ts.next(),
+            return_values: false,
+            check_existence: true,
+            lock_only_if_exists: false,
+        };
+        let found = self.scheduler.try_lock(&region, &command)?.pop()?;
+        Some((found.exists, found.conflict_ts.map_or(0, TimeStamp::into_inner)))
     }
 
     pub(super) async fn pessimistic_lock(

@@ -16,6 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp};
+use tidewater_proto::KeyLock;
 use tidewater_proto::{LockHint, kvrpcpb};
 use tidewater_types::on_heap;
 use tokio::time::Instant;
@@ -132,7 +133,8 @@ impl Transaction {
         keys: impl IntoIterator<Item = Key>,
         options: LockOptions,
     ) -> Result<Locked, TxnError> {
-        self.lock(keys, options, Mode::Exclusive).await
+        self.lock(keys.into_iter().map(|key| key.into_bytes().into()).collect(), options, Mode::Exclusive)
+            .await
     }
 
     /// Takes shared locks, which exclude writers and exclusive locks but not each other. [`Self::lock_keys`] upgrades
@@ -145,7 +147,7 @@ impl Transaction {
         options: LockOptions,
     ) -> Result<Locked, TxnError> {
         let mode = if self.policy.avoids_shared { Mode::Exclusive } else { Mode::Shared };
-        self.lock(keys, options, mode).await
+        self.lock(keys.into_iter().map(|key| key.into_bytes().into()).collect(), options, mode).await
     }
 
     /// Takes exclusive locks in place of shared ones, which cannot be made durable by [`Self::prepare`].
@@ -179,18 +181,64 @@ impl Transaction {
 
     async fn lock(
         &mut self,
-        keys: impl IntoIterator<Item = Key>,
+        mut keys: Vec<Bytes>,
         options: LockOptions,
         mode: Mode,
     ) -> Result<Locked, TxnError> {
         self.check_active()?;
         self.check_conflict()?;
-        let mut keys: Vec<Bytes> = keys.into_iter().map(|key| Bytes::from(key.into_bytes())).collect();
         // Nobody else knows of these.
         keys.retain(|key| !self.is_own(key));
         keys.sort_unstable();
         keys.dedup();
         self.check_held(&keys)?;
+        let is_plain = mode == Mode::Exclusive
+            && options.wait != LockWait::SkipLocked
+            && !(options.return_values || options.only_if_exists);
+        if let [key] = &keys[..]
+            && is_plain
+            && self.is_pessimistic()
+            && self.lock_directly(key).is_some()
+        {
+            return self.check_conflict().map(|()| Locked::default());
+        }
+        on_heap(|| self.lock_sorted(keys, options, mode)).await
+    }
+
+    /// Takes an exclusive lock if that needs no message.
+    fn lock_directly(&mut self, key: &Bytes) -> Option<()> {
+        if self.holds(key, Mode::Exclusive) {
+            self.retained.remove(key);
+            return Some(());
+        }
+        if !self.policy.is_fair || (self.primary.is_none() && !self.held.is_empty()) {
+            return None;
+        }
+        let mut lock = KeyLock::default();
+        (lock.key, lock.primary) = (key, self.primary.as_ref().unwrap_or(key));
+        (lock.start_ts, lock.for_update_ts) = (self.start_ts.into_inner(), self.for_update_ts.into_inner());
+        lock.ttl_ms = millis(self.begun.elapsed() + self.cluster.config.lock_ttl);
+        lock.must_not_exist = self.wanted(key, Mode::Exclusive).must_not_exist;
+        let (exists, conflict_ts) =
+            self.cluster
+                .call_directly(&mut Default::default(), key, |store, context| store.lock(context, &lock))?;
+        tidewater_meter::record(|usage| usage.keys_locked += 1);
+        let (exists, conflict_ts) = (Some(exists), TimeStamp::new(conflict_ts));
+        if self.primary.is_none() {
+            self.take_primary(key, Held { exists, sure: true, conflict_ts });
+        }
+        let got = Got::Locked { key: key.clone(), exists, value: None, is_shared: false, conflict_ts };
+        self.note_conflict(&got);
+        self.take_in([got], &LockOptions::default(), Mode::Exclusive);
+        Some(())
+    }
+
+    async fn lock_sorted(
+        &mut self,
+        keys: Vec<Bytes>,
+        options: LockOptions,
+        mode: Mode,
+    ) -> Result<Locked, TxnError> {
         if self.kind == TxnKind::Optimistic {
             return self.lock_at_commit(keys, &options, mode).await;
         }
@@ -229,11 +277,11 @@ impl Transaction {
                         && self.holds(key, Mode::Exclusive))
             })
         };
-        let keys: Vec<_> = written.into_iter().filter(needs_lock).map(|key| Key::new(&key[..])).collect();
+        let keys: Vec<_> = written.into_iter().filter(needs_lock).collect();
         if keys.is_empty() {
             return Ok(Locked::default());
         }
-        self.lock_keys(keys, options).await
+        self.lock(keys, options, Mode::Exclusive).await
     }
 
     /// Locks keys as they are now, whatever was committed since the statement began.
@@ -486,7 +534,7 @@ impl Transaction {
         Wanted { key: key.clone(), must_not_exist }
     }
 
-    fn take_in(&mut self, got: Vec<Got>, options: &LockOptions, mode: Mode) -> Locked {
+    fn take_in(&mut self, got: impl IntoIterator<Item = Got>, options: &LockOptions, mode: Mode) -> Locked {
         let mut locked = Locked::default();
         for got in got {
             let (key, shared_ts) = match got {

@@ -1,19 +1,17 @@
 //! Index entries into columns: values from the key, what the key cannot give back from the value.
 
-use tidewater_chunk::ColumnBuilder;
 use tidewater_codec::index_value::IndexLayout;
 use tidewater_codec::row::RowView;
 use tidewater_codec::{DecodeError, Handle, HandleRef, datum, index_value, number, physical_key, row};
 use tidewater_types::{Datum, FieldType, TimeZone, TypeCode};
 
-use super::columns::ScanColumn;
-use super::scan::ScanError;
+use crate::{ColumnBuilder, ColumnToDecode};
 
 /// No column is longer.
 const TRAILING_SPACES_MAX: usize = 1 << 26;
 
 /// Decodes the entries of one index.
-pub(super) struct IndexDecoder {
+pub struct IndexDecoder {
     /// For each column of the index, in key order: what it is, and which output columns show it.
     key_columns: Vec<KeyColumn>,
     /// Outputs of the integer handle.
@@ -37,7 +35,7 @@ struct RestoredRow<'a> {
 }
 
 struct KeyColumn {
-    column: ScanColumn,
+    column: ColumnToDecode,
     /// The outputs that show it.
     outputs: Vec<usize>,
     text: Text,
@@ -70,8 +68,8 @@ impl IndexDecoder {
     /// `columns` are the index's columns in key order, then the handle's: the integer handle, or those of the clustered
     /// primary key in its order, then perhaps the table's id. `primary` are the ids of the primary key's columns.
     /// `wanted` maps columns to outputs.
-    pub(super) fn new(
-        mut columns: Vec<ScanColumn>,
+    pub fn new(
+        mut columns: Vec<ColumnToDecode>,
         primary: &[i64],
         wanted: &[Vec<usize>],
         time_zone: TimeZone,
@@ -82,7 +80,7 @@ impl IndexDecoder {
         };
         let handle_columns = match columns.last() {
             _ if !primary.is_empty() => primary.len().min(columns.len()),
-            Some(last) if last.is_int_handle => 1,
+            Some(last) if last.is_handle => 1,
             _ => 0,
         };
         let key_count = columns.len() - handle_columns;
@@ -115,18 +113,18 @@ impl IndexDecoder {
     }
 
     /// For indexes of Tidewater 0.1: where rows have integer handles, too, their entries tell how many spaces the key
-    /// of a
-    /// `_bin` string lacks, and not the string.
-    pub(super) fn counting_spaces(self, counts_spaces: bool) -> IndexDecoder {
+    /// of a `_bin` string lacks, and not the string.
+    pub fn counting_spaces(self, counts_spaces: bool) -> IndexDecoder {
         IndexDecoder { counts_spaces, ..self }
     }
 
-    pub(super) fn decode(
+    /// Appends an entry to the builders of the outputs.
+    pub fn decode(
         &mut self,
         key: &[u8],
         value: &[u8],
         builders: &mut [ColumnBuilder],
-    ) -> Result<(), ScanError> {
+    ) -> Result<(), DecodeError> {
         let (table, _, mut rest) = physical_key::decode_index_key(key)?;
 
         let counts_spaces = self.counts_spaces || index_value::layout_of(value) == IndexLayout::CommonHandle;
@@ -155,7 +153,7 @@ impl IndexDecoder {
                         builders[*output].append_i64(*handle);
                     }
                     if !self.primary.is_empty() {
-                        return Err(DecodeError::Invalid("clustered handle").into());
+                        return Err(DecodeError::Invalid("clustered handle"));
                     }
                 }
                 HandleRef::Common(bytes) => {
@@ -170,7 +168,7 @@ impl IndexDecoder {
                         )?;
                     }
                     if !self.handle_outputs.is_empty() {
-                        return Err(DecodeError::Invalid("integer handle").into());
+                        return Err(DecodeError::Invalid("integer handle"));
                     }
                 }
             }
@@ -188,7 +186,7 @@ impl KeyColumn {
         time_zone: &TimeZone,
         scratch: &mut Vec<u8>,
         builders: &mut [ColumnBuilder],
-    ) -> Result<(), ScanError> {
+    ) -> Result<(), DecodeError> {
         let Some((first, others)) = self.outputs.split_first() else {
             datum::skip_key_datum(input)?;
             return Ok(());
@@ -208,7 +206,7 @@ impl KeyColumn {
         time_zone: &TimeZone,
         scratch: &mut Vec<u8>,
         builder: &mut ColumnBuilder,
-    ) -> Result<(), ScanError> {
+    ) -> Result<(), DecodeError> {
         let field_type = &self.column.field_type;
         if let [datum::INT_FLAG, digits @ ..] = *input
             && field_type.is_integer()
@@ -234,7 +232,7 @@ impl KeyColumn {
         match (value, kept) {
             (Datum::Bytes(_), None) if self.text == Text::Weights => {
                 // The weights are not the text.
-                return Err(DecodeError::Invalid("index entry: it lacks the text of a column").into());
+                return Err(DecodeError::Invalid("index entry: it lacks the text of a column"));
             }
             (Datum::Bytes(text), Some(count)) => {
                 let count = usize::try_from(row::decode_u64(count)?).ok();

@@ -3,6 +3,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 use tidewater_embedded::blocking::Database;
+use tidewater_kv::{Cf, Engine, RocksEngine};
 
 use crate::{RecoveryError, check, salvage};
 
@@ -112,4 +113,17 @@ fn rows_without_a_definition_are_listed_and_the_copy_starts() {
     let report = salvage(source.path(), target.path()).unwrap().to_string();
     assert!(report.contains("the table with id") && report.contains("WITHOUT A PASSWORD"), "{report}");
     assert_eq!(run(target.path(), &["CREATE TABLE test.big (n INT)", "SELECT COUNT(*) FROM test.big"]), 0);
+}
+
+#[test]
+fn only_a_copy_with_separated_values_has_format_4() {
+    for (length, format) in [(1_000, 2), (100_000, 4)] {
+        let [source, target] = [(); 2].map(|()| TempDir::new().unwrap());
+        let insert = format!("INSERT INTO test.t VALUES (REPEAT('x', {length}))");
+        run(source.path(), &["CREATE TABLE test.t (s LONGTEXT)", &insert, "SELECT 1"]);
+        salvage(source.path(), target.path()).unwrap();
+        let record = RocksEngine::open(target.path().join("kv")).unwrap().get(Cf::Default, b"\x01format");
+        assert_eq!(record.unwrap().unwrap().last(), Some(&format));
+        assert_eq!(run(target.path(), &["SELECT LENGTH(s) FROM test.t"]), length);
+    }
 }

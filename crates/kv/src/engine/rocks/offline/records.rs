@@ -96,7 +96,8 @@ impl<'a> Records<'a> {
             return Err(error);
         }
         self.batch_bytes = 0;
-        let batch = std::mem::take(&mut self.batch);
+        let mut batch = std::mem::take(&mut self.batch);
+        large_values::note_format(&mut batch);
         self.target.map_or(Ok(()), |target| target.write(batch, Durability::Buffered))
     }
 

@@ -159,6 +159,9 @@ async fn absent_features_stay_off() {
     assert!(warning.contains("8144") && warning.contains("binary column"), "{warning}");
     let sql = "SET GLOBAL tidb_enable_telemetry = ON; SELECT @@tidb_enable_telemetry, @@tidb_skip_utf8_check";
     assert_eq!(values(session, sql).await, "0 0");
+    for name in ["tidb_enable_cascades_planner", "tidb_opt_use_invisible_indexes", "sql_log_off"] {
+        assert_eq!(values(session, &format!("SET {name} = ON; SELECT @@{name}")).await, "0", "{name}");
+    }
 }
 
 /// The expected changes are those of MySQL 8.4, apart from the synonym.

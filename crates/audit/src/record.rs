@@ -36,8 +36,9 @@ pub(crate) fn statement(record: &StatementRecord<'_>, classes: Classes, sql: &st
 pub(crate) fn connection(micros: i64, event: &'static str, connection: &ConnectionInfo) -> Vec<u8> {
     let ConnectionInfo { id, user, host, database, error, .. } = connection;
     let mut line = Line::new(micros, Classes::CONNECTION, event);
-    // A client needs no account to choose its user name.
-    line.client(*id, &format!("{user:.256}"), host, database.as_deref().unwrap_or_default(), error.as_ref());
+    // A client needs no account to choose these names.
+    let database = format!("{:.256}", database.as_deref().unwrap_or_default());
+    line.client(*id, &format!("{user:.256}"), host, &database, error.as_ref());
     line.field("account", &connection.account.as_ref().map(|(user, host)| format!("{user}@{host}")));
     line.field("transport", connection.transport.name()).field("tls", &connection.tls_version);
     line.field("reason", &error.as_ref().map(|error| format!("{:.512}", error.message))).finish()

@@ -54,6 +54,8 @@ async fn kill_query_ends_a_statement_and_leaves_the_connection() {
         let double = format!("INSERT INTO big SELECT id + {0}, v + {0} FROM big", 1 << bit);
         watcher.query_drop(double).await.expect("rows");
     }
+    // At this rate, the backfill cannot finish before it is killed.
+    watcher.query_drop("ALTER RESOURCE GROUP tidewater_background RU_PER_SEC 1").await.expect("a rate");
     let mut holder = server.connect().await;
     holder
         .query_drop("BEGIN; UPDATE k.t SET v = 2 WHERE id = 1; SELECT GET_LOCK('name', 0)")

@@ -16,12 +16,18 @@ fn the_login_example_runs() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_audit_log_of_one_node_is_controlled_from_another() -> anyhow::Result<()> {
+async fn the_plugins_of_one_node_are_controlled_from_another() -> anyhow::Result<()> {
     let (cluster, logs) = (ClusterProcess::start(1), tempfile::tempdir()?);
+    let manifest = "interface = 1\nname = 'probe'\nversion = '1'\nkind = 'Function'\nvariables.level = 1\n\
+                    functions.echo = { parameters = ['int'], returns = 'int' }";
+    std::fs::write(logs.path().join("probe.toml"), manifest)?;
+    std::fs::write(logs.path().join("probe.wasm"), wat::parse_file("../../crates/plugin/tests/probe.wat")?)?;
+    let plugins = format!("--plugin-dir={}", logs.path().display());
     let [(_first, first), (_second, second)] = ["first", "second"].map(|name| {
         let (port, file) = (free_port(), format!("--audit-log-file={}", logs.path().join(name).display()));
         let (pd, listen) = (format!("--path={}", cluster.pd_address()), format!("--port={port}"));
-        (Part::start(name, &["sql", &pd, &listen, "--status=0", "--plugin-load=audit", &file]), root_at(port))
+        let arguments = ["sql", &pd, &listen, "--status=0", "--plugin-load=audit,probe", &plugins, &file];
+        (Part::start(name, &arguments), root_at(port))
     });
     let mut admin = accepted(&first).await;
     admin
@@ -48,6 +54,11 @@ async fn the_audit_log_of_one_node_is_controlled_from_another() -> anyhow::Resul
     assert_eq!(events.join(" "), "start reject connect select admin_commands flush set_option disable");
     let status = "SELECT plugin_status FROM information_schema.plugins WHERE plugin_name = 'audit'";
     assert_eq!(root.query::<String, _>(status).await?, ["DISABLED"]);
+
+    admin.query_drop("SET GLOBAL probe_level = 7; ADMIN PLUGINS DISABLE probe").await?;
+    assert_eq!(code(root.query_drop("SELECT echo(1)").await), 1524);
+    admin.query_drop("ADMIN PLUGINS ENABLE probe").await?;
+    assert_eq!(root.query_first("SELECT echo(@@probe_level)").await?, Some(7));
     Ok(())
 }
 

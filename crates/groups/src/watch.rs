@@ -120,11 +120,37 @@ impl WatchList {
         self.0.insert((watch.kind, watch.digest.clone()), watch);
     }
 
-    /// Adds the watch for a runaway query, unless it has one or the list is full.
+    /// Adds the watch for a runaway query, unless it has one or too many are waiting to be stored. Storing it
+    /// displaces the oldest automatic watch if the catalog is full.
     pub(crate) fn offer(&mut self, watch: Watch) {
         self.retain(|known| known.is_live(watch.start_micros));
-        if self.0.len() < WATCHES_MAX {
+        if self.iter().filter(|known| known.id.is_none()).count() < WATCHES_MAX {
             self.0.entry((watch.kind, watch.digest.clone())).or_insert(watch);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_list_accepts_a_bounded_number_of_new_watches() {
+        let watch = |number: usize, id| Watch {
+            id,
+            group: "g".to_owned(),
+            kind: WatchKind::Exact,
+            digest: number.to_string(),
+            sample: None,
+            start_micros: 0,
+            end_micros: None,
+            action: Action::Kill,
+            source: None,
+            rule: None,
+        };
+        let mut list = WatchList::default();
+        (0..WATCHES_MAX).for_each(|number| list.insert(watch(number, Some(number as u64))));
+        (WATCHES_MAX..3 * WATCHES_MAX).for_each(|number| list.offer(watch(number, None)));
+        assert_eq!(list.iter().count(), 2 * WATCHES_MAX);
     }
 }

@@ -89,6 +89,17 @@ fn a_table_is_created_only_if_its_rows_load() {
     assert_eq!(fixture.value("SELECT CONCAT(`a`` INT`, ' ', day) FROM t"), "1.5 2024-02-01");
 }
 
+#[test]
+fn an_import_is_charged_to_the_resource_group_of_its_session() {
+    let mut fixture = Fixture::new();
+    fixture.run("CREATE TABLE t (n INT); CREATE RESOURCE GROUP g PRIORITY LOW; SET RESOURCE GROUP g");
+    let file = fixture.file("a.csv", "1");
+    fixture.run(&format!("IMPORT INTO t FROM {file}; SET RESOURCE GROUP default"));
+    let usage = "SELECT CONCAT(statements, ' ', read_ru + write_ru > 0) \
+                 FROM information_schema.resource_group_usage WHERE name = 'g'";
+    assert_eq!(fixture.value(usage), "1 1");
+}
+
 struct Fixture {
     sql: Connection,
     database: Database,

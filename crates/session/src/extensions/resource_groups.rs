@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use futures::future::BoxFuture;
 use tidewater_analyze::AnalyzeHost;
 use tidewater_groups::{Membership, Request, ResourceGroups, TaskType};
-use tidewater_parser::ast::{Command, ResourceCommand, Statement};
+use tidewater_parser::ast::{AlterDatabase, Command, ResourceCommand, Statement, XaCommand};
 use tidewater_types::{SqlError, Warning, WarningLevel};
 
 use super::{CommandHandler, Effect, Extensions, JobScope, ResultTable, Service, StatementContext};
@@ -149,6 +149,20 @@ pub(crate) async fn admit(
         .group
         .admit(&env.groups, Request { services, vars, meter, interrupt, statement, sql, hinted_group })
         .await
+}
+
+/// Admits a command under the rules of the statement that it resembles.
+pub(crate) async fn admit_command(env: &Environment, command: &Command, sql: &str) -> Result<(), SqlError> {
+    let model = match command {
+        // Like a schema change, these wait for their group but have no query limit.
+        Command::Import(_) | Command::Recommend(_) | Command::Xa(XaCommand::Start(_)) => {
+            Statement::AlterDatabase(AlterDatabase { name: None, options: Vec::new() })
+        }
+        // A branch holds locks, so the statements that end it are charged without waiting.
+        Command::Xa(_) => Statement::Commit(Default::default()),
+        _ => return Ok(()),
+    };
+    if applies(env, &model) { admit(env, Some(&model), &sql.into()).await } else { Ok(()) }
 }
 
 /// Runs the round of a job in the background group.

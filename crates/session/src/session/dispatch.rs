@@ -17,7 +17,7 @@ use super::{Session, analyze, schema};
 use crate::context::Arguments;
 use crate::error::{sql_error, unsupported};
 use crate::extensions::binlog;
-use crate::extensions::{CommandHandler, Effect};
+use crate::extensions::{CommandHandler, Effect, resource_groups};
 use crate::infile::{Destination, LocalInfile};
 use crate::processes::KillTarget;
 use crate::query_end::QueryEnd;
@@ -264,6 +264,7 @@ impl Session {
         if let Some((handler, effect)) = self.env.db.extensions.handler(command) {
             return on_heap(|| self.run_extension(&*handler, effect, command, arguments)).await;
         }
+        on_heap(|| resource_groups::admit_command(&self.env, command, sql)).await?;
         if let Command::Import(import) = command {
             self.guard(&Statement::AlterTable(AlterTable {
                 table: import.table.clone(),

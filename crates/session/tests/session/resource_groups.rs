@@ -1,12 +1,15 @@
 //! Rates, waits and runaway queries in virtual time, in which statements cost requests and keys but no CPU time.
 
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use async_trait::async_trait;
+use tidewater_proto::{StoreConnector, StoreRequest, StoreResponse, StoreService, TransportError};
 use tidewater_session::Session;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::harness::{account, code};
+use crate::harness::{Regions, account, code, open_behind, root};
 use crate::nodes::{Cluster, Sql, calm, must, simulate, values};
 
 /// One request, which costs half a request unit.
@@ -157,7 +160,56 @@ fn a_backfill_waits_for_the_background_group() {
         sleep(PERIOD).await;
         assert!(!job.is_finished());
         must(admin, "SET GLOBAL tidb_enable_resource_control = OFF").await;
-        tokio::time::timeout(PERIOD, job).await.unwrap().unwrap().unwrap();
+        timeout(PERIOD, job).await.unwrap().unwrap().unwrap();
         must(admin, "ADMIN CHECK TABLE t").await;
     });
+}
+
+#[test]
+fn an_xa_branch_is_charged_and_only_its_start_waits() {
+    with_group("RU_PER_SEC 1", async |_, [a, _], _| {
+        let user = &mut account(&a.database, "u");
+        must(user, "XA START 'x'; UPDATE t SET pad = REPEAT('x', 500000) WHERE id = 2; XA END 'x'").await;
+        timeout(PERIOD, must(user, "XA PREPARE 'x'; XA COMMIT 'x'")).await.unwrap();
+        assert_eq!(code(user, "XA START 'y'").await, 8252);
+    });
+}
+
+/// Records the ranks at which governed statements send their requests.
+struct RankLog<T: ?Sized>(Arc<T>, Arc<Mutex<Vec<u8>>>);
+
+#[async_trait]
+impl StoreConnector for RankLog<dyn StoreConnector> {
+    async fn connect(&self, address: &str) -> Result<Arc<dyn StoreService>, TransportError> {
+        Ok(Arc::new(RankLog(self.0.connect(address).await?, self.1.clone())))
+    }
+}
+
+#[async_trait]
+impl StoreService for RankLog<dyn StoreService> {
+    async fn call(&self, request: StoreRequest) -> Result<StoreResponse, TransportError> {
+        let class = tidewater_meter::current_governor().map(|governor| governor.class());
+        self.1.lock().unwrap().extend(class.filter(|class| !class.is_background).map(|class| class.rank));
+        self.0.call(request).await
+    }
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn cooldown_demotes_a_runaway_query_and_its_repetitions_only() {
+    let log = Arc::<Mutex<Vec<u8>>>::default();
+    let wrap = |inner| Arc::new(RankLog(inner, log.clone())) as Arc<dyn StoreConnector>;
+    let session = &mut root(&open_behind(Regions::One, Default::default(), None, wrap).await);
+    let setup = "CREATE TABLE t (id INT PRIMARY KEY, v INT); INSERT INTO t VALUES (1, 1);
+        CREATE PROCEDURE p(n INT) WHILE n > 0 DO SELECT n - v INTO n FROM t WHERE id = 1; END WHILE;
+        ALTER RESOURCE GROUP default QUERY_LIMIT (PROCESSED_KEYS 20 ACTION COOLDOWN WATCH EXACT)";
+    must(session, setup).await;
+    let (medium, lowest) = (4, 0);
+    for (sql, expected) in
+        [("CALL p(60)", &[medium, lowest][..]), ("CALL p(60)", &[lowest]), ("CALL p(3)", &[medium])]
+    {
+        must(session, sql).await;
+        let mut ranks = std::mem::take(&mut *log.lock().unwrap());
+        ranks.dedup();
+        assert_eq!(ranks, expected, "{sql}");
+    }
 }

@@ -21,7 +21,8 @@ unsafe extern "C" fn advise_program(program: *mut libc::dl_phdr_info, _: usize, 
     let (base, segments) = unsafe {
         ((*program).dlpi_addr, std::slice::from_raw_parts((*program).dlpi_phdr, (*program).dlpi_phnum.into()))
     };
-    for code in segments.iter().filter(|own| own.p_type == libc::PT_LOAD && own.p_flags & libc::PF_X != 0) {
+    // Constants count too: they include the jump tables of every asynchronous function.
+    for code in segments.iter().filter(|own| own.p_type == libc::PT_LOAD && own.p_flags & libc::PF_W == 0) {
         let start = (base + code.p_vaddr) as usize;
         let (first, end) = (start.next_multiple_of(HUGE_PAGE_BYTES), start + code.p_memsz as usize);
         let len = end.saturating_sub(first) / HUGE_PAGE_BYTES * HUGE_PAGE_BYTES;

@@ -262,6 +262,9 @@ impl Expr {
                 .cloned()
                 .ok_or(ExprError::Unbound { what: "column", index: column.index }),
             Self::Function(call) => {
+                if let Some(sum) = call.sum_of_integers(ctx, row) {
+                    return Ok(Datum::Int(sum));
+                }
                 let input = self.input(row.len().min(types.len()), 1, |index| {
                     let mut builder = ColumnBuilder::new(&types[index], 1);
                     builder.append(&row[index]);
@@ -460,6 +463,33 @@ fn bound(values: &[Datum], index: usize, what: &'static str) -> Result<Datum, Ex
 }
 
 impl FunctionCall {
+    /// Adds or subtracts two signed values without building columns, which is most of the cost of updating a counter.
+    /// Everything else, including an overflow, is left to the kernel.
+    fn sum_of_integers(&self, ctx: &EvalContext, row: &[Datum]) -> Option<i64> {
+        let is_signed = |own: &FieldType| own.is_integer() && !own.is_unsigned();
+        let operand = |expr: &Expr| {
+            let value = match expr {
+                Expr::Column(column) => row.get(column.index)?,
+                Expr::Literal { value, .. } => value,
+                Expr::Parameter { index, .. } => ctx.params.get(*index)?,
+                Expr::Correlated { .. } | Expr::Function(_) => return None,
+            };
+            if let Datum::Int(value) = value
+                && is_signed(expr.field_type_ref())
+            {
+                Some(*value)
+            } else {
+                None
+            }
+        };
+        match (self.function.name, &self.args[..]) {
+            _ if !is_signed(&self.field_type) => None,
+            ("plus", [left, right]) => operand(left)?.checked_add(operand(right)?),
+            ("minus", [left, right]) => operand(left)?.checked_sub(operand(right)?),
+            _ => None,
+        }
+    }
+
     /// Replaces the arguments that are no literals.
     pub(crate) fn map_args(&mut self, mut map: impl FnMut(Expr) -> Expr) {
         deeper(|| {

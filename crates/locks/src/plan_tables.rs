@@ -26,8 +26,12 @@ pub fn tables_of<'s>(planned: &'s Planned, foreign_keys: Option<&'s InfoSchema>)
         }
         add(&mut tables, table, mode);
     }
-    for table in plan.traits.stored_tables.iter().filter_map(|id| planned.schema.table_by_id(*id)) {
-        add(&mut tables, table, unnamed);
+    for id in &plan.traits.stored_tables {
+        if !tables.iter().any(|(known, mode)| known.id == *id && *mode >= unnamed)
+            && let Some(table) = planned.schema.table_by_id(*id)
+        {
+            add(&mut tables, table, unnamed);
+        }
     }
     let changes_rows = match &*plan.root {
         PhysicalPlan::Insert(insert) => {

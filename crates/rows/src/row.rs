@@ -21,7 +21,7 @@ pub struct RowMaker {
     pub(crate) eval: EvalContext,
     convert: ConvertContext,
     /// A copy for each column that has been assigned, so that messages name it.
-    contexts: Vec<OnceLock<ConvertContext>>,
+    contexts: Vec<OnceLock<Box<ConvertContext>>>,
     defaults: Vec<Default>,
     /// By the statement's rules: what does not fit is an error, or a warning.
     generated: Vec<Assignment>,
@@ -41,6 +41,17 @@ enum Default {
     Missing,
     /// AUTO_INCREMENT.
     Generate,
+}
+
+/// Whether a signed integer column stores the value as it is, so that no conversion needs to be prepared.
+fn fits_integer(value: &Datum, column: &FieldType) -> bool {
+    let (Datum::Int(value), false) = (value, column.is_unsigned()) else { return false };
+    match column.code {
+        TypeCode::Tiny => i8::try_from(*value).is_ok(),
+        TypeCode::Short => i16::try_from(*value).is_ok(),
+        TypeCode::Long => i32::try_from(*value).is_ok(),
+        code => code == TypeCode::LongLong,
+    }
 }
 
 impl RowMaker {
@@ -156,8 +167,10 @@ impl RowMaker {
         value: &Datum,
         from: &FieldType,
     ) -> Result<(), DmlError> {
-        if value.is_null() {
-            row[offset] = Datum::Null;
+        if value.is_null()
+            || (from.is_integer() && !from.is_unsigned() && fits_integer(value, &self.types[offset]))
+        {
+            row[offset] = value.clone();
             return Ok(());
         }
         if self.types[offset].is_vector() {
@@ -166,9 +179,11 @@ impl RowMaker {
             row[offset] = Datum::Bytes(stored.map_err(tidewater_types::SqlError::from)?);
             return Ok(());
         }
-        let context = self.contexts[offset].get_or_init(|| ConvertContext {
-            column: self.table.columns[offset].name.as_str().into(),
-            ..self.convert.clone()
+        let context = self.contexts[offset].get_or_init(|| {
+            Box::new(ConvertContext {
+                column: self.table.columns[offset].name.as_str().into(),
+                ..self.convert.clone()
+            })
         });
         // Strings of any charset are texts to JSON.
         let from =

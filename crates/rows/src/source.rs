@@ -133,9 +133,8 @@ impl RowSource {
         let mut noted = self.locks.take();
         // Each locking clause has its own mode and wait. Exclusive locks go first, because upgrades may deadlock.
         while let Some(kind) = noted.iter().map(|(_, kind)| *kind).min_by_key(|kind| kind.shared) {
-            let (own, others): (Vec<_>, Vec<_>) = noted.into_iter().partition(|(_, other)| *other == kind);
-            kind.lock(session.writing()?, own.into_iter().map(|(key, _)| key).collect()).await?;
-            noted = others;
+            let own = noted.extract_if(.., |(_, other)| *other == kind).map(|(key, _)| key).collect();
+            kind.lock(session.writing()?, own).await?;
         }
         Ok(None)
     }

@@ -234,7 +234,8 @@ pub fn scan_columns(cluster: &TestCluster, offsets: &[usize]) -> (Schema, Arc<[S
 }
 
 pub fn base(id: u32, schema: Schema) -> PlanBase {
-    PlanBase { id, rows: 0.0, cost: 0.0, schema, distribution: Default::default() }
+    // A scan with a low estimate would not send a fragment.
+    PlanBase { id, rows: 1000.0, cost: 0.0, schema, distribution: Default::default() }
 }
 
 pub fn column(schema: &Schema, index: usize) -> Expr {

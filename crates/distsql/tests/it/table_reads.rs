@@ -68,6 +68,40 @@ async fn ranges_and_conditions_go_to_the_store() {
     assert_eq!(read(&ctx, &plan).await, expected.into_iter().rev().collect::<Vec<_>>());
 }
 
+#[tokio::test]
+async fn a_scan_that_starts_directly_returns_the_rows_of_a_fragment() {
+    let cluster = TestCluster::start(700, 650).await;
+    let ctx = cluster.context().await;
+    let (schema, _) = scan_columns(&cluster, &[0, 1, 2]);
+    let rare = call("eq", vec![call("mod", vec![column(&schema, 0), Expr::int(50)]), Expr::int(0)]);
+    let range = |(low, high): &(i64, i64)| KeyRange {
+        high: vec![Datum::Int(*high)],
+        ..KeyRange::point(vec![Datum::Int(*low)])
+    };
+    let bounds: [&[_]; 4] = [&[(3, 7)], &[(1, 9), (50, 50), (90, 120)], &[(5, 640)], &[(1, 2), (645, 660)]];
+    for (bounds, options) in
+        bounds.into_iter().flat_map(|bounds| (0..8).map(move |options| (bounds, options)))
+    {
+        let [desc, filters, limits] = [1, 2, 4].map(|bit| options & bit != 0);
+        let steps =
+            [filters.then(|| CopOp::Selection(vec![rare.clone()])), limits.then_some(CopOp::Limit(12))];
+        let ranges = Ranges::Static(bounds.iter().map(range).collect());
+        let mut plan = reader(&cluster, ranges, true, desc, steps.into_iter().flatten().collect());
+        let (mut expected, meter) = (read(&ctx, &plan).await, Meter::default());
+        plan.scan.base.rows = 1.0;
+        let mut found = meter.run(read(&ctx, &plan)).await;
+        if limits {
+            // Each region, and the direct read, applies the limit on its own.
+            expected.truncate(12);
+            found.truncate(12);
+        }
+        assert_eq!(found, expected, "{bounds:?}, options {options}");
+        if bounds == [(3, 7)] {
+            assert_eq!((meter.usage().cop_requests, meter.usage().keys_read), (0, 5));
+        }
+    }
+}
+
 fn filter_of(keys: &[i64]) -> RuntimeFilter {
     let keys: ArrayRef = Arc::new(Int64Array::from(keys.to_vec()));
     RuntimeFilter::new(KeyFilter::of_columns(&[keys]).expect("integers"))

@@ -9,7 +9,7 @@ use tidewater_accounts::Rights;
 use tidewater_delimited::statement_file;
 use tidewater_statement::StatementContext;
 use tidewater_tabular::{Expected, Options, Reader};
-use tidewater_types::{ErrorCode, SqlError};
+use tidewater_types::{ErrorCode, SqlError, Warning};
 
 use crate::failure;
 
@@ -66,6 +66,10 @@ impl Input {
 
     pub(crate) fn invalid(&self, error: &tidewater_tabular::Error) -> SqlError {
         failure(format!("{}: {error}", self.name()))
+    }
+
+    pub(crate) fn warning(&self, text: &str) -> Warning {
+        Warning::new(ErrorCode::UnknownError, format!("{}: {text}", self.name()))
     }
 
     pub(crate) fn at_line(&self, line: u64, error: SqlError) -> SqlError {

@@ -127,9 +127,13 @@ impl Job {
         }
         host.report_progress("import: choosing column types".to_owned());
         let (input, options, interrupt) = (input.clone(), self.options.clone(), cx.interrupt.clone());
+        let warnings = cx.warnings.clone();
         let columns = blocking(move || {
-            let columns =
-                input.open(&options, Expected::Unknown)?.infer_columns(&|| interrupt.check().is_err());
+            let mut reader = input.open(&options, Expected::Unknown)?;
+            // These are reported when the file is opened again.
+            let known = reader.layout().warnings.len();
+            let columns = reader.infer_columns(&|| interrupt.check().is_err());
+            reader.layout().warnings[known..].iter().for_each(|text| warnings.push(input.warning(text)));
             interrupt.check().map_err(from_exec)?;
             columns.map_err(|error| input.invalid(&error))
         });

@@ -7,7 +7,7 @@ use tidewater_codec::PhysicalTableId;
 use tidewater_session::extensions::ImportHost;
 use tidewater_statement::StatementContext;
 use tidewater_tabular::{Options, Reader};
-use tidewater_types::{ErrorCode, SqlError, Warning};
+use tidewater_types::SqlError;
 use tokio::runtime::Handle;
 
 use crate::convert::Converter;
@@ -68,10 +68,7 @@ impl Pipeline {
         for input in inputs {
             let (file, options, converter) = (input.clone(), options.clone(), Arc::clone(&self.converter));
             let reader = blocking(move || file.open(&options, converter.expected())).await?;
-            for warning in &reader.layout().warnings {
-                cx.warnings
-                    .push(Warning::new(ErrorCode::UnknownError, format!("{}: {warning}", input.name())));
-            }
+            reader.layout().warnings.iter().for_each(|text| cx.warnings.push(input.warning(text)));
             description.clone_from(&reader.layout().description);
             self.read_file(host, input, reader).await?;
         }

@@ -5,6 +5,8 @@ use crate::{Kind, Notation};
 
 /// More VARCHAR(255) columns would exceed MySQL's row size.
 const VARCHAR_COLUMNS_MAX: usize = 60;
+/// Once texts outnumber the other values by this many, a column is not examined further.
+const TEXT_LEAD_MAX: u64 = 100;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Class {
@@ -22,13 +24,21 @@ pub(crate) struct Evidence {
     fraction_digits: usize,
     has_exponent: bool,
     has_time: bool,
+    /// The values that look like numbers or dates.
+    typed: u64,
+    texts: u64,
+    first_text: Option<(u64, String)>,
 }
 
 impl Evidence {
-    pub(crate) fn observe(&mut self, notation: &Notation, field: &[u8]) {
+    pub(crate) fn observe(&mut self, notation: &Notation, line: u64, field: &[u8]) {
         self.bytes_max = self.bytes_max.max(field.len());
         let field = field.trim_ascii();
-        if self.class == Some(Class::Text) || notation.is_typed || field.is_empty() || field == b"NULL" {
+        if self.texts > self.typed + TEXT_LEAD_MAX
+            || notation.is_typed
+            || field.is_empty()
+            || field == b"NULL"
+        {
             return;
         }
         let text = String::from_utf8_lossy(field);
@@ -41,6 +51,12 @@ impl Evidence {
         } else {
             (Class::Text, Kind::Text)
         };
+        if class != Class::Text {
+            self.typed += 1;
+        } else if !(is_code && is_number_like(&text)) {
+            self.texts += 1;
+            self.first_text.get_or_insert_with(|| (line, format!("{text:.64}")));
+        }
         self.class = Some(if self.class.is_none_or(|known| known == class) { class } else { Class::Text });
         // An ambiguous value keeps its class, so that loading it reports the ambiguity.
         let Ok(Some(value)) = notation.normalize(kind, field) else { return };
@@ -51,6 +67,11 @@ impl Evidence {
         self.fraction_digits = self.fraction_digits.max(digits());
         self.has_exponent |= value.contains(&b'e') || value.contains(&b'E');
         self.has_time |= value.contains(&b':');
+    }
+
+    /// The line and value of the first text among a majority of numbers or dates, as in a row of units or totals.
+    pub(crate) fn stray_text(&self) -> Option<&(u64, String)> {
+        self.first_text.as_ref().filter(|_| self.texts < self.typed)
     }
 
     pub(crate) fn sql_type(&self, width: usize) -> String {

@@ -83,17 +83,24 @@ impl Reader {
     }
 
     /// Reads the rest of a file that was opened with [`Expected::Unknown`], and returns column names and SQL types that
-    /// hold all its values.
+    /// hold all its values. Doubtful choices are added to [`Layout::warnings`].
     pub fn infer_columns(&mut self, is_cancelled: &dyn Fn() -> bool) -> Result<Vec<(String, String)>, Error> {
         let mut columns = vec![infer::Evidence::default(); self.layout.targets.len()];
         while let Some(batch) = self.next_batch()? {
             if is_cancelled() {
                 return Err(Error::Io(std::io::ErrorKind::Interrupted.into()));
             }
-            for (_, fields) in batch.rows() {
+            for (line, fields) in batch.rows() {
                 for (column, field) in columns.iter_mut().zip(fields) {
-                    column.observe(&self.layout.notation, field.unwrap_or_default());
+                    column.observe(&self.layout.notation, line, field.unwrap_or_default());
                 }
+            }
+        }
+        for (name, column) in self.layout.names.iter().zip(&columns) {
+            if let Some((line, text)) = column.stray_text() {
+                self.layout
+                    .warnings
+                    .push(format!("column '{name}' was created as text because line {line} has '{text}'"));
             }
         }
         let Layout { targets, names, types, .. } = &self.layout;

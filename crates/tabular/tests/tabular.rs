@@ -82,6 +82,14 @@ fn inferred_types_hold_all_values() {
 }
 
 #[test]
+fn a_stray_text_among_numbers_is_reported() {
+    let file = temporary(b"id,zip,name\n1,01234,a\n2,99999,7\nTotal,99999,b\n");
+    let mut reader = Reader::open(file, &Options::default(), Expected::Unknown).unwrap();
+    reader.infer_columns(&|| false).unwrap();
+    assert_eq!(reader.layout().warnings, ["column 'id' was created as text because line 4 has 'Total'"]);
+}
+
+#[test]
 fn written_files_read_back_unchanged() {
     let columns = [
         ("a", OutputType::UInt, Kind::Integer, "18446744073709551615"),

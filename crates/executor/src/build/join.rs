@@ -9,7 +9,7 @@ use crate::{BuildSide, ExecContext, ExecError, HashJoin, JoinFilter};
 /// An input that reads fewer rows is not worth delaying for a filter.
 const FILTERED_ROWS_MIN: f64 = 2048.0;
 /// The most probe rows that are buffered to filter the build side.
-const BUFFERED_ROWS_MAX: f64 = 2_000_000.0;
+const BUFFERED_ROWS_MAX: f64 = 8_000_000.0;
 
 impl<L: Leaves> Builder<L> {
     pub(super) fn hash_join(&self, ctx: &ExecContext, node: &plan::HashJoin) -> Result<HashJoin, ExecError> {

@@ -42,13 +42,15 @@ impl HashJoin {
     /// Reads ahead in the probe side and opens the build side. Returns false instead if there are no probe rows.
     pub(super) async fn open_build(&mut self, probe_rows_max: usize) -> Result<bool, ExecError> {
         let probe = self.take_probe();
-        let mut probe = ReadAhead::fill(&self.ctx, probe, probe_rows_max).await?;
-        if probe.is_complete() {
-            if probe.chunks().is_empty() {
+        let (build_columns, probe_columns): (Vec<_>, Vec<_>) = self.key_columns().into_iter().unzip();
+        let (probe, keys) =
+            ReadAhead::fill_for_keys(&self.ctx, probe, probe_rows_max, &probe_columns).await?;
+        if let Some(keys) = keys {
+            if keys.chunks.is_empty() {
                 return Ok(false);
             }
-            for (build_column, probe_column) in self.key_columns() {
-                if let Some(filter) = self.filter_of(probe.chunks(), probe_column)? {
+            for (key, build_column) in build_columns.into_iter().enumerate() {
+                if let Some(filter) = self.filter_of(&keys.chunks, key)? {
                     self.build.push_filter(build_column, &filter);
                 }
             }

@@ -26,15 +26,18 @@ pub(super) fn compare(old: &TableInfo, new: &TableInfo) -> (Vec<String>, Vec<Str
 
 /// Returns the clauses that give MariaDB's constraints the generated names of a renamed table, as MySQL does by itself.
 pub(super) fn rename_for_mariadb(old: &TableInfo, new: &TableInfo) -> String {
-    let replace = |check: &CheckInfo| {
+    let mut clauses = Vec::new();
+    for check in &old.checks {
         let successor = renamed(check, old, new);
-        let clauses =
-            format!("DROP CONSTRAINT IF EXISTS {}, {}", quoted(&check.name), add_clause(&successor));
-        // A name or a string could otherwise end the comment and be executed. Such a constraint keeps its name.
-        (successor.name != check.name && !clauses.contains("*/") && !clauses.contains("/*"))
-            .then_some(clauses)
-    };
-    let clauses: Vec<_> = old.checks.iter().filter_map(replace).collect();
+        if successor.name != check.name {
+            clauses.extend([
+                format!("DROP CONSTRAINT IF EXISTS {}", quoted(&check.name)),
+                add_clause(&successor),
+            ]);
+        }
+    }
+    // A name or a string could end the comment and be executed. MariaDB does without such a constraint.
+    clauses.retain(|clause| !clause.contains("*/") && !clause.contains("/*"));
     if clauses.is_empty() { String::new() } else { format!("/*M! {} */", clauses.join(", ")) }
 }
 

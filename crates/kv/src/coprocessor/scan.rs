@@ -110,7 +110,9 @@ impl Scan {
     fn ends_turn(&mut self, rows: usize) -> bool {
         self.reads += 1;
         if self.columns.as_ref().is_some_and(|columns| columns.reads_blocks()) {
-            return self.reads % BLOCKS_PER_TURN == 1;
+            // A vector index leaves only a few rows of each block.
+            let is_sparse = self.demand.nearest.is_some() && self.source.lock().counts().index_searches > 0;
+            return self.reads % if is_sparse { READS_PER_TURN } else { BLOCKS_PER_TURN } == 1;
         }
         let ends_first = self.first_turn_rows.take_if(|read| *read >= FIRST_TURN_ROWS).is_some();
         self.first_turn_rows = self.first_turn_rows.map(|read| read + rows);
@@ -193,7 +195,7 @@ impl Operator for Scan {
             }
             selected.extend(batches);
             if count >= rows
-                || self.demand.filter.is_empty()
+                || (self.demand.filter.is_empty() && self.demand.nearest.is_none())
                 || bytes >= COLLECTED_BYTES_MAX
                 || selected.len() >= COLLECTED_BATCHES_MAX
                 || self.demand.may_end_early

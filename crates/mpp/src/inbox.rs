@@ -5,10 +5,11 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use tidewater_chunk::{Chunk, from_ipc};
+use tidewater_chunk::Chunk;
 use tidewater_executor::{ChunkSource, ExecContext, ExecError, Handover, MemoryReservation, RuntimeFilter};
 use tidewater_meter::inherit;
 use tidewater_txn::TxnClient;
+use tidewater_types::FieldType;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -22,6 +23,7 @@ type Delivery = Result<Option<(Chunk, MemoryReservation)>, ExecError>;
 
 pub(crate) struct Inbox {
     ctx: ExecContext,
+    types: Arc<[FieldType]>,
     unstarted: Vec<(Upstream, mpsc::Sender<Delivery>)>,
     unfinished: usize,
     pulls: JoinSet<()>,
@@ -32,10 +34,11 @@ pub(crate) struct Inbox {
 }
 
 impl Inbox {
-    pub(crate) fn new(ctx: &ExecContext, upstreams: Vec<Upstream>) -> Self {
+    pub(crate) fn new(ctx: &ExecContext, types: Vec<FieldType>, upstreams: Vec<Upstream>) -> Self {
         let (sender, deliveries) = mpsc::channel(1);
         Self {
             ctx: ctx.clone(),
+            types: types.into(),
             unfinished: upstreams.len(),
             unstarted: upstreams.into_iter().map(|upstream| (upstream, sender.clone())).collect(),
             pulls: JoinSet::new(),
@@ -55,9 +58,9 @@ impl ChunkSource for Inbox {
         let filters: Vec<_> = filters.iter().filter_map(encode).collect();
         let credit_bytes = batch_bytes(&self.ctx, self.unfinished);
         for (upstream, deliveries) in self.unstarted.drain(..) {
-            let (ctx, filters) = (self.ctx.clone(), filters.clone());
+            let (ctx, types, filters) = (self.ctx.clone(), Arc::clone(&self.types), filters.clone());
             self.pulls.spawn(inherit(async move {
-                let end = upstream.pull_all(&ctx, credit_bytes, filters, &deliveries).await;
+                let end = upstream.pull_all(&ctx, &types, credit_bytes, filters, &deliveries).await;
                 let _ = deliveries.send(end.map(|()| None)).await;
             }));
         }
@@ -109,6 +112,7 @@ impl Upstream {
     async fn pull_all(
         mut self,
         ctx: &ExecContext,
+        types: &[FieldType],
         credit_bytes: u64,
         mut filters: Vec<wire::Filter>,
         deliveries: &mpsc::Sender<Delivery>,
@@ -117,7 +121,7 @@ impl Upstream {
         while !self.is_finished {
             let filters = std::mem::take(&mut filters);
             let batch = self
-                .pull(wire::Pull { stream: self.stream.clone(), sequence, credit_bytes, filters })
+                .pull(types, wire::Pull { stream: self.stream.clone(), sequence, credit_bytes, filters })
                 .await?;
             let (total_rows, chunk) = (batch.total_rows, Chunk::concat(&{ batch.chunks }));
             (sequence, rows) = (sequence + 1, rows + chunk.num_rows() as u64);
@@ -136,7 +140,7 @@ impl Upstream {
         Ok(())
     }
 
-    async fn pull(&self, pull: wire::Pull) -> Result<Batch, MppError> {
+    async fn pull(&self, types: &[FieldType], pull: wire::Pull) -> Result<Batch, MppError> {
         let client = match &self.link {
             Link::SameStore(outbox) => return outbox.pull(pull).await,
             Link::Remote(client) => client,
@@ -147,7 +151,8 @@ impl Upstream {
         let chunks = match handover.claim(&response.rows) {
             Some(chunks) => chunks,
             None if response.rows.is_empty() => Vec::new(),
-            None => from_ipc(response.rows).map_err(|error| MppError::lost(self.store_id, error))?,
+            None => wire::rows::decode(response.rows, types)
+                .map_err(|error| MppError::lost(self.store_id, error))?,
         };
         Ok(Batch { chunks, total_rows: response.total_rows })
     }

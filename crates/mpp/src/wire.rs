@@ -4,6 +4,7 @@
 
 mod eval_settings;
 pub(crate) mod plan;
+pub(crate) mod rows;
 
 use std::time::Duration;
 

@@ -53,8 +53,10 @@ impl Attempt {
         if placement.is_empty() {
             return Ok(None);
         }
+        let senders = encoded.iter().map(|fragment| &fragment.sender);
+        let broadcasts = senders.filter(|own| own.is_broadcast()).map(|own| own.receiver_id).collect();
         for fragment in &mut encoded {
-            fragment.stores = stores_of(fragment, &placement);
+            fragment.stores = stores_of(fragment, &broadcasts, &placement);
             let cuts = cuts.get(&fragment.sender.receiver_id).into_iter().flat_map(|cuts| &cuts.0);
             fragment.sender.intervals.extend(cuts.map(|(first, store_id)| wire::plan::Interval {
                 first: *first,
@@ -86,7 +88,11 @@ impl Attempt {
         let upstream = |store_id: &u64| {
             Upstream::new(Link::Remote(ctx.client.clone()), *store_id, query_id, StreamId::default())
         };
-        Ok(Some((attempt, Inbox::new(&ctx.exec, dispatch.stores_of(0).iter().map(upstream).collect()))))
+        let types = fragments[0].sender.child.field_types();
+        Ok(Some((
+            attempt,
+            Inbox::new(&ctx.exec, types, dispatch.stores_of(0).iter().map(upstream).collect()),
+        )))
     }
 
     pub(super) fn fail(self, error: &MppError) {

@@ -122,10 +122,13 @@ fn choose_leaders<'a>(
 }
 
 /// Returns the stores on which a fragment has any input, and at least one. Each task costs its receivers a request.
-pub(super) fn stores_of(fragment: &Fragment, placement: &Placement) -> Vec<u64> {
+///
+/// The receivers in `broadcasts` do not count, since their rows are returned only when joined with another input.
+pub(super) fn stores_of(fragment: &Fragment, broadcasts: &BTreeSet<u32>, placement: &Placement) -> Vec<u64> {
     let is_input = |node: &Node, scans: &[ScanRanges]| match &node.operator {
         Some(Operator::Scan(scan)) => !scans[scan.number as usize].ranges.is_empty(),
-        operator => matches!(operator, Some(Operator::ExchangeReceiver(()))),
+        Some(Operator::ExchangeReceiver(())) => !broadcasts.contains(&node.id),
+        _ => false,
     };
     let busy = placement.iter().filter(|(_, scans)| fragment.nodes.iter().any(|node| is_input(node, scans)));
     let stores = Vec::from_iter(busy.map(|(id, _)| *id));

@@ -115,7 +115,8 @@ impl Query {
             let input = match &node.operator {
                 Some(Operator::Scan(scan)) => reader(&read, dispatch, scan, types(node)?)?,
                 Some(Operator::ExchangeReceiver(())) => {
-                    let inbox = Inbox::new(&read.exec, self.upstreams(dispatch, position, node.id)?);
+                    let inbox =
+                        Inbox::new(&read.exec, types(node)?, self.upstreams(dispatch, position, node.id)?);
                     Box::new(ExchangeReceiver::new(types(node)?, Box::new(inbox)))
                 }
                 _ => continue,
@@ -127,6 +128,10 @@ impl Query {
             plan.field_types(),
             if sender.is_gathered { 1 } else { dispatch.stores.len() },
         );
+        if let Some(parent) = receiving_fragment(dispatch, sender).filter(|_| sender.is_broadcast()) {
+            let idle = (0..).zip(&dispatch.stores).filter(|(_, id)| !parent.stores.contains(id));
+            idle.for_each(|(receiver, _)| outbox.close(receiver));
+        }
         let intervals = Vec::from_iter(sender.intervals.iter().map(|own| (own.first, own.receiver as usize)));
         let exchange = match hash_keys {
             None => ExchangeSender::broadcast(&read.exec, outbox.sinks()),
@@ -250,6 +255,16 @@ fn reader(
     };
     let filtered = scan.filtered.iter().map(|column| usize::try_from(*column).ok()).collect();
     Ok(Box::new(CopReader::columnar(read, types, plan, filtered)))
+}
+
+fn receiving_fragment<'d>(
+    dispatch: &'d Dispatch,
+    sender: &wire::plan::ExchangeSender,
+) -> Option<&'d wire::plan::Fragment> {
+    let receives = |node: &Node| {
+        node.id == sender.receiver_id && matches!(node.operator, Some(Operator::ExchangeReceiver(())))
+    };
+    dispatch.fragments.iter().find(|fragment| fragment.nodes.iter().any(receives))
 }
 
 fn types(node: &Node) -> Result<Vec<FieldType>, MppError> {

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures::FutureExt;
-use tidewater_chunk::{Chunk, to_ipc};
+use tidewater_chunk::Chunk;
 use tidewater_executor::{
     BoxedOperator, ExchangeSender, ExecContext, ExecError, Handover, RuntimeFilter, TimeSliced,
 };
@@ -109,7 +109,7 @@ impl Task {
         if let Some(handover) = Handover::current() {
             return Bytes::copy_from_slice(&handover.deposit(chunks));
         }
-        let encoded = to_ipc(&[Chunk::concat(&chunks)], self.outbox.types());
+        let encoded = wire::rows::encode(&chunks, self.outbox.types());
         self.sent_bytes.fetch_add(encoded.len() as u64, Ordering::Relaxed);
         metrics::counter!("tidewater_mpp_exchange_bytes_total", "type" => self.exchange_type)
             .increment(encoded.len() as u64);

@@ -48,6 +48,12 @@ pub(crate) struct ExchangeSender {
     pub intervals: Vec<Interval>,
 }
 
+impl ExchangeSender {
+    pub(crate) fn is_broadcast(&self) -> bool {
+        self.hash_keys.is_none() && !self.is_gathered
+    }
+}
+
 /// The keys from `first` up to the next interval.
 #[derive(Clone, Message)]
 pub(crate) struct Interval {

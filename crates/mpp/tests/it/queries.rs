@@ -135,3 +135,11 @@ async fn scans_that_are_divided_by_key_need_fewer_exchanges() {
         assert_eq!(ctx.exec.eval.warnings.take(), [], "{from}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_broadcast_reaches_only_the_stores_that_have_rows_to_join() {
+    let cluster = Cluster::start().await;
+    let sql = "SELECT /*+ BROADCAST_JOIN(b) */ a.id, b.name FROM t a LEFT JOIN t b ON a.g * 10 = b.id WHERE a.id < 90";
+    assert_eq!(cluster.query(&cluster.context().await, sql).await.unwrap().len(), 90);
+    assert_eq!(cluster.mpp.tasks().iter().filter(|task| task.exchange_type == "PassThrough").count(), 1);
+}

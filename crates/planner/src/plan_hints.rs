@@ -42,6 +42,7 @@ fn collect(plan: &PhysicalPlan, hints: &mut Vec<String>) -> Vec<String> {
         match (child.as_exchange().map(|exchange| exchange.kind), &tables[..]) {
             (Some(ExchangeType::Broadcast), [table]) => hints.push(format!("broadcast_join({table})")),
             (Some(ExchangeType::Hash(_)), [table]) => hints.push(format!("shuffle_join({table})")),
+            (None, [table]) if is_aligned_join(plan, child) => hints.push(format!("shuffle_join({table})")),
             _ => {}
         }
     }
@@ -65,4 +66,10 @@ fn collect(plan: &PhysicalPlan, hints: &mut Vec<String>) -> Vec<String> {
     }
     below.sort_by_key(|tables| std::cmp::Reverse(tables.len()));
     below.concat()
+}
+
+/// Whether a join needs no exchange because this input, like the other, is already divided by its key.
+fn is_aligned_join(join: &PhysicalPlan, input: &PhysicalPlan) -> bool {
+    join.children().iter().all(|child| child.as_exchange().is_none())
+        && Reader::of(input).is_some_and(|reader| reader.method == ScanMethod::ColumnsByKey)
 }

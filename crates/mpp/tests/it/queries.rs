@@ -123,7 +123,7 @@ async fn scans_that_are_divided_by_key_need_fewer_exchanges() {
         "t a JOIN (SELECT g * 20 AS id, COUNT(DISTINCT name) AS g FROM t GROUP BY 1) b ON a.id = b.id",
         "t a JOIN (SELECT id, g FROM t UNION ALL SELECT 500 - id, g FROM t) b ON a.id = b.id",
     ] {
-        let sql = format!("SELECT /*+ SHUFFLE_JOIN(a, b) */ a.id, a.g, b.id, b.g FROM {from}");
+        let sql = format!("SELECT /*+ SHUFFLE_JOIN(a) */ a.id, a.g, b.id, b.g FROM {from}");
         let mut outcomes = Vec::new();
         for rows_max in [1_000_000, 0] {
             cluster.broadcast_rows_max = rows_max;

@@ -7,6 +7,8 @@ from .consumer import Consumer
 from .servers import Lab, Server, wait_until
 
 SCHEMA = ["CREATE DATABASE large", "CREATE TABLE large.t (t VARBINARY(1000))"]
+# Statistics would be collected at some point of some runs, and fill the block cache.
+NO_STATISTICS = "SET GLOBAL tidb_enable_auto_analyze = OFF"
 ROWS_PER_MEBIBYTE = 1024
 # With its key and header a row has just under 1 KiB, so that the default size is within Tidewater's limit.
 VALUE_BYTES = 992
@@ -25,10 +27,17 @@ def commit(server: Server, mebibytes: int) -> None:
     server.sql("BEGIN", *[mebibyte] * mebibytes, "COMMIT")
 
 
+def is_idle(server: Server) -> bool:
+    before = server.cpu_seconds()
+    time.sleep(1)
+    return server.cpu_seconds() - before < 0.1
+
+
 def inbound(lab: Lab, options: Namespace) -> None:
     """The table has no key, so a part that is applied twice would add rows."""
     source, replica = lab.source(options.source), lab.tidewater("tidewater-replica")
     source.sql(*SCHEMA)
+    replica.sql(NO_STATISTICS)
     replica.follow(source)
     replica.catch_up(source)
     before = replica.peak_mebibytes()
@@ -50,14 +59,14 @@ def inbound(lab: Lab, options: Namespace) -> None:
 def outbound(lab: Lab, options: Namespace) -> None:
     """The transaction itself is held in memory until it commits, so the baseline is a server without a log."""
     plain = lab.tidewater("tidewater")
-    plain.sql(*SCHEMA)
+    plain.sql(NO_STATISTICS, *SCHEMA)
     commit(plain, options.mebibytes)
     # COMMIT returns before all locks are released.
-    plain.sql("SELECT 1 FROM large.t ORDER BY _tidb_rowid DESC LIMIT 1")
+    wait_until("the end of the commit", lambda: is_idle(plain))
     baseline = plain.peak_mebibytes()
     plain.kill()
     logging = lab.tidewater("tidewater-log-bin", "--log-bin")
-    logging.sql(*SCHEMA)
+    logging.sql(NO_STATISTICS, *SCHEMA)
     with Consumer(logging) as consumer:
         commit(logging, options.mebibytes)
         consumer.mark()

@@ -59,3 +59,23 @@ async fn values_are_typed_and_unavailable_positions_are_refused() {
     database.client().collect_garbage(now).await.unwrap();
     assert!(async { database.changes(Some(1)).await?.next().await }.await.is_err());
 }
+
+#[tokio::test]
+async fn long_values_of_the_past_are_complete() {
+    let database = Database::open_with(OpenOptions::default()).await.unwrap();
+    let mut connection = database.connect().unwrap();
+    connection.execute("CREATE TABLE test.t (id INT PRIMARY KEY, t LONGTEXT)", ()).await.unwrap();
+    let mut stream = database.changes(None).await.unwrap();
+    let start = stream.position();
+    for sql in [
+        "INSERT INTO test.t VALUES (1, REPEAT('a', 300)), (2, REPEAT('b', 100000)), (3, REPEAT('c', 300))",
+        "UPDATE test.t SET t = CONCAT(t, 'x')",
+        "DELETE FROM test.t",
+    ] {
+        connection.execute(sql, ()).await.unwrap();
+    }
+    let live = drain(&mut stream).await;
+    assert!(live.len() > 400_000);
+    stream.next().await.unwrap();
+    assert!(drain(&mut database.changes(Some(start.into())).await.unwrap()).await == live);
+}

@@ -12,6 +12,7 @@ mod record;
 mod scanner;
 mod stride;
 mod txn;
+mod uncached;
 
 pub use point::PointGetter;
 pub use scanner::{Direction, ScanStep, Scanner, ScannerOptions};
@@ -21,6 +22,7 @@ pub(crate) use point::load_long_value;
 pub(crate) use reader::{CommitRecord, MvccReader};
 pub(crate) use record::WriteRef;
 pub(crate) use txn::{MvccTxn, PessimisticChange};
+pub(crate) use uncached::UncachedValues;
 
 use tidewater_codec::{
     CommitTs, DecodeError, Key, StartTs, TimeStamp,

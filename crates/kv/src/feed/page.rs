@@ -3,16 +3,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tidewater_codec::{CommitTs, Key, Pair, StartTs, TimeStamp, feed::Change, mvcc::WriteType};
+use tidewater_codec::{CommitTs, Key, Pair, TimeStamp, feed::Change, mvcc::WriteType};
 
 use super::{Selection, window::PREFIX_LEN};
 use crate::error::CommandError;
-use crate::mvcc::{DataKey, WriteRef, decode_raw, load_long_value, split_ts};
+use crate::mvcc::{DataKey, UncachedValues, WriteRef, decode_raw, load_long_value, split_ts};
 use crate::{Cf, EngineIterator, IteratorOptions, IteratorUse, Snapshot};
 
 /// A page ends at the first key after one of these limits is reached.
 const BYTES_MAX: usize = 4 << 20;
 const RECORDS_MAX: usize = 200_000;
+const CACHED_RECORDS_MAX: usize = 4096;
 
 pub(super) struct Page {
     selection: Selection,
@@ -22,15 +23,8 @@ pub(super) struct Page {
     raw_key: Vec<u8>,
     /// A cursor on the current range's snapshot, for previous values.
     versions: Option<Box<dyn EngineIterator>>,
-    values: Values,
-}
-
-/// How long values are read.
-enum Values {
-    /// One by one, through the block cache.
-    Recent,
-    /// With a cursor that bypasses the block cache, which a large transaction would otherwise fill.
-    Scanned(Box<dyn EngineIterator>),
+    /// Set for a backlog or a large transaction, which would otherwise fill the block cache.
+    values: Option<UncachedValues>,
 }
 
 impl Page {
@@ -42,7 +36,7 @@ impl Page {
             last_key: Vec::new(),
             raw_key: Vec::new(),
             versions: None,
-            values: Values::Recent,
+            values: None,
         }
     }
 
@@ -56,7 +50,8 @@ impl Page {
         snapshot: &Arc<dyn Snapshot>,
         records: &[Pair<'_>],
     ) -> Result<Option<Key>, CommandError> {
-        (self.versions, self.values) = (None, Values::Recent);
+        self.versions = None;
+        self.values = (records.len() > CACHED_RECORDS_MAX).then(|| UncachedValues::new(&**snapshot));
         records.iter().find_map(|record| self.add(&**snapshot, *record).transpose()).transpose()
     }
 
@@ -71,7 +66,7 @@ impl Page {
         self.versions = None;
         let options =
             IteratorOptions { fill_cache: false, ..IteratorOptions::range(lower.clone(), Some(upper)) };
-        self.values = Values::Scanned(snapshot.iterator(Cf::Default, options.clone()));
+        self.values = Some(UncachedValues::new(&**snapshot));
         let mut records = snapshot.iterator(Cf::Write, options);
         records.seek(&lower)?;
         while records.valid() {
@@ -108,7 +103,7 @@ impl Page {
             return Ok(None);
         }
         let key = DataKey::from_engine(key);
-        let value = self.values.of(snapshot, &key, write)?;
+        let value = value_of(&mut self.values, snapshot, &key, write)?;
         let old_value =
             if self.selection.row_images { self.value_at(snapshot, &key, commit_ts.prev())? } else { None };
         self.raw_key.clear();
@@ -138,7 +133,7 @@ impl Page {
         while versions.valid() && versions.key().starts_with(key.as_bytes()) {
             let write = WriteRef::parse(versions.value())?;
             if matches!(write.write_type, WriteType::Put | WriteType::Delete) {
-                return self.values.of(snapshot, key, write);
+                return value_of(&mut self.values, snapshot, key, write);
             }
             versions.next()?;
         }
@@ -146,33 +141,18 @@ impl Page {
     }
 }
 
-impl Values {
-    fn of(
-        &mut self,
-        snapshot: &dyn Snapshot,
-        key: &DataKey,
-        write: WriteRef<'_>,
-    ) -> Result<Option<Bytes>, CommandError> {
-        Ok(match (write.write_type, write.short_value) {
-            (WriteType::Put, Some(value)) => Some(Bytes::copy_from_slice(value)),
-            (WriteType::Put, None) => Some(self.long(snapshot, key, write.start_ts)?),
-            _ => None,
-        })
-    }
-
-    fn long(
-        &mut self,
-        snapshot: &dyn Snapshot,
-        key: &DataKey,
-        start_ts: StartTs,
-    ) -> Result<Bytes, CommandError> {
-        if let Self::Scanned(values) = self {
-            let wanted = key.with_ts(start_ts.0);
-            let is_next = values.valid() && values.next()? && values.key() == wanted;
-            if is_next || (values.seek(&wanted)? && values.key() == wanted) {
-                return Ok(Bytes::copy_from_slice(values.value()));
-            }
+fn value_of(
+    values: &mut Option<UncachedValues>,
+    snapshot: &dyn Snapshot,
+    key: &DataKey,
+    write: WriteRef<'_>,
+) -> Result<Option<Bytes>, CommandError> {
+    Ok(match (write.write_type, write.short_value, values) {
+        (WriteType::Put, Some(value), _) => Some(Bytes::copy_from_slice(value)),
+        (WriteType::Put, None, Some(values)) => {
+            Some(values.load(snapshot, key, write.start_ts, &Default::default())?)
         }
-        load_long_value(snapshot, key, start_ts)
-    }
+        (WriteType::Put, None, None) => Some(load_long_value(snapshot, key, write.start_ts)?),
+        _ => None,
+    })
 }

@@ -111,7 +111,7 @@ async fn tasks_spill_or_fail_at_the_quota() {
     assert!(cluster.mpp.tasks().iter().any(|task| task.spilled_bytes > 0));
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn scans_that_are_divided_by_key_need_fewer_exchanges() {
     let mut cluster = Cluster::start().await;
     let ctx = cluster.context().await;
@@ -136,7 +136,7 @@ async fn scans_that_are_divided_by_key_need_fewer_exchanges() {
     }
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_broadcast_reaches_only_the_stores_that_have_rows_to_join() {
     let cluster = Cluster::start().await;
     let sql = "SELECT /*+ BROADCAST_JOIN(b) */ a.id, b.name FROM t a LEFT JOIN t b ON a.g * 10 = b.id WHERE a.id < 90";

@@ -139,7 +139,8 @@ proptest! {
     fn raw_calls_agree_with_a_map(ops in proptest::collection::vec(raw_op(), 1..60), seed: u64) {
         // 40 as an end is no end.
         let name = |index: u8| if index >= 40 { Key::default() } else { key(&format!("k{index:02}")) };
-        testkit::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap().block_on(async {
+        let runtime = testkit::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+        runtime.unwrap().block_on(async {
             let cluster = TestCluster::start(StoreKind::Fake, TxnConfig::default()).await;
             cut_plain(&cluster, &["k07", "k20", "k21", "k33"]).await;
             // Without duplicates: a write that comes late is another write.

@@ -153,6 +153,7 @@ impl Store {
             .snapshot()
             .await?
             .scan(start..end)
+            .uncached()
             .expecting(count)
             .collect(count as usize)
             .await

@@ -32,6 +32,7 @@ pub struct Scan {
     end: Bytes,
     exhausted: bool,
     key_only: bool,
+    uncached: bool,
     page_rows: u32,
     page: VecDeque<(Key, Bytes)>,
 }
@@ -41,13 +42,30 @@ impl Scan {
         let (start, end) = (Bytes::from(range.start.into_bytes()), Bytes::from(range.end.into_bytes()));
         let exhausted = !end.is_empty() && start >= end;
         let page_rows = PAGE_ROWS_FIRST;
-        Self { snapshot, direction, start, end, exhausted, key_only: false, page_rows, page: VecDeque::new() }
+        Self {
+            snapshot,
+            direction,
+            start,
+            end,
+            exhausted,
+            key_only: false,
+            uncached: false,
+            page_rows,
+            page: VecDeque::new(),
+        }
     }
 
     /// Leaves the values on the stores: they come out empty.
     #[must_use]
     pub fn key_only(mut self) -> Self {
         self.key_only = true;
+        self
+    }
+
+    /// Asks the stores not to cache what is read.
+    #[must_use]
+    pub fn uncached(mut self) -> Self {
+        self.uncached = true;
         self
     }
 
@@ -116,7 +134,10 @@ impl Scan {
                     Direction::Backward => (&end, &start),
                 };
                 kvrpcpb::ScanRequest {
-                    context: Some(self.snapshot.context()),
+                    context: Some(kvrpcpb::Context {
+                        not_fill_cache: self.uncached,
+                        ..self.snapshot.context()
+                    }),
                     start_key: from.clone(),
                     end_key: to.clone(),
                     limit: self.page_rows,

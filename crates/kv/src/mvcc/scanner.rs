@@ -13,7 +13,8 @@ use tidewater_codec::{
 };
 
 use super::{
-    DataKey, IsolationLevel, LockVerdict, PassableLocks, check_younger, data_range, judge_lock,
+    DataKey, IsolationLevel, LockVerdict, PassableLocks, UncachedValues, check_younger, data_range,
+    judge_lock,
     key::{decode_raw, split_ts},
     large_values::{self, Omitted},
     lock_error,
@@ -100,6 +101,7 @@ pub struct Scanner {
     /// Where the step first tried to skip them.
     dead_from: Vec<u8>,
     omitted: Omitted,
+    uncached: Option<UncachedValues>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -152,6 +154,7 @@ impl Scanner {
             dead_keys: 0,
             dead_from: Vec::new(),
             omitted: Omitted::default(),
+            uncached: None,
         }
     }
 
@@ -159,8 +162,12 @@ impl Scanner {
         Self { omitted, ..self }
     }
 
-    fn long_value(&self, start_ts: StartTs) -> Result<Value, CommandError> {
+    fn long_value(&mut self, start_ts: StartTs) -> Result<Value, CommandError> {
         let key = DataKey::from_engine(&self.current);
+        if !self.options.fill_cache {
+            let values = self.uncached.get_or_insert_with(|| UncachedValues::new(&*self.snapshot));
+            return Ok(Value::Long(values.load(&*self.snapshot, &key, start_ts, &self.omitted)?));
+        }
         Ok(Value::Long(large_values::load(&*self.snapshot, &key, start_ts, &self.omitted)?.0))
     }
 

@@ -34,8 +34,8 @@ pub(crate) struct TableAccess {
     pub(crate) steps: Vec<CopNode>,
 }
 
-/// Whether so few rows are read without a fragment. Cached tables keep the pages of fragments, and EXPLAIN ANALYZE reports
-/// the stores' statistics of them.
+/// Whether a read of this size needs no fragment. Cached tables keep the pages of fragments, and EXPLAIN ANALYZE
+/// reports the stores' statistics of them.
 pub(crate) fn is_few(ctx: &ReadContext, rows: usize) -> bool {
     rows <= KEYS_MAX
         && ctx.protocol.target == PushdownTarget::Tidewater

@@ -270,7 +270,10 @@ impl Locator<'_> {
 
     /// The bits of an unsigned handle order as unsigned.
     fn handle_order(&self, handle: &Handle) -> i128 {
-        let is_unsigned = matches!(self.table.info.handle(), HandleKind::IntColumn(column) if column.field_type.is_unsigned());
+        let is_unsigned = matches!(
+            self.table.info.handle(),
+            HandleKind::IntColumn(column) if column.field_type.is_unsigned()
+        );
         match handle {
             Handle::Int(value) if is_unsigned => i128::from(*value as u64),
             Handle::Int(value) => i128::from(*value),

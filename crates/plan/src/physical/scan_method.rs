@@ -79,7 +79,7 @@ impl TableScan {
 }
 
 impl TableSource {
-    /// Returns the offset of the first column of the clustered key, if it is an integer and the table has no partitions.
+    /// Returns the offset of the clustered key's first column, if it is an integer and the table has no partitions.
     pub fn dividing_column(&self) -> Option<usize> {
         let offset = match self.info.handle() {
             HandleKind::RowId => return None,

@@ -1,7 +1,7 @@
 //! Spares MIN and MAX the blocks whose zone maps cannot improve the result.
 //!
 //! The scan first returns rows of the most promising block for each aggregate. It may return them again later, which
-//! changes neither function. Unlike the bounds in a zone map, these rows are known to be visible and to pass the filter.
+//! changes neither function. Unlike the bounds in a zone map, these rows are visible and pass the filter.
 
 use std::sync::Arc;
 

@@ -242,9 +242,9 @@ fn refusals(ctl: &Ctl, region: &str) {
         assert!(refusal.contains(words) && !refusal.contains("panicked"), "{arguments:?}: {refusal}");
     }
     let [first, second] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
-    let nobody = Ctl(format!("http://{first},{second},this is none")).refusal(&["stores"]);
+    let output = Ctl(format!("http://{first},{second},this is none")).refusal(&["stores"]);
     for address in [format!("http://{first}/"), format!("http://{second}/"), "this is none".to_owned()] {
-        assert!(nobody.contains(&address), "{nobody}");
+        assert!(output.contains(&address), "{output}");
     }
 }
 

@@ -43,7 +43,7 @@ async fn sql_goes_on_when_the_leading_placement_driver_is_killed() {
         let victim = loop {
             match leader(&cluster).await {
                 Some(leader) => break leader,
-                None => assert!(Instant::now() < deadline, "nobody leads"),
+                None => assert!(Instant::now() < deadline, "no leader"),
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         };

@@ -279,7 +279,7 @@ async fn a_deadlock_over_two_stores_is_found_before_the_wait_ends() {
             },
         )
     };
-    let (first, second) = tokio::time::timeout(TIMEOUT, crossing).await.expect("nobody was told");
+    let (first, second) = tokio::time::timeout(TIMEOUT, crossing).await.expect("both waits end");
     let results = [first, second];
     let told = results.iter().filter(|result| matches!(result, Err(TxnError::Deadlock { .. }))).count();
     assert_eq!(told, 1, "{results:?}");

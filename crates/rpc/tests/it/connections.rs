@@ -106,7 +106,7 @@ async fn who_waits_for_a_store_that_goes_is_told_and_finds_it_when_it_is_back() 
     tokio::time::sleep(Duration::from_millis(50)).await;
     crash(process);
     let lost =
-        tokio::time::timeout(Duration::from_secs(50), waiting).await.expect("somebody hangs up").unwrap();
+        tokio::time::timeout(Duration::from_secs(50), waiting).await.expect("the request fails").unwrap();
     assert!(lost.is_err());
     assert!(get(&*store, "gone", 0).await.is_err());
     let (_, process) = tokio::task::spawn_blocking(move || serve_apart(&address)).await.unwrap();

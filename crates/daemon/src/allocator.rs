@@ -6,6 +6,7 @@ use std::alloc::{GlobalAlloc, Layout};
 use std::time::Duration;
 
 use mimalloc::MiMalloc;
+use tidewater_meter::count_allocation;
 use tidewater_telemetry::SamplingAllocator;
 
 use free_lists::SizeClass;
@@ -19,11 +20,13 @@ pub struct Allocator;
 // SAFETY: every call is forwarded unchanged.
 unsafe impl GlobalAlloc for Allocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        count_allocation();
         // SAFETY: the caller's guarantees are passed on.
         unsafe { SamplingAllocator(Cached).alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        count_allocation();
         // SAFETY: the caller's guarantees are passed on.
         unsafe { SamplingAllocator(Cached).alloc_zeroed(layout) }
     }
@@ -34,6 +37,7 @@ unsafe impl GlobalAlloc for Allocator {
     }
 
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        count_allocation();
         // SAFETY: the caller's guarantees are passed on.
         unsafe { SamplingAllocator(Cached).realloc(block, layout, size) }
     }

@@ -18,6 +18,7 @@
 //! ```
 
 mod cpu;
+mod events;
 mod governor;
 mod meter;
 mod scope;
@@ -25,6 +26,7 @@ mod span;
 mod store_cpu;
 mod usage;
 
+pub use events::{count_allocation, count_engine_read};
 pub use governor::{Governor, Pause, WorkClass, current_governor, pause};
 pub use meter::{Meter, RequestTag, Timer, current_tag, record, record_read, record_store_cpu};
 pub use scope::{

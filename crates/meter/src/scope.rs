@@ -10,6 +10,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::cpu::{CpuClock, Precision};
+use crate::events::Events;
 use crate::meter::State;
 use crate::{Meter, nanos};
 
@@ -194,6 +195,7 @@ impl Thread {
     }
 
     fn charge(&mut self, now: Instant, precision: Precision) {
+        let events = Events::take();
         let Some(scope) = &self.scope else { return };
         if let Some(since) = &mut self.in_store_since {
             self.store_ns += nanos(now - std::mem::replace(since, now));
@@ -206,6 +208,7 @@ impl Thread {
         scope.with_state(|state| {
             state.usage.sql_cpu_ns += sql_ns;
             state.usage.store_cpu_ns += cpu_ns - sql_ns;
+            events.add_to(&mut state.usage);
         });
     }
 }

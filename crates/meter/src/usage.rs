@@ -70,6 +70,10 @@ usage! {
     spill_bytes,
     /// Rows sorted on the SQL node.
     sorted_rows,
+    /// Heap allocations in this process that its allocator has [counted](crate::count_allocation).
+    allocations,
+    /// Lookups and seeks in a RocksDB engine of this process.
+    engine_reads,
 }
 
 impl Usage {

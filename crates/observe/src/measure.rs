@@ -121,6 +121,10 @@ measures! { |record|
     WriteUnits "Request_unit_write" = record.usage.write_micro_units(),
     /// Waiting for the resource group.
     Throttled "Queued_rc_time" = record.usage.throttled_ns,
+    /// Heap allocations through the allocator of the server programs.
+    Allocations "Server_allocations" = record.usage.allocations,
+    /// Lookups and seeks in a RocksDB engine of the same process.
+    EngineReads "Local_engine_reads" = record.usage.engine_reads,
 }
 
 /// One value for each [`Measure`], which is the index.

@@ -334,6 +334,7 @@ impl Engine for RocksEngine {
     }
 
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        tidewater_meter::count_engine_read();
         let value =
             self.db.db.get_pinned_cf(self.db.family(cf), key).map_err(read_failed(&self.db, "read"))?;
         match self.writer.hidden_behind() {

@@ -33,6 +33,8 @@ const MEASURES: &[(&str, Measure)] = &[
     ("TIDB_CPU_TIME", Measure::SqlCpu),
     ("TIKV_CPU_TIME", Measure::StoreCpu),
     ("RESULT_ROWS", Measure::RowsSent),
+    ("SERVER_ALLOCATIONS", Measure::Allocations),
+    ("LOCAL_ENGINE_READS", Measure::EngineReads),
 ];
 
 /// The merged summaries of one statement.

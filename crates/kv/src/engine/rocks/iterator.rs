@@ -8,6 +8,7 @@ use std::mem::ManuallyDrop;
 use std::sync::Arc;
 
 use rocksdb::ReadOptions;
+use tidewater_meter::count_engine_read;
 
 use super::read_failed;
 use super::snapshot::{HeldSnapshot, RawIterator};
@@ -178,14 +179,17 @@ impl Drop for RocksIterator {
 
 impl EngineIterator for RocksIterator {
     fn seek(&mut self, key: &[u8]) -> Result<bool, EngineError> {
+        count_engine_read();
         self.go(Move::AtOrAfter(key))
     }
 
     fn seek_for_prev(&mut self, key: &[u8]) -> Result<bool, EngineError> {
+        count_engine_read();
         self.go(Move::AtOrBefore(key))
     }
 
     fn seek_to_last(&mut self) -> Result<bool, EngineError> {
+        count_engine_read();
         self.go(Move::Last)
     }
 

@@ -44,6 +44,7 @@ impl HeldSnapshot {
     }
 
     pub(super) fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        tidewater_meter::count_engine_read();
         let value =
             self.snapshot.get_pinned_cf(self.db.family(cf), key).map_err(read_failed(&self.db, "read"))?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))

@@ -25,7 +25,9 @@ pub fn run(names: &[&str], options: &Options, program: &Path) -> anyhow::Result<
     })?;
     for workload in &workloads {
         workload.print_rates(&servers)?;
-        workload.print_statements(&servers)?;
+        workload.print_statements(&servers, "cpu", "CPU µs")?;
+        workload.print_statements(&servers, "wakeups", "wake-ups")?;
+        workload.print_counters(&servers[0])?;
         on_each(&servers, |server| workload.call(server, &["check"]).map(drop))?;
         println!("\n{}: the consistency conditions hold on all servers\n", workload.name);
     }
@@ -80,31 +82,46 @@ impl Workload<'_> {
         Ok(())
     }
 
-    /// The CPU time of the whole server process while one client sends each statement as text.
-    fn print_statements(&self, servers: &[Server; 3]) -> anyhow::Result<()> {
-        // Executions and microseconds on each server.
+    /// A cost of the whole server process while one client sends each statement as text. `client.lua` defines them.
+    fn print_statements(&self, servers: &[Server; 3], cost: &str, unit: &str) -> anyhow::Result<()> {
+        // Executions and their cost on each server.
         let mut totals: BTreeMap<String, [(f64, f64); 3]> = BTreeMap::new();
         for (position, server) in servers.iter().enumerate() {
-            let report = self.call(server, &[&format!("--server-pid={}", server.process_id()), "run"])?;
-            for line in report.lines() {
-                let ["cpu", count, micros, sql] = line.split('\t').collect::<Vec<_>>()[..] else { continue };
+            let options = [format!("--server-pid={}", server.process_id()), format!("--cost={cost}")];
+            for line in self.call(server, &[&options[0], &options[1], "run"])?.lines() {
+                let ["cost", count, sum, sql] = line.split('\t').collect::<Vec<_>>()[..] else { continue };
                 for name in [sql, "all statements"] {
-                    let total = &mut totals.entry(name.replace('`', "")).or_default()[position];
-                    *total = (total.0 + count.parse::<f64>()?, total.1 + micros.parse::<f64>()?);
+                    let total = &mut totals.entry(name.to_owned()).or_default()[position];
+                    *total = (total.0 + count.parse::<f64>()?, total.1 + sum.parse::<f64>()?);
                 }
             }
         }
         let mut totals: Vec<_> = totals.into_iter().collect();
         totals.sort_by(|(_, one), (_, other)| other[0].1.total_cmp(&one[0].1));
         println!(
-            "\n| runs | tidewater CPU µs | mariadb | mysql | statement |\n| --- | --- | --- | --- | --- |"
+            "\n| runs | tidewater {unit} | mariadb | mysql | statement |\n| --- | --- | --- | --- | --- |"
         );
-        for (mut sql, total) in totals {
-            if sql.len() > SHOWN_BYTES_MAX {
-                sql.replace_range(SHOWN_BYTES_MAX / 2..sql.len() - SHOWN_BYTES_MAX / 2, " ... ");
-            }
-            let [ours, mariadb, mysql] = total.map(|(count, micros)| micros / count);
-            println!("| {} | {ours:.0} | {mariadb:.0} | {mysql:.0} | {sql} |", total[0].0);
+        for (sql, total) in totals {
+            let [ours, mariadb, mysql] = total.map(|(count, sum)| sum / count);
+            println!("| {} | {ours:.1} | {mariadb:.1} | {mysql:.1} | {} |", total[0].0, shortened(&sql));
+        }
+        Ok(())
+    }
+
+    /// What only Tidewater counts, for the statements that make up at least 0.1% of all runs.
+    fn print_counters(&self, tidewater: &Server) -> anyhow::Result<()> {
+        let query = "SELECT * FROM (
+                SELECT SUM(exec_count) runs, ROUND(SUM(exec_count * avg_server_allocations) / SUM(exec_count)),
+                    ROUND(SUM(exec_count * avg_local_engine_reads) / SUM(exec_count)),
+                    SUM(exec_count) / SUM(SUM(exec_count)) OVER () share, digest_text
+                FROM information_schema.statements_summary_history WHERE schema_name = DATABASE() GROUP BY digest_text
+            ) totals WHERE share >= 0.001 ORDER BY runs DESC";
+        println!("\n| runs | allocations | engine reads | statement |\n| --- | --- | --- | --- |");
+        for line in tidewater.sql(self.name, query)?.lines() {
+            let [runs, allocations, reads, _, sql] = line.split('\t').collect::<Vec<_>>()[..] else {
+                anyhow::bail!("unexpected row: {line}")
+            };
+            println!("| {runs} | {allocations} | {reads} | {} |", shortened(sql));
         }
         Ok(())
     }
@@ -129,6 +146,14 @@ impl Workload<'_> {
         );
         Ok(report)
     }
+}
+
+fn shortened(sql: &str) -> String {
+    let mut sql = sql.replace('`', "");
+    if sql.len() > SHOWN_BYTES_MAX {
+        sql.replace_range(SHOWN_BYTES_MAX / 2..sql.len() - SHOWN_BYTES_MAX / 2, " ... ");
+    }
+    sql
 }
 
 fn events_per_second(report: &str) -> Option<f64> {

@@ -40,7 +40,8 @@ sysbench.cmdline.options = {
   database = { "An existing database", "bench" },
   protocol = { "text or prepared", "text" },
   warehouses = { "Size of the TPC-C database", 1 },
-  server_pid = { "Report the CPU time of this process for each statement; needs one thread", 0 },
+  server_pid = { "Report a cost of this process for each statement; needs one thread", 0 },
+  cost = { "cpu (microseconds) or wakeups", "cpu" },
 }
 
 local TYPE_LONGLONG, TYPE_DECIMAL, TYPE_STRING, NO_DATA = 8, 246, 254, 100
@@ -131,13 +132,31 @@ local function send_prepared(statement, values)
   end
 end
 
-local clock, time, cpu_before = ffi.new("int[1]"), ffi.new("long[2]"), nil
+local clock, time, threads, costs, cost_before = ffi.new("int[1]"), ffi.new("long[2]"), {}, {}, nil
 
-local function server_microseconds()
-  -- The kernel adds a thread's time when it stops running.
-  C.usleep(50)
+function costs.cpu()
   assert(C.clock_gettime(clock[0], time) == 0, "cannot read the server's CPU time")
   return tonumber(time[0]) * 1e6 + tonumber(time[1]) / 1e3
+end
+
+-- How often the threads that existed at the start of the run have been scheduled.
+function costs.wakeups()
+  local total = 0
+  for path, known in pairs(threads) do
+    local file = io.open(path)
+    if file then
+      threads[path] = tonumber((file:read("*a") or ""):match("(%d+)%s*$")) or known
+      file:close()
+    end
+    total = total + threads[path]
+  end
+  return total
+end
+
+local function server_cost()
+  -- The kernel adds a thread's time when it stops running.
+  C.usleep(50)
+  return costs[sysbench.opt.cost]()
 end
 
 -- Runs a statement with a value for each `?`. Returns its rows as lists of strings, with false for NULL.
@@ -145,15 +164,15 @@ function client.run(sql, ...)
   local statement = statements[sql]
   if not statement then
     local line = sql:gsub("%s+", " ")
-    statement = { sql = line, format = line:gsub("%%", "%%%%"):gsub("%?", "%%s"), count = 0, cpu = 0 }
+    statement = { sql = line, format = line:gsub("%%", "%%%%"):gsub("%?", "%%s"), count = 0, cost = 0 }
     statements[sql] = statement
   end
   -- Like drivers, it prepares only statements that have values.
   local is_prepared = sysbench.opt.protocol == "prepared" and select("#", ...) > 0
   local rows = (is_prepared and send_prepared or send_text)(statement, { ... })
-  if cpu_before then
-    local now = server_microseconds()
-    statement.count, statement.cpu, cpu_before = statement.count + 1, statement.cpu + now - cpu_before, now
+  if cost_before then
+    local now = server_cost()
+    statement.count, statement.cost, cost_before = statement.count + 1, statement.cost + now - cost_before, now
   end
   return rows
 end
@@ -236,7 +255,9 @@ function thread_init()
   client.query("SET sql_mode = 'STRICT_TRANS_TABLES'")
   if options.server_pid ~= 0 then
     assert(C.clock_getcpuclockid(options.server_pid, clock) == 0, "no process has --server-pid")
-    cpu_before = server_microseconds()
+    assert(costs[options.cost], "--cost must be cpu or wakeups")
+    for path in io.popen(("ls /proc/%d/task/*/schedstat"):format(options.server_pid)):lines() do threads[path] = 0 end
+    cost_before = server_cost()
   end
 end
 
@@ -245,7 +266,7 @@ function thread_done()
   for _, statement in pairs(statements) do
     -- Statements that differ in the length of a list or the number of a column are reported together.
     local name = statement.sql:gsub("%(%?[,?]*%)", "(...)"):gsub("_%d%d", "_xx")
-    if statement.count > 0 then print("cpu", statement.count, statement.cpu, name) end
+    if statement.count > 0 then print("cost", statement.count, statement.cost, name) end
   end
 end
 

@@ -8,6 +8,7 @@
 use std::collections::VecDeque;
 
 use futures::future::BoxFuture;
+use tidewater_catalog::HandleKind;
 use tidewater_chunk::{Chunk, ColumnBuilder};
 use tidewater_codec::Key;
 use tidewater_executor::{ExecError, MemoryReservation, RuntimeFilter};
@@ -116,7 +117,8 @@ impl<'p> ScanPlan<'p> {
             _ => (self.limit.filter(|_| others.is_empty()), None, others),
         };
         let mut wanted = limit.map_or(usize::MAX, |rows| rows as usize);
-        let expected = (self.base.rows as usize).min(if filters.is_empty() { wanted } else { usize::MAX });
+        let passing = filters.last().map_or(self.base.rows, |step| step.base.rows);
+        let expected = (self.base.rows * (wanted as f64 / passing).min(1.0)) as usize;
         if !is_few(ctx, expected.max(ranges.len()))
             || self.accounting.columnar_scan.is_some()
             || others.iter().any(|step| matches!(step.op, CopOp::Sample { .. }))
@@ -126,11 +128,17 @@ impl<'p> ScanPlan<'p> {
         // The estimate of an ordered scan may anticipate a limit further up.
         let may_end_early = self.keep_order && limit.is_none() && others.is_empty();
         let rows_max = if may_end_early { 2 * expected.max(ranges.len()) + 8 } else { DIRECT_ROWS_MAX };
+        // The store looks up all handles of a range before it returns the first row, which a limit would waste.
+        let by_handle = limit.is_none()
+            && self.decoded.index.is_none()
+            && !matches!(self.decoded.table.handle(), HandleKind::Common(_));
         let (mut chunks, mut scanned, mut bytes, range_count) = (Vec::new(), 0, 0, ranges.len());
         while !ranges.is_empty() && wanted > 0 && scanned < rows_max && bytes < DIRECT_BYTES_MAX {
             let page_rows =
                 wanted.max(4 * scanned).min(rows_max - scanned).min(ctx.exec.max_chunk_rows.max(1));
-            let read = |decoder: &mut Decoder| self.read_page(ctx, decoder, ranges, page_rows, &mut bytes);
+            let read = |decoder: &mut Decoder| {
+                self.read_page(ctx, decoder, ranges, page_rows, by_handle, &mut bytes)
+            };
             let Some(mut chunk) = self.decoded.with_decoder(&ctx.exec, read)? else { break };
             scanned += chunk.num_rows();
             for step in filters {
@@ -169,11 +177,13 @@ impl<'p> ScanPlan<'p> {
         decoder: &mut Decoder,
         ranges: &mut KeyRanges,
         rows_max: usize,
+        by_handle: bool,
         bytes: &mut usize,
     ) -> Option<Chunk> {
         let part = |(start, end)| match <[u8]>::strip_prefix(end, start) {
             Some([0]) => Keys::One(start),
             _ if self.desc => Keys::Descending(start, end),
+            _ if by_handle => Keys::Handles(start, end),
             _ => Keys::Ascending(start, end),
         };
         let mut parts: Vec<_> =

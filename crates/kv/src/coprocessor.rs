@@ -24,7 +24,6 @@ mod batch;
 mod checksum;
 mod columns;
 mod cuts;
-mod hot_range;
 mod loose_scan;
 mod outputs;
 mod pacing;

@@ -52,6 +52,7 @@ mod feed;
 mod flaws;
 mod gc;
 mod health;
+mod hot_range;
 mod key_traffic;
 mod latch;
 mod legacy_move;

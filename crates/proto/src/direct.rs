@@ -15,14 +15,18 @@ pub enum Keys<'k> {
     Ascending(&'k [u8], &'k [u8]),
     /// The same keys in reverse order.
     Descending(&'k [u8], &'k [u8]),
+    /// Like [`Self::Ascending`], for rows with integer handles. The store can enumerate their possible keys.
+    Handles(&'k [u8], &'k [u8]),
 }
 
 impl<'k> Keys<'k> {
     /// The least key.
     #[inline]
     pub fn start(self) -> &'k [u8] {
-        let (Self::One(start) | Self::Ascending(start, _) | Self::Descending(start, _)) = self;
-        start
+        match self {
+            Self::One(key) => key,
+            Self::Ascending(start, _) | Self::Descending(start, _) | Self::Handles(start, _) => start,
+        }
     }
 }
 

@@ -94,6 +94,8 @@ pub struct Scanner {
     /// A buffer for it.
     spare_key: Vec<u8>,
     value: Value,
+    /// The value of a backward scan, whose cursor has passed the record.
+    short: Vec<u8>,
     /// A buffer for seeks.
     seek: Vec<u8>,
     /// The keys without a row that the current step has passed.
@@ -123,7 +125,8 @@ enum Value {
         offset: usize,
         len: usize,
     },
-    Short(Vec<u8>),
+    /// In `short`.
+    Short,
     Long(Bytes),
 }
 
@@ -150,6 +153,7 @@ impl Scanner {
             raw_key: None,
             spare_key: Vec::with_capacity(64),
             value: Value::None,
+            short: Vec::new(),
             seek: Vec::with_capacity(72),
             dead_keys: 0,
             dead_from: Vec::new(),
@@ -308,7 +312,7 @@ impl Scanner {
         match &self.value {
             Value::None => &[],
             Value::Borrowed { offset, len } => &self.writes.value()[*offset..offset + len],
-            Value::Short(value) => value,
+            Value::Short => &self.short,
             Value::Long(value) => value,
         }
     }
@@ -476,20 +480,18 @@ impl Scanner {
     /// downwards.
     fn find_visible_backward(&mut self) -> Result<bool, CommandError> {
         let read_ts = self.options.read_ts;
-        let mut short = Vec::new();
         let mut newest = None;
         if self.options.isolation == IsolationLevel::RcCheckTs {
             self.check_younger_backward()?;
         }
         for _ in 0..STEPS_BEFORE_SEEK {
             if !self.on_current() || split_ts(self.writes.key())?.1 > read_ts {
-                return self.take_backward(newest, short);
+                return self.take_backward(newest);
             }
             let write = WriteRef::parse(self.writes.value())?;
             if matches!(write.write_type, WriteType::Put | WriteType::Delete) {
                 newest = Some((write.write_type, write.start_ts, write.short_value.is_some()));
-                short.clear();
-                short.extend_from_slice(write.short_value.unwrap_or_default());
+                write.short_value.unwrap_or_default().clone_into(&mut self.short);
             }
             self.writes.prev()?;
         }
@@ -501,15 +503,14 @@ impl Scanner {
             let write = WriteRef::parse(self.writes.value())?;
             if matches!(write.write_type, WriteType::Put | WriteType::Delete) {
                 newest = Some((write.write_type, write.start_ts, write.short_value.is_some()));
-                short.clear();
-                short.extend_from_slice(write.short_value.unwrap_or_default());
+                write.short_value.unwrap_or_default().clone_into(&mut self.short);
                 break;
             }
             pass_unchanged(&mut *self.writes)?;
         }
         // A data key without timestamp sorts before all its versions.
         self.writes.seek_for_prev(&self.current)?;
-        self.take_backward(newest, short)
+        self.take_backward(newest)
     }
 
     /// Looks at the versions above the reader's timestamp, then goes back to the oldest one.
@@ -529,15 +530,11 @@ impl Scanner {
         Ok(())
     }
 
-    fn take_backward(
-        &mut self,
-        newest: Option<(WriteType, StartTs, bool)>,
-        short: Vec<u8>,
-    ) -> Result<bool, CommandError> {
+    fn take_backward(&mut self, newest: Option<(WriteType, StartTs, bool)>) -> Result<bool, CommandError> {
         let Some((WriteType::Put, start_ts, is_short)) = newest else { return Ok(false) };
         self.value = match is_short {
             _ if self.options.key_only => Value::None,
-            true => Value::Short(short),
+            true => Value::Short,
             false => self.long_value(start_ts)?,
         };
         Ok(true)

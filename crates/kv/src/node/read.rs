@@ -20,6 +20,7 @@ use crate::{
     },
     coprocessor,
     error::{CommandError, lock_info},
+    hot_range::{self, Probed},
     key_traffic::{Access, KeyTraffic},
     mvcc::{DataKey, Direction, IsolationLevel, ScanStep, ScannerOptions, lock_error},
     region::{Region, RegionError},
@@ -75,7 +76,7 @@ impl Node {
             self.regions.check(Some(context)).ok().filter(|_| self.is_plain_read(Some(context), version))?;
         let is_inside = |part: &Keys<'_>| match *part {
             Keys::One(key) => region.contains(key),
-            Keys::Ascending(start, end) | Keys::Descending(start, end) => {
+            Keys::Ascending(start, end) | Keys::Descending(start, end) | Keys::Handles(start, end) => {
                 region.contains(start) && region.clamp(start, end).1 == end
             }
         };
@@ -93,6 +94,9 @@ impl Node {
                         visit(key, &value);
                     }
                 }
+                Keys::Handles(start, end) => {
+                    self.read_handles(&region, start..end, &options, &mut visit).ok()?
+                }
                 Keys::Ascending(start, end) => {
                     self.read_range(&region, start..end, Direction::Forward, &options, &mut visit).ok()?
                 }
@@ -105,6 +109,33 @@ impl Node {
             }
         }
         Some(total)
+    }
+
+    /// Reads a range from the row cache if it is hot, which avoids the old versions of its rows.
+    fn read_handles(
+        &self,
+        region: &Region,
+        Range { start, end }: Range<&[u8]>,
+        options: &ReadOptions,
+        visit: &mut impl FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<(), CommandError> {
+        self.note_read(options);
+        self.check_memory_locks(start, end, options)?;
+        let Some(keys) = hot_range::probe(&self.scheduler.rows, start..end, options.read_ts) else {
+            return self.read_range(region, start..end, Direction::Forward, options, visit);
+        };
+        let (mut snapshot, mut rows, mut bytes) = (None, 0, 0);
+        for Probed { key, value } in keys {
+            let read = || self.get_value(DataKey::from_raw(&key), &key, options, &mut snapshot);
+            let Some(value) = value.map_or_else(read, Ok)? else { continue };
+            (rows, bytes) = (rows + 1, bytes + value.len());
+            if !visit(&key, &value) {
+                break;
+            }
+        }
+        region.load.reads.note_ranges([(start, end)].into_iter(), rows, bytes);
+        self.traffic.record(Access::Read, [start; 2], rows as u64, bytes as u64);
+        Ok(())
     }
 
     fn read_range(

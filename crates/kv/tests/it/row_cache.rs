@@ -6,7 +6,8 @@ use std::sync::{
 };
 
 use tidewater_kv::{NodeConfig, RocksEngine};
-use tidewater_proto::kvrpcpb;
+use tidewater_meter::Meter;
+use tidewater_proto::{DirectStore, Keys, kvrpcpb};
 
 use crate::support::*;
 
@@ -87,4 +88,41 @@ async fn readers_never_go_back_on_disk() {
     // On a slow disk the reads last long enough to split the region.
     let config = NodeConfig { split_qps_threshold: 0, split_byte_threshold: 0, ..NodeConfig::default() };
     readers_never_go_back(Store::open(config, engine, Arc::default()).await).await;
+}
+
+#[tokio::test]
+async fn a_hot_range_of_handles_is_read_without_the_engine() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = Arc::new(RocksEngine::open(folder.path()).unwrap());
+    let store = Store::open(NodeConfig::default(), engine, Arc::default()).await;
+    let keys: Vec<_> = ('a'..='u').map(|last| format!("t--table--r-handle{last}")).collect();
+    let (start, end) = (keys[0].as_bytes(), keys[20].as_bytes());
+    let stored: Vec<_> =
+        keys.iter().map(|key| (&key[..], "old")).filter(|(key, _)| *key != keys[7]).collect();
+    store.write(10, &stored).await;
+    // Returns the values, and the number of engine reads.
+    let read = async |part: Keys<'_>, ts| {
+        let (meter, mut values) = (Meter::default(), Vec::new());
+        let mut visit = |_, key: &[u8], value: &[u8]| {
+            values.push((text(key), text(value)));
+            true
+        };
+        meter.run(async { store.node.read(&store.context(start), &[part], ts, &mut visit) }).await?;
+        Some((values, meter.usage().engine_reads))
+    };
+    for (key, _) in &stored {
+        store.get(key, 20).await;
+    }
+    store.write(30, &[(&keys[3], "new")]).await;
+    for (ts, missing_keys) in [(20, 2), (40, 1)] {
+        let (values, engine_reads) = read(Keys::Handles(start, end), ts).await.unwrap();
+        assert_eq!(values, read(Keys::Ascending(start, end), ts).await.unwrap().0);
+        assert_eq!(values.len(), 19);
+        // Each key that the cache cannot serve costs a seek, and perhaps a lookup of its lock.
+        assert!((missing_keys..=2 * missing_keys).contains(&engine_reads), "{engine_reads} at {ts}");
+    }
+    assert_eq!(read(Keys::Handles(start, keys[7].as_bytes()), 40).await.unwrap().1, 0);
+    // The lock of an insert stops the read, although its key is not cached.
+    assert!(store.prewrite(prewrite(50, &[(&keys[7], "inserted")])).await.errors.is_empty());
+    assert_eq!(read(Keys::Handles(start, end), 60).await, None);
 }

@@ -13,9 +13,9 @@ use super::ReadView;
 use super::files::Window;
 use super::memory::SegmentReader;
 use crate::coprocessor::batch::Batch;
-use crate::coprocessor::hot_range::{self, INT_ROW_KEY_LEN};
 use crate::coprocessor::loose_scan::LooseScan;
 use crate::error::CommandError;
+use crate::hot_range::{self, INT_ROW_KEY_LEN};
 use crate::key_traffic::Access;
 use crate::mvcc::large_values::Omitted;
 use crate::mvcc::{DataKey, Direction, PointGetter, ScanStep, Scanner, ScannerOptions, decode_raw};
@@ -371,6 +371,7 @@ impl RangeSource {
         else {
             return false;
         };
+        let range = &range.start[..]..&range.end[..];
         let Some(mut keys) = hot_range::probe(cache, range, self.view.read_ts) else { return false };
         if self.direction == Direction::Backward {
             keys.reverse();

@@ -3,9 +3,10 @@
 //! Rows that are read often are often written, and a scan passes all their versions until garbage is collected. Such a
 //! range can hold few keys, so it is the same as a read of each of them.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use tidewater_codec::TimeStamp;
-use tidewater_proto::coprocessor::KeyRange;
 
 use crate::mvcc::DataKey;
 use crate::row_cache::{Look, RowCache};
@@ -13,7 +14,7 @@ use crate::row_cache::{Look, RowCache};
 /// `t`, table id, `_r`.
 const PREFIX_LEN: usize = 1 + 8 + 2;
 /// With the handle.
-pub(super) const INT_ROW_KEY_LEN: usize = PREFIX_LEN + 8;
+pub(crate) const INT_ROW_KEY_LEN: usize = PREFIX_LEN + 8;
 /// Handles of a range that is short.
 const HANDLES_MAX: u64 = 256;
 /// A key that the cache does not know costs a seek. So many of them are borne, and one in eight beside.
@@ -22,16 +23,16 @@ const MISSES_MIN: usize = 3;
 const HANDLES_FEW: u64 = 8;
 
 /// A key of a range, and what the cache knows of it.
-pub(super) struct Probed {
-    pub(super) key: [u8; INT_ROW_KEY_LEN],
+pub(crate) struct Probed {
+    pub(crate) key: [u8; INT_ROW_KEY_LEN],
     /// `Some(None)`: it is deleted.
-    pub(super) value: Option<Option<Bytes>>,
+    pub(crate) value: Option<Option<Bytes>>,
 }
 
 /// All keys that a range can hold in ascending order, if they are few and nearly all known. The read has
 /// been noted, and has met no lock in memory.
-pub(super) fn probe(rows: &RowCache, range: &KeyRange, read_ts: TimeStamp) -> Option<Vec<Probed>> {
-    let mut key = <[u8; INT_ROW_KEY_LEN]>::try_from(&range.start[..]).ok()?;
+pub(crate) fn probe(rows: &RowCache, range: Range<&[u8]>, read_ts: TimeStamp) -> Option<Vec<Probed>> {
+    let mut key = <[u8; INT_ROW_KEY_LEN]>::try_from(range.start).ok()?;
     let (end, behind) = range.end.split_first_chunk::<INT_ROW_KEY_LEN>()?;
     let handle = |key: &[u8; INT_ROW_KEY_LEN]| key.last_chunk().map(|bytes| u64::from_be_bytes(*bytes));
     let first = handle(&key)?;

@@ -4,7 +4,8 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use rpds::{RedBlackTreeMapSync as SharedMap, RedBlackTreeSetSync as SharedSet};
+use foldhash::fast::FixedState;
+use rpds::{HashTrieMapSync, RedBlackTreeMapSync as SharedMap, RedBlackTreeSetSync as SharedSet};
 use tidewater_codec::{DbId, TableId};
 
 use crate::{
@@ -19,8 +20,8 @@ use crate::{
 pub struct InfoSchema {
     version: i64,
     databases: Arc<BTreeMap<CiName, Arc<Database>>>,
-    /// Each table with the name of its database.
-    by_id: SharedMap<TableId, (CiName, Arc<TableInfo>)>,
+    /// Each table with the name of its database. A write looks up every table that its transaction has touched.
+    by_id: HashTrieMapSync<TableId, (CiName, Arc<TableInfo>), FixedState>,
     /// The tables with a foreign key to a table of this name, in whichever database.
     children: SharedMap<CiName, SharedSet<TableId>>,
     policies: Arc<BTreeMap<CiName, PlacementPolicy>>,

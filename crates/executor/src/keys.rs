@@ -667,15 +667,19 @@ fn write_ordered_decimal(value: i256, out: &mut Vec<u8>) {
 
 /// Zero bytes are escaped as `00 ff` and the end is `00 00`, so that a prefix sorts before what it begins.
 fn write_ordered_bytes(bytes: &[u8], out: &mut Vec<u8>) {
-    let mut rest = bytes;
-    // Zero bytes are rare in text, and `contains` tests a word at a time.
-    let has_zero = bytes.contains(&0);
-    while has_zero && let Some(zero) = rest.iter().position(|byte| *byte == 0) {
-        out.extend_from_slice(&rest[..zero]);
-        out.extend_from_slice(&[0, 0xff]);
-        rest = &rest[zero + 1..];
+    // Zero bytes are rare in text, but every other byte is one in the weights of `_general_ci` collations.
+    if bytes.contains(&0) {
+        let (start, mut len) = (out.len(), 0);
+        out.resize(start + 2 * bytes.len(), 0xff);
+        let escaped = &mut out[start..];
+        for byte in bytes {
+            escaped[len] = *byte;
+            len += 1 + usize::from(*byte == 0);
+        }
+        out.truncate(start + len);
+    } else {
+        out.extend_from_slice(bytes);
     }
-    out.extend_from_slice(rest);
     out.extend_from_slice(&[0, 0]);
 }
 
@@ -699,6 +703,15 @@ mod tests {
                 write_ordered_decimal(i256::from_i128(value), &mut wide);
                 assert_eq!(narrow, wide, "{value}");
             }
+        }
+    }
+
+    #[test]
+    fn zero_bytes_are_escaped() {
+        for (bytes, expected) in [(&b"ab"[..], &b"-ab\0\0"[..]), (b"\0a\0\0", b"-\0\xffa\0\xff\0\xff\0\0")] {
+            let mut out = b"-".to_vec();
+            write_ordered_bytes(bytes, &mut out);
+            assert_eq!(out, expected);
         }
     }
 

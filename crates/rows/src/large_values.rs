@@ -1,27 +1,24 @@
 //! Finds the large columns that an UPDATE or DELETE need not read.
 //!
 //! The statement sees placeholders in them, so nothing may compute anything from these columns. An UPDATE writes the
-//! placeholders back, and the store keeps the old values. That needs autocommit, because later statements of a
-//! transaction read its buffered rows.
+//! placeholders back, and the store keeps the old values. Until the commit, such rows are in `incomplete_rows`.
 
 use tidewater_catalog::{ColumnInfo, TableInfo};
 use tidewater_codec::ColumnId;
 use tidewater_codec::large_value::may_be_omitted;
-use tidewater_planner::{Assignment, PhysicalPlan, WriteTable};
+use tidewater_planner::{Assignment, PhysicalPlan, Update, WriteTable};
 use tidewater_statement::Planned;
 
+use crate::incomplete_rows::IncompleteRow;
 use crate::plans::{has_relatives, runs_programs};
-use crate::session::WriteContext;
+use crate::session::Scope;
 
 /// The columns that `rows`, a part of the statement's plan, may omit.
-pub(crate) fn unused_columns(
-    rows: &PhysicalPlan,
-    planned: &Planned,
-    context: &WriteContext<'_>,
-) -> Vec<ColumnId> {
+pub(crate) fn unused_columns(rows: &PhysicalPlan, planned: &Planned, scope: Scope) -> Vec<ColumnId> {
     let (table, assignments) = match &*planned.plan.root {
         PhysicalPlan::Delete(node) if node.targets.len() == 1 => (&node.targets[0].table, None),
-        PhysicalPlan::Update(node) if node.targets.len() == 1 && context.is_autocommit() => {
+        // The calling statement may read the row afterwards.
+        PhysicalPlan::Update(node) if node.targets.len() == 1 && scope != Scope::Nested => {
             (&node.targets[0].table, Some(&node.targets[0].assignments[..]))
         }
         _ => return Vec::new(),
@@ -31,7 +28,7 @@ pub(crate) fn unused_columns(
         may_be_omitted(&column.field_type)
             && !is_indexed(info, column.offset)
             && !assignments.unwrap_or_default().iter().any(|assignment| assignment.column == column.offset)
-            && !planned.plan.columns.iter().any(|(_, name)| name.to_lowercase() == column.name.lower())
+            && !is_named(planned, column)
     };
     let unused: Vec<_> = info.columns.iter().filter(is_unused).map(|column| column.id).collect();
     let may_omit = !unused.is_empty()
@@ -44,6 +41,39 @@ pub(crate) fn unused_columns(
     if may_omit { unused } else { Vec::new() }
 }
 
+/// Returns a test of whether a top-level statement could observe the placeholders of a row, or store them as values.
+pub(crate) fn needs_values(planned: &Planned) -> impl Fn(&IncompleteRow) -> bool {
+    let in_place = |node: &Update| {
+        node.targets.iter().all(|own| updates_in_place(&own.table.source.info, &own.assignments, planned))
+    };
+    // A statement that rewrites rows handles placeholders only in the columns that it does not read.
+    let (omitted, may_cascade) = match &*planned.plan.root {
+        PhysicalPlan::Update(node) => {
+            (Some(unused_columns(&node.child, planned, Scope::Transaction)), !in_place(node))
+        }
+        PhysicalPlan::Delete(node) => (Some(unused_columns(&node.child, planned, Scope::Transaction)), true),
+        PhysicalPlan::Insert(node) if node.replace || !node.on_duplicate.is_empty() => {
+            (Some(Vec::new()), true)
+        }
+        _ => (None, false),
+    };
+    let may_use_any = runs_programs(planned)
+        || planned.tables().any(|table| table.is_view())
+        || (may_cascade && has_relatives(planned));
+    move |row| {
+        let is_used = |id: &ColumnId| match &omitted {
+            Some(omitted) => !omitted.contains(id),
+            None => row.table.columns.iter().any(|column| column.id == *id && is_named(planned, column)),
+        };
+        may_use_any
+            || (planned.tables().any(|table| table.id == row.table.id) && row.columns.iter().any(is_used))
+    }
+}
+
+fn is_named(planned: &Planned, column: &ColumnInfo) -> bool {
+    planned.plan.columns.iter().any(|(_, name)| column.name.matches(name))
+}
+
 /// Whether no expression, copy or cache takes its values from whole rows.
 fn has_independent_columns(table: &WriteTable) -> bool {
     let info = &table.source.info;
@@ -51,6 +81,7 @@ fn has_independent_columns(table: &WriteTable) -> bool {
         && table.view_checks.is_empty()
         && table.default_exprs.is_empty()
         && info.caching.is_off()
+        && !info.id.is_temporary()
         && info.partition.is_none()
         && info.partition_change.is_none()
         && info.columns.iter().all(|column| column.state.is_public() && !column.is_generated())

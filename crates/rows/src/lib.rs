@@ -5,6 +5,8 @@
 //! # Invariants
 //! * **A statement that fails undoes only itself.** Nothing here begins, commits or rolls back a transaction.
 //! * **Every row change passes through one function**, which also counts it, including the changes of cascades.
+//! * **No statement sees the placeholder of a large value**, provided that its caller loads
+//!   [omitted values](WriteTransaction::has_omitted_values) first.
 //! * **A nested statement neither moves `for_update_ts` nor retries.** Its conflict restarts the calling statement.
 //!
 //! # Tour
@@ -24,6 +26,7 @@ mod existing;
 mod finder;
 mod foreign_keys;
 mod images;
+mod incomplete_rows;
 mod insert;
 mod large_values;
 mod layout;

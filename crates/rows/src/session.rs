@@ -89,7 +89,7 @@ pub struct WriteContext<'a> {
     pub param_types: &'a [FieldType],
     /// False with SQL_NO_CACHE.
     pub uses_result_cache: bool,
-    scope: Scope,
+    pub(crate) scope: Scope,
 }
 
 /// How a statement relates to its transaction.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tidewater_chunk::Chunk;
+use tidewater_codec::ColumnId;
 use tidewater_executor::{BoxedOperator, ExecError, MemoryReservation};
 use tidewater_planner::{LockWait, PhysicalPlan};
 use tidewater_statement::Planned;
@@ -38,6 +39,7 @@ pub async fn read_rows(
 pub(crate) enum WriterInput {
     Buffered {
         chunks: std::vec::IntoIter<Chunk>,
+        omitted: Vec<ColumnId>,
         _memory: MemoryReservation,
     },
     /// Read on demand, so that stored functions see the rows that the statement has already written.
@@ -51,12 +53,21 @@ impl WriterInput {
         planned: &Planned,
         context: &WriteContext<'_>,
     ) -> Result<Self, DmlError> {
-        let source = RowSource::open(session, plan, planned, context).await?;
+        let mut source = RowSource::open(session, plan, planned, context).await?;
         if writes_between_calls(&planned.plan) {
             return Ok(Self::Streamed(Box::new(source)));
         }
+        let omitted = std::mem::take(&mut source.omitted);
         let RowsRead { chunks, memory } = source.read_all(session).await?;
-        Ok(Self::Buffered { chunks: chunks.into_iter(), _memory: memory })
+        Ok(Self::Buffered { chunks: chunks.into_iter(), omitted, _memory: memory })
+    }
+
+    /// The columns in which the rows may have placeholders instead of large values.
+    pub(crate) fn omitted(&self) -> &[ColumnId] {
+        match self {
+            Self::Buffered { omitted, .. } => omitted,
+            Self::Streamed(source) => &source.omitted,
+        }
     }
 
     /// The remaining rows, if they are known in advance.
@@ -81,6 +92,7 @@ pub(crate) struct RowSource {
     requests: Requests,
     /// Keys to lock after the last row.
     locks: Arc<LockList>,
+    omitted: Vec<ColumnId>,
     memory: MemoryReservation,
 }
 
@@ -92,10 +104,7 @@ impl RowSource {
         context: &WriteContext<'_>,
     ) -> Result<Self, DmlError> {
         let open = session.writing()?;
-        let unused = unused_columns(plan, planned, context);
-        if !unused.is_empty() && matches!(&*planned.plan.root, PhysicalPlan::Update(_)) {
-            open.txn.keep_omitted_values(&unused);
-        }
+        let unused = unused_columns(plan, planned, context.scope);
         let snapshot = open.writer_snapshot().omitting_large_values(&unused);
         let points = PointLocks::of(&planned.plan, open.isolation);
         let changes = matches!(&*planned.plan.root, PhysicalPlan::Update(_) | PhysicalPlan::Delete(_));
@@ -113,7 +122,7 @@ impl RowSource {
         let memory = operators.exec().memory.child("rows to write").reservation();
         let mut requests = Requests { calls, locks: receiver };
         requests.serve(session, operator.open()).await?;
-        Ok(Self { operator, requests, locks, memory })
+        Ok(Self { operator, requests, locks, omitted: unused, memory })
     }
 
     pub(crate) async fn read_all(mut self, session: &mut dyn WriteSession) -> Result<RowsRead, DmlError> {

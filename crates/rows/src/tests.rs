@@ -1,6 +1,8 @@
 mod session;
 
+use tidewater_codec::{Handle, physical_key};
 use tidewater_executor::KillFlag;
+use tidewater_txn::Snapshot;
 
 use crate::Scope;
 use session::{TestSession, store};
@@ -61,4 +63,30 @@ async fn kill_ends_a_lock_wait() {
     let (result, ()) = futures::join!(waiter.run(sql), async { interrupt.raise(KillFlag::kill_query) });
     assert_eq!(result.unwrap_err().code, 1317);
     assert!(waiter.changes().is_empty());
+}
+
+#[tokio::test]
+async fn an_incomplete_row_is_loaded_again_after_a_rollback_and_committed_whole() {
+    let client = store().await;
+    let mut session = TestSession::begin(&client).await;
+    session.run("INSERT INTO docs VALUES (1, 0, REPEAT('x', 100000))").await.unwrap();
+    session.open.txn.commit().await.unwrap();
+    let table = session.open.touched.values().next().unwrap();
+    let (key, body) = (physical_key::row_key(table.whole(), &Handle::Int(1)), table.columns[2].id);
+
+    let mut open = TestSession::begin(&client).await.open;
+    let whole = open.writer_snapshot().get(&key).await.unwrap().unwrap();
+    let incomplete = open.writer_snapshot().omitting_large_values(&[body]).get(&key).await.unwrap().unwrap();
+    open.txn.put(key.clone(), incomplete).unwrap();
+    open.incomplete.note(&open.txn, key.clone(), table, vec![body]);
+    for _ in 0..2 {
+        let savepoint = open.txn.savepoint();
+        open.load_omitted_values(None).await.unwrap();
+        assert!(open.txn.buffer().get(key.as_bytes()).unwrap().value.as_ref() == Some(&whole));
+        open.txn.rollback_to(savepoint);
+        assert!(open.txn.buffer().bytes() < 1000);
+    }
+    open.keep_omitted_values().await.unwrap();
+    open.txn.commit().await.unwrap();
+    assert!(client.snapshot(Snapshot::LATEST).get(&key).await.unwrap() == Some(whole));
 }

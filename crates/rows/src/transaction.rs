@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use tidewater_catalog::TableInfo;
 use tidewater_codec::physical_key::{self, TableKeyKind};
 use tidewater_codec::{Handle, Key, PhysicalTableId, RowPlace, StartTs, TableId};
 use tidewater_ddl::{StatsScope, table_layout};
 use tidewater_executor::{ExecError, MemoryReservation};
-use tidewater_statement::Interrupt;
 use tidewater_statement::error::{SCHEMA_CHANGED, from_table, sql_error};
+use tidewater_statement::{Interrupt, Planned};
 use tidewater_sysvars::Isolation;
 use tidewater_txn::{
     Isolation as ReadIsolation, LockOptions, Locked, Presumption, Snapshot, Stage, Transaction, TxnError,
@@ -18,6 +19,8 @@ use tidewater_types::{ErrorCode, SqlError, TimeZone, on_heap};
 
 use crate::counts::RowChanges;
 use crate::error::DmlError;
+use crate::incomplete_rows::IncompleteRows;
+use crate::large_values::needs_values;
 
 /// What a write takes in memory beside its key and value, which the undo log of the statement shares.
 const WRITE_BYTES: usize = 256;
@@ -35,6 +38,7 @@ pub struct WriteTransaction {
     /// Rows written, by table and partition, for statistics; those of statements that were undone count, too.
     pub modified: BTreeMap<StatsScope, u64>,
     pub(crate) changes: RowChanges,
+    pub(crate) incomplete: IncompleteRows,
     /// For what it has written.
     memory: MemoryReservation,
     /// Ends waits for locks.
@@ -62,6 +66,7 @@ impl WriteTransaction {
             touched: BTreeMap::new(),
             modified: BTreeMap::new(),
             changes: RowChanges::default(),
+            incomplete: IncompleteRows::default(),
             memory,
             interrupt,
         }
@@ -122,6 +127,37 @@ impl WriteTransaction {
         let snapshot = self.txn.snapshot();
         let found = self.interrupt.interruptible(on_heap(|| snapshot.batch_get(&keys))).await??;
         found.into_keys().next().map_or(Ok(()), |key| Err(TxnError::KeyExists { key }.into()))
+    }
+
+    /// Whether an UPDATE has left placeholders for large values in the buffer. If so, [`Self::load_omitted_values`]
+    /// must precede each statement, and [`Self::keep_omitted_values`] the commit.
+    #[inline]
+    pub fn has_omitted_values(&self) -> bool {
+        !self.incomplete.is_empty()
+    }
+
+    /// Replaces the placeholders that a statement could observe. Without a plan, it replaces all.
+    pub fn load_omitted_values<'a>(
+        &'a mut self,
+        planned: Option<&'a Planned>,
+    ) -> BoxFuture<'a, Result<(), DmlError>> {
+        Box::pin(async move {
+            let (snapshot, is_needed) = (self.writer_snapshot(), planned.map(needs_values));
+            let load = self
+                .incomplete
+                .load(&mut self.txn, &snapshot, |row| is_needed.as_ref().is_none_or(|test| test(row)));
+            self.interrupt.interruptible(load).await??;
+            Ok(self.charge_writes()?)
+        })
+    }
+
+    /// Makes the commit keep the stored values in place of the remaining placeholders.
+    pub async fn keep_omitted_values(&mut self) -> Result<(), DmlError> {
+        match self.incomplete.kept_columns(&self.txn) {
+            Some(columns) => self.txn.keep_omitted_values(&columns),
+            None => self.load_omitted_values(None).await?,
+        }
+        Ok(())
     }
 
     /// Charges the session for what the transaction has written by now.

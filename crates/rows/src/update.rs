@@ -128,7 +128,15 @@ pub(crate) async fn update(
                     }
                 }
                 let change = Change::Update((&old.row, &old.place), (&new_row, &new_place));
+                let omitted = (!rows.omitted().is_empty()).then(|| {
+                    let key = target.layout.key_at(&place);
+                    (open.incomplete.omitted_columns(&open.txn, &key, rows.omitted()), key)
+                });
                 if writer.apply(session, &mut target.layout, change).await? {
+                    if let Some((columns, key)) = omitted {
+                        let open = session.writing()?;
+                        open.incomplete.note(&open.txn, key, &target.layout.info, columns);
+                    }
                     counts.changed += 1;
                     counts.affected += 1;
                     if let Some(value) = target

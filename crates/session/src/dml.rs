@@ -8,7 +8,7 @@ mod queries;
 use tidewater_parser::ast;
 use tidewater_rows::{Counts, DmlError, Effects, Scope, WriteContext, WriteSession};
 use tidewater_txn::{Remedy, TxnError};
-use tidewater_types::{ErrorCode, SqlError};
+use tidewater_types::{ErrorCode, SqlError, on_heap};
 
 use crate::context::{Arguments, Statement};
 use crate::environment::Environment;
@@ -81,7 +81,7 @@ impl Write<'_> {
             before.restore(&context);
         }
         let before = self.before.get_or_insert_with(|| Effects::save(&planned, &context));
-        tidewater_rows::write(session, &planned, &context, before).await
+        on_heap(|| tidewater_rows::write(session, &planned, &context, before)).await
     }
 
     /// Opens the transaction, plans the statement and locks its tables.

@@ -52,6 +52,9 @@ pub(crate) async fn plan_and_lock<S: DmlSession + ?Sized>(
     loop {
         let planned = plan(session, context)?;
         let (env, transaction) = session.state();
+        if let Some(open) = transaction.with_omitted_values() {
+            open.load_omitted_values(Some(&planned)).await?;
+        }
         let traits = &planned.plan.traits;
         let writes = traits.takes_locks
             || matches!(

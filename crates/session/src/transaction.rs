@@ -27,7 +27,7 @@ use tidewater_txn::{
     CommitGate, CommitPass, Isolation as ReadIsolation, Refusal, Snapshot, Stage, Transaction, TxnError,
     TxnKind, TxnOptions,
 };
-use tidewater_types::{SqlError, SqlMode, Warning, WarningLevel};
+use tidewater_types::{SqlError, SqlMode, Warning, WarningLevel, on_heap};
 
 use crate::database::Database;
 use crate::environment::Environment;
@@ -136,6 +136,13 @@ impl OpenTransaction {
         if self.txn.is_readonly() {
             self.txn.keep_own_rows();
             return self.txn.rollback().await;
+        }
+        if self.has_omitted_values() {
+            on_heap(|| self.keep_omitted_values()).await.map_err(|error| match error {
+                DmlError::Txn(error) => error,
+                _ if process.interrupt.check().is_err() => TxnError::Interrupted,
+                error => TxnError::Protocol { reason: SqlError::from(error).message },
+            })?;
         }
         let cached = self.touched.values().filter(|table| !table.caching.is_off() && self.is_dirty(table.id));
         let cached: Vec<TableId> = cached.map(|table| table.id).collect();
@@ -279,6 +286,11 @@ impl TransactionState {
         if let Some(open) = &self.current {
             open.listed.update(open);
         }
+    }
+
+    /// The open transaction, if its buffered rows lack large values that a statement may need.
+    pub(crate) fn with_omitted_values(&mut self) -> Option<&mut OpenTransaction> {
+        self.current.as_mut().filter(|open| open.has_omitted_values())
     }
 
     /// Recomputes the status flags.

@@ -27,10 +27,11 @@ use crate::{
     Call, DmlError, Effects, Hooks, Host, Operators, Scope, WriteContext, WriteSession, WriteTransaction,
 };
 
-/// Their ids are 1 and 2.
-const TABLES: [&str; 2] = [
+/// Their ids count from 1.
+const TABLES: [&str; 3] = [
     "CREATE TABLE parent (id INT PRIMARY KEY, n TINYINT)",
     "CREATE TABLE child (id INT PRIMARY KEY, p INT, FOREIGN KEY (p) REFERENCES parent (id) ON DELETE CASCADE)",
+    "CREATE TABLE docs (id INT PRIMARY KEY, n INT, body LONGBLOB)",
 ];
 
 struct InProcess(Arc<Node>);

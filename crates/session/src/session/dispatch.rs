@@ -51,6 +51,9 @@ impl Session {
         if statement.commits_implicitly() {
             on_heap(|| transaction.commit(env)).await?;
         }
+        if let Some(open) = transaction.with_omitted_values().filter(|_| may_read_without_plan(statement)) {
+            open.load_omitted_values(None).await?;
+        }
         env.statement.arguments =
             if statement.is_plannable() { Vec::new() } else { arguments.values.clone() };
         let ok = match statement {
@@ -416,4 +419,18 @@ impl Session {
         }
         Ok(self.env.ok())
     }
+}
+
+/// Whether a statement may use the transaction's rows other than through `plan_and_lock`.
+fn may_read_without_plan(statement: &Statement) -> bool {
+    !statement.is_plannable()
+        && !matches!(
+            statement,
+            Statement::Set(_)
+                | Statement::Commit(_)
+                | Statement::Rollback(_)
+                | Statement::Savepoint(_)
+                | Statement::RollbackToSavepoint(_)
+                | Statement::ReleaseSavepoint(_)
+        )
 }

@@ -204,6 +204,11 @@ impl TransactionState {
             open.rollback().await;
             return Err(unsupported("XA PREPARE after a write to a cached table"));
         }
+        // The record of a prepared transaction holds whole rows.
+        if let Err(error) = open.load_omitted_values(None).await {
+            open.rollback().await;
+            return Err(error.into());
+        }
         let mut note = XaNote::default();
         (note.format_id, note.tables) = (xid.format_id, open.touched.keys().copied().collect());
         open.guard_schema(&env.db, &env.process, CommitTs(TimeStamp::MAX));

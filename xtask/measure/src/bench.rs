@@ -13,6 +13,7 @@ mod load;
 pub mod oltp;
 mod operators;
 mod optimizer;
+mod recorded;
 mod recording;
 mod replica;
 mod servers;
@@ -41,7 +42,8 @@ pub struct Options {
     /// How often the servers take turns at each workload. Short turns even out noise.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     turns: u32,
-    /// Numbers of clients: by default 1 and 32 for `oltp`, 1 and 16 for `tpcc` and `pages`, 1, 16 and 128 for `ladder`.
+    /// Numbers of clients: by default 1 and 32 for `oltp`, 1 and 16 for `tpcc`, `pages` and `recorded`, 1, 16 and 128
+    /// for `ladder`.
     #[arg(long, value_delimiter = ',')]
     clients: Vec<u32>,
     /// Number of OLTP tables.
@@ -72,7 +74,7 @@ pub struct Options {
     /// Another build of Tidewater that `oltp` compares with in place of MariaDB.
     #[arg(long)]
     baseline: Option<PathBuf>,
-    /// Further options of the benchmarks of columnar replicas; `-- --help` lists them.
+    /// Further options of the benchmarks of columnar replicas and of `recorded`; `-- --help` lists them.
     #[arg(last = true)]
     script_options: Vec<String>,
 }
@@ -87,6 +89,9 @@ enum What {
     Tpcc,
     /// The same for page views that are modeled on WordPress and Django.
     Pages,
+    /// Page views that are recorded from real WordPress and Django sites, beside MariaDB and MySQL: pages per second,
+    /// and the latency of each statement. Results are compared. Needs the packages php-cli and php-mysql.
+    Recorded,
     /// sysbench workloads with the default recording of statements, relative to the same server without it.
     Recording,
     /// The same for the audit log.
@@ -156,6 +161,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         What::Htap => analytics::run("htap", &options, &program()?),
         What::Groups => analytics::run("groups", &options, &program()?),
         What::Vectors => analytics::run("vectors", &options, &program()?),
+        What::Recorded => recorded::run(&options, &program()?),
         _ if !options.script_options.is_empty() => {
             anyhow::bail!("this benchmark takes no options after `--`")
         }

@@ -1,0 +1,1 @@
+"""A small Django site with generic views, sessions, authentication and the admin."""

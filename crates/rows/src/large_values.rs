@@ -9,7 +9,7 @@ use tidewater_codec::large_value::may_be_omitted;
 use tidewater_planner::{Assignment, PhysicalPlan, Update, WriteTable};
 use tidewater_statement::Planned;
 
-use crate::incomplete_rows::IncompleteRow;
+use crate::incomplete_rows::Omission;
 use crate::plans::{has_relatives, runs_programs};
 use crate::session::Scope;
 
@@ -42,7 +42,7 @@ pub(crate) fn unused_columns(rows: &PhysicalPlan, planned: &Planned, scope: Scop
 }
 
 /// Returns a test of whether a top-level statement could observe the placeholders of a row, or store them as values.
-pub(crate) fn needs_values(planned: &Planned) -> impl Fn(&IncompleteRow) -> bool {
+pub(crate) fn needs_values(planned: &Planned) -> impl Fn(&Omission) -> bool {
     let in_place = |node: &Update| {
         node.targets.iter().all(|own| updates_in_place(&own.table.source.info, &own.assignments, planned))
     };

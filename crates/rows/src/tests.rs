@@ -90,3 +90,24 @@ async fn an_incomplete_row_is_loaded_again_after_a_rollback_and_committed_whole(
     open.txn.commit().await.unwrap();
     assert!(client.snapshot(Snapshot::LATEST).get(&key).await.unwrap() == Some(whole));
 }
+
+#[tokio::test]
+async fn loading_incomplete_rows_stops_at_the_memory_quota() {
+    let client = store().await;
+    let mut session = TestSession::begin(&client).await;
+    let rows: Vec<_> = (0..20).map(|id| format!("({id}, 0, REPEAT('x', 100000))")).collect();
+    session.run(&format!("INSERT INTO docs VALUES {}", rows.join(","))).await.unwrap();
+    session.open.txn.commit().await.unwrap();
+    let table = session.open.touched.values().next().unwrap();
+
+    let (open, body) = (TestSession::begin(&client).await.open, table.columns[2].id);
+    let memory = tidewater_executor::MemoryTracker::with_quota("test", 250_000).reservation();
+    let mut open = crate::WriteTransaction::new(open.txn, open.isolation, memory, Default::default());
+    for key in (0..20).map(|id| physical_key::row_key(table.whole(), &Handle::Int(id))) {
+        let row = open.writer_snapshot().omitting_large_values(&[body]).get(&key).await.unwrap().unwrap();
+        open.txn.put(key.clone(), row).unwrap();
+        open.incomplete.note(&open.txn, key, table, vec![body]);
+    }
+    assert!(open.load_omitted_values(None).await.is_err());
+    assert_eq!(open.txn.buffer().bytes() / 100_000, 3);
+}

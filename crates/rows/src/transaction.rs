@@ -19,7 +19,7 @@ use tidewater_types::{ErrorCode, SqlError, TimeZone, on_heap};
 
 use crate::counts::RowChanges;
 use crate::error::DmlError;
-use crate::incomplete_rows::IncompleteRows;
+use crate::incomplete_rows::{IncompleteRows, Omission};
 use crate::large_values::needs_values;
 
 /// What a write takes in memory beside its key and value, which the undo log of the statement shares.
@@ -143,11 +143,15 @@ impl WriteTransaction {
     ) -> BoxFuture<'a, Result<(), DmlError>> {
         Box::pin(async move {
             let (snapshot, is_needed) = (self.writer_snapshot(), planned.map(needs_values));
-            let load = self
-                .incomplete
-                .load(&mut self.txn, &snapshot, |row| is_needed.as_ref().is_none_or(|test| test(row)));
-            self.interrupt.interruptible(load).await??;
-            Ok(self.charge_writes()?)
+            let is_needed = |row: &Omission| is_needed.as_ref().is_none_or(|test| test(row));
+            while self
+                .interrupt
+                .interruptible(self.incomplete.load_next(&mut self.txn, &snapshot, is_needed))
+                .await??
+            {
+                self.charge_writes()?;
+            }
+            Ok(())
         })
     }
 

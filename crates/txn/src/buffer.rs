@@ -74,6 +74,7 @@ pub struct WriteBuffer {
     undo: Vec<Undo>,
     stages: Vec<OpenStage>,
     stages_opened: u64,
+    writes_undone: u64,
     copy: Mutex<Copied>,
 }
 
@@ -224,9 +225,15 @@ impl WriteBuffer {
         while self.undo.len() > undo_start {
             if let Some(Undo { key, previous }) = self.undo.pop() {
                 self.replace(key, previous);
+                self.writes_undone += 1;
             }
         }
         self.stages.truncate(stage.depth);
+    }
+
+    /// The number of writes that rollbacks have undone.
+    pub fn writes_undone(&self) -> u64 {
+        self.writes_undone
     }
 
     /// Whether a stage may still be released or rolled back.

@@ -112,9 +112,11 @@ impl ApplyStream {
             }
             _ => {}
         }
+        let versions = DataVersions.before(event);
+        crate::columnar::memory::invalidate(event);
         Applying {
             rows: self.rows.before(event),
-            versions: DataVersions.before(event),
+            versions,
             subscribers: self.subscribers.iter().filter_map(|before| before(event, records)).collect(),
         }
     }

@@ -269,6 +269,10 @@ pub trait Engine: Send + Sync {
     fn block_cache_bytes(&self) -> Option<usize> {
         None
     }
+    /// The part of that capacity that holds no blocks.
+    fn unused_block_cache_bytes(&self) -> usize {
+        0
+    }
     /// Changes that capacity.
     fn resize_block_cache(&self, _bytes: usize) {}
     /// Applies a batch atomically.

@@ -23,8 +23,8 @@
 //! transaction command; `scheduler` runs them under `latch`es and hands their writes to `replication` (group commit);
 //! `lock_wait` and `deadlock` are the waiting room; `row_cache` answers hot point reads without the engine; `raw` lays
 //! out data without versions; `replica` keeps copies of regions equal over stores by Raft, where the node is opened
-//! with a log for that; the leader serves. `data_version` tells whether a fragment's answer, or what `columnar` has
-//! decoded, still holds; `region` decides whether a request is meant for us, `api` and `limits` whether it may ask for
+//! with a log for that; the leader serves. `data_version` tells whether a fragment's answer still
+//! holds; `region` decides whether a request is meant for us, `api` and `limits` whether it may ask for
 //! that; `node` speaks the protocol. `replicas` starts, serves and removes Raft members; `manager` splits
 //! regions and exchanges heartbeats with PD; `apply` announces every change, also to `columnar` and `feed`.
 //!

@@ -39,7 +39,7 @@ pub(crate) struct Region {
     pub load: RegionLoad,
     /// Which state of its data the region is in.
     pub version: Arc<DataVersion>,
-    /// What the column cache keeps of that state.
+    /// Its segments in the column cache.
     pub columns: Arc<ColumnSlot>,
     /// The replica it is served by; `None` in a standalone server.
     pub lead: Option<Lead>,

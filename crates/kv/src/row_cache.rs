@@ -63,6 +63,18 @@ pub(crate) struct Newest {
     pub is_topmost: bool,
 }
 
+impl Newest {
+    /// A key that never had a value. Applications look up missing keys as often as existing ones.
+    pub(crate) const ABSENT: Self = Self {
+        commit_ts: CommitTs(TimeStamp::ZERO),
+        start_ts: StartTs(TimeStamp::ZERO),
+        value: None,
+        is_long: false,
+        // Writers must not take it for a record.
+        is_topmost: false,
+    };
+}
+
 struct Entry {
     newest: Newest,
     /// A lock of a transaction lies on the key.

@@ -8,6 +8,7 @@ use crate::kvrpcpb::Context;
 
 /// The keys of one part of a direct read.
 #[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
 pub enum Keys<'k> {
     /// A single key.
     One(&'k [u8]),

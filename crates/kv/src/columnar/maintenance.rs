@@ -162,13 +162,17 @@ impl Maintenance {
         self.has_caught_up = true;
     }
 
-    /// Publishes the gauges and divides the cache: blocks may claim half of it, and use what the memory tier leaves.
+    /// Publishes the gauges and divides the cache: blocks may claim half of it, and use what the memory tier and the
+    /// engine's block cache leave.
     fn measure(&mut self, store: &ColumnStore) {
         let parts = store.parts();
         let file_bytes: u64 = parts.iter().map(|part| part.file.bytes()).sum();
         if let Some(memory) = &store.memory {
             let used = memory.cede((file_bytes * BLOCK_EXPANSION).min(store.cache_bytes as u64 / 2));
-            store.blocks.set_capacity(store.cache_bytes.saturating_sub(used as usize));
+            let borrowed = store.engine.unused_block_cache_bytes();
+            store
+                .blocks
+                .set_capacity(store.cache_bytes.saturating_sub(used as usize).saturating_add(borrowed));
         }
         let values = [
             parts.len(),

@@ -1,140 +1,249 @@
-//! The memory tier, or column cache: columns of tables and indexes without files, while their region is not written.
+//! The memory tier, or column cache: decoded columns of tables and indexes without files.
 //!
 //! A step of the engine's iterator and the decoding of a row cost several times what a filter or an aggregation does
 //! with the row. So the coprocessor keeps what it has decoded, in [`Segment`]s: some thousand adjacent keys of a table
 //! or an index, and those of their columns that requests have asked for. Scans filter the encoded columns and
 //! decode the remaining rows; lookups search the keys.
 //!
-//! # When a segment holds
-//! Segments belong to one version of a region's data (see `data_version`). They are made of a snapshot of exactly that
-//! version, hold the newest version of each key, and cover no lock that changes data. So they are right for every
-//! reader that stands above the version. Any write to the region ends them all.
+//! # Validity
+//! A segment holds the newest version of each key and covers no lock that changes data. It serves readers at or above
+//! the timestamp of the reader that built it. A write removes the segments of its keys before it becomes visible, so a
+//! reader that has checked the in-memory locks finds no segment that lacks a commit of its snapshot.
 //!
-//! # When one is made
-//! Reads earn *credit*, counted in rows, and making a segment spends it. A region that is written all the time never
-//! gathers enough, and no load of requests is slowed by more than what its reads of the engine cost anyway. Where
-//! writes follow each other closely, a segment would not last long enough to repay that, so only long scans make one.
+//! A build takes a [`Ticket`], checks that no write is in progress in the region, and then takes its snapshot. A write
+//! either is in that snapshot or invalidates the ticket.
 //!
-//! # When memory is short
-//! Only a region that was not read for a minute gives way. A scan of more than fits would otherwise displace each
-//! segment before its next use.
+//! # Admission
+//! Reads of a table or index earn *credit*, counted in rows. Building a segment costs credit, and so does each write,
+//! since it may waste a build. Data that is written more often than scans could repay is therefore not cached.
+//!
+//! # Eviction
+//! Only a table or index that was not read for a minute is evicted. A scan of more than fits would otherwise displace
+//! each segment before its next use.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::ops::{Bound, Range};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, RwLock};
-use tidewater_codec::TimeStamp;
-use tidewater_columnar::Segment;
+use smallvec::SmallVec;
+use tidewater_codec::physical_key::{self, TableKeyKind};
+use tidewater_codec::{IndexId, Key, PhysicalTableId, TimeStamp};
+use tidewater_columnar::{Column, ColumnName, Segment};
 
-/// The segments of a region that was not read for so long may be dropped for others.
+use crate::apply::RegionEvent;
+use crate::mvcc::{decode_raw, split_ts};
+use crate::{Cf, WriteBatch, WriteOp};
+
+/// The segments of a table or index that was not read for this long may be evicted.
 const IDLE_MS_MIN: u64 = 60_000;
-/// A full cache looks for such regions this often.
+/// A full cache looks for such segments this often.
 const SWEEP_INTERVAL_MS: u64 = 1_000;
-/// Credit is not saved beyond so many segments.
-const CREDIT_SEGMENTS_MAX: u64 = 64;
-/// A version is expected to end within this time if the one before it did.
-const SHORT_LIFE_MS: u64 = 1_000;
-/// Until then, credit for one segment per this number of its rows is withheld: longer segments waste more.
-const ROWS_PER_RESERVED_SEGMENT: u64 = 128;
+/// The bounds of the credit, in full segments.
+const CREDIT_SEGMENTS_MAX: i64 = 64;
+const DEBT_SEGMENTS_MAX: i64 = 256;
+/// Debt is canceled once writes have paused for this long.
+const QUIET_MS: u64 = 1_000;
+/// The fixed cost of a build, in rows.
+const BUILD_ROWS: usize = 64;
 
-/// The memory of all regions' segments. Its clock is the readers' timestamps.
+/// The memory of all regions' segments. Its clock is the timestamps of readers and commits.
 pub(crate) struct MemoryTier {
     bytes_max: u64,
     segment_rows: usize,
     bytes: AtomicU64,
     /// The share of `bytes_max` that is left to the blocks of column files.
     ceded: AtomicU64,
-    /// Of the regions that have or had segments.
-    slots: Mutex<Vec<Weak<ColumnSlot>>>,
+    sets: Mutex<Vec<Weak<SegmentSet>>>,
     swept_ms: AtomicU64,
 }
 
-/// A region's place for its segments, which end with it.
-#[derive(Default)]
-pub(crate) struct ColumnSlot(Mutex<Option<Arc<RegionColumns>>>);
+/// The rows of a table, or the entries of one of its indexes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Keyspace(PhysicalTableId, Option<IndexId>);
 
-/// The segments of one version of a region. They do not overlap.
-pub(crate) struct RegionColumns {
+/// The segments of a region. A keyspace has a set from its first scan on.
+#[derive(Default)]
+pub(crate) struct ColumnSlot(RwLock<BTreeMap<Keyspace, Arc<SegmentSet>>>);
+
+/// The segments of one keyspace in one region. They do not overlap.
+pub(crate) struct SegmentSet {
     cache: Arc<MemoryTier>,
-    slot: Weak<ColumnSlot>,
-    version: u64,
-    /// By their first bounds.
-    segments: RwLock<BTreeMap<Vec<u8>, Arc<Segment>>>,
-    bytes: AtomicU64,
-    credit: AtomicU64,
+    state: RwLock<Segments>,
+    credit: AtomicI64,
+    /// The credit that a build takes. It is lower for a keyspace that fills no segment.
+    price: AtomicI64,
     read_ms: AtomicU64,
-    first_read_ms: u64,
-    follows_short_life: bool,
+    written_ms: AtomicU64,
+}
+
+#[derive(Default)]
+struct Segments {
+    /// By their first bounds.
+    kept: BTreeMap<Vec<u8>, Kept>,
+    invalidations: u64,
+    rows_max: usize,
+}
+
+struct Kept {
+    segment: Arc<Segment>,
+    valid_from: TimeStamp,
+    charge: Charge,
+}
+
+/// Memory that counts toward the limit until it is dropped.
+struct Charge(Arc<MemoryTier>, u64);
+
+/// Permits a build. It is void after any write to the keyspace.
+#[derive(Clone, Copy)]
+pub(crate) struct Ticket(u64);
+
+/// What a set has at a position.
+pub(crate) enum Found {
+    Segment(Arc<Segment>),
+    /// A segment that was built after the reader's snapshot.
+    TooNew,
+    /// The end of the previous segment and the start of the next one.
+    Gap(Option<Vec<u8>>, Option<Vec<u8>>),
+}
+
+impl Ticket {
+    /// Whether writes may have removed segments.
+    pub(crate) fn follows_write(self) -> bool {
+        self.0 > 0
+    }
+}
+
+impl Keyspace {
+    pub(crate) fn of(key: &[u8]) -> Option<Self> {
+        Some(match physical_key::decode_table_key(key).ok()? {
+            (table, TableKeyKind::Row { .. }) => Self(table, None),
+            (table, TableKeyKind::Index { index, .. }) => Self(table, Some(index)),
+        })
+    }
+
+    pub(crate) fn range(self) -> Range<Key> {
+        self.1
+            .map_or_else(|| physical_key::row_range(self.0), |index| physical_key::index_range(self.0, index))
+    }
+}
+
+/// Removes the segments that a change affects. The change must already count in the regions' data versions.
+pub(crate) fn invalidate(event: &RegionEvent<'_>) {
+    match event {
+        RegionEvent::Write { batch, served } => {
+            served.iter().for_each(|region| region.columns.note_write(batch))
+        }
+        RegionEvent::Ingest { served, .. } | RegionEvent::DeleteRange { served, .. } => {
+            served.iter().for_each(|region| region.columns.clear());
+        }
+        RegionEvent::Role { region, is_leader: false } => region.columns.clear(),
+        // The regions that are served after these have new slots.
+        RegionEvent::Role { .. }
+        | RegionEvent::Snapshot { .. }
+        | RegionEvent::Split { .. }
+        | RegionEvent::Merge { .. } => {}
+    }
+}
+
+impl ColumnSlot {
+    pub(crate) fn note_write(&self, batch: &WriteBatch) {
+        let sets = self.0.read();
+        if sets.is_empty() {
+            return;
+        }
+        let (mut raw, mut charged) = (Vec::new(), SmallVec::<[Keyspace; 8]>::new());
+        for op in batch.ops() {
+            let (WriteOp::Put { cf, key, .. } | WriteOp::Delete { cf, key }) = op;
+            let (key, ts) = match cf {
+                // A value becomes visible only with a record in another family.
+                Cf::Default => continue,
+                Cf::Lock => (&key[..], TimeStamp::ZERO),
+                Cf::Write => split_ts(key).unwrap_or_default(),
+            };
+            raw.clear();
+            let keyspace = decode_raw(key, &mut raw).ok().and_then(|()| Keyspace::of(&raw));
+            let Some((keyspace, set)) = keyspace.and_then(|keyspace| sets.get_key_value(&keyspace)) else {
+                continue;
+            };
+            set.remove(&raw);
+            if *cf == Cf::Write && !charged.contains(keyspace) {
+                charged.push(*keyspace);
+                set.charge_write(ts);
+            }
+        }
+    }
+
+    fn clear(&self) {
+        // Running scans keep their sets, which would miss later writes if they left the map.
+        let mut sets = self.0.write();
+        sets.values().for_each(|set| set.clear());
+        sets.retain(|_, set| Arc::strong_count(set) > 1);
+    }
 }
 
 impl MemoryTier {
     /// `None` without memory.
     pub(crate) fn new(bytes_max: u64, segment_rows: usize) -> Option<Arc<Self>> {
-        let (bytes, ceded, slots, swept_ms) = Default::default();
+        let (bytes, ceded, sets, swept_ms) = Default::default();
         (bytes_max > 0 && segment_rows > 0)
-            .then(|| Arc::new(Self { bytes_max, segment_rows, bytes, ceded, slots, swept_ms }))
+            .then(|| Arc::new(Self { bytes_max, segment_rows, bytes, ceded, sets, swept_ms }))
     }
 
-    /// The segments of a region's version, for a reader that stands above it; `None` if the version is over.
+    /// The segments of a keyspace, for a scan at `read_ts`.
     pub(crate) fn open(
         self: &Arc<Self>,
-        slot: &Arc<ColumnSlot>,
-        version: u64,
+        slot: &ColumnSlot,
+        keyspace: Keyspace,
         read_ts: TimeStamp,
-    ) -> Option<Arc<RegionColumns>> {
-        let mut held = slot.0.lock();
-        let outdated = held.take_if(|columns| columns.version < version);
-        let columns = Arc::clone(held.get_or_insert_with(|| {
-            let (cache, slot) = (Arc::clone(self), Arc::downgrade(slot));
-            let (segments, bytes, credit, read_ms) = Default::default();
-            let first_read_ms = read_ts.physical_ms();
-            let follows_short_life = outdated.as_ref().is_some_and(|before| before.is_young(first_read_ms));
-            Arc::new(RegionColumns {
-                cache,
-                slot,
-                version,
-                segments,
-                bytes,
-                credit,
-                read_ms,
-                first_read_ms,
-                follows_short_life,
-            })
-        }));
-        // Freeing many segments shall not hold up other readers.
-        drop((held, outdated));
-        columns.read_ms.fetch_max(read_ts.physical_ms(), Ordering::Relaxed);
-        (columns.version == version).then_some(columns)
+    ) -> Arc<SegmentSet> {
+        let known = slot.0.read().get(&keyspace).cloned();
+        let set = known
+            .unwrap_or_else(|| Arc::clone(slot.0.write().entry(keyspace).or_insert_with(|| self.new_set())));
+        let now_ms = read_ts.physical_ms();
+        set.read_ms.fetch_max(now_ms, Ordering::Relaxed);
+        if set.written_ms.load(Ordering::Relaxed).saturating_add(QUIET_MS) <= now_ms {
+            set.credit.fetch_max(0, Ordering::Relaxed);
+        }
+        set
+    }
+
+    fn new_set(self: &Arc<Self>) -> Arc<SegmentSet> {
+        let (state, credit, read_ms, written_ms) = Default::default();
+        let (cache, price) = (Arc::clone(self), AtomicI64::new(self.segment_rows as i64));
+        let set = Arc::new(SegmentSet { cache, state, credit, price, read_ms, written_ms });
+        let mut sets = self.sets.lock();
+        if sets.len() == sets.capacity() {
+            sets.retain(|other| other.strong_count() > 0);
+        }
+        sets.push(Arc::downgrade(&set));
+        set
     }
 
     /// Leaves `bytes` of its memory to column files, and returns how much it uses itself.
     pub(super) fn cede(&self, bytes: u64) -> u64 {
         if self.ceded.swap(bytes, Ordering::Relaxed) < bytes && self.is_full() {
-            self.evict(|_| self.is_full());
+            self.all_sets().iter().take_while(|_| self.is_full()).for_each(|set| set.clear());
         }
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Drops the regions with segments in a range that column files will serve.
+    /// Drops the segments in a range that column files will serve.
     pub(super) fn forget(&self, span: &super::Span) {
-        self.evict(|columns| columns.segments.read().range(span.clone()).next().is_some());
+        let has_any = |set: &&Arc<SegmentSet>| set.state.read().kept.range(span.clone()).next().is_some();
+        self.all_sets().iter().filter(has_any).for_each(|set| set.clear());
     }
 
-    fn evict(&self, is_due: impl Fn(&RegionColumns) -> bool) {
-        let slots: Vec<_> = self.slots.lock().iter().filter_map(Weak::upgrade).collect();
-        for slot in slots {
-            let dropped = slot.0.lock().take_if(|columns| is_due(columns));
-            drop(dropped);
-        }
+    fn all_sets(&self) -> Vec<Arc<SegmentSet>> {
+        self.sets.lock().iter().filter_map(Weak::upgrade).collect()
     }
 
     fn is_full(&self) -> bool {
         self.bytes.load(Ordering::Relaxed) + self.ceded.load(Ordering::Relaxed) >= self.bytes_max
     }
 
-    /// Whether another segment may be kept, if need be in place of those of the region that is idle for longest.
+    /// Whether another segment may be kept, if necessary in place of those that have been idle for longest.
     fn make_room(&self, now_ms: u64) -> bool {
         if !self.is_full() {
             return true;
@@ -142,18 +251,11 @@ impl MemoryTier {
         if now_ms < self.swept_ms.load(Ordering::Relaxed).saturating_add(SWEEP_INTERVAL_MS) {
             return false;
         }
-        let read_ms = |slot: &ColumnSlot| {
-            let held = slot.0.lock();
-            let columns = held.as_ref().filter(|columns| columns.bytes.load(Ordering::Relaxed) > 0)?;
-            Some(columns.read_ms.load(Ordering::Relaxed))
-        };
-        let slots: Vec<_> = self.slots.lock().iter().filter_map(Weak::upgrade).collect();
-        let mut idle: Vec<_> = slots.iter().filter_map(|slot| Some((read_ms(slot)?, slot))).collect();
-        idle.retain(|(read_ms, _)| read_ms.saturating_add(IDLE_MS_MIN) <= now_ms);
-        idle.sort_by_key(|(read_ms, _)| *read_ms);
-        for (_, slot) in idle {
-            let dropped = slot.0.lock().take();
-            drop(dropped);
+        let mut idle = self.all_sets();
+        idle.retain(|set| set.read_ms.load(Ordering::Relaxed).saturating_add(IDLE_MS_MIN) <= now_ms);
+        idle.sort_by_cached_key(|set| set.read_ms.load(Ordering::Relaxed));
+        for set in idle {
+            set.clear();
             if !self.is_full() {
                 return true;
             }
@@ -161,142 +263,124 @@ impl MemoryTier {
         self.swept_ms.store(now_ms, Ordering::Relaxed);
         false
     }
-
-    fn register(&self, slot: &Weak<ColumnSlot>) {
-        let mut slots = self.slots.lock();
-        slots.retain(|other| other.strong_count() > 0 && !other.ptr_eq(slot));
-        slots.push(slot.clone());
-    }
 }
 
-impl RegionColumns {
+impl SegmentSet {
     /// Rows of a full segment.
     pub(crate) fn segment_rows(&self) -> usize {
         self.cache.segment_rows
     }
 
-    /// The segment that covers a key; else where the next one begins, if there is one.
-    pub(crate) fn find(&self, key: &[u8]) -> Result<Arc<Segment>, Option<Vec<u8>>> {
-        let segments = self.segments.read();
-        let before = segments.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back();
-        match before {
-            Some((_, segment)) if key < segment.end() => Ok(Arc::clone(segment)),
-            _ => {
-                let next = segments.range::<[u8], _>((Bound::Excluded(key), Bound::Unbounded)).next();
-                Err(next.map(|(start, _)| start.clone()))
-            }
+    /// Looks up the last key up to `bound`, which is included or excluded.
+    pub(crate) fn find(&self, bound: Bound<&[u8]>, read_ts: TimeStamp) -> Found {
+        let state = self.state.read();
+        let before = state.kept.range::<[u8], _>((Bound::Unbounded, bound)).next_back().map(|(_, kept)| kept);
+        let (covers, rest) = match bound {
+            Bound::Included(key) => (before.filter(|own| key < own.segment.end()), Bound::Excluded(key)),
+            Bound::Excluded(key) => (before.filter(|own| key <= own.segment.end()), Bound::Included(key)),
+            Bound::Unbounded => unreachable!("a position has a key"),
+        };
+        match covers {
+            Some(kept) if kept.valid_from <= read_ts => Found::Segment(Arc::clone(&kept.segment)),
+            Some(_) => Found::TooNew,
+            None => Found::Gap(
+                before.map(|kept| kept.segment.end().to_vec()),
+                state.kept.range::<[u8], _>((rest, Bound::Unbounded)).next().map(|(start, _)| start.clone()),
+            ),
         }
     }
 
     /// Notes reads that took, or would have taken, the engine as long as a scan of so many rows.
     pub(crate) fn earn(&self, rows: u64) {
-        if self.credit.load(Ordering::Relaxed) < CREDIT_SEGMENTS_MAX * self.segment_rows() as u64 {
-            self.credit.fetch_add(rows, Ordering::Relaxed);
+        if self.credit.load(Ordering::Relaxed) < CREDIT_SEGMENTS_MAX * self.segment_rows() as i64 {
+            self.credit.fetch_add(rows as i64, Ordering::Relaxed);
         }
     }
 
-    /// Takes the credit for reading a segment from the engine, if there is enough of it and room for the result.
-    pub(crate) fn spend(&self) -> bool {
-        let price = self.segment_rows() as u64;
-        let pay = |credit: u64| credit.checked_sub(price);
-        let now_ms = self.read_ms.load(Ordering::Relaxed);
-        let reserved = if self.follows_short_life && self.is_young(now_ms) {
-            (price / ROWS_PER_RESERVED_SEGMENT).min(CREDIT_SEGMENTS_MAX / 2)
-        } else {
-            0
+    fn charge_write(&self, commit_ts: TimeStamp) {
+        self.written_ms.fetch_max(commit_ts.physical_ms(), Ordering::Relaxed);
+        if self.credit.load(Ordering::Relaxed) > -DEBT_SEGMENTS_MAX * self.segment_rows() as i64 {
+            self.credit.fetch_sub(self.price.load(Ordering::Relaxed), Ordering::Relaxed);
+        }
+    }
+
+    /// Permits a build if there is credit for it and room for the result.
+    pub(crate) fn ticket(&self) -> Option<Ticket> {
+        (self.credit.load(Ordering::Relaxed) >= self.price.load(Ordering::Relaxed)
+            && self.cache.make_room(self.read_ms.load(Ordering::Relaxed)))
+        .then(|| Ticket(self.state.read().invalidations))
+    }
+
+    /// Takes the credit for a build.
+    pub(crate) fn spend(&self) {
+        self.credit.fetch_sub(self.price.load(Ordering::Relaxed), Ordering::Relaxed);
+    }
+
+    /// Keeps a new segment, or new columns of a kept one. Returns false if the ticket is void.
+    pub(crate) fn keep<'c>(
+        &self,
+        ticket: Ticket,
+        segment: &Arc<Segment>,
+        read_ts: TimeStamp,
+        columns: impl Iterator<Item = (&'c ColumnName, &'c Arc<Column>)>,
+    ) -> bool {
+        let mut state = self.state.write();
+        if state.invalidations != ticket.0 {
+            return false;
+        }
+        state.rows_max = state.rows_max.max(segment.rows());
+        self.price.store(self.segment_rows().min(state.rows_max + BUILD_ROWS) as i64, Ordering::Relaxed);
+        let below = (Bound::Unbounded, Bound::Excluded(segment.end()));
+        let other = state.kept.range_mut::<[u8], _>(below).next_back().map(|(_, kept)| kept);
+        let kept = match other.filter(|other| other.segment.end() > segment.start()) {
+            Some(kept) if Arc::ptr_eq(&kept.segment, segment) => kept,
+            // Another request has built a segment of some of these keys.
+            Some(_) => return true,
+            None => {
+                let mut charge = Charge(Arc::clone(&self.cache), 0);
+                charge.grow(segment.bytes());
+                let kept = Kept { segment: Arc::clone(segment), valid_from: read_ts, charge };
+                state.kept.entry(segment.start().to_vec()).or_insert(kept)
+            }
         };
-        self.credit.load(Ordering::Relaxed) >= price * (1 + reserved)
-            && self.cache.make_room(now_ms)
-            && self.credit.fetch_update(Ordering::Relaxed, Ordering::Relaxed, pay).is_ok()
-    }
-
-    fn is_young(&self, now_ms: u64) -> bool {
-        now_ms < self.first_read_ms.saturating_add(SHORT_LIFE_MS)
-    }
-
-    /// Keeps a segment, unless another request has made one of some of its keys meanwhile. Tells whether it is kept.
-    pub(crate) fn keep(&self, segment: &Arc<Segment>) -> bool {
-        let mut segments = self.segments.write();
-        let before =
-            segments.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(segment.end()))).next_back();
-        if let Some((_, other)) = before.filter(|(_, before)| before.end() > segment.start()) {
-            return Arc::ptr_eq(other, segment);
-        }
-        if segments.is_empty() {
-            self.cache.register(&self.slot);
-        }
-        segments.insert(segment.start().to_vec(), Arc::clone(segment));
-        self.count(segment.bytes());
+        columns.for_each(|(name, column)| kept.charge.grow(segment.add_column(name, column)));
         true
     }
 
-    /// Counts memory that one of the segments has taken.
-    pub(crate) fn count(&self, bytes: usize) {
-        self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
-        self.cache.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+    fn remove(&self, key: &[u8]) {
+        let mut state = self.state.write();
+        state.invalidations += 1;
+        let before = state.kept.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back();
+        if let Some(start) =
+            before.filter(|(_, kept)| key < kept.segment.end()).map(|(start, _)| start.clone())
+        {
+            state.kept.remove(&start);
+        }
+    }
+
+    fn clear(&self) {
+        let mut state = self.state.write();
+        state.invalidations += 1;
+        let kept = std::mem::take(&mut state.kept);
+        // Freeing many segments must not delay readers.
+        drop((state, kept));
+    }
+}
+
+impl Charge {
+    fn grow(&mut self, bytes: usize) {
+        self.1 += bytes as u64;
+        self.0.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         metrics::gauge!("tidewater_kv_column_cache_bytes").increment(bytes as f64);
     }
 }
 
-impl Drop for RegionColumns {
+impl Drop for Charge {
     fn drop(&mut self) {
-        let bytes = *self.bytes.get_mut();
-        if bytes > 0 {
-            self.cache.bytes.fetch_sub(bytes, Ordering::Relaxed);
-            metrics::gauge!("tidewater_kv_column_cache_bytes").decrement(bytes as f64);
-        }
+        self.0.bytes.fetch_sub(self.1, Ordering::Relaxed);
+        metrics::gauge!("tidewater_kv_column_cache_bytes").decrement(self.1 as f64);
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use tidewater_columnar::SegmentKeys;
-
-    use super::*;
-
-    fn segment(start: &str, end: &str) -> Arc<Segment> {
-        let mut keys = SegmentKeys::default();
-        keys.push(start.as_bytes());
-        Arc::new(Segment::new(start.into(), end.into(), keys))
-    }
-
-    fn at(ms: u64) -> TimeStamp {
-        TimeStamp::compose(ms, 0)
-    }
-
-    #[test]
-    fn segments_do_not_overlap_and_end_with_their_version() {
-        let (cache, slot) = (MemoryTier::new(1 << 20, 4).unwrap(), Arc::default());
-        let columns = cache.open(&slot, 7, at(1)).unwrap();
-        for (start, end) in [("c", "e"), ("d", "f"), ("b", "d"), ("a", "z"), ("e", "g"), ("k", "m")] {
-            columns.keep(&segment(start, end));
-        }
-        let find = |key: &str| columns.find(key.as_bytes()).map(|segment| segment.start().to_vec());
-        assert_eq!([find("c"), find("d"), find("e")], [Ok("c".into()), Ok("c".into()), Ok("e".into())]);
-        assert_eq!(
-            [find("a"), find("g"), find("m")],
-            [Err(Some("c".into())), Err(Some("k".into())), Err(None)]
-        );
-        drop(columns);
-        assert!(cache.open(&slot, 8, at(2)).unwrap().find(b"c").is_err());
-        assert!(cache.open(&slot, 7, at(3)).is_none());
-        assert_eq!(cache.bytes.load(Ordering::Relaxed), 0);
-    }
-
-    #[test]
-    fn only_an_idle_region_gives_way() {
-        let cache = MemoryTier::new(1, 4).unwrap();
-        let (first, second) = (Arc::default(), Arc::default());
-        let may_read = |slot, ms| {
-            let columns = cache.open(slot, 1, at(ms)).unwrap();
-            columns.earn(4);
-            columns.spend()
-        };
-        assert!(!cache.open(&first, 1, at(1_000)).unwrap().spend(), "nothing was read yet");
-        assert!(may_read(&first, 1_000));
-        cache.open(&first, 1, at(1_000)).unwrap().keep(&segment("a", "b"));
-        assert!(!may_read(&second, 30_000));
-        assert!(may_read(&second, 61_000));
-        assert!(cache.open(&first, 1, at(62_000)).unwrap().find(b"a").is_err());
-    }
-}
+mod tests;

@@ -22,6 +22,8 @@ const READS_PER_TURN: u32 = 16;
 const BLOCKS_PER_TURN: u32 = 4;
 /// The first turn may run among the tasks that serve the network: it ends after reads of this many rows.
 const FIRST_TURN_ROWS: usize = 384;
+/// A row from the engine takes as long as this many from the column cache.
+const CACHED_ROWS_PER_ROW: usize = 16;
 /// A read from the column cache is this many times as long as a full chunk, so that it covers a whole segment.
 const CACHED_CHUNKS: usize = 8;
 /// Selected rows are collected into a chunk until their batches have this size or number.
@@ -149,7 +151,15 @@ impl Scan {
         }
         let batches = match columns.read(&mut source, cached_rows, demand, eval)? {
             None => self.rows.read(&mut source, rows, demand, eval)?,
-            batches => batches,
+            batches => {
+                // Moving to another thread costs more than a few thousand cached rows.
+                let cost =
+                    (source.given() - given) as usize / CACHED_ROWS_PER_ROW + ranges - source.ranges_left();
+                if let Some(read) = self.first_turn_rows.as_mut().filter(|_| !columns.reads_blocks()) {
+                    *read = read.saturating_sub(rows) + cost;
+                }
+                batches
+            }
         };
         columns.note(source.given() - given, ranges - source.ranges_left());
         Ok(batches)

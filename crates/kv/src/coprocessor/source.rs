@@ -74,9 +74,10 @@ pub(crate) struct ReadView {
 
 /// The source to try before the rows, if any.
 pub(super) fn columnar_source(cursor: &RangeSource, outputs: &Arc<Outputs>) -> Option<Box<dyn ScanSource>> {
-    let view = Some(cursor.view()).filter(|_| cursor.is_plain())?;
+    let view = cursor.view();
     if view.parts.is_empty() {
-        return Some(Box::new(memory::SegmentReader::new(view.cached.clone()?, Arc::clone(outputs))));
+        let cached = view.cached.clone().filter(|_| cursor.is_dense())?;
+        return Some(Box::new(memory::SegmentReader::new(cached, Arc::clone(outputs), view.read_ts)));
     }
-    Some(Box::new(files::FileSource::new(outputs)?))
+    Some(Box::new(cursor.is_plain().then(|| files::FileSource::new(outputs))??))
 }

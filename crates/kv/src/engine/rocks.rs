@@ -319,6 +319,11 @@ impl Engine for RocksEngine {
         Some(self.block_cache.lock().1)
     }
 
+    fn unused_block_cache_bytes(&self) -> usize {
+        let (cache, capacity) = &*self.block_cache.lock();
+        capacity.saturating_sub(cache.get_usage())
+    }
+
     fn resize_block_cache(&self, bytes: usize) {
         let (cache, capacity) = &mut *self.block_cache.lock();
         cache.set_capacity(bytes);

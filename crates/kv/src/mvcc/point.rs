@@ -169,7 +169,7 @@ impl<'a> PointGetter<'a> {
             });
             return Ok(Found { value, newest });
         }
-        Ok(Found { value: None, newest: None })
+        Ok(Found { value: None, newest: is_newest.then_some(Newest::ABSENT) })
     }
 }
 

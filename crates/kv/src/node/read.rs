@@ -79,6 +79,7 @@ impl Node {
             Keys::Ascending(start, end) | Keys::Descending(start, end) | Keys::Handles(start, end) => {
                 region.contains(start) && region.clamp(start, end).1 == end
             }
+            _ => false,
         };
         api::check_keys(Some(context), KeyMode::Txn, parts.iter().map(|part| part.start())).ok()?;
         let options = parts.iter().all(is_inside).then(|| convert::read_options(Some(context), version))?;
@@ -103,6 +104,7 @@ impl Node {
                 Keys::Descending(start, end) => {
                     self.read_range(&region, start..end, Direction::Backward, &options, &mut visit).ok()?
                 }
+                _ => return None,
             }
             if !continues {
                 break;
@@ -347,7 +349,8 @@ impl Node {
         let version = version.filter(|_| options.passable.resolved.is_empty() && region.version.is_quiet());
         let ticket = self.scheduler.rows.ticket();
         let (snapshot, parts) = self.columns.snapshot();
-        let cached = version.and_then(|version| self.cached_region(&region, version, options.read_ts));
+        let cached =
+            (has_versions && !options.read_ts.is_max()).then(|| self.cached_region(&region)).flatten();
         let version = version.filter(|_| request.is_cache_enabled);
         let view = coprocessor::ReadView {
             snapshot,
@@ -377,17 +380,11 @@ impl Node {
         }
     }
 
-    /// The column cache for a snapshot that was just taken, if no write has begun since `version` was seen.
-    fn cached_region(
-        &self,
-        region: &Arc<Region>,
-        version: u64,
-        read_ts: TimeStamp,
-    ) -> Option<coprocessor::CachedRegion> {
-        let is_exact = region.version.current() == Some(version) && region.is_current();
-        let columns =
-            self.columns.memory.as_ref().filter(|_| is_exact)?.open(&region.columns, version, read_ts)?;
-        Some(coprocessor::CachedRegion { region: Arc::clone(region), columns })
+    /// The column cache for a request that has checked the in-memory locks.
+    fn cached_region(&self, region: &Arc<Region>) -> Option<coprocessor::CachedRegion> {
+        let cache = Arc::clone(self.columns.memory.as_ref().filter(|_| region.is_current())?);
+        let (region, engine) = (Arc::clone(region), Arc::clone(&self.scheduler.engine));
+        Some(coprocessor::CachedRegion { region, cache, engine })
     }
 
     /// Whether the region's data has versions. They begin soon after the first request that asks for them, which does

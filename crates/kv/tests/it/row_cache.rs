@@ -114,7 +114,8 @@ async fn a_hot_range_of_handles_is_read_without_the_engine() {
         store.get(key, 20).await;
     }
     store.write(30, &[(&keys[3], "new")]).await;
-    for (ts, missing_keys) in [(20, 2), (40, 1)] {
+    // The first read caches that a key is absent.
+    for (ts, missing_keys) in [(20, 2), (40, 0)] {
         let (values, engine_reads) = read(Keys::Handles(start, end), ts).await.unwrap();
         assert_eq!(values, read(Keys::Ascending(start, end), ts).await.unwrap().0);
         assert_eq!(values.len(), 19);
@@ -122,7 +123,7 @@ async fn a_hot_range_of_handles_is_read_without_the_engine() {
         assert!((missing_keys..=2 * missing_keys).contains(&engine_reads), "{engine_reads} at {ts}");
     }
     assert_eq!(read(Keys::Handles(start, keys[7].as_bytes()), 40).await.unwrap().1, 0);
-    // The lock of an insert stops the read, although its key is not cached.
+    // The lock of an insert stops the read, although its key is cached as absent.
     assert!(store.prewrite(prewrite(50, &[(&keys[7], "inserted")])).await.errors.is_empty());
     assert_eq!(read(Keys::Handles(start, end), 60).await, None);
 }

@@ -366,3 +366,47 @@ async fn a_large_commit_meets_a_row_at_any_place_among_its_keys() {
         assert!(matches!(code(&mut large, "COMMIT").await, 1062 | 9007), "{id}");
     }
 }
+
+/// Scans in both directions are frequent enough to be cached, and every commit replaces some of their segments.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cached_scans_see_whole_transactions() {
+    const ROWS: u32 = 200;
+    for regions in [Regions::One, Regions::Many] {
+        let database = open(regions).await;
+        let mut session = root(&database);
+        let rows: Vec<_> = (0..ROWS).map(|id| format!("({id}, 0)")).collect();
+        let table = "CREATE TABLE t (id INT PRIMARY KEY, n INT, KEY (n))";
+        run(&mut session, &format!("{table}; INSERT INTO t VALUES {}", rows.join(","))).await.expect("rows");
+        let clients = [(1, 0), (2, 1), (3, 2)].map(|(mut step, client): (u32, u32)| {
+            let mut session = root(&database);
+            tokio::spawn(async move {
+                for round in 1..=12 {
+                    step = step.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
+                    let (own, other) = (client, 3 + (step >> 8) % (ROWS - 3));
+                    let transfer =
+                        format!("UPDATE t SET n = n + IF(id = {own}, 1, -1) WHERE id IN ({own}, {other})");
+                    run(&mut session, &transfer).await.expect("a transfer");
+                    for (key, order) in
+                        [("PRIMARY", "id"), ("PRIMARY", "id DESC"), ("n", "n"), ("n", "n DESC")]
+                    {
+                        let sql = format!(
+                            "SELECT SQL_NO_CACHE COUNT(*), SUM(n), SUM(n * (id = {own}))
+                            FROM (SELECT * FROM t FORCE INDEX ({key}) ORDER BY {order} LIMIT 999) ordered"
+                        );
+                        let expected = vec![vec![ROWS.to_string(), "0".to_owned(), round.to_string()]];
+                        assert_eq!(
+                            run(&mut session, &sql).await.expect("sums"),
+                            Answer::Rows(expected),
+                            "{order}"
+                        );
+                    }
+                }
+                session.close().await;
+            })
+        });
+        for client in clients {
+            client.await.expect("a task does not panic");
+        }
+        database.close().await;
+    }
+}

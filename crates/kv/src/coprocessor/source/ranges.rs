@@ -79,7 +79,8 @@ pub(crate) struct RangeSource {
     range_counts: Option<Vec<i64>>,
     /// Which entries of an index may be left out.
     loose: Option<LooseScan>,
-    /// The end of the range being read.
+    /// The bounds of the range being read.
+    range_start: Bytes,
     range_end: Bytes,
     /// Where the last read ended, if it was from a column file. `last_key` is then approximate.
     window_end: Option<Bytes>,
@@ -118,6 +119,7 @@ impl RangeSource {
             stop_at_bytes: u64::MAX,
             range_counts: None,
             loose: None,
+            range_start: Bytes::new(),
             range_end: Bytes::new(),
             window_end: None,
             has_deferred_rows: false,
@@ -214,7 +216,12 @@ impl RangeSource {
 
     /// Whether it gives all rows in ascending order, and does not count them by ranges.
     pub(crate) fn is_plain(&self) -> bool {
-        self.direction == Direction::Forward && self.loose.is_none() && self.range_counts.is_none()
+        self.direction == Direction::Forward && self.is_dense()
+    }
+
+    /// Whether it gives all rows, and does not count them by ranges.
+    pub(super) fn is_dense(&self) -> bool {
+        self.loose.is_none() && self.range_counts.is_none()
     }
 
     /// Where the rows came from.
@@ -273,11 +280,39 @@ impl RangeSource {
 
     /// Up to `rows` of the next rows of a plain source, if the memory tier has them.
     pub(super) fn read_cached(&mut self, segments: &mut SegmentReader, rows: usize) -> Option<Vec<Batch>> {
-        self.next_key().filter(|key| segments.covers(&self.view, key))?;
+        self.next_key().filter(|key| segments.covers(key, &[], Direction::Forward))?;
         self.ranges_mut();
         let batches = segments.take(&mut self.ranges, rows, &mut self.first_key, &mut self.last_key);
         self.given += batches.iter().map(|batch| batch.rows.count() as u64).sum::<u64>();
         (!batches.is_empty()).then_some(batches)
+    }
+
+    /// Like [`Self::read_cached`], for a descending scan. The batch is in ascending order.
+    pub(super) fn read_cached_backward(
+        &mut self,
+        segments: &mut SegmentReader,
+        rows: usize,
+    ) -> Option<Batch> {
+        if self.is_stopped() || !self.hot.is_empty() {
+            return None;
+        }
+        let mut range = if self.in_range {
+            KeyRange { start: self.range_start.clone(), end: Bytes::copy_from_slice(&self.last_key) }
+        } else {
+            self.ranges.front().filter(|range| !is_point(range, self.int_handles))?.clone()
+        };
+        if range.start >= range.end || !segments.covers(&range.start, &range.end, Direction::Backward) {
+            return None;
+        }
+        if !std::mem::take(&mut self.in_range) {
+            self.ranges.pop_front();
+        }
+        let batch = segments.take_last(&mut range, rows, &mut self.last_key);
+        if range.start < range.end {
+            self.ranges.push_front(range);
+        }
+        self.given += batch.as_ref()?.rows.count() as u64;
+        batch
     }
 
     /// Hands up to `rows` rows to `take`.
@@ -413,7 +448,7 @@ impl RangeSource {
             return false;
         };
         self.in_range = true;
-        self.range_end = range.end.clone();
+        (self.range_start, self.range_end) = (range.start.clone(), range.end.clone());
         if let Some(counts) = &mut self.range_counts {
             counts.push(0);
         }

@@ -9,7 +9,7 @@ use futures::stream::{BoxStream, StreamExt};
 use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::types::Types;
 
@@ -18,12 +18,19 @@ const ROUND_WAIT_MAX: Duration = Duration::from_millis(4);
 /// A new commit index waits this long for entries to travel with.
 const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(2);
 
+/// With fewer concurrent proposals, a round does not wait for more.
+const GATHERED_MIN: usize = 8;
+
 /// Collects the proposals that arrive during a round, and submits them together when it ends. A follower takes one
 /// request at a time, so they could not be replicated earlier anyway.
+///
+/// The writers that a round has answered tend to return together. The first of them would get a round of its own and
+/// delay all others, so after a busy round the next one waits for them, at most twice as long as that round took.
 #[derive(Default)]
 pub(crate) struct Rounds {
     state: Mutex<State>,
     ended: Notify,
+    gathered: Notify,
 }
 
 type Proposal = Box<dyn FnOnce(InFlight) -> BoxFuture<'static, ()> + Send>;
@@ -33,26 +40,57 @@ struct State {
     in_flight: usize,
     /// Present while a task is submitting, so that no proposal overtakes another.
     waiting: Option<Vec<Proposal>>,
+    /// The start of the current round, and the number of its proposals.
+    round: Option<(Instant, usize)>,
+    /// The number of proposals that the next round waits for, and until when.
+    expected: Option<(usize, Instant)>,
 }
 
 /// Held until a proposal has its response.
 pub(crate) struct InFlight(Arc<Rounds>);
 
+impl State {
+    fn begin(&mut self, proposals: usize) {
+        self.in_flight += proposals;
+        self.round.get_or_insert_with(|| (Instant::now(), 0)).1 += proposals;
+        self.expected = None;
+    }
+
+    fn end(&mut self) {
+        let Some((started, proposals)) = self.round.take() else { return };
+        let writers = proposals + self.waiting.as_ref().map_or(0, Vec::len);
+        self.expected = (writers >= GATHERED_MIN)
+            .then(|| (writers, Instant::now() + 2 * started.elapsed().min(ROUND_WAIT_MAX)));
+    }
+
+    /// Until when the next round waits, unless it has enough proposals.
+    fn gathers_until(&self, proposals: usize) -> Option<Instant> {
+        self.expected
+            .filter(|(count, deadline)| proposals < *count && Instant::now() < *deadline)
+            .map(|(_, at)| at)
+    }
+}
+
 impl Rounds {
-    /// Runs `proposal` now if no round is in progress, and otherwise in the background.
+    /// Runs `proposal` now if no round is in progress or being gathered, and otherwise in the background.
     pub(crate) async fn submit(self: &Arc<Self>, proposal: Proposal) {
         {
             let mut state = self.state.lock();
+            let expected = state.expected.map(|(count, _)| count);
             if let Some(waiting) = &mut state.waiting {
-                return waiting.push(proposal);
+                waiting.push(proposal);
+                if expected == Some(waiting.len()) {
+                    self.gathered.notify_waiters();
+                }
+                return;
             }
-            if state.in_flight > 0 {
+            if state.in_flight > 0 || state.gathers_until(1).is_some() {
                 state.waiting = Some(vec![proposal]);
                 drop(state);
                 tokio::spawn(self.clone().submit_waiting());
                 return;
             }
-            state.in_flight += 1;
+            state.begin(1);
         }
         proposal(InFlight(self.clone())).await;
     }
@@ -63,6 +101,10 @@ impl Rounds {
             if self.state.lock().in_flight > 0 {
                 let _ = timeout(ROUND_WAIT_MAX, ended).await;
             }
+            let gathered = self.gathered.notified();
+            if let Some(deadline) = self.gathers_until() {
+                let _ = timeout_at(deadline, gathered).await;
+            }
             let Some(proposals) = self.take_waiting() else { return };
             for proposal in proposals {
                 proposal(InFlight(self.clone())).await;
@@ -70,10 +112,15 @@ impl Rounds {
         }
     }
 
+    fn gathers_until(&self) -> Option<Instant> {
+        let state = self.state.lock();
+        state.gathers_until(state.waiting.as_ref()?.len())
+    }
+
     fn take_waiting(&self) -> Option<Vec<Proposal>> {
         let mut state = self.state.lock();
         let proposals = state.waiting.take().filter(|waiting| !waiting.is_empty())?;
-        state.in_flight += proposals.len();
+        state.begin(proposals.len());
         state.waiting = Some(Vec::new());
         Some(proposals)
     }
@@ -84,6 +131,7 @@ impl Drop for InFlight {
         let mut state = self.0.state.lock();
         state.in_flight -= 1;
         if state.in_flight == 0 {
+            state.end();
             self.0.ended.notify_waiters();
         }
     }
@@ -132,5 +180,36 @@ mod tests {
         rounds.submit(proposal(3)).await;
         assert_eq!(submitted.recv().await.unwrap().0, 3);
         assert!(started.elapsed() >= ROUND_WAIT_MAX);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_round_waits_for_the_writers_of_a_busy_one_but_not_forever() {
+        let rounds = Arc::new(Rounds::default());
+        let (sender, mut submitted) = tokio::sync::mpsc::unbounded_channel();
+        let submit = async |count: usize| {
+            for sender in std::iter::repeat_n(sender.clone(), count) {
+                rounds
+                    .submit(Box::new(move |flight| Box::pin(async move { drop(sender.send(flight)) })))
+                    .await;
+            }
+        };
+        // Ends the round after 3 ms, and returns its size.
+        let mut round = async || {
+            tokio::time::sleep(Duration::from_millis(3)).await;
+            std::iter::from_fn(|| submitted.try_recv().ok()).collect::<Vec<_>>().len()
+        };
+        submit(8).await;
+        assert_eq!(round().await, 1);
+        submit(1).await;
+        assert_eq!(round().await, 8);
+        submit(1).await;
+        assert_eq!(round().await, 0);
+        submit(7).await;
+        assert_eq!(round().await, 8);
+        submit(2).await;
+        tokio::time::sleep(2 * ROUND_WAIT_MAX).await;
+        assert_eq!(round().await, 2);
+        submit(2).await;
+        assert_eq!((round().await, round().await), (1, 1));
     }
 }

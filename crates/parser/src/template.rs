@@ -58,9 +58,12 @@ impl<'a> Literals<'a> {
             let (lexeme, previous) = (lexemes[index], lexemes[index - 1]);
             match lexeme.kind {
                 Kind::Parameter => return None,
-                Kind::LeftParen => {
-                    lists.push(previous.kind == Kind::Comma || is_word(previous, &["IN", "VALUES", "VALUE"]))
-                }
+                Kind::LeftParen => lists.push(
+                    matches!(
+                        previous.kind,
+                        Kind::Comma | Kind::Eq | Kind::Lt | Kind::Le | Kind::Gt | Kind::Ge
+                    ) || is_word(previous, &["IN", "VALUES", "VALUE"]),
+                ),
                 Kind::RightParen => _ = lists.pop(),
                 // Adjacent strings form one literal.
                 Kind::String if lexemes[index + 1].kind == Kind::String => {}
@@ -233,6 +236,13 @@ impl Values {
                 Expr::Subquery(query) => self.query(query),
                 value => self.value(value),
             },
+            Expr::Binary { left, op, right } if op.is_comparison() => {
+                if let (Expr::Row(columns), Expr::Row(values)) = (&**left, &**right)
+                    && columns.iter().all(is_column)
+                {
+                    values.iter().for_each(|value| self.value(value));
+                }
+            }
             Expr::Like { expr, pattern, .. } if is_column(expr) => self.value(pattern),
             Expr::Between { expr, low, high, .. } if is_column(expr) => {
                 self.value(low);
@@ -266,6 +276,7 @@ mod tests {
             "DELETE FROM t WHERE a = 18446744073709551615 OR a IN (SELECT b FROM u WHERE c < [7]) OR b = -'1'",
             "INSERT INTO t VALUES ([1], ROUND(1.5, 0)), ([-0.5], x'00') ON DUPLICATE KEY UPDATE n = n + [1]",
             "SELECT a LIKE 'x' FROM t WHERE a LIKE ['x%'] AND b = (SELECT MAX(b) FROM u WHERE c = [-1.5e0])",
+            "SELECT (a, b) < (1, 2) FROM t WHERE (a, b) < (['x'], [-2]) AND (a, b + 1) = (3, 4) AND c = (5 * 6)",
             "UPDATE t SET a = ['x'], b = b - [2], c = c + INTERVAL 1 DAY WHERE NOT d >= [.5]",
         ] {
             let (sql, mode) = (marked.replace(['[', ']'], ""), SqlMode::default());

@@ -284,8 +284,12 @@ impl<'a> Optimizer<'a> {
                 self.enforce(task, required)
             }
             Logical::Sort { child, by } => {
-                let task = self.sort(child, by)?;
-                if begins_with(by, &required.order) { Ok(task) } else { self.enforce(task, required) }
+                if begins_with(by, &required.order) {
+                    // SKIP LOCKED keeps a limit above the sort, which an index in this order can still stop early for.
+                    return self.sort(child, by, required.rows_wanted);
+                }
+                let task = self.sort(child, by, None)?;
+                self.enforce(task, required)
             }
             Logical::Lock { child, targets, wait, shared } => {
                 self.lock(child, targets, *wait, *shared, required)

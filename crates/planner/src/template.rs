@@ -13,7 +13,7 @@ use tidewater_stats::{StatsProvider, TableStats};
 use tidewater_types::{Charset, Collation, Datum, EvalType, FieldType, SqlMode, Time, TypeCode, TypeFlags};
 
 use crate::binder::{Binder, is_whole};
-use crate::expr_tools::{column_ids, correlated_ids, has_parameter, visit};
+use crate::expr_tools::{as_call, column_ids, correlated_ids, has_parameter, visit};
 use crate::logical::Logical;
 use crate::ranges::{RangeColumn, derive};
 use crate::{Plan, PlanContext, PlanError};
@@ -23,6 +23,8 @@ const FEW_ROWS: u64 = 16;
 /// Neither are those of values that occur in less than this share of the rows, and in fewer than this number.
 const RARE_SHARE: f64 = 0.02;
 const RARE_ROWS_MAX: f64 = 128.0;
+/// Each comparison within an OR costs an estimate per execution.
+const COMBINED_COMPARISONS_MAX: usize = 8;
 
 /// Where the parameters of a template come from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -220,26 +222,51 @@ impl ValueDependence {
             let Logical::DataSource(source) = node else { return };
             let own = source.conditions.iter().filter(|condition| correlated_ids(condition).is_empty());
             let own: Vec<_> = own.map(|condition| (column_ids(condition), condition)).collect();
+            let combined = own.iter().filter(|(ids, _)| ids.len() > 1);
+            let parts: Vec<_> =
+                combined.filter_map(|(_, condition)| combined_comparisons(condition)).flatten().collect();
             for (scan, column) in source.all_columns.iter() {
                 let ScanColumn::Column(offset) = scan else { continue };
-                let conditions =
-                    own.iter().filter(|(ids, _)| ids.len() == 1 && ids.contains(&column.unique_id));
-                let conditions: Vec<Expr> = conditions.map(|(_, condition)| (*condition).clone()).collect();
-                let (info, field_type) = (&source.table.info, column.field_type.clone());
-                if conditions.iter().any(has_parameter)
-                    && !is_uniform(&source.table_stats, info.columns[*offset].id, &conditions)
-                {
-                    self.filters.push(ColumnFilter {
-                        table: info.id,
-                        id: info.columns[*offset].id,
-                        is_handle: info.handle_column().is_some_and(|handle| handle.offset == *offset),
-                        column: RangeColumn { unique_id: column.unique_id, field_type, length: -1 },
-                        conditions,
-                    });
+                let whole = own.iter().filter(|(ids, _)| ids.len() == 1 && ids.contains(&column.unique_id));
+                let whole: Vec<Expr> = whole.map(|(_, condition)| (*condition).clone()).collect();
+                let parts = parts.iter().filter(|part| column_ids(part).contains(&column.unique_id));
+                let info = &source.table.info;
+                for conditions in parts.map(|part| vec![(*part).clone()]).chain([whole]) {
+                    if conditions.iter().any(has_parameter)
+                        && !is_uniform(&source.table_stats, info.columns[*offset].id, &conditions)
+                    {
+                        let field_type = column.field_type.clone();
+                        self.filters.push(ColumnFilter {
+                            table: info.id,
+                            id: info.columns[*offset].id,
+                            is_handle: info.handle_column().is_some_and(|handle| handle.offset == *offset),
+                            column: RangeColumn { unique_id: column.unique_id, field_type, length: -1 },
+                            conditions,
+                        });
+                    }
                 }
             }
         });
     }
+}
+
+/// The parts of an OR or a NOT that consists of a few comparisons of columns with constants, such as
+/// `a = ? AND id < ? OR a < ?`.
+pub(crate) fn combined_comparisons(condition: &Expr) -> Option<Vec<&Expr>> {
+    let (mut pending, mut parts) =
+        (vec![condition.as_call("or").or(condition.as_call("not")).map(|_| condition)?], Vec::new());
+    while let Some(expr) = pending.pop() {
+        match as_call(expr)? {
+            ("and" | "or" | "not", operands) => pending.extend(operands),
+            ("eq" | "ne" | "lt" | "le" | "gt" | "ge" | "in" | "isnull", [Expr::Column(_), values @ ..])
+                if values.iter().all(Expr::is_constant) && parts.len() < COMBINED_COMPARISONS_MAX =>
+            {
+                parts.push(expr)
+            }
+            _ => return None,
+        }
+    }
+    Some(parts)
 }
 
 /// Whether the conditions name single values, and no value of the column would call for another plan.

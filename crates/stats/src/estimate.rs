@@ -72,7 +72,9 @@ impl ColumnStats {
             after.push(0xff);
             let in_histogram = self.histogram.rows_below(&after) - self.histogram.rows_below(prefix);
             let known = top + in_histogram;
-            return if known >= 1.0 { known } else { average.min(self.total()) };
+            // A prefix with more rows than a bucket would be on a boundary.
+            let bucket_rows = self.histogram.total() / self.histogram.buckets.len().max(1) as f64;
+            return if known >= 1.0 { known } else { average.min(self.total()).min(bucket_rows.max(1.0)) };
         }
         if let Some(top) = self.top_n.iter().find(|top| top.value == prefix) {
             return top.count;

@@ -55,6 +55,15 @@ fn a_skewed_column() {
 }
 
 #[test]
+fn an_absent_index_prefix_is_rare_however_few_prefixes_there_are() {
+    let stats = analyze(&[Some(1), Some(2)].repeat(1_000));
+    let types = [FieldType::int(), FieldType::int()];
+    let rows =
+        |value| stats.index_rows(IndexId(1), &[KeyRange::point(vec![Datum::Int(value)])], &types, false);
+    assert_eq!((rows(2), rows(3)), (1_000.0, 1.0));
+}
+
+#[test]
 fn joins_of_skewed_columns_are_larger_where_the_same_values_are_frequent() {
     let mut dice = SmallRng::seed_from_u64(2);
     let mut column = |offset: i64| -> Vec<_> {

@@ -37,6 +37,9 @@ pub(crate) fn source_selectivity(source: &DataSource, conditions: &[Expr], estim
         }
         share *= match as_call(condition) {
             Some(("not", [inner])) if is_open_like(inner) => 0.9,
+            Some(("not", [list])) if list.as_call("in").is_some() && !facts[position].is_deferred => {
+                (1.0 - source_selectivity(source, std::slice::from_ref(list), estimator)).max(1.0 / rows)
+            }
             // Equality with a parameter or an outer column.
             Some(("eq", _)) => estimator.selectivity(condition),
             Some(("lt" | "le" | "gt" | "ge", _)) if facts[position].is_deferred => {

@@ -1,6 +1,6 @@
 //! Which scans are expected to read the column cache, and what runtime filters save on column scans.
 //!
-//! A write drops the cached columns of its region, so only tables that have not changed since ANALYZE qualify. Tables
+//! Writes remove columns from the cache, so only tables that have not changed since ANALYZE qualify. Tables
 //! with a usable columnar replica are priced by `replica` instead.
 
 use tidewater_expr::Expr;

@@ -44,7 +44,11 @@ impl Optimizer<'_> {
             {
                 continue;
             }
-            if let Some(merged) = self.index_merge(source, position, parts)? {
+            // The parts exclude each other by negations, which no value turns into ranges.
+            let wants_values = self.wants_values.get();
+            let merged = self.index_merge(source, position, parts)?;
+            self.wants_values.set(wants_values);
+            if let Some(merged) = merged {
                 let merged = self.enforce(merged, required)?;
                 if merged.cost < best.cost_at_root() || source.hints.merge == Some(true) {
                     best = merged;

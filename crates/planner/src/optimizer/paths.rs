@@ -1,7 +1,7 @@
 //! The ways into a table: its rows by handle, and each index.
 
 use tidewater_catalog::{HandleKind, IndexInfo};
-use tidewater_expr::Expr;
+use tidewater_expr::{EvalContext, Expr};
 use tidewater_plan::ScanColumn;
 use tidewater_stats::KeyRange;
 use tidewater_types::FieldType;
@@ -12,6 +12,7 @@ use crate::estimate::source_selectivity;
 use crate::expr_tools::{as_call, column_ids, has_parameter, is_deferred, is_unknown, same};
 use crate::logical::{DataSource, handle_scan_columns};
 use crate::ranges::{DynamicRanges, RangeColumn, Ranges, Shape, derive, shape};
+use crate::template::combined_comparisons;
 
 /// Far below the number of ranges at which a column is given up, along with the conditions that count as exact.
 const NARROWED_RANGES_MAX: usize = 1024;
@@ -116,8 +117,9 @@ impl Optimizer<'_> {
             paths.push(table);
         }
         if self.vars.keep_parameters && paths.iter().all(|path| path.points.is_none()) {
-            self.wants_values
-                .set(self.wants_values.get() || paths.iter().any(|path| wants_values(source, path)));
+            self.wants_values.set(
+                self.wants_values.get() || paths.iter().any(|path| wants_values(source, path, self.eval)),
+            );
         }
         paths
     }
@@ -319,8 +321,8 @@ fn deferred_points(source: &DataSource, shape: &Shape, width: usize) -> Option<V
     (items.len() <= BATCH_POINTS_MAX).then(|| items.iter().map(key).collect())
 }
 
-/// Whether literals may restrict a path further than parameters do: `a = ? OR b = ?`, `? IS NULL OR a = ?`.
-fn wants_values(source: &DataSource, path: &Path) -> bool {
+/// Whether literals may restrict a path further than parameters do, as in `? IS NULL OR a = ?`.
+fn wants_values(source: &DataSource, path: &Path, eval: &EvalContext) -> bool {
     let columns: Vec<RangeColumn> = path.key.iter().map(|(_, column)| column.clone()).collect();
     let reads = |condition: &Expr, columns: &[RangeColumn]| {
         let ids = column_ids(condition);
@@ -339,7 +341,13 @@ fn wants_values(source: &DataSource, path: &Path) -> bool {
         Ranges::Dynamic(ranges) => ranges.conditions.iter().any(|own| same(own, condition)),
         _ => false,
     };
-    conditions().any(|(condition, used)| !used && reads(condition, next) && !is_in_ranges(condition))
+    // Other values change only the selectivity of such a condition, by which the plan cache tells them apart.
+    let has_fixed_form = |condition: &Expr| {
+        combined_comparisons(condition).is_some() && !condition.contains(&|part| is_unknown(part, eval))
+    };
+    conditions().any(|(condition, used)| {
+        !used && reads(condition, next) && !is_in_ranges(condition) && !has_fixed_form(condition)
+    })
 }
 
 /// The leading columns of an index that the source can read.

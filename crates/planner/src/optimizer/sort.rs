@@ -25,13 +25,18 @@ impl Optimizer<'_> {
     }
 
     /// The rows of a plan in one stream and in an order: by a sort, or from an input that has it.
-    pub(super) fn sort(&mut self, child: &Logical, by: &[SortItem]) -> Result<Task, PlanError> {
+    pub(super) fn sort(
+        &mut self,
+        child: &Logical,
+        by: &[SortItem],
+        rows_wanted: Option<f64>,
+    ) -> Result<Task, PlanError> {
         let unordered = self.best(child, &Required::none())?;
         if by.is_empty() {
             return Ok(unordered.gathered());
         }
         let sorted = self.sort_task(unordered, by.to_vec());
-        if let Some(required) = Required::ordered(by)
+        if let Some(required) = Required::ordered(by).map(|order| order.taking(rows_wanted))
             && can_order(child, &required)
         {
             let ordered = self.best(child, &required)?;
@@ -67,7 +72,7 @@ impl Optimizer<'_> {
     /// Over one ordered stream, or in workers that each have whole partitions.
     pub(super) fn window(&mut self, window: &Window, required: &Required) -> Result<Task, PlanError> {
         let order = window.sort_items();
-        let mut input = self.sort(&window.child, &order)?;
+        let mut input = self.sort(&window.child, &order, None)?;
         if required.rows_wanted.is_none() && self.can_share(window, &order, input.rows()) {
             let together = window.partition_by.clone();
             let shared = self.best(&window.child, &Required { order, together, ..Required::none() })?;

@@ -289,3 +289,9 @@ async fn a_filter_on_a_calendar_selects_from_the_days_in_use() {
         assert!((500.0..1200.0).contains(&rows), "{condition}: {rows}");
     }
 }
+
+#[tokio::test]
+async fn absent_values_of_a_not_in_list_exclude_no_rows() {
+    let mut session = orders().await;
+    assert_eq!(estimate(&mut session, "t WHERE open NOT IN (1, 7, 8)").await, 6020.0);
+}

@@ -97,6 +97,8 @@ pub struct Fetch {
     parallel_max: usize,
     /// Pages that are still to be fetched one at a time.
     serial_pages: u32,
+    /// Rows of the first page of an ordered scan without a known limit.
+    ordered_page_rows: u64,
     ready: VecDeque<Chunk>,
     memory: MemoryReservation,
 }
@@ -143,9 +145,16 @@ impl Fetch {
             filters: RuntimeFilters::default(),
             parallel_max: if is_short { 1 } else { ctx.scan_concurrency.max(1) },
             serial_pages: 0,
+            ordered_page_rows: PAGE_ROWS_FIRST_ORDERED,
             ready: VecDeque::new(),
             memory: ctx.exec.memory.child("Fetch").reservation(),
         }
+    }
+
+    /// Makes the first page of an ordered scan long enough for the rows that the plan expects to take.
+    pub(crate) fn estimated_at(mut self, rows: f64) -> Fetch {
+        self.ordered_page_rows = ((rows * 1.25) as u64).clamp(PAGE_ROWS_FIRST_ORDERED, PAGE_ROWS_FIRST / 2);
+        self
     }
 
     /// Lets the stores drop rows by a column of the scan. TiKV cannot, and the pages of cached tables are shared by
@@ -176,7 +185,7 @@ impl Fetch {
         let page_rows = match plan.rows_wanted {
             Some(rows) => rows.clamp(PAGE_ROWS_MIN, PAGE_ROWS_MAX),
             None if plan.order == FetchOrder::Any => PAGE_ROWS_FIRST,
-            None => PAGE_ROWS_FIRST_ORDERED,
+            None => self.ordered_page_rows,
         };
         let pieces_max =
             if plan.order == FetchOrder::Any && self.parallel_max() > 1 { PIECES_MAX } else { 1 };

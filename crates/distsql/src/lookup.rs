@@ -33,7 +33,7 @@ const BATCH_ROWS_FIRST: usize = 512;
 /// An order is mostly asked for by a limit: a page of rows, of which a filter drops some.
 const BATCH_ROWS_FIRST_ORDERED: usize = 32;
 /// The least that a hint reduces it to.
-const BATCH_ROWS_MIN: u64 = 8;
+const BATCH_ROWS_MIN: u64 = 4;
 /// A batch's rows come all at once, and take at most this part of the room in the quota.
 const BATCHES_IN_ROOM: u64 = 8;
 /// What a long text is taken for until rows have been seen.
@@ -88,6 +88,7 @@ impl IndexLookUpReader {
         let (skip, take) = plan.limit.unwrap_or((0, u64::MAX));
         let mut scan = ScanPlan::index(&plan.table, &plan.index_scan, &plan.index_cop, HandleForm::Keys);
         scan.limit = plan.limit.map(|_| skip.saturating_add(take));
+        scan.rows_taken = Some(plan.base.rows);
         let wanted = rows_wanted(&plan.index_cop).into_iter().chain(scan.limit).min();
         let index = scan.build(ctx, ranges, |ranges, accounting| {
             let mut dag = DagBuilder::handle_scan(ctx, table, &plan.index_scan)?.steps(&plan.index_cop)?;
@@ -318,7 +319,8 @@ impl Operator for IndexLookUpReader {
     fn expect_rows(&mut self, rows: u64) {
         if self.keep_order {
             self.index.expect_rows(rows);
-            self.batch_rows = rows.saturating_mul(2).max(BATCH_ROWS_MIN).min(self.batch_rows as u64) as usize;
+            self.batch_rows =
+                rows.saturating_add(rows / 2).max(BATCH_ROWS_MIN).min(self.batch_rows as u64) as usize;
         }
     }
 

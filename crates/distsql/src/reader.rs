@@ -33,7 +33,8 @@ impl CopReader {
         ranges: Option<KeyRanges>,
     ) -> Result<CopReader, ExecError> {
         let ranges = ranges.map_or_else(|| planned_ranges(ctx, &plan.table, None, &plan.scan.ranges), Ok)?;
-        let scan = ScanPlan::table(&plan.table, &plan.scan, &plan.cop);
+        let mut scan = ScanPlan::table(&plan.table, &plan.scan, &plan.cop);
+        scan.rows_taken = Some(plan.base.rows);
         Ok(Self::of_table(
             plan,
             scan.build(ctx, ranges, |ranges, _| table_request(ctx, plan, Some(ranges), 0))?,
@@ -70,17 +71,15 @@ impl CopReader {
     ) -> Result<CopReader, ExecError> {
         let ranges = ranges.map_or_else(|| index_scan_ranges(ctx, &plan.table, &plan.scan), Ok)?;
         let form = HandleForm::for_reading(&plan.scan.index);
-        let scan = ScanPlan::index(&plan.table, &plan.scan, &plan.cop, form).build(
-            ctx,
-            ranges,
-            |ranges, accounting| {
-                let dag = DagBuilder::index_scan(ctx, &plan.table.info, &plan.scan)?
-                    .steps(&plan.cop)?
-                    .encode_for(ctx, accounting);
-                let order = order(plan.scan.keep_order, plan.scan.desc);
-                Ok(FetchPlan { dag, ranges, order, rows_wanted: rows_wanted(&plan.cop) })
-            },
-        )?;
+        let mut scan = ScanPlan::index(&plan.table, &plan.scan, &plan.cop, form);
+        scan.rows_taken = Some(plan.base.rows);
+        let scan = scan.build(ctx, ranges, |ranges, accounting| {
+            let dag = DagBuilder::index_scan(ctx, &plan.table.info, &plan.scan)?
+                .steps(&plan.cop)?
+                .encode_for(ctx, accounting);
+            let order = order(plan.scan.keep_order, plan.scan.desc);
+            Ok(FetchPlan { dag, ranges, order, rows_wanted: rows_wanted(&plan.cop) })
+        })?;
         Ok(CopReader {
             schema: plan.base.field_types(),
             filtered: (0..plan.base.schema.len()).map(|output| scan_column(&plan.cop, output)).collect(),

@@ -39,6 +39,8 @@ pub(crate) struct ScanPlan<'p> {
     accounting: Accounting,
     /// No more rows are taken from the last step.
     pub(crate) limit: Option<u64>,
+    /// The estimated rows that are taken from the last step, which anticipates a limit further up.
+    pub(crate) rows_taken: Option<f64>,
 }
 
 #[derive(Default)]
@@ -63,6 +65,7 @@ impl<'p> ScanPlan<'p> {
             keep_order: scan.keep_order,
             accounting,
             limit: None,
+            rows_taken: None,
         }
     }
 
@@ -82,6 +85,7 @@ impl<'p> ScanPlan<'p> {
             keep_order: scan.keep_order,
             accounting,
             limit: None,
+            rows_taken: None,
         }
     }
 
@@ -96,8 +100,8 @@ impl<'p> ScanPlan<'p> {
         if let Err(error) = self.read_directly(ctx, &mut ranges, &mut scan) {
             scan.ready.push_back(Err(error));
         } else if !ranges.is_empty() {
-            scan.rest =
-                Some(Box::new(Fetch::accounted(ctx, fragment(ranges, &self.accounting)?, self.accounting)));
+            let fetch = Fetch::accounted(ctx, fragment(ranges, &self.accounting)?, self.accounting);
+            scan.rest = Some(Box::new(fetch.estimated_at(self.rows_taken.unwrap_or(0.0))));
         }
         Ok(scan)
     }
@@ -118,15 +122,18 @@ impl<'p> ScanPlan<'p> {
         };
         let mut wanted = limit.map_or(usize::MAX, |rows| rows as usize);
         let passing = filters.last().map_or(self.base.rows, |step| step.base.rows);
-        let expected = (self.base.rows * (wanted as f64 / passing).min(1.0)) as usize;
+        let may_end_early = self.keep_order && limit.is_none() && others.is_empty();
+        let mut expected = (self.base.rows * (wanted as f64 / passing).min(1.0)) as usize;
+        // The estimate does not tell a limit from a selective filter. Either way the first rows are not wasted.
+        if let Some(taken) = self.rows_taken.filter(|_| may_end_early && !is_few(ctx, expected)) {
+            expected = expected.min(taken as usize);
+        }
         if !is_few(ctx, expected.max(ranges.len()))
             || self.accounting.columnar_scan.is_some()
             || others.iter().any(|step| matches!(step.op, CopOp::Sample { .. }))
         {
             return Ok(());
         }
-        // The estimate of an ordered scan may anticipate a limit further up.
-        let may_end_early = self.keep_order && limit.is_none() && others.is_empty();
         let rows_max = if may_end_early { 2 * expected.max(ranges.len()) + 8 } else { DIRECT_ROWS_MAX };
         // The store looks up all handles of a range before it returns the first row, which a limit would waste.
         let by_handle = limit.is_none()

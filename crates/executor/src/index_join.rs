@@ -29,6 +29,8 @@ const BATCH_ROWS_INITIAL: usize = 256;
 const BATCH_ROWS_MAX: usize = 16 * 1024;
 /// An order is kept only under a limit.
 const BATCH_ROWS_INITIAL_ORDERED: usize = 32;
+/// The first batch under a smaller limit, since the join may drop some rows.
+const BATCH_ROWS_MIN: usize = 4;
 
 /// An index join's parameters.
 #[derive(Clone, Debug)]
@@ -194,6 +196,13 @@ impl Operator for IndexJoin {
             && can_skip_rows(self.spec.lookup_keys.iter().chain(&self.spec.join.other_conditions))
         {
             self.outer.push_filter(column - first, filter);
+        }
+    }
+
+    fn expect_rows(&mut self, rows: u64) {
+        if !self.order.is_empty() {
+            self.batch_rows = rows.clamp(BATCH_ROWS_MIN as u64, BATCH_ROWS_INITIAL as u64) as usize;
+            self.outer.expect_rows(rows);
         }
     }
 

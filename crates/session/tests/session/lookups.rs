@@ -67,7 +67,9 @@ const PREPARED: &[(&str, &str, bool)] = &[
     ("id = ? AND state = ?", "@number, @usual", true),
     ("a = ? AND s <> ?", "@number, @name", true),
     ("id = ? OR id = ?", "@number, @digits", true),
-    ("id = ? OR a = ?", "@number, @number", false),
+    ("id = ? OR a = ?", "@number, @number", true),
+    ("a = ? AND id NOT IN (?, ?)", "@number, @number, @digits", true),
+    ("a = ? AND id < ? OR a < ?", "@number, @number, @number", true),
     ("(? IS NULL OR a = ?)", "@number, @number", false),
     ("a <=> ?", "@number", true),
     ("(a, id) IN ((?, ?), (?, ?))", "@number, @number, @double, @digits", true),
@@ -163,6 +165,33 @@ async fn a_page_behind_a_subquery_is_read_in_the_order_of_its_key() {
         assert_eq!(values(&mut session, sql).await, expected);
         let plan = values(&mut session, &format!("EXPLAIN {sql}")).await;
         assert!(plan.contains("Apply") && !plan.contains("TopN"), "{sql}: {plan}");
+    }
+}
+
+#[tokio::test]
+async fn a_page_in_index_order_examines_few_rows() {
+    let mut session = root(&open(Regions::One).await);
+    fill(&mut session).await;
+    let examined = "SELECT SUM(sum_rows_examined) FROM performance_schema.events_statements_summary_by_digest
+        WHERE schema_name = 'test' AND digest_text LIKE 'select t.id%'";
+    let mut before = 0;
+    for (rest, is_short) in [
+        ("WHERE state = 'usual' ORDER BY at DESC LIMIT 10", true),
+        ("JOIN link ON link.id = t.a WHERE state = 'usual' ORDER BY at DESC LIMIT 3, 10", true),
+        (
+            "WHERE at = '2000-03-01' AND id < 1440 OR at < '2000-03-01' ORDER BY at DESC, id DESC LIMIT 1",
+            true,
+        ),
+        ("WHERE id > 5 AND state = 'usual' ORDER BY at LIMIT 1 FOR UPDATE SKIP LOCKED", true),
+        // The first entries do not suffice.
+        ("WHERE big % 97 = 0 ORDER BY at DESC LIMIT 10", false),
+        ("JOIN link ON link.id = t.a AND link.tid % 50 = 0 ORDER BY at LIMIT 10", false),
+    ] {
+        let sql = format!("SELECT t.id, t.s FROM t {rest}");
+        assert_eq!(rows(&mut session, "bare", &sql).await, rows(&mut session, "test", &sql).await, "{sql}");
+        let after: u64 = values(&mut session, examined).await.parse().unwrap();
+        assert!(!is_short || after - before < 100, "{sql}: {}", after - before);
+        before = after;
     }
 }
 

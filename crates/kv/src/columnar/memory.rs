@@ -14,8 +14,9 @@
 //! either is in that snapshot or invalidates the ticket.
 //!
 //! # Admission
-//! Reads of a table or index earn *credit*, counted in rows. Building a segment costs credit, and so does each write,
-//! since it may waste a build. Data that is written more often than scans could repay is therefore not cached.
+//! Reads of a table or index earn *credit*, counted in rows. Building a segment costs credit. A write cancels the
+//! saved credit and costs as much as a build, since it may waste one. Data that is written more often than scans could
+//! repay is therefore not cached.
 //!
 //! # Eviction
 //! Only a table or index that was not read for a minute is evicted. A scan of more than fits would otherwise displace
@@ -299,7 +300,7 @@ impl SegmentSet {
 
     fn charge_write(&self, commit_ts: TimeStamp) {
         self.written_ms.fetch_max(commit_ts.physical_ms(), Ordering::Relaxed);
-        if self.credit.load(Ordering::Relaxed) > -DEBT_SEGMENTS_MAX * self.segment_rows() as i64 {
+        if self.credit.fetch_min(0, Ordering::Relaxed) > -DEBT_SEGMENTS_MAX * self.segment_rows() as i64 {
             self.credit.fetch_sub(self.price.load(Ordering::Relaxed), Ordering::Relaxed);
         }
     }

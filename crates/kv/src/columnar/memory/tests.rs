@@ -78,6 +78,9 @@ fn writes_prevent_builds_until_they_pause() {
     (0..20).for_each(|handle| write(&slot, 1, handle, 10_001));
     assert!(!may_build(10_002) && !may_build(10_900));
     assert!(may_build(11_001));
+    open(&cache, &slot, 1, 12_000).earn(200);
+    write(&slot, 1, 0, 12_001);
+    assert!(!may_build(12_002), "earlier reads do not pay for a build after a write");
 }
 
 #[test]

@@ -291,7 +291,7 @@ impl SegmentSet {
         }
     }
 
-    /// Notes reads that took, or would have taken, the engine as long as a scan of so many rows.
+    /// Adds credit for reads whose cost in the engine equals that of scanning `rows` rows.
     pub(crate) fn earn(&self, rows: u64) {
         if self.credit.load(Ordering::Relaxed) < CREDIT_SEGMENTS_MAX * self.segment_rows() as i64 {
             self.credit.fetch_add(rows as i64, Ordering::Relaxed);

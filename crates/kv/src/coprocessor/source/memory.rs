@@ -162,7 +162,7 @@ impl SegmentReader {
     fn fill(&mut self, position: Bound<&[u8]>) -> bool {
         let Some((keyspace, set)) = &self.set else { return false };
         let build = Build { cached: &self.cached, set, outputs: &self.outputs, read_ts: self.read_ts };
-        // The request need not fail for what lies outside of its ranges. What lies inside, it meets itself.
+        // A build can fail on keys outside the request's ranges. The row scan reports any error within them.
         self.current = build.run(*keyspace, position).ok().flatten();
         self.current.is_some()
     }

@@ -16,7 +16,7 @@ use crate::error::CommandError;
 use crate::mvcc::large_values::Omitted;
 use crate::mvcc::{Direction, IsolationLevel, ScanStep, Scanner, ScannerOptions, decode_raw};
 
-/// A segment ends early after so many bytes of keys and values.
+/// A segment ends early once its keys and values reach this size.
 const SEGMENT_BYTES_MAX: usize = 1 << 20;
 
 /// A segment with the scan's outputs.
@@ -135,8 +135,8 @@ impl Build<'_> {
             .omitting(Omitted { listed: Vec::new(), decoder: Some(self.outputs.clone()) })
     }
 
-    /// Some outputs of the rows in `bounds`, and where it has stopped. With `keys` these are noted, and it stops when
-    /// they fill a segment.
+    /// Decodes outputs of the rows in `bounds`, and returns the end of the decoded range. With `keys`, it also collects
+    /// the keys and stops when the segment is full.
     fn decode(
         &self,
         snapshot: &Arc<dyn Snapshot>,

@@ -60,6 +60,10 @@ impl RowEncoder {
         out: &mut Vec<u8>,
     ) -> Result<(), DecodeError> {
         self.clear();
+        // An encoder often serves a single row, for which its buffers would otherwise grow several times.
+        let bytes = |value: &Datum| if let Datum::Bytes(bytes) = value { bytes.len() } else { 16 };
+        self.columns.reserve(columns.len());
+        self.values.reserve(columns.iter().map(|(_, value, _)| bytes(value)).sum());
         for (id, value, field_type) in columns {
             self.push(*id, value, field_type)?;
         }

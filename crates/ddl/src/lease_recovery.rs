@@ -29,6 +29,7 @@ impl Ddl {
     }
 
     /// Whether the lease is valid by this machine's clock. A node that is alone needs none.
+    #[inline]
     pub fn has_lease(&self) -> bool {
         self.members
             .as_ref()

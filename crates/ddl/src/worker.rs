@@ -123,6 +123,7 @@ impl Ddl {
     }
 
     /// The newest snapshot of the schema.
+    #[inline]
     pub fn schema(&self) -> Arc<InfoSchema> {
         self.schema.get()
     }

@@ -17,6 +17,9 @@ use crate::registry::{CallContext, FunctionDef, FunctionTraits, Kernel};
 use crate::repeats::Repeats;
 use crate::value::{Value, constant_mask, truth};
 
+/// Longer decimals are subject to the limits of their array types.
+const EXACT_SUM_DIGITS_MAX: u8 = 36;
+
 /// A typed expression.
 ///
 /// A client decides how deep it is, so functions that walk expressions take each step down through [`deeper`];
@@ -262,18 +265,32 @@ impl Expr {
                 .cloned()
                 .ok_or(ExprError::Unbound { what: "column", index: column.index }),
             Self::Function(call) => {
-                if let Some(sum) = call.sum_of_integers(ctx, row) {
-                    return Ok(Datum::Int(sum));
+                if let Some(sum) = call.exact_sum(ctx, row) {
+                    return Ok(sum);
                 }
-                let input = self.input(row.len().min(types.len()), 1, |index| {
-                    let mut builder = ColumnBuilder::new(&types[index], 1);
-                    builder.append(&row[index]);
-                    builder.finish()
-                });
+                let input = self.row_input(row, types);
                 Ok(call.eval_value(ctx, &input)?.datum(0, &call.field_type))
             }
             _ => self.eval_datum(ctx),
         }
+    }
+
+    /// Whether a row, given as for [`Self::eval_row`], passes this condition.
+    pub fn accepts_row(
+        &self,
+        ctx: &EvalContext,
+        row: &[Datum],
+        types: &[FieldType],
+    ) -> Result<bool, ExprError> {
+        Ok(eval_mask(self, ctx, &self.row_input(row, types))?.value(0))
+    }
+
+    fn row_input(&self, row: &[Datum], types: &[FieldType]) -> Chunk {
+        self.input(row.len().min(types.len()), 1, |index| {
+            let mut builder = ColumnBuilder::new(&types[index], 1);
+            builder.append(&row[index]);
+            builder.finish()
+        })
     }
 
     /// A chunk to evaluate this expression on. Of the `width` columns only those that it reads are made.
@@ -463,29 +480,34 @@ fn bound(values: &[Datum], index: usize, what: &'static str) -> Result<Datum, Ex
 }
 
 impl FunctionCall {
-    /// Adds or subtracts two signed values without building columns, which is most of the cost of updating a counter.
-    /// Everything else, including an overflow, is left to the kernel.
-    fn sum_of_integers(&self, ctx: &EvalContext, row: &[Datum]) -> Option<i64> {
-        let is_signed = |own: &FieldType| own.is_integer() && !own.is_unsigned();
-        let operand = |expr: &Expr| {
-            let value = match expr {
-                Expr::Column(column) => row.get(column.index)?,
-                Expr::Literal { value, .. } => value,
-                Expr::Parameter { index, .. } => ctx.params.get(*index)?,
-                Expr::Correlated { .. } | Expr::Function(_) => return None,
-            };
-            if let Datum::Int(value) = value
-                && is_signed(expr.field_type_ref())
-            {
-                Some(*value)
-            } else {
-                None
-            }
+    /// Adds or subtracts signed integers or decimals without building columns, the main cost of updating a counter.
+    /// Everything else, including rounding and overflow, is left to the kernel.
+    fn exact_sum(&self, ctx: &EvalContext, row: &[Datum]) -> Option<Datum> {
+        let (name @ ("plus" | "minus"), [left, right]) = (self.function.name, &self.args[..]) else {
+            return None;
         };
-        match (self.function.name, &self.args[..]) {
-            _ if !is_signed(&self.field_type) => None,
-            ("plus", [left, right]) => operand(left)?.checked_add(operand(right)?),
-            ("minus", [left, right]) => operand(left)?.checked_sub(operand(right)?),
+        let is_signed = |own: &FieldType| own.is_integer() && !own.is_unsigned();
+        let is_decimal = |own: &FieldType| own.code == TypeCode::NewDecimal;
+        let operand = |position: usize| match &self.args[position] {
+            Expr::Column(column) => row.get(column.index),
+            Expr::Literal { value, .. } => Some(value),
+            Expr::Parameter { index, .. } => ctx.params.get(*index),
+            Expr::Correlated { .. } | Expr::Function(_) => None,
+        };
+        let types = [left.field_type_ref(), right.field_type_ref(), &self.field_type];
+        match (operand(0)?, operand(1)?) {
+            (Datum::Int(left), Datum::Int(right)) if types.into_iter().all(is_signed) => {
+                if name == "plus" { left.checked_add(*right) } else { left.checked_sub(*right) }
+                    .map(Datum::Int)
+            }
+            (Datum::Decimal(left), Datum::Decimal(right)) if types.into_iter().all(is_decimal) => {
+                let sum =
+                    if name == "plus" { left.checked_add(*right) } else { left.checked_sub(*right) }.ok()?;
+                let scales = [left.scale(), right.scale(), sum.scale()].map(i32::from);
+                let is_exact =
+                    scales == types.map(|own| own.decimals) && sum.precision() <= EXACT_SUM_DIGITS_MAX;
+                is_exact.then_some(Datum::Decimal(sum))
+            }
             _ => None,
         }
     }

@@ -92,7 +92,7 @@ pub fn attribute_to_store(elapsed: Duration) {
 
 /// Runs work that is known to block the thread, so that even a short wait is not taken for CPU time.
 pub fn blocking<T>(work: impl FnOnce() -> T) -> T {
-    publish(Duration::ZERO, Precision::Exact);
+    publish(Duration::ZERO, Precision::Bounded);
     let result = work();
     publish(Duration::ZERO, Precision::Exact);
     result

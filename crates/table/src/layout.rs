@@ -322,7 +322,7 @@ impl TableLayout {
                 (column.id, value, &column.field_type)
             })
             .collect();
-        let mut value = Vec::with_capacity(16 + 16 * columns.len());
+        let mut value = Vec::new();
         self.encoder
             .encode(&columns, &mut value)
             .map_err(|source| TableError::Corrupt { table: info.name.to_string(), source })?;

@@ -8,6 +8,7 @@ mod definition;
 mod failure;
 
 use std::fmt;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub use codes::ErrorCode;
@@ -36,11 +37,13 @@ pub struct SqlError {
 
 impl SqlError {
     /// An error with this text.
+    #[cold]
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code: code.number(), sqlstate: sqlstate_bytes(code), message: message.into() }
     }
 
     /// An error with MySQL's text, its holes filled in order.
+    #[cold]
     pub fn with(code: ErrorCode, arguments: &[&dyn fmt::Display]) -> Self {
         Self::new(code, code.message(arguments))
     }
@@ -169,50 +172,56 @@ const WARNINGS_KEPT_MAX: usize = 1024;
 
 /// A statement's warnings, shared by all that work for it. Keeps the first 1024 and counts the others.
 #[derive(Debug, Clone, Default)]
-pub struct Warnings(Arc<Mutex<Collected>>);
+pub struct Warnings(Arc<Collected>);
 
 #[derive(Debug, Default)]
 struct Collected {
-    kept: Vec<Warning>,
-    count: usize,
+    kept: Mutex<Vec<Warning>>,
+    /// Changed under the lock. Every statement reads it several times, without the lock.
+    count: AtomicUsize,
 }
 
 impl Warnings {
     /// Adds one.
+    #[cold]
     pub fn push(&self, warning: Warning) {
-        let mut collected = self.lock();
-        collected.count += 1;
-        if collected.kept.len() < WARNINGS_KEPT_MAX {
-            collected.kept.push(warning);
+        let mut kept = self.lock();
+        self.0.count.fetch_add(1, Relaxed);
+        if kept.len() < WARNINGS_KEPT_MAX {
+            kept.push(warning);
         }
     }
 
     /// Takes all that were kept, and begins anew.
     pub fn take(&self) -> Vec<Warning> {
-        let mut collected = self.lock();
-        collected.count = 0;
-        std::mem::take(&mut collected.kept)
+        let mut kept = self.lock();
+        self.0.count.store(0, Relaxed);
+        std::mem::take(&mut kept)
     }
 
     /// Forgets all but the first `count`: for work that is done again.
     pub fn rewind(&self, count: usize) {
-        let mut collected = self.lock();
-        collected.count = collected.count.min(count);
-        collected.kept.truncate(count);
+        if self.count() > count {
+            let mut kept = self.lock();
+            self.0.count.fetch_min(count, Relaxed);
+            kept.truncate(count);
+        }
     }
 
     /// How many there were.
+    #[inline]
     pub fn count(&self) -> usize {
-        self.lock().count
+        self.0.count.load(Relaxed)
     }
 
     /// Whether there were none.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.count() == 0
     }
 
-    fn lock(&self) -> MutexGuard<'_, Collected> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Vec<Warning>> {
+        self.0.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -131,7 +131,7 @@ pub(crate) fn decimal_literal(text: &str) -> Result<(Datum, FieldType), PlanErro
 
 pub(crate) fn string_literal(value: Vec<u8>, collation: Collation) -> (Datum, FieldType) {
     let length = match collation {
-        Collation::Binary => value.len(),
+        _ if collation == Collation::Binary || value.is_ascii() => value.len(),
         _ => String::from_utf8_lossy(&value).chars().count(),
     };
     (Datum::Bytes(value), sized(FieldType::varchar(0).with_collation(collation), length))

@@ -19,7 +19,7 @@
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tidewater_types::clock::WallClock;
 
 use crate::storage::{Batch, Store};
@@ -69,6 +69,25 @@ struct State {
 }
 
 impl State {
+    /// Returns the last of `count` new timestamps, or `None` if they lie beyond the window.
+    fn reserve(&mut self, count: u32) -> Option<(i64, i64)> {
+        let (physical, logical) = match self.logical + count {
+            logical if logical < LOGICAL_LIMIT => (self.physical, logical),
+            _ => (self.physical + 1, count),
+        };
+        if physical >= self.window {
+            return None;
+        }
+        let first = (physical, logical - count + 1);
+        assert!(
+            first > self.given,
+            "timestamps from {first:?} on would be given out again, up to {:?}",
+            self.given
+        );
+        (self.given, self.physical, self.logical) = ((physical, logical), physical, logical);
+        Some((physical, i64::from(logical)))
+    }
+
     /// Brings the physical part to the time of day, or nearer to where that will catch up with it.
     fn follow(&mut self, now: i64, clock: &dyn WallClock) {
         if now == self.physical {
@@ -117,32 +136,28 @@ impl Oracle {
 
     /// Reserves `count` timestamps, below [`LOGICAL_LIMIT`].
     pub(crate) fn take(&self, count: u32) -> Taken {
+        let mut state = self.current_state();
+        let Some((physical, logical)) = state.reserve(count) else { return Taken::Exhausted };
+        let is_due = self.is_refill_due(&state);
+        state.refilling |= is_due;
+        Taken::Range { physical, logical, refill: if is_due { Refill::Start } else { Refill::NotNeeded } }
+    }
+
+    /// Reserves one timestamp, unless the caller would have to move the window.
+    pub(crate) fn try_take(&self) -> Option<(i64, i64)> {
+        let mut state = self.current_state();
+        if self.is_refill_due(&state) { None } else { state.reserve(1) }
+    }
+
+    fn current_state(&self) -> MutexGuard<'_, State> {
         let now = self.clock.now_micros().div_euclid(1_000);
         let mut state = self.state.lock();
         state.follow(now, &*self.clock);
-        let (physical, logical) = match state.logical + count {
-            logical if logical < LOGICAL_LIMIT => (state.physical, logical),
-            _ => (state.physical + 1, count),
-        };
-        if physical >= state.window {
-            return Taken::Exhausted;
-        }
-        let first = (physical, logical - count + 1);
-        assert!(
-            first > state.given,
-            "timestamps from {first:?} on would be given out again, up to {:?}",
-            state.given
-        );
-        state.given = (physical, logical);
-        state.physical = physical;
-        state.logical = logical;
-        let refill = if !state.refilling && state.window - physical < self.refill_below_ms {
-            state.refilling = true;
-            Refill::Start
-        } else {
-            Refill::NotNeeded
-        };
-        Taken::Range { physical, logical: i64::from(logical), refill }
+        state
+    }
+
+    fn is_refill_due(&self, state: &State) -> bool {
+        !state.refilling && state.window - state.physical < self.refill_below_ms
     }
 
     /// The first move of the window, for the storage; [`Self::note_window`] when it is durable.
@@ -279,8 +294,10 @@ mod tests {
         must_take(&oracle, 1).await;
         let advance = Duration::from_millis(1_600);
         clock.advance_micros(i64::try_from(advance.as_micros()).unwrap());
-        assert!(matches!(oracle.take(1), Taken::Range { refill: Refill::Start, .. }));
-        assert!(matches!(oracle.take(1), Taken::Range { refill: Refill::NotNeeded, .. }));
+        assert_eq!(oracle.try_take(), None, "its caller would not move the window");
+        assert!(matches!(oracle.take(1), Taken::Range { refill: Refill::Start, logical: 1, .. }));
+        assert_eq!(oracle.try_take(), Some((START_MS + 1_600, 2)));
+        assert!(matches!(oracle.take(1), Taken::Range { refill: Refill::NotNeeded, logical: 3, .. }));
         oracle.move_window().await.unwrap();
         clock.advance_micros(1_500_000);
         assert!(matches!(oracle.take(1), Taken::Range { .. }), "the window was moved in time");

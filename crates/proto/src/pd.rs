@@ -71,6 +71,10 @@ fn no_barriers() -> PdError {
 pub trait PdService: Send + Sync {
     /// Reserves `count` consecutive timestamps and returns the **last** of them.
     async fn timestamps(&self, count: u32) -> Result<pdpb::Timestamp, PdError>;
+    /// Issues one timestamp if that needs neither a message nor a wait.
+    fn try_timestamp(&self) -> Option<pdpb::Timestamp> {
+        None
+    }
 
     /// The region that holds an encoded key; `region` is absent in the answer when no region does.
     async fn get_region(&self, request: pdpb::GetRegionRequest) -> Result<pdpb::GetRegionResponse, PdError>;

@@ -277,9 +277,13 @@ impl WriteBuffer {
             end if end < start => Bound::Excluded(start),
             end => Bound::Excluded(end),
         };
-        self.entries
-            .range::<[u8], _>((Bound::Included(start), upper))
-            .map(|(key, tracked)| (key, &tracked.write))
+        let lower = if start.is_empty() { Bound::Unbounded } else { Bound::Included(start) };
+        self.entries.range::<[u8], _>((lower, upper)).map(|(key, tracked)| (key, &tracked.write))
+    }
+
+    /// False if all writes lie below a range. This is much cheaper than a search.
+    pub(crate) fn may_overlap(&self, range: &Range<Key>) -> bool {
+        self.entries.last_key_value().is_some_and(|(last, _)| &last[..] >= range.start.as_bytes())
     }
 
     /// Removes the writes to a range as if they had never been made.
@@ -298,7 +302,6 @@ impl WriteBuffer {
 
     /// Forgets all writes but those to a range, and all stages.
     pub(crate) fn keep_only(&mut self, range: &Range<Key>) {
-        // The end of every transaction without temporary tables.
         if self.range(range).next().is_none() {
             *self = Self { stages_opened: self.stages_opened, ..Self::default() };
             return;

@@ -98,6 +98,14 @@ impl Cluster {
     }
 
     pub(crate) async fn timestamp(&self) -> Result<TimeStamp, TxnError> {
+        // A trace shows each request for a timestamp.
+        match current_trace().is_none().then(|| self.oracle.try_timestamp()).flatten() {
+            Some(timestamp) => Ok(timestamp),
+            None => on_heap(|| self.request_timestamp()).await,
+        }
+    }
+
+    async fn request_timestamp(&self) -> Result<TimeStamp, TxnError> {
         let mut backoff = None;
         let (_span, started) = (Span::start("pd.timestamp"), Instant::now());
         loop {
@@ -119,7 +127,7 @@ impl Cluster {
     pub(crate) async fn low_resolution_timestamp(&self) -> Result<TimeStamp, TxnError> {
         match self.oracle.recent(self.config.low_resolution_age_max) {
             Some(timestamp) => Ok(timestamp),
-            None => self.timestamp().await,
+            None => self.request_timestamp().await,
         }
     }
 

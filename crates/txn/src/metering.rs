@@ -73,6 +73,7 @@ impl TxnMetrics {
     }
 }
 
+#[cold]
 pub(crate) fn record_failed_commit(error: &TxnError) {
     let reason = match error {
         TxnError::WriteConflict { .. } => "write_conflict",

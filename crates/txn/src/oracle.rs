@@ -68,6 +68,11 @@ impl Oracle {
         Self { pd, batch_max: batch_max.max(1) as usize, queue: Arc::default(), last: Mutex::default() }
     }
 
+    /// Like [`Self::timestamp`], if the placement driver is in this process and need not wait.
+    pub(crate) fn try_timestamp(&self) -> Option<TimeStamp> {
+        self.pd.try_timestamp().map(|timestamp| TimeStamp::new(compose(&timestamp)))
+    }
+
     /// A timestamp later than everything that was given out before the call.
     pub(crate) async fn timestamp(&self) -> Answer {
         loop {

@@ -66,8 +66,12 @@ pub(crate) struct Borrowed {
 
 impl Borrowed {
     pub(crate) fn new(home: Arc<OwnRows>, buffer: &mut WriteBuffer) -> Self {
-        *buffer = std::mem::take(&mut *home.rows.lock());
-        let start = (!buffer.is_empty()).then(|| buffer.stage());
+        let mut rows = home.rows.lock();
+        let start = (!rows.is_empty()).then(|| {
+            std::mem::swap(buffer, &mut rows);
+            buffer.stage()
+        });
+        drop(rows);
         Self { home, start, bytes: buffer.bytes(), committed: false }
     }
 
@@ -79,14 +83,14 @@ impl Borrowed {
         &self.home.keys
     }
 
-    pub(crate) fn give_back(self, mut buffer: WriteBuffer) {
+    pub(crate) fn give_back(self, buffer: &mut WriteBuffer) {
         match self.start {
             Some(start) if self.committed => buffer.release(start),
             Some(start) => buffer.rollback_to(start),
-            None if self.committed => {}
-            None => buffer = WriteBuffer::new(),
+            None if self.committed && buffer.may_overlap(&self.home.lasting) => {}
+            None => return,
         }
         buffer.keep_only(&self.home.lasting);
-        *self.home.rows.lock() = buffer;
+        *self.home.rows.lock() = std::mem::take(buffer);
     }
 }

@@ -68,7 +68,7 @@ pub struct Snapshot {
 struct Shared {
     /// Live transactions whose commit cannot become visible to this snapshot.
     ignored: Mutex<Vec<u64>>,
-    _open: Open,
+    open: Arc<Open>,
 }
 
 impl Snapshot {
@@ -77,7 +77,21 @@ impl Snapshot {
     pub const LATEST: StartTs = StartTs(TimeStamp::MAX);
 
     pub(crate) fn new(cluster: Arc<Cluster>, ts: StartTs, isolation: Isolation) -> Self {
-        let shared = Arc::new(Shared { ignored: Mutex::default(), _open: Open::new(&cluster.kept, ts) });
+        let open = Arc::new(Open::new(&cluster.kept, ts));
+        Self::kept_by(open, cluster, ts, isolation)
+    }
+
+    /// A new snapshot of the same cluster. A later one needs no registration of its own, since this one keeps its
+    /// versions from garbage collection.
+    pub(crate) fn at(&self, ts: StartTs, isolation: Isolation) -> Self {
+        match ts >= self.ts {
+            true => Self::kept_by(Arc::clone(&self.shared.open), Arc::clone(&self.cluster), ts, isolation),
+            false => Self::new(Arc::clone(&self.cluster), ts, isolation),
+        }
+    }
+
+    fn kept_by(open: Arc<Open>, cluster: Arc<Cluster>, ts: StartTs, isolation: Isolation) -> Self {
+        let shared = Arc::new(Shared { ignored: Mutex::default(), open });
         Self {
             cluster,
             ts,

@@ -177,8 +177,10 @@ impl Transaction {
     fn writes_for_all(&self) -> impl Iterator<Item = (&Bytes, &Write)> {
         // Without own rows: everything, and nothing.
         let (before, behind): (&[u8], Option<&[u8]>) = match &self.own {
-            None => (&[], None),
-            Some(own) => (own.keys().start.as_bytes(), Some(own.keys().end.as_bytes())),
+            Some(own) if self.buffer.may_overlap(own.keys()) => {
+                (own.keys().start.as_bytes(), Some(own.keys().end.as_bytes()))
+            }
+            _ => (&[], None),
         };
         let behind = behind.into_iter().flat_map(|end| self.buffer.range_bytes(end, &[]));
         self.buffer.range_bytes(&[], before).chain(behind)
@@ -235,12 +237,12 @@ impl Transaction {
 
     /// The committed state as of the current statement, for what is locked and then changed.
     pub fn snapshot_for_update(&self) -> Snapshot {
-        Snapshot::new(self.cluster.clone(), StartTs(self.for_update_ts), Isolation::ReadCommitted)
+        self.snapshot_at(StartTs(self.for_update_ts), Isolation::ReadCommitted)
     }
 
     /// The committed state at another time, e.g. for a read-committed statement.
     pub fn snapshot_at(&self, ts: StartTs, isolation: Isolation) -> Snapshot {
-        Snapshot::new(self.cluster.clone(), ts, isolation)
+        self.snapshot.at(ts, isolation)
     }
 
     /// The writes so far.
@@ -447,9 +449,19 @@ impl Transaction {
 impl Drop for Transaction {
     fn drop(&mut self) {
         if let Some(own) = self.own.take() {
-            own.give_back(std::mem::take(&mut self.buffer));
+            own.give_back(&mut self.buffer);
         }
         self.heart_beat = None;
+        if !matches!(self.state, State::Over) {
+            self.abandon();
+        }
+    }
+}
+
+impl Transaction {
+    /// Releases the locks of an unfinished transaction in the background.
+    #[cold]
+    fn abandon(&mut self) {
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         match std::mem::replace(&mut self.state, State::Over) {
             State::Over => {}

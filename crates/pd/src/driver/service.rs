@@ -14,6 +14,12 @@ macro_rules! service {
                 self.take_timestamps(count).await
             }
 
+            fn try_timestamp(&self) -> Option<pdpb::Timestamp> {
+                let (physical, logical) = self.oracle.try_take()?;
+                self.timestamps_issued.increment(1);
+                Some(pdpb::Timestamp { physical, logical, suffix_bits: 0 })
+            }
+
             async fn alloc_id(&self, count: u32) -> Result<u64, PdError> {
                 self.take_ids(count).await
             }

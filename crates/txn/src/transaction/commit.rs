@@ -143,12 +143,9 @@ impl Transaction {
             self.heart_beat = None;
             let was_prewriting =
                 matches!(std::mem::replace(&mut self.state, State::Over), State::Prewriting(_));
-            let unsure: Vec<_> = std::mem::take(&mut self.held)
-                .into_iter()
-                .filter(|(_, held)| !held.sure)
-                .map(|(key, _)| key)
-                .collect();
-            if !unsure.is_empty() {
+            let held = std::mem::take(&mut self.held);
+            if held.values().any(|held| !held.sure) {
+                let unsure = held.into_iter().filter(|(_, held)| !held.sure).map(|(key, _)| key).collect();
                 // Left over from locking that was given up half-way.
                 let (cluster, start, for_update_ts) =
                     (self.cluster.clone(), self.start_ts, self.for_update_ts);

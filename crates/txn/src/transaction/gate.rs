@@ -49,6 +49,7 @@ pub enum Refusal {
 }
 
 impl From<Refusal> for TxnError {
+    #[cold]
     fn from(refusal: Refusal) -> Self {
         match refusal {
             Refusal::Changed(reason) => Self::CommitRefused { reason },
@@ -155,6 +156,7 @@ impl Passage {
         self.pass = None;
     }
 
+    #[cold]
     fn leave_unanswered(&mut self) {
         let Some(pass) = self.pass.take() else { return };
         // Without a runtime nothing is under way.
@@ -169,7 +171,9 @@ impl Passage {
 
 impl Drop for Passage {
     fn drop(&mut self) {
-        self.leave_unanswered();
+        if self.pass.is_some() {
+            self.leave_unanswered();
+        }
     }
 }
 

@@ -70,3 +70,25 @@ async fn locks_of_transactions_that_are_claimed_stay() {
     let behind_ms = now.physical_ms() - safe_point.0.physical_ms();
     assert!((1..=61_000).contains(&behind_ms), "{behind_ms}");
 }
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn snapshots_of_a_transaction_stay_claimed_after_its_end() {
+    let cluster = TestCluster::start(StoreKind::Real, TxnConfig::default()).await;
+    cluster.write("a=1").await;
+    let earlier = StartTs(cluster.client.current_timestamp().await.unwrap());
+    cluster.write("a=2").await;
+    let txn = cluster.pessimistic().await;
+    cluster.write("a=3").await;
+    let later = StartTs(cluster.client.current_timestamp().await.unwrap());
+    let snapshots =
+        [(earlier, "1"), (later, "3")].map(|(ts, value)| (txn.snapshot_at(ts, Default::default()), value));
+    drop(txn);
+    cluster.write("a=4").await;
+    for (snapshot, value) in snapshots {
+        sleep(FIVE_MINUTES).await;
+        cluster.client.claim_versions("reader", DAY).await.unwrap();
+        let now = StartTs(cluster.client.current_timestamp().await.unwrap());
+        assert!(cluster.client.collect_garbage(now).await.unwrap() < snapshot.ts());
+        assert_eq!(snapshot.get(&key("a")).await.unwrap().as_deref(), Some(value.as_bytes()));
+    }
+}

@@ -19,6 +19,7 @@ use tidewater_proto::metapb;
 
 use crate::{
     WriteBatch,
+    columnar::memory::SegmentInvalidation,
     data_version::{DataVersions, WriteMarks},
     mvcc::large_values,
     region::Region,
@@ -65,7 +66,7 @@ pub(crate) trait ApplyObserver: Send + Sync + 'static {
 type Subscriber = Box<dyn Fn(&RegionEvent<'_>, &mut WriteBatch) -> Option<Completion> + Send + Sync>;
 type Completion = Box<dyn FnOnce(Outcome) + Send>;
 
-/// The observers of one store. The row cache and data versions take part in every commit, so they are not boxed.
+/// The observers of one store. The data versions and the caches take part in every commit, so they are not boxed.
 pub(crate) struct ApplyStream {
     rows: Arc<RowCache>,
     subscribers: Vec<Subscriber>,
@@ -113,7 +114,7 @@ impl ApplyStream {
             _ => {}
         }
         let versions = DataVersions.before(event);
-        crate::columnar::memory::invalidate(event);
+        let None = SegmentInvalidation.before(event);
         Applying {
             rows: self.rows.before(event),
             versions,

@@ -178,6 +178,7 @@ pub(crate) fn undetermined(error: &EngineError) -> Box<errorpb::Error> {
 }
 
 impl From<WriteError> for CommandError {
+    #[cold]
     fn from(error: WriteError) -> Self {
         match error {
             WriteError::Refused(error) => Self::Engine(error),
@@ -191,6 +192,7 @@ impl From<WriteError> for CommandError {
 
 impl CommandError {
     /// The error in the words of the protocol.
+    #[cold]
     pub(crate) fn to_wire(&self) -> WireError {
         match self {
             Self::Undetermined(error) => WireError::Region(undetermined(error)),
@@ -211,6 +213,7 @@ impl CommandError {
     }
 
     /// The error as one about a key.
+    #[cold]
     pub(crate) fn to_key_error(&self) -> kvrpcpb::KeyError {
         let none = kvrpcpb::KeyError::default;
         match self {

@@ -483,6 +483,7 @@ trait ErrorSlots: Default {
     fn region(error: errorpb::Error) -> Self;
     fn key(error: kvrpcpb::KeyError) -> Self;
 
+    #[cold]
     fn command(error: &crate::error::CommandError) -> Self {
         match error.to_wire() {
             crate::error::WireError::Region(error) => Self::region(*error),
@@ -495,25 +496,31 @@ trait ErrorSlots: Default {
 macro_rules! error_slots {
     (one: $($one:ident)*; many: $($many:ident)*; text: $($text:ident)*) => {
         $(impl ErrorSlots for kvrpcpb::$one {
+            #[cold]
             fn region(error: errorpb::Error) -> Self {
                 Self { region_error: Some(error), ..Self::default() }
             }
+            #[cold]
             fn key(error: kvrpcpb::KeyError) -> Self {
                 Self { error: Some(error), ..Self::default() }
             }
         })*
         $(impl ErrorSlots for kvrpcpb::$many {
+            #[cold]
             fn region(error: errorpb::Error) -> Self {
                 Self { region_error: Some(error), ..Self::default() }
             }
+            #[cold]
             fn key(error: kvrpcpb::KeyError) -> Self {
                 Self { errors: vec![error], ..Self::default() }
             }
         })*
         $(impl ErrorSlots for kvrpcpb::$text {
+            #[cold]
             fn region(error: errorpb::Error) -> Self {
                 Self { region_error: Some(error), ..Self::default() }
             }
+            #[cold]
             fn key(error: kvrpcpb::KeyError) -> Self {
                 Self { error: error.abort, ..Self::default() }
             }

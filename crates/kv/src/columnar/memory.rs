@@ -23,8 +23,9 @@
 //! each segment before its next use.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::ops::{Bound, Range};
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, RwLock};
@@ -33,8 +34,9 @@ use tidewater_codec::physical_key::{self, TableKeyKind};
 use tidewater_codec::{IndexId, Key, PhysicalTableId, TimeStamp};
 use tidewater_columnar::{Column, ColumnName, Segment};
 
-use crate::apply::RegionEvent;
+use crate::apply::{ApplyObserver, RegionEvent};
 use crate::mvcc::{decode_raw, split_ts};
+use crate::replication::Outcome;
 use crate::{Cf, WriteBatch, WriteOp};
 
 /// The segments of a table or index that was not read for this long may be evicted.
@@ -73,8 +75,8 @@ pub(crate) struct SegmentSet {
     cache: Arc<MemoryTier>,
     state: RwLock<Segments>,
     credit: AtomicI64,
-    /// The credit that a build takes. It is lower for a keyspace that fills no segment.
-    price: AtomicI64,
+    /// The cost in rows of the largest build so far; zero before the first.
+    cost_max: AtomicUsize,
     read_ms: AtomicU64,
     written_ms: AtomicU64,
 }
@@ -84,7 +86,6 @@ struct Segments {
     /// By their first bounds.
     kept: BTreeMap<Vec<u8>, Kept>,
     invalidations: u64,
-    rows_max: usize,
 }
 
 struct Kept {
@@ -100,6 +101,15 @@ struct Charge(Arc<MemoryTier>, u64);
 #[derive(Clone, Copy)]
 pub(crate) struct Ticket(u64);
 
+/// Where a scan continues.
+#[derive(Clone, Copy)]
+pub(crate) enum Position<'k> {
+    /// At a key, for an ascending scan.
+    At(&'k [u8]),
+    /// Just below a key, for a descending scan.
+    Below(&'k [u8]),
+}
+
 /// What a set has at a position.
 pub(crate) enum Found {
     Segment(Arc<Segment>),
@@ -107,6 +117,15 @@ pub(crate) enum Found {
     TooNew,
     /// The end of the previous segment and the start of the next one.
     Gap(Option<Vec<u8>>, Option<Vec<u8>>),
+}
+
+impl Position<'_> {
+    pub(crate) fn is_within(self, Range { start, end }: Range<&[u8]>) -> bool {
+        match self {
+            Self::At(key) => start <= key && key < end,
+            Self::Below(key) => start < key && key <= end,
+        }
+    }
 }
 
 impl Ticket {
@@ -130,21 +149,32 @@ impl Keyspace {
     }
 }
 
-/// Removes the segments that a change affects. The change must already count in the regions' data versions.
-pub(crate) fn invalidate(event: &RegionEvent<'_>) {
-    match event {
-        RegionEvent::Write { batch, served } => {
-            served.iter().for_each(|region| region.columns.note_write(batch))
+/// Removes the segments that a change affects. It must run after the data versions have counted the change.
+pub(crate) struct SegmentInvalidation;
+
+impl ApplyObserver for SegmentInvalidation {
+    type Pending = Infallible;
+
+    fn before(&self, event: &RegionEvent<'_>) -> Option<Infallible> {
+        match event {
+            RegionEvent::Write { batch, served } => {
+                served.iter().for_each(|region| region.columns.note_write(batch))
+            }
+            RegionEvent::Ingest { served, .. } | RegionEvent::DeleteRange { served, .. } => {
+                served.iter().for_each(|region| region.columns.clear());
+            }
+            RegionEvent::Role { region, is_leader: false } => region.columns.clear(),
+            // The regions that are served after these have new slots.
+            RegionEvent::Role { .. }
+            | RegionEvent::Snapshot { .. }
+            | RegionEvent::Split { .. }
+            | RegionEvent::Merge { .. } => {}
         }
-        RegionEvent::Ingest { served, .. } | RegionEvent::DeleteRange { served, .. } => {
-            served.iter().for_each(|region| region.columns.clear());
-        }
-        RegionEvent::Role { region, is_leader: false } => region.columns.clear(),
-        // The regions that are served after these have new slots.
-        RegionEvent::Role { .. }
-        | RegionEvent::Snapshot { .. }
-        | RegionEvent::Split { .. }
-        | RegionEvent::Merge { .. } => {}
+        None
+    }
+
+    fn after(&self, pending: Infallible, _: Outcome) {
+        match pending {}
     }
 }
 
@@ -211,9 +241,9 @@ impl MemoryTier {
     }
 
     fn new_set(self: &Arc<Self>) -> Arc<SegmentSet> {
-        let (state, credit, read_ms, written_ms) = Default::default();
-        let (cache, price) = (Arc::clone(self), AtomicI64::new(self.segment_rows as i64));
-        let set = Arc::new(SegmentSet { cache, state, credit, price, read_ms, written_ms });
+        let (state, credit, cost_max, read_ms, written_ms) = Default::default();
+        let set =
+            Arc::new(SegmentSet { cache: Arc::clone(self), state, credit, cost_max, read_ms, written_ms });
         let mut sets = self.sets.lock();
         if sets.len() == sets.capacity() {
             sets.retain(|other| other.strong_count() > 0);
@@ -272,15 +302,22 @@ impl SegmentSet {
         self.cache.segment_rows
     }
 
-    /// Looks up the last key up to `bound`, which is included or excluded.
-    pub(crate) fn find(&self, bound: Bound<&[u8]>, read_ts: TimeStamp) -> Found {
-        let state = self.state.read();
-        let before = state.kept.range::<[u8], _>((Bound::Unbounded, bound)).next_back().map(|(_, kept)| kept);
-        let (covers, rest) = match bound {
-            Bound::Included(key) => (before.filter(|own| key < own.segment.end()), Bound::Excluded(key)),
-            Bound::Excluded(key) => (before.filter(|own| key <= own.segment.end()), Bound::Included(key)),
-            Bound::Unbounded => unreachable!("a position has a key"),
+    /// The credit that a build takes. It is lower for a keyspace that fills no segment.
+    fn price(&self) -> i64 {
+        match self.cost_max.load(Ordering::Relaxed) {
+            0 => self.segment_rows() as i64,
+            cost => self.segment_rows().min(cost) as i64,
+        }
+    }
+
+    pub(crate) fn find(&self, position: Position<'_>, read_ts: TimeStamp) -> Found {
+        let (up_to, rest) = match position {
+            Position::At(key) => (Bound::Included(key), Bound::Excluded(key)),
+            Position::Below(key) => (Bound::Excluded(key), Bound::Included(key)),
         };
+        let state = self.state.read();
+        let before = state.kept.range::<[u8], _>((Bound::Unbounded, up_to)).next_back().map(|(_, kept)| kept);
+        let covers = before.filter(|own| position.is_within(own.segment.start()..own.segment.end()));
         match covers {
             Some(kept) if kept.valid_from <= read_ts => Found::Segment(Arc::clone(&kept.segment)),
             Some(_) => Found::TooNew,
@@ -301,20 +338,20 @@ impl SegmentSet {
     fn charge_write(&self, commit_ts: TimeStamp) {
         self.written_ms.fetch_max(commit_ts.physical_ms(), Ordering::Relaxed);
         if self.credit.fetch_min(0, Ordering::Relaxed) > -DEBT_SEGMENTS_MAX * self.segment_rows() as i64 {
-            self.credit.fetch_sub(self.price.load(Ordering::Relaxed), Ordering::Relaxed);
+            self.credit.fetch_sub(self.price(), Ordering::Relaxed);
         }
     }
 
     /// Permits a build if there is credit for it and room for the result.
     pub(crate) fn ticket(&self) -> Option<Ticket> {
-        (self.credit.load(Ordering::Relaxed) >= self.price.load(Ordering::Relaxed)
+        (self.credit.load(Ordering::Relaxed) >= self.price()
             && self.cache.make_room(self.read_ms.load(Ordering::Relaxed)))
         .then(|| Ticket(self.state.read().invalidations))
     }
 
     /// Takes the credit for a build.
     pub(crate) fn spend(&self) {
-        self.credit.fetch_sub(self.price.load(Ordering::Relaxed), Ordering::Relaxed);
+        self.credit.fetch_sub(self.price(), Ordering::Relaxed);
     }
 
     /// Keeps a new segment, or new columns of a kept one. Returns false if the ticket is void.
@@ -329,8 +366,7 @@ impl SegmentSet {
         if state.invalidations != ticket.0 {
             return false;
         }
-        state.rows_max = state.rows_max.max(segment.rows());
-        self.price.store(self.segment_rows().min(state.rows_max + BUILD_ROWS) as i64, Ordering::Relaxed);
+        self.cost_max.fetch_max(segment.rows() + BUILD_ROWS, Ordering::Relaxed);
         let below = (Bound::Unbounded, Bound::Excluded(segment.end()));
         let other = state.kept.range_mut::<[u8], _>(below).next_back().map(|(_, kept)| kept);
         let kept = match other.filter(|other| other.segment.end() > segment.start()) {

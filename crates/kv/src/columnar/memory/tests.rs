@@ -30,7 +30,7 @@ fn write(slot: &ColumnSlot, table: i64, handle: i64, ms: u64) {
 
 fn cached(set: &SegmentSet, ms: u64) -> Vec<i64> {
     let is_cached =
-        |handle: &i64| matches!(set.find(Bound::Included(&key(1, *handle)), at(ms)), Found::Segment(_));
+        |handle: &i64| matches!(set.find(Position::At(&key(1, *handle)), at(ms)), Found::Segment(_));
     (0..10).filter(is_cached).collect()
 }
 
@@ -49,7 +49,7 @@ fn a_write_removes_only_the_segment_of_its_key() {
     write(&slot, 1, 4, 6);
     assert_eq!(cached(&set, 7), [0, 2, 3, 8]);
     assert!(!keep(&set, ticket, 4, 6));
-    let Found::Gap(previous, next) = set.find(Bound::Excluded(&key(1, 8)), at(7)) else { panic!("no gap") };
+    let Found::Gap(previous, next) = set.find(Position::Below(&key(1, 8)), at(7)) else { panic!("no gap") };
     assert_eq!((previous, next), (Some(key(1, 4)), Some(key(1, 8))));
     slot.clear();
     assert_eq!((cached(&set, 7), cache.bytes.load(Ordering::Relaxed)), (vec![], 0));

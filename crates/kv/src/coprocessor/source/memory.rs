@@ -5,7 +5,6 @@
 mod build;
 
 use std::collections::VecDeque;
-use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -18,7 +17,7 @@ use tidewater_proto::coprocessor::KeyRange;
 use self::build::{Build, Part};
 use super::{RangeSource, ScanSource};
 use crate::Engine;
-use crate::columnar::memory::{Found, Keyspace, MemoryTier, SegmentSet};
+use crate::columnar::memory::{Found, Keyspace, MemoryTier, Position, SegmentSet};
 use crate::coprocessor::batch::Batch;
 use crate::coprocessor::outputs::Outputs;
 use crate::coprocessor::scan::Demand;
@@ -59,7 +58,7 @@ impl SegmentReader {
     /// Whether a segment has the first keys of a range in this direction. One is built if that is due.
     pub(super) fn covers(&mut self, start: &[u8], end: &[u8], direction: Direction) -> bool {
         let position =
-            if direction == Direction::Forward { Bound::Included(start) } else { Bound::Excluded(end) };
+            if direction == Direction::Forward { Position::At(start) } else { Position::Below(end) };
         self.enter(start, position) || (self.fill(position) && self.enter(start, position))
     }
 
@@ -78,7 +77,7 @@ impl SegmentReader {
         while count < rows
             && bytes < GATHERED_BYTES_MAX
             && let Some(range) = ranges.front_mut()
-            && self.enter(&range.start, Bound::Included(&range.start))
+            && self.enter(&range.start, Position::At(&range.start))
             && let Some(part) = &self.current
         {
             let open = batches.last_mut().filter(|last| Arc::ptr_eq(&last.columns, &part.columns));
@@ -142,8 +141,12 @@ impl SegmentReader {
     }
 
     /// Makes the segment at a position the current one, if there is one with all outputs. `key` selects the keyspace.
-    fn enter(&mut self, key: &[u8], position: Bound<&[u8]>) -> bool {
-        if self.current.as_ref().is_some_and(|part| part.contains(position)) {
+    fn enter(&mut self, key: &[u8], position: Position<'_>) -> bool {
+        if self
+            .current
+            .as_ref()
+            .is_some_and(|Part { segment, .. }| position.is_within(segment.start()..segment.end()))
+        {
             return true;
         }
         let (keyspace, CachedRegion { region, cache, .. }) = (Keyspace::of(key), &self.cached);
@@ -159,7 +162,7 @@ impl SegmentReader {
     }
 
     /// Builds the segment at a position, or the columns that it lacks.
-    fn fill(&mut self, position: Bound<&[u8]>) -> bool {
+    fn fill(&mut self, position: Position<'_>) -> bool {
         let Some((keyspace, set)) = &self.set else { return false };
         let build = Build { cached: &self.cached, set, outputs: &self.outputs, read_ts: self.read_ts };
         // A build can fail on keys outside the request's ranges. The row scan reports any error within them.

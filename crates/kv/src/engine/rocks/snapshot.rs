@@ -1,7 +1,8 @@
 //! Snapshots of the RocksDB engine.
 //!
 //! Creating a snapshot and an iterator costs more than a short read. Reads between two writes therefore share one
-//! snapshot, which keeps the iterators that they have finished with.
+//! snapshot, which keeps the iterators that they have finished with. A small commit prepares the next snapshot while it
+//! waits for the device.
 
 use std::sync::Arc;
 
@@ -86,6 +87,24 @@ impl LatestSnapshot {
             latest.get_or_insert_with(|| (sequence, Arc::new(HeldSnapshot::new(db.clone())))).1.clone();
         drop((latest, outdated));
         current
+    }
+
+    /// Replaces the snapshot after a write. It takes over an idle iterator of each use, since refreshing one is much
+    /// cheaper than creating one.
+    pub(super) fn renew(&self, db: &Arc<OpenDb>) {
+        // If another change comes between, the snapshot and its iterators may differ. `get` then discards them,
+        // because the sequence number is read first.
+        let (mut latest, sequence) = (self.0.lock(), db.db.latest_sequence_number());
+        let mut renewed = HeldSnapshot::new(db.clone());
+        let outdated = latest.take();
+        for (own, old) in renewed.idle.iter_mut().zip(outdated.iter().flat_map(|(_, old)| &old.idle)) {
+            let iterator = old.lock().pop();
+            // A refreshed iterator no longer refers to its former snapshot.
+            own.get_mut()
+                .extend(iterator.and_then(|mut iterator| iterator.refresh().ok().map(|()| iterator)));
+        }
+        *latest = Some((sequence, Arc::new(renewed)));
+        drop((latest, outdated));
     }
 
     /// Required after a change that takes no sequence number, and so that obsolete data can be removed.

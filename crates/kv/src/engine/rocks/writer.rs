@@ -186,6 +186,7 @@ impl Writer {
         let written = self.db.db.write(batch);
         // Covers the previous record while the device writes this one, which keeps it out of the commit's latency.
         self.db.watermark.publish();
+        self.latest.renew(&self.db);
         sync(&state.journal)?;
         *self.synced.write() = None;
         state.progress.last_record = Some(offset);

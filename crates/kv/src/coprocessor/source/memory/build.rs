@@ -1,6 +1,6 @@
 //! Builds segments of the memory tier from the engine.
 
-use std::ops::{Bound, Range};
+use std::ops::Range;
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef};
@@ -9,7 +9,7 @@ use tidewater_columnar::{Column, Segment, SegmentKeys};
 
 use super::CachedRegion;
 use crate::Snapshot;
-use crate::columnar::memory::{Found, Keyspace, SegmentSet};
+use crate::columnar::memory::{Found, Keyspace, Position, SegmentSet, Ticket};
 use crate::coprocessor::outputs::Outputs;
 use crate::coprocessor::scan::ScanError;
 use crate::error::CommandError;
@@ -32,73 +32,75 @@ pub(super) struct Build<'a> {
     pub(super) read_ts: TimeStamp,
 }
 
-impl Part {
-    /// Whether it has an included key, or the keys just below an excluded one.
-    pub(super) fn contains(&self, position: Bound<&[u8]>) -> bool {
-        let (start, end) = (self.segment.start(), self.segment.end());
-        match position {
-            Bound::Included(key) => start <= key && key < end,
-            Bound::Excluded(key) => start < key && key <= end,
-            Bound::Unbounded => false,
-        }
-    }
-}
-
 impl Build<'_> {
     /// Builds the segment at a position, or the columns that it lacks. Returns `None` if that is not due or a write has
     /// interfered.
-    pub(super) fn run(&self, keyspace: Keyspace, position: Bound<&[u8]>) -> Result<Option<Part>, ScanError> {
-        let (region, names) = (&self.cached.region, self.outputs.names());
+    pub(super) fn run(&self, keyspace: Keyspace, position: Position<'_>) -> Result<Option<Part>, ScanError> {
+        let region = &self.cached.region;
         let Some(ticket) = self.set.ticket().filter(|_| region.version.is_quiet()) else { return Ok(None) };
         let (found, snapshot) = (self.set.find(position, self.read_ts), self.cached.engine.snapshot());
         if !region.is_current() {
             return Ok(None);
         }
-        let mut columns = match &found {
-            Found::Segment(segment) => segment.columns(names),
-            Found::TooNew => return Ok(None),
-            Found::Gap(..) => vec![None; names.len()],
-        };
-        let missing: Vec<usize> = (0..names.len()).filter(|output| columns[*output].is_none()).collect();
-        self.set.spend();
-        let (segment, arrays) = match found {
-            Found::Segment(segment) => {
-                let bounds = segment.start().to_vec()..segment.end().to_vec();
-                let (arrays, _) = self.decode(&snapshot, bounds, &missing, None)?;
-                // A range that is destroyed loses its files even under a snapshot.
-                if arrays.iter().any(|array| array.len() != segment.rows()) {
-                    return Ok(None);
-                }
-                (segment, arrays)
-            }
-            Found::TooNew => return Ok(None),
+        let part = match found {
+            Found::TooNew => None,
+            Found::Segment(segment) => self.add_columns(&snapshot, segment)?,
             Found::Gap(previous, next) => {
                 let all = keyspace.range();
                 let (start, end) = region.clamp(all.start.as_bytes(), all.end.as_bytes());
-                let (start, end) = (previous.as_deref().unwrap_or(start), next.as_deref().unwrap_or(end));
-                let start = match position {
-                    Bound::Included(key) if (start..end).contains(&key) => {
-                        // Refilling the whole gap of a removed segment keeps the cache from fragmenting.
-                        let fits = ticket.follows_write() && self.cut(&snapshot, start..key)?.is_none();
-                        if fits { start } else { key }.to_vec()
-                    }
-                    Bound::Excluded(key) if start < key && key <= end => {
-                        self.cut(&snapshot, start..key)?.unwrap_or_else(|| start.to_vec())
-                    }
-                    _ => return Ok(None),
-                };
-                let mut keys = SegmentKeys::default();
-                let (arrays, end) =
-                    self.decode(&snapshot, start.clone()..end.to_vec(), &missing, Some(&mut keys))?;
-                (Arc::new(Segment::new(start, end, keys)), arrays)
+                let gap = previous.as_deref().unwrap_or(start)..next.as_deref().unwrap_or(end);
+                self.new_segment(&snapshot, ticket, gap, position)?
             }
         };
+        Ok(part.filter(|Part { segment, columns }| {
+            self.set.keep(ticket, segment, self.read_ts, self.outputs.names().iter().zip(columns.iter()))
+        }))
+    }
+
+    fn add_columns(
+        &self,
+        snapshot: &Arc<dyn Snapshot>,
+        segment: Arc<Segment>,
+    ) -> Result<Option<Part>, ScanError> {
+        self.set.spend();
+        let mut columns = segment.columns(self.outputs.names());
+        let missing: Vec<usize> = (0..columns.len()).filter(|output| columns[*output].is_none()).collect();
+        let (arrays, _) =
+            self.decode(snapshot, segment.start().to_vec()..segment.end().to_vec(), &missing, None)?;
+        // A range that is destroyed loses its files even under a snapshot.
+        if arrays.iter().any(|array| array.len() != segment.rows()) {
+            return Ok(None);
+        }
         for (output, array) in missing.into_iter().zip(arrays) {
             columns[output] = Some(Arc::new(Column::encode(array)));
         }
-        let columns: Arc<[_]> = columns.into_iter().flatten().collect();
-        let is_valid = self.set.keep(ticket, &segment, self.read_ts, names.iter().zip(columns.iter()));
-        Ok(is_valid.then_some(Part { segment, columns }))
+        Ok(Some(Part { segment, columns: columns.into_iter().flatten().collect() }))
+    }
+
+    fn new_segment(
+        &self,
+        snapshot: &Arc<dyn Snapshot>,
+        ticket: Ticket,
+        gap: Range<&[u8]>,
+        position: Position<'_>,
+    ) -> Result<Option<Part>, ScanError> {
+        self.set.spend();
+        if !position.is_within(gap.clone()) {
+            return Ok(None);
+        }
+        let start = match position {
+            // Refilling the whole gap of a removed segment keeps the cache from fragmenting.
+            Position::At(key) if ticket.follows_write() && self.cut(snapshot, gap.start..key)?.is_none() => {
+                gap.start.to_vec()
+            }
+            Position::At(key) => key.to_vec(),
+            Position::Below(key) => self.cut(snapshot, gap.start..key)?.unwrap_or_else(|| gap.start.to_vec()),
+        };
+        let (outputs, mut keys) = (Vec::from_iter(0..self.outputs.names().len()), SegmentKeys::default());
+        let (arrays, end) =
+            self.decode(snapshot, start.clone()..gap.end.to_vec(), &outputs, Some(&mut keys))?;
+        let columns = arrays.into_iter().map(|array| Arc::new(Column::encode(array))).collect();
+        Ok(Some(Part { segment: Arc::new(Segment::new(start, end, keys)), columns }))
     }
 
     /// The first key of a full segment at the end of `bounds`, or `None` if they have fewer rows.

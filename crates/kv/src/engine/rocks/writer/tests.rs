@@ -11,7 +11,7 @@ use tidewater_codec::Pairs;
 use super::super::journal::{CAPACITY, FILE_NAME};
 use super::JOURNALED_BYTES_MAX;
 use crate::Durability::{Buffered, Sync};
-use crate::{Cf, Durability, Engine, EngineError, RocksEngine, WriteBatch};
+use crate::{Cf, Durability, Engine, EngineError, IteratorOptions, RocksEngine, Snapshot, WriteBatch};
 
 struct Running {
     engine: RocksEngine,
@@ -172,6 +172,47 @@ fn a_batch_is_hidden_until_its_record_is_synced() {
         assert!(matches!(refused, Err(EngineError::ReadOnly { .. })), "{refused:?}");
     }
     assert_eq!(running.get("k").as_deref(), Some("second"));
+}
+
+#[test]
+fn a_reused_iterator_sees_exactly_its_snapshot() {
+    let running = Running::new();
+    let keys = |snapshot: &dyn Snapshot| {
+        let options = IteratorOptions { fill_cache: true, ..IteratorOptions::default() };
+        let (mut iterator, mut keys) = (snapshot.iterator(Cf::Write, options), String::new());
+        let mut is_valid = iterator.seek(b"").unwrap();
+        while is_valid {
+            keys += std::str::from_utf8(iterator.key()).unwrap();
+            is_valid = iterator.next().unwrap();
+        }
+        keys
+    };
+    let (engine, mut expected, mut snapshots) = (&running.engine, String::new(), Vec::new());
+    for key in ["a", "b", "c", "d", "e"] {
+        let (mut batch, writer) = (rocksdb::WriteBatch::default(), &engine.writer);
+        batch.put_cf(engine.db.family(Cf::Write), key, "");
+        let read = |_: &_| {
+            assert_eq!(keys(&*engine.snapshot()), expected, "the batch is not synced yet");
+            Ok(())
+        };
+        writer.journal(&mut writer.state.write(), batch, read).unwrap();
+        expected += key;
+        match key {
+            "b" => engine.db.flush().unwrap(),
+            "d" => {
+                engine.delete_range(Cf::Write, b"a", b"c").unwrap();
+                running.put("other", "", Sync);
+                expected.drain(..2);
+            }
+            _ => {}
+        }
+        snapshots.push((engine.snapshot(), expected.clone()));
+        assert_eq!(keys(&*engine.snapshot()), expected);
+    }
+    // Deleting a range may remove the files of earlier snapshots.
+    for (snapshot, expected) in &snapshots[3..] {
+        assert_eq!(keys(&**snapshot), *expected);
+    }
 }
 
 #[test]

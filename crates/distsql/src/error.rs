@@ -51,6 +51,7 @@ impl ReadError {
 }
 
 impl From<ReadError> for ExecError {
+    #[cold]
     fn from(error: ReadError) -> ExecError {
         ExecError::leaf(error)
     }

@@ -57,7 +57,7 @@ pub use key_ranges::{
     KeyRanges, physical_index_prefix_range, physical_index_ranges, physical_row_ranges, place_ranges,
 };
 pub use lookup::IndexLookUpReader;
-pub use point::PointReader;
+pub use point::{PointReader, PointRow, read_point};
 pub use reader::{CopReader, plan_fetch};
 pub use result_cache::ResultCache;
 pub use rows::RowReader;

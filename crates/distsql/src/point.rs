@@ -4,24 +4,91 @@
 //! snapshot must have a timestamp: two reads at [`Snapshot::LATEST`](tidewater_txn::Snapshot::LATEST) need not see one
 //! state.
 
-use std::collections::BTreeSet;
+mod keys;
+
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use tidewater_catalog::{HandleKind, IndexInfo, TableInfo};
+use tidewater_catalog::TableInfo;
 use tidewater_chunk::Chunk;
-use tidewater_codec::{Handle, IndexId, Key, PhysicalTableId, RowPlace, datum, index_value, physical_key};
+use tidewater_codec::{IndexId, Key, RowPlace, index_value, physical_key};
 use tidewater_executor::{ExecError, Operator};
-use tidewater_expr::Expr;
+use tidewater_expr::{EvalContext, Expr};
 use tidewater_meter::{ReadKind, TableRead, record_read};
-use tidewater_plan::{BatchPointGet, LockWait, PointAccess, PointGet, ScanColumn, TableSource, key_offsets};
-use tidewater_types::{Datum, FieldType};
+use tidewater_plan::{BatchPointGet, LockWait, PointGet, ScanColumn};
+use tidewater_txn::{Snapshot, WriteBuffer};
+use tidewater_types::FieldType;
 
+use self::keys::{Locator, Sorting, Target, Targets};
 use crate::context::ReadContext;
 use crate::error::ReadError;
-use crate::key_ranges::stored;
 use crate::rows::decode_rows;
+
+/// The result of [`read_point`].
+#[non_exhaustive]
+pub struct PointRow {
+    /// The keys that were looked up, whether or not they exist.
+    pub keys: Vec<Key>,
+    /// The row as it is stored.
+    pub row: Option<(RowPlace, Bytes)>,
+}
+
+/// Reads the row of a plan for a transaction that is about to change it. Neither decodes nor locks it.
+pub async fn read_point(
+    plan: &PointGet,
+    eval: &EvalContext,
+    written: &WriteBuffer,
+    snapshot: &Snapshot,
+) -> Result<PointRow, ExecError> {
+    let table = &plan.table.info;
+    let mut read = PointRow { keys: Vec::with_capacity(2), row: None };
+    let mut next = Locator { eval, table: &plan.table, access: &plan.access }.locate(&plan.key)?;
+    let mut index = None;
+    while let Some(target) = next.take() {
+        let (key, place) = match target {
+            Target::Row(place) => (physical_key::row_key(place.table, &place.handle), Ok(place)),
+            Target::Entry(id, key) => (key, Err(id)),
+        };
+        let value = match written.get(key.as_bytes()) {
+            Some(write) => write.value.clone(),
+            None => snapshot.get(&key).await.map_err(ReadError::from)?,
+        };
+        match (place, value, index) {
+            (Err(id), value, _) => {
+                index = Some(id);
+                next =
+                    value.map(|value| place_of_entry(table, id, &key, &value)).transpose()?.map(Target::Row);
+            }
+            (Ok(place), Some(value), _) => read.row = Some((place, value)),
+            (Ok(_), None, Some(index)) => return Err(dangling(table, index).into()),
+            (Ok(_), None, None) => {}
+        }
+        read.keys.push(key);
+    }
+    record(table, index, usize::from(!read.keys.is_empty()), usize::from(read.row.is_some()));
+    Ok(read)
+}
+
+fn place_of_entry(table: &TableInfo, index: IndexId, key: &Key, value: &[u8]) -> Result<RowPlace, ReadError> {
+    let (stored_in, ..) = physical_key::decode_index_key(key.as_bytes())?;
+    let value = index_value::decode(value)?;
+    Ok(RowPlace {
+        table: value.row_table(stored_in),
+        handle: value.handle.ok_or_else(|| dangling(table, index))?,
+    })
+}
+
+#[cold]
+fn dangling(table: &TableInfo, index: IndexId) -> ReadError {
+    let index = table.index_by_id(index).map(|index| index.name.to_string()).unwrap_or_default();
+    ReadError::DanglingEntry { table: table.name.to_string(), index }
+}
+
+fn record(table: &TableInfo, index: Option<IndexId>, seeks: usize, rows: usize) {
+    let index = index.map(|index| index.0);
+    record_read(TableRead::new(table.id.0, index, ReadKind::Point, seeks as u64, rows as u64));
+}
 
 /// Rows by their keys.
 pub struct PointReader {
@@ -35,34 +102,14 @@ pub struct PointReader {
     output: Vec<Chunk>,
 }
 
-enum Targets {
-    Rows(Vec<RowPlace>),
-    /// Entries of a unique index.
-    Entries(IndexId, Vec<Key>),
-}
-
-/// Turns the key expressions of a plan into [`Targets`].
-struct Locator<'p> {
-    ctx: &'p ReadContext,
-    table: &'p TableSource,
-    access: &'p PointAccess,
-    sort: Option<Sorting>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Sorting {
-    Ascending,
-    Descending,
-}
-
 impl PointReader {
     /// One row at most.
     pub fn get(ctx: &ReadContext, plan: &PointGet) -> PointReader {
-        let locator = Locator { ctx, table: &plan.table, access: &plan.access, sort: None };
+        let locator = Locator { eval: &ctx.exec.eval, table: &plan.table, access: &plan.access };
         PointReader {
             ctx: ctx.clone(),
             table: Arc::clone(&plan.table.info),
-            targets: Some(locator.targets(std::slice::from_ref(&plan.key))),
+            targets: Some(locator.targets(std::slice::from_ref(&plan.key), None)),
             columns: Arc::clone(&plan.columns),
             schema: plan.base.field_types(),
             lock: plan.lock.or(ctx.lock_points),
@@ -76,11 +123,11 @@ impl PointReader {
         let sorting = if plan.desc { Sorting::Descending } else { Sorting::Ascending };
         // The planner sorts literals. A list of parameters must give its rows in the same order.
         let sort = (plan.keep_order || has_parameters).then_some(sorting);
-        let locator = Locator { ctx, table: &plan.table, access: &plan.access, sort };
+        let locator = Locator { eval: &ctx.exec.eval, table: &plan.table, access: &plan.access };
         PointReader {
             ctx: ctx.clone(),
             table: Arc::clone(&plan.table.info),
-            targets: Some(locator.targets(&plan.keys)),
+            targets: Some(locator.targets(&plan.keys, sort)),
             columns: Arc::clone(&plan.columns),
             schema: plan.base.field_types(),
             lock: plan.lock.or(ctx.lock_points),
@@ -92,7 +139,7 @@ impl PointReader {
         let (index, seeks, mut places) = match targets {
             Targets::Rows(places) => (None, places.len(), places),
             Targets::Entries(index, keys) => {
-                (Some(index), keys.len(), self.places_by_index(index, keys).await?)
+                (Some(index), keys.len(), Box::pin(self.places_by_index(index, keys)).await?)
             }
         };
         let mut row_keys: Vec<Key> =
@@ -107,17 +154,11 @@ impl PointReader {
         for (place, value) in places.into_iter().zip(values) {
             match (value, index) {
                 (Some(value), _) => rows.push((place, value)),
-                (None, Some(index)) => return Err(self.dangling(index).into()),
+                (None, Some(index)) => return Err(dangling(&self.table, index).into()),
                 (None, None) => {}
             }
         }
-        record_read(TableRead::new(
-            self.table.id.0,
-            index.map(|index| index.0),
-            ReadKind::Point,
-            seeks as u64,
-            rows.len() as u64,
-        ));
+        record(&self.table, index, seeks, rows.len());
         if rows.is_empty() {
             return Ok(Vec::new());
         }
@@ -146,12 +187,7 @@ impl PointReader {
         let mut places = Vec::with_capacity(index_keys.len());
         for (key, value) in index_keys.iter().zip(&values) {
             if let Some(value) = value {
-                let (table, ..) = physical_key::decode_index_key(key.as_bytes()).map_err(ReadError::from)?;
-                let value = index_value::decode(value).map_err(ReadError::from)?;
-                places.push(RowPlace {
-                    table: value.row_table(table),
-                    handle: value.handle.ok_or_else(|| self.dangling(index))?,
-                });
+                places.push(place_of_entry(&self.table, index, key, value)?);
             }
         }
         Ok(places)
@@ -183,7 +219,7 @@ impl PointReader {
             [(key, value)] => **value = snapshot.get(key).await.map_err(ReadError::from)?,
             several => {
                 let keys: Vec<&Key> = several.iter().map(|(key, _)| *key).collect();
-                let stored = snapshot.get_each(&keys).await.map_err(ReadError::from)?;
+                let stored = Box::pin(snapshot.get_each(&keys)).await.map_err(ReadError::from)?;
                 several.iter_mut().zip(stored).for_each(|((_, value), stored)| **value = stored);
             }
         }
@@ -192,149 +228,6 @@ impl PointReader {
             slots.for_each(|(slot, value)| slot.put(value.as_ref(), &[]));
         }
         Ok(found)
-    }
-
-    fn dangling(&self, index: IndexId) -> ReadError {
-        let index = self.table.index_by_id(index).map(|index| index.name.to_string()).unwrap_or_default();
-        ReadError::DanglingEntry { table: self.table.name.to_string(), index }
-    }
-}
-
-impl Locator<'_> {
-    fn targets(&self, keys: &[Vec<Expr>]) -> Result<Targets, ExecError> {
-        let keys = key_values(self.ctx, &self.table.info, self.access, keys)?;
-        let places = match self.access {
-            PointAccess::Handle => {
-                let mut places = Vec::with_capacity(keys.len());
-                for key in &keys {
-                    places
-                        .extend(int_handle(key).map(|handle| self.place(key, handle)).transpose()?.flatten());
-                }
-                self.order(&mut places, |place| (self.handle_order(&place.handle), place.table));
-                places
-            }
-            PointAccess::CommonHandle(index) => {
-                let mut places = Vec::with_capacity(keys.len());
-                for key in &keys {
-                    places.extend(self.place(key, Handle::Common(self.encode(index, key)?.into()))?);
-                }
-                self.order(&mut places, |place| (place.handle.clone(), place.table));
-                places
-            }
-            PointAccess::Index(index) => return Ok(Targets::Entries(index.id, self.entries(index, &keys)?)),
-        };
-        Ok(Targets::Rows(places))
-    }
-
-    fn entries(&self, index: &IndexInfo, keys: &[Vec<Datum>]) -> Result<Vec<Key>, ExecError> {
-        let mut index_keys = Vec::with_capacity(keys.len());
-        for key in keys {
-            let table =
-                if index.global { Some(self.table.info.global_place()) } else { self.partition(key)? };
-            let Some(table) = table else { continue };
-            let mut bytes = physical_key::index_prefix(table, index.id).into_bytes();
-            bytes.extend_from_slice(&self.encode(index, key)?);
-            index_keys.push(Key::new(bytes));
-        }
-        self.order(&mut index_keys, Key::clone);
-        Ok(index_keys)
-    }
-
-    /// Where the row with this key may be; `None`: in no partition that is read.
-    fn place(&self, key: &[Datum], handle: Handle) -> Result<Option<RowPlace>, ExecError> {
-        Ok(self.partition(key)?.map(|table| RowPlace { table, handle }))
-    }
-
-    fn partition(&self, key: &[Datum]) -> Result<Option<PhysicalTableId>, ExecError> {
-        if self.table.partitions.is_none() {
-            return Ok(Some(self.table.info.whole()));
-        }
-        let offsets = key_offsets(&self.table.info, self.access).into_iter();
-        let known: Vec<(usize, Datum)> = offsets.zip(key.iter().cloned()).collect();
-        self.table.physical_table_of(&known, &self.ctx.exec.eval).map_err(ExecError::leaf)
-    }
-
-    /// Drops repetitions, and sorts if that is asked for.
-    fn order<T, K: Ord>(&self, items: &mut Vec<T>, key: impl Fn(&T) -> K) {
-        if items.len() < 2 {
-            return;
-        }
-        let mut seen = BTreeSet::new();
-        items.retain(|item| seen.insert(key(item)));
-        match self.sort {
-            None => {}
-            Some(Sorting::Ascending) => items.sort_by_cached_key(|item| key(item)),
-            Some(Sorting::Descending) => items.sort_by_cached_key(|item| std::cmp::Reverse(key(item))),
-        }
-    }
-
-    /// The bits of an unsigned handle order as unsigned.
-    fn handle_order(&self, handle: &Handle) -> i128 {
-        let is_unsigned = matches!(
-            self.table.info.handle(),
-            HandleKind::IntColumn(column) if column.field_type.is_unsigned()
-        );
-        match handle {
-            Handle::Int(value) if is_unsigned => i128::from(*value as u64),
-            Handle::Int(value) => i128::from(*value),
-            Handle::Common(_) => 0,
-        }
-    }
-
-    fn encode(&self, index: &IndexInfo, key: &[Datum]) -> Result<Vec<u8>, ReadError> {
-        let mut bytes = Vec::with_capacity(9 * key.len());
-        for (value, part) in key.iter().zip(&index.columns) {
-            let field_type = &self.table.info.columns[part.offset].field_type;
-            let value = stored(value, field_type, &self.ctx.exec.eval.time_zone);
-            datum::encode_key_datum(&value, field_type, &mut bytes)?;
-        }
-        Ok(bytes)
-    }
-}
-
-/// Evaluates keys, and leaves out those that no row can have.
-fn key_values(
-    ctx: &ReadContext,
-    table: &TableInfo,
-    access: &PointAccess,
-    keys: &[Vec<Expr>],
-) -> Result<Vec<Vec<Datum>>, ExecError> {
-    let mut all = Vec::with_capacity(keys.len());
-    for key in keys {
-        let mut values = Vec::with_capacity(key.len());
-        for (position, expr) in key.iter().enumerate() {
-            let column = match access {
-                PointAccess::Handle => table.handle_column(),
-                PointAccess::CommonHandle(index) | PointAccess::Index(index) => {
-                    Some(&table.columns[index.columns[position].offset])
-                }
-            };
-            let is_unsigned = column.is_some_and(|column| column.field_type.is_unsigned());
-            let changes_sign = column.is_none_or(|column| column.field_type.is_integer())
-                && is_unsigned != expr.field_type_ref().is_unsigned();
-            values.push(match expr.eval_datum(&ctx.exec.eval)? {
-                Datum::Int(value) if changes_sign && is_unsigned => {
-                    u64::try_from(value).map_or(Datum::Null, Datum::UInt)
-                }
-                Datum::UInt(value) if changes_sign && !is_unsigned => {
-                    i64::try_from(value).map_or(Datum::Null, Datum::Int)
-                }
-                value => value,
-            });
-        }
-        // NULL equals nothing.
-        if !values.iter().any(Datum::is_null) {
-            all.push(values);
-        }
-    }
-    Ok(all)
-}
-
-fn int_handle(key: &[Datum]) -> Option<Handle> {
-    match key.first()? {
-        Datum::Int(value) => Some(Handle::Int(*value)),
-        Datum::UInt(value) => Some(Handle::Int(*value as i64)),
-        _ => None,
     }
 }
 

@@ -1,5 +1,6 @@
 //! The tables that a planned statement has to lock.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use tidewater_catalog::{ForeignKeyInfo, InfoSchema, TableInfo};
@@ -15,6 +16,17 @@ pub type TableUse<'s> = (&'s Arc<TableInfo>, LockMode);
 /// The tables and views of a plan, each once. `foreign_keys` is the schema in which foreign keys are enforced, if they
 /// are; the tables that they can lead to are included.
 pub fn tables_of<'s>(planned: &'s Planned, foreign_keys: Option<&'s InfoSchema>) -> Vec<TableUse<'s>> {
+    struct Found(Vec<(Arc<TableInfo>, LockMode)>);
+    if !foreign_keys.is_some_and(|schema| std::ptr::eq(schema, &*planned.schema)) {
+        return find_tables(planned, foreign_keys);
+    }
+    let owned = |(table, mode): TableUse<'_>| (Arc::clone(table), mode);
+    let found =
+        planned.derived(|| Found(find_tables(planned, foreign_keys).into_iter().map(owned).collect()));
+    found.0.iter().map(|(table, mode)| (table, *mode)).collect()
+}
+
+fn find_tables<'s>(planned: &'s Planned, foreign_keys: Option<&'s InfoSchema>) -> Vec<TableUse<'s>> {
     let (plan, mut tables) = (&planned.plan, Vec::new());
     let mut unnamed = LockMode::Read;
     for named in &plan.tables {
@@ -80,9 +92,28 @@ fn add<'s>(tables: &mut Vec<TableUse<'s>>, table: &'s Arc<TableInfo>, mode: Lock
 
 /// The tables of a plan on which other sessions' LOCK TABLES matter. Leaves out the session's temporary tables and
 /// those that its transaction has claimed.
-pub fn unclaimed_tables(plan: &Plan, claims: &[Claim], is_temporary: impl Fn(&TableName) -> bool) -> Tables {
+pub fn unclaimed_tables<'p>(
+    planned: &'p Planned,
+    claims: &[Claim],
+    is_temporary: &dyn Fn(&TableName) -> bool,
+) -> Cow<'p, Tables> {
+    struct Named(Tables);
+    static NONE: Tables = Tables::new();
+    let Named(all) = planned.derived(|| Named(stored_tables(&planned.plan, &|_| false)));
+    let is_claimed = |name: &TableName| claims.iter().any(|claim| claim.tables.contains(name));
+    match all.keys().filter(|name| is_claimed(name)).count() {
+        claimed if claimed == all.len() => Cow::Borrowed(&NONE),
+        0 if !all.keys().any(is_temporary) => Cow::Borrowed(all),
+        _ => {
+            let mut tables = stored_tables(&planned.plan, is_temporary);
+            tables.retain(|name, _| !is_claimed(name));
+            Cow::Owned(tables)
+        }
+    }
+}
+
+fn stored_tables(plan: &Plan, is_temporary: &dyn Fn(&TableName) -> bool) -> Tables {
     let mode = |access| if access == TableAccess::Select { Mode::Read } else { Mode::Write };
-    let is_unclaimed = |name: &TableName| claims.iter().all(|claim| !claim.tables.contains(name));
     let named = plan
         .tables
         .iter()
@@ -97,7 +128,7 @@ pub fn unclaimed_tables(plan: &Plan, claims: &[Claim], is_temporary: impl Fn(&Ta
     let in_views =
         in_views.map(|table| ((Arc::clone(&table.database), Arc::clone(&table.table)), Mode::Read));
     let stored = named.chain(inserted).filter(|(name, _)| !is_temporary(name));
-    strongest(stored.chain(in_views).filter(|(name, _)| is_unclaimed(name)))
+    strongest(stored.chain(in_views))
 }
 
 /// Each table once, with the strongest of its modes.

@@ -9,11 +9,13 @@
 
 pub(crate) mod cluster;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
+use foldhash::fast::FixedState;
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 use tokio::sync::Notify;
 
 /// A table with its database, as the catalog spells them.
@@ -71,10 +73,12 @@ pub(crate) struct TableLocks {
 struct State {
     /// In the order of arrival.
     requests: Vec<Request>,
-    /// Counted by connection and table.
-    claims: BTreeMap<(u64, TableName), usize>,
+    /// The connection and the tables of each claim, by its ticket.
+    claims: HashMap<u64, (u64, ClaimedTables), FixedState>,
     last_ticket: u64,
 }
+
+type ClaimedTables = SmallVec<[TableName; 1]>;
 
 struct Request {
     ticket: u64,
@@ -92,8 +96,8 @@ pub(crate) struct Held {
 /// Keeps locks away from tables until it is dropped.
 pub struct Claim {
     locks: Arc<TableLocks>,
-    connection: u64,
-    pub(crate) tables: Vec<TableName>,
+    ticket: u64,
+    pub(crate) tables: ClaimedTables,
 }
 
 /// Which requests of others hold a statement back.
@@ -164,10 +168,14 @@ impl TableLocks {
         {
             return Err(name);
         }
-        let tables: Vec<_> =
+        let tables: ClaimedTables =
             wanted.iter().filter(|(_, mode)| **mode == Mode::Write).map(|(name, _)| name.clone()).collect();
-        tables.iter().for_each(|name| *state.claims.entry((connection, name.clone())).or_default() += 1);
-        Ok(Claim { locks: Arc::clone(self), connection, tables })
+        state.last_ticket += 1;
+        let ticket = state.last_ticket;
+        if !tables.is_empty() {
+            state.claims.insert(ticket, (connection, tables.clone()));
+        }
+        Ok(Claim { locks: Arc::clone(self), ticket, tables })
     }
 
     /// Tries again after each change.
@@ -192,8 +200,8 @@ impl Held {
         own.is_granted = true;
         self.locks.version.fetch_add(1, Ordering::SeqCst);
         claims
-            .keys()
-            .filter(|(_, name)| covers(&own.tables, name))
+            .values()
+            .filter(|(_, names)| names.iter().any(|name| covers(&own.tables, name)))
             .map(|(connection, _)| *connection)
             .collect()
     }
@@ -205,7 +213,7 @@ impl Held {
             let own = requests.iter().position(|request| request.ticket == self.ticket)?;
             let tables = &requests[own].tables;
             let is_free = requests[..own].iter().all(|earlier| earlier.conflict(tables).is_none())
-                && !claims.keys().any(|(_, name)| covers(tables, name));
+                && !claims.values().flat_map(|(_, names)| names).any(|name| covers(tables, name));
             is_free.then(|| requests[own].is_granted = true)
         };
         self.locks.until(try_grant).await;
@@ -228,13 +236,7 @@ impl Drop for Claim {
             return;
         }
         let mut state = self.locks.state.lock();
-        for name in self.tables.drain(..) {
-            let claim = (self.connection, name);
-            match state.claims.get_mut(&claim) {
-                Some(count @ 2..) => *count -= 1,
-                _ => _ = state.claims.remove(&claim),
-            }
-        }
+        state.claims.remove(&self.ticket);
         if !state.requests.is_empty() {
             self.locks.changed.notify_waiters();
         }

@@ -9,6 +9,7 @@
 use tidewater_types::SqlMode;
 
 use crate::error::ParseError;
+use crate::literal::find_quote_or_escape;
 
 /// `/*!ddddd .. */` is executed up to this version; above it (MariaDB's 10.x and 11.x) it is a comment.
 const EXECUTABLE_COMMENT_VERSION_MAX: u32 = 80_999;
@@ -213,6 +214,7 @@ impl<'a> Lexer<'a> {
         self.text.get(self.position + ahead).copied().unwrap_or(0)
     }
 
+    #[cold]
     fn syntax_error(&self, position: usize) -> ParseError {
         ParseError::at(self.text, position)
     }
@@ -426,19 +428,13 @@ impl<'a> Lexer<'a> {
         let escapes = !self.sql_mode.contains(SqlMode::NO_BACKSLASH_ESCAPES);
         let mut position = at + 1;
         loop {
-            match self.text.get(position) {
-                None => return Err(self.syntax_error(self.position)),
-                Some(b'\\') if escapes => position += 2,
-                Some(&byte) if byte == quote => {
-                    if self.text.get(position + 1) == Some(&quote) {
-                        position += 2;
-                    } else {
-                        self.position = position + 1;
-                        return Ok(kind);
-                    }
-                }
-                Some(_) => position += 1,
+            let found = self.text.get(position..).and_then(|rest| find_quote_or_escape(rest, quote, escapes));
+            position += found.ok_or_else(|| self.syntax_error(self.position))?;
+            if self.text[position] == quote && self.text.get(position + 1) != Some(&quote) {
+                self.position = position + 1;
+                return Ok(kind);
             }
+            position += 2;
         }
     }
 

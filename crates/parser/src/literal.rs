@@ -10,7 +10,7 @@ pub(crate) fn decode_string(source: &[u8], sql_mode: SqlMode, into: &mut Vec<u8>
     let quote = source[0];
     let body = &source[1..source.len() - 1];
     let escapes = !sql_mode.contains(SqlMode::NO_BACKSLASH_ESCAPES);
-    if !body.iter().any(|&byte| byte == quote || (byte == b'\\' && escapes)) {
+    if find_quote_or_escape(body, quote, escapes).is_none() {
         into.extend_from_slice(body);
         return;
     }
@@ -25,6 +25,11 @@ pub(crate) fn decode_string(source: &[u8], sql_mode: SqlMode, into: &mut Vec<u8>
             byte => into.push(byte),
         }
     }
+}
+
+/// The position of the first byte that may end a string or stand for another.
+pub(crate) fn find_quote_or_escape(text: &[u8], quote: u8, escapes: bool) -> Option<usize> {
+    memchr::memchr2(quote, if escapes { b'\\' } else { quote }, text)
 }
 
 /// Appends what a backslash and this byte behind it stand for.

@@ -53,7 +53,8 @@ impl<'a> Literals<'a> {
         }
         let statement = std::str::from_utf8(&text[start..lexemes[last].end as usize]).ok()?;
         // For each open parenthesis, whether it encloses a list of values.
-        let (mut values, mut lists) = (Vec::new(), Vec::new());
+        let constants = lexemes.iter().filter(|lexeme| lexeme.kind.is_constant()).count();
+        let (mut values, mut lists) = (Vec::with_capacity(constants), Vec::new());
         for index in 1..=last {
             let (lexeme, previous) = (lexemes[index], lexemes[index - 1]);
             match lexeme.kind {

@@ -2,11 +2,13 @@
 
 use tidewater_planner as planner;
 use tidewater_statement::Planned;
+use tidewater_types::on_heap;
 
-use crate::changes::{Target, lock_targets};
+use crate::changes::{ChunkRows, KeyLookup, OldRow, Target, lock_targets};
 use crate::contention::Attempts;
 use crate::counts::Counts;
 use crate::error::DmlError;
+use crate::plans::input_types;
 use crate::session::{WriteContext, WriteSession};
 use crate::source::{RowsRead, read_rows};
 use crate::writer::{Change, RowWriter};
@@ -18,35 +20,74 @@ pub(crate) async fn delete(
     planned: &Planned,
     context: &WriteContext<'_>,
 ) -> Result<Counts, DmlError> {
-    let mut counts = Counts::default();
-    let types = node.child.field_types();
-    let mut targets: Vec<_> = node
-        .targets
-        .iter()
-        .map(|target| Target::new(session, &target.table, &target.row, context))
-        .collect::<Result<_, _>>()?;
-    let RowsRead { chunks, memory: _memory } = read_rows(session, &node.child, planned, context).await?;
-    lock_targets(session, attempts, &mut targets, &node.child, &chunks).await?;
-    let mut writer =
-        RowWriter::new(session, context.eval, targets.iter().map(|target| target.layout.info.id));
+    let mut targets = Vec::with_capacity(node.targets.len());
+    for target in &node.targets {
+        targets.push(Target::new(session, &target.table, &target.row, context)?);
+    }
+    let tables = targets.iter().map(|target| target.layout.info.id);
+    let mut writer = RowWriter::new(session, context.eval, Some(planned), tables);
     writer.meets_own_changes = targets.len() > 1;
-    for chunk in chunks {
+    let mut deleter = Deleter { targets, writer, counts: Counts::default() };
+    if let Some(lookup) = KeyLookup::of(planned, context) {
         session.check_writer()?;
-        for target in &mut targets {
-            let fresh = target.fresh_rows(session.writing()?, &chunk, &types).await?;
-            for (index, place) in fresh.places {
-                let old = target.old_row(&place, &chunk.row(index, &types), fresh.full.as_ref())?;
-                let Some(open) = session.transaction() else { continue };
-                let Some(old) = writer.current(open, &target.layout, old)? else { continue };
-                if writer.apply(session, &mut target.layout, Change::Delete((&old.row, &old.place))).await? {
-                    counts.found += 1;
-                    counts.affected += 1;
+        if let Some(found) = lookup.find(session.writing()?, &deleter.targets[0], context).await? {
+            deleter.delete(session, 0, found.old).await?;
+        }
+    } else {
+        on_heap(|| deleter.delete_all(session, attempts, node, planned, context)).await?;
+    }
+    if let Some(open) = session.transaction() {
+        deleter.writer.lock_parents(open).await?;
+    }
+    Ok(deleter.counts)
+}
+
+struct Deleter<'p> {
+    targets: Vec<Target<'p>>,
+    writer: RowWriter,
+    counts: Counts,
+}
+
+impl Deleter<'_> {
+    /// Deletes the rows that the plan's operators return.
+    async fn delete_all(
+        &mut self,
+        session: &mut dyn WriteSession,
+        attempts: &mut Attempts,
+        node: &planner::Delete,
+        planned: &Planned,
+        context: &WriteContext<'_>,
+    ) -> Result<(), DmlError> {
+        let finder = |target| ChunkRows::new(target, input_types(planned), context.eval);
+        let mut finders: Vec<_> = self.targets.iter().map(finder).collect();
+        let RowsRead { chunks, memory: _memory } = read_rows(session, &node.child, planned, context).await?;
+        lock_targets(session, attempts, &self.targets, &mut finders, &node.child, &chunks).await?;
+        for chunk in chunks {
+            session.check_writer()?;
+            for (target, finder) in finders.iter_mut().enumerate() {
+                let fresh = finder.fresh_rows(session.writing()?, &self.targets[target], &chunk).await?;
+                for place in fresh.places {
+                    let found = finder.row(&self.targets[target], &chunk, place, &fresh.full);
+                    self.delete(session, target, found.old).await?;
                 }
             }
         }
+        Ok(())
     }
-    if let Some(open) = session.transaction() {
-        writer.lock_parents(open).await?;
+
+    async fn delete(
+        &mut self,
+        session: &mut dyn WriteSession,
+        target: usize,
+        old: OldRow,
+    ) -> Result<(), DmlError> {
+        let layout = &mut self.targets[target].layout;
+        let Some(open) = session.transaction() else { return Ok(()) };
+        let Some(old) = self.writer.current(open, layout, old)? else { return Ok(()) };
+        if self.writer.apply(session, layout, Change::Delete((&old.row, &old.place))).await? {
+            self.counts.found += 1;
+            self.counts.affected += 1;
+        }
+        Ok(())
     }
-    Ok(counts)
 }

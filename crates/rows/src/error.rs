@@ -21,18 +21,24 @@ pub enum DmlError {
 }
 
 impl From<SqlError> for DmlError {
+    #[cold]
+    #[inline(never)]
     fn from(error: SqlError) -> Self {
         Self::Sql(error)
     }
 }
 
 impl From<TxnError> for DmlError {
+    #[cold]
+    #[inline(never)]
     fn from(error: TxnError) -> Self {
         Self::Txn(error)
     }
 }
 
 impl From<TableError> for DmlError {
+    #[cold]
+    #[inline(never)]
     fn from(error: TableError) -> Self {
         match error {
             TableError::Txn(error) => Self::Txn(error),
@@ -43,12 +49,16 @@ impl From<TableError> for DmlError {
 }
 
 impl From<tidewater_expr::ExprError> for DmlError {
+    #[cold]
+    #[inline(never)]
     fn from(error: tidewater_expr::ExprError) -> Self {
         Self::Sql(from_expr(&error))
     }
 }
 
 impl From<ExecError> for DmlError {
+    #[cold]
+    #[inline(never)]
     fn from(error: ExecError) -> Self {
         match error {
             ExecError::Leaf(error) => Self::Leaf(error),
@@ -58,6 +68,8 @@ impl From<ExecError> for DmlError {
 }
 
 impl From<DmlError> for SqlError {
+    #[cold]
+    #[inline(never)]
     fn from(error: DmlError) -> Self {
         match error {
             DmlError::Sql(error) | DmlError::Constraint(error) => error,
@@ -73,6 +85,7 @@ impl From<DmlError> for SqlError {
 
 impl DmlError {
     /// Returns what the caller may do next.
+    #[cold]
     pub fn remedy(&self) -> Remedy {
         match self {
             Self::Sql(_) | Self::Constraint(_) => Remedy::ReportStatement,
@@ -82,6 +95,7 @@ impl DmlError {
     }
 
     /// Whether the statement, or under autocommit the transaction, may be run again.
+    #[cold]
     pub fn may_retry(&self, whole: bool) -> bool {
         match self.remedy() {
             Remedy::RetryStatement => true,

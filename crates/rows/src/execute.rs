@@ -11,7 +11,7 @@ use tidewater_statement::Planned;
 use tidewater_statement::error::sql_error;
 use tidewater_sysvars::Isolation;
 use tidewater_txn::{LockOptions, TxnError};
-use tidewater_types::{Datum, ErrorCode, FieldType};
+use tidewater_types::{Datum, ErrorCode, FieldType, on_heap};
 
 use crate::contention::Attempts;
 use crate::counts::Counts;
@@ -81,7 +81,7 @@ pub async fn write(
         if result.is_ok()
             && checks_in_place
             && !open.is_pessimistic()
-            && let Err(error) = open.check_inserted_since(&stage).await
+            && let Err(error) = on_heap(|| open.check_inserted_since(&stage)).await
         {
             result = Err(DmlError::Sql(open.reported(error, &context.eval.time_zone)));
         }

@@ -7,11 +7,11 @@ use tidewater_codec::{Handle, RowPlace};
 use tidewater_ddl::auto_increment_max;
 use tidewater_expr::Expr;
 use tidewater_parser::ast::LoadConflict;
-use tidewater_planner::{self as planner, InsertSource};
+use tidewater_planner::{self as planner, InsertSource, PhysicalPlan};
 use tidewater_statement::error::{from_table, sql_error};
 use tidewater_statement::{Planned, convert_context};
 use tidewater_table::{AutoId, AutoIdKind, NewPlace, TableError, TableLayout, mutation};
-use tidewater_types::{Datum, ErrorCode, FieldType, SqlMode, TypeCode};
+use tidewater_types::{Datum, ErrorCode, FieldType, SqlMode, TypeCode, on_heap};
 
 use crate::counts::Counts;
 use crate::error::DmlError;
@@ -96,7 +96,7 @@ pub(crate) async fn insert(
     } else {
         OnDuplicate::Fail
     };
-    let mut target = InsertTarget::new(session, &node.table, context, mode)?;
+    let mut target = InsertTarget::new(session, &node.table, Some(planned), context, mode)?;
     match &node.source {
         InsertSource::Values(rows) => {
             target.is_multi_row = rows.len() > 1;
@@ -110,22 +110,7 @@ pub(crate) async fn insert(
             }
         }
         InsertSource::Query(child) => {
-            let mut rows = WriterInput::open(session, child, planned, context).await?;
-            let types = child.field_types();
-            while let Some(chunk) = rows.next(session).await? {
-                session.check_writer()?;
-                let mut made = Vec::with_capacity(chunk.num_rows());
-                for row in 0..chunk.num_rows() {
-                    let selected = chunk.row(row, &types);
-                    let mut new = target.row_of_values(&node.columns, selected.iter().zip(&types), true)?;
-                    if matches!(target.mode, OnDuplicate::Update { .. }) {
-                        // Assignments may read them: they ride behind the row's own columns.
-                        new.extend(selected);
-                    }
-                    made.push(new);
-                }
-                target.insert_rows(session, made).await?;
-            }
+            on_heap(|| target.insert_query(session, &node.columns, child, planned, context)).await?
         }
     }
     Ok(target.counts)
@@ -136,6 +121,7 @@ impl InsertTarget {
     fn new(
         session: &mut dyn WriteSession,
         table: &planner::WriteTable,
+        planned: Option<&Planned>,
         context: &WriteContext<'_>,
         mode: OnDuplicate,
     ) -> Result<InsertTarget, DmlError> {
@@ -161,7 +147,7 @@ impl InsertTarget {
         Ok(InsertTarget {
             layout,
             maker,
-            writer: RowWriter::new(session, context.eval, [info.id]),
+            writer: RowWriter::new(session, context.eval, planned, [info.id]),
             view_checks: ViewChecks::new(session, table, &[], context)?,
             auto_increment,
             row_ids,
@@ -181,6 +167,33 @@ impl InsertTarget {
         })
     }
 
+    async fn insert_query(
+        &mut self,
+        session: &mut dyn WriteSession,
+        columns: &[usize],
+        query: &PhysicalPlan,
+        planned: &Planned,
+        context: &WriteContext<'_>,
+    ) -> Result<(), DmlError> {
+        let mut rows = WriterInput::open(session, query, planned, context).await?;
+        let types = query.field_types();
+        while let Some(chunk) = rows.next(session).await? {
+            session.check_writer()?;
+            let mut made = Vec::with_capacity(chunk.num_rows());
+            for row in 0..chunk.num_rows() {
+                let selected = chunk.row(row, &types);
+                let mut new = self.row_of_values(columns, selected.iter().zip(&types), true)?;
+                if matches!(self.mode, OnDuplicate::Update { .. }) {
+                    // Assignments may read them: they ride behind the row's own columns.
+                    new.extend(selected);
+                }
+                made.push(new);
+            }
+            self.insert_rows(session, made).await?;
+        }
+        Ok(())
+    }
+
     /// Prepares a table for one batch of LOAD DATA.
     pub fn for_load(
         session: &mut dyn WriteSession,
@@ -193,7 +206,7 @@ impl InsertTarget {
             LoadConflict::Ignore => OnDuplicate::Skip,
             LoadConflict::Replace => OnDuplicate::Replace,
         };
-        Self::new(session, table, context, mode)
+        Self::new(session, table, None, context, mode)
     }
 
     /// Sets the values of `?` for [`Self::row_of_exprs`].
@@ -287,7 +300,7 @@ impl InsertTarget {
                 Some(value) => {
                     let from = value.field_type_ref();
                     let value = if refers {
-                        value.eval_row(&self.maker.eval, &row, &self.maker.types)?
+                        value.eval_row(&self.maker.eval, &row, self.maker.types())?
                     } else {
                         value.eval_datum(&self.maker.eval)?
                     };
@@ -405,7 +418,7 @@ impl InsertTarget {
             return Ok(Vec::new());
         };
         let mut generated = vec![false; rows.len()];
-        let field_type = self.maker.types[offset].clone();
+        let field_type = self.maker.table.columns[offset].field_type.clone();
         let random = self.layout.info.auto_random();
         let (max, shard) = random.map_or((auto_increment_max(&field_type), 0), |bits| {
             (bits.counter_max(), bits.shard_of(self.start_ts))
@@ -504,7 +517,7 @@ impl InsertTarget {
             _ => {
                 let conflict = existing.conflict(session.writing()?, &self.layout, &row, &place).await?;
                 if let Some(conflict) = conflict
-                    && !self.resolve(session, existing, conflict, &row, &place).await?
+                    && !on_heap(|| self.resolve(session, existing, conflict, &row, &place)).await?
                 {
                     return Ok(false);
                 }

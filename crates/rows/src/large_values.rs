@@ -13,13 +13,24 @@ use crate::incomplete_rows::Omission;
 use crate::plans::{has_relatives, runs_programs};
 use crate::session::Scope;
 
-/// The columns that `rows`, a part of the statement's plan, may omit.
-pub(crate) fn unused_columns(rows: &PhysicalPlan, planned: &Planned, scope: Scope) -> Vec<ColumnId> {
-    let (table, assignments) = match &*planned.plan.root {
-        PhysicalPlan::Delete(node) if node.targets.len() == 1 => (&node.targets[0].table, None),
+/// The columns that the rows which a statement changes may omit.
+pub(crate) fn unused_columns(planned: &Planned, scope: Scope) -> &[ColumnId] {
+    struct Unused(Vec<ColumnId>);
+    match &*planned.plan.root {
         // The calling statement may read the row afterwards.
-        PhysicalPlan::Update(node) if node.targets.len() == 1 && scope != Scope::Nested => {
-            (&node.targets[0].table, Some(&node.targets[0].assignments[..]))
+        PhysicalPlan::Update(_) if scope == Scope::Nested => &[],
+        PhysicalPlan::Update(_) | PhysicalPlan::Delete(_) => {
+            &planned.derived(|| Unused(find_unused(planned))).0
+        }
+        _ => &[],
+    }
+}
+
+fn find_unused(planned: &Planned) -> Vec<ColumnId> {
+    let (table, rows, assignments) = match &*planned.plan.root {
+        PhysicalPlan::Delete(node) if node.targets.len() == 1 => (&node.targets[0].table, &node.child, None),
+        PhysicalPlan::Update(node) if node.targets.len() == 1 => {
+            (&node.targets[0].table, &node.child, Some(&node.targets[0].assignments[..]))
         }
         _ => return Vec::new(),
     };
@@ -48,13 +59,9 @@ pub(crate) fn needs_values(planned: &Planned) -> impl Fn(&Omission) -> bool {
     };
     // A statement that rewrites rows handles placeholders only in the columns that it does not read.
     let (omitted, may_cascade) = match &*planned.plan.root {
-        PhysicalPlan::Update(node) => {
-            (Some(unused_columns(&node.child, planned, Scope::Transaction)), !in_place(node))
-        }
-        PhysicalPlan::Delete(node) => (Some(unused_columns(&node.child, planned, Scope::Transaction)), true),
-        PhysicalPlan::Insert(node) if node.replace || !node.on_duplicate.is_empty() => {
-            (Some(Vec::new()), true)
-        }
+        PhysicalPlan::Update(node) => (Some(unused_columns(planned, Scope::Transaction)), !in_place(node)),
+        PhysicalPlan::Delete(_) => (Some(unused_columns(planned, Scope::Transaction)), true),
+        PhysicalPlan::Insert(node) if node.replace || !node.on_duplicate.is_empty() => (Some(&[][..]), true),
         _ => (None, false),
     };
     let may_use_any = runs_programs(planned)

@@ -1,7 +1,8 @@
 //! The properties of a plan that decide when it reads and how it locks.
 
-use tidewater_planner::{InsertSource, PhysicalPlan};
+use tidewater_planner::{InsertSource, LockWait, PhysicalPlan};
 use tidewater_statement::Planned;
+use tidewater_types::{FieldType, deeper};
 
 use crate::writer;
 
@@ -12,11 +13,66 @@ pub fn reaches_other_rows(planned: &Planned) -> bool {
 
 /// Whether foreign keys may have the statement look at other rows, which it has to see as they are now.
 pub(crate) fn has_relatives(planned: &Planned) -> bool {
-    planned.tables().any(|table| writer::has_relatives(&planned.schema, table.id))
+    Facts::of(planned).has_relatives
 }
 
 pub(crate) fn runs_programs(planned: &Planned) -> bool {
-    planned.plan.traits.calls_functions || planned.tables().any(|table| !table.triggers.is_empty())
+    Facts::of(planned).runs_programs
+}
+
+/// Whether a locking clause has SKIP LOCKED.
+pub(crate) fn skips_locked(planned: &Planned) -> bool {
+    Facts::of(planned).skips_locked
+}
+
+/// The types of the rows that an UPDATE or DELETE reads.
+pub(crate) fn input_types(planned: &Planned) -> &[FieldType] {
+    &Facts::of(planned).input_types
+}
+
+/// Computed once for each plan.
+struct Facts {
+    has_relatives: bool,
+    runs_programs: bool,
+    skips_locked: bool,
+    input_types: Vec<FieldType>,
+}
+
+impl Facts {
+    fn of(planned: &Planned) -> &Self {
+        planned.derived(|| {
+            let (written, input): (Vec<_>, _) = match &*planned.plan.root {
+                PhysicalPlan::Insert(node) => (vec![&node.table], None),
+                PhysicalPlan::Update(node) => {
+                    (node.targets.iter().map(|own| &own.table).collect(), Some(&node.child))
+                }
+                PhysicalPlan::Delete(node) => {
+                    (node.targets.iter().map(|own| &own.table).collect(), Some(&node.child))
+                }
+                _ => (Vec::new(), None),
+            };
+            let tables: Vec<_> = planned.tables().chain(written.iter().map(|own| &own.source.info)).collect();
+            let traits = &planned.plan.traits;
+            Self {
+                has_relatives: tables.iter().any(|table| writer::has_relatives(&planned.schema, table.id)),
+                runs_programs: traits.calls_functions
+                    || tables.iter().any(|table| !table.triggers.is_empty()),
+                skips_locked: traits.takes_locks && has_skip_locked(&planned.plan.root),
+                input_types: input.map(|input| input.field_types()).unwrap_or_default(),
+            }
+        })
+    }
+}
+
+fn has_skip_locked(plan: &PhysicalPlan) -> bool {
+    let wait = match plan {
+        PhysicalPlan::SelectLock(node) => Some(node.wait),
+        PhysicalPlan::PointGet(node) => node.lock,
+        PhysicalPlan::BatchPointGet(node) => node.lock,
+        _ => None,
+    };
+    wait == Some(LockWait::SkipLocked)
+        || plan.children().into_iter().any(|child| deeper(|| has_skip_locked(child)))
 }
 
 /// What a statement that writes looks up in the state as of its start.

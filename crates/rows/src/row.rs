@@ -8,7 +8,8 @@ use tidewater_planner::{Assignment, WriteTable};
 use tidewater_statement::error::{from_table, sql_error};
 use tidewater_table::{GeneratedColumns, TableError, TableLayout, implicit_default, literal_default};
 use tidewater_types::{
-    ConvertContext, Datum, ErrorCode, FieldType, SqlError, TypeCode, Warning, WarningLevel, convert_from,
+    ConvertContext, Datum, ErrorCode, FieldType, SqlError, TypeCode, TypeFlags, Warning, WarningLevel,
+    Warnings, convert_from,
 };
 
 use crate::error::DmlError;
@@ -17,12 +18,15 @@ use crate::layout::column_types;
 /// Makes rows of one table for one statement.
 pub struct RowMaker {
     pub(crate) table: Arc<TableInfo>,
-    pub(crate) types: Vec<FieldType>,
     pub(crate) eval: EvalContext,
     convert: ConvertContext,
-    /// A copy for each column that has been assigned, so that messages name it.
-    contexts: Vec<OnceLock<Box<ConvertContext>>>,
-    defaults: Vec<Default>,
+    /// The same, with warnings of its own and without a column's name. It serves for all values that convert cleanly.
+    trial: ConvertContext,
+    /// These and `defaults` are computed at first use: most statements need neither.
+    types: OnceLock<Vec<FieldType>>,
+    defaults: OnceLock<Vec<Default>>,
+    /// The defaults that do not follow from a column's definition alone.
+    given_defaults: Vec<(usize, Default)>,
     /// By the statement's rules: what does not fit is an error, or a warning.
     generated: Vec<Assignment>,
     /// By the table's rules, which all who write index entries keep.
@@ -32,6 +36,7 @@ pub struct RowMaker {
 }
 
 /// What a column gets when no value is given.
+#[derive(Clone)]
 enum Default {
     Value(Datum),
     /// Converted when it is first needed: most statements need none.
@@ -63,58 +68,63 @@ impl RowMaker {
         convert: &ConvertContext,
     ) -> Self {
         let info = Arc::clone(&table.source.info);
-        let defaults = info
-            .columns
-            .iter()
-            .map(|column| {
-                let expression = table
-                    .default_exprs
-                    .iter()
-                    .find(|assignment| assignment.column == column.offset)
-                    .and_then(|assignment| assignment.value.clone());
-                if let Some(expression) = expression {
-                    return Default::Expression(expression);
-                }
-                if !column.state.is_public() {
-                    return Default::Value(column.origin_default_datum(&layout.convert_context()));
-                }
-                match column.default() {
-                    DefaultValue::AutoIncrement => Default::Generate,
-                    DefaultValue::CurrentTimestamp => Default::Value(now(eval, &column.field_type)),
-                    DefaultValue::Missing if column.field_type.code == TypeCode::Enum => {
-                        Default::Value(implicit_default(&column.field_type))
-                    }
-                    DefaultValue::Missing | DefaultValue::Expression(_) => Default::Missing,
-                    DefaultValue::Null
-                        if eval.sql_mode.is_strict()
-                            && column
-                                .field_type
-                                .flags
-                                .contains(tidewater_types::TypeFlags::NO_DEFAULT_VALUE) =>
-                    {
-                        Default::Missing
-                    }
-                    DefaultValue::Null => Default::Value(Datum::Null),
-                    DefaultValue::Literal(_) => Default::Literal(OnceLock::new()),
-                }
-            })
-            .collect();
+        let expressions = table.default_exprs.iter().filter_map(|assignment| {
+            Some((assignment.column, Default::Expression(assignment.value.clone()?)))
+        });
+        let unpublished = info.columns.iter().filter(|column| !column.state.is_public()).map(|column| {
+            (column.offset, Default::Value(column.origin_default_datum(&layout.convert_context())))
+        });
+        let given_defaults = expressions.chain(unpublished).collect();
         let is_written = |assignment: &&Assignment| {
             let column = &info.columns[assignment.column];
             column.state.is_writable() && !column.hidden
         };
         let auto_increment = info.auto_increment_column().map(|column| column.offset);
         Self {
-            types: column_types(&info),
             eval: eval.clone(),
             convert: convert.clone(),
-            contexts: vec![OnceLock::new(); info.columns.len()],
-            defaults,
+            trial: ConvertContext { warnings: Warnings::default(), ..convert.clone() },
+            types: OnceLock::new(),
+            defaults: OnceLock::new(),
+            given_defaults,
             generated: table.generated.iter().filter(is_written).cloned().collect(),
             virtual_columns: layout.generated().filter(|generated| generated.has_virtual()).cloned(),
             checks: table.checks.clone(),
             auto_increment,
             table: info,
+        }
+    }
+
+    /// The types of the table's columns.
+    pub(crate) fn types(&self) -> &[FieldType] {
+        self.types.get_or_init(|| column_types(&self.table))
+    }
+
+    fn default(&self, offset: usize) -> &Default {
+        let all = || self.table.columns.iter().map(|column| self.default_of(column)).collect();
+        &self.defaults.get_or_init(all)[offset]
+    }
+
+    fn default_of(&self, column: &ColumnInfo) -> Default {
+        if let Some((_, given)) = self.given_defaults.iter().find(|(offset, _)| *offset == column.offset) {
+            return given.clone();
+        }
+        let field_type = &column.field_type;
+        match column.default() {
+            DefaultValue::AutoIncrement => Default::Generate,
+            DefaultValue::CurrentTimestamp => Default::Value(now(&self.eval, field_type)),
+            DefaultValue::Missing if field_type.code == TypeCode::Enum => {
+                Default::Value(implicit_default(field_type))
+            }
+            DefaultValue::Missing | DefaultValue::Expression(_) => Default::Missing,
+            DefaultValue::Null
+                if self.eval.sql_mode.is_strict()
+                    && field_type.flags.contains(TypeFlags::NO_DEFAULT_VALUE) =>
+            {
+                Default::Missing
+            }
+            DefaultValue::Null => Default::Value(Datum::Null),
+            DefaultValue::Literal(_) => Default::Literal(OnceLock::new()),
         }
     }
 
@@ -148,9 +158,6 @@ impl RowMaker {
     /// Messages speak of this row from now on.
     pub fn set_row(&mut self, row: u64) {
         self.convert.row = row;
-        for context in self.contexts.iter_mut().filter_map(OnceLock::get_mut) {
-            context.row = row;
-        }
     }
 
     /// A row of NULLs to be filled.
@@ -167,46 +174,55 @@ impl RowMaker {
         value: &Datum,
         from: &FieldType,
     ) -> Result<(), DmlError> {
-        if value.is_null()
-            || (from.is_integer() && !from.is_unsigned() && fits_integer(value, &self.types[offset]))
-        {
+        let column = &self.table.columns[offset];
+        let to = &column.field_type;
+        if value.is_null() || (from.is_integer() && !from.is_unsigned() && fits_integer(value, to)) {
             row[offset] = value.clone();
             return Ok(());
         }
-        if self.types[offset].is_vector() {
+        if to.is_vector() {
             // `ConvertError` cannot say what is wrong with a vector.
-            let stored = tidewater_types::vector::from_value(value, Some(from), &self.types[offset]);
-            row[offset] = Datum::Bytes(stored.map_err(tidewater_types::SqlError::from)?);
+            let stored = tidewater_types::vector::from_value(value, Some(from), to);
+            row[offset] = Datum::Bytes(stored.map_err(SqlError::from)?);
             return Ok(());
         }
-        let context = self.contexts[offset].get_or_init(|| {
-            Box::new(ConvertContext {
-                column: self.table.columns[offset].name.as_str().into(),
-                ..self.convert.clone()
-            })
-        });
         // Strings of any charset are texts to JSON.
-        let from =
-            Some(from).filter(|from| !from.is_string() || from.is_vector() || self.types[offset].is_string());
-        row[offset] = convert_from(value, from, &self.types[offset], context)
-            .map_err(|error| error.to_sql_error(&context.column, context.row))?;
+        let from = Some(from).filter(|from| !from.is_string() || from.is_vector() || to.is_string());
+        row[offset] = match convert_from(value, from, to, &self.trial) {
+            Ok(converted) if self.trial.warnings.is_empty() => converted,
+            _ => self.convert_with_messages(column, value, from)?,
+        };
         Ok(())
     }
 
+    /// Repeats a conversion that has warned or failed, so that its messages name the column and the row.
+    #[cold]
+    fn convert_with_messages(
+        &self,
+        column: &ColumnInfo,
+        value: &Datum,
+        from: Option<&FieldType>,
+    ) -> Result<Datum, SqlError> {
+        self.trial.warnings.rewind(0);
+        let context = ConvertContext { column: column.name.as_str().into(), ..self.convert.clone() };
+        convert_from(value, from, &column.field_type, &context)
+            .map_err(|error| error.to_sql_error(&context.column, context.row))
+    }
+
     pub(crate) fn has_default(&self, offset: usize) -> bool {
-        !matches!(self.defaults[offset], Default::Missing)
+        !matches!(self.default(offset), Default::Missing)
     }
 
     /// Gives a column its default.
     pub fn assign_default(&self, row: &mut [Datum], offset: usize) -> Result<(), DmlError> {
-        match &self.defaults[offset] {
+        match self.default(offset) {
             Default::Value(value) => row[offset] = value.clone(),
             Default::Literal(value) => {
                 let convert = || literal_default(&self.table.columns[offset], &self.eval.time_zone);
                 row[offset] = value.get_or_init(|| convert().unwrap_or(Datum::Null)).clone();
             }
             Default::Expression(expression) => {
-                let value = expression.eval_row(&self.eval, row, &self.types)?;
+                let value = expression.eval_row(&self.eval, row, self.types())?;
                 self.assign(row, offset, &value, expression.field_type_ref())?;
             }
             Default::Generate => row[offset] = Datum::Null,
@@ -241,10 +257,15 @@ impl RowMaker {
     }
 
     fn check_null(&self, row: &mut [Datum], column: &ColumnInfo, forgiving: bool) -> Result<(), DmlError> {
-        let offset = column.offset;
-        if !row[offset].is_null() || !column.field_type.is_not_null() {
-            return Ok(());
+        if row[column.offset].is_null() && column.field_type.is_not_null() {
+            return self.replace_null(row, column, forgiving);
         }
+        Ok(())
+    }
+
+    #[cold]
+    fn replace_null(&self, row: &mut [Datum], column: &ColumnInfo, forgiving: bool) -> Result<(), DmlError> {
+        let offset = column.offset;
         let message = format!("Column '{}' cannot be null", column.name);
         if self.eval.ignore_errors || (forgiving && !self.convert.strict) {
             self.warn(ErrorCode::BadNullError, message);
@@ -258,7 +279,7 @@ impl RowMaker {
     pub fn generate(&self, row: &mut [Datum]) -> Result<(), DmlError> {
         for assignment in &self.generated {
             let Some(expression) = &assignment.value else { continue };
-            let value = expression.eval_row(&self.eval, row, &self.types)?;
+            let value = expression.eval_row(&self.eval, row, self.types())?;
             self.assign(row, assignment.column, &value, expression.field_type_ref())?;
             self.check_null(row, &self.table.columns[assignment.column], true)?;
         }
@@ -272,7 +293,7 @@ impl RowMaker {
     /// With IGNORE the row is to be left out, with a warning.
     pub fn keeps_checks(&self, row: &[Datum]) -> Result<bool, DmlError> {
         for (name, condition) in &self.checks {
-            let value = condition.eval_row(&self.eval, row, &self.types)?;
+            let value = condition.eval_row(&self.eval, row, self.types())?;
             if !value.is_null() && !is_true(&value) {
                 return self.violated(SqlError::with(ErrorCode::CheckConstraintViolated, &[name]));
             }
@@ -294,6 +315,7 @@ impl RowMaker {
         }
     }
 
+    #[cold]
     pub(crate) fn violated(&self, error: SqlError) -> Result<bool, DmlError> {
         if !self.eval.ignore_errors {
             return Err(error.into());
@@ -311,6 +333,7 @@ impl RowMaker {
         }
     }
 
+    #[cold]
     pub(crate) fn warn(&self, code: ErrorCode, message: String) {
         self.eval.warnings.push(Warning { level: WarningLevel::Warning, code: code.number(), message });
     }

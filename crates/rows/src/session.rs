@@ -89,6 +89,8 @@ pub struct WriteContext<'a> {
     pub param_types: &'a [FieldType],
     /// False with SQL_NO_CACHE.
     pub uses_result_cache: bool,
+    /// EXPLAIN ANALYZE wants the statistics of each operator.
+    pub is_analyzed: bool,
     pub(crate) scope: Scope,
 }
 
@@ -107,7 +109,7 @@ pub enum Scope {
 impl<'a> WriteContext<'a> {
     /// Creates the context of a statement.
     pub fn new(eval: &'a EvalContext, param_types: &'a [FieldType], scope: Scope) -> Self {
-        Self { eval, param_types, uses_result_cache: true, scope }
+        Self { eval, param_types, uses_result_cache: true, is_analyzed: false, scope }
     }
 
     pub(crate) fn is_autocommit(&self) -> bool {

@@ -1,12 +1,13 @@
 //! The rows below a writer or a locking query. Their operators send function calls and lock requests to the session.
 
 use std::sync::Arc;
+use std::task::Poll;
 
 use tidewater_chunk::Chunk;
-use tidewater_codec::ColumnId;
 use tidewater_executor::{BoxedOperator, ExecError, MemoryReservation};
 use tidewater_planner::{LockWait, PhysicalPlan};
 use tidewater_statement::Planned;
+use tidewater_types::on_heap;
 use tokio::sync::mpsc;
 
 use crate::call_order::writes_between_calls;
@@ -14,6 +15,7 @@ use crate::calls::{Calls, Host};
 use crate::error::DmlError;
 use crate::large_values::unused_columns;
 use crate::operators::Hooks;
+use crate::plans::skips_locked;
 use crate::row_locks::{LockAtOnce, LockList, PointLocks};
 use crate::session::{WriteContext, WriteSession};
 
@@ -39,7 +41,6 @@ pub async fn read_rows(
 pub(crate) enum WriterInput {
     Buffered {
         chunks: std::vec::IntoIter<Chunk>,
-        omitted: Vec<ColumnId>,
         _memory: MemoryReservation,
     },
     /// Read on demand, so that stored functions see the rows that the statement has already written.
@@ -53,21 +54,12 @@ impl WriterInput {
         planned: &Planned,
         context: &WriteContext<'_>,
     ) -> Result<Self, DmlError> {
-        let mut source = RowSource::open(session, plan, planned, context).await?;
+        let source = RowSource::open(session, plan, planned, context).await?;
         if writes_between_calls(&planned.plan) {
             return Ok(Self::Streamed(Box::new(source)));
         }
-        let omitted = std::mem::take(&mut source.omitted);
         let RowsRead { chunks, memory } = source.read_all(session).await?;
-        Ok(Self::Buffered { chunks: chunks.into_iter(), omitted, _memory: memory })
-    }
-
-    /// The columns in which the rows may have placeholders instead of large values.
-    pub(crate) fn omitted(&self) -> &[ColumnId] {
-        match self {
-            Self::Buffered { omitted, .. } => omitted,
-            Self::Streamed(source) => &source.omitted,
-        }
+        Ok(Self::Buffered { chunks: chunks.into_iter(), _memory: memory })
     }
 
     /// The remaining rows, if they are known in advance.
@@ -92,7 +84,6 @@ pub(crate) struct RowSource {
     requests: Requests,
     /// Keys to lock after the last row.
     locks: Arc<LockList>,
-    omitted: Vec<ColumnId>,
     memory: MemoryReservation,
 }
 
@@ -104,12 +95,10 @@ impl RowSource {
         context: &WriteContext<'_>,
     ) -> Result<Self, DmlError> {
         let open = session.writing()?;
-        let unused = unused_columns(plan, planned, context.scope);
-        let snapshot = open.writer_snapshot().omitting_large_values(&unused);
-        let points = PointLocks::of(&planned.plan, open.isolation);
+        let snapshot = open.writer_snapshot().omitting_large_values(unused_columns(planned, context.scope));
+        let points = PointLocks::of(planned, open.isolation);
         let changes = matches!(&*planned.plan.root, PhysicalPlan::Update(_) | PhysicalPlan::Delete(_));
-        // Only a locking clause can skip locked rows.
-        let (at_once, receiver) = planned.plan.traits.takes_locks.then(mpsc::unbounded_channel).unzip();
+        let (at_once, receiver) = skips_locked(planned).then(mpsc::unbounded_channel).unzip();
         let locks = Arc::new(LockList::new(points, at_once));
         let (sender, calls) = Calls::of(planned, Host::Writer);
         let hooks = Hooks {
@@ -122,7 +111,7 @@ impl RowSource {
         let memory = operators.exec().memory.child("rows to write").reservation();
         let mut requests = Requests { calls, locks: receiver };
         requests.serve(session, operator.open()).await?;
-        Ok(Self { operator, requests, locks, omitted: unused, memory })
+        Ok(Self { operator, requests, locks, memory })
     }
 
     pub(crate) async fn read_all(mut self, session: &mut dyn WriteSession) -> Result<RowsRead, DmlError> {
@@ -156,6 +145,18 @@ struct Requests {
 
 impl Requests {
     async fn serve<T>(
+        &mut self,
+        session: &mut dyn WriteSession,
+        mut work: impl Future<Output = Result<T, ExecError>> + Unpin,
+    ) -> Result<T, DmlError> {
+        // Most operators finish without a request.
+        match futures::poll!(&mut work) {
+            Poll::Ready(result) => Ok(result?),
+            Poll::Pending => on_heap(|| self.serve_pending(session, work)).await,
+        }
+    }
+
+    async fn serve_pending<T>(
         &mut self,
         session: &mut dyn WriteSession,
         mut work: impl Future<Output = Result<T, ExecError>> + Unpin,

@@ -233,6 +233,7 @@ impl WriteTransaction {
     }
 
     /// Converts an error for the client. A duplicate key is reported with the values that this transaction wrote.
+    #[cold]
     pub fn reported(&self, error: DmlError, time_zone: &TimeZone) -> SqlError {
         let DmlError::Txn(TxnError::KeyExists { key }) = &error else { return error.into() };
         self.duplicate_error(key, time_zone).unwrap_or_else(|| error.into())

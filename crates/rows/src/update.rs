@@ -3,20 +3,21 @@
 use std::collections::BTreeSet;
 
 use tidewater_chunk::Chunk;
-use tidewater_codec::Handle;
+use tidewater_codec::{ColumnId, Handle, Key};
 use tidewater_expr::{EvalContext, Expr, pushdown};
 use tidewater_planner as planner;
 use tidewater_statement::Planned;
 use tidewater_table::AutoIdKind;
 use tidewater_txn::LockOptions;
-use tidewater_types::ErrorCode;
+use tidewater_types::{Datum, ErrorCode, FieldType, on_heap};
 
-use crate::changes::{Target, lock_targets};
+use crate::changes::{ChunkRows, FoundRow, KeyLookup, OldRow, Target, lock_targets};
 use crate::contention::Attempts;
 use crate::counts::Counts;
 use crate::error::DmlError;
 use crate::existing::Existing;
-use crate::plans::{Reading, reading};
+use crate::large_values::unused_columns;
+use crate::plans::{Reading, input_types, reading};
 use crate::session::{WriteContext, WriteSession};
 use crate::source::WriterInput;
 use crate::view_checks::ViewChecks;
@@ -32,144 +33,234 @@ pub(crate) async fn update(
     planned: &Planned,
     context: &WriteContext<'_>,
 ) -> Result<Counts, DmlError> {
-    let mut counts = Counts::default();
-    let types = node.child.field_types();
-    let mut targets: Vec<_> = node
-        .targets
-        .iter()
-        .map(|target| Target::new(session, &target.table, &target.row, context))
-        .collect::<Result<_, _>>()?;
-    let mut rows = WriterInput::open(session, &node.child, planned, context).await?;
-    // Another transaction may be about to commit the row. The commit of this one would not wait for it.
-    if rows.buffered().is_some_and(<[Chunk]>::is_empty)
-        && matches!(reading(&node.child), Reading::Points)
-        && session.start_locking(context)
-    {
-        rows = WriterInput::open(session, &node.child, planned, context).await?;
+    let mut updater = Updater::new(session, node, planned, context)?;
+    let unlocked = match KeyLookup::of(planned, context) {
+        Some(lookup) => updater.update_by_key(session, &lookup).await?,
+        None => on_heap(|| updater.update_all(session, attempts, planned)).await?,
+    };
+    if let Some(open) = session.transaction() {
+        if !unlocked.is_empty() {
+            open.lock_keys(unlocked, LockOptions::default()).await?;
+        }
+        updater.writer.lock_parents(open).await?;
     }
-    if let Some(chunks) = rows.buffered() {
-        lock_targets(session, attempts, &mut targets, &node.child, chunks).await?;
+    Ok(updater.counts)
+}
+
+struct Updater<'a> {
+    node: &'a planner::Update,
+    context: &'a WriteContext<'a>,
+    /// Those of the statement's input.
+    types: &'a [FieldType],
+    /// The columns in which rows may have placeholders instead of large values.
+    omitted: &'a [ColumnId],
+    targets: Vec<Target<'a>>,
+    view_checks: Vec<ViewChecks>,
+    /// What UPDATE IGNORE has looked up: rows in the way are kept, with a warning.
+    existing: Existing,
+    writer: RowWriter,
+    counts: Counts,
+}
+
+/// The values of [`compute_ahead`], and the position of a row among them.
+type Computed<'c> = (&'c [Option<Chunk>], usize);
+
+impl<'a> Updater<'a> {
+    fn new(
+        session: &mut dyn WriteSession,
+        node: &'a planner::Update,
+        planned: &'a Planned,
+        context: &'a WriteContext<'a>,
+    ) -> Result<Self, DmlError> {
+        let (types, count) = (input_types(planned), node.targets.len());
+        let (mut targets, mut view_checks) = (Vec::with_capacity(count), Vec::with_capacity(count));
+        for target in &node.targets {
+            targets.push(Target::new(session, &target.table, &target.row, context)?);
+            view_checks.push(ViewChecks::new(session, &target.table, types, context)?);
+        }
+        let tables = targets.iter().map(|target| target.layout.info.id);
+        let mut writer = RowWriter::new(session, context.eval, Some(planned), tables);
+        writer.meets_own_changes = count > 1;
+        let (omitted, existing, counts) =
+            (unused_columns(planned, context.scope), Existing::default(), Counts::default());
+        Ok(Self { node, context, types, omitted, targets, view_checks, existing, writer, counts })
     }
-    let mut view_checks: Vec<_> = node
-        .targets
-        .iter()
-        .map(|target| ViewChecks::new(session, &target.table, &types, context))
-        .collect::<Result<_, _>>()?;
-    let single = node.targets.len() == 1;
-    // What UPDATE IGNORE has looked up: rows in the way are kept, with a warning.
-    let mut existing = Existing::default();
-    let mut writer =
-        RowWriter::new(session, context.eval, targets.iter().map(|target| target.layout.info.id));
-    writer.meets_own_changes = !single;
-    while let Some(chunk) = rows.next(session).await? {
+
+    /// Updates at most one row. Returns the keys that remain to be locked.
+    async fn update_by_key(
+        &mut self,
+        session: &mut dyn WriteSession,
+        lookup: &KeyLookup<'_>,
+    ) -> Result<Vec<Key>, DmlError> {
         session.check_writer()?;
-        for ((target, plan), checks) in targets.iter_mut().zip(&node.targets).zip(&mut view_checks) {
-            let fresh = target.fresh_rows(session.writing()?, &chunk, &types).await?;
-            let computed = match fresh.places.len() {
-                0 | 1 => Vec::new(),
-                _ => compute_ahead(context.eval, target, &plan.assignments, &chunk),
-            };
-            for (index, place) in fresh.places {
-                counts.found += 1;
-                target.maker.set_row(counts.found);
-                let mut child_row = chunk.row(index, &types);
-                let old = target.old_row(&place, &child_row, fresh.full.as_ref())?;
-                let Some(open) = session.transaction() else { continue };
-                let Some(old) = writer.current(open, &target.layout, old)? else { continue };
-                let mut new_row = old.row.clone();
-                let mut assigned = Vec::with_capacity(plan.assignments.len());
-                for (number, assignment) in plan.assignments.iter().enumerate() {
-                    match &assignment.value {
-                        None => {
-                            session.assign_default(&target.maker, &mut new_row, assignment.column).await?
-                        }
-                        Some(value) => {
-                            let from = value.field_type_ref();
-                            let value = match computed.get(number) {
-                                Some(Some(values)) => values.datum(index, 0, from),
-                                _ => value.eval_row(context.eval, &child_row, &types)?,
-                            };
-                            target.maker.assign(&mut new_row, assignment.column, &value, from)?;
-                        }
-                    }
-                    assigned.push(assignment.column);
-                    if let Some(position) = target.position(assignment.column).filter(|_| single) {
-                        child_row[position] = new_row[assignment.column].clone();
-                    }
-                }
-                assigned.extend(
-                    session.fire(&target.layout.info, "BEFORE UPDATE", &old.row, &mut new_row).await?,
-                );
-                target.maker.check_updated_nulls(&mut new_row, true)?;
-                if new_row == old.row {
-                    session.fire(&target.layout.info, "AFTER UPDATE", &old.row, &mut new_row).await?;
-                    continue;
-                }
-                target.maker.touch(&mut new_row, &assigned);
-                target.maker.generate(&mut new_row)?;
-                if !target.maker.keeps_checks(&new_row)?
-                    || !checks.accept(session, &target.maker, &new_row, &child_row).await?
-                {
-                    continue;
-                }
-                let new_place = target.layout.new_place(&new_row, &place);
-                let Some(mut new_place) = target.maker.unless_ignored(new_place)? else { continue };
-                if target.layout.renumbers(&place, &new_place) {
-                    let ids = session.counter_of(&plan.table.source, AutoIdKind::RowId)?;
-                    new_place.handle = Handle::Int(ids.next(1, 1, 1, i64::MAX as u64).await? as i64);
-                }
-                let Some(open) = session.transaction() else { continue };
-                if node.ignore {
-                    let (old, new) = ((&old.row[..], &old.place), (&new_row[..], &new_place));
-                    if let Some(other) = existing.other_owner(open, &target.layout, old, new).await? {
-                        let error = target.layout.duplicate(other.index.as_ref(), &new_row);
-                        target.maker.warn(ErrorCode::DupEntry, error.to_string());
-                        continue;
-                    }
-                }
-                let change = Change::Update((&old.row, &old.place), (&new_row, &new_place));
-                let omitted = (!rows.omitted().is_empty()).then(|| {
-                    let key = target.layout.key_at(&place);
-                    (open.incomplete.omitted_columns(&open.txn, &key, rows.omitted()), key)
-                });
-                if writer.apply(session, &mut target.layout, change).await? {
-                    if let Some((columns, key)) = omitted {
-                        let open = session.writing()?;
-                        open.incomplete.note(&open.txn, key, &target.layout.info, columns);
-                    }
-                    counts.changed += 1;
-                    counts.affected += 1;
-                    if let Some(value) = target
-                        .maker
-                        .counted_value(&new_row)
-                        .filter(|value| Some(*value) > target.maker.counted_value(&old.row))
-                    {
-                        let table = &plan.table.source;
-                        session.counter_of(table, AutoIdKind::of_column(&table.info))?.rebase(value).await?;
-                    }
+        let found = loop {
+            match lookup.find(session.writing()?, &self.targets[0], self.context).await? {
+                Some(found) => break found,
+                // Another transaction may be about to commit the row. The commit of this one would not wait for it.
+                None if session.start_locking(self.context) => {}
+                None => return Ok(Vec::new()),
+            }
+        };
+        let place = found.old.place.clone();
+        self.update_row(session, 0, found, (&[], 0)).await?;
+        Ok(if self.locks_unchanged(session) {
+            vec![self.targets[0].layout.key_at(&place)]
+        } else {
+            Vec::new()
+        })
+    }
+
+    /// Updates the rows that the plan's operators return. Returns the keys that remain to be locked.
+    async fn update_all(
+        &mut self,
+        session: &mut dyn WriteSession,
+        attempts: &mut Attempts,
+        planned: &Planned,
+    ) -> Result<Vec<Key>, DmlError> {
+        let (input, context) = (&*self.node.child, self.context);
+        let finder = |target| ChunkRows::new(target, self.types, context.eval);
+        let mut finders: Vec<_> = self.targets.iter().map(finder).collect();
+        let mut rows = WriterInput::open(session, input, planned, context).await?;
+        // As for a single key.
+        if rows.buffered().is_some_and(<[Chunk]>::is_empty)
+            && matches!(reading(input), Reading::Points)
+            && session.start_locking(context)
+        {
+            rows = WriterInput::open(session, input, planned, context).await?;
+        }
+        if let Some(chunks) = rows.buffered() {
+            lock_targets(session, attempts, &self.targets, &mut finders, input, chunks).await?;
+        }
+        while let Some(chunk) = rows.next(session).await? {
+            session.check_writer()?;
+            for (number, finder) in finders.iter_mut().enumerate() {
+                let target = &self.targets[number];
+                let fresh = finder.fresh_rows(session.writing()?, target, &chunk).await?;
+                let computed = match fresh.places.len() {
+                    0 | 1 => Vec::new(),
+                    _ => compute_ahead(context.eval, target, &self.node.targets[number].assignments, &chunk),
+                };
+                for (index, place) in fresh.places {
+                    let found = finder.row(&self.targets[number], &chunk, (index, place), &fresh.full);
+                    self.update_row(session, number, found, (&computed, index)).await?;
                 }
             }
         }
-    }
-    // An optimistic commit would not wait for the locks on rows that were found but not changed.
-    // Streamed rows could not be locked in advance.
-    let locks_found =
-        (counts.changed < counts.found && session.start_locking(context)) || rows.buffered().is_none();
-    if let Some(open) = session.transaction() {
-        if locks_found {
-            let found: Vec<_> = targets.iter().flat_map(Target::met_keys).collect();
-            open.lock_keys(found, LockOptions::default()).await?;
+        // Streamed rows could not be locked in advance.
+        if !self.locks_unchanged(session) && rows.buffered().is_some() {
+            return Ok(Vec::new());
         }
-        writer.lock_parents(open).await?;
+        Ok(finders.iter().zip(&self.targets).flat_map(|(finder, target)| finder.met_keys(target)).collect())
     }
-    Ok(counts)
+
+    /// Whether rows that were found but not changed must now be locked. An optimistic commit would not wait for the
+    /// locks of others on them.
+    fn locks_unchanged(&self, session: &mut dyn WriteSession) -> bool {
+        self.counts.changed < self.counts.found && session.start_locking(self.context)
+    }
+
+    /// Computes and checks the new values of a row of the target with this number, and writes them.
+    async fn update_row(
+        &mut self,
+        session: &mut dyn WriteSession,
+        number: usize,
+        FoundRow { old, mut input }: FoundRow,
+        (computed, index): Computed<'_>,
+    ) -> Result<(), DmlError> {
+        let (is_single, assignments) = (self.targets.len() == 1, &self.node.targets[number].assignments);
+        let target = &mut self.targets[number];
+        self.counts.found += 1;
+        target.maker.set_row(self.counts.found);
+        let Some(open) = session.transaction() else { return Ok(()) };
+        let Some(old) = self.writer.current(open, &target.layout, old)? else { return Ok(()) };
+        let mut new_row = old.row.clone();
+        let mut assigned = Vec::with_capacity(assignments.len());
+        for (position, assignment) in assignments.iter().enumerate() {
+            match &assignment.value {
+                None => {
+                    on_heap(|| session.assign_default(&target.maker, &mut new_row, assignment.column)).await?
+                }
+                Some(value) => {
+                    let from = value.field_type_ref();
+                    let value = match computed.get(position) {
+                        Some(Some(values)) => values.datum(index, 0, from),
+                        _ => value.eval_row(self.context.eval, &input, self.types)?,
+                    };
+                    target.maker.assign(&mut new_row, assignment.column, &value, from)?;
+                }
+            }
+            assigned.push(assignment.column);
+            if let Some(position) = target.position(assignment.column).filter(|_| is_single) {
+                input[position] = new_row[assignment.column].clone();
+            }
+        }
+        assigned.extend(session.fire(&target.layout.info, "BEFORE UPDATE", &old.row, &mut new_row).await?);
+        target.maker.check_updated_nulls(&mut new_row, true)?;
+        if new_row == old.row {
+            return session.fire(&target.layout.info, "AFTER UPDATE", &old.row, &mut new_row).await.map(drop);
+        }
+        target.maker.touch(&mut new_row, &assigned);
+        target.maker.generate(&mut new_row)?;
+        if target.maker.keeps_checks(&new_row)?
+            && self.view_checks[number].accept(session, &target.maker, &new_row, &input).await?
+        {
+            self.write_row(session, number, &old, &new_row).await?;
+        }
+        Ok(())
+    }
+
+    async fn write_row(
+        &mut self,
+        session: &mut dyn WriteSession,
+        number: usize,
+        old: &OldRow,
+        new_row: &[Datum],
+    ) -> Result<(), DmlError> {
+        let (Target { layout, maker, .. }, table) =
+            (&mut self.targets[number], &self.node.targets[number].table.source);
+        let Some(mut new_place) = maker.unless_ignored(layout.new_place(new_row, &old.place))? else {
+            return Ok(());
+        };
+        if layout.renumbers(&old.place, &new_place) {
+            let ids = session.counter_of(table, AutoIdKind::RowId)?;
+            new_place.handle = Handle::Int(on_heap(|| ids.next(1, 1, 1, i64::MAX as u64)).await? as i64);
+        }
+        let Some(open) = session.transaction() else { return Ok(()) };
+        let (before, after) = ((&old.row[..], &old.place), (new_row, &new_place));
+        if self.node.ignore
+            && let Some(other) = on_heap(|| self.existing.other_owner(open, layout, before, after)).await?
+        {
+            maker.warn(ErrorCode::DupEntry, layout.duplicate(other.index.as_ref(), new_row).to_string());
+            return Ok(());
+        }
+        let omitted = (!self.omitted.is_empty()).then(|| {
+            let key = layout.key_at(&old.place);
+            (open.incomplete.omitted_columns(&open.txn, &key, self.omitted), key)
+        });
+        if !self.writer.apply(session, layout, Change::Update(before, after)).await? {
+            return Ok(());
+        }
+        if let Some((columns, key)) = omitted {
+            let open = session.writing()?;
+            open.incomplete.note(&open.txn, key, &layout.info, columns);
+        }
+        self.counts.changed += 1;
+        self.counts.affected += 1;
+        if let Some(value) =
+            maker.counted_value(new_row).filter(|value| Some(*value) > maker.counted_value(&old.row))
+        {
+            let counter = session.counter_of(table, AutoIdKind::of_column(&table.info))?;
+            on_heap(|| counter.rebase(value)).await?;
+        }
+        Ok(())
+    }
 }
 
 /// The values of each assignment for a whole chunk, as one column. `None` where they have to be computed row by row:
 /// they depend on an earlier assignment or on the session, or a row warns or fails, which it must do in its turn.
 fn compute_ahead(
     eval: &EvalContext,
-    target: &Target,
+    target: &Target<'_>,
     assignments: &[planner::Assignment],
     chunk: &Chunk,
 ) -> Vec<Option<Chunk>> {

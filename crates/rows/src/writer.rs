@@ -6,14 +6,15 @@ use tidewater_catalog::{IndexInfo, InfoSchema, TableInfo};
 use tidewater_codec::{RowPlace, TableId};
 use tidewater_ddl::StatsScope;
 use tidewater_expr::EvalContext;
-use tidewater_statement::convert_context;
+use tidewater_statement::{Planned, convert_context};
 use tidewater_table::{TableLayout, mutation};
 use tidewater_txn::LockOptions;
-use tidewater_types::{Datum, Warning, WarningLevel, Warnings};
+use tidewater_types::{Datum, Warning, WarningLevel, Warnings, on_heap};
 
 use crate::changes::OldRow;
 use crate::error::DmlError;
 use crate::foreign_keys::{ForeignKeys, lock_removed_references};
+use crate::plans;
 use crate::session::WriteSession;
 use crate::transaction::WriteTransaction;
 
@@ -135,13 +136,20 @@ pub(crate) fn has_relatives(schema: &InfoSchema, table: TableId) -> bool {
 }
 
 impl RowWriter {
+    /// With a plan, `tables` must be those that it writes.
     pub(crate) fn new(
         session: &dyn WriteSession,
         eval: &EvalContext,
+        planned: Option<&Planned>,
         tables: impl IntoIterator<Item = TableId>,
     ) -> Self {
-        let schema = session.vars().hot.foreign_key_checks.then(|| session.shared_schema());
-        let schema = schema.filter(|schema| tables.into_iter().any(|table| has_relatives(schema, table)));
+        let is_related = |schema: &Arc<InfoSchema>| {
+            planned
+                .is_none_or(|planned| !Arc::ptr_eq(&planned.schema, schema) || plans::has_relatives(planned))
+                && tables.into_iter().any(|table| has_relatives(schema, table))
+        };
+        let schema =
+            session.vars().hot.foreign_key_checks.then(|| session.shared_schema()).filter(is_related);
         Self {
             keys: schema.map(|schema| (schema, Box::new(ForeignKeys::new(eval, convert_context(eval))))),
             ignored: eval.ignore_errors.then(|| eval.warnings.clone()),
@@ -178,18 +186,26 @@ impl RowWriter {
         layout: &mut TableLayout,
         change: Change<'_>,
     ) -> Result<bool, DmlError> {
-        let Some((schema, keys)) =
-            self.keys.as_mut().filter(|(schema, _)| has_relatives(schema, layout.info.id))
-        else {
-            return change.write(open, layout).await.map(|()| true);
-        };
+        match self.keys.as_ref().is_some_and(|(schema, _)| has_relatives(schema, layout.info.id)) {
+            true => on_heap(|| self.write_with_foreign_keys(open, layout, change)).await,
+            false => change.write(open, layout).await.map(|()| true),
+        }
+    }
+
+    async fn write_with_foreign_keys(
+        &mut self,
+        open: &mut WriteTransaction,
+        layout: &mut TableLayout,
+        change: Change<'_>,
+    ) -> Result<bool, DmlError> {
+        let (schema, keys) = self.keys.as_mut().expect("the table has foreign keys");
         let stage = open.undo_point();
         // Duplicates of the row itself are the statement's to deal with.
         change.write(open, layout).await?;
         if open.is_pessimistic() {
             lock_removed_references(open, layout, change)?;
         }
-        let enforced = Box::pin(keys.enforce(schema, open, layout.info.id, change)).await;
+        let enforced = keys.enforce(schema, open, layout.info.id, change).await;
         open.keep_if_ok(stage, &enforced);
         let Err(error) = enforced else { return Ok(true) };
         if let Some(key) = keys.cause.take().filter(|_| open.is_pessimistic()) {

@@ -407,6 +407,7 @@ impl Connection {
             (Some(settings.read_timeout), Some(settings.write_timeout));
     }
 
+    #[cold]
     fn send_error(&mut self, error: &SqlError) -> Result<(), ConnectionError> {
         metrics::counter!("tidewater_server_errors_total").increment(1);
         packets::error(&mut self.payload, error, self.session.results_charset());

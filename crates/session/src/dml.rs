@@ -143,7 +143,7 @@ impl Write<'_> {
         }
         let again = error.may_retry(true)
             && self.retries < env.vars.hot.retry_limit.saturating_mul(4).max(TRANSACTION_TRIES_MIN);
-        let reported = (!again).then(|| reported(env, open.as_ref(), error));
+        let reported = (!again).then(|| reported(env, open.as_deref(), error));
         if let Some(open) = &mut open {
             open.rollback().await;
         }
@@ -165,7 +165,7 @@ impl TransactionState {
         env.statement.execution.start_ts = env.statement.execution.start_ts.max(self.start_ts());
         let value = match result {
             Ok(value) => value,
-            Err(error) => return Err(self.fail_statement(env, error).await),
+            Err(error) => return Err(on_heap(|| self.fail_statement(env, error)).await),
         };
         // A host that writes may still run again, so it counts the writes of its triggers and functions.
         if let Some(open) = self.current.as_mut().filter(|_| !env.statement.is_within_writer()) {
@@ -188,7 +188,7 @@ impl TransactionState {
             Remedy::RestartTransaction | Remedy::ReportTransaction | Remedy::ReportUnknownOutcome => true,
             Remedy::RetryStatement | Remedy::ReportStatement | Remedy::RetryLater => false,
         };
-        let reported = reported(env, self.current.as_ref(), error);
+        let reported = reported(env, self.current.as_deref(), error);
         if ends_transaction {
             self.rollback(env).await;
         }
@@ -196,6 +196,7 @@ impl TransactionState {
     }
 }
 
+#[cold]
 fn reported(env: &Environment, open: Option<&OpenTransaction>, error: DmlError) -> SqlError {
     match open {
         Some(open) => open.reported(error, &env.vars.hot.time_zone),
@@ -215,12 +216,13 @@ pub(crate) fn write_context<'s>(
     };
     let mut context = WriteContext::new(&statement.eval, &statement.param_types, scope);
     context.uses_result_cache = statement.uses_result_cache;
+    context.is_analyzed = env.statement.execution.analysis.is_some();
     context
 }
 
 fn result_of(env: &mut Environment, statement: &ast::Statement, counts: &Counts) -> OkResult {
     let mut ok = env.ok();
-    let warnings = ok.warnings;
+    let warnings = ("  Warnings: ", ok.warnings.into());
     ok.affected_rows = counts.affected;
     // What LAST_INSERT_ID(n) told counts if the statement has not generated a value itself.
     let told = env.statement.session_info.as_ref().and_then(|info| info.next_last_insert_id.lock().take());
@@ -234,15 +236,25 @@ fn result_of(env: &mut Environment, statement: &ast::Statement, counts: &Counts)
     let is_single_row = |source: &_| matches!(source, ast::InsertSource::Values(rows) if rows.len() <= 1);
     ok.info = match statement {
         ast::Statement::Insert(insert) if !is_single_row(&insert.source) => {
-            format!("Records: {}  Duplicates: {}  Warnings: {warnings}", counts.found, counts.duplicates)
+            summary([("Records: ", counts.found), ("  Duplicates: ", counts.duplicates), warnings])
         }
         ast::Statement::Update(_) => {
             if env.options.found_rows {
                 ok.affected_rows = counts.found;
             }
-            format!("Rows matched: {}  Changed: {}  Warnings: {warnings}", counts.found, counts.changed)
+            summary([("Rows matched: ", counts.found), ("  Changed: ", counts.changed), warnings])
         }
         _ => String::new(),
     };
     ok
+}
+
+/// Joins labels and numbers without `format!`, which is a noticeable part of a single-row UPDATE.
+fn summary(parts: [(&str, u64); 3]) -> String {
+    let mut text = String::with_capacity(64);
+    for (label, number) in parts {
+        text.push_str(label);
+        text.push_str(itoa::Buffer::new().format(number));
+    }
+    text
 }

@@ -63,7 +63,7 @@ pub(crate) async fn plan_and_lock<S: DmlSession + ?Sized>(
             );
         // This comes first, because the holder of LOCK TABLES may run DDL on its tables.
         if writes || env.db.locks.has_table_locks() {
-            transaction.enter_tables_of(env, &planned.plan).await?;
+            transaction.enter_tables_of(env, &planned).await?;
         }
         let has_transaction = writes || traits.calls_functions || transaction.locks_reads(env);
         let is_exempt = !has_transaction && (env.internal || (traits.reads_one_key && !traits.may_wait));

@@ -9,7 +9,8 @@ use tidewater_locks::{
     Admission, Claim, LockRequest, LockWaiter, Tables, check_locked_tables, unclaimed_tables,
 };
 use tidewater_parser::ast::{self, LockTables, TableLockKind};
-use tidewater_planner::{Plan, TableAccess};
+use tidewater_planner::TableAccess;
+use tidewater_statement::Planned;
 use tidewater_txn::TxnError;
 use tidewater_types::{ErrorCode, SqlError, Warning, on_heap};
 
@@ -31,7 +32,7 @@ pub(crate) async fn lock_tables(
     transaction.table_locks.unlock_tables();
     let context = env.statement(transaction, Vec::new());
     let request = LockRequest::resolve(&names, &warnings, &schema, lock, |query| {
-        Ok(tidewater_statement::Planned::clone(&*session.plan_checked(query, &context)?))
+        Ok(Planned::clone(&*session.plan_checked(query, &context)?))
     })?;
     let (env, transaction) = session.state();
     transaction.table_locks.lock_tables(&lock_waiter(env), request).await?;
@@ -95,13 +96,17 @@ impl TransactionState {
     }
 
     /// Waits for the locks of others on the tables of a plan. An open transaction keeps the claim.
-    pub(crate) async fn enter_tables_of(&mut self, env: &Environment, plan: &Plan) -> Result<(), SqlError> {
+    pub(crate) async fn enter_tables_of(
+        &mut self,
+        env: &Environment,
+        planned: &Planned,
+    ) -> Result<(), SqlError> {
         if !env.db.locks.has_table_locks()
-            && plan.tables.iter().all(|table| table.access == TableAccess::Select)
+            && planned.plan.tables.iter().all(|table| table.access == TableAccess::Select)
         {
             return Ok(());
         }
-        let wanted = unclaimed_tables(plan, self.claims(), |(database, table)| {
+        let wanted = unclaimed_tables(planned, self.claims(), &|(database, table)| {
             self.temporary.find(database, table).is_some()
         });
         let entered = self.enter_tables(env, &wanted).await;

@@ -257,7 +257,8 @@ fn are_unchanged<'t>(touched: impl Iterator<Item = &'t Arc<TableInfo>>, schema: 
 /// The data that only one session sees: its transaction, the snapshot that it has named, and its temporary tables.
 #[derive(Default)]
 pub(crate) struct TransactionState {
-    pub(crate) current: Option<OpenTransaction>,
+    /// Boxed, because it is large and moves at the end of each transaction.
+    pub(crate) current: Option<Box<OpenTransaction>>,
     /// BEGIN was said: the transaction lasts until COMMIT or ROLLBACK.
     pub(crate) explicit: bool,
     pub(crate) next: NextTransaction,
@@ -275,7 +276,7 @@ pub(crate) struct TransactionState {
 impl TransactionState {
     /// The start timestamp of the open transaction, or zero.
     pub(crate) fn start_ts(&self) -> u64 {
-        self.current.as_ref().map_or(0, |open| open.txn.start_ts().into_inner())
+        self.current.as_deref().map_or(0, |open| open.txn.start_ts().into_inner())
     }
 
     /// Ends the session's part in a top-level statement, whose rows may still be on their way.
@@ -290,7 +291,7 @@ impl TransactionState {
 
     /// The open transaction, if its buffered rows lack large values that a statement may need.
     pub(crate) fn with_omitted_values(&mut self) -> Option<&mut OpenTransaction> {
-        self.current.as_mut().filter(|open| open.has_omitted_values())
+        self.current.as_deref_mut().filter(|open| open.has_omitted_values())
     }
 
     /// Recomputes the status flags.
@@ -386,12 +387,12 @@ impl TransactionState {
     pub(crate) fn past_schema<'a>(&'a self, env: &'a Environment) -> Option<&'a Arc<InfoSchema>> {
         match &env.statement.stale_read {
             Some(past) => Some(past.schema()),
-            None => self.current.as_ref().filter(|open| open.is_stale)?.view_schema(),
+            None => self.current.as_deref().filter(|open| open.is_stale)?.view_schema(),
         }
     }
 
     pub(crate) fn metadata_locks(&self) -> Option<&Arc<LockSet>> {
-        self.current.as_ref().map(|open| &open.locks).or(self.metadata.early_locks.as_ref())
+        self.current.as_deref().map(|open| &open.locks).or(self.metadata.early_locks.as_ref())
     }
 
     /// The locks for a transaction that is being opened.
@@ -412,7 +413,7 @@ impl TransactionState {
             xa::check_tables(planned)?;
         }
         // Others read their snapshot, by the schema of that.
-        let Some(open) = self.current.as_ref().filter(|open| open.is_pessimistic()) else { return Ok(()) };
+        let Some(open) = self.current.as_deref().filter(|open| open.is_pessimistic()) else { return Ok(()) };
         let current = open.locks.schema(env.db.schema());
         if are_unchanged(open.touched.values(), &current) && planned.fits(&current) {
             return Ok(());
@@ -458,11 +459,11 @@ impl TransactionState {
         if env.statement.stale_read.is_some() || read == Snapshot::LATEST {
             return Ok(());
         }
-        if self.current.as_ref().is_none_or(|open| open.view.is_none()) {
+        if self.current.as_deref().is_none_or(|open| open.view.is_none()) {
             self.await_schema(env, read).await?;
         }
         let current = self.schema(env);
-        let open = self.current.as_ref();
+        let open = self.current.as_deref();
         if Arc::ptr_eq(&planned.schema, &current) && open.is_none_or(|open| open.touched.is_empty()) {
             return Ok(());
         }
@@ -494,7 +495,7 @@ impl TransactionState {
 
     /// The transaction of a statement that writes.
     pub(crate) fn writing(&mut self) -> Result<&mut OpenTransaction, SqlError> {
-        self.current.as_mut().ok_or_else(|| tidb_error(1105, "no transaction is open"))
+        self.current.as_deref_mut().ok_or_else(|| tidb_error(1105, "no transaction is open"))
     }
 
     /// Opens a transaction unless one is open.
@@ -549,7 +550,7 @@ impl TransactionState {
             let view =
                 is_view.then(|| View { snapshot: txn.snapshot().clone(), schema: Arc::clone(&schema) });
             let rows = write_transaction(env, txn, isolation, read_only);
-            self.current = Some(OpenTransaction {
+            self.current = Some(Box::new(OpenTransaction {
                 listed: ListedTransaction::new(
                     &env.process,
                     &rows,
@@ -562,9 +563,9 @@ impl TransactionState {
                 is_stale: false,
                 savepoints: Vec::new(),
                 claims: Vec::new(),
-            });
+            }));
         }
-        let open = self.current.as_mut().expect("opened above");
+        let open = self.current.as_deref_mut().expect("opened above");
         // SET innodb_lock_wait_timeout counts for a transaction that is open already.
         open.txn.set_lock_wait_timeout(Duration::from_millis(env.vars.hot.lock_wait_timeout_ms));
         Ok(open)
@@ -637,7 +638,7 @@ impl TransactionState {
         self.next = NextTransaction::default();
         self.explicit = true;
         let rows = write_transaction(env, txn, Isolation::RepeatableRead, true);
-        self.current = Some(OpenTransaction {
+        self.current = Some(Box::new(OpenTransaction {
             listed: ListedTransaction::new(&env.process, &rows, !self.explicit && env.vars.hot.autocommit),
             rows,
             locks: self.take_early_locks(env),
@@ -646,7 +647,7 @@ impl TransactionState {
             view: Some(View { snapshot, schema }),
             savepoints: Vec::new(),
             claims: Vec::new(),
-        });
+        }));
         self.refresh_status(env);
         Ok(())
     }

@@ -34,6 +34,8 @@ mod hints;
 mod interleavings;
 #[path = "session/isolation.rs"]
 mod isolation;
+#[path = "session/keyed_writes.rs"]
+mod keyed_writes;
 #[path = "session/kill.rs"]
 mod kill;
 #[path = "session/lifecycle.rs"]

@@ -9,51 +9,61 @@ use tidewater_txn::TxnError;
 use tidewater_types::{ErrorCode, Failure, SqlError};
 
 /// An error with MySQL's number.
+#[cold]
 pub fn sql_error(code: ErrorCode, message: impl Into<String>) -> SqlError {
     SqlError::new(code, message)
 }
 
 /// An error with one of TiDB's numbers, which MySQL does not have.
+#[cold]
 pub fn tidb_error(code: u16, message: impl Into<String>) -> SqlError {
     SqlError { code, sqlstate: *b"HY000", message: message.into() }
 }
 
 /// 1235.
+#[cold]
 pub fn unsupported(what: &str) -> SqlError {
     sql_error(ErrorCode::NotSupportedYet, format!("This version of Tidewater doesn't yet support '{what}'"))
 }
 
 /// 1347.
+#[cold]
 pub fn wrong_object(message: String) -> SqlError {
     SqlError::new(ErrorCode::WrongObject, message)
 }
 
 /// 1049.
+#[cold]
 pub fn unknown_database(name: &str) -> SqlError {
     sql_error(ErrorCode::BadDbError, format!("Unknown database '{name}'"))
 }
 
 /// 1046.
+#[cold]
 pub fn no_database() -> SqlError {
     sql_error(ErrorCode::NoDbError, "No database selected")
 }
 
 /// 1146.
+#[cold]
 pub fn no_such_table(database: &str, table: &str) -> SqlError {
     sql_error(ErrorCode::NoSuchTable, format!("Table '{database}.{table}' doesn't exist"))
 }
 
 /// Converts an error of an operator.
+#[cold]
 pub fn from_exec(error: ExecError) -> SqlError {
     error.to_sql_error().unwrap_or_else(|| sql_error(ErrorCode::UnknownError, error.to_string()))
 }
 
 /// Converts an error of an expression.
+#[cold]
 pub fn from_expr(error: &ExprError) -> SqlError {
     error.to_sql_error()
 }
 
 /// Converts an error of the planner.
+#[cold]
 pub fn from_plan(error: &PlanError) -> SqlError {
     // A variable that exists was asked for in the wrong scope.
     if let PlanError::UnknownVariable(name) = error
@@ -67,11 +77,13 @@ pub fn from_plan(error: &PlanError) -> SqlError {
 }
 
 /// Converts an error of a transaction.
+#[cold]
 pub fn from_txn(error: &TxnError) -> SqlError {
     error.to_sql_error()
 }
 
 /// Converts an error of a row change.
+#[cold]
 pub fn from_table(error: TableError) -> SqlError {
     match error {
         TableError::Duplicate { .. } => sql_error(ErrorCode::DupEntry, error.to_string()),
@@ -101,6 +113,7 @@ pub const SCHEMA_OUT_OF_DATE: &str = "Information schema is out of date: schema 
                                              please make sure Tidewater can connect to its stores";
 
 /// Converts an error of a schema change.
+#[cold]
 pub fn from_ddl(error: DdlError) -> SqlError {
     match error {
         DdlError::Rejected(error) => error,

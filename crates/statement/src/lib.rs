@@ -12,6 +12,7 @@
 //! and [`Planned`] a plan with its schema.
 
 mod context;
+mod derived;
 pub mod error;
 mod interrupt;
 mod names;
@@ -23,7 +24,7 @@ mod warnings;
 pub use context::{StatementContext, convert_context};
 pub use interrupt::Interrupt;
 pub use names::Names;
-pub use planned::Planned;
+pub use planned::{KeptPlan, Planned};
 pub use services::{Services, SystemSessions};
 pub use table::{ResultTable, Row, datum_text, optional, text, text_type};
 pub use warnings::WarningList;

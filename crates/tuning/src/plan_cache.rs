@@ -12,10 +12,10 @@
 //!
 //! Hot path: a hit takes one shared lock.
 
+mod key;
 mod variant;
 
 use std::cell::LazyCell;
-use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -25,12 +25,12 @@ use quick_cache::UnitWeighter;
 use quick_cache::unsync::Cache;
 use tidewater_catalog::InfoSchema;
 use tidewater_parser::ast::Statement;
-use tidewater_planner::{PlanError, PlannerSettings};
-use tidewater_types::FieldType;
+use tidewater_planner::PlanError;
 use tokio::time::Instant;
 
 use crate::sized_cache::SizedCache;
 use crate::{ChosenPlan, NodePlans, PlanInput, PlanOrigin};
+use key::{Key, Probe};
 use variant::Variant;
 
 const CAPACITY_BYTES: u64 = 64 << 20;
@@ -50,39 +50,6 @@ pub enum StatementKey {
     Unbound(u64),
     /// An instruction of a stored program, by that one's id and its address.
     Program(i64, usize),
-}
-
-#[derive(PartialEq, Eq)]
-struct Key {
-    statement: StatementKey,
-    parameter_types: Vec<FieldType>,
-    database: Option<Arc<str>>,
-    settings: PlannerSettings,
-}
-
-impl Key {
-    fn new(statement: StatementKey, input: &PlanInput<'_>) -> Self {
-        // The length of a string decides nothing, and neither does that of any literal.
-        let is_text = matches!(statement, StatementKey::Text(_));
-        let kind = |own: &FieldType| FieldType {
-            length: if is_text || own.is_string() { 0 } else { own.length },
-            ..own.clone()
-        };
-        Self {
-            statement,
-            parameter_types: input.param_types.iter().map(kind).collect(),
-            database: input.session.current_db().cloned(),
-            settings: PlannerSettings::new(input.session.planner_vars(), input.eval),
-        }
-    }
-}
-
-impl Hash for Key {
-    /// Not by the settings: they are many, and nearly always the same.
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        (&self.statement, &self.database).hash(state);
-        self.parameter_types.iter().for_each(|own| (own.code, own.decimals).hash(state));
-    }
 }
 
 #[derive(Clone)]
@@ -157,7 +124,7 @@ impl<A: Clone> PlanCache<A> {
         id: StatementKey,
         statement: &Statement,
     ) -> Lookup<A> {
-        let (session, schema, key) = (input.session, input.session.schema(), Key::new(id, input));
+        let (session, schema, key) = (input.session, input.session.schema(), Probe::new(id, input));
         let versions = (schema.version(), session.statistics().version());
         let is_shared = is_shared(input, id, &schema);
         let entry = match is_shared {
@@ -192,8 +159,8 @@ impl<A: Clone> PlanCache<A> {
         let (miss, bytes) = (new.rejection().unwrap_or(miss), bytes + new.bytes);
         let entry = Entry { versions, variants: variants.iter().cloned().chain([Arc::new(new)]).collect() };
         match is_shared {
-            true => node.shared.entries.insert(key, entry, bytes),
-            false => self.0.lock().insert(session.vars().hot.plan_cache_size, key, entry),
+            true => node.shared.entries.insert(key.into_key(), entry, bytes),
+            false => self.0.lock().insert(session.vars().hot.plan_cache_size, key.into_key(), entry),
         }
         (chosen, Some(miss))
     }

@@ -4,7 +4,7 @@ use std::hash::Hash;
 
 use foldhash::fast::FixedState;
 use quick_cache::sync::Cache;
-use quick_cache::{OptionsBuilder, Weighter};
+use quick_cache::{Equivalent, OptionsBuilder, Weighter};
 
 /// An entry must fit in one shard, so their number does not grow with the processors.
 const SHARDS: usize = 8;
@@ -29,7 +29,7 @@ impl<K: Eq + Hash, V: Clone> SizedCache<K, V> {
         Self(Cache::with_options(options, Stated, FixedState::default(), Default::default()))
     }
 
-    pub(crate) fn get(&self, key: &K) -> Option<V> {
+    pub(crate) fn get(&self, key: &(impl Hash + Equivalent<K>)) -> Option<V> {
         self.0.get(key).map(|(value, _)| value)
     }
 

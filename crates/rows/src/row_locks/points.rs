@@ -3,22 +3,30 @@
 //! A point read locks its keys whether or not a row is found and passes the filters. It therefore waits for an
 //! uncommitted insert or update of the row, as in InnoDB.
 
+use std::sync::{Arc, OnceLock};
+
 use tidewater_codec::TableId;
 use tidewater_planner::{LockWait, PhysicalPlan, Plan};
+use tidewater_statement::Planned;
 use tidewater_sysvars::Isolation;
 
 use super::LockKind;
 
 /// By the address of the plan node.
-#[derive(Default)]
-pub(crate) struct PointLocks(Vec<(usize, LockKind)>);
+#[derive(Clone, Default)]
+pub(crate) struct PointLocks(Option<Arc<[(usize, LockKind)]>>);
 
 impl PointLocks {
-    pub(crate) fn of(plan: &Plan, isolation: Isolation) -> Self {
+    pub(crate) fn of(planned: &Planned, isolation: Isolation) -> Self {
+        let by_isolation: &[OnceLock<Self>; 3] = planned.derived(Default::default);
+        by_isolation[isolation as usize].get_or_init(|| Self::find(&planned.plan, isolation)).clone()
+    }
+
+    fn find(plan: &Plan, isolation: Isolation) -> Self {
         let mut locks = Vec::new();
         let is_serializable = isolation == Isolation::Serializable;
         if !plan.traits.takes_locks && plan.traits.stored_tables.len() < 2 && !is_serializable {
-            return Self(locks);
+            return Self(None);
         }
         let changed: Vec<TableId> = match &*plan.root {
             PhysicalPlan::Update(node) => {
@@ -51,11 +59,11 @@ impl PointLocks {
             };
             stack.extend(node.children().into_iter().map(|child| (&**child, below)));
         }
-        Self(locks)
+        Self(Some(locks.into()))
     }
 
     pub(super) fn get(&self, node: &PhysicalPlan) -> Option<LockKind> {
-        self.0.iter().find(|(known, _)| *known == address(node)).map(|(_, kind)| *kind)
+        self.0.as_ref()?.iter().find(|(known, _)| *known == address(node)).map(|(_, kind)| *kind)
     }
 }
 

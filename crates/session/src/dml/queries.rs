@@ -26,7 +26,7 @@ pub(crate) async fn read_locking(
     let rows = async {
         let (env, transaction) = session.state();
         transaction.open(env).await?;
-        transaction.enter_tables_of(env, &planned.plan).await?;
+        transaction.enter_tables_of(env, planned).await?;
         let context = write_context(env, transaction, context);
         tidewater_rows::read_locking(session, planned, &context).await
     };

@@ -238,7 +238,7 @@ impl Session {
             return Ok(RecordSet::new(Arc::clone(&planned.fields), source, Some(QueryEnd::new(&self.env))));
         }
         if self.env.db.locks.has_table_locks() {
-            on_heap(|| self.transaction.enter_tables_of(&self.env, plan)).await?;
+            on_heap(|| self.transaction.enter_tables_of(&self.env, planned)).await?;
         }
         if plan.traits.calls_functions {
             let rows = on_heap(|| dml::read_calling(self, planned, context)).await?;

@@ -51,7 +51,7 @@ impl DmlSession for Session {
 
 impl WriteSession for Session {
     fn transaction(&mut self) -> Option<&mut WriteTransaction> {
-        self.transaction.current.as_deref_mut()
+        self.transaction.current.as_mut().map(|open| &mut ***open)
     }
 
     fn vars(&self) -> &SessionVariables {

@@ -14,7 +14,7 @@ use tidewater_planner::{
     self as planner, ParameterOrigin, PhysicalPlan, Plan, PlanContext, PlanError, PlannerVars,
     ValueDependence,
 };
-use tidewater_statement::Planned;
+use tidewater_statement::KeptPlan;
 use tidewater_types::deeper;
 
 use super::StatementKey;
@@ -41,7 +41,7 @@ pub(super) struct Variant<A> {
 }
 
 struct CachedPlan<A> {
-    plan: Arc<Plan>,
+    plan: KeptPlan,
     fingerprint: u64,
     attachment: A,
 }
@@ -80,7 +80,7 @@ impl<A: Clone> Variant<A> {
             plan: rejection.map_or(Ok(plan), Err).map(|plan| {
                 let ChosenPlan { planned, fingerprint, attachment, .. } =
                     node.adopt(plan, Arc::clone(schema));
-                CachedPlan { plan: planned.plan, fingerprint, attachment }
+                CachedPlan { plan: planned.into(), fingerprint, attachment }
             }),
             dependence,
         })
@@ -101,7 +101,7 @@ impl<A: Clone> Variant<A> {
 
     pub(super) fn chosen(&self, schema: Arc<InfoSchema>) -> Option<ChosenPlan<A>> {
         self.plan.as_ref().ok().map(|cached| ChosenPlan {
-            planned: Planned::new(Arc::clone(&cached.plan), schema),
+            planned: cached.plan.with_schema(schema),
             fingerprint: cached.fingerprint,
             attachment: cached.attachment.clone(),
             planning_time: Duration::ZERO,

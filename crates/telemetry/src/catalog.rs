@@ -161,7 +161,7 @@ pub static METRICS: &[Metric] = &[
     counter("tidewater_txn_commit_failures_total", &["reason"], "Failed commits."),
     counter("tidewater_txn_locks_met_total", &[], "Locks of other transactions that had to be resolved."),
     counter("tidewater_txn_region_errors_total", &[], "Requests that a store rejected with a region error."),
-    histogram("tidewater_txn_timestamp_wait_seconds", &[], "Waits for a timestamp from PD."),
+    histogram("tidewater_txn_timestamp_wait_seconds", &[], "Waits for a timestamp from PD. A standalone server normally takes its timestamps without a wait."),
     counter("tidewater_txn_written_bytes_total", &[], "Bytes written by committed transactions."),
     counter("tidewater_txn_written_keys_total", &[], "Keys written by committed transactions."),
 ];

@@ -127,7 +127,7 @@ impl Cluster {
     pub(crate) async fn low_resolution_timestamp(&self) -> Result<TimeStamp, TxnError> {
         match self.oracle.recent(self.config.low_resolution_age_max) {
             Some(timestamp) => Ok(timestamp),
-            None => self.request_timestamp().await,
+            None => self.timestamp().await,
         }
     }
 

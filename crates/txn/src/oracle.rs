@@ -70,7 +70,10 @@ impl Oracle {
 
     /// Like [`Self::timestamp`], if the placement driver is in this process and need not wait.
     pub(crate) fn try_timestamp(&self) -> Option<TimeStamp> {
-        self.pd.try_timestamp().map(|timestamp| TimeStamp::new(compose(&timestamp)))
+        let asked = Instant::now();
+        let timestamp = TimeStamp::new(compose(&self.pd.try_timestamp()?));
+        self.remember(timestamp, asked);
+        Some(timestamp)
     }
 
     /// A timestamp later than everything that was given out before the call.

@@ -1,7 +1,7 @@
 //! How many rows a range holds.
 
 use tidewater_codec::{ColumnId, IndexId};
-use tidewater_types::FieldType;
+use tidewater_types::{Datum, FieldType};
 
 use crate::range::encode_values;
 use crate::{ColumnStats, KeyRange, TableStats};
@@ -141,7 +141,8 @@ impl TableStats {
                 {
                     return 1.0;
                 }
-                parts.iter().map(|part| part.range_rows(of(part), range, types)).sum()
+                let rows: f64 = parts.iter().map(|part| part.range_rows(of(part), range, types)).sum();
+                count_integers(range, types).filter(|_| unique).map_or(rows, |count| rows.min(count))
             })
             .sum();
         (rows * scale).clamp(0.0, self.row_count)
@@ -180,10 +181,28 @@ impl TableStats {
     }
 }
 
+/// The number of keys in a range, if its bounds differ only in the last column, which is an integer.
+fn count_integers(range: &KeyRange, types: &[FieldType]) -> Option<f64> {
+    let ((low, prefix), (high, other)) = (range.low.split_last()?, range.high.split_last()?);
+    if range.low.len() != types.len()
+        || !types.last()?.is_integer()
+        || prefix != other
+        // A unique key admits any number of rows with a NULL.
+        || prefix.iter().any(Datum::is_null)
+    {
+        return None;
+    }
+    let span = match (low, high) {
+        (Datum::Int(low), Datum::Int(high)) => high.abs_diff(*low),
+        (Datum::UInt(low), Datum::UInt(high)) => high.abs_diff(*low),
+        _ => return None,
+    };
+    let excluded = u8::from(!range.low_inclusive) + u8::from(!range.high_inclusive);
+    Some((span as f64 + 1.0 - f64::from(excluded)).max(1.0))
+}
+
 #[cfg(test)]
 mod tests {
-    use tidewater_types::Datum;
-
     use super::*;
 
     #[test]
@@ -206,6 +225,19 @@ mod tests {
             high_inclusive: false,
         };
         assert!((rows(below) - 3333.3).abs() < 1.0);
+    }
+
+    #[test]
+    fn a_unique_integer_range_has_no_more_rows_than_keys() {
+        let (stats, types) = (TableStats::pseudo(), [FieldType::int()]);
+        let rows = |low, high, high_inclusive| {
+            let range = KeyRange { low: vec![low], low_inclusive: true, high: vec![high], high_inclusive };
+            stats.index_rows(IndexId(1), &[range], &types, true)
+        };
+        assert_eq!(rows(Datum::Int(-4), Datum::Int(5), true), 10.0);
+        assert_eq!(rows(Datum::UInt(10), Datum::UInt(110), false), 100.0);
+        assert_eq!(rows(Datum::Int(i64::MIN), Datum::Int(i64::MAX), true), 250.0);
+        assert!(rows(Datum::Null, Datum::Int(5), true) > 1000.0);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! One connection from greeting to goodbye: reads commands, runs them on the session, sends what comes of it.
 
 mod alarms;
+mod batching;
 mod infile;
 mod prepared;
 mod recording;
@@ -242,6 +243,7 @@ impl Connection {
                 Err(_) => return Err(ConnectionError::Refused(internal_error())),
             };
             self.count_traffic();
+            batching::yield_to_ready_tasks().await;
             self.stream.flush().await?;
             self.stream.recycle(packet);
             match next {

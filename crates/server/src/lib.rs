@@ -33,6 +33,7 @@
 mod auth;
 mod command;
 mod connection;
+mod definitions;
 mod error;
 mod handshake;
 mod login;

@@ -12,10 +12,12 @@ use tidewater_types::{Datum, Decimal, Duration, ErrorCode, FieldType, SqlError, 
 const UNSIGNED: u8 = 0x80;
 
 /// The type of one parameter, as the client declared it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DeclaredType {
+#[derive(Debug)]
+struct DeclaredType {
     code: TypeCode,
     unsigned: bool,
+    /// Kept, because creating a type allocates.
+    field_type: FieldType,
 }
 
 /// What the server keeps for a prepared statement between two executions.
@@ -23,6 +25,8 @@ pub struct DeclaredType {
 pub struct Bindings {
     /// The types of the last execution that sent some; later ones may leave them out.
     types: Vec<DeclaredType>,
+    /// Their encoding. Most drivers send the same types with each execution.
+    encoded_types: Vec<u8>,
     /// Pieces of long values, by parameter.
     long_data: BTreeMap<u16, Vec<u8>>,
     /// Bytes in `long_data`.
@@ -66,25 +70,30 @@ impl Bindings {
         }
         let nulls = reader.take(count.div_ceil(8))?;
         if reader.u8()? == 1 {
-            self.types = (0..count).map(|_| declared_type(reader)).collect::<Result<_, _>>()?;
+            self.declare(reader.take(2 * count)?)?;
         }
         if self.types.len() != count {
             return Err(malformed());
         }
-        (0..count)
-            .map(|index| {
-                let declared = self.types[index];
-                if let Some(long) = u16::try_from(index).ok().and_then(|index| self.long_data.remove(&index))
-                {
-                    return Ok(Parameter { value: Datum::Bytes(long), field_type: field_type(declared) });
-                }
-                let is_null = nulls[index / 8] >> (index % 8) & 1 == 1;
-                if is_null {
-                    return Ok(Parameter { value: Datum::Null, field_type: field_type(declared) });
-                }
-                value(reader, declared)
-            })
-            .collect()
+        let mut parameters = Vec::with_capacity(count);
+        for (index, declared) in self.types.iter().enumerate() {
+            let long = u16::try_from(index).ok().and_then(|index| self.long_data.remove(&index));
+            let is_null = nulls[index / 8] >> (index % 8) & 1 == 1;
+            parameters.push(match long.map(Datum::Bytes).or(is_null.then_some(Datum::Null)) {
+                Some(value) => Parameter { value, field_type: declared.field_type.clone() },
+                None => value(reader, declared)?,
+            });
+        }
+        Ok(parameters)
+    }
+
+    fn declare(&mut self, encoded: &[u8]) -> Result<(), SqlError> {
+        if self.encoded_types != encoded {
+            self.types =
+                encoded.chunks(2).map(|own| declared_type(&mut Reader(own))).collect::<Result<_, _>>()?;
+            encoded.clone_into(&mut self.encoded_types);
+        }
+        Ok(())
     }
 }
 
@@ -95,11 +104,12 @@ fn declared_type(reader: &mut Reader<'_>) -> Result<DeclaredType, SqlError> {
         MYSQL_TYPE_VECTOR => TypeCode::Blob,
         code => TypeCode::try_from(code).map_err(|_| malformed())?,
     };
-    Ok(DeclaredType { code, unsigned: reader.u8()? & UNSIGNED != 0 })
+    let unsigned = reader.u8()? & UNSIGNED != 0;
+    Ok(DeclaredType { code, unsigned, field_type: field_type(code, unsigned) })
 }
 
-fn field_type(declared: DeclaredType) -> FieldType {
-    match declared.code {
+fn field_type(code: TypeCode, unsigned: bool) -> FieldType {
+    match code {
         TypeCode::Null => FieldType::null(),
         TypeCode::Float => FieldType::float(),
         TypeCode::Double => FieldType::double(),
@@ -112,8 +122,8 @@ fn field_type(declared: DeclaredType) -> FieldType {
         | TypeCode::Long
         | TypeCode::LongLong
         | TypeCode::Year => {
-            let flags = if declared.unsigned { TypeFlags::UNSIGNED } else { TypeFlags::empty() };
-            FieldType::new(declared.code).with_flags(flags)
+            let flags = if unsigned { TypeFlags::UNSIGNED } else { TypeFlags::empty() };
+            FieldType::new(code).with_flags(flags)
         }
         TypeCode::TinyBlob
         | TypeCode::MediumBlob
@@ -131,8 +141,8 @@ fn field_type(declared: DeclaredType) -> FieldType {
     }
 }
 
-fn value(reader: &mut Reader<'_>, declared: DeclaredType) -> Result<Parameter, SqlError> {
-    let mut field_type = field_type(declared);
+fn value(reader: &mut Reader<'_>, declared: &DeclaredType) -> Result<Parameter, SqlError> {
+    let mut field_type = declared.field_type.clone();
     let integer = |signed: i64, unsigned: u64| {
         if declared.unsigned { Datum::UInt(unsigned) } else { Datum::Int(signed) }
     };
@@ -226,6 +236,7 @@ fn duration(reader: &mut Reader<'_>) -> Result<Duration, SqlError> {
     Ok(Duration::from_micros_clamped(if negative { -size } else { size }))
 }
 
+#[cold]
 fn malformed() -> SqlError {
     SqlError::new(ErrorCode::MalformedPacket, "Malformed communication packet.")
 }

@@ -1,6 +1,7 @@
 //! Sending results: column definitions, rows, and what ends them.
 
 use std::pin::pin;
+use std::sync::Arc;
 
 use arrow::array::{Array, BinaryArray};
 use tidewater_chunk::Chunk;
@@ -9,6 +10,7 @@ use tidewater_session::{OkResult, RecordSet, ResultField, StatementResult, Statu
 use tidewater_types::SqlError;
 
 use super::{Connection, attended};
+use crate::definitions;
 use crate::error::ConnectionError;
 use crate::packet::PacketError;
 use crate::packets::{self, Terminator};
@@ -124,10 +126,10 @@ impl Connection {
     }
 
     /// The column count and the column definitions.
-    pub(super) fn send_columns(&mut self, fields: &[ResultField]) -> Result<(), ConnectionError> {
+    pub(super) fn send_columns(&mut self, fields: &Arc<[ResultField]>) -> Result<(), ConnectionError> {
         packets::column_count(&mut self.payload, fields.len());
         self.stream.queue(&self.payload)?;
-        self.send_definitions(fields)
+        Ok(definitions::for_each(fields, self.session.results_charset(), |column| self.stream.queue(column))?)
     }
 
     pub(super) fn send_definitions(&mut self, fields: &[ResultField]) -> Result<(), ConnectionError> {

@@ -146,6 +146,8 @@ pub struct Hot {
     pub writes: Option<Writes>,
     /// `tidb_enable_metadata_lock`; of use in the global variables only.
     pub metadata_locks: bool,
+    /// `tidb_enable_instance_plan_cache`; of use in the global variables only.
+    pub shares_plans: bool,
     /// UPDATE and DELETE need a key in their WHERE, or a LIMIT.
     pub safe_updates: bool,
     /// CREATE TABLE and ALTER TABLE need a primary key.
@@ -223,6 +225,7 @@ impl Hot {
             scatter_new: ScatterNew::No,
             writes: None,
             metadata_locks: true,
+            shares_plans: true,
             safe_updates: false,
             require_primary_key: false,
             notes: true,
@@ -261,6 +264,7 @@ impl Hot {
         match name {
             "autocommit" => self.autocommit = on,
             "tidb_enable_metadata_lock" => self.metadata_locks = on,
+            "tidb_enable_instance_plan_cache" => self.shares_plans = on,
             "sql_mode" => self.sql_mode = text.parse().unwrap_or(SqlMode::DEFAULT),
             "time_zone" => self.time_zone = TimeZone::parse(text).unwrap_or_else(|_| TimeZone::utc()),
             "collation_connection" | "character_set_connection" => {

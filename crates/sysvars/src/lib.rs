@@ -326,6 +326,11 @@ impl GlobalVariables {
         self.0.load().hot.metadata_locks
     }
 
+    /// Whether sessions share the plans of prepared statements.
+    pub fn shares_plans(&self) -> bool {
+        self.0.load().hot.shares_plans
+    }
+
     /// The folder for spilled rows and their quota in bytes; `None` if statements may not spill.
     pub fn spilling(&self) -> Option<(Arc<std::path::Path>, u64)> {
         self.0.load().hot.spilling.clone()

@@ -184,5 +184,5 @@ fn is_shared(input: &PlanInput<'_>, id: StatementKey, schema: &Arc<InfoSchema>) 
     Arc::ptr_eq(schema, &input.session.stored_schema())
         && (matches!(id, StatementKey::Text(_) | StatementKey::Unbound(_))
             || (input.session.vars().hot.plan_cache_size == DEFAULT_SESSION_CAPACITY
-                && input.session.globals().is_on("tidb_enable_instance_plan_cache")))
+                && input.session.globals().shares_plans()))
 }

@@ -5,7 +5,7 @@
 
 use tidewater_catalog::{ColumnInfo, TableInfo};
 use tidewater_codec::ColumnId;
-use tidewater_codec::large_value::may_be_omitted;
+use tidewater_codec::large_value::{LEN_MIN, may_be_omitted};
 use tidewater_planner::{Assignment, PhysicalPlan, Update, WriteTable};
 use tidewater_statement::Planned;
 
@@ -27,29 +27,42 @@ pub(crate) fn unused_columns(planned: &Planned, scope: Scope) -> &[ColumnId] {
 }
 
 fn find_unused(planned: &Planned) -> Vec<ColumnId> {
-    let (table, rows, assignments) = match &*planned.plan.root {
-        PhysicalPlan::Delete(node) if node.targets.len() == 1 => (&node.targets[0].table, &node.child, None),
+    let (table, assignments) = match &*planned.plan.root {
+        PhysicalPlan::Delete(node) if node.targets.len() == 1 => (&node.targets[0].table, None),
         PhysicalPlan::Update(node) if node.targets.len() == 1 => {
-            (&node.targets[0].table, &node.child, Some(&node.targets[0].assignments[..]))
+            (&node.targets[0].table, Some(&node.targets[0].assignments[..]))
         }
         _ => return Vec::new(),
     };
     let info = &*table.source.info;
     let is_unused = |column: &&ColumnInfo| {
-        may_be_omitted(&column.field_type)
-            && !is_indexed(info, column.offset)
+        is_ignored(planned, info, column)
             && !assignments.unwrap_or_default().iter().any(|assignment| assignment.column == column.offset)
-            && !is_named(planned, column)
+            // The hint of a snapshot names columns by their IDs, which repeat between tables.
+            && planned.tables().all(|other| {
+                let twin = other.columns.iter().find(|own| own.id == column.id);
+                twin.is_none_or(|twin| is_always_small(twin) || is_ignored(planned, other, twin))
+            })
     };
     let unused: Vec<_> = info.columns.iter().filter(is_unused).map(|column| column.id).collect();
     let may_omit = !unused.is_empty()
         && has_independent_columns(table)
-        && reads_one_table(rows)
+        && planned.tables().all(|table| is_read_by_column(table))
         && !runs_programs(planned)
-        // The conditions of a view use columns that the statement does not name.
-        && planned.plan.tables.chunk_by(|a, b| a.database == b.database && a.table == b.table).count() == 1
         && assignments.is_none_or(|assignments| updates_in_place(info, assignments, planned));
     if may_omit { unused } else { Vec::new() }
+}
+
+/// Whether a column may hold a placeholder that neither the statement nor an index examines.
+fn is_ignored(planned: &Planned, table: &TableInfo, column: &ColumnInfo) -> bool {
+    may_be_omitted(&column.field_type) && !is_indexed(table, column.offset) && !is_named(planned, column)
+}
+
+fn is_always_small(column: &ColumnInfo) -> bool {
+    let own = &column.field_type;
+    // A character takes up to four bytes.
+    let is_short = usize::try_from(own.length).is_ok_and(|length| length < LEN_MIN / 4 - 1);
+    !may_be_omitted(own) && (!own.is_string() || is_short)
 }
 
 /// Returns a test of whether a top-level statement could observe the placeholders of a row, or store them as values.
@@ -81,25 +94,23 @@ fn is_named(planned: &Planned, column: &ColumnInfo) -> bool {
     planned.plan.columns.iter().any(|(_, name)| column.name.matches(name))
 }
 
-/// Whether no expression, copy or cache takes its values from whole rows.
+/// Whether no expression or copy of a writer takes its values from whole rows.
 fn has_independent_columns(table: &WriteTable) -> bool {
     let info = &table.source.info;
     table.checks.is_empty()
         && table.view_checks.is_empty()
         && table.default_exprs.is_empty()
-        && info.caching.is_off()
         && !info.id.is_temporary()
         && info.partition.is_none()
         && info.partition_change.is_none()
-        && info.columns.iter().all(|column| column.state.is_public() && !column.is_generated())
+        && is_read_by_column(info)
 }
 
-fn reads_one_table(plan: &PhysicalPlan) -> bool {
-    match &plan.children()[..] {
-        [] => true,
-        [child] => reads_one_table(child),
-        _ => false,
-    }
+/// Whether a read uses only the columns that the statement names. The conditions of a view use others.
+fn is_read_by_column(table: &TableInfo) -> bool {
+    !table.is_view()
+        && table.caching.is_off()
+        && table.columns.iter().all(|column| column.state.is_public() && !column.is_generated())
 }
 
 /// Whether rows keep their keys, and no foreign key cascades.

@@ -28,10 +28,11 @@ use crate::{
 };
 
 /// Their ids count from 1.
-const TABLES: [&str; 3] = [
+const TABLES: [&str; 4] = [
     "CREATE TABLE parent (id INT PRIMARY KEY, n TINYINT)",
     "CREATE TABLE child (id INT PRIMARY KEY, p INT, FOREIGN KEY (p) REFERENCES parent (id) ON DELETE CASCADE)",
     "CREATE TABLE docs (id INT PRIMARY KEY, n INT, body LONGBLOB)",
+    "CREATE TABLE notes (id INT PRIMARY KEY, m INT, note JSON)",
 ];
 
 struct InProcess(Arc<Node>);
@@ -97,19 +98,23 @@ impl TestSession {
             sql_mode: self.vars.hot.sql_mode,
             ..EvalContext::default()
         };
+        let planned = self.plan(sql, &eval);
+        let context = WriteContext::new(&eval, &[], self.scope);
+        Ok(crate::write(self, &planned, &context, &Effects::save(&planned, &context)).await?.affected)
+    }
+
+    pub(super) fn plan(&self, sql: &str, eval: &EvalContext) -> Planned {
         let context = PlanContext {
             info_schema: &self.schema,
             stats: &PseudoStats,
             current_db: Some("shop"),
-            eval: &eval,
+            eval,
             param_types: &[],
             vars: PlannerVars::default(),
             dirty_tables: &|_| false,
             system_variable: &|_, _| None,
         };
-        let planned = Planned::new(plan(&parse(sql), &context).unwrap(), Arc::clone(&self.schema));
-        let context = WriteContext::new(&eval, &[], self.scope);
-        Ok(crate::write(self, &planned, &context, &Effects::save(&planned, &context)).await?.affected)
+        Planned::new(plan(&parse(sql), &context).unwrap(), Arc::clone(&self.schema))
     }
 
     /// Takes the rows inserted, updated and deleted, by table id.

@@ -58,7 +58,7 @@ impl TableAccess {
             let rows: Vec<_> =
                 group.iter().zip(values).filter_map(|(place, row)| Some((place.clone(), row?))).collect();
             found += rows.len() as u64;
-            let rows = decode_rows(&self.ctx.exec, &self.table, &self.scan.columns, &rows)?;
+            let rows = decode_rows(&self.ctx.exec.eval.time_zone, &self.table, &self.scan.columns, &rows)?;
             count_rows(&self.ctx, &self.scan.base, rows.num_rows());
             chunks.append(&mut run_steps(&self.ctx, &self.scan.base, &self.steps, vec![rows]).await?);
         }

@@ -596,7 +596,7 @@ fn default_value(ctx: &ExecContext, column: &ColumnInfo) -> Result<Option<bytes:
     if column.origin_default.is_none() && column.origin_default_bytes.is_none() {
         return Ok(None);
     }
-    let value = column.origin_default_datum(&lenient(ctx));
+    let value = column.origin_default_datum(&lenient(&ctx.eval.time_zone));
     if value.is_null() {
         return Ok(None);
     }
@@ -606,11 +606,11 @@ fn default_value(ctx: &ExecContext, column: &ColumnInfo) -> Result<Option<bytes:
 }
 
 /// For stored texts: nothing fails, nothing warns.
-pub(crate) fn lenient(ctx: &ExecContext) -> ConvertContext {
+pub(crate) fn lenient(time_zone: &TimeZone) -> ConvertContext {
     ConvertContext {
         sql_mode: SqlMode::empty(),
         strict: false,
-        time_zone: ctx.eval.time_zone.clone(),
+        time_zone: time_zone.clone(),
         now_micros: 0,
         warnings: Warnings::default(),
         ..ConvertContext::default()

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use tidewater_catalog::{ColumnInfo, TableInfo};
+use tidewater_codec::ColumnId;
 use tidewater_codec::large_value::may_be_omitted;
 use tidewater_plan::ScanColumn;
 use tidewater_txn::Snapshot;
@@ -15,16 +16,18 @@ pub(crate) fn snapshot_for<'a>(
     table: &TableInfo,
     columns: &[ScanColumn],
 ) -> Cow<'a, Snapshot> {
-    let is_unread = |column: &&ColumnInfo| {
-        may_be_omitted(&column.field_type)
-            && !columns
-                .iter()
-                .any(|read| matches!(read, ScanColumn::Column(offset) if *offset == column.offset))
-    };
-    let unread: Vec<_> = table.columns.iter().filter(is_unread).map(|column| column.id).collect();
+    let unread = unread_large_columns(table, columns);
     // The rows of a cached table serve other statements too.
     if unread.is_empty() || ctx.cached.is_some() {
         return Cow::Borrowed(&ctx.snapshot);
     }
     Cow::Owned(ctx.snapshot.clone().omitting_large_values(&unread))
+}
+
+/// The columns of a table that may have large values and are not among `columns`.
+pub fn unread_large_columns(table: &TableInfo, columns: &[ScanColumn]) -> Vec<ColumnId> {
+    let is_unread = |column: &&ColumnInfo| {
+        may_be_omitted(&column.field_type) && !columns.contains(&ScanColumn::Column(column.offset))
+    };
+    table.columns.iter().filter(is_unread).map(|column| column.id).collect()
 }

@@ -56,6 +56,7 @@ pub use handles::HandleReader;
 pub use key_ranges::{
     KeyRanges, physical_index_prefix_range, physical_index_ranges, physical_row_ranges, place_ranges,
 };
+pub use large_values::unread_large_columns;
 pub use lookup::IndexLookUpReader;
 pub use point::{PointReader, PointRow, read_point};
 pub use reader::{CopReader, plan_fetch};

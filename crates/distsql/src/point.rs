@@ -34,11 +34,20 @@ pub struct PointRow {
     pub row: Option<(RowPlace, Bytes)>,
 }
 
-/// Reads the row of a plan for a transaction that is about to change it. Neither decodes nor locks it.
+impl PointRow {
+    /// Decodes the columns that the plan returns.
+    pub fn to_chunk(&self, plan: &PointGet, eval: &EvalContext) -> Result<Option<Chunk>, ExecError> {
+        let decode =
+            |row| decode_rows(&eval.time_zone, &plan.table.info, &plan.columns, std::slice::from_ref(row));
+        Ok(self.row.as_ref().map(decode).transpose()?)
+    }
+}
+
+/// Reads the row of a plan from a transaction's writes or else from the snapshot. Neither decodes nor locks it.
 pub async fn read_point(
     plan: &PointGet,
     eval: &EvalContext,
-    written: &WriteBuffer,
+    written: Option<&WriteBuffer>,
     snapshot: &Snapshot,
 ) -> Result<PointRow, ExecError> {
     let table = &plan.table.info;
@@ -50,7 +59,7 @@ pub async fn read_point(
             Target::Row(place) => (physical_key::row_key(place.table, &place.handle), Ok(place)),
             Target::Entry(id, key) => (key, Err(id)),
         };
-        let value = match written.get(key.as_bytes()) {
+        let value = match written.and_then(|written| written.get(key.as_bytes())) {
             Some(write) => write.value.clone(),
             None => snapshot.get(&key).await.map_err(ReadError::from)?,
         };
@@ -162,7 +171,7 @@ impl PointReader {
         if rows.is_empty() {
             return Ok(Vec::new());
         }
-        let chunk = decode_rows(&self.ctx.exec, &self.table, &self.columns, &rows)?;
+        let chunk = decode_rows(&self.ctx.exec.eval.time_zone, &self.table, &self.columns, &rows)?;
         let max_rows = self.ctx.exec.max_chunk_rows.max(1);
         if chunk.num_rows() <= max_rows {
             return Ok(vec![chunk]);

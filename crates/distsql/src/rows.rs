@@ -47,7 +47,7 @@ impl Decoded<'_> {
     /// Executions of a cached plan on one thread share the decoder and the row layouts that it has seen.
     pub(crate) fn with_decoder<T>(
         self,
-        ctx: &ExecContext,
+        time_zone: &TimeZone,
         work: impl FnOnce(&mut Decoder) -> T,
     ) -> Result<T, ReadError> {
         let (table, columns) = (self.table, self.columns);
@@ -58,7 +58,7 @@ impl Decoded<'_> {
                 !std::ptr::eq(known.columns.as_ptr(), Arc::as_ptr(columns))
                     || !std::ptr::eq(known.table.as_ptr(), Arc::as_ptr(table))
                     || known.index != index
-                    || known.time_zone != ctx.eval.time_zone
+                    || known.time_zone != *time_zone
             });
             let known = match slot {
                 Some(known) => known,
@@ -66,8 +66,8 @@ impl Decoded<'_> {
                     table: Arc::downgrade(table),
                     columns: Arc::downgrade(columns),
                     index,
-                    time_zone: ctx.eval.time_zone.clone(),
-                    decoder: self.decoder(ctx)?,
+                    time_zone: time_zone.clone(),
+                    decoder: self.decoder(time_zone)?,
                 })),
             };
             Ok(work(&mut known.decoder))
@@ -75,11 +75,11 @@ impl Decoded<'_> {
     }
 
     #[cold]
-    fn decoder(self, ctx: &ExecContext) -> Result<Decoder, ReadError> {
+    fn decoder(self, time_zone: &TimeZone) -> Result<Decoder, ReadError> {
         let Some((scan, form)) = self.index else {
-            return Ok(Decoder::Rows(RowReader::new(ctx, self.table, self.columns)));
+            return Ok(Decoder::Rows(RowReader::in_zone(time_zone, self.table, self.columns)));
         };
-        let (listed, convert) = (entry_columns(self.table, scan), lenient(ctx));
+        let (listed, convert) = (entry_columns(self.table, scan), lenient(time_zone));
         let mut columns: Vec<_> =
             listed.iter().map(|column| column_to_decode(&convert, self.table, column)).collect();
         if form == HandleForm::Keys {
@@ -127,12 +127,12 @@ impl Decoder {
 
 /// Decodes rows for a plan node.
 pub(crate) fn decode_rows(
-    ctx: &ExecContext,
+    time_zone: &TimeZone,
     table: &Arc<TableInfo>,
     columns: &Arc<[ScanColumn]>,
     rows: &[(RowPlace, Bytes)],
 ) -> Result<Chunk, ReadError> {
-    Decoded { table, columns, index: None }.with_decoder(ctx, |decoder| match decoder {
+    Decoded { table, columns, index: None }.with_decoder(time_zone, |decoder| match decoder {
         Decoder::Rows(reader) => reader.read_placed(rows),
         Decoder::Entries(..) => unreachable!("no index was named"),
     })?
@@ -146,9 +146,13 @@ pub struct RowReader {
 impl RowReader {
     /// For these columns.
     pub fn new(ctx: &ExecContext, table: &TableInfo, columns: &[ScanColumn]) -> RowReader {
-        let convert = lenient(ctx);
+        Self::in_zone(&ctx.eval.time_zone, table, columns)
+    }
+
+    fn in_zone(time_zone: &TimeZone, table: &TableInfo, columns: &[ScanColumn]) -> RowReader {
+        let convert = lenient(time_zone);
         let columns = columns.iter().map(|column| column_to_decode(&convert, table, column)).collect();
-        RowReader { decoder: RowDecoder::new(columns, ctx.eval.time_zone.clone()) }
+        RowReader { decoder: RowDecoder::new(columns, time_zone.clone()) }
     }
 
     /// The rows as one chunk.

@@ -146,7 +146,7 @@ impl<'p> ScanPlan<'p> {
             let read = |decoder: &mut Decoder| {
                 self.read_page(ctx, decoder, ranges, page_rows, by_handle, &mut bytes)
             };
-            let Some(mut chunk) = self.decoded.with_decoder(&ctx.exec, read)? else { break };
+            let Some(mut chunk) = self.decoded.with_decoder(&ctx.exec.eval.time_zone, read)? else { break };
             scanned += chunk.num_rows();
             for step in filters {
                 if let CopOp::Selection(conditions) = &step.op

@@ -18,6 +18,7 @@ use crate::counts::Counts;
 use crate::delete::delete;
 use crate::error::DmlError;
 use crate::insert::insert;
+use crate::key_query::KeyQuery;
 use crate::plans::{Reading, reaches_other_rows, reading, runs_programs};
 use crate::row_locks;
 use crate::session::{WriteContext, WriteSession};
@@ -152,15 +153,13 @@ pub async fn read_locking(
     planned: &Planned,
     context: &WriteContext<'_>,
 ) -> Result<RowsRead, DmlError> {
-    let (plan, schema) = (&planned.plan.root, &planned.schema);
-
     let has_own_time = !context.is_nested();
     let before = Effects::save(planned, context);
     let mut tries = 0;
     loop {
         let open = session.writing()?;
         for table in &planned.plan.traits.stored_tables {
-            if let Some(info) = schema.table_by_id(*table) {
+            if let Some(info) = planned.schema.table_by_id(*table) {
                 open.touch(info);
             }
         }
@@ -168,10 +167,7 @@ pub async fn read_locking(
             open.txn.refresh_for_update_ts().await?;
         }
         let stage = planned.plan.traits.calls_functions.then(|| open.undo_point());
-        let result = match lock_tables_if_serializable(session.writing()?, planned, context).await {
-            Ok(()) => read_rows(session, plan, planned, context).await,
-            Err(error) => Err(error),
-        };
+        let result = read_and_lock(session, planned, context).await;
         let result = session.check_definitions(planned).and(result);
         if let Some((open, stage)) = session.transaction().zip(stage) {
             open.keep_if_ok(stage, &result);
@@ -190,6 +186,21 @@ pub async fn read_locking(
             Err(error) => return Err(error),
         }
         session.interrupt().check()?;
+    }
+}
+
+async fn read_and_lock(
+    session: &mut dyn WriteSession,
+    planned: &Planned,
+    context: &WriteContext<'_>,
+) -> Result<RowsRead, DmlError> {
+    let open = session.writing()?;
+    lock_tables_if_serializable(open, planned, context).await?;
+    match KeyQuery::of(planned).filter(|_| !context.is_analyzed) {
+        Some(query) => {
+            Ok(RowsRead { chunks: Vec::from_iter(query.read_locking(open, context).await?), memory: None })
+        }
+        None => on_heap(|| read_rows(session, &planned.plan.root, planned, context)).await,
     }
 }
 

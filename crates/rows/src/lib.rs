@@ -12,7 +12,8 @@
 //! # Tour
 //! [`write()`] and [`read_locking`] repeat a statement until it meets no conflict. `insert`, `update` and `delete` loop
 //! over its rows, which [`RowMaker`] builds. `writer` passes them to the [`WriteTransaction`] and to `foreign_keys`.
-//! Operators send lock requests to a [`LockList`], and calls of stored functions to [`Calls`].
+//! Operators send lock requests to a [`LockList`], and calls of stored functions to [`Calls`]. A statement that names
+//! a unique key has no operators: `changes` finds the row to change, and [`KeyQuery`] the row to return.
 
 mod call_order;
 mod calls;
@@ -28,6 +29,7 @@ mod foreign_keys;
 mod images;
 mod incomplete_rows;
 mod insert;
+mod key_query;
 mod large_values;
 mod layout;
 mod operators;
@@ -52,6 +54,7 @@ pub use error::DmlError;
 pub use execute::{Effects, read_locking, write};
 pub use images::{ImageChange, OnMismatch, RowImage, apply_images};
 pub use insert::InsertTarget;
+pub use key_query::KeyQuery;
 pub use layout::layout_of;
 pub use operators::{Hooks, Operators};
 pub use plans::reaches_other_rows;

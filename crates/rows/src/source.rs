@@ -23,8 +23,8 @@ use crate::session::{WriteContext, WriteSession};
 pub struct RowsRead {
     /// The rows.
     pub chunks: Vec<Chunk>,
-    /// Their charge against the memory quota.
-    pub memory: MemoryReservation,
+    /// Their charge against the memory quota. A single row has none.
+    pub memory: Option<MemoryReservation>,
 }
 
 /// Reads all rows of a plan below a writer, as the statement sees them.
@@ -41,7 +41,7 @@ pub async fn read_rows(
 pub(crate) enum WriterInput {
     Buffered {
         chunks: std::vec::IntoIter<Chunk>,
-        _memory: MemoryReservation,
+        _memory: Option<MemoryReservation>,
     },
     /// Read on demand, so that stored functions see the rows that the statement has already written.
     Streamed(Box<RowSource>),
@@ -120,7 +120,7 @@ impl RowSource {
             self.memory.grow(chunk.memory_size())?;
             chunks.push(chunk);
         }
-        Ok(RowsRead { chunks, memory: self.memory })
+        Ok(RowsRead { chunks, memory: Some(self.memory) })
     }
 
     async fn next(&mut self, session: &mut dyn WriteSession) -> Result<Option<Chunk>, DmlError> {

@@ -21,6 +21,7 @@ use crate::counts::RowChanges;
 use crate::error::DmlError;
 use crate::incomplete_rows::{IncompleteRows, Omission};
 use crate::large_values::needs_values;
+use crate::session::WriteContext;
 
 /// What a write takes in memory beside its key and value, which the undo log of the statement shares.
 const WRITE_BYTES: usize = 256;
@@ -191,6 +192,11 @@ impl WriteTransaction {
     #[inline]
     pub fn is_pessimistic(&self) -> bool {
         self.txn.is_pessimistic()
+    }
+
+    /// Whether a statement locks the keys that it looks up. An optimistic transaction of one statement does not.
+    pub(crate) fn locks_point_reads(&self, context: &WriteContext<'_>) -> bool {
+        self.is_pessimistic() || !context.is_autocommit()
     }
 
     /// Where a statement that writes or locks reads. A pessimistic transaction reads at its `for_update_ts`, and stops

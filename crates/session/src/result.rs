@@ -159,7 +159,7 @@ pub(crate) enum Source {
     /// All chunks are there.
     Chunks(VecDeque<Chunk>),
     /// All chunks are there, and are many: the session is charged for them.
-    Held { chunks: VecDeque<Chunk>, _memory: MemoryReservation },
+    Held { chunks: VecDeque<Chunk>, _memory: Option<MemoryReservation> },
     /// Operators run on the caller's task.
     Inline(BoxedOperator),
     /// Operators run on the compute runtime; the channel is bounded, so that a slow client slows the scan.

@@ -100,6 +100,8 @@ pub(crate) struct OpenTransaction {
     locks: Arc<LockSet>,
     /// A schema that is not newer than the time at which its writes read.
     pub(crate) writer_schema: Arc<InfoSchema>,
+    /// The schema at its start. While that is current, none of its tables has changed.
+    first_schema: Arc<InfoSchema>,
     /// It reads as of a past time, with the schema of that time.
     is_stale: bool,
     /// Each with the number of metadata locks held when it was set.
@@ -181,6 +183,10 @@ impl OpenTransaction {
             // Locks that cannot be given back lapse.
             tracing::debug!(%error, "rollback");
         }
+    }
+
+    fn has_unchanged_tables(&self, current: &Arc<InfoSchema>) -> bool {
+        Arc::ptr_eq(&self.first_schema, current) || are_unchanged(self.touched.values(), current)
     }
 
     /// The schema at the time of the view, if there is one.
@@ -415,7 +421,7 @@ impl TransactionState {
         // Others read their snapshot, by the schema of that.
         let Some(open) = self.current.as_deref().filter(|open| open.is_pessimistic()) else { return Ok(()) };
         let current = open.locks.schema(env.db.schema());
-        if are_unchanged(open.touched.values(), &current) && planned.fits(&current) {
+        if open.has_unchanged_tables(&current) && planned.fits(&current) {
             return Ok(());
         }
         Err(DmlError::Txn(TxnError::CommitRefused { reason: SCHEMA_CHANGED.to_owned() }))
@@ -464,7 +470,9 @@ impl TransactionState {
         }
         let current = self.schema(env);
         let open = self.current.as_deref();
-        if Arc::ptr_eq(&planned.schema, &current) && open.is_none_or(|open| open.touched.is_empty()) {
+        if Arc::ptr_eq(&planned.schema, &current)
+            && open.is_none_or(|open| open.has_unchanged_tables(&current))
+        {
             return Ok(());
         }
         let is_readable = |id: &TableId| {
@@ -559,6 +567,7 @@ impl TransactionState {
                 rows,
                 view,
                 locks: self.take_early_locks(env),
+                first_schema: Arc::clone(&schema),
                 writer_schema: schema,
                 is_stale: false,
                 savepoints: Vec::new(),
@@ -642,6 +651,7 @@ impl TransactionState {
             listed: ListedTransaction::new(&env.process, &rows, !self.explicit && env.vars.hot.autocommit),
             rows,
             locks: self.take_early_locks(env),
+            first_schema: Arc::clone(&schema),
             writer_schema: Arc::clone(&schema),
             is_stale: true,
             view: Some(View { snapshot, schema }),

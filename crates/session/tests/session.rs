@@ -34,8 +34,8 @@ mod hints;
 mod interleavings;
 #[path = "session/isolation.rs"]
 mod isolation;
-#[path = "session/keyed_writes.rs"]
-mod keyed_writes;
+#[path = "session/keyed_statements.rs"]
+mod keyed_statements;
 #[path = "session/kill.rs"]
 mod kill;
 #[path = "session/lifecycle.rs"]

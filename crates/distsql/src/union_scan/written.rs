@@ -95,7 +95,7 @@ impl Operator for Written {
             if page.is_empty() {
                 return Ok(None);
             }
-            let rows = decode_rows(&self.ctx, &self.table, &self.columns, &page)?;
+            let rows = decode_rows(&self.ctx.eval.time_zone, &self.table, &self.columns, &page)?;
             let rows = rows.filter(&filter_mask(&self.conditions, &self.ctx.eval, &rows)?);
             if !rows.is_empty() {
                 return Ok(Some(rows));

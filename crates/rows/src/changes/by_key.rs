@@ -3,9 +3,8 @@
 //! A writer works on the values of one row at a time. Operators would decode the row into one array per column, only
 //! for the writer to take the values out again, which costs more than the rest of the statement.
 
-use tidewater_codec::large_value::may_be_omitted;
 use tidewater_codec::{ColumnId, Handle, RowPlace};
-use tidewater_distsql::read_point;
+use tidewater_distsql::{read_point, unread_large_columns};
 use tidewater_expr::Expr;
 use tidewater_planner::{Assignment, PhysicalPlan, PointGet, ScanColumn, WriteTable};
 use tidewater_statement::Planned;
@@ -81,7 +80,7 @@ impl<'p> KeyLookup<'p> {
         context: &WriteContext<'_>,
     ) -> Result<Option<FoundRow>, DmlError> {
         let snapshot = open.writer_snapshot().omitting_large_values(self.omitted);
-        let read = read_point(self.point, context.eval, open.txn.buffer(), &snapshot).await?;
+        let read = read_point(self.point, context.eval, Some(open.txn.buffer()), &snapshot).await?;
         let mut found = read.row.map(|(place, stored)| self.decode(target, place, &stored)).transpose()?;
         for condition in self.conditions {
             if let Some(row) = &found
@@ -90,7 +89,7 @@ impl<'p> KeyLookup<'p> {
                 found = None;
             }
         }
-        if !read.keys.is_empty() && (open.is_pessimistic() || !context.is_autocommit()) {
+        if !read.keys.is_empty() && open.locks_point_reads(context) {
             open.lock_keys(read.keys, LockOptions::default()).await?;
         }
         Ok(found)
@@ -128,10 +127,8 @@ impl Columns {
         for expr in conditions.iter().chain(values) {
             expr.columns(&mut |column| is_read[column.index] = true);
         }
-        let undecoded =
-            columns.iter().filter(|column| may_be_omitted(&column.field_type) && !is_decoded[column.offset]);
         let mut omitted_by_delete = unused_columns(planned, Scope::Transaction).to_vec();
-        omitted_by_delete.extend(undecoded.map(|column| column.id));
+        omitted_by_delete.extend(unread_large_columns(&table.source.info, &point.columns));
         omitted_by_delete.sort_unstable();
         omitted_by_delete.dedup();
         Self { is_decoded, is_read, omitted_by_delete }

@@ -11,7 +11,7 @@ use tidewater_meter::Span;
 use tidewater_mpp::MppStatement;
 use tidewater_parser::ast::{self, SelectInto, Target};
 use tidewater_planner::{PhysicalPlan, Plan, PlanContext, PlanError};
-use tidewater_rows::{Hooks, LockList};
+use tidewater_rows::{Hooks, KeyQuery, LockList};
 use tidewater_sysviews::VirtualRows;
 use tidewater_tuning::PlanInput;
 use tidewater_txn::Snapshot;
@@ -244,7 +244,6 @@ impl Session {
             let rows = on_heap(|| dml::read_calling(self, planned, context)).await?;
             return Ok(rows.ending(QueryEnd::new(&self.env)));
         }
-        let single_key = plan.traits.reads_one_key;
         self.transaction.use_up_settings(&self.env, plan);
         // A lease covers timestamps, so even a read of one key takes one.
         let is_cached = context.uses_result_cache && tidewater_locks::cached_tables(planned).next().is_some();
@@ -256,6 +255,39 @@ impl Session {
         if self.transaction.current.is_none() && snapshot.ts() != Snapshot::LATEST {
             self.env.statement.execution.start_ts = snapshot.ts().into_inner();
         }
+        let is_analyzed = self.env.statement.execution.analysis.is_some();
+        let Some(query) = KeyQuery::of(planned).filter(|_| !is_analyzed && !plan.traits.may_wait) else {
+            return on_heap(|| self.run_operators(planned, context, snapshot, is_cached)).await;
+        };
+        let written = self.transaction.current.as_ref().map(|open| open.txn.buffer());
+        let row = query.read(&context.eval, written, snapshot).await.map_err(from_exec)?;
+        self.single_row(planned, Vec::from_iter(row))
+    }
+
+    /// The result of a lookup by a unique key.
+    fn single_row(&self, planned: &Planned, chunks: Vec<Chunk>) -> Result<RecordSet, SqlError> {
+        // It may have waited for a leader while others changed the table, and reads what is newest.
+        if planned.plan.traits.reads_one_key
+            && self.env.db.ddl().is_one_of_several()
+            && self.env.statement.stale_read.is_none()
+            && !self.transaction.is_active(&self.env)
+            && !planned.fits(&self.env.db.schema())
+        {
+            return Err(tidb_error(8028, SCHEMA_CHANGED));
+        }
+        let source = Source::Chunks(chunks.into());
+        Ok(RecordSet::new(Arc::clone(&planned.fields), source, Some(QueryEnd::new(&self.env))))
+    }
+
+    /// Starts the operators of a query that takes no locks.
+    async fn run_operators(
+        &mut self,
+        planned: &Planned,
+        context: &Statement,
+        snapshot: Snapshot,
+        is_cached: bool,
+    ) -> Result<RecordSet, SqlError> {
+        let (plan, single_key) = (&*planned.plan, planned.plan.traits.reads_one_key);
         let cached = if is_cached {
             self.env.db.locks.cached_tables().reads(&self.env.db.services, planned, snapshot.ts())
         } else {
@@ -264,20 +296,10 @@ impl Session {
         let mut builder = self.builder(plan, snapshot, &planned.schema, context);
         builder.leaves.read.cached = cached;
         let mut operator = builder.build(&plan.root).map_err(from_exec)?;
-        let is_cluster = self.env.db.ddl().is_one_of_several();
         // A single row gains nothing from streaming.
-        if single_key && (is_cluster || !plan.traits.may_wait) {
+        if single_key && (!plan.traits.may_wait || self.env.db.ddl().is_one_of_several()) {
             let chunks = tidewater_executor::collect(&mut *operator).await.map_err(from_exec)?;
-            // It may have waited for a leader while others changed the table, and reads what is newest.
-            if is_cluster
-                && self.env.statement.stale_read.is_none()
-                && !self.transaction.is_active(&self.env)
-                && !planned.fits(&self.env.db.schema())
-            {
-                return Err(tidb_error(8028, SCHEMA_CHANGED));
-            }
-            let source = Source::Chunks(chunks.into());
-            return Ok(RecordSet::new(Arc::clone(&planned.fields), source, Some(QueryEnd::new(&self.env))));
+            return self.single_row(planned, chunks);
         }
         // One row that waits may take for ever, and the connection's task has to see whether its client is there.
         let heavy = !single_key && (plan.traits.rows_max > INLINE_ROWS_MAX || plan.traits.may_wait);

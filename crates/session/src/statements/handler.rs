@@ -141,7 +141,7 @@ impl Handlers {
         if let Some(open) = self.0.get_mut(&read.name.lower()) {
             (open.order, open.place) = (order, last.map_or(Place::Beyond(is_backward), Place::At));
         }
-        let source = Source::Held { chunks: chunks.into(), _memory: memory };
+        let source = Source::Held { chunks: chunks.into(), _memory: Some(memory) };
         Ok(RecordSet::new(fields[..shown.len()].into(), source, None))
     }
 }

@@ -1,4 +1,4 @@
-//! An UPDATE or DELETE by a unique key reads its row without operators. It must act like one that uses them.
+//! A query, UPDATE or DELETE by a unique key reads its row without operators. It must act like one that uses them.
 
 use std::time::Duration;
 
@@ -26,8 +26,15 @@ const FILL: &str = "INSERT INTO t (id, name, n, price, wide, f, e, s, b, y, at, 
     ALTER TABLE t ADD added DECIMAL(4, 1) DEFAULT 7";
 
 /// Brackets mark the key.
-const STATEMENTS: [&str; 23] = [
+const STATEMENTS: [&str; 33] = [
+    "SELECT * FROM t WHERE id [1]",
+    "SELECT added, at, name, name FROM t WHERE name ['NAME2'] LIMIT 21",
+    "SELECT id FROM t WHERE id [2] LIMIT 1 OFFSET 1",
+    "SELECT id FROM t WHERE id [2] LIMIT 0 FOR UPDATE",
+    "SELECT id FROM t WHERE id [99] FOR UPDATE",
     "UPDATE t SET n = n + 1, price = price + 0.25, wide = wide - 0.01, note = price WHERE id [1]",
+    "SELECT n, price, note FROM t WHERE name ['name1']",
+    "SELECT * FROM t WHERE id [1] FOR UPDATE",
     "UPDATE t SET price = price - 0.005, note = price - 0.005 WHERE id [1]",
     "UPDATE t SET price = price + 999999.00 WHERE id [1]",
     "UPDATE IGNORE t SET price = price + 999999.00, n = n + 200, e = 'c' WHERE id [1]",
@@ -44,10 +51,13 @@ const STATEMENTS: [&str; 23] = [
     "UPDATE t SET id = 2 WHERE id [3]",
     "UPDATE IGNORE t SET id = 2 WHERE id [3]",
     "UPDATE t SET id = 6, name = 'other' WHERE id [3]",
+    "SELECT id, doc FROM t WHERE name ['other'] LIMIT 1 FOR UPDATE NOWAIT",
+    "SELECT id FROM t WHERE name ['name3']",
     "UPDATE t SET name = NULL WHERE name ['other']",
     "DELETE FROM t WHERE id [4] AND price < 0",
     "DELETE FROM t WHERE name ['name4'] AND LENGTH(body) > 0",
     "UPDATE t SET n = 1 WHERE id [4]",
+    "SELECT n FROM t WHERE id [4]",
     "DELETE FROM t WHERE id [6]",
     "DELETE FROM t WHERE id [6]",
 ];
@@ -109,6 +119,9 @@ async fn keys_are_locked_even_if_no_row_changes() {
         ("DELETE FROM t WHERE id = 2", "INSERT INTO t VALUES (2, 2, 0)"),
         ("DELETE FROM t WHERE u = 2", "INSERT INTO t VALUES (3, 2, 0)"),
         ("INSERT INTO t VALUES (4, 4, 0)", "UPDATE t SET n = 1 WHERE id = 4"),
+        ("SELECT n FROM t WHERE u = 1 LIMIT 1 FOR UPDATE", "SELECT n FROM t WHERE id = 1 FOR UPDATE"),
+        ("SELECT n FROM t WHERE id = 2 FOR UPDATE", "INSERT INTO t VALUES (2, 2, 0)"),
+        ("SELECT n FROM t WHERE u = 2 FOR UPDATE", "INSERT INTO t VALUES (3, 2, 0)"),
     ] {
         run(&mut holder, &format!("BEGIN; {held}")).await.unwrap();
         assert_eq!(code(&mut other, blocked).await, 1205, "{held}; {blocked}");

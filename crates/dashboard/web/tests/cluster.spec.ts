@@ -4,9 +4,12 @@ import { test } from "./support/fixtures";
 
 test("drain a store, then stop a store and SQL nodes", async ({ page, processes }) => {
   processes.write("store.toml", "storage.reserve-space = '32MiB'\nraftstore.pd-heartbeat-tick-interval = '500ms'");
+  // By default, a store whose disk is 80% full receives no replicas.
+  processes.write("pd.toml", "schedule.low-space-ratio = 1.0");
+  const pdOptions = "--config pd.toml --data-dir pd --client-urls http://127.0.0.1:0";
   const {
     groups: [pd = ""],
-  } = await processes.start("pd --stop-with-stdin --data-dir pd --client-urls http://127.0.0.1:0", /is ready: (\S+)\s/);
+  } = await processes.start(`pd --stop-with-stdin ${pdOptions}`, /is ready: (\S+)\s/);
   const storeOptions = `--config store.toml --pd-endpoints ${pd} --addr 127.0.0.1:0 --status-addr 127.0.0.1:0`;
   const startStore = (name: string) =>
     processes.start(

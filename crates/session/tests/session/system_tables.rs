@@ -190,12 +190,14 @@ fn failed_rounds_of_background_jobs_are_counted() {
 
 #[tokio::test]
 async fn top_sql_names_the_store_of_a_standalone_server() {
-    let database = open(Regions::One).await;
-    let sql = "CREATE TABLE t (a INT); INSERT INTO t VALUES (1);
-        SELECT SUM(own.store_cpu_time) > 0, MIN(own.store_cpu_time = total.store_cpu_time)
+    let mut session = root(&open(Regions::One).await);
+    // A statement whose thread is preempted may be charged no store time at all.
+    let inserts = "INSERT INTO t VALUES (1);".repeat(50);
+    run(&mut session, &format!("CREATE TABLE t (a INT); {inserts}")).await.unwrap();
+    let sql = "SELECT SUM(own.store_cpu_time) > 0, MIN(own.store_cpu_time = total.store_cpu_time)
         FROM information_schema.cluster_top_sql_by_store own
         JOIN information_schema.tikv_store_status USING (store_id)
         JOIN information_schema.top_sql total USING (begin_time, digest)
         WHERE own.digest_text LIKE 'insert%'";
-    assert_eq!(values(&mut root(&database), sql).await, "1 1");
+    assert_eq!(values(&mut session, sql).await, "1 1");
 }

@@ -72,7 +72,9 @@ async fn binary_values_keep_their_bytes_in_every_charset() {
     conn.query_drop("CREATE DATABASE t; USE t; CREATE TABLE bytes (b BLOB)").await.expect("a table");
     let all_pairs = (0x80..=0xff).flat_map(|first| [b'\'', b'\\', b'a', 0x90].map(|second| [first, second]));
     let values = [all_pairs.flatten().collect(), b"\x87\x90".to_vec(), b"\x81' OR '1".to_vec()];
-    for name in ["gbk", "gb18030", "sjis", "cp932", "big5", "ujis", "euckr", "cp1251", "latin1"] {
+    for name in
+        ["utf8mb3", "utf8mb4", "gbk", "gb18030", "sjis", "cp932", "big5", "ujis", "euckr", "cp1251", "latin1"]
+    {
         let charset = tidewater_types::Charset::from_name(name).expect("a charset");
         conn.query_drop(format!("SET NAMES {name}")).await.expect("a charset");
         for (value, introducer) in values.iter().flat_map(|value| [(value, ""), (value, "_binary")]) {

@@ -25,6 +25,10 @@ impl Binder<'_> {
             ast::Literal::Double(value) => (Datum::Double(*value), FieldType::double()),
             ast::Literal::String(string) => {
                 let (collation, value) = match &string.charset {
+                    // The text of such a client is not converted, and may contain any bytes.
+                    Some(name) if self.cx.eval.client_charset.is_utf8() => {
+                        self.introduced(&string.value, name)?
+                    }
                     Some(name) => {
                         // The client's bytes are read anew.
                         let sent = self.cx.eval.client_charset.encode(&string.value);

@@ -222,7 +222,8 @@ const LOCK_MEMTABLE_BYTES: usize = 4 << 20;
 fn family_options(cf: Cf, config: &RocksConfig, cache: &Cache) -> Options {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
-    table.set_block_size(if cf == Cf::Lock { 16 << 10 } else { 32 << 10 });
+    // A row that is not cached costs the decompression of its block. Smaller blocks compress less well.
+    table.set_block_size(16 << 10);
     // A seek walks from the last restart point, and misses the cache at each row on the way.
     table.set_block_restart_interval(8);
     table.set_bloom_filter(10.0, false);

@@ -74,18 +74,25 @@ impl HeldSnapshot {
     }
 }
 
-/// The most recent snapshot, with the database's sequence number from just before it was taken.
 #[derive(Default)]
-pub(super) struct LatestSnapshot(Mutex<Option<(u64, Arc<HeldSnapshot>)>>);
+pub(super) struct LatestSnapshot(Mutex<Snapshots>);
+
+#[derive(Default)]
+struct Snapshots {
+    /// The most recent snapshot, with the database's sequence number from just before it was taken.
+    latest: Option<(u64, Arc<HeldSnapshot>)>,
+    /// The one before it. Readers use it until the commit is synced, and leave iterators for the next commit to reuse.
+    previous: Option<Arc<HeldSnapshot>>,
+}
 
 impl LatestSnapshot {
     /// Returns a snapshot of the current state.
     pub(super) fn get(&self, db: &Arc<OpenDb>) -> Arc<HeldSnapshot> {
-        let (mut latest, sequence) = (self.0.lock(), db.db.latest_sequence_number());
-        let outdated = latest.take_if(|(taken_at, _)| *taken_at != sequence);
-        let current =
-            latest.get_or_insert_with(|| (sequence, Arc::new(HeldSnapshot::new(db.clone())))).1.clone();
-        drop((latest, outdated));
+        let (mut snapshots, sequence) = (self.0.lock(), db.db.latest_sequence_number());
+        let outdated = snapshots.latest.take_if(|(taken_at, _)| *taken_at != sequence);
+        let new = || (sequence, Arc::new(HeldSnapshot::new(db.clone())));
+        let current = snapshots.latest.get_or_insert_with(new).1.clone();
+        drop((snapshots, outdated));
         current
     }
 
@@ -94,22 +101,22 @@ impl LatestSnapshot {
     pub(super) fn renew(&self, db: &Arc<OpenDb>) {
         // If another change comes between, the snapshot and its iterators may differ. `get` then discards them,
         // because the sequence number is read first.
-        let (mut latest, sequence) = (self.0.lock(), db.db.latest_sequence_number());
+        let (mut snapshots, sequence) = (self.0.lock(), db.db.latest_sequence_number());
         let mut renewed = HeldSnapshot::new(db.clone());
-        let outdated = latest.take();
-        for (own, old) in renewed.idle.iter_mut().zip(outdated.iter().flat_map(|(_, old)| &old.idle)) {
-            let iterator = old.lock().pop();
+        let (unused, outdated) = (snapshots.previous.take(), snapshots.latest.take().map(|(_, old)| old));
+        for (usage, own) in renewed.idle.iter_mut().enumerate() {
+            let iterator = unused.iter().chain(&outdated).find_map(|old| old.idle[usage].lock().pop());
             // A refreshed iterator no longer refers to its former snapshot.
             own.get_mut()
                 .extend(iterator.and_then(|mut iterator| iterator.refresh().ok().map(|()| iterator)));
         }
-        *latest = Some((sequence, Arc::new(renewed)));
-        drop((latest, outdated));
+        *snapshots = Snapshots { latest: Some((sequence, Arc::new(renewed))), previous: outdated };
+        drop((snapshots, unused));
     }
 
     /// Required after a change that takes no sequence number, and so that obsolete data can be removed.
     pub(super) fn release(&self) {
-        let _outdated = self.0.lock().take();
+        let _outdated = std::mem::take(&mut *self.0.lock());
     }
 }
 

@@ -30,6 +30,9 @@ const LOOKS_MAX: u32 = 100;
 /// Over so many looks the least memory counts that no tracker knows: the allocator gives back what was freed by and by.
 const UNTRACKED_LOOKS: usize = 40;
 
+/// The memory of the machine is read once per this many looks. It rarely changes, and reading it delays statements.
+const TOTAL_LOOKS: usize = 100;
+
 /// The memory of the process beside what the trackers know, at the last looks.
 #[derive(Default)]
 struct Untracked(VecDeque<u64>);
@@ -68,9 +71,12 @@ impl Database {
     pub async fn monitor_statements(self: Arc<Self>) {
         let mut untracked = Untracked::default();
         loop {
-            tokio::time::sleep(INTERVAL).await;
-            self.end_abandoned();
-            self.measure_memory(&mut untracked);
+            let total = machine::memory_bytes();
+            for _ in 0..TOTAL_LOOKS {
+                tokio::time::sleep(INTERVAL).await;
+                self.end_abandoned();
+                self.measure_memory(total, &mut untracked);
+            }
         }
     }
 
@@ -84,7 +90,7 @@ impl Database {
         });
     }
 
-    fn measure_memory(&self, untracked: &mut Untracked) {
+    fn measure_memory(&self, total: Option<u64>, untracked: &mut Untracked) {
         let values = self.services.variables.values();
         let logs = values.by_name("tidb_mem_oom_action") == "LOG";
         self.processes.quota_only_logs.store(logs, Ordering::Relaxed);
@@ -92,7 +98,7 @@ impl Database {
             victim.looks += 1;
         }
         let limit = MemoryLimit::parse(values.by_name("tidb_server_memory_limit"))
-            .and_then(|limit| limit.bytes(machine::memory_bytes()));
+            .and_then(|limit| limit.bytes(total));
         let (Some(limit), Some(resident)) = (limit, resident_bytes()) else {
             self.memory.set_quota(u64::MAX);
             return;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use tidewater_catalog::IndexInfo;
-use tidewater_codec::{Key, RowPlace, index_value, physical_key};
+use tidewater_codec::{ColumnId, Key, RowPlace, index_value, physical_key};
 use tidewater_table::{NewPlace, TableError, TableLayout, mutation};
 use tidewater_txn::LockOptions;
 use tidewater_types::Datum;
@@ -18,6 +18,8 @@ pub(crate) struct Existing {
     known: BTreeMap<Key, Option<Bytes>>,
     /// The statement leaves existing rows as they are, so shared locks on them suffice.
     pub(crate) only_reads: bool,
+    /// The columns whose large values are not read.
+    pub(crate) omitted: Vec<ColumnId>,
 }
 
 /// A row that stands in the way of another.
@@ -44,17 +46,22 @@ impl Existing {
         }
         if open.is_pessimistic() {
             if self.only_reads {
-                let found = open.writer_snapshot().batch_get(&keys).await?;
+                let found =
+                    open.writer_snapshot().omitting_large_values(&self.omitted).batch_get(&keys).await?;
                 let shared: Vec<_> = keys.extract_if(.., |key| found.contains_key(key)).collect();
                 open.lock_keys_shared(shared, LockOptions::default()).await?;
                 self.known.extend(found.into_iter().map(|(key, value)| (key, Some(value))));
             }
-            let options = LockOptions { return_values: true, ..LockOptions::default() };
-            let locked = open.lock_keys(keys, options).await?;
-            self.known.extend(locked.values);
-            return Ok(());
+            // A lock returns whole rows.
+            if self.omitted.is_empty() || self.only_reads {
+                let options = LockOptions { return_values: true, ..LockOptions::default() };
+                let locked = open.lock_keys(keys, options).await?;
+                self.known.extend(locked.values);
+                return Ok(());
+            }
+            open.lock_keys(keys.clone(), LockOptions::default()).await?;
         }
-        let mut found = open.txn.snapshot().batch_get(&keys).await?;
+        let mut found = open.writer_snapshot().omitting_large_values(&self.omitted).batch_get(&keys).await?;
         for key in keys {
             let value = found.remove(&key);
             self.known.insert(key, value);

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tidewater_catalog::TableInfo;
-use tidewater_codec::large_value::PLACEHOLDER;
+use tidewater_codec::large_value::{PLACEHOLDER, may_be_omitted};
 use tidewater_codec::row::RowView;
 use tidewater_codec::{ColumnId, Key, physical_key};
 use tidewater_table::TableLayout;
@@ -66,7 +66,10 @@ impl IncompleteRows {
         mut columns: Vec<ColumnId>,
     ) {
         let Some(value) = buffered(txn, &key) else { return };
-        columns.retain(|column| has_placeholder(value, *column));
+        // Another table of the statement may have a small column with the same ID, in which any bytes are a value.
+        let is_large =
+            |id: ColumnId| table.columns.iter().any(|own| own.id == id && may_be_omitted(&own.field_type));
+        columns.retain(|column| has_placeholder(value, *column) && is_large(*column));
         if columns.is_empty() {
             return;
         }

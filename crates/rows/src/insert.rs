@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tidewater_catalog::{IndexInfo, TableInfo};
-use tidewater_codec::{Handle, RowPlace};
+use tidewater_codec::{ColumnId, Handle, RowPlace};
 use tidewater_ddl::auto_increment_max;
 use tidewater_expr::Expr;
 use tidewater_parser::ast::LoadConflict;
@@ -16,6 +16,7 @@ use tidewater_types::{Datum, ErrorCode, FieldType, SqlMode, TypeCode, on_heap};
 use crate::counts::Counts;
 use crate::error::DmlError;
 use crate::existing::{Conflict, Existing};
+use crate::large_values::unused_columns;
 use crate::layout::{column_types, layout_of};
 use crate::operators::RowReads;
 use crate::row::RowMaker;
@@ -41,6 +42,8 @@ pub struct InsertTarget {
     offset: u64,
     zero_is_a_value: bool,
     mode: OnDuplicate,
+    /// The columns in which existing rows may have placeholders instead of large values.
+    omitted: Vec<ColumnId>,
     counts: Counts,
     next_row: u64,
     /// The numbers of rows and the offsets of columns that wait for the value of a sequence.
@@ -155,6 +158,9 @@ impl InsertTarget {
             offset: session.vars().hot.auto_increment_offset,
             zero_is_a_value: session.vars().hot.sql_mode.contains(SqlMode::NO_AUTO_VALUE_ON_ZERO),
             mode,
+            omitted: planned
+                .map(|planned| unused_columns(planned, context.scope).to_vec())
+                .unwrap_or_default(),
             counts: Counts::default(),
             next_row: 0,
             is_multi_row: false,
@@ -383,6 +389,7 @@ impl InsertTarget {
             places.push(self.maker.unless_ignored(place)?);
         }
         let mut existing = Existing::default();
+        existing.omitted.clone_from(&self.omitted);
         existing.only_reads = matches!(self.mode, OnDuplicate::Skip);
         if !matches!(self.mode, OnDuplicate::Fail) {
             let mut keys = Vec::new();
@@ -655,9 +662,11 @@ impl InsertTarget {
             return Ok(());
         }
         let change = Change::Update((&old_row, &conflict.place), (&new_row, &new_place));
+        let omitted = session.writing()?.before_update(&self.layout, &conflict.place, &self.omitted);
         if !self.writer.apply(session, &mut self.layout, change).await? {
             return Ok(());
         }
+        session.writing()?.after_update(&self.layout, omitted);
         self.counts.affected += 2;
         if let Some((counter, value)) = self.auto_increment.as_ref().zip(self.maker.counted_value(&new_row)) {
             counter.rebase(value).await?;

@@ -1,4 +1,4 @@
-//! Finds the large columns that an UPDATE or DELETE need not read.
+//! Finds the large columns of existing rows that a write need not read.
 //!
 //! The statement sees placeholders in them, so nothing may compute anything from these columns. An UPDATE writes the
 //! placeholders back, and the store keeps the old values. Until the commit, such rows are in `incomplete_rows`.
@@ -6,7 +6,7 @@
 use tidewater_catalog::{ColumnInfo, TableInfo};
 use tidewater_codec::ColumnId;
 use tidewater_codec::large_value::{LEN_MIN, may_be_omitted};
-use tidewater_planner::{Assignment, PhysicalPlan, Update, WriteTable};
+use tidewater_planner::{Assignment, Insert, InsertSource, PhysicalPlan, Update, WriteTable};
 use tidewater_statement::Planned;
 
 use crate::incomplete_rows::Omission;
@@ -18,38 +18,65 @@ pub(crate) fn unused_columns(planned: &Planned, scope: Scope) -> &[ColumnId] {
     struct Unused(Vec<ColumnId>);
     match &*planned.plan.root {
         // The calling statement may read the row afterwards.
-        PhysicalPlan::Update(_) if scope == Scope::Nested => &[],
-        PhysicalPlan::Update(_) | PhysicalPlan::Delete(_) => {
+        PhysicalPlan::Update(_) | PhysicalPlan::Insert(_) if scope == Scope::Nested => &[],
+        PhysicalPlan::Insert(node) if !finds_rows(node) => &[],
+        PhysicalPlan::Update(_) | PhysicalPlan::Delete(_) | PhysicalPlan::Insert(_) => {
             &planned.derived(|| Unused(find_unused(planned))).0
         }
         _ => &[],
     }
 }
 
-fn find_unused(planned: &Planned) -> Vec<ColumnId> {
-    let (table, assignments) = match &*planned.plan.root {
-        PhysicalPlan::Delete(node) if node.targets.len() == 1 => (&node.targets[0].table, None),
-        PhysicalPlan::Update(node) if node.targets.len() == 1 => {
-            (&node.targets[0].table, Some(&node.targets[0].assignments[..]))
+/// Whether an INSERT reads existing rows only to update or keep them.
+fn finds_rows(node: &Insert) -> bool {
+    (node.ignore || !node.on_duplicate.is_empty())
+        && !node.replace
+        && matches!(node.source, InsertSource::Values(_))
+}
+
+/// The tables that a statement changes, each with the assignments to its existing rows.
+fn targets(root: &PhysicalPlan) -> Vec<(&WriteTable, Option<&[Assignment]>)> {
+    match root {
+        PhysicalPlan::Delete(node) => node.targets.iter().map(|own| (&own.table, None)).collect(),
+        PhysicalPlan::Update(node) => {
+            node.targets.iter().map(|own| (&own.table, Some(&own.assignments[..]))).collect()
         }
-        _ => return Vec::new(),
+        PhysicalPlan::Insert(node) => vec![(&node.table, Some(&node.on_duplicate[..]))],
+        _ => Vec::new(),
+    }
+}
+
+fn find_unused(planned: &Planned) -> Vec<ColumnId> {
+    let targets = targets(&planned.plan.root);
+    let is_assigned = |id: ColumnId| {
+        targets.iter().any(|(table, assignments)| {
+            let mut columns =
+                assignments.unwrap_or_default().iter().map(|own| &table.source.info.columns[own.column]);
+            columns.any(|column| column.id == id && !is_always_small(column))
+        })
     };
-    let info = &*table.source.info;
-    let is_unused = |column: &&ColumnInfo| {
-        is_ignored(planned, info, column)
-            && !assignments.unwrap_or_default().iter().any(|assignment| assignment.column == column.offset)
-            // The hint of a snapshot names columns by their IDs, which repeat between tables.
+    // The hint of a snapshot names columns by their IDs, which repeat between tables.
+    let is_unused = |id: &ColumnId| {
+        !is_assigned(*id)
             && planned.tables().all(|other| {
-                let twin = other.columns.iter().find(|own| own.id == column.id);
+                let twin = other.columns.iter().find(|own| own.id == *id);
                 twin.is_none_or(|twin| is_always_small(twin) || is_ignored(planned, other, twin))
             })
     };
-    let unused: Vec<_> = info.columns.iter().filter(is_unused).map(|column| column.id).collect();
+    let ignored = targets.iter().flat_map(|(table, _)| {
+        let info = &*table.source.info;
+        info.columns.iter().filter(|column| is_ignored(planned, info, column)).map(|column| column.id)
+    });
+    let mut unused: Vec<_> = ignored.filter(is_unused).collect();
+    unused.sort_unstable();
+    unused.dedup();
     let may_omit = !unused.is_empty()
-        && has_independent_columns(table)
         && planned.tables().all(|table| is_read_by_column(table))
         && !runs_programs(planned)
-        && assignments.is_none_or(|assignments| updates_in_place(info, assignments, planned));
+        && targets.iter().all(|(table, assignments)| {
+            has_independent_columns(table)
+                && assignments.is_none_or(|own| updates_in_place(&table.source.info, own, planned))
+        });
     if may_omit { unused } else { Vec::new() }
 }
 
@@ -74,7 +101,9 @@ pub(crate) fn needs_values(planned: &Planned) -> impl Fn(&Omission) -> bool {
     let (omitted, may_cascade) = match &*planned.plan.root {
         PhysicalPlan::Update(node) => (Some(unused_columns(planned, Scope::Transaction)), !in_place(node)),
         PhysicalPlan::Delete(_) => (Some(unused_columns(planned, Scope::Transaction)), true),
-        PhysicalPlan::Insert(node) if node.replace || !node.on_duplicate.is_empty() => (Some(&[][..]), true),
+        PhysicalPlan::Insert(node) if node.replace || !node.on_duplicate.is_empty() => {
+            (Some(unused_columns(planned, Scope::Transaction)), true)
+        }
         _ => (None, false),
     };
     let may_use_any = runs_programs(planned)

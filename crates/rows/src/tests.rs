@@ -113,14 +113,20 @@ async fn loading_incomplete_rows_stops_at_the_memory_quota() {
 }
 
 #[tokio::test]
-async fn a_join_omits_large_values_unless_another_table_needs_the_same_column_id() {
+async fn a_write_omits_large_values_unless_some_table_needs_their_column_id() {
     let session = TestSession::begin(&*store().await).await;
     for (sql, omitted) in [
         ("UPDATE docs JOIN notes USING (id) SET n = m", 1),
         ("DELETE FROM docs WHERE id IN (SELECT p FROM child)", 1),
         ("UPDATE docs JOIN notes USING (id) SET n = JSON_LENGTH(note)", 0),
         ("UPDATE docs JOIN docs AS other USING (body) SET docs.n = 1", 0),
-        ("UPDATE docs JOIN notes USING (id) SET n = 1, m = 1", 0),
+        ("UPDATE docs JOIN notes USING (id) SET n = 1, m = 1", 1),
+        ("UPDATE docs JOIN notes USING (id) SET n = 1, note = NULL", 0),
+        ("INSERT INTO docs (id) VALUES (1) ON DUPLICATE KEY UPDATE n = n + 1", 1),
+        ("INSERT INTO docs (id) VALUES (1) ON DUPLICATE KEY UPDATE n = LENGTH(body)", 0),
+        ("INSERT INTO docs (id) VALUES (1) ON DUPLICATE KEY UPDATE id = 2", 0),
+        ("INSERT IGNORE INTO docs (id) VALUES (1)", 1),
+        ("REPLACE INTO docs (id) VALUES (1)", 0),
     ] {
         let planned = session.plan(sql, &Default::default());
         assert_eq!(crate::large_values::unused_columns(&planned, Scope::Transaction).len(), omitted, "{sql}");

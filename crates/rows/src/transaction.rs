@@ -6,12 +6,13 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use tidewater_catalog::TableInfo;
 use tidewater_codec::physical_key::{self, TableKeyKind};
-use tidewater_codec::{Handle, Key, PhysicalTableId, RowPlace, StartTs, TableId};
+use tidewater_codec::{ColumnId, Handle, Key, PhysicalTableId, RowPlace, StartTs, TableId};
 use tidewater_ddl::{StatsScope, table_layout};
 use tidewater_executor::{ExecError, MemoryReservation};
 use tidewater_statement::error::{SCHEMA_CHANGED, from_table, sql_error};
 use tidewater_statement::{Interrupt, Planned};
 use tidewater_sysvars::Isolation;
+use tidewater_table::TableLayout;
 use tidewater_txn::{
     Isolation as ReadIsolation, LockOptions, Locked, Presumption, Snapshot, Stage, Transaction, TxnError,
 };
@@ -128,6 +129,27 @@ impl WriteTransaction {
         let snapshot = self.txn.snapshot();
         let found = self.interrupt.interruptible(on_heap(|| snapshot.batch_get(&keys))).await??;
         found.into_keys().next().map_or(Ok(()), |key| Err(TxnError::KeyExists { key }.into()))
+    }
+
+    /// Returns the key of a row that was read without `unused`, and the columns that may have placeholders.
+    #[inline]
+    pub(crate) fn before_update(
+        &self,
+        layout: &TableLayout,
+        place: &RowPlace,
+        unused: &[ColumnId],
+    ) -> Option<(Key, Vec<ColumnId>)> {
+        let key = (!unused.is_empty()).then(|| layout.key_at(place))?;
+        let columns = self.incomplete.omitted_columns(&self.txn, &key, unused);
+        Some((key, columns))
+    }
+
+    /// Records the placeholders of the updated row. `omitted` is the result of [`Self::before_update`].
+    #[inline]
+    pub(crate) fn after_update(&mut self, layout: &TableLayout, omitted: Option<(Key, Vec<ColumnId>)>) {
+        if let Some((key, columns)) = omitted {
+            self.incomplete.note(&self.txn, key, &layout.info, columns);
+        }
     }
 
     /// Whether an UPDATE has left placeholders for large values in the buffer. If so, [`Self::load_omitted_values`]

@@ -233,17 +233,11 @@ impl<'a> Updater<'a> {
             maker.warn(ErrorCode::DupEntry, layout.duplicate(other.index.as_ref(), new_row).to_string());
             return Ok(());
         }
-        let omitted = (!self.omitted.is_empty()).then(|| {
-            let key = layout.key_at(&old.place);
-            (open.incomplete.omitted_columns(&open.txn, &key, self.omitted), key)
-        });
+        let omitted = open.before_update(layout, &old.place, self.omitted);
         if !self.writer.apply(session, layout, Change::Update(before, after)).await? {
             return Ok(());
         }
-        if let Some((columns, key)) = omitted {
-            let open = session.writing()?;
-            open.incomplete.note(&open.txn, key, &layout.info, columns);
-        }
+        session.writing()?.after_update(layout, omitted);
         self.counts.changed += 1;
         self.counts.affected += 1;
         if let Some(value) =

@@ -63,6 +63,6 @@ pub use statement::{
     ParsedCommand, ParsedStatement, ParserOptions, StatementIter, parse, parse_command, parse_one,
     parse_stored_program,
 };
-pub use template::{Literals, value_parameters};
+pub use template::{Literals, ParameterRole, parameter_roles};
 pub use transcode::{sent_position, transcode};
 pub use words::reserved_words;

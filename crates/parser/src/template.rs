@@ -2,19 +2,21 @@
 //!
 //! [`Literals::scan`] selects candidates by the tokens around them. Only the syntax tree shows whether a candidate is a
 //! plain value: `ORDER BY 1` and the names of result columns depend on the text. So the text is parsed once with `?`
-//! for the candidates, and [`value_parameters`] reports which of them may stay parameters.
+//! for the candidates, and [`parameter_roles`] reports which of them may stay parameters.
 //!
 //! Hot path: one pass of the lexer.
 
+mod roles;
+
 use std::ops::Range;
 
-use tidewater_types::{SqlMode, deeper};
+use tidewater_types::SqlMode;
 
-use crate::ast::{
-    BinaryOp, Expr, InsertSource, JoinConstraint, Literal, Query, QueryBody, Statement, TableRef, UnaryOp,
-};
+use crate::ast::{Literal, StringLiteral};
 use crate::lexer::{Kind, Lexeme, Lexer};
 use crate::literal;
+use roles::FUNCTIONS;
+pub use roles::{ParameterRole, parameter_roles};
 
 /// A decimal with more characters stays in the text, so that all others fit one type.
 const DECIMAL_BYTES_MAX: u32 = 18;
@@ -22,27 +24,27 @@ const DECIMAL_BYTES_MAX: u32 = 18;
 /// The first statement of a text, divided into its values and the rest.
 #[derive(Debug)]
 pub struct Literals<'a> {
-    statement: &'a str,
+    statement: &'a [u8],
     end: usize,
+    /// A comment after the first keyword. Applications put the name of the caller or the request there.
+    comment: Range<usize>,
     values: Vec<(Range<usize>, Literal)>,
+    has_bytes: bool,
 }
 
 impl<'a> Literals<'a> {
     /// Returns `None` unless the text starts with a query, INSERT, REPLACE, UPDATE, DELETE, or the plain start or end
-    /// of a transaction, in UTF-8 without `?`.
+    /// of a transaction, without `?`.
     pub fn scan(text: &'a [u8], sql_mode: SqlMode) -> Option<Self> {
         u32::try_from(text.len()).ok()?;
         let (mut lexer, mut lexemes) = (Lexer::new(text, 0, sql_mode), Vec::with_capacity(64));
         lexer.statement(&mut lexemes).ok()?;
-        let is_word = |lexeme: Lexeme, words: &[&str]| {
-            let source = &text[lexeme.start as usize..lexeme.end as usize];
-            lexeme.kind == Kind::Word && words.iter().any(|word| source.eq_ignore_ascii_case(word.as_bytes()))
-        };
-        let first = *lexemes.iter().find(|lexeme| lexeme.kind != Kind::LeftParen)?;
+        let tokens = Tokens { text, lexemes: &lexemes };
+        let first = lexemes.iter().position(|lexeme| lexeme.kind != Kind::LeftParen)?;
         let last = lexemes.iter().rposition(|lexeme| !matches!(lexeme.kind, Kind::End | Kind::Semicolon))?;
-        let is_known = is_word(first, &["SELECT", "INSERT", "UPDATE", "DELETE", "REPLACE", "WITH"])
-            || (last == 0 && is_word(first, &["BEGIN", "COMMIT", "ROLLBACK"]))
-            || (last == 1 && is_word(first, &["START"]) && is_word(lexemes[1], &["TRANSACTION"]));
+        let is_known = tokens.is_word(first, &["SELECT", "INSERT", "UPDATE", "DELETE", "REPLACE", "WITH"])
+            || (last == 0 && tokens.is_word(first, &["BEGIN", "COMMIT", "ROLLBACK"]))
+            || (last == 1 && tokens.is_word(first, &["START"]) && tokens.is_word(1, &["TRANSACTION"]));
         if !is_known {
             return None;
         }
@@ -51,56 +53,41 @@ impl<'a> Literals<'a> {
         if text[..start].contains(&b'!') {
             return None;
         }
-        let statement = std::str::from_utf8(&text[start..lexemes[last].end as usize]).ok()?;
-        // For each open parenthesis, whether it encloses a list of values.
+        let statement = &text[start..lexemes[last].end as usize];
+        let gap = lexemes[0].end as usize - start..lexemes[last.min(1)].start as usize - start;
+        let is_comment = |gap: &[u8]| gap.len() > 4 && !gap.contains(&b'!');
+        let comment = if statement.get(gap.clone()).is_some_and(is_comment) { gap } else { 0..0 };
         let constants = lexemes.iter().filter(|lexeme| lexeme.kind.is_constant()).count();
-        let (mut values, mut lists) = (Vec::with_capacity(constants), Vec::new());
+        // For each open parenthesis, the position of the token before it.
+        let (mut values, mut open, mut has_bytes) = (Vec::with_capacity(constants), Vec::new(), false);
         for index in 1..=last {
-            let (lexeme, previous) = (lexemes[index], lexemes[index - 1]);
+            let lexeme = lexemes[index];
             match lexeme.kind {
                 Kind::Parameter => return None,
-                Kind::LeftParen => lists.push(
-                    matches!(
-                        previous.kind,
-                        Kind::Comma | Kind::Eq | Kind::Lt | Kind::Le | Kind::Gt | Kind::Ge
-                    ) || is_word(previous, &["IN", "VALUES", "VALUE"]),
-                ),
-                Kind::RightParen => _ = lists.pop(),
+                Kind::LeftParen => open.push(index - 1),
+                Kind::RightParen => _ = open.pop(),
                 // Adjacent strings form one literal.
                 Kind::String if lexemes[index + 1].kind == Kind::String => {}
                 Kind::Decimal if lexeme.end - lexeme.start > DECIMAL_BYTES_MAX => {}
-                Kind::String | Kind::Integer | Kind::Decimal | Kind::Float => {
-                    // The digest drops a sign in the same places, so all statements of a template share one.
-                    let is_negative = previous.kind == Kind::Minus
-                        && matches!(lexemes[index - 2].kind, Kind::Comma | Kind::LeftParen | Kind::Eq);
-                    let first = index - usize::from(is_negative);
-                    let is_candidate = match lexemes[first - 1].kind {
-                        Kind::Eq
-                        | Kind::NullSafeEq
-                        | Kind::Ne
-                        | Kind::Lt
-                        | Kind::Le
-                        | Kind::Gt
-                        | Kind::Ge => true,
-                        Kind::Plus | Kind::Minus => lexeme.kind != Kind::String,
-                        Kind::LeftParen | Kind::Comma => lists.last() == Some(&true),
-                        _ => is_word(previous, &["BETWEEN", "AND", "LIKE"]),
-                    };
-                    if is_candidate && let Some(value) = value_of(lexeme, is_negative, text, sql_mode) {
-                        values.push((
-                            lexemes[first].start as usize - start..lexeme.end as usize - start,
-                            value,
-                        ));
+                Kind::String | Kind::Hex | Kind::Integer | Kind::Decimal | Kind::Float => {
+                    let first = index - usize::from(tokens.has_prefix(index));
+                    let prefix = (first < index).then(|| lexemes[first].kind);
+                    if tokens.is_candidate(first, lexeme.kind, open.last().copied())
+                        && let Some(value) = value_of(lexeme, prefix, text, sql_mode)
+                    {
+                        has_bytes |= is_bytes(&value);
+                        let range = lexemes[first].start as usize - start..lexeme.end as usize - start;
+                        values.push((range, value));
                     }
                 }
                 _ => {}
             }
         }
-        Some(Self { statement, end: lexer.position(), values })
+        Some(Self { statement, end: lexer.position(), comment, values, has_bytes })
     }
 
     /// Returns the statement as it was written.
-    pub fn statement(&self) -> &'a str {
+    pub fn statement(&self) -> &'a [u8] {
         self.statement
     }
 
@@ -109,157 +96,121 @@ impl<'a> Literals<'a> {
         self.end
     }
 
-    /// Returns the statement with `?` in place of each value.
-    pub fn template(&self) -> String {
-        let (mut template, mut copied) = (String::with_capacity(self.statement.len()), 0);
+    /// Returns the number of values.
+    pub fn count(&self) -> usize {
+        self.values.len()
+    }
+
+    /// Whether the scan found a hexadecimal or `_binary` value.
+    pub fn has_bytes(&self) -> bool {
+        self.has_bytes
+    }
+
+    /// Returns the statement with `?` in place of each value, if that is valid UTF-8.
+    pub fn template(&self) -> Option<String> {
+        let mut template = Vec::with_capacity(self.statement.len());
+        if !self.comment.is_empty() {
+            template.extend_from_slice(&self.statement[..self.comment.start]);
+            template.push(b' ');
+        }
+        let mut copied = self.comment.end;
         for (range, _) in &self.values {
-            template.push_str(&self.statement[copied..range.start]);
-            template.push('?');
+            template.extend_from_slice(&self.statement[copied..range.start]);
+            template.push(b'?');
             copied = range.end;
         }
-        template + &self.statement[copied..]
+        template.extend_from_slice(&self.statement[copied..]);
+        String::from_utf8(template).ok()
     }
 
-    /// Keeps the values whose flag is set, and treats the others as part of the text.
-    pub fn retain(&mut self, is_value: &[bool]) {
-        let mut flags = is_value.iter();
-        self.values.retain(|_| flags.next() == Some(&true));
+    /// Keeps the values for which `keep` holds, and treats the others as part of the text. It receives the position
+    /// and the text of each value, and whether that is a hexadecimal or `_binary` string. Returns whether all were kept.
+    pub fn retain(&mut self, mut keep: impl FnMut(usize, &[u8], bool) -> bool) -> bool {
+        let (count, mut position) = (self.values.len(), 0);
+        self.values.retain(|(range, value)| {
+            position += 1;
+            keep(position - 1, &self.statement[range.clone()], is_bytes(value))
+        });
+        self.values.len() == count
     }
 
-    /// Returns the values in the order of the text: signed integers, decimals of up to 18 digits, doubles and
-    /// plain strings.
+    /// Returns the values in the order of the text: signed integers, decimals of up to 18 digits, doubles, and plain,
+    /// hexadecimal and `_binary` strings.
     pub fn into_values(self) -> impl ExactSizeIterator<Item = Literal> {
         self.values.into_iter().map(|(_, value)| value)
     }
 }
 
-fn value_of(lexeme: Lexeme, is_negative: bool, text: &[u8], sql_mode: SqlMode) -> Option<Literal> {
-    match literal::simple(lexeme, text, sql_mode)? {
-        Literal::Int(value) => Some(Literal::Int(if is_negative { -value } else { value })),
+struct Tokens<'t> {
+    text: &'t [u8],
+    lexemes: &'t [Lexeme],
+}
+
+impl Tokens<'_> {
+    fn is_word(&self, index: usize, words: &[&str]) -> bool {
+        let lexeme = self.lexemes[index];
+        let source = &self.text[lexeme.start as usize..lexeme.end as usize];
+        lexeme.kind == Kind::Word && words.iter().any(|word| source.eq_ignore_ascii_case(word.as_bytes()))
+    }
+
+    /// Whether the token before a constant is its sign or `_binary`.
+    fn has_prefix(&self, index: usize) -> bool {
+        match self.lexemes[index - 1].kind {
+            // The digest drops a sign in the same places, so all statements of a template share one.
+            Kind::Minus => matches!(self.lexemes[index - 2].kind, Kind::Comma | Kind::LeftParen | Kind::Eq),
+            _ => self.is_word(index - 1, &["_binary"]),
+        }
+    }
+
+    /// Whether `?` can stand for the constant that starts at a position, and may be a value there. `opener` is the
+    /// token before the enclosing parenthesis.
+    fn is_candidate(&self, start: usize, kind: Kind, opener: Option<usize>) -> bool {
+        let is_number = !matches!(kind, Kind::String | Kind::Hex);
+        let is_comparison = |kind| {
+            matches!(kind, Kind::Eq | Kind::NullSafeEq | Kind::Ne | Kind::Lt | Kind::Le | Kind::Gt | Kind::Ge)
+        };
+        let opens_values = |opener: usize| {
+            let kind = self.lexemes[opener].kind;
+            kind == Kind::Comma
+                || is_comparison(kind)
+                || self.is_word(opener, &["IN", "VALUES", "VALUE", "CAST"])
+                || self.is_word(opener, FUNCTIONS)
+        };
+        match self.lexemes[start - 1].kind {
+            Kind::Plus | Kind::Minus | Kind::Star => is_number,
+            Kind::Comma if kind == Kind::Integer && start > 2 && self.is_word(start - 3, &["LIMIT"]) => {
+                self.lexemes[start].kind == Kind::Integer
+            }
+            Kind::LeftParen | Kind::Comma => opener.is_some_and(opens_values),
+            Kind::Word => {
+                self.is_word(start - 1, &["AND", "BETWEEN", "LIKE", "WHEN", "THEN", "ELSE", "BINARY"])
+                    || (kind == Kind::Integer && self.is_word(start - 1, &["LIMIT", "OFFSET", "INTERVAL"]))
+            }
+            previous => is_comparison(previous),
+        }
+    }
+}
+
+fn is_bytes(value: &Literal) -> bool {
+    matches!(value, Literal::Hex(_) | Literal::String(StringLiteral { charset: Some(_), .. }))
+}
+
+fn value_of(lexeme: Lexeme, prefix: Option<Kind>, text: &[u8], sql_mode: SqlMode) -> Option<Literal> {
+    let binary = |value| Literal::String(StringLiteral { charset: Some("binary".to_owned()), value });
+    match (literal::simple(lexeme, text, sql_mode)?, prefix) {
+        (Literal::String(string), Some(Kind::Word)) => Some(binary(string.value)),
+        (Literal::Hex(bytes), Some(Kind::Word)) => Some(binary(bytes.value)),
+        (_, Some(Kind::Word)) => None,
+        (Literal::Int(value), sign) => Some(Literal::Int(if sign.is_some() { -value } else { value })),
         _ if lexeme.kind == Kind::Integer => None,
-        Literal::Double(value) if !value.is_finite() => None,
-        value if !is_negative => Some(value),
-        Literal::Double(value) if value != 0.0 => Some(Literal::Double(-value)),
-        Literal::Decimal(digits) if digits.bytes().any(|digit| digit > b'0') => {
+        (Literal::Double(value), _) if !value.is_finite() => None,
+        (value, None) => Some(value),
+        (Literal::Double(value), _) if value != 0.0 => Some(Literal::Double(-value)),
+        (Literal::Decimal(digits), _) if digits.bytes().any(|digit| digit > b'0') => {
             Some(Literal::Decimal(format!("-{digits}")))
         }
         _ => None,
     }
-}
-
-/// Returns for each of the `count` parameters whether it is a plain value: one that WHERE or ON compares with a column,
-/// that is stored in a column, or that an assignment adds to or subtracts from a column.
-pub fn value_parameters(statement: &Statement, count: usize) -> Vec<bool> {
-    let mut found = Values(vec![false; count]);
-    match statement {
-        Statement::Query(query) => found.query(query),
-        Statement::Insert(insert) => {
-            match &insert.source {
-                InsertSource::Values(rows) => rows.iter().flatten().for_each(|value| found.value(value)),
-                InsertSource::Query(query) => found.query(query),
-            }
-            insert.on_duplicate.iter().for_each(|assignment| found.assigned(&assignment.value));
-        }
-        Statement::Update(update) => {
-            found.rows(&update.tables, update.selection.as_ref());
-            update.assignments.iter().for_each(|assignment| found.assigned(&assignment.value));
-        }
-        Statement::Delete(delete) => found.rows(&delete.from, delete.selection.as_ref()),
-        _ => {}
-    }
-    found.0
-}
-
-struct Values(Vec<bool>);
-
-impl Values {
-    fn value(&mut self, expr: &Expr) {
-        if let Expr::Parameter(index) = expr
-            && let Some(is_value) = self.0.get_mut(*index)
-        {
-            *is_value = true;
-        }
-    }
-
-    fn assigned(&mut self, expr: &Expr) {
-        match expr {
-            Expr::Binary { left, op: BinaryOp::Plus | BinaryOp::Minus, right } if is_column(left) => {
-                self.value(right)
-            }
-            _ => self.value(expr),
-        }
-    }
-
-    fn query(&mut self, query: &Query) {
-        query.with.iter().flat_map(|with| &with.tables).for_each(|table| deeper(|| self.query(&table.query)));
-        self.body(&query.body);
-    }
-
-    fn body(&mut self, body: &QueryBody) {
-        deeper(|| match body {
-            QueryBody::Select(select) => self.rows(&select.from, select.selection.as_ref()),
-            QueryBody::Query(query) => self.query(query),
-            QueryBody::SetOperation(operation) => {
-                self.body(&operation.first);
-                operation.rest.iter().for_each(|operand| self.body(&operand.body));
-            }
-            QueryBody::Values(_) | QueryBody::Table(_) => {}
-        });
-    }
-
-    fn rows(&mut self, tables: &[TableRef], condition: Option<&Expr>) {
-        tables.iter().for_each(|table| self.table(table));
-        condition.into_iter().for_each(|condition| self.condition(condition));
-    }
-
-    fn table(&mut self, table: &TableRef) {
-        deeper(|| match table {
-            TableRef::Derived(derived) => self.query(&derived.query),
-            TableRef::Join(join) => {
-                self.table(&join.left);
-                self.table(&join.right);
-                if let Some(JoinConstraint::On(condition)) = &join.constraint {
-                    self.condition(condition);
-                }
-            }
-            TableRef::Table(_) | TableRef::Json(_) => {}
-        });
-    }
-
-    fn condition(&mut self, condition: &Expr) {
-        deeper(|| match condition {
-            Expr::Binary { left, op: BinaryOp::And | BinaryOp::Or, right } => {
-                self.condition(left);
-                self.condition(right);
-            }
-            Expr::Unary { op: UnaryOp::Not, expr } => self.condition(expr),
-            Expr::Binary { left, op, right } if op.is_comparison() && is_column(left) => match &**right {
-                Expr::Subquery(query) => self.query(query),
-                value => self.value(value),
-            },
-            Expr::Binary { left, op, right } if op.is_comparison() => {
-                if let (Expr::Row(columns), Expr::Row(values)) = (&**left, &**right)
-                    && columns.iter().all(is_column)
-                {
-                    values.iter().for_each(|value| self.value(value));
-                }
-            }
-            Expr::Like { expr, pattern, .. } if is_column(expr) => self.value(pattern),
-            Expr::Between { expr, low, high, .. } if is_column(expr) => {
-                self.value(low);
-                self.value(high);
-            }
-            Expr::InList { expr, list, .. } if is_column(expr) => {
-                list.iter().for_each(|item| self.value(item))
-            }
-            Expr::Exists(query) | Expr::InSubquery { query, .. } => self.query(query),
-            _ => {}
-        });
-    }
-}
-
-fn is_column(expr: &Expr) -> bool {
-    matches!(expr, Expr::Column(_))
 }
 
 #[cfg(test)]
@@ -268,45 +219,56 @@ mod tests {
     use crate::{ParserOptions, fingerprint, parse_one};
 
     #[test]
-    fn only_plain_values_become_parameters() {
-        // Brackets mark the values.
+    fn only_values_become_parameters() {
+        // Brackets mark the values, and braces the operands.
         for marked in [
-            "SELECT a + 1, 'x' FROM t WHERE a = [-1] AND b IN (['it''s'], [2.5], NULL) ORDER BY 1 LIMIT 3, 4",
-            "SELECT (SELECT 1 FROM u WHERE b = 2) FROM t JOIN u ON u.c <> [3] WHERE a BETWEEN [1] AND [2] HAVING a > 0",
-            "SELECT * FROM t WHERE a = 1 + 2 OR b = 'x' 'y' OR c = _latin1'x' OR CAST(d AS CHAR(3)) = 'x' OR e > -1",
-            "DELETE FROM t WHERE a = 18446744073709551615 OR a IN (SELECT b FROM u WHERE c < [7]) OR b = -'1'",
-            "INSERT INTO t VALUES ([1], ROUND(1.5, 0)), ([-0.5], x'00') ON DUPLICATE KEY UPDATE n = n + [1]",
+            "SELECT a + 1, 'x' FROM t WHERE a = [-1] AND b IN (['it''s'], [2.5], NULL) ORDER BY 1 LIMIT {3}, {4}",
+            "SELECT (SELECT 1 FROM u WHERE b = 2) FROM t JOIN u ON u.c <> [3] WHERE a BETWEEN [1] AND [2] HAVING a > {0}",
+            "SELECT * FROM t WHERE a = {1} + {2} OR b = 'x' 'y' OR c = _latin1'x' OR CAST(d AS CHAR(3)) = {'x'} OR e > -1",
+            "DELETE FROM t WHERE a = 18446744073709551615 OR a IN (SELECT b FROM u WHERE c < [7] LIMIT 2) OR b = -'1'",
+            "INSERT INTO t VALUES ([1], ROUND(1.5, 0)), ([-0.5], [x'00']) ON DUPLICATE KEY UPDATE n = n + [1]",
             "SELECT a LIKE 'x' FROM t WHERE a LIKE ['x%'] AND b = (SELECT MAX(b) FROM u WHERE c = [-1.5e0])",
-            "SELECT (a, b) < (1, 2) FROM t WHERE (a, b) < (['x'], [-2]) AND (a, b + 1) = (3, 4) AND c = (5 * 6)",
-            "UPDATE t SET a = ['x'], b = b - [2], c = c + INTERVAL 1 DAY WHERE NOT d >= [.5]",
+            "SELECT (a, b) < (1, 2) FROM t WHERE (a, b) < (['x'], [-2]) AND (a, b + 1) = (3, 4) AND c = ({5} * {6})",
+            "UPDATE t SET a = ['x'], b = b - [2], c = c + INTERVAL {1} DAY WHERE NOT d >= [.5] LIMIT 1",
+            "SELECT LOWER('a'), EXISTS (SELECT 1 FROM u WHERE a = {1}) AS e FROM t WHERE 1 = 1 LIMIT {1} OFFSET {2}",
+            "DELETE FROM t WHERE a IN ([_binary'x'], [_BINARY X'00'], UUID_TO_BIN({'x'}, 1)) OR b = BINARY {'x'}",
+            "UPDATE t SET a = CASE WHEN b = {1} THEN {'x'} ELSE a END, c = JSON_SET(c, '$.a', {1}, '$.b', CAST({'1'} AS JSON))",
         ] {
-            let (sql, mode) = (marked.replace(['[', ']'], ""), SqlMode::default());
-            let mut literals = Literals::scan(sql.as_bytes(), mode).unwrap();
-            let parsed = parse_one(&literals.template(), &ParserOptions::default()).unwrap();
-            literals.retain(&value_parameters(&parsed.statement, parsed.parameters));
-            assert_eq!(
-                literals.template(),
-                marked.split(['[', ']']).step_by(2).collect::<Vec<_>>().join("?")
-            );
-            assert_eq!(fingerprint(&literals.template(), mode), fingerprint(&sql, mode), "{sql}");
+            let (sql, mode) = (marked.replace(['[', ']', '{', '}'], ""), SqlMode::default());
+            for (role, kept, restored) in
+                [(ParameterRole::Operand, "[]{}", ""), (ParameterRole::Value, "[]", "{}")]
+            {
+                let mut literals = Literals::scan(sql.as_bytes(), mode).unwrap();
+                let parsed = parse_one(&literals.template().unwrap(), &ParserOptions::default()).unwrap();
+                let roles = parameter_roles(&parsed.statement, parsed.parameters);
+                literals.retain(|position, _, _| [role, ParameterRole::Value].contains(&roles[position]));
+                let marked = marked.replace(|mark| restored.contains(mark), "");
+                let parts: Vec<_> = marked.split(|mark| kept.contains(mark)).step_by(2).collect();
+                let template = literals.template().unwrap();
+                assert_eq!(template, parts.join("?"));
+                assert_eq!(fingerprint(&template, mode), fingerprint(&sql, mode), "{sql}");
+            }
         }
+    }
+
+    #[test]
+    fn a_template_has_no_leading_comment_and_no_invalid_text() {
+        let template = |text: &[u8]| Literals::scan(text, SqlMode::default()).unwrap().template();
+        assert_eq!(template(b"SELECT /* id 7 */ a /* b */ + c").unwrap(), "SELECT a /* b */ + c");
+        assert_eq!(template(b"SELECT /*! DISTINCT */ a").unwrap(), "SELECT /*! DISTINCT */ a");
+        assert_eq!(template(b"SELECT /*+ HASH_AGG() */ a").unwrap(), "SELECT /*+ HASH_AGG() */ a");
+        assert_eq!(template(b"INSERT t VALUES (_binary'\xff')").unwrap(), "INSERT t VALUES (?)");
+        assert_eq!(template(b"SELECT '\xff'"), None);
     }
 
     #[test]
     fn the_scan_covers_one_statement_that_reads_or_writes_rows() {
         let scan = |text: &'static [u8]| Literals::scan(text, SqlMode::default());
         let first = scan(b"/* a */ DELETE FROM t WHERE a = ';'; SELECT 1").unwrap();
-        assert_eq!((first.statement(), first.end()), ("DELETE FROM t WHERE a = ';'", 36));
-        for text in [
-            &b""[..],
-            b";",
-            b"(",
-            b"SET a = 1",
-            b"/*! SELECT /*! ? */ 1 */",
-            b"SELECT ?",
-            b"SELECT '",
-            b"SELECT '\xff'",
-        ] {
+        assert_eq!((first.statement(), first.end()), (&b"DELETE FROM t WHERE a = ';'"[..], 36));
+        for text in
+            [&b""[..], b";", b"(", b"SET a = 1", b"/*! SELECT /*! ? */ 1 */", b"SELECT ?", b"SELECT '"]
+        {
             assert!(scan(text).is_none());
         }
     }

@@ -206,6 +206,50 @@ impl PhysicalPlan {
         }
     }
 
+    /// The same nodes as [`Self::children`], for rewriting a plan.
+    pub fn children_mut(&mut self) -> Vec<&mut Arc<PhysicalPlan>> {
+        match self {
+            Self::PointGet(_)
+            | Self::BatchPointGet(_)
+            | Self::TableReader(_)
+            | Self::IndexReader(_)
+            | Self::IndexLookUp(_)
+            | Self::VirtualTableScan(_)
+            | Self::WorkingTable(_)
+            | Self::TableDual(_) => Vec::new(),
+            Self::UnionScan(UnionScan { child, .. })
+            | Self::Selection(Selection { child, .. })
+            | Self::Projection(Projection { child, .. })
+            | Self::HashAgg(Aggregation { child, .. })
+            | Self::StreamAgg(Aggregation { child, .. })
+            | Self::Sort(Sort { child, .. })
+            | Self::TopN(TopN { child, .. })
+            | Self::Limit(Limit { child, .. })
+            | Self::Expand(Expand { child, .. })
+            | Self::Generate(Generate { child, .. })
+            | Self::Window(Window { child, .. })
+            | Self::MaxOneRow(MaxOneRow { child, .. })
+            | Self::SelectLock(SelectLock { child, .. }) => vec![child],
+            Self::HashJoin(node) | Self::MergeJoin(node) => vec![&mut node.left, &mut node.right],
+            Self::IndexJoin(node) => vec![&mut node.outer, &mut node.inner],
+            Self::Apply(node) => vec![&mut node.outer, &mut node.inner],
+            Self::UnionAll(node) => node.children.iter_mut().collect(),
+            Self::RecursiveUnion(node) => vec![&mut node.first, &mut node.step],
+            Self::With(node) => {
+                node.tables.iter_mut().map(|(_, table)| table).chain([&mut node.child]).collect()
+            }
+            Self::Insert(node) => {
+                let source = match &mut node.source {
+                    InsertSource::Values(_) => None,
+                    InsertSource::Query(child) => Some(child),
+                };
+                source.into_iter().chain(node.reads.as_mut().map(|reads| &mut reads.plan)).collect()
+            }
+            Self::Update(node) => vec![&mut node.child],
+            Self::Delete(node) => vec![&mut node.child],
+        }
+    }
+
     /// The operator's name as EXPLAIN prints it (without its number).
     pub fn name(&self) -> &'static str {
         match self {

@@ -66,7 +66,7 @@ pub(crate) use comparison::is_whole;
 pub(crate) use dml::{BoundDml, BoundSource, DmlKind, WriteTarget};
 pub(crate) use literal::{decimal_literal, integer_type, string_literal, type_of_datum};
 pub(crate) use outer_aggregate::{BlockAggregates, OuterBlock};
-pub(crate) use query::Bound;
+pub(crate) use query::{Bound, limit_value};
 pub(crate) use scope::{Scope, ScopeColumn};
 pub use updatable_view::is_updatable;
 pub(crate) use view_check::BoundViewCheck;
@@ -104,6 +104,8 @@ pub(crate) struct Binder<'a> {
     pub(crate) whole_parameters: Vec<usize>,
     /// Set if the parameters stand for literals of a text statement.
     pub(crate) template: Option<crate::ValueDependence>,
+    /// Whether an enclosing expression will be reported to the template, with all its operands.
+    is_computing: bool,
     pub(crate) variables: variables::Variables,
     /// For TRACE PLAN.
     pub(crate) trace: Option<Vec<crate::TraceStep>>,
@@ -189,6 +191,7 @@ impl<'a> Binder<'a> {
             cacheable: true,
             whole_parameters: Vec::new(),
             template: None,
+            is_computing: false,
             variables: Default::default(),
             trace: None,
             depth: 0,

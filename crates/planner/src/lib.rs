@@ -96,7 +96,7 @@ pub use plan_text::plan_text;
 pub use point_plan::point_plan;
 pub use reader::{ReadKeys, Reader};
 pub use rules::RuleSet;
-pub use template::{ParameterOrigin, ValueDependence, plan_template, template_parameter};
+pub use template::{Page, ParameterOrigin, ValueDependence, plan_template, template_parameter};
 pub use tidewater_plan::*;
 pub use trace::TraceStep;
 pub use traits::PlanTraits;

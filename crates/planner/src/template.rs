@@ -5,10 +5,13 @@
 //! where that conversion is exact, under a [`Guard`] that later values must pass. Elsewhere the value goes into the
 //! plan.
 
+mod computed;
+mod pages;
+
 use tidewater_codec::{ColumnId, TableId};
 use tidewater_expr::{EvalContext, Expr};
 use tidewater_parser::ast;
-use tidewater_plan::{InsertSource, PhysicalPlan, ScanColumn};
+use tidewater_plan::{InsertSource, PhysicalPlan, ScanColumn, WriteTable};
 use tidewater_stats::{StatsProvider, TableStats};
 use tidewater_types::{Charset, Collation, Datum, EvalType, FieldType, SqlMode, Time, TypeCode, TypeFlags};
 
@@ -17,6 +20,10 @@ use crate::expr_tools::{as_call, column_ids, correlated_ids, has_parameter, visi
 use crate::logical::Logical;
 use crate::ranges::{RangeColumn, derive};
 use crate::{Plan, PlanContext, PlanError};
+pub(crate) use computed::is_computed;
+use computed::{Computed, is_hexadecimal};
+pub use pages::Page;
+use pages::Paging;
 
 /// Estimates below this many rows are not distinguished.
 const FEW_ROWS: u64 = 16;
@@ -41,9 +48,13 @@ pub enum ParameterOrigin {
 #[derive(Debug, Default)]
 pub struct ValueDependence {
     origin: ParameterOrigin,
-    /// A function has built the value of a variable into its call.
+    /// The plan contains the value of one of [`Self::VARIABLES`].
     pub(crate) reads_settings: bool,
     guards: Vec<(usize, Guard)>,
+    /// The numbers of all `LIMIT` clauses. A parameter has its position and the value that it was planned with.
+    limits: Vec<Option<(usize, Datum)>>,
+    paging: Option<Paging>,
+    computed: Computed,
     filters: Vec<ColumnFilter>,
     constant_bytes: usize,
 }
@@ -82,26 +93,45 @@ pub fn plan_template(
     // A second attempt, for changed variables, starts with a new binder.
     plan.cacheable &= binder.template.is_some();
     let mut dependence = binder.template.unwrap_or_default();
-    stored_values(&plan.root).into_iter().for_each(|value| dependence.note_constants(value));
+    for (column, value) in stored_values(&plan.root) {
+        dependence.note_constants(value);
+        // A hexadecimal literal is a number for a column of numbers.
+        plan.cacheable &= origin == ParameterOrigin::Bound || !is_hexadecimal(value) || column.is_string();
+    }
     if origin == ParameterOrigin::Bound {
         dependence.guards.extend(plan.whole_parameters.iter().map(|index| (*index, Guard::Integer)));
     }
     dependence.filters.retain(|filter| plan.traits.scanned_tables.contains(&filter.table));
+    if dependence.limits.iter().any(Option::is_some) {
+        dependence.paging = Paging::of(statement, dependence.limits.len(), &plan, &cx.eval.params);
+    }
     Ok((plan, dependence))
 }
 
-fn stored_values(root: &PhysicalPlan) -> Vec<&Expr> {
+/// The values that a statement stores, with the types of their columns.
+fn stored_values(root: &PhysicalPlan) -> Vec<(&FieldType, &Expr)> {
+    fn stored<'p>(
+        table: &'p WriteTable,
+        column: usize,
+        value: &'p Option<Expr>,
+    ) -> Option<(&'p FieldType, &'p Expr)> {
+        Some((&table.source.info.columns.get(column)?.field_type, value.as_ref()?))
+    }
     match root {
         PhysicalPlan::Insert(insert) => {
             let rows = if let InsertSource::Values(rows) = &insert.source { &rows[..] } else { &[] };
-            rows.iter()
-                .flatten()
-                .flatten()
-                .chain(insert.on_duplicate.iter().flat_map(|own| &own.value))
+            let listed = rows.iter().flat_map(|row| insert.columns.iter().copied().zip(row));
+            let assigned = insert.on_duplicate.iter().map(|own| (own.column, &own.value));
+            listed
+                .chain(assigned)
+                .filter_map(|(column, value)| stored(&insert.table, column, value))
                 .collect()
         }
         PhysicalPlan::Update(update) => {
-            update.targets.iter().flat_map(|target| &target.assignments).flat_map(|own| &own.value).collect()
+            let of_targets = update.targets.iter().flat_map(|target| {
+                target.assignments.iter().filter_map(|own| stored(&target.table, own.column, &own.value))
+            });
+            of_targets.collect()
         }
         _ => Vec::new(),
     }
@@ -118,6 +148,13 @@ pub fn template_parameter(literal: ast::Literal, collation: Collation) -> Option
         {
             crate::binder::string_literal(value, collation)
         }
+        ast::Literal::String(ast::StringLiteral { charset: Some(name), value }) if name == "binary" => {
+            crate::binder::string_literal(value, Collation::Binary)
+        }
+        ast::Literal::Hex(ast::BytesLiteral { charset: None, value }) => {
+            let (value, field_type) = crate::binder::string_literal(value, Collation::Binary);
+            (value, field_type.with_flags(TypeFlags::UNSIGNED))
+        }
         _ => return None,
     };
     Some((value, field_type.with_flags(TypeFlags::NOT_NULL)))
@@ -126,6 +163,26 @@ pub fn template_parameter(literal: ast::Literal, collation: Collation) -> Option
 impl ValueDependence {
     /// Whether the plan gives the result of the statement with these literals.
     pub fn admits(&self, values: &[Datum]) -> bool {
+        self.limits.iter().flatten().all(|(index, planned)| values.get(*index) == Some(planned))
+            && self.passes_guards(values)
+    }
+
+    /// Whether the plan suits the user variables of an execution, and the values that it computes from its parameters.
+    pub fn admits_computed(&self, eval: &EvalContext) -> bool {
+        self.computed.admits(eval)
+    }
+
+    /// Returns the `LIMIT` of these values, if [`Self::adapt`] gives a suitable plan for them.
+    pub fn page(&self, values: &[Datum]) -> Option<Page> {
+        self.paging.as_ref()?.page(values).filter(|_| self.passes_guards(values))
+    }
+
+    /// Returns a copy of the template's plan with another `LIMIT`, which must be a result of [`Self::page`].
+    pub fn adapt(&self, plan: &Plan, page: Page) -> Option<Plan> {
+        self.paging.as_ref()?.adapt(plan, page)
+    }
+
+    fn passes_guards(&self, values: &[Datum]) -> bool {
         self.guards.iter().all(|(index, guard)| values.get(*index).is_some_and(|value| guard.admits(value)))
     }
 
@@ -147,7 +204,36 @@ impl ValueDependence {
 
     /// Returns the system variables, besides [`crate::PlannerSettings`], that must keep their values.
     pub fn variables(&self) -> &'static [&'static str] {
-        if self.reads_settings { &["lc_time_names", "block_encryption_mode"] } else { &[] }
+        if self.reads_settings { Self::VARIABLES } else { &[] }
+    }
+
+    /// All variables that [`Self::variables`] can return.
+    pub const VARIABLES: &[&str] = &["lc_time_names", "block_encryption_mode", "cte_max_recursion_depth"];
+
+    pub(crate) fn replaces_literals(&self) -> bool {
+        self.origin == ParameterOrigin::Literals
+    }
+
+    /// Whether the plan is valid for strings of any length. A literal is a parameter only where its length is unused.
+    pub(crate) fn ignores_lengths(&self, types: &[FieldType]) -> bool {
+        self.replaces_literals() || !types.iter().any(FieldType::is_string)
+    }
+
+    /// Records a call or an operator. Returns false if its parameters may not behave like literals.
+    pub(crate) fn note_computed(&mut self, expr: &Expr) -> bool {
+        self.origin == ParameterOrigin::Bound || self.computed.note(expr)
+    }
+
+    /// Records the conversions that a comparison has added to computed values.
+    pub(crate) fn note_converted(&mut self, comparison: &Expr) {
+        if self.replaces_literals() {
+            self.computed.note_constants(comparison);
+        }
+    }
+
+    /// Restricts the plan to the current type of a user variable.
+    pub(crate) fn note_user_variable(&mut self, name: String, eval: &EvalContext) {
+        self.computed.note_user_variable(name, eval);
     }
 
     /// The type of a parameter in the plan. It covers all literals of the same kind and scale.
@@ -169,6 +255,14 @@ impl ValueDependence {
         self.guards.push((index, Guard::Equal(value.clone())));
     }
 
+    /// Records a number of a `LIMIT` clause.
+    pub(crate) fn note_limit(&mut self, number: &ast::Expr, eval: &EvalContext) {
+        self.limits.push(match number {
+            ast::Expr::Parameter(index) => eval.params.get(*index).map(|value| (*index, value.clone())),
+            _ => None,
+        });
+    }
+
     /// Returns the size of the plan's constants. Folding can make them much longer than the statement.
     pub fn constant_bytes(&self) -> usize {
         self.constant_bytes
@@ -185,21 +279,22 @@ impl ValueDependence {
     /// Guards the parameters of a comparison, or replaces all of them by their values.
     pub(crate) fn compare(&mut self, args: &mut [Expr], cx: &PlanContext<'_>) {
         let [column, values @ ..] = args else { return };
-        // A bound value has its own type, but years of two digits and foreign characters are treated as in a literal.
+        // A bound value has its own type, but years of two digits, foreign characters and bytes that are compared with
+        // text are treated as in a literal.
         let own = column.field_type_ref();
         let is_narrow = own.is_text() && !own.charset().is_unicode();
         let is_converted = own.code == TypeCode::Year
+            || (own.is_text() && values.iter().all(|value| value.field_type_ref().is_binary_string()))
             || (is_narrow && values.iter().all(|value| value.field_type_ref().is_text()));
         if self.origin == ParameterOrigin::Bound && !(is_converted && matches!(column, Expr::Column(_))) {
             return;
         }
         let guard = |value: &Expr| {
-            let (Expr::Column(column), Expr::Parameter { index, field_type }) = (&*column, value) else {
-                return None;
-            };
-            let guard = Guard::of(&column.field_type, field_type)?;
+            let Expr::Parameter { index, field_type } = value else { return None };
+            let guard = Guard::of(own, field_type).filter(|_| !column.is_constant())?;
             // A list of mixed types is compared in a common type, which depends on the values.
-            let is_uniform = field_type.code == values[0].field_type_ref().code;
+            let first = values[0].field_type_ref();
+            let is_uniform = (field_type.code, field_type.collation) == (first.code, first.collation);
             (is_uniform && guard.admits(cx.eval.params.get(*index)?)).then_some((*index, guard))
         };
         if let Some(guards) = values.iter().map(guard).collect::<Option<Vec<_>>>() {
@@ -289,6 +384,13 @@ impl Guard {
             return None;
         }
         Some(match (column.eval_type(), value.eval_type()) {
+            _ if value.is_binary_string() && column.is_binary_string() => Self::Any,
+            // A hexadecimal literal can be a number.
+            _ if value.is_binary_string() && value.is_unsigned() => return None,
+            _ if value.is_binary_string() && column.is_text() && column.charset().is_utf8() => {
+                Self::Charset(column.charset())
+            }
+            (EvalType::String, _) if value.is_binary_string() => Self::Ascii,
             (EvalType::Int, EvalType::Int) | (EvalType::Decimal, EvalType::Int | EvalType::Decimal) => {
                 Self::Any
             }

@@ -139,13 +139,29 @@ impl<A: Clone> PlanCache<A> {
         };
         // The first variant that has a class defines the classes of all.
         let class = LazyCell::new(|| variants.iter().find_map(|variant| variant.classify(input)));
-        let applies = |variant: &&Arc<Variant<A>>| {
-            (variant.class.is_none() || variant.class == *class) && variant.admits(input)
-        };
-        if let Some(known) = variants.iter().find(applies) {
+        let of_class =
+            || variants.iter().filter(|variant| variant.class.is_none() || variant.class == *class);
+        if let Some(known) = of_class().find(|variant| variant.admits(input)) {
             return (known.chosen(schema), known.rejection());
         }
         let bytes: usize = variants.iter().map(|variant| variant.bytes).sum();
+        let keep = |new: Variant<A>| {
+            let bytes = bytes + new.bytes;
+            let entry =
+                Entry { versions, variants: variants.iter().cloned().chain([Arc::new(new)]).collect() };
+            match is_shared {
+                true => node.shared.entries.insert(key.into_key(), entry, bytes),
+                false => self.0.lock().insert(session.vars().hot.plan_cache_size, key.into_key(), entry),
+            }
+        };
+        if let Some(copy) = of_class().find_map(|variant| variant.for_page(input, &schema)) {
+            let chosen = copy.chosen(schema);
+            // A copy is cheap to repeat, so copies leave most of the room to variants that must be planned.
+            if variants.len() < VARIANTS_MAX / 4 && bytes < ENTRY_BYTES_MAX / 4 {
+                keep(copy);
+            }
+            return (chosen, None);
+        }
         if variants.len() >= VARIANTS_MAX || bytes >= ENTRY_BYTES_MAX {
             return (None, Some("the statement has too many plans"));
         }
@@ -156,12 +172,8 @@ impl<A: Clone> PlanCache<A> {
         new.class = new.class.take().map(|own| (*class).clone().unwrap_or(own));
         let chosen =
             new.chosen(schema).map(|chosen| ChosenPlan { planning_time: started.elapsed(), ..chosen });
-        let (miss, bytes) = (new.rejection().unwrap_or(miss), bytes + new.bytes);
-        let entry = Entry { versions, variants: variants.iter().cloned().chain([Arc::new(new)]).collect() };
-        match is_shared {
-            true => node.shared.entries.insert(key.into_key(), entry, bytes),
-            false => self.0.lock().insert(session.vars().hot.plan_cache_size, key.into_key(), entry),
-        }
+        let miss = new.rejection().unwrap_or(miss);
+        keep(new);
         (chosen, Some(miss))
     }
 }

@@ -2,13 +2,14 @@
 //!
 //! Hot path: a hit lexes the statement and takes one shared lock.
 
+use std::borrow::Cow;
 use std::hash::BuildHasher;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use foldhash::fast::FixedState;
-use tidewater_parser::ast::Command;
-use tidewater_parser::{Literals, ParseError, ParserOptions, parse_command, value_parameters};
+use tidewater_parser::ast::{Command, Literal};
+use tidewater_parser::{Literals, ParameterRole, ParseError, ParserOptions, parameter_roles, parse_command};
 use tidewater_planner::template_parameter;
 use tidewater_sysvars::SessionVariables;
 use tidewater_types::{Datum, FieldType, SqlMode};
@@ -31,7 +32,7 @@ const COUNTERS: usize = 8192;
 #[non_exhaustive]
 pub struct Recognized<'a> {
     /// Its text.
-    pub sql: &'a str,
+    pub sql: Cow<'a, str>,
     /// The position of the next statement.
     pub end: usize,
     /// The statement with parameters in place of its values.
@@ -61,8 +62,44 @@ pub struct Template {
 #[derive(Clone)]
 struct Entry {
     template: Template,
-    /// Which parameters may replace a literal, unless all may. The text with the others restored has its own entry.
-    is_value: Option<Arc<[bool]>>,
+    /// Those that do not stay parameters are restored, and the resulting text has its own entry.
+    candidates: Arc<[Candidate]>,
+    /// Whether all candidates have the role of a value.
+    is_plain: bool,
+}
+
+/// A place in a template where the text has a literal.
+struct Candidate {
+    role: ParameterRole,
+    /// The hash of its first literal, `UNSEEN` or `VARIES`.
+    seen: AtomicU64,
+}
+
+const UNSEEN: u64 = 0;
+const VARIES: u64 = u64::MAX;
+
+impl Candidate {
+    /// Operands and binary strings stay in the text while they are constant, because a parameter can prevent caching.
+    fn is_parameter(&self, literal: &[u8], is_bytes: bool) -> bool {
+        match self.role {
+            ParameterRole::Value if !is_bytes => true,
+            ParameterRole::Value | ParameterRole::Operand => self.varies(literal),
+            _ => false,
+        }
+    }
+
+    /// A lost update only delays the change to a parameter.
+    fn varies(&self, literal: &[u8]) -> bool {
+        let seen = self.seen.load(Relaxed);
+        if seen == VARIES {
+            return true;
+        }
+        let hash = FixedState::default().hash_one(literal);
+        if seen != hash {
+            self.seen.store(if seen == UNSEEN { hash } else { VARIES }, Relaxed);
+        }
+        seen != hash && seen != UNSEEN
+    }
 }
 
 pub(crate) struct Templates {
@@ -87,35 +124,57 @@ impl Templates {
             return None;
         }
         let mut literals = Literals::scan(text, hot.sql_mode)?;
-        let (sql, end) = (literals.statement(), literals.end());
-        loop {
-            let key = (literals.template(), hot.sql_mode);
-            let Entry { template, is_value } = match self.entries.get(&key) {
-                Some(entry) => entry?,
-                None if key.0.len() <= TEMPLATE_BYTES_MAX
-                    && (hot.caches_plain_plans || self.recurs(&key.0)) =>
-                {
-                    let entry = self
-                        .parse(&key)
-                        .ok()
-                        .filter(|entry| matches!(*entry.template.command, Command::Statement(_)));
-                    self.insert(key, entry.clone());
-                    entry?
-                }
-                None => return None,
-            };
-            if let Some(is_value) = is_value {
-                literals.retain(&is_value);
-                continue;
+        let mut entry = self.entry_of(&literals, vars)?;
+        if !entry.is_plain || literals.has_bytes() {
+            let mut is_settled = literals
+                .retain(|position, text, is_bytes| entry.candidates[position].is_parameter(text, is_bytes));
+            while !is_settled {
+                entry = self.entry_of(&literals, vars)?;
+                is_settled = entry.is_plain
+                    || literals
+                        .retain(|position, _, _| entry.candidates[position].role != ParameterRole::Text);
             }
-            let Template { id, command, fingerprint, .. } = template;
-            let literals = literals.into_values();
-            let mut values = Vec::with_capacity(literals.len());
-            for literal in literals {
-                values.push(template_parameter(literal, hot.collation_connection)?);
-            }
-            return Some(Recognized { sql, end, command, fingerprint, key: StatementKey::Text(id), values });
         }
+        let (text, end) = (literals.statement(), literals.end());
+        // Checking is faster than the search for invalid parts.
+        let sql = std::str::from_utf8(text).map_or_else(|_| String::from_utf8_lossy(text), Cow::Borrowed);
+        let Template { id, command, fingerprint, .. } = entry.template;
+        let literals = literals.into_values();
+        let mut values = Vec::with_capacity(literals.len());
+        for literal in literals {
+            if let Literal::String(string) = &literal {
+                let is_verbatim = match string.charset {
+                    // The text of other clients has been converted.
+                    Some(_) => hot.client_charset.is_utf8() || string.value.is_ascii(),
+                    None => matches!(sql, Cow::Borrowed(_)) || std::str::from_utf8(&string.value).is_ok(),
+                };
+                if !is_verbatim {
+                    return None;
+                }
+            }
+            values.push(template_parameter(literal, hot.collation_connection)?);
+        }
+        Some(Recognized { sql, end, command, fingerprint, key: StatementKey::Text(id), values })
+    }
+
+    /// Returns the parsed template, unless the statement is new or must be parsed as written.
+    fn entry_of(&self, literals: &Literals<'_>, vars: &SessionVariables) -> Option<Entry> {
+        let key = (literals.template()?, vars.hot.sql_mode);
+        let entry = match self.entries.get(&key) {
+            Some(entry) => entry,
+            None if key.0.len() <= TEMPLATE_BYTES_MAX
+                && (vars.hot.caches_plain_plans || self.recurs(&key.0)) =>
+            {
+                let entry = self
+                    .parse(&key)
+                    .ok()
+                    .filter(|entry| matches!(*entry.template.command, Command::Statement(_)));
+                self.insert(key, entry.clone());
+                entry
+            }
+            None => None,
+        };
+        entry.filter(|entry| entry.candidates.len() == literals.count())
     }
 
     pub(crate) fn prepare(&self, sql: &str, sql_mode: SqlMode) -> Result<Template, ParseError> {
@@ -152,12 +211,13 @@ impl Templates {
 
     fn parse(&self, (sql, sql_mode): &(String, SqlMode)) -> Result<Entry, ParseError> {
         let parsed = parse_command(sql, &ParserOptions { sql_mode: *sql_mode })?;
-        let is_value = match &parsed.command {
-            Command::Statement(statement) => value_parameters(statement, parsed.parameters),
+        let roles = match &parsed.command {
+            Command::Statement(statement) => parameter_roles(statement, parsed.parameters),
             _ => Vec::new(),
         };
         Ok(Entry {
-            is_value: is_value.contains(&false).then(|| is_value.into()),
+            is_plain: roles.iter().all(|role| *role == ParameterRole::Value),
+            candidates: roles.into_iter().map(|role| Candidate { role, seen: UNSEEN.into() }).collect(),
             template: self.create(parsed.command, parsed.parameters, parsed.fingerprint),
         })
     }

@@ -7,6 +7,7 @@ use tidewater_types::{Datum, EvalType, FieldType, Time, TypeCode};
 use super::Binder;
 use crate::PlanError;
 use crate::expr_tools::{has_parameter, is_deferred};
+use crate::template::is_computed;
 
 /// Above this, not every integer is a double.
 const WHOLE_DOUBLE_MAX: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
@@ -23,7 +24,16 @@ impl Binder<'_> {
             }
             others.iter_mut().for_each(|other| self.adapt(other, first));
         }
-        self.call(name, args)
+        self.call_comparison(name, args)
+    }
+
+    pub(super) fn call_comparison(&mut self, name: &str, args: Vec<Expr>) -> Result<Expr, PlanError> {
+        let has_computed = self.template.is_some() && args.iter().any(is_computed);
+        let call = self.call(name, args)?;
+        if has_computed && let Some(template) = &mut self.template {
+            template.note_converted(&call);
+        }
+        Ok(call)
     }
 
     /// `IS NULL` in a WHERE. There MySQL has it find `0000-00-00` in a DATE or DATETIME that is NOT NULL.

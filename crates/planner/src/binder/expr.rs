@@ -12,12 +12,32 @@ use super::scope::column_text;
 use super::{Binder, Env};
 use crate::PlanError;
 
+/// Whether an expression computes a value from operands that may be parameters of a template.
+fn is_computation(expr: &ast::Expr) -> bool {
+    use ast::{BinaryOp::*, Expr as E};
+    matches!(
+        expr,
+        E::Function(_)
+            | E::Case(_)
+            | E::Cast { .. }
+            | E::Collate { .. }
+            | E::Binary { op: Plus | Minus | Multiply, .. }
+    )
+}
+
 impl Binder<'_> {
     /// Binds an expression that is one value.
     pub(crate) fn bind_expr(&mut self, env: &mut Env<'_>, expr: &ast::Expr) -> Result<Expr, PlanError> {
         self.step()?;
         let first_column = self.next_column_id();
-        let bound = deeper(|| self.bind_expr_here(env, expr))?;
+        let is_outermost = self.template.is_some() && !self.is_computing && is_computation(expr);
+        self.is_computing |= is_outermost;
+        let bound = deeper(|| self.bind_expr_here(env, expr));
+        self.is_computing &= !is_outermost;
+        let bound = bound?;
+        if is_outermost && let Some(template) = &mut self.template {
+            self.cacheable &= template.note_computed(&bound);
+        }
         if self.next_column_id() > first_column && env.rollup.is_none() {
             self.guard_subqueries(&mut env.plan, &bound, first_column)?;
         }
@@ -100,7 +120,7 @@ impl Binder<'_> {
                 if let Some(escape) = escape {
                     args.push(self.bind_expr(env, escape)?);
                 }
-                let like = self.call("like", args)?;
+                let like = self.call_comparison("like", args)?;
                 self.negate_if(like, *negated)
             }
             E::Regexp { expr, pattern, negated } => {
@@ -435,7 +455,13 @@ impl Binder<'_> {
                 Some(operand) if volatile.is_none() => {
                     // Unlike `=`, CASE and IN accept a string that is not a date.
                     let has_date = [operand, &when].iter().any(|side| side.field_type_ref().is_time());
-                    self.call(if has_date { "in" } else { "eq" }, json_as_text([operand.clone(), when]))?
+                    let (name, pair) =
+                        (if has_date { "in" } else { "eq" }, json_as_text([operand.clone(), when]));
+                    let replaces_literals = self.template.as_ref().is_some_and(|own| own.replaces_literals());
+                    match pair[1] {
+                        Expr::Parameter { .. } if replaces_literals => self.compare(name, pair)?,
+                        _ => self.call(name, pair)?,
+                    }
                 }
                 _ => when,
             });

@@ -78,8 +78,8 @@ impl Binder<'_> {
         }
         // `LAST_INSERT_ID(n)` counts from the next statement on.
         if name == "last_insert_id" && args.is_empty() && env.is_condition() {
-            self.cacheable = false;
-            return self.settle(self.call(name, args)?);
+            let call = self.call(name, args)?;
+            return self.settle(call);
         }
         self.call_for_reuse(name, def, args)
     }

@@ -10,6 +10,17 @@ use super::{Binder, Env, Scope, ScopeColumn};
 use crate::PlanError;
 use crate::logical::Logical;
 
+/// The number that a parameter of `LIMIT` stands for.
+pub(crate) fn limit_value(value: &Datum) -> Option<u64> {
+    match value {
+        Datum::Int(value) => u64::try_from(*value).ok(),
+        Datum::UInt(value) => Some(*value),
+        Datum::Null => Some(0),
+        Datum::Bytes(text) => String::from_utf8_lossy(text).trim().parse().ok(),
+        _ => None,
+    }
+}
+
 /// A bound query.
 pub(crate) struct Bound {
     /// The plan; its schema may have more columns than asked for.
@@ -37,8 +48,9 @@ impl Binder<'_> {
         }
         // A statement writes to no table of its derived tables, common tables and subqueries.
         let writing = std::mem::take(&mut self.writing);
+        let is_computing = std::mem::take(&mut self.is_computing);
         let bound = self.bind_query_with_tables(query);
-        self.writing = writing;
+        (self.writing, self.is_computing) = (writing, is_computing);
         bound
     }
 
@@ -160,25 +172,16 @@ impl Binder<'_> {
     /// A number of LIMIT: a literal or a parameter.
     pub(super) fn limit_number(&mut self, expr: &ast::Expr) -> Result<u64, PlanError> {
         let bad = || PlanError::UndeclaredParameter("LIMIT".to_owned());
+        if let Some(template) = &mut self.template {
+            template.note_limit(expr, self.cx.eval);
+        }
         match expr {
             ast::Expr::Literal(ast::Literal::Int(value)) => u64::try_from(*value).map_err(|_| bad()),
             ast::Expr::Literal(ast::Literal::UInt(value)) => Ok(*value),
             ast::Expr::Parameter(index) => {
-                match &mut self.template {
-                    Some(template) => template.pin(*index, self.cx.eval),
-                    None => self.cacheable = false,
-                }
-                match self.cx.eval.params.get(*index) {
-                    Some(Datum::Int(value)) => u64::try_from(*value).map_err(|_| bad()),
-                    Some(Datum::UInt(value)) => Ok(*value),
-                    Some(Datum::Null) => Ok(0),
-                    Some(Datum::Bytes(text)) => {
-                        String::from_utf8_lossy(text).trim().parse().map_err(|_| bad())
-                    }
-                    // Only the result's columns are asked for: PREPARE.
-                    None => Ok(u64::MAX),
-                    Some(_) => Err(bad()),
-                }
+                self.cacheable &= self.template.is_some();
+                // PREPARE has no values, and asks only for the columns of the result.
+                self.cx.eval.params.get(*index).map_or(Some(u64::MAX), limit_value).ok_or_else(bad)
             }
             _ => Err(bad()),
         }

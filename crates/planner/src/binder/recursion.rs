@@ -190,7 +190,11 @@ impl Binder<'_> {
     }
 
     fn rounds_max(&mut self) -> u64 {
-        self.cacheable = false;
+        match &mut self.template {
+            // The first rows decide the widths of the columns.
+            Some(template) if template.ignores_lengths(self.cx.param_types) => template.reads_settings = true,
+            _ => self.cacheable = false,
+        }
         match (self.cx.system_variable)(None, "cte_max_recursion_depth") {
             Some((Datum::Int(rounds), _)) => u64::try_from(rounds).unwrap_or(0),
             Some((Datum::UInt(rounds), _)) => rounds,

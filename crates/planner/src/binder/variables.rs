@@ -43,10 +43,13 @@ impl Variables {
 
 impl Binder<'_> {
     pub(super) fn bind_user_variable(&mut self, env: &Env<'_>, name: &str) -> Result<Expr, PlanError> {
-        self.cacheable = false;
         let text = self.bind_literal(&ast::Literal::String(ast::StringLiteral::new(name)))?;
         let (read, name) = (self.call("getvar", vec![text])?, name.to_lowercase());
         if !env.is_condition() || self.variables.may_change(&name) {
+            match &mut self.template {
+                Some(template) => template.note_user_variable(name, self.cx.eval),
+                None => self.cacheable = false,
+            }
             return Ok(read);
         }
         self.variables.settled.insert(name);
@@ -120,7 +123,8 @@ impl Binder<'_> {
     }
 
     /// The value that an expression has now.
-    pub(super) fn settle(&self, expr: Expr) -> Result<Expr, PlanError> {
+    pub(super) fn settle(&mut self, expr: Expr) -> Result<Expr, PlanError> {
+        self.cacheable = false;
         let value = expr.eval_datum(self.cx.eval)?;
         let is_text = expr.field_type_ref().is_string() && !value.is_null();
         let literal = Expr::Literal { value, field_type: expr.field_type() };

@@ -22,9 +22,28 @@ const NUMBERS: &[&str] = &[
     "'-1'",
     "'300'",
     "'1x'",
+    "0x01",
+    "x'45'",
 ];
-const STRINGS: &[&str] =
-    &["'a'", "'B'", "'a '", "''", "'abcdef'", "'é'", "'😀'", "'a%'", "'%b_'", "'1'", "0", "1"];
+const STRINGS: &[&str] = &[
+    "'a'",
+    "'B'",
+    "'a '",
+    "''",
+    "'abcdef'",
+    "'é'",
+    "'😀'",
+    "'a%'",
+    "'%b_'",
+    "'1'",
+    "0",
+    "1",
+    "x'61'",
+    "0xff",
+    "x'6100'",
+    "_binary'B'",
+    "_binary x'ff'",
+];
 const TIMES: &[&str] = &[
     "'2020-01-02'",
     "'2020-01-03'",
@@ -52,6 +71,14 @@ const STATEMENTS: &[&str] = &[
     "SELECT id FROM t WHERE keyed = $ AND id < 3 OR keyed < # ORDER BY keyed DESC, id DESC LIMIT 2",
     "SELECT id, k FROM t LEFT JOIN u ON k = plain AND k <> # WHERE keyed = $ ORDER BY 1, 2",
     "UPDATE t SET plain = $, keyed = keyed + # WHERE id = 1",
+    "SELECT id FROM t WHERE keyed = LOWER($) OR plain = UNHEX(#) ORDER BY id",
+    "SELECT k FROM u WHERE k = BINARY $",
+    "SELECT id FROM t WHERE plain BETWEEN COALESCE($, 1) AND 1.5e0 ORDER BY id",
+    "SELECT id FROM t WHERE COALESCE(plain, keyed) >= $ GROUP BY id HAVING MAX(keyed) <> # ORDER BY id",
+    "SELECT EXISTS (SELECT 1 FROM t WHERE keyed LIKE CONCAT($, '%')) AS found",
+    "UPDATE IGNORE t SET plain = CASE WHEN keyed = $ THEN # ELSE COALESCE(plain, $) END WHERE id < 4",
+    "SELECT id FROM t WHERE id = CASE keyed WHEN $ THEN id END ORDER BY id",
+    "SET @v = $; UPDATE IGNORE t SET keyed = @v WHERE id = 2",
     "DELETE FROM u WHERE k = $",
 ];
 
@@ -191,6 +218,87 @@ async fn prepared_limits_and_lists_are_shared_between_connections() {
             assert!(is_cached(&mut root(&database), &sql).await, "{sql}");
         }
     }
+}
+
+const NUMBERED: &str =
+    "CREATE TABLE t (id INT PRIMARY KEY, k INT, name VARCHAR(40), uid BINARY(2), at DATETIME,
+        doc JSON, KEY (k), UNIQUE (name), UNIQUE (uid));
+    INSERT INTO t (id, k, name) WITH RECURSIVE s (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s WHERE n < 300)
+    SELECT n, n * 7 % 300, CONCAT('n', n) FROM s; ANALYZE TABLE t";
+
+#[tokio::test]
+async fn pages_of_a_query_share_a_plan() {
+    let database = open(Regions::One).await;
+    let (cached, planned) = (&mut root(&database), &mut root(&database));
+    run(cached, NUMBERED).await.unwrap();
+    run(cached, "CREATE VIEW few AS SELECT id FROM t ORDER BY k LIMIT 80").await.unwrap();
+    run(planned, "SET tidewater_cache_repeated_statements = OFF").await.unwrap();
+    for (query, is_shared) in [
+        ("SELECT id FROM t ORDER BY id", true),
+        ("SELECT name FROM t WHERE k > 5 ORDER BY k", true),
+        ("SELECT id FROM t ORDER BY name DESC", true),
+        ("SELECT t.id, u.k FROM t LEFT JOIN t AS u ON u.id = t.k ORDER BY t.id", true),
+        ("SELECT id FROM t UNION ALL SELECT k FROM t ORDER BY 1", true),
+        ("SELECT id FROM t WHERE EXISTS (SELECT 1 FROM t) ORDER BY id FOR UPDATE SKIP LOCKED", true),
+        // These have other limits, which equal the first one that is planned.
+        ("SELECT id FROM few ORDER BY id", false),
+        ("SELECT id FROM (SELECT id FROM t ORDER BY k LIMIT 80) AS s ORDER BY id", false),
+        (
+            "SELECT id FROM (SELECT id, ROW_NUMBER() OVER (ORDER BY id) n FROM t) s WHERE n <= 80 ORDER BY id",
+            false,
+        ),
+    ] {
+        let (query, lock) = query.split_at(query.find(" FOR ").unwrap_or(query.len()));
+        for offset in [0, 3] {
+            let counts = [0, 1, 2, 3, 1, 2, 3, 80 - offset].into_iter().chain((64..240).step_by(7));
+            for count in counts {
+                let sql = format!("{query} LIMIT {offset}, {count}{lock}");
+                assert_eq!(value(cached, &sql).await, value(planned, &sql).await, "{sql}");
+            }
+        }
+        let sql = format!("{query} LIMIT 17, 100{lock}");
+        assert_eq!(is_cached(cached, &sql).await, is_shared, "{sql}");
+        assert_eq!(value(cached, &sql).await, value(planned, &sql).await, "{sql}");
+    }
+}
+
+#[tokio::test]
+async fn computed_and_binary_values_do_not_prevent_caching() {
+    let session = &mut root(&open(Regions::One).await);
+    run(session, NUMBERED).await.unwrap();
+    for statement in [
+        "INSERT INTO t (id, uid, at) VALUES ($, x'$', FROM_UNIXTIME($))",
+        "SELECT id FROM t WHERE uid = 0x$",
+        "SELECT id FROM t WHERE uid = UNHEX('$')",
+        "SELECT /* request $ */ id FROM t WHERE name = LOWER('N$')",
+        "SELECT id FROM t WHERE id = $ AND at > NOW() - INTERVAL $ SECOND AND doc->>'~.a' = '$'",
+        "SELECT EXISTS (SELECT 1 FROM t WHERE name = 'n$') AS found",
+        "UPDATE t SET k = COALESCE(k, 0) + $, doc = JSON_SET('{}', '~.a', '$') WHERE id = $",
+        "UPDATE t SET k = CASE WHEN id = $ THEN $ ELSE k END WHERE id IN ($, 1)",
+        "UPDATE t SET k = CASE id WHEN $ THEN $ WHEN 1 THEN 7 END WHERE id IN ($, 1)",
+        "UPDATE t SET k = GREATEST(k - $, 0) WHERE id = $",
+        "SET @name = 'v$'; UPDATE t SET name = @name WHERE id = $",
+        "WITH RECURSIVE up AS (SELECT k FROM t WHERE id = $ UNION SELECT t.k FROM up JOIN t ON id = up.k) TABLE up",
+        "DELETE FROM t WHERE uid = _binary x'$'",
+    ] {
+        for number in 1000..1010 {
+            let sql = statement.replace('$', &number.to_string()).replace('~', "$");
+            assert!(is_cached(session, &sql).await || number < 1009, "{sql}");
+        }
+    }
+    assert_eq!(value(session, "SELECT COUNT(*) FROM t").await, "300");
+}
+
+#[tokio::test]
+async fn a_cached_recursive_query_follows_the_recursion_limit() {
+    let session = &mut root(&open(Regions::One).await);
+    let query =
+        "WITH RECURSIVE s (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s WHERE n < 5) SELECT MAX(n) FROM s";
+    for _ in 0..8 {
+        assert_eq!(value(session, query).await, "5");
+    }
+    assert!(is_cached(session, query).await);
+    assert_eq!(code(session, &format!("SET cte_max_recursion_depth = 2; {query}")).await, 3636);
 }
 
 #[tokio::test]

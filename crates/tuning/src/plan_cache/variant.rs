@@ -11,10 +11,10 @@ use tidewater_catalog::InfoSchema;
 use tidewater_codec::TableId;
 use tidewater_parser::ast::Statement;
 use tidewater_planner::{
-    self as planner, ParameterOrigin, PhysicalPlan, Plan, PlanContext, PlanError, PlannerVars,
+    self as planner, Page, ParameterOrigin, PhysicalPlan, Plan, PlanContext, PlanError, PlannerVars,
     ValueDependence,
 };
-use tidewater_statement::KeptPlan;
+use tidewater_statement::{KeptPlan, Planned};
 use tidewater_types::deeper;
 
 use super::StatementKey;
@@ -28,7 +28,9 @@ const COLUMN_BYTES: usize = 512;
 const BYTES_PER_TEXT_BYTE: usize = 64;
 
 pub(super) struct Variant<A> {
-    dependence: ValueDependence,
+    dependence: Arc<ValueDependence>,
+    /// Present if the plan is a copy of another variant's, with this `LIMIT`.
+    page: Option<Page>,
     /// See [`ValueDependence::selectivity`]. `None` if the plan suits all classes.
     pub(super) class: Option<Vec<u8>>,
     /// The scanned tables, and whether the transaction had written to each.
@@ -47,7 +49,7 @@ struct CachedPlan<A> {
 }
 
 impl<A: Clone> Variant<A> {
-    /// Returns `None` if planning fails. Errors are not cached, because they may be due to a KILL.
+    /// Returns `None` if planning fails or a computed value warns. Errors are not cached, because they may be due to a KILL.
     pub(super) fn new(
         node: &NodePlans<A>,
         input: &PlanInput<'_>,
@@ -57,6 +59,10 @@ impl<A: Clone> Variant<A> {
     ) -> Option<Self> {
         let session = input.session;
         let (plan, dependence) = plan_generic(input, id, statement, schema).ok()?;
+        // Such values are rare, and their variant would not admit them either.
+        if !dependence.admits_computed(input.eval) {
+            return None;
+        }
         let scanned = &plan.traits.scanned_tables;
         let rejection = match id {
             _ if !plan.cacheable => Some("the plan depends on the values, or planning it warns"),
@@ -82,16 +88,43 @@ impl<A: Clone> Variant<A> {
                     node.adopt(plan, Arc::clone(schema));
                 CachedPlan { plan: planned.into(), fingerprint, attachment }
             }),
-            dependence,
+            dependence: Arc::new(dependence),
+            page: None,
+        })
+    }
+
+    /// Returns a variant for an execution that differs from those of this one only in its `LIMIT`.
+    pub(super) fn for_page(&self, input: &PlanInput<'_>, schema: &Arc<InfoSchema>) -> Option<Self> {
+        let cached = self.plan.as_ref().ok().filter(|_| self.page.is_none())?;
+        let page = self.dependence.page(&input.eval.params).filter(|_| self.suits_session(input))?;
+        let Planned { plan, schema, .. } = cached.plan.with_schema(Arc::clone(schema));
+        let plan = self.dependence.adapt(&plan, page)?;
+        let (fingerprint, attachment) = (cached.fingerprint, cached.attachment.clone());
+        Some(Self {
+            dependence: Arc::clone(&self.dependence),
+            page: Some(page),
+            class: self.class.clone(),
+            written: self.written.clone(),
+            settings: self.settings.clone(),
+            plan: Ok(CachedPlan { plan: Planned::new(plan, schema).into(), fingerprint, attachment }),
+            bytes: self.bytes,
         })
     }
 
     /// Whether the plan would give the correct result for this execution.
     pub(super) fn admits(&self, input: &PlanInput<'_>) -> bool {
+        let admits_values = match self.page {
+            None => self.dependence.admits(&input.eval.params),
+            Some(page) => self.dependence.page(&input.eval.params) == Some(page),
+        };
+        admits_values && self.suits_session(input)
+    }
+
+    fn suits_session(&self, input: &PlanInput<'_>) -> bool {
         let session = input.session;
-        self.dependence.admits(&input.eval.params)
-            && self.written.iter().all(|(table, is_written)| session.has_own_rows(*table) == *is_written)
+        self.written.iter().all(|(table, is_written)| session.has_own_rows(*table) == *is_written)
             && self.settings.iter().all(|(name, value)| session.vars().by_name(name) == value)
+            && self.dependence.admits_computed(input.eval)
     }
 
     /// The class of the current values, if this variant has classes.
@@ -122,7 +155,7 @@ fn plan_generic(
     let (quiet, reads_variables) = (input.quiet_eval(), Cell::new(false));
     // Another session may have another value.
     let system_variable = &|scope, name: &str| {
-        reads_variables.set(true);
+        reads_variables.set(reads_variables.get() || !ValueDependence::VARIABLES.contains(&name));
         input.session.system_variable(scope, name)
     };
     let origin =

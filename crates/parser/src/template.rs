@@ -124,7 +124,8 @@ impl<'a> Literals<'a> {
     }
 
     /// Keeps the values for which `keep` holds, and treats the others as part of the text. It receives the position
-    /// and the text of each value, and whether that is a hexadecimal or `_binary` string. Returns whether all were kept.
+    /// and the text of each value, and whether that is a hexadecimal or `_binary` string. Returns whether all were
+    /// kept.
     pub fn retain(&mut self, mut keep: impl FnMut(usize, &[u8], bool) -> bool) -> bool {
         let (count, mut position) = (self.values.len(), 0);
         self.values.retain(|(range, value)| {

@@ -4,6 +4,8 @@
 //! statement is planned, which can round it, warn or fail. A parameter that replaces a literal is therefore kept only
 //! where that conversion is exact, under a [`Guard`] that later values must pass. Elsewhere the value goes into the
 //! plan.
+//!
+//! `computed` guards expressions of parameters and user variables, and `pages` adapts a plan to another `LIMIT`.
 
 mod computed;
 mod pages;

@@ -1,6 +1,6 @@
 //! The buffered rows of a transaction that have placeholders instead of large values.
 //!
-//! An UPDATE does not read the large columns that it does not use (see `large_values`), so it writes incomplete rows.
+//! An UPDATE or upsert skips the large columns that it does not use (see `large_values`), so it writes incomplete rows.
 //! The commit tells the stores to keep the stored values. A statement that could observe a placeholder, or copy one
 //! without knowing it, first has the values loaded into the buffer. They cannot have changed, because the row is locked
 //! or its commit will fail.

@@ -31,6 +31,7 @@ impl Computed {
         // This spares the common `balance + ?` a second evaluation.
         let is_widened = matches!(&call.args[..], [Expr::Parameter { field_type, .. }]
             if call.function.name == "cast" && holds(&call.field_type, field_type));
+        // A comparison reports its operands again. A duplicate that is missed only costs an evaluation.
         if !is_widened
             && expr.contains(&is_replaced_literal)
             && !self.constants.iter().rev().take(2).any(|own| own == expr)

@@ -49,7 +49,8 @@ struct CachedPlan<A> {
 }
 
 impl<A: Clone> Variant<A> {
-    /// Returns `None` if planning fails or a computed value warns. Errors are not cached, because they may be due to a KILL.
+    /// Returns `None` if planning fails or a computed value warns. Errors are not cached, because they may be due to a
+    /// KILL.
     pub(super) fn new(
         node: &NodePlans<A>,
         input: &PlanInput<'_>,

@@ -132,11 +132,18 @@ pub fn build(profile: Option<Profile<'_>>) -> anyhow::Result<PathBuf> {
         objects
             .push(command::output(Command::new("g++").arg("-print-file-name=libgcov.a"))?.trim().to_owned());
     }
-    command::output(Command::new("ld").current_dir(&work).args(["-r", "-o", "rocksdb.o"]).args(objects))?;
+    command::output(linker().current_dir(&work).args(["-r", "-o", "rocksdb.o"]).args(objects))?;
     command::output(Command::new("ar").current_dir(&work).args(["crs", "librocksdb.a", "rocksdb.o"]))?;
     fs::rename(work.join("librocksdb.a"), folder.join("librocksdb.a"))?;
     fs::remove_dir_all(work)?;
     Ok(folder)
+}
+
+/// Prefers the LLD of the Rust toolchain: GNU ld needs minutes to merge this many groups of sections.
+fn linker() -> Command {
+    let libraries = command::output(Command::new("rustc").args(["--print", "target-libdir"]));
+    let lld = libraries.map(|folder| Path::new(folder.trim()).with_file_name("bin").join("gcc-ld/ld.lld"));
+    Command::new(lld.ok().filter(|lld| lld.exists()).unwrap_or_else(|| "ld".into()))
 }
 
 fn package_folders<const N: usize>(names: [&str; N]) -> anyhow::Result<[PathBuf; N]> {

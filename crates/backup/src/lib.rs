@@ -1,6 +1,6 @@
 //! A whole cluster at one timestamp, as a directory of checked files, and back.
 //!
-//! Floor 6, above `txn`, through which everything is read and written: it knows keys and values, and neither tables nor
+//! Sits above `txn`, through which everything is read and written: it knows keys and values, and neither tables nor
 //! stores.
 //!
 //! # Invariants

@@ -54,3 +54,8 @@ pub use vector::{map_pairs, mask_of, mask_of_pairs, narrowed, vectorized};
 pub use wire::WireError;
 pub use wire::columns::{decode_columns, encode_columns, fits_columns};
 pub use wire::rows::{decode_rows, encode_row};
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -123,3 +123,8 @@ pub use top_n::TopN;
 pub use union_all::UnionAll;
 pub use values::Values;
 pub use window::{Window, WindowSpec};
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

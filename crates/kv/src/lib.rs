@@ -1,6 +1,6 @@
 //! The storage node: engine, multi-version records, transaction commands, regions, coprocessor.
 //!
-//! Floor 5: above `codec` (keys and records) and `executor` (operators the coprocessor runs), below everything that
+//! Sits above `codec` (keys and records) and `executor` (operators the coprocessor runs), below everything that
 //! talks to a store through `proto`. One way in: [`Node`] implements [`StoreService`](tidewater_proto::StoreService),
 //! command in, answer out.
 //!
@@ -98,3 +98,8 @@ pub use manager::{SplitError, SplitThreshold, SplitThresholds};
 pub use mvcc::{Direction, IsolationLevel, PassableLocks, PointGetter, ScanStep, Scanner, ScannerOptions};
 pub use node::{Node, NodeError};
 pub use replicas::{ConsistencyError, ConsistencyReport, Finding, ReplicaInfo};
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

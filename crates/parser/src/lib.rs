@@ -66,3 +66,8 @@ pub use statement::{
 pub use template::{Literals, ParameterRole, parameter_roles};
 pub use transcode::{sent_position, transcode};
 pub use words::reserved_words;
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

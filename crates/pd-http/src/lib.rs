@@ -1,9 +1,8 @@
 //! The placement driver's pages for operators over HTTP: stores, regions, operators, schedulers, hot spots, settings,
 //! placement rules.
 //!
-//! Floor 6: knows the driver and JSON. Paths, names and forms are those of PD's HTTP API (`/pd/api/v1`) where they mean
-//! the same, so that programs written for that find what they look for; an error is a status and a sentence as a JSON
-//! string, as there.
+//! Sits above `pd`. Paths, names and formats follow PD's HTTP API (`/pd/api/v1`) where the meaning is the same, so that
+//! its clients work unchanged. As in that API, an error is a status code with a message as a JSON string.
 //!
 //! # Invariants
 //! * **No decision is made here**: a page asks the driver, or tells it what somebody wants, and shows the answer.

@@ -1,6 +1,6 @@
 //! The placement driver: timestamps, ids, cluster and region metadata, safe points.
 //!
-//! Floor 5, beside `kv` and `txn`, which know it only through [`tidewater_proto::PdService`]. One way in:
+//! Sits above `raft`, beside `kv` and `txn`, which know it only through [`tidewater_proto::PdService`]. One way in:
 //! [`PlacementDriver::open`] over a [`Storage`] and a [`WallClock`](tidewater_types::clock::WallClock).
 //!
 //! # Invariants
@@ -76,3 +76,8 @@ pub use schedule::{
 };
 pub use settings::{SettingSection, SettingValue};
 pub use storage::{Batch, FileStorage, LogSummary, MemoryStorage, Residence, Storage};
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -190,3 +190,8 @@ impl Plan {
         self.whole_parameters.iter().all(|index| parameters.get(*index).is_some_and(binder::is_whole))
     }
 }
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -1,7 +1,7 @@
 //! The network between components: the seams of [`tidewater_proto`] over gRPC, in both directions, and status over
 //! HTTP.
 //!
-//! Floor 1: knows the messages and the three service traits, nothing else. A
+//! Sits above `proto`, `meter` and `resource`, and depends on neither `kv` nor `pd`. A
 //! [`StoreService`](tidewater_proto::StoreService) or [`PdService`](tidewater_proto::PdService) goes in on one machine
 //! and comes out on another.
 //!

@@ -1,7 +1,7 @@
 //! Whole clusters in one thread: machines that crash, clocks that jump, disks that fail, a bad network; and checkers of
 //! what clients saw.
 //!
-//! Floor 9, above `kv`, `pd`, `txn` and `session`, whose real code runs here; nothing depends on it, and it ships with
+//! Sits above `kv`, `pd`, `txn` and `session`, whose real code runs here; nothing depends on it, and it ships with
 //! nothing. One way in: [`run`] plays one seed and says what is wrong, if anything is.
 //!
 //! # Invariants

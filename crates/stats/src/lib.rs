@@ -49,3 +49,8 @@ pub use table_stats::{
     ColumnStats, PSEUDO_ROW_COUNT, PseudoStats, StatsError, StatsProvider, TableStats, TopValue,
 };
 pub use tidb_dump::TidbDump;
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

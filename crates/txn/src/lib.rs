@@ -1,8 +1,9 @@
 //! The client of a cluster: transactions over snapshots, with a write buffer and three ways to commit; and raw keys.
 //!
-//! Floor 5, beside `kv` and `pd`, which it reaches only through the seams of [`tidewater_proto`]: [`TxnClient::new`]
-//! takes a [`PdService`](tidewater_proto::PdService) and a [`StoreConnector`](tidewater_proto::StoreConnector), and
-//! does not know whether a function call, a socket or a simulated network is behind them.
+//! Sits beside `kv` and `pd`, which it reaches only through the service traits of [`tidewater_proto`].
+//! [`TxnClient::new`] takes a [`PdService`](tidewater_proto::PdService) and a
+//! [`StoreConnector`](tidewater_proto::StoreConnector), and does not know whether they use a function call, a socket or
+//! a simulated network.
 //!
 //! # Invariants
 //! * **Reads of one [`Snapshot`] see one state**: all that was committed at or before its timestamp, and nothing else.
@@ -121,3 +122,8 @@ pub use transaction::{
     CommitGate, CommitPass, Decision, LockOptions, LockWait, Locked, PreparedTransaction, Refusal,
     Transaction, TxnKind, TxnOptions, TxnScan,
 };
+
+/// Runs the examples of the README as documentation tests.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

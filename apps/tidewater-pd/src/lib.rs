@@ -102,7 +102,7 @@ pub fn serve(settings: Settings, stop: CancellationToken) -> BoxFuture<'static, 
         }
         let ports = Ports::bind(&settings).await?;
         let folder = settings.data_dir.clone();
-        let left = || format!("cannot use the data in {}; it was left as it is", folder.display());
+        let left = || format!("cannot open the data in {}; it was not modified", folder.display());
         // Before the other log is opened, so that a refused start changes no file.
         FileDevice::verify(folder.join("raft")).with_context(left)?;
         let storage = Arc::new(FileStorage::open(&folder).with_context(left)?);

@@ -140,7 +140,7 @@ impl Settings {
         let mut config = MemberConfig::alone(&self.name, peer_url);
         config.client_urls = vec![client_url.to_owned()];
         if !self.initial_cluster.is_empty() {
-            ensure!(self.join.is_empty(), "of initial-cluster and join only one can be given");
+            ensure!(self.join.is_empty(), "initial-cluster and join are mutually exclusive");
             config.initial_cluster = parse_members(&self.initial_cluster)?;
         }
         config.initial_cluster_token.clone_from(&self.initial_cluster_token);
@@ -162,10 +162,7 @@ fn parse_members(text: &str) -> anyhow::Result<BTreeMap<String, String>> {
             member.split_once('=').with_context(|| format!("initial-cluster: {member:?} is not NAME=URL"))?;
         ensure!(!name.is_empty() && url.contains("://"), "initial-cluster: {member:?} is not NAME=URL");
         let before = members.insert(name.to_owned(), url.to_owned());
-        ensure!(
-            before.is_none(),
-            "initial-cluster: the name {name:?} is there twice; each member needs its own"
-        );
+        ensure!(before.is_none(), "initial-cluster: duplicate member name {name:?}");
     }
     Ok(members)
 }

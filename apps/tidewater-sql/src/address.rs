@@ -20,7 +20,7 @@ pub async fn own_address(pd: &[String]) -> anyhow::Result<IpAddr> {
         }
     }
     match failure {
-        Some((host, error)) => Err(error).with_context(|| format!("there is no way to {host}")),
-        None => bail!("--pd names no address"),
+        Some((host, error)) => Err(error).with_context(|| format!("no route to {host}")),
+        None => bail!("--pd has no address"),
     }
 }

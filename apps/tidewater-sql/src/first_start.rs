@@ -36,14 +36,16 @@ impl FirstStart {
                 ));
                 announce("            ALTER USER 'root'@'%' IDENTIFIED BY '...';");
             }
-            Some(_) => announce("  The data was there already: its defaults and accounts are as they were."),
+            Some(_) => {
+                announce("  The data directory already exists: its defaults and accounts are unchanged.")
+            }
             None => {}
         }
         if address.is_loopback() {
             return;
         }
         for statement in database.missing_passwords() {
-            tracing::warn!(%statement, "an account without a password is open to other machines");
+            tracing::warn!(%statement, "an account without a password accepts remote connections");
             announce(format!("  WARNING:  others can log in without a password. Run: {statement};"));
         }
     }

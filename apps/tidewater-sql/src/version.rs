@@ -12,7 +12,7 @@ pub fn parse_server_version(text: &str) -> Result<String, String> {
     let is_number = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit()) && part.parse::<u8>().is_ok();
     if numbers.split('.').count() != 3 || !numbers.split('.').all(is_number) {
         return Err(
-            "a server version is three numbers, with or without a name: 8.4.0, 8.4.0-Tidewater".to_owned()
+            "expected three numbers and an optional suffix, such as 8.4.0 or 8.4.0-Tidewater".to_owned()
         );
     }
     if text.len() > VERSION_LEN_MAX || !text.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ') {

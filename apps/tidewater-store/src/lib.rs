@@ -95,17 +95,18 @@ pub fn run(options: Options) -> anyhow::Result<()> {
 /// the CPU time spent on clearing it.
 fn spare_memory() {
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
-        tracing::debug!(%error, "the kernel goes on using huge pages");
+        tracing::debug!(%error, "failed to disable transparent huge pages");
     }
 }
 
 /// What can be done about data that no store can begin with. Damage that is met later costs single replicas, which are
 /// replaced.
-const DAMAGED: &str = "the data are damaged: if other stores have replicas of them, find the number of this one with `tidewater ctl stores`, run \
-                       `tidewater ctl store NUMBER destroyed`, and start it with an empty directory";
+const DAMAGED: &str = "the data is damaged: if other stores have replicas of it, find this store's ID with \
+     `tidewater ctl stores`, run `tidewater ctl store ID destroyed`, and restart it with an empty data \
+     directory";
 /// What can be done about a store that was emptied or written off.
-const TAKEN_AWAY: &str = "this store was taken out of the cluster, which needs nothing of its data any more: start it with an empty directory, \
-                          and it joins as a new one";
+const TAKEN_AWAY: &str = "this store was removed from the cluster, and its data is no longer needed: start it \
+     with an empty data directory to join as a new store";
 
 /// Says what can be done, where somebody can do something.
 fn advise<E: std::error::Error + Send + Sync + 'static>(
@@ -150,7 +151,7 @@ fn serve_with(
         };
         check_copies(&*pd, settings.raftstore.replicated).await?;
         let folder = settings.storage.data_dir.clone();
-        let left = || format!("cannot use the data in {}; it was left as it is", folder.display());
+        let left = || format!("cannot open the data in {}; it was not modified", folder.display());
         let is_damaged = |error: &EngineError| matches!(error, EngineError::Corrupt { .. });
         let engine = VerifiedEngine::new(folder.join("kv"));
         let engine = engine.map_err(advise(DAMAGED, is_damaged)).with_context(left)?;
@@ -214,7 +215,7 @@ fn serve_with(
         let served = tokio::select! {
             served = server.run(routes, serving) => served.map_err(anyhow::Error::from),
             // Others lead its regions as soon as it is gone.
-            reason = node.failed() => Err(anyhow!("the store in {} cannot write any more: {reason}", folder.display())),
+            reason = node.failed() => Err(anyhow!("the store in {} can no longer write: {reason}", folder.display())),
         };
         stop.cancel();
         let _ = leaving.await;
@@ -248,13 +249,13 @@ async fn check_copies(pd: &dyn PdService, is_replicated: bool) -> anyhow::Result
     let config = pd.get_cluster_config(Default::default()).await?;
     ensure!(
         !(is_replicated && config.has_single_copies),
-        "regions of this cluster have one copy each: start the store with --replicated false, or the placement driver with \
-         --max-replicas above 1"
+        "this cluster has one replica per region: start the store with --replicated false, or the placement \
+         driver with --max-replicas above 1"
     );
     ensure!(
         is_replicated || config.has_single_copies,
-        "regions of this cluster have several copies: start the store with --replicated true, or the placement driver with \
-         --max-replicas 1"
+        "this cluster has multiple replicas per region: start the store with --replicated true, or the \
+         placement driver with --max-replicas 1"
     );
     Ok(())
 }

@@ -25,7 +25,7 @@ struct Wanted {
 
 async fn check_consistency(State(node): State<Weak<Node>>, Query(wanted): Query<Wanted>) -> Response {
     let Some(node) = node.upgrade() else {
-        return (StatusCode::SERVICE_UNAVAILABLE, "the store is closing\n").into_response();
+        return (StatusCode::SERVICE_UNAVAILABLE, "the store is shutting down\n").into_response();
     };
     match node.check_consistency(wanted.region).await {
         Ok(report) => Json(report).into_response(),

@@ -91,13 +91,16 @@ impl Place {
             let opened = KeyValueStore::open(options).await;
             let opened = opened.with_context(|| {
                 let folder = folder.display();
-                format!("cannot open {folder}; if a server with --cluster runs there, name its placement driver with --pd")
+                format!(
+                    "cannot open {folder}; if a server with --cluster is using it, specify its placement \
+                     driver with --pd"
+                )
             })?;
             return Ok(Opened { client: opened.client, pd: opened.pd });
         }
         let channels = ChannelOptions { security: self.tls.into(), ..ChannelOptions::default() };
         let Some(pd) = GrpcPd::wait_for(&self.pd, channels.clone(), stop).await? else {
-            bail!("stopped before the placement driver answered")
+            bail!("interrupted before the placement driver responded")
         };
         let connector = Arc::new(GrpcConnector::new(channels));
         Ok(Opened { client: TxnClient::new(pd.clone(), connector, TxnConfig::default()), pd })
@@ -114,7 +117,7 @@ pub fn run_backup(options: Backup) -> anyhow::Result<()> {
     let log = options.place.log_level.clone();
     tidewater_daemon::serve(&log, |compute, stop| async move {
         if let Some(folder) = options.place.data.as_ref().filter(|folder| !folder.is_dir()) {
-            bail!("{} is not there", folder.display());
+            bail!("{} does not exist", folder.display());
         }
         let (bar, job) = (progress_bar("Backing up")?, JobReporter::backup(&options.to));
         let show = |progress: Progress| {
@@ -140,7 +143,7 @@ pub fn run_backup(options: Backup) -> anyhow::Result<()> {
         };
         let manifest = tokio::select! {
             made = made => made?,
-            () = stop.cancelled() => bail!("stopped; {} is no backup", options.to.display()),
+            () = stop.cancelled() => bail!("interrupted; the backup in {} is incomplete", options.to.display()),
         };
         bar.finish_and_clear();
         println!(
@@ -177,7 +180,7 @@ pub fn run_restore(options: Restore) -> anyhow::Result<()> {
         };
         let manifest = tokio::select! {
             done = job.run(&*opened.pd, restore(&opened.client, &wanted, &show)) => done?,
-            () = stop.cancelled() => bail!("stopped; go on with --resume"),
+            () = stop.cancelled() => bail!("interrupted; continue with --resume"),
         };
         bar.finish_and_clear();
         println!(
@@ -206,7 +209,7 @@ async fn restore_archive(options: Restore, compute: Handle, stop: &CancellationT
     };
     let restoring = job.run(&*opened.pd, plan.restore_cluster(&opened.client, options.resume, &show));
     let restored = stop.run_until_cancelled(restoring).await;
-    let restored = restored.with_context(|| format!("stopped; continue with --resume --at {time}"))??;
+    let restored = restored.with_context(|| format!("interrupted; continue with --resume --at {time}"))??;
     bar.finish_and_clear();
     println!("Restored {} from {location} as of timestamp {time}.", Size::b(restored.bytes));
     Ok(())

@@ -184,12 +184,13 @@ pub async fn serve(
     let host = sql.host.clone();
     let ip = host.parse::<IpAddr>().ok();
     if ip.is_some_and(|address| address.is_unspecified()) {
-        bail!("--cluster needs an address that others can reach, not {host}: give --host");
+        bail!("--cluster requires an address that other machines can reach, not {host}; specify --host");
     }
     ensure!(
         options.replicas > 1,
-        "--cluster needs two --replicas at least: it has the data on several stores, which then may fail. Single copies that are spread over \
-         stores are kept by `tidewater playground --replicas 1`, or by tidewater-pd and tidewater-store"
+        "--cluster requires --replicas of at least 2, so that the data survives the failure of a store. For \
+         an unreplicated cluster, use `tidewater playground --replicas 1`, or tidewater-pd and \
+         tidewater-store"
     );
     let security = Security::from(options.tls);
     let pd_address = format!("{host}:{}", options.pd_port);
@@ -219,7 +220,8 @@ pub async fn serve(
     announce(format!("Others join with:  tidewater join --pd {pd_address}"));
     if ip.is_some_and(|address| address.is_loopback()) || host == "localhost" {
         announce(
-            "  from this machine only: for other machines, start this server with --host and an address that they reach",
+            "  from this machine only: for other machines, start this server with --host and an address \
+             that they can reach",
         );
     }
     // In the order in which they are stopped, from the last to the first.
@@ -233,7 +235,7 @@ pub async fn serve(
 fn verify_files(data: &Path) -> anyhow::Result<()> {
     let _locked =
         tidewater::DataDirectory::verify(data).map_err(|error| crate::recovery::refusal(&error, data))?;
-    let refusal = || format!("cannot use the Raft logs in {}; the data was left as it is", data.display());
+    let refusal = || format!("cannot open the Raft logs in {}; the data was not modified", data.display());
     if RocksDevice::exists(data.join("raft")) {
         RocksDevice::verify(data.join("raft")).with_context(refusal)?;
     }
@@ -296,7 +298,7 @@ impl Parts {
         let mut outcome = Ok(());
         for (name, stop, task) in self.running.into_iter().rev() {
             stop.cancel();
-            let ended = task.await.context("a part of the server panicked").and_then(|ended| ended);
+            let ended = task.await.context("a server component panicked").and_then(|ended| ended);
             outcome = outcome.and(ended.with_context(|| format!("the {name}")));
         }
         outcome
@@ -317,7 +319,7 @@ mod tests {
         parts.add("steady part", |stop| steady(stop).boxed());
         parts.add("other", |_| async { panic!("on purpose") }.boxed());
         let error = format!("{:#}", parts.run().await.unwrap_err());
-        assert!(error.starts_with("the other: a part of the server panicked"), "{error}");
+        assert!(error.starts_with("the other: a server component panicked"), "{error}");
     }
 
     #[tokio::test]

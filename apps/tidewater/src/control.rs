@@ -99,7 +99,7 @@ impl ControlSocket {
         let router = router.with_state(Served { client, pd, stop: stop.clone() });
         let served = axum::serve(self.listener, router).with_graceful_shutdown(stop.cancelled_owned()).await;
         if let Err(error) = served {
-            tracing::warn!(%error, "the socket in the data directory is not served any more");
+            tracing::warn!(%error, "the control socket stopped accepting connections");
         }
         let _ = std::fs::remove_file(&self.path);
     }
@@ -120,7 +120,7 @@ async fn back_up(State(served): State<Served>, Json(wanted): Json<Wanted>) -> Bo
 }
 
 async fn carry_out(served: Served, wanted: Wanted, lines: mpsc::Sender<String>) {
-    tracing::info!(to = %wanted.to.display(), "a backup begins");
+    tracing::info!(to = %wanted.to.display(), "backup started");
     let options = BackupOptions { at: wanted.at.map(StartTs::new), ..BackupOptions::new(&wanted.to) };
     let job = JobReporter::backup(&wanted.to);
     let show = |progress @ Progress { pairs, bytes, done, total }| {
@@ -139,7 +139,7 @@ async fn carry_out(served: Served, wanted: Wanted, lines: mpsc::Sender<String>) 
     let last = match job.run(&*served.pd, made).await {
         Ok(manifest) => json!({ "manifest": manifest }),
         Err(error) => {
-            tracing::warn!(to = %wanted.to.display(), %error, "there is no backup");
+            tracing::warn!(to = %wanted.to.display(), %error, "backup failed");
             json!({ "error": error })
         }
     };
@@ -162,7 +162,8 @@ pub async fn ask_for_backup(
         }
         Err(error) => {
             let socket = folder.join(NAME);
-            return Err(error).with_context(|| format!("cannot speak to the server at {}", socket.display()));
+            return Err(error)
+                .with_context(|| format!("cannot connect to the server at {}", socket.display()));
         }
     };
     let wanted = Wanted { to: std::path::absolute(to)?, at };
@@ -178,7 +179,7 @@ pub async fn ask_for_backup(
     let status = response.status();
     let (mut body, mut unread) = (response.into_body(), Vec::new());
     while let Some(frame) = body.frame().await {
-        let frame = frame.context("the server is gone; there is no backup")?;
+        let frame = frame.context("lost the connection to the server; the backup failed")?;
         if let Some(data) = frame.data_ref() {
             unread.extend_from_slice(data);
         }
@@ -186,12 +187,12 @@ pub async fn ask_for_backup(
             && let Some(end) = unread.iter().position(|byte| *byte == b'\n')
         {
             let line: Vec<u8> = unread.drain(..=end).collect();
-            match serde_json::from_slice(&line).context("the server's answer cannot be understood")? {
+            match serde_json::from_slice(&line).context("invalid response from the server")? {
                 Line::Progress { pairs, bytes, done, total } => show(Progress { pairs, bytes, done, total }),
                 Line::Manifest(manifest) => return Ok(Some(manifest)),
                 Line::Error(error) => bail!("{error}"),
             }
         }
     }
-    bail!("the server made no backup ({status}): {}", String::from_utf8_lossy(&unread).trim())
+    bail!("the backup failed on the server ({status}): {}", String::from_utf8_lossy(&unread).trim())
 }

@@ -83,9 +83,9 @@ struct Member {
 
 /// Starts the cluster, follows it, stops it at Ctrl-C or when one of its processes ends.
 pub fn run(options: &Options) -> anyhow::Result<()> {
-    ensure!(options.stores >= 1, "a cluster needs a store");
-    ensure!(options.replicas >= 1, "a region needs a copy");
-    ensure!(options.pds >= 1, "a cluster needs a member of the placement driver");
+    ensure!(options.stores >= 1, "a cluster needs at least one store");
+    ensure!(options.replicas >= 1, "a region needs at least one replica");
+    ensure!(options.pds >= 1, "a cluster needs at least one PD member");
     let stop = watch_for_the_end(options)?;
     follow(&mut Cluster::start(options)?.0, &stop)
 }
@@ -238,7 +238,7 @@ fn follow(members: &mut [Member], stop: &mpsc::Receiver<()>) -> anyhow::Result<(
                 if stop.recv_timeout(LOOK_INTERVAL).is_ok() {
                     return Ok(());
                 }
-                bail!("{} ended ({status}); the others are stopped", member.name);
+                bail!("{} exited ({status}); stopping the other processes", member.name);
             }
         }
     }
@@ -269,7 +269,7 @@ fn watch_for_the_end(options: &Options) -> anyhow::Result<mpsc::Receiver<()>> {
 fn stop_all(members: Vec<Member>) {
     for mut member in members.into_iter().rev() {
         if let Err(error) = member.stop() {
-            eprintln!("{} did not stop in order: {error:#}", member.name);
+            eprintln!("{} did not shut down cleanly: {error:#}", member.name);
             let _ = member.child.kill();
             let _ = member.child.wait();
         }
@@ -285,7 +285,7 @@ impl Member {
         config: Option<&Path>,
         arguments: &[&str],
     ) -> anyhow::Result<Self> {
-        let program = std::env::current_exe().context("cannot find this program")?;
+        let program = std::env::current_exe().context("cannot find the path of this executable")?;
         let mut command = Command::new(program);
         command.arg(role).args(arguments).args(["--stop-with-stdin", "--log-level", &options.log_level]);
         // The addresses are read from the text of the output.
@@ -308,7 +308,7 @@ impl Member {
             Err(_) => {
                 let _ = child.kill();
                 let status = child.wait()?;
-                bail!("{name} did not get ready ({status}); see what it said above")
+                bail!("{name} failed to start ({status}); see its output above")
             }
         }
     }
@@ -324,7 +324,7 @@ impl Member {
             }
             thread::park_timeout(LOOK_INTERVAL);
         }
-        bail!("it still ran after {} seconds", STOP_PATIENCE.as_secs())
+        bail!("still running after {} seconds", STOP_PATIENCE.as_secs())
     }
 }
 

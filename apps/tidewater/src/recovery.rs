@@ -56,5 +56,5 @@ pub fn refusal(error: &OpenError, data: &Path) -> anyhow::Error {
         true => " Restore the files or a backup, or run `tidewater check` and `tidewater salvage`.",
         false => "",
     };
-    anyhow!("{error}\nThe data in {} was left as it is.{advice}", data.display())
+    anyhow!("{error}\nThe data in {} was not modified.{advice}", data.display())
 }

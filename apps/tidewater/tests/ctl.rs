@@ -198,7 +198,7 @@ async fn hot_spots(cluster: &ClusterProcess, ctl: &Ctl) {
 /// Rules are taken, shown and removed, and regions are cut at their borders.
 async fn rules(ctl: &Ctl) {
     let refusal = ctl.refusal(&["rules", "set", r#"{"id": "r", "role": "voter", "count": 3, "weight": 1}"#]);
-    assert!(refusal.contains("rules cannot have \"weight\""), "{refusal}");
+    assert!(refusal.contains("unsupported rule field \"weight\""), "{refusal}");
     assert!(ctl.refusal(&["rules", "set", "{"]).contains("not JSON"));
     // The key "y".
     let border = "7900000000000000F8";
@@ -220,22 +220,22 @@ async fn rules(ctl: &Ctl) {
 
 fn refusals(ctl: &Ctl, region: &str) {
     for (arguments, words) in [
-        (&["store", "999"][..], "404 Not Found: store 999 is not known"),
-        (&["region", "999999"], "region 999999 is not known"),
-        (&["region", "--key", "xyz"], "not of hexadecimal digits"),
-        (&["operators", "add", "add-peer", region, "999"], "409 Conflict: store 999 cannot do that"),
+        (&["store", "999"][..], "404 Not Found: store 999 not found"),
+        (&["region", "999999"], "region 999999 not found"),
+        (&["region", "--key", "xyz"], "not hexadecimal"),
+        (&["operators", "add", "add-peer", region, "999"], "409 Conflict: store 999 is not a valid target"),
         (&["operators", "cancel", region], "has no operator"),
         (&["operators", "add", "merge-region", region, region], "409 Conflict: region"),
-        (&["operators", "add", "split-region", region, "--policy", "halves"], "\"halves\" is not a policy"),
+        (&["operators", "add", "split-region", region, "--policy", "halves"], "unknown policy \"halves\""),
         (
             &["operators", "add", "split-region", region, "--policy", "usekey", "--keys", "00"],
-            "cannot be cut there",
+            "invalid split keys",
         ),
-        (&["operators", "add", "scatter-region", "999999"], "not known"),
+        (&["operators", "add", "scatter-region", "999999"], "not found"),
         (&["store", "1", "weight", "1", "5000"], "is not between 0 and 1000"),
         (&["config", "set", "max-replicas", "many"], "400 Bad Request: max-replicas"),
-        (&["config", "set", "no/such setting", "1"], "there is no setting"),
-        (&["schedulers", "pause", "no such?", "1"], "there is no scheduler"),
+        (&["config", "set", "no/such setting", "1"], "unknown setting"),
+        (&["schedulers", "pause", "no such?", "1"], "unknown scheduler"),
         (&["members", "remove", "pd-9"], "no such member"),
     ] {
         let refusal = ctl.refusal(arguments);
@@ -349,7 +349,7 @@ fn a_cluster_with_tls_answers_who_shows_a_certificate() {
         (run(&with(&theirs)), "certificate"),
         (ctl.run(&["members"]), "--cacert"),
         (ctl.run(&["--cacert", &ours[0], "members"]), "--cert"),
-        (run(&with(&[ours[0].clone(), ours[1].clone(), theirs[2].clone()])), "do not fit"),
+        (run(&with(&[ours[0].clone(), ours[1].clone(), theirs[2].clone()])), "does not match"),
         (
             run(&with(&["none".to_owned(), ours[1].clone(), ours[2].clone()])),
             "cannot read certificates from none",

@@ -57,9 +57,9 @@ async fn stores_say_where_they_are() {
         assert!(!output.status.success(), "{labels}");
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
-    assert!(join("zone").contains("a label is KEY=VALUE"));
+    assert!(join("zone").contains("expected KEY=VALUE"));
     let refusal = join("zone=a b");
-    assert!(refusal.contains("\"zone\" = \"a b\" is refused"), "{refusal}");
+    assert!(refusal.contains("invalid label \"zone\" = \"a b\""), "{refusal}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

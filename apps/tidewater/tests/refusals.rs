@@ -76,7 +76,7 @@ async fn damaged_data_is_refused_with_the_reason_and_left_alone() {
     let assert_refused = |damaged: &Path| {
         let before = contents(folder.path());
         let said = refused(folder.path(), 0);
-        assert!(said.contains("was left as it is") && said.contains("tidewater salvage"), "{said}");
+        assert!(said.contains("was not modified") && said.contains("tidewater salvage"), "{said}");
         assert!(refused_with(&["check", data]).contains("is damaged"), "{}", damaged.display());
         assert!(before == contents(folder.path()), "files changed after damage to {}", damaged.display());
     };
@@ -124,8 +124,8 @@ fn parts_that_would_not_find_each_other_are_refused_with_the_option_that_helps()
     let everywhere = "0.0.0.0:0";
     for (said, words) in [
         (store(&["--addr", everywhere]), "--advertise-addr"),
-        (store(&["--addr", "127.0.0.1:0"]), "one copy each"),
-        (refused_with(&["join", "--pd", &url, "--data", &data("store")]), "one copy each"),
+        (store(&["--addr", "127.0.0.1:0"]), "one replica per region"),
+        (refused_with(&["join", "--pd", &url, "--data", &data("store")]), "one replica per region"),
         (
             refused_with(&["pd", "--client-urls", everywhere, "--data-dir", &data("other")]),
             "--advertise-client-urls",

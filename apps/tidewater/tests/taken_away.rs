@@ -32,7 +32,7 @@ async fn machines_are_taken_away_and_nothing_is_missing() {
     cluster.stores[0].stop();
     assert!(!store_ids(&ctl).contains(&emptied));
     let refusal = cluster.stores[0].refused();
-    assert!(refusal.contains("taken out of the cluster"), "{refusal}");
+    assert!(refusal.contains("removed from the cluster"), "{refusal}");
     until("all regions have their replicas elsewhere", || is_placed(&ctl, &[emptied])).await;
     transfers.progress().await;
 

@@ -257,7 +257,7 @@ async fn sample_rows(
         if !is_sampled {
             builder.push(&chunk).map_err(|error| sql_error(ErrorCode::UnknownError, error.to_string()))?;
         } else if !(0..chunk.num_rows()).all(take) {
-            return Err(sql_error(ErrorCode::UnknownError, "a store's sample cannot be read"));
+            return Err(sql_error(ErrorCode::UnknownError, "cannot decode a sample from a store"));
         }
         memory.resize(builder.sample().memory_size()).map_err(from_exec)?;
         progress(builder.sample().row_count);

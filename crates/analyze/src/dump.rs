@@ -51,7 +51,7 @@ pub fn load_stats<'a>(
             let reason = std::error::Error::source(&error).map(ToString::to_string).unwrap_or_default();
             sql_error(
                 ErrorCode::UnknownError,
-                format!("Load Stats: the file is no dump of statistics: {reason}"),
+                format!("Load Stats: the file is not a statistics dump: {reason}"),
             )
         })?;
         let privileges = &cx.privileges;
@@ -94,7 +94,7 @@ pub fn load_stats<'a>(
             .collect();
         if !left.is_empty() {
             let message =
-                format!("Load Stats: the file has nothing that fits the columns {}", left.join(", "));
+                format!("Load Stats: the file has no matching statistics for columns {}", left.join(", "));
             cx.warnings.push(Warning::new(ErrorCode::UnknownError, message));
         }
         statistics.store_stats(&cx.services, table.id, stats).await

@@ -85,7 +85,13 @@ impl PartitionRecords {
             for (id, row) in self.select("stats", &format!("partition_id IN ({})", ids.join(", "))).await? {
                 match TableStats::from_json(&row[0]) {
                     Ok(stats) => drop(all.insert(id, Arc::new(stats))),
-                    Err(error) => tracing::warn!(%error, partition = id.0, "the table's statistics are used"),
+                    Err(error) => {
+                        tracing::warn!(
+                            %error,
+                            partition = id.0,
+                            "failed to load partition statistics; using the table's statistics"
+                        )
+                    }
                 }
             }
         }

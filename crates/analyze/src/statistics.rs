@@ -177,7 +177,7 @@ impl Statistics {
             for row in session.query(&sql).await? {
                 match (row[0].parse(), TableStats::from_json(&row[1])) {
                     (Ok(table), Ok(loaded)) => self.take_stats(services, TableId(table), loaded).await?,
-                    _ => tracing::warn!(table = row[0], "stored statistics cannot be read and are ignored"),
+                    _ => tracing::warn!(table = row[0], "ignoring unreadable stored statistics"),
                 }
             }
             self.fit_statistics(services);

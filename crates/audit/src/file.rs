@@ -31,7 +31,7 @@ impl LogFile {
         }
         let mut file = File::options().read(true).append(true).create(true).mode(0o600).open(path)?;
         if matches!(file.try_lock(), Err(fs::TryLockError::WouldBlock)) {
-            return Err(io::Error::other("another server writes to it"));
+            return Err(io::Error::other("another server is writing to it"));
         }
         let mut start = Vec::new();
         (&file).take(LINE_START.len() as u64).read_to_end(&mut start)?;

@@ -95,7 +95,7 @@ async fn keyspaces(pd: &dyn PdService) -> Result<Vec<KeyspaceEntry>, PdError> {
     for _ in 1..KEYSPACE_ATTEMPTS_MAX {
         match pd.keyspaces().await {
             Ok(known) => return Ok(known.into_iter().map(KeyspaceEntry::from).collect()),
-            Err(error) => tracing::warn!(%error, "the keyspaces are not known yet; trying again"),
+            Err(error) => tracing::warn!(%error, "failed to list keyspaces; retrying"),
         }
         sleep(KEYSPACE_PAUSE).await;
     }

@@ -18,10 +18,10 @@ pub enum BackupError {
         source: std::io::Error,
     },
     /// The directory of a new backup has something in it.
-    #[error("{0} is not empty: a backup needs a directory of its own")]
+    #[error("{0} is not empty: a backup requires an empty directory")]
     NotEmptyFolder(PathBuf),
     /// There is no manifest.
-    #[error("{0} holds no backup, or one that was not finished: it has no manifest")]
+    #[error("{0} has no manifest: it is not a backup, or the backup did not finish")]
     NoManifest(PathBuf),
     /// The manifest cannot be understood.
     #[error("the manifest {path} is damaged: {reason}")]
@@ -32,7 +32,9 @@ pub enum BackupError {
         reason: String,
     },
     /// Made by a later release.
-    #[error("the backup has format {found}, this program reads formats up to {supported}: use a newer one")]
+    #[error(
+        "the backup has format {found}, but this release supports up to {supported}; use a newer release"
+    )]
     NewerFormat {
         /// The backup's.
         found: u32,
@@ -48,7 +50,7 @@ pub enum BackupError {
         reason: String,
     },
     /// Versions as of the timestamp may have been removed already.
-    #[error("there is no database as of {at} any more: garbage was collected up to {safe_point}")]
+    #[error("cannot back up as of {at}: it is older than the GC safe point {safe_point}")]
     Collected {
         /// The backup's timestamp.
         at: TimeStamp,
@@ -56,7 +58,7 @@ pub enum BackupError {
         safe_point: TimeStamp,
     },
     /// The timestamp has not come, or never was.
-    #[error("there is no database as of {at}: the cluster's clock tells {now}")]
+    #[error("cannot back up as of {at}: the current time is {now}")]
     NoSuchTime {
         /// The wanted timestamp.
         at: TimeStamp,
@@ -64,13 +66,12 @@ pub enum BackupError {
         now: TimeStamp,
     },
     /// There are keys where a backup is to be restored.
-    #[error(
-        "the cluster is not empty: restore into one that nobody has written to and no SQL node has served yet"
-    )]
+    #[error("the cluster is not empty: restore into a new cluster before starting any SQL node")]
     NotEmptyCluster,
     /// A restore began there and did not end.
     #[error(
-        "the restore of a backup as of {at} did not end here: go on with that backup and --resume, or take an empty cluster"
+        "the restore of a backup as of {at} is unfinished: continue it with that backup and --resume, or \
+         use an empty cluster"
     )]
     Unfinished {
         /// The timestamp of the backup that was being restored.
@@ -89,7 +90,7 @@ pub enum BackupError {
         found: u32,
     },
     /// The cluster's clock is behind.
-    #[error("the cluster's clock ({now}) is behind the time of the backup ({at}): wait, or set it right")]
+    #[error("the cluster's clock ({now}) is earlier than the backup time ({at}): wait, or correct the clock")]
     ClockBehind {
         /// The cluster's timestamp.
         now: TimeStamp,
@@ -100,10 +101,10 @@ pub enum BackupError {
     #[error(transparent)]
     Txn(#[from] TxnError),
     /// The placement driver.
-    #[error("the placement driver: {0}")]
+    #[error("PD request failed: {0}")]
     Pd(#[from] PdError),
     /// A task ended before its work did.
-    #[error("a task of the backup was stopped")]
+    #[error("a backup task was canceled")]
     Stopped,
 }
 

@@ -149,7 +149,7 @@ impl FileReader {
         reader.fill(&mut magic)?;
         match magic == *MAGIC {
             true => Ok(reader),
-            false => Err(BackupError::damaged(&reader.path, "it does not begin as a file of a backup")),
+            false => Err(BackupError::damaged(&reader.path, "invalid backup file header")),
         }
     }
 
@@ -171,7 +171,7 @@ impl FileReader {
             0 if self.expected.is_some_and(|expected| expected != self.found) => {
                 return Err(BackupError::damaged(
                     &self.path,
-                    "its pairs do not add up to the counts in the manifest",
+                    "its key-value counts do not match the manifest",
                 ));
             }
             0 => return Ok(None),
@@ -181,16 +181,19 @@ impl FileReader {
         let mut crc = [0; 4];
         self.fill(&mut crc)?;
         if len > BLOCK_BYTES_MAX {
-            return Err(BackupError::damaged(&self.path, format!("a block claims to have {len} bytes")));
+            return Err(BackupError::damaged(&self.path, format!("invalid block length of {len} bytes")));
         }
         let mut packed = vec![0; len];
         self.fill(&mut packed)?;
         if crc32fast::hash(&packed) != u32::from_le_bytes(crc) {
-            return Err(BackupError::damaged(&self.path, "the checksum of a block is wrong"));
+            return Err(BackupError::damaged(&self.path, "block checksum mismatch"));
         }
         let claimed = packed.first_chunk::<4>().map_or(0, |size| u32::from_le_bytes(*size) as usize);
         if claimed > BLOCK_BYTES_MAX {
-            return Err(BackupError::damaged(&self.path, format!("a block claims to hold {claimed} bytes")));
+            return Err(BackupError::damaged(
+                &self.path,
+                format!("invalid uncompressed block length of {claimed} bytes"),
+            ));
         }
         let block = lz4_flex::decompress_size_prepended(&packed)
             .map_err(|error| BackupError::damaged(&self.path, error))?;
@@ -201,7 +204,7 @@ impl FileReader {
                     pairs.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum::<u64>();
                 Ok(Some(pairs))
             }
-            None => Err(BackupError::damaged(&self.path, "a block ends within a pair")),
+            None => Err(BackupError::damaged(&self.path, "a block ends in the middle of a key-value pair")),
         }
     }
 
@@ -260,6 +263,6 @@ fn check(path: &Path, entry: &FileEntry) -> Result<(), BackupError> {
     std::io::copy(&mut file, &mut hash).map_err(BackupError::io(path))?;
     match hex::encode(hash.finalize()) == entry.sha256 {
         true => Ok(()),
-        false => Err(BackupError::damaged(path, "its SHA-256 is another")),
+        false => Err(BackupError::damaged(path, "SHA-256 checksum mismatch")),
     }
 }

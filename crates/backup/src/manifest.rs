@@ -127,7 +127,7 @@ impl Manifest {
         let format = value.get("format").and_then(serde_json::Value::as_u64);
         let found = format.and_then(|format| u32::try_from(format).ok());
         match found {
-            None | Some(0) => return Err(damaged("it tells no format".to_owned())),
+            None | Some(0) => return Err(damaged("it has no format version".to_owned())),
             Some(found) if found > FORMAT => {
                 return Err(BackupError::NewerFormat { found, supported: FORMAT });
             }
@@ -136,7 +136,7 @@ impl Manifest {
         let manifest: Self = serde_json::from_value(value).map_err(|error| damaged(error.to_string()))?;
         let is_plain = |name: &str| !name.is_empty() && Path::new(name).file_name() == Some(name.as_ref());
         match manifest.files.iter().find(|file| !is_plain(&file.name)) {
-            Some(file) => Err(damaged(format!("{:?} is not the name of a file in it", file.name))),
+            Some(file) => Err(damaged(format!("invalid file name {:?}", file.name))),
             None => Ok(manifest),
         }
     }

@@ -61,7 +61,7 @@ impl Protection<'_> {
     pub(crate) async fn end(&self) {
         // It runs out by itself.
         if let Err(error) = self.ask(0).await {
-            tracing::info!(%error, "the placement driver keeps garbage for the backup a while longer");
+            tracing::info!(%error, "failed to remove the backup's GC barrier; it will expire");
         }
     }
 
@@ -90,7 +90,7 @@ where
             Err(error @ BackupError::Collected { .. }) => return error,
             Err(error) if renewed.elapsed() >= PROTECTION => return error,
             Err(error) => {
-                tracing::warn!(%error, "garbage collection was not told of the backup; trying again")
+                tracing::warn!(%error, "failed to renew the backup's GC barrier; retrying")
             }
         }
     }

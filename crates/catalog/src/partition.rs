@@ -232,7 +232,7 @@ impl TryFrom<u8> for PartitionMethod {
             2 => PartitionMethod::Hash,
             3 => PartitionMethod::List,
             4 => PartitionMethod::Key,
-            other => return Err(format!("partitioning {other} is unknown")),
+            other => return Err(format!("unknown partitioning type {other}")),
         })
     }
 }

@@ -83,16 +83,16 @@ impl PlacementPolicy {
         for are_learners in [false, true] {
             let of_role = all.iter().filter(|replicas| replicas.are_learners == are_learners);
             if of_role.fold(0u32, |sum, replicas| sum.saturating_add(replicas.count)) > REPLICAS_MAX {
-                return Err(format!("there are at most {REPLICAS_MAX} voters, and as many learners"));
+                return Err(format!("at most {REPLICAS_MAX} voters and as many learners are allowed"));
             }
         }
         if all.iter().all(|replicas| replicas.are_learners) {
-            return Err("it asks for no voter".to_owned());
+            return Err("it specifies no voters".to_owned());
         }
         if let Some((key, value)) =
             all.iter().find_map(|own| own.required.iter().find(|label| own.contradicts(label)))
         {
-            return Err(format!("no store can have {key}={value} and what else is asked"));
+            return Err(format!("the constraint {key}={value} conflicts with another constraint"));
         }
         Ok(all)
     }
@@ -100,7 +100,7 @@ impl PlacementPolicy {
     fn count(&self, name: &str) -> Result<Option<u32>, String> {
         let parse = |text: &str| text.parse().ok().filter(|count| *count <= REPLICAS_MAX);
         self.option(name)
-            .map(|text| parse(text).ok_or_else(|| format!("{name} is at most {REPLICAS_MAX}")))
+            .map(|text| parse(text).ok_or_else(|| format!("{name} must be at most {REPLICAS_MAX}")))
             .transpose()
     }
 
@@ -110,7 +110,7 @@ impl PlacementPolicy {
                 .iter()
                 .any(|name| self.option(name).is_some())
             {
-                return Err("CONSTRAINTS with numbers describe all voters".to_owned());
+                return Err("CONSTRAINTS with replica counts must describe all voters".to_owned());
             }
             return self.of_role("CONSTRAINTS", None, 0);
         }
@@ -139,7 +139,9 @@ impl PlacementPolicy {
             return Ok(vec![Replicas::with(count.unwrap_or(default), [common, inside(text, '[', ']')?])?]);
         }
         if count.is_some() {
-            return Err(format!("{name} with numbers cannot stand beside another number of these replicas"));
+            return Err(format!(
+                "{name} with replica counts cannot be combined with another count for these replicas"
+            ));
         }
         let entry = |entry: &str| {
             let parts =
@@ -154,7 +156,7 @@ impl PlacementPolicy {
     /// PRIMARY_REGION and REGIONS mean the label `region`.
     fn by_regions(&self, voters: u32) -> Result<Vec<Replicas>, String> {
         if self.options.keys().any(|name| name.ends_with("CONSTRAINTS") && self.option(name).is_some()) {
-            return Err("PRIMARY_REGION, REGIONS and SCHEDULE cannot stand beside constraints".to_owned());
+            return Err("PRIMARY_REGION, REGIONS and SCHEDULE cannot be combined with constraints".to_owned());
         }
         let mut others = items(self.option("REGIONS").unwrap_or_default());
         let primary = self.option("PRIMARY_REGION").filter(|primary| others.contains(primary));
@@ -244,7 +246,7 @@ pub fn named_policy(name: &str) -> Option<CiName> {
 
 fn inside(text: &str, open: char, close: char) -> Result<&str, String> {
     let inner = text.strip_prefix(open).and_then(|text| text.strip_suffix(close));
-    inner.ok_or_else(|| format!("'{text}' is not between {open} and {close}"))
+    inner.ok_or_else(|| format!("'{text}' must be enclosed in {open} and {close}"))
 }
 
 fn unquoted(text: &str) -> &str {

@@ -77,7 +77,7 @@ impl TryFrom<u8> for SchemaState {
             3 => SchemaState::WriteReorg,
             4 => SchemaState::DeleteReorg,
             5 => SchemaState::Public,
-            other => return Err(format!("schema state {other} is unknown")),
+            other => return Err(format!("unknown schema state {other}")),
         })
     }
 }

@@ -54,7 +54,7 @@ pub(crate) mod field_type {
         use serde::de::Error;
         let stored = Stored::deserialize(deserializer)?;
         let code = TypeCode::try_from(stored.code)
-            .map_err(|_| D::Error::custom(format_args!("column type {} is unknown", stored.code)))?;
+            .map_err(|_| D::Error::custom(format_args!("unknown column type {}", stored.code)))?;
         let mut field_type = FieldType::new(code);
         field_type.flags = TypeFlags::from_bits_truncate(stored.flags);
         field_type.length = stored.length;

@@ -232,7 +232,7 @@ impl KeyColumn {
         match (value, kept) {
             (Datum::Bytes(_), None) if self.text == Text::Weights => {
                 // The weights are not the text.
-                return Err(DecodeError::Invalid("index entry: it lacks the text of a column"));
+                return Err(DecodeError::Invalid("index entry: a column's restored data is missing"));
             }
             (Datum::Bytes(text), Some(count)) => {
                 let count = usize::try_from(row::decode_u64(count)?).ok();

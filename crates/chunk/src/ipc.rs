@@ -21,10 +21,10 @@ use crate::value::arrow_type;
 #[derive(Debug, thiserror::Error)]
 pub enum IpcError {
     /// Arrow refuses the stream.
-    #[error("an Arrow IPC stream cannot be read: {0}")]
+    #[error("cannot read an Arrow IPC stream: {0}")]
     Arrow(#[from] ArrowError),
     /// The stream ends in the middle of a message.
-    #[error("an Arrow IPC stream ends early")]
+    #[error("truncated Arrow IPC stream")]
     Truncated,
 }
 

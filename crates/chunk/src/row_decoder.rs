@@ -68,19 +68,19 @@ impl ColumnToDecode {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RowDecodeError {
     /// The first byte is not that of row format v2.
-    #[error("a row of unknown format {0}")]
+    #[error("unknown row format {0}")]
     UnknownFormat(u8),
     /// The row ends early, or an offset points outside.
-    #[error("a row ends in the middle")]
+    #[error("truncated row")]
     Truncated,
     /// A value is not of its column's form.
-    #[error("a malformed {0} in a row")]
+    #[error("malformed {0} in a row")]
     Malformed(&'static str),
     /// The key's handle is not of the table's kind.
-    #[error("a row's handle does not fit its table")]
+    #[error("the row handle does not match the table definition")]
     WrongHandle,
     /// A column of one chunk would pass 2 GiB.
-    #[error("a column of a chunk would pass 2 GiB")]
+    #[error("a chunk column would exceed 2 GiB")]
     TooLong,
 }
 

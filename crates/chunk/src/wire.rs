@@ -16,12 +16,12 @@ use tidewater_codec::DecodeError;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
     /// The bytes end in the middle.
-    #[error("an encoded chunk ends in the middle of {0}")]
+    #[error("encoded chunk is truncated in {0}")]
     Truncated(&'static str),
     /// Bytes that mean nothing.
-    #[error("an encoded chunk holds a malformed {0}")]
+    #[error("malformed {0} in an encoded chunk")]
     Malformed(&'static str),
     /// A datum cannot be read.
-    #[error("an encoded row: {0}")]
+    #[error("cannot decode a row: {0}")]
     Datum(#[from] DecodeError),
 }

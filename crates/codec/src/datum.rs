@@ -55,7 +55,7 @@ pub fn encode_key_datum(value: &Datum, field_type: &FieldType, out: &mut Vec<u8>
         }
         Datum::Time(value) => write_uint(value.packed(), out),
         Datum::Duration(value) => write_duration(*value, out),
-        Datum::Json(_) => return Err(DecodeError::Invalid("key: JSON has no order of bytes")),
+        Datum::Json(_) => return Err(DecodeError::Invalid("key: JSON has no order-preserving encoding")),
     }
     Ok(())
 }
@@ -190,7 +190,7 @@ pub(crate) fn write_decimal(
         _ => (value.precision(), value.scale()),
     };
     out.extend_from_slice(&[precision, scale]);
-    value.write_mysql_bin(precision, scale, out).map_err(|_| DecodeError::Invalid("decimal of its column"))
+    value.write_mysql_bin(precision, scale, out).map_err(|_| DecodeError::Invalid("decimal for its column"))
 }
 
 /// Reads what [`write_decimal`] wrote.

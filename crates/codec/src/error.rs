@@ -4,7 +4,7 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The bytes end too early.
-    #[error("the bytes end before the {0} does")]
+    #[error("unexpected end of data in {0}")]
     UnexpectedEnd(&'static str),
     /// The bytes are no valid form of it, or the value is none of the type.
     #[error("not a valid {0}")]

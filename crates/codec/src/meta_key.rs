@@ -32,7 +32,7 @@ pub fn hash_prefix(name: &[u8]) -> Key {
 
 /// The field's name of a hash field's key.
 pub fn decode_hash_field(key: &[u8]) -> Result<Vec<u8>, DecodeError> {
-    let mut input = key.strip_prefix(&[META_PREFIX]).ok_or(DecodeError::Invalid("key of metadata"))?;
+    let mut input = key.strip_prefix(&[META_PREFIX]).ok_or(DecodeError::Invalid("metadata key"))?;
     bytes::skip_bytes(&mut input)?;
     if number::read_u64(&mut input)? != HASH {
         return Err(DecodeError::Invalid("key of a hash field"));

@@ -100,7 +100,7 @@ impl RowEncoder {
         let is_unique = self.columns.is_sorted_by(|a, b| a.0 < b.0) && self.nulls.is_sorted_by(|a, b| a < b);
         let counts = (u16::try_from(self.columns.len()), u16::try_from(self.nulls.len()));
         let (true, (Ok(count), Ok(null_count))) = (is_unique, counts) else {
-            return Err(DecodeError::Invalid("row: too many columns, or one twice"));
+            return Err(DecodeError::Invalid("row: too many columns or a duplicate column"));
         };
         let id_max = self.columns.last().map(|(id, _)| *id).max(self.nulls.last().copied()).unwrap_or(0);
         let is_big = id_max > u32::from(u8::MAX) || self.values.len() > usize::from(u16::MAX);

@@ -124,7 +124,7 @@ pub fn give_memory_back() {
         }
     };
     if let Err(error) = std::thread::Builder::new().name("allocator".to_owned()).spawn(collect) {
-        eprintln!("tidewater: memory that was freed stays with the process: {error}");
+        eprintln!("tidewater: freed memory will not be returned to the operating system: {error}");
     }
 }
 

@@ -97,7 +97,7 @@ pub fn set<T>(setting: &mut T, option: Option<T>) {
 pub fn reachable(bound: SocketAddr, option: &str) -> anyhow::Result<SocketAddr> {
     ensure!(
         !bound.ip().is_unspecified(),
-        "{bound} is no address that others can reach: name one with {option}"
+        "{bound} is not reachable from other machines; specify an address with {option}"
     );
     Ok(bound)
 }
@@ -122,7 +122,7 @@ pub fn parse_settings<T: DeserializeOwned>(text: &str) -> anyhow::Result<T> {
 pub fn load_settings<T: DeserializeOwned + Default>(path: Option<&Path>) -> anyhow::Result<T> {
     let Some(path) = path else { return Ok(T::default()) };
     let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
-    parse_settings(&text).with_context(|| format!("the settings in {} are wrong", path.display()))
+    parse_settings(&text).with_context(|| format!("invalid configuration in {}", path.display()))
 }
 
 /// Runs a server that has [`CommonOptions`]: reads its settings, lets the command line change them, and serves
@@ -223,7 +223,7 @@ fn allow_all_files() {
     if current != maximum
         && let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })
     {
-        tracing::debug!(%error, ?current, ?maximum, "the number of open files stays limited");
+        tracing::debug!(%error, ?current, ?maximum, "failed to raise the open file limit");
     }
 }
 
@@ -240,7 +240,7 @@ fn runtime(name: &str, with_io: bool) -> anyhow::Result<Runtime> {
         builder.on_thread_start(|| {
             // Packets come first where processors are few.
             if let Err(error) = rustix::process::setpriority_process(None, COMPUTE_NICENESS) {
-                tracing::debug!(%error, "compute threads have the priority of all others");
+                tracing::debug!(%error, "failed to lower the priority of compute threads");
             }
         });
     }

@@ -50,7 +50,7 @@ fn filter_for(level: &str) -> anyhow::Result<EnvFilter> {
     // Its API layer logs at ERROR what it also returns, such as a membership change that met a leader transfer and is
     // retried. Fatal errors are logged by its core.
     EnvFilter::try_new(format!("openraft=error,openraft::raft::=off,{level}"))
-        .with_context(|| format!("the log level {level:?}"))
+        .with_context(|| format!("invalid log level {level:?}"))
 }
 
 /// Prints a line for the operator, such as an address, regardless of the log level. It is not kept in memory, so it may

@@ -92,7 +92,7 @@ pub(crate) async fn places(ddl: &Ddl, job: &mut Job) -> Result<(), DdlError> {
 fn table(ddl: &Ddl, id: TableId) -> Result<Arc<TableInfo>, DdlError> {
     let schema = ddl.schema();
     let info = schema.table_by_id(id).map(Arc::clone);
-    info.ok_or_else(|| DdlError::Corrupt { what: format!("the table {id} of a schema change") })
+    info.ok_or_else(|| DdlError::Corrupt { what: format!("table {id} of a DDL job is missing") })
 }
 
 /// The rows that are to be looked at.
@@ -333,7 +333,7 @@ impl Batch<'_> {
     async fn fill_index(&mut self, id: IndexId) -> Result<(), DdlError> {
         let info = Arc::clone(&self.layout.info);
         let Some(index) = info.index_by_id(id) else {
-            return Err(DdlError::Corrupt { what: format!("the index {id} of a schema change") });
+            return Err(DdlError::Corrupt { what: format!("index {id} of a DDL job is missing") });
         };
         if index.vector_metric().is_some() {
             return Ok(());

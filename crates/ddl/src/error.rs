@@ -27,13 +27,13 @@ pub enum DdlError {
     #[error("Query execution was interrupted")]
     Cancelled,
     /// Another node carries out the jobs.
-    #[error("another node carries out the schema changes")]
+    #[error("another node is the DDL owner")]
     NotOwner,
     /// Other nodes may have changed the schema without our knowing.
-    #[error("the node's lease of the schema was not renewed")]
+    #[error("the node's schema lease was not renewed")]
     OutOfDate,
     /// Every number of a SQL node is taken.
-    #[error("the cluster has as many SQL nodes as there can be")]
+    #[error("the cluster has reached the maximum number of SQL nodes")]
     TooManyNodes,
     /// The worker stopped before the job was done.
     #[error("the DDL worker has stopped")]

@@ -105,7 +105,9 @@ async fn keep_rows(meta: &mut Meta<'_>, table: &TableInfo) -> Result<bool, DdlEr
 }
 
 fn unavailable(table: &TableInfo) -> DdlError {
-    let message =
-        format!("Table '{}' is being recovered by another session, or its rows are gone", table.name);
+    let message = format!(
+        "Table '{}' is being recovered by another session, or its rows have been deleted",
+        table.name
+    );
     reject(ErrorCode::UnknownError, message)
 }

@@ -356,7 +356,7 @@ impl Ddl {
             })
         });
         if !matches!(timeout(LEAVE_PATIENCE, removed).await, Ok(Ok(()))) {
-            tracing::warn!(node, "the node's record stays until its lease ends");
+            tracing::warn!(node, "failed to deregister the SQL node; its record will expire with its lease");
         }
     }
 
@@ -392,7 +392,7 @@ impl Ddl {
                 Ok(true) => due = Instant::now() + RENEWAL_INTERVAL,
                 Ok(false) => {}
                 Err(error) => {
-                    tracing::warn!(%error, node = members.node, "the node's lease was not renewed");
+                    tracing::warn!(%error, node = members.node, "failed to renew the SQL node's lease");
                     due = Instant::now() + RETRY_PAUSE;
                 }
             }
@@ -464,7 +464,7 @@ impl Ddl {
             self.signals.broadcast(Topic::Progress.bit());
         }
         if members.is_owner.swap(renewed.is_owner, Ordering::Relaxed) != renewed.is_owner {
-            tracing::info!(node = members.node, is_owner = renewed.is_owner, "owner of schema changes");
+            tracing::info!(node = members.node, is_owner = renewed.is_owner, "DDL ownership changed");
             self.signals.wake(Topic::Jobs);
         }
         if renewed.counts {
@@ -550,7 +550,7 @@ impl Ddl {
             match ended {
                 Ok(Some(job)) => return job,
                 Ok(None) => {}
-                Err(error) => tracing::warn!(%error, job = id, "the end of a schema change cannot be read"),
+                Err(error) => tracing::warn!(%error, job = id, "failed to read the result of a DDL job"),
             }
             finished.next().await;
         }
@@ -562,7 +562,7 @@ impl Ddl {
             if *self.stopped.borrow() {
                 return Err(DdlError::Stopped);
             }
-            tracing::warn!(%error, "the schema cannot be loaded");
+            tracing::warn!(%error, "failed to load the schema");
             sleep(RETRY_PAUSE).await;
         }
         if self.members.is_none() {
@@ -633,7 +633,7 @@ impl Ddl {
             match self.count_behind(move |record| record.loaded_version() >= version).await {
                 Ok(0) => return Ok(()),
                 Ok(_) => {}
-                Err(error) => tracing::warn!(%error, "the records of the nodes cannot be read"),
+                Err(error) => tracing::warn!(%error, "failed to read the list of SQL nodes"),
             }
             progress.next().await;
         }

@@ -656,7 +656,7 @@ impl<'t> Meta<'t> {
         std::str::from_utf8(&value)
             .ok()
             .and_then(|text| text.parse().ok())
-            .ok_or_else(|| DdlError::Corrupt { what: format!("the counter at {key}") })
+            .ok_or_else(|| DdlError::Corrupt { what: format!("invalid counter at {key}") })
     }
 
     pub(crate) fn put_json<T: Serialize>(&mut self, key: Key, value: &T) -> Result<(), DdlError> {

@@ -99,7 +99,7 @@ impl Ddl {
                         }
                     }
                     Err(error) => {
-                        tracing::warn!(%error, "the queue of schema changes cannot be read");
+                        tracing::warn!(%error, "failed to read the DDL job queue");
                         tokio::time::sleep(QUEUE_PAUSE).await;
                         continue;
                     }
@@ -215,7 +215,7 @@ impl Ddl {
         advanced.catch_unwind().await.unwrap_or_else(|panic| {
             let text = panic.downcast_ref::<String>().map(String::as_str);
             let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
-            Err(reject(ErrorCode::UnknownError, format!("the schema change met an internal error: {text}")))
+            Err(reject(ErrorCode::UnknownError, format!("internal error in the DDL job: {text}")))
         })
     }
 
@@ -229,7 +229,7 @@ impl Ddl {
             }
             final_error => {
                 job.error_count += 1;
-                tracing::warn!(%error, job = job.id, "a schema change failed and is tried again");
+                tracing::warn!(%error, job = job.id, "DDL job failed; retrying");
                 if matches!(error, DdlError::Txn(TxnError::Undetermined { .. })) {
                     self.read_again(job).await;
                 }
@@ -254,7 +254,7 @@ impl Ddl {
                 tracing::error!(job = job.id, "DDL rollback failed; the partial change remains");
                 *job = ended;
             }
-            Err(error) => tracing::warn!(%error, job = job.id, "the end of a schema change was not noted"),
+            Err(error) => tracing::warn!(%error, job = job.id, "failed to record the result of a DDL job"),
         }
     }
 

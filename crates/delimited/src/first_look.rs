@@ -25,8 +25,8 @@ pub(crate) fn look(
     mut tell: impl FnMut(Warning),
 ) -> Result<usize, SqlError> {
     if head.starts_with(b"\xFF\xFE") || head.starts_with(b"\xFE\xFF") {
-        let message = "The file is written in UTF-16, which LOAD DATA does not read: save it as UTF-8 \
-                       (in a spreadsheet: \"CSV UTF-8\")";
+        let message =
+            "LOAD DATA does not support UTF-16: save the file as UTF-8 (in a spreadsheet: \"CSV UTF-8\")";
         return Err(sql_error(ErrorCode::InvalidCharacterString, message));
     }
     let skipped = if head.starts_with(BYTE_ORDER_MARK) { BYTE_ORDER_MARK.len() } else { 0 };
@@ -58,14 +58,15 @@ fn look_at_line_ends(format: &mut LineFormat, head: &[u8], tell: &mut impl FnMut
     };
     if format.names_line_end() {
         let message = format!(
-            "The file's lines end with '{shown}': write LINES TERMINATED BY '{shown}', or the last field of each line \
-             gets what is left of it"
+            "The file's lines end with '{shown}': specify LINES TERMINATED BY '{shown}', or the last field \
+             of each line will include part of the terminator"
         );
         return tell(warning(WarningLevel::Warning, message));
     }
     format.set_line_end(found);
     let message = format!(
-        "The file's lines end with '{shown}' and were read so; LINES TERMINATED BY '\\n' would not do that"
+        "The file's lines end with '{shown}', which was used as the terminator instead of the default LINES \
+         TERMINATED BY '\\n'"
     );
     tell(warning(WarningLevel::Note, message));
 }
@@ -92,14 +93,14 @@ fn separator_advice(format: &LineFormat, head: &[u8], skip_lines: u64, wanted: u
         let terminator = String::from_utf8_lossy(format.field_end()).replace('\t', "\\t");
         return (!quotes.is_empty()).then(|| {
             format!(
-                "The fields are enclosed by '\"', which belongs to the values now: write FIELDS TERMINATED BY \
-                 '{terminator}'{quotes}"
+                "The fields are enclosed by '\"', which was loaded as part of the values: specify FIELDS \
+                 TERMINATED BY '{terminator}'{quotes}"
             )
         });
     }
     let found = [b',', b';', b'\t', b'|'].into_iter().find(|byte| separator(*byte))?;
     let shown = if found == b'\t' { "\\t".to_owned() } else { char::from(found).to_string() };
-    Some(format!("The fields seem to end with '{shown}': write FIELDS TERMINATED BY '{shown}'{quotes}"))
+    Some(format!("The fields seem to end with '{shown}': specify FIELDS TERMINATED BY '{shown}'{quotes}"))
 }
 
 /// Into how many fields a separator cuts a line, quotes considered.
@@ -141,7 +142,7 @@ mod tests {
         assert_eq!((line_end.as_slice(), notes.len()), (b"\r\n".as_slice(), 1));
         let (line_end, notes) = told(Some(","), Some("\n"), "1,a\r\n2,b\r\n");
         assert_eq!(line_end, b"\n");
-        assert!(notes[0].contains("write LINES TERMINATED BY '\\r\\n'"), "{notes:?}");
+        assert!(notes[0].contains("specify LINES TERMINATED BY '\\r\\n'"), "{notes:?}");
         // A value may end with \r.
         assert_eq!(told(Some(","), None, "1,a\r\n2,b\n"), (b"\n".to_vec(), Vec::new()));
     }
@@ -149,11 +150,11 @@ mod tests {
     #[test]
     fn other_separators_are_named() {
         let (_, notes) = told(None, None, "1;a\n2;b\n");
-        assert_eq!(notes, ["The fields seem to end with ';': write FIELDS TERMINATED BY ';'"]);
+        assert_eq!(notes, ["The fields seem to end with ';': specify FIELDS TERMINATED BY ';'"]);
         let (_, notes) = told(None, None, "\"1\",\"a,b\"\n");
         assert_eq!(
             notes,
-            ["The fields seem to end with ',': write FIELDS TERMINATED BY ',' ENCLOSED BY '\"'"]
+            ["The fields seem to end with ',': specify FIELDS TERMINATED BY ',' ENCLOSED BY '\"'"]
         );
         assert!(told(None, None, "1\ta\n").1.is_empty());
         assert!(told(Some(","), None, "one field\n").1.is_empty());

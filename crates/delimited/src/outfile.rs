@@ -198,7 +198,11 @@ impl Drop for NewFile {
         if !self.is_finished
             && let Err(error) = std::fs::remove_file(&self.path)
         {
-            tracing::warn!(path = %self.path.display(), %error, "the file of a failed statement stays");
+            tracing::warn!(
+                path = %self.path.display(),
+                %error,
+                "failed to delete the output file of a failed statement"
+            );
         }
     }
 }

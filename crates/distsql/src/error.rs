@@ -12,13 +12,13 @@ pub enum ReadError {
     #[error(transparent)]
     Txn(#[from] TxnError),
     /// A stored key, row or index entry does not decode.
-    #[error("stored data: {0}")]
+    #[error("cannot decode stored data: {0}")]
     Decode(#[from] DecodeError),
     /// A stored row does not fit the table.
-    #[error("stored row: {0}")]
+    #[error("cannot decode a stored row: {0}")]
     Row(#[from] tidewater_chunk::RowDecodeError),
     /// An answer of a store does not decode.
-    #[error("a store's answer: {reason}")]
+    #[error("invalid response from a store: {reason}")]
     Answer {
         /// What is wrong with it.
         reason: String,

@@ -154,7 +154,7 @@ fn convert(column: &ArrayRef, field_type: &FieldType, wanted: &DataType) -> Resu
             Some(text) if field_type.is_text() => Arc::new(StringArray::try_from_binary(text.clone())?),
             _ => Arc::new(texts(column, field_type)),
         },
-        _ => return Err(ArrowError::CastError(format!("{} is no {wanted}", column.data_type()))),
+        _ => return Err(ArrowError::CastError(format!("cannot convert {} to {wanted}", column.data_type()))),
     })
 }
 

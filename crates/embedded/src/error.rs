@@ -32,7 +32,7 @@ pub enum Error {
     #[error("the result has no column {0}")]
     NoColumn(String),
     /// The result has another number of columns than the type that was asked for.
-    #[error("the result has {found} columns in place of {wanted}")]
+    #[error("the result has {found} columns, expected {wanted}")]
     ColumnCount {
         /// Columns of the result.
         found: usize,
@@ -40,7 +40,7 @@ pub enum Error {
         wanted: usize,
     },
     /// The query gave no row where one was asked for.
-    #[error("the query gave no row")]
+    #[error("the query returned no rows")]
     NoRow,
     /// The file of a `LOAD DATA LOCAL` cannot be read.
     #[error("cannot read {}: {source}", .path.display())]

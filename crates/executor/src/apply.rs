@@ -75,7 +75,7 @@ impl NestedLoopApply {
         spec: ApplySpec,
     ) -> Result<NestedLoopApply, ExecError> {
         if spec.kind == JoinKind::RightOuter {
-            return Err(ExecError::InvalidPlan { reason: "an apply preserves its outer side only" });
+            return Err(ExecError::InvalidPlan { reason: "an apply can preserve only its outer side" });
         }
         let outer_schema = outer.schema().to_vec();
         let mut null_aware = Vec::new();

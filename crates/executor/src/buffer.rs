@@ -137,7 +137,9 @@ impl ChunkBuffer {
 /// Row positions are 32 bits wide, the all-ones one is "none".
 pub(crate) fn check_row_count(rows: usize) -> Result<(), ExecError> {
     if rows >= u32::MAX as usize {
-        return Err(ExecError::InvalidPlan { reason: "an operator holds 4,294,967,295 rows at most" });
+        return Err(ExecError::InvalidPlan {
+            reason: "an operator cannot hold more than 4,294,967,295 rows",
+        });
     }
     Ok(())
 }

@@ -236,7 +236,11 @@ impl<L: Leaves> Builder<L> {
                     Some(WorkingRows::Shared(table)) => {
                         Box::new(SharedScan::new(ctx, Arc::clone(table), positions.clone(), types))
                     }
-                    None => return Err(ExecError::InvalidPlan { reason: "a working table without rows" }),
+                    None => {
+                        return Err(ExecError::InvalidPlan {
+                            reason: "the working table of a recursive CTE is not available",
+                        });
+                    }
                 }
             }
             PhysicalPlan::With(node) => {
@@ -270,7 +274,7 @@ impl<L: Leaves> Builder<L> {
             }
             PhysicalPlan::Insert(_) | PhysicalPlan::Update(_) | PhysicalPlan::Delete(_) => {
                 return Err(ExecError::InvalidPlan {
-                    reason: "a statement that writes stands inside of a query",
+                    reason: "a data-modifying statement is nested in a query",
                 });
             }
         })
@@ -391,7 +395,7 @@ fn over(ctx: &ExecContext, plan: &PhysicalPlan, child: BoxedOperator) -> Result<
             };
             Box::new(Window::new(ctx, child, spec))
         }
-        _ => return Err(ExecError::InvalidPlan { reason: "a node cannot run in workers" }),
+        _ => return Err(ExecError::InvalidPlan { reason: "an operator cannot run in parallel workers" }),
     })
 }
 

@@ -132,7 +132,7 @@ impl Failure {
     }
 
     fn take(&self) -> ExecError {
-        self.0.lock().take().unwrap_or(ExecError::InvalidPlan { reason: "a part of it ended early" })
+        self.0.lock().take().unwrap_or(ExecError::InvalidPlan { reason: "a worker ended unexpectedly" })
     }
 }
 
@@ -438,7 +438,7 @@ struct Share(mpsc::Receiver<Option<Chunk>>);
 impl ChunkSource for Share {
     async fn receive(&mut self) -> Result<Option<Chunk>, ExecError> {
         // An input that fails has reported its own error first.
-        self.0.recv().await.ok_or(ExecError::InvalidPlan { reason: "an input ended early" })
+        self.0.recv().await.ok_or(ExecError::InvalidPlan { reason: "an input ended unexpectedly" })
     }
 }
 

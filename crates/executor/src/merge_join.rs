@@ -55,7 +55,7 @@ impl MergeJoin {
             && (spec.kind == JoinKind::RightOuter) != (spec.build == BuildSide::Left);
         if keeps_inner || !spec.null_aware_keys.is_empty() {
             return Err(ExecError::InvalidPlan {
-                reason: "a merge join sees only the inner rows that match",
+                reason: "a merge join cannot preserve its inner side or use null-aware keys",
             });
         }
         let schema = spec.kind.schema(left.schema(), right.schema());

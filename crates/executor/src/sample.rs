@@ -30,7 +30,7 @@ impl Sample {
         seed: u64,
     ) -> Result<Self, ExecError> {
         if spec.indices.iter().flatten().any(|part| *part >= child.schema().len()) {
-            return Err(ExecError::InvalidPlan { reason: "a sample of a column that is not there" });
+            return Err(ExecError::InvalidPlan { reason: "a sampled column does not exist" });
         }
         let schema = [FieldType::string().with_collation(Collation::Binary)];
         Ok(Self { ctx: ctx.clone(), child, spec, seed, schema })

@@ -47,9 +47,9 @@ impl SharedTable {
         }
         match &*state {
             State::Ready(rows) => Ok(Arc::clone(rows)),
-            State::Waiting(_) | State::Failed => {
-                Err(ExecError::InvalidPlan { reason: "a common table that failed is read again" })
-            }
+            State::Waiting(_) | State::Failed => Err(ExecError::InvalidPlan {
+                reason: "a common table expression was read again after it failed",
+            }),
         }
     }
 }

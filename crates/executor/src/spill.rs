@@ -65,8 +65,10 @@ impl Run {
 
     /// The block that has a row, with the positions of all its rows. For runs of [`RunWriter::spilling`].
     pub(crate) fn block_with(&self, position: usize) -> Result<(Range<usize>, Chunk), ExecError> {
-        let file =
-            self.file.as_ref().ok_or(ExecError::InvalidPlan { reason: "a block of a run in memory" })?;
+        let file = self
+            .file
+            .as_ref()
+            .ok_or(ExecError::InvalidPlan { reason: "an in-memory run has no spilled blocks" })?;
         let index = file.ends.partition_point(|end| end.row <= position);
         Ok((file.start_of(index).row..file.ends[index].row, file.read(index)?))
     }
@@ -182,7 +184,10 @@ pub(crate) struct TempFile {
 
 impl TempFile {
     pub(crate) fn create(ctx: &ExecContext) -> Result<TempFile, ExecError> {
-        let store = ctx.spill.as_ref().ok_or(ExecError::InvalidPlan { reason: "a spill without a store" })?;
+        let store = ctx
+            .spill
+            .as_ref()
+            .ok_or(ExecError::InvalidPlan { reason: "no temporary storage is available for spilling" })?;
         let file = tempfile::tempfile_in(&store.folder).map_err(ExecError::Spill)?;
         metrics::counter!("tidewater_executor_spill_files_total").increment(1);
         tidewater_meter::record(|usage| usage.spill_files += 1);

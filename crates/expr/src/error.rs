@@ -174,7 +174,7 @@ pub enum ExprError {
         rows: usize,
     },
     /// A column of a result would pass Arrow's limits.
-    #[error("a column of a result is too long: {message}")]
+    #[error("a result column is too large: {message}")]
     Arrow {
         /// Arrow's message.
         message: String,
@@ -200,7 +200,7 @@ pub enum ExprError {
         index: usize,
     },
     /// A message of another node that does not decode to an expression.
-    #[error("a malformed expression: {what}")]
+    #[error("malformed expression: {what}")]
     Malformed {
         /// What is wrong.
         what: &'static str,

@@ -123,7 +123,9 @@ impl Job {
             return Err(failure("create_table needs a single file, and no column list or SET clause"));
         };
         if cx.vars.hot.require_primary_key {
-            return Err(failure("create_table makes no primary key, but sql_require_primary_key is ON"));
+            return Err(failure(
+                "create_table does not create a primary key, but sql_require_primary_key is ON",
+            ));
         }
         host.report_progress("import: choosing column types".to_owned());
         let (input, options, interrupt) = (input.clone(), self.options.clone(), cx.interrupt.clone());

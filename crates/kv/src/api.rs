@@ -33,13 +33,17 @@ impl KeyMode {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ApiError {
     /// A version nobody here has heard of.
-    #[error("unknown API version {version}: versions 0 (V1), 1 (V1TTL) and 2 (V2) are known")]
+    #[error("unknown API version {version}: expected 0 (V1), 1 (V1TTL) or 2 (V2)")]
     UnknownVersion {
         /// As sent.
         version: i32,
     },
     /// A key of version 2 that belongs to the other mode, or to none.
-    #[error("key mode mismatch: {} is not a key of a {mode} request of API V2, such keys begin with '{}'", hex(.key), *.byte as char)]
+    #[error(
+        "key mode mismatch: {} is not a valid key for a {mode} request in API V2; keys must begin with '{}'",
+        hex(.key),
+        *.byte as char
+    )]
     Key {
         /// As sent.
         key: Vec<u8>,
@@ -50,7 +54,7 @@ pub enum ApiError {
     },
     /// A range of version 2 that is not inside its mode.
     #[error(
-        "key mode mismatch: {}..{} is not a range of a {mode} request of API V2, such keys begin with '{}'",
+        "key mode mismatch: {}..{} is not a valid range for a {mode} request in API V2; keys must begin with '{}'",
         hex(.start), hex(.end), *.byte as char
     )]
     Range {
@@ -150,7 +154,7 @@ mod tests {
         let error = check_keys(context(2).as_ref(), KeyMode::Raw, [&b"abc"[..]]).unwrap_err();
         assert_eq!(
             error.to_string(),
-            "key mode mismatch: 616263 is not a key of a raw request of API V2, such keys begin with 'r'"
+            "key mode mismatch: 616263 is not a valid key for a raw request in API V2; keys must begin with 'r'"
         );
     }
 }

@@ -171,7 +171,7 @@ impl AbortOnDrop {
     async fn join(mut self) -> Result<coprocessor::Response, CoprocessorError> {
         match (&mut self.0).await {
             Ok(result) => result,
-            Err(error) => Err(CoprocessorError::invalid(format!("the task did not finish: {error}"))),
+            Err(error) => Err(CoprocessorError::invalid(format!("task failed: {error}"))),
         }
     }
 }
@@ -234,7 +234,7 @@ fn prepare(
     match request.tp {
         REQUEST_TYPE_DAG => {}
         REQUEST_TYPE_ANALYZE => {
-            return Err(CoprocessorError::invalid("type 104 (analyze): statistics are made by SQL here"));
+            return Err(CoprocessorError::invalid("type 104 (analyze) is not supported; use ANALYZE TABLE"));
         }
         other => return Err(CoprocessorError::invalid(format!("unknown type {other}"))),
     }

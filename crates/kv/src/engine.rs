@@ -78,7 +78,7 @@ pub enum EngineError {
         reason: String,
     },
     /// An earlier write failed; nothing more is accepted, so that nothing acknowledged can be contradicted.
-    #[error("the store is read-only since a write failed: {reason}")]
+    #[error("the store is read-only because a write failed: {reason}")]
     ReadOnly {
         /// The failure that closed the store for writing.
         reason: String,
@@ -92,9 +92,7 @@ pub enum EngineError {
         reason: String,
     },
     /// The data directory was written by a newer release.
-    #[error(
-        "the data was written in format {found}, this release understands up to {supported}; use a newer release"
-    )]
+    #[error("the data has format {found}, but this release supports up to {supported}; use a newer release")]
     NewerFormat {
         /// The version found.
         found: u32,

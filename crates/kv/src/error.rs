@@ -31,9 +31,9 @@ pub enum ConflictReason {
     reason = "the message says what each variant is; fields are named after the protocol's"
 )]
 pub enum CommandError {
-    #[error("{key} is locked by the transaction started at {}", .lock.start_ts)]
+    #[error("{key} is locked by transaction {}", .lock.start_ts)]
     Locked { key: Key, lock: Box<Lock> },
-    #[error("{key}: conflict of the transaction started at {start_ts} with the one committed at {commit_ts}")]
+    #[error("write conflict on {key}: transaction {start_ts} conflicts with a commit at {commit_ts}")]
     WriteConflict {
         key: Key,
         primary: Key,
@@ -42,23 +42,23 @@ pub enum CommandError {
         commit_ts: CommitTs,
         reason: ConflictReason,
     },
-    #[error("{key} exists already")]
+    #[error("{key} already exists")]
     AlreadyExists { key: Key },
-    #[error("{key}: commit timestamp {attempted} is below the smallest allowed, {min_commit_ts}")]
+    #[error("{key}: commit timestamp {attempted} is below the minimum, {min_commit_ts}")]
     CommitTsExpired { key: Key, start_ts: StartTs, attempted: CommitTs, min_commit_ts: TimeStamp },
     #[error("commit timestamp {commit_ts} is not after the start timestamp {start_ts}")]
     CommitTsInvalid { start_ts: StartTs, commit_ts: CommitTs },
-    #[error("no trace of the transaction started at {start_ts} on {primary}")]
+    #[error("transaction {start_ts} not found on primary key {primary}")]
     TxnNotFound { start_ts: StartTs, primary: Key },
-    #[error("{key} holds no lock of the transaction started at {start_ts}")]
+    #[error("lock of transaction {start_ts} not found on {key}")]
     TxnLockNotFound { key: Key, start_ts: StartTs },
-    #[error("{key} was committed already by the transaction started at {start_ts}, at {commit_ts}")]
+    #[error("{key} was already committed by transaction {start_ts} at {commit_ts}")]
     Committed { key: Key, start_ts: StartTs, commit_ts: CommitTs },
-    #[error("the transaction started at {start_ts} was rolled back, {key} cannot be locked")]
+    #[error("transaction {start_ts} was rolled back; cannot lock {key}")]
     PessimisticLockRolledBack { key: Key, start_ts: StartTs },
-    #[error("the pessimistic lock of the transaction started at {start_ts} on {key} is lost")]
+    #[error("the pessimistic lock of transaction {start_ts} on {key} was lost")]
     PessimisticLockNotFound { key: Key, start_ts: StartTs },
-    #[error("{key} holds a lock of another kind of the transaction started at {start_ts}")]
+    #[error("lock type mismatch on {key} for transaction {start_ts}")]
     LockTypeNotMatch { key: Key, start_ts: StartTs },
     #[error("{key} is not the primary of its transaction")]
     PrimaryMismatch { key: Key, lock: Box<Lock> },
@@ -70,14 +70,14 @@ pub enum CommandError {
         existing_start_ts: StartTs,
         existing_commit_ts: CommitTs,
     },
-    #[error("deadlock: {key} is held by the transaction started at {lock_ts}")]
+    #[error("deadlock: {key} is locked by transaction {lock_ts}")]
     Deadlock { key: Key, lock_ts: StartTs, deadlock_key: Key, wait_chain: Vec<WaitEdge> },
     /// A request that contradicts itself.
     #[error("{reason}")]
     Invalid { reason: &'static str },
     /// A request from a client that knows more than this store: to take the number for the smallest known one would do
     /// something else.
-    #[error("this store knows no {what} {number}")]
+    #[error("unknown {what} {number}")]
     UnknownNumber { what: &'static str, number: i32 },
     #[error(transparent)]
     Api(#[from] ApiError),

@@ -36,7 +36,7 @@ pub(crate) async fn follow_safe_point(collector: Weak<Collector>, interval: Dura
         let Some(collector) = collector.upgrade() else { return };
         match collector.pd.get_gc_safe_point(pdpb::GetGcSafePointRequest::default()).await {
             Ok(answer) => collector.collect_all(TimeStamp::new(answer.safe_point)).await,
-            Err(error) => tracing::warn!(%error, "the safe point is not known"),
+            Err(error) => tracing::warn!(%error, "failed to get the GC safe point"),
         }
     }
 }

@@ -43,16 +43,15 @@ pub(crate) fn check_format(engine: &dyn Engine) -> Result<(), EngineError> {
         for cf in Cf::ALL {
             let mut iterator = engine.snapshot().iterator(cf, IteratorOptions::default());
             if iterator.seek(&[])? {
-                return Err(corrupt("there is data, but no format record"));
+                return Err(corrupt("the store has data but no format record"));
             }
         }
         return write_format(engine);
     };
-    let version =
-        record.strip_prefix(FORMAT_MAGIC).ok_or_else(|| corrupt("this is not the data of a store"))?;
-    let found = u32::from_be_bytes(version.try_into().map_err(|_| corrupt("its length is wrong"))?);
+    let version = record.strip_prefix(FORMAT_MAGIC).ok_or_else(|| corrupt("not a Tidewater store"))?;
+    let found = u32::from_be_bytes(version.try_into().map_err(|_| corrupt("invalid length"))?);
     match found {
-        0 => Err(corrupt("version 0 does not exist")),
+        0 => Err(corrupt("invalid version 0")),
         1 => write_format(engine),
         FORMAT_VERSION | COLUMNAR_FORMAT_VERSION | LARGE_VALUES_FORMAT_VERSION => Ok(()),
         _ => Err(EngineError::NewerFormat { found, supported: LARGE_VALUES_FORMAT_VERSION }),
@@ -132,7 +131,7 @@ pub(crate) fn put_gone(batch: &mut WriteBatch, region_id: u64, conf_ver: u64) {
 
 /// In which generation a region went away from here; `None` if it never did.
 pub(crate) fn load_gone(engine: &dyn Engine, region_id: u64) -> Result<Option<u64>, EngineError> {
-    load_number(engine, &gone_key(region_id), "gone record")
+    load_number(engine, &gone_key(region_id), "region tombstone record")
 }
 
 /// How far the replica of a region has applied its log, and up to which of these entries the log is durable; 0 is not
@@ -253,7 +252,7 @@ pub(crate) fn load_installations(snapshot: &dyn Snapshot) -> Result<Vec<Installa
     let corrupt = |reason: String| EngineError::Corrupt { what: "installation record", reason };
     load(snapshot, INSTALLING_PREFIX, INSTALLING_PREFIX_END, |key, value| {
         let record = regionpb::Installation::decode(value).map_err(|error| corrupt(error.to_string()))?;
-        let applied = record.applied.ok_or_else(|| corrupt("it leads nowhere".to_owned()))?;
+        let applied = record.applied.ok_or_else(|| corrupt("the applied index is missing".to_owned()))?;
         Ok(Installation {
             region_id: region_of(key, INSTALLING_PREFIX).map_err(|reason| corrupt(reason.to_owned()))?,
             peer_id: applied.peer_id,
@@ -292,7 +291,7 @@ pub(crate) fn load_damage(engine: &dyn Engine, region_id: u64) -> Result<Option<
 /// The region that a key of a record names.
 fn region_of(key: &[u8], prefix: &[u8]) -> Result<u64, &'static str> {
     let id = key.get(prefix.len()..).and_then(|id| <[u8; 8]>::try_from(id).ok());
-    id.map(u64::from_be_bytes).ok_or("the length of its key is wrong")
+    id.map(u64::from_be_bytes).ok_or("invalid key length")
 }
 
 /// Notes that this store had a peer of a region, which was removed.
@@ -401,7 +400,7 @@ fn tombstone_key(region_id: u64) -> Vec<u8> {
 fn load_number(engine: &dyn Engine, key: &[u8], what: &'static str) -> Result<Option<u64>, EngineError> {
     let Some(record) = engine.get(Cf::Default, key)? else { return Ok(None) };
     let number = <[u8; 8]>::try_from(&record[..])
-        .map_err(|_| EngineError::Corrupt { what, reason: "its length is wrong".into() })?;
+        .map_err(|_| EngineError::Corrupt { what, reason: "invalid length".into() })?;
     Ok(Some(u64::from_be_bytes(number)))
 }
 

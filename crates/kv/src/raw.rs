@@ -48,7 +48,7 @@ pub(crate) enum RawFamily {
 
 /// A name that is none of the three.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("unknown column family {name:?}: there are \"default\" (or empty), \"lock\" and \"write\"")]
+#[error("unknown column family {name:?}: expected \"default\" (or empty), \"lock\" or \"write\"")]
 pub(crate) struct UnknownFamily {
     name: String,
 }

@@ -33,7 +33,7 @@ pub(crate) async fn sweep_regularly(sweeper: Weak<RawSweeper>, interval: Duratio
         let started = Instant::now();
         if let Err(error) = sweeper.sweep_raw().await {
             let error = error.into_engine_error();
-            tracing::warn!(%error, "the sweep of expired raw data failed");
+            tracing::warn!(%error, "failed to delete expired raw keys");
             // What it did not come to is not noted.
             sweeper.scheduler.raw_expiry.note(1);
         }

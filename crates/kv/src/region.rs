@@ -202,7 +202,7 @@ impl Region {
     pub(crate) fn check_service(&self) -> Result<(), RegionError> {
         if !self.is_open() {
             return Err(Box::new(errorpb::Error {
-                message: format!("region {} is on its way to another store", self.id()),
+                message: format!("region {} is moving to another store", self.id()),
                 stale_command: Some(errorpb::StaleCommand {}),
                 ..Default::default()
             }));
@@ -216,7 +216,7 @@ impl Region {
         match self.may_lock() {
             true => Ok(()),
             false => Err(Box::new(errorpb::Error {
-                message: format!("region {} has other boundaries by now", self.id()),
+                message: format!("the key range of region {} has changed", self.id()),
                 epoch_not_match: Some(errorpb::EpochNotMatch::default()),
                 ..Default::default()
             })),
@@ -554,7 +554,8 @@ impl RegionTable {
         let (requested, actual) = (context.cluster_id, self.cluster_id);
         Err(Box::new(errorpb::Error {
             message: format!(
-                "mismatched cluster id: the request is for cluster {requested}, this is {actual}"
+                "mismatched cluster id: the request is for cluster {requested}, but this store is in \
+                 cluster {actual}"
             ),
             ..Default::default()
         }))
@@ -624,7 +625,7 @@ impl RegionTable {
     fn check_store(&self, context: &kvrpcpb::Context) -> Result<(), RegionError> {
         let Some(peer) = context.peer.filter(|peer| peer.store_id != self.store_id) else { return Ok(()) };
         Err(Box::new(errorpb::Error {
-            message: format!("this is store {}, not {}", self.store_id, peer.store_id),
+            message: format!("store ID mismatch: this is store {}, not {}", self.store_id, peer.store_id),
             store_not_match: Some(errorpb::StoreNotMatch {
                 request_store_id: peer.store_id,
                 actual_store_id: self.store_id,
@@ -637,7 +638,7 @@ impl RegionTable {
 fn check_peer(region: &Region, context: &kvrpcpb::Context) -> Result<(), RegionError> {
     let Some(peer) = context.peer.filter(|peer| peer.id != region.peer.id) else { return Ok(()) };
     Err(Box::new(errorpb::Error {
-        message: format!("peer {} of region {} is not here", peer.id, region.id()),
+        message: format!("peer {} of region {} is not on this store", peer.id, region.id()),
         mismatch_peer_id: Some(errorpb::MismatchPeerId {
             request_peer_id: peer.id,
             store_peer_id: region.peer.id,
@@ -658,7 +659,7 @@ fn check_epoch<'r>(
     }
     let current_regions = std::iter::once(region).chain(next()).map(|region| region.meta.clone()).collect();
     Err(Box::new(errorpb::Error {
-        message: format!("region {} is at version {actual}, not {expected}", region.id()),
+        message: format!("stale region epoch: region {} is at version {actual}, not {expected}", region.id()),
         epoch_not_match: Some(errorpb::EpochNotMatch { current_regions }),
         ..Default::default()
     }))
@@ -666,7 +667,7 @@ fn check_epoch<'r>(
 
 pub(crate) fn not_leader(region_id: u64, leader: Option<metapb::Peer>) -> RegionError {
     Box::new(errorpb::Error {
-        message: format!("region {region_id} is not led by this store"),
+        message: format!("this store is not the leader of region {region_id}"),
         not_leader: Some(errorpb::NotLeader { region_id, leader }),
         ..Default::default()
     })

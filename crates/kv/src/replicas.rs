@@ -478,7 +478,7 @@ impl Replicas {
             return refusal(Reason::NotReady, reason);
         }
         if self.undecided.lock().contains_key(&request.group_id) {
-            return refusal(Reason::NotReady, "an earlier move of the region is undecided".to_owned());
+            return refusal(Reason::NotReady, "an earlier move of the region is unresolved".to_owned());
         }
         // A sleeping leader sends no heartbeats, so its snapshot has to restart a member that was stopped while empty.
         let starts_replication = match &request.body {
@@ -493,13 +493,10 @@ impl Replicas {
         if starts_replication && has_predecessor {
             // There was a peer here that was removed, and did not hear of it. A message alone destroys nothing.
             if !self.has_peer_by_pd(request.group_id, request.to_peer).await {
-                return refusal(
-                    Reason::NotReady,
-                    "the placement driver does not know of this peer yet".to_owned(),
-                );
+                return refusal(Reason::NotReady, "the peer is not yet registered in PD".to_owned());
             }
             if let Err(error) = self.destroy_replica(request.group_id, request.to_peer, None).await {
-                tracing::error!(%error, region = request.group_id, "a removed replica is still here");
+                tracing::error!(%error, region = request.group_id, "failed to delete a removed replica");
             }
         }
         let is_new = request.group_id != 0 && known.is_none_or(|replica| comes_after(&replica));
@@ -516,7 +513,7 @@ impl Replicas {
             if let Some(replicas) = self.this.upgrade()
                 && let Err(error) = replicas.create_empty(request.group_id, request.to_peer).await
             {
-                tracing::warn!(%error, region = request.group_id, "a replica was not created");
+                tracing::warn!(%error, region = request.group_id, "failed to create a replica");
             }
         }
         if let Some(Body::Snapshot(piece)) = &request.body {
@@ -574,7 +571,7 @@ impl Replicas {
         });
         let begin = async |(part, is_led): (&metapb::Region, bool)| {
             if let Err(error) = self.begin_part(part, is_led).await {
-                tracing::error!(%error, region = part.id, "a part of a split region has no replica here");
+                tracing::error!(%error, region = part.id, "failed to create a replica after a region split");
             }
         };
         futures::stream::iter(parts).for_each_concurrent(PARTS_UNDER_WAY, begin).await;
@@ -630,7 +627,7 @@ async fn follow_events(replicas: Weak<Replicas>, mut events: mpsc::UnboundedRece
             Event::Removed(region_id, peer_id) => {
                 // A later peer may be here by now.
                 if let Err(error) = replicas.destroy_replica(region_id, peer_id + 1, None).await {
-                    tracing::error!(%error, region = region_id, "a removed replica is still here");
+                    tracing::error!(%error, region = region_id, "failed to delete a removed replica");
                 }
             }
             Event::MaybeRemoved(region_id) => {
@@ -647,7 +644,7 @@ async fn follow_events(replicas: Weak<Replicas>, mut events: mpsc::UnboundedRece
             }
             Event::Absorbed(region_id) => {
                 if let Err(error) = replicas.bury(region_id).await {
-                    tracing::error!(%error, region = region_id, "the log of a merged region is still here");
+                    tracing::error!(%error, region = region_id, "failed to delete the Raft log of a merged region");
                 }
             }
             Event::Damaged(region_id, reason) => replicas.take_out(region_id, reason),

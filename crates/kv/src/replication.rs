@@ -179,7 +179,7 @@ pub(crate) async fn replicate(
 fn leader_lost(region_id: u64) -> WriteError {
     let mut error = not_leader(region_id, None);
     let message = format!(
-        "this store lost the leadership of region {region_id} during a write, which may have happened"
+        "this store lost the leadership of region {region_id} during a write; the outcome is unknown"
     );
     error.undetermined_result = Some(errorpb::UndeterminedResult { message });
     WriteError::LeaderLost(error)

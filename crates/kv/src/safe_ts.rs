@@ -97,10 +97,12 @@ impl SafeTs {
                     *found = Some(Instant::now());
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "the locks are not readable, stale reads do not advance")
+                    tracing::warn!(%error, "failed to read locks; the safe timestamp for stale reads cannot advance")
                 }
             },
-            Err(error) => tracing::warn!(%error, "no timestamp, stale reads do not advance"),
+            Err(error) => {
+                tracing::warn!(%error, "failed to get a timestamp; the safe timestamp for stale reads cannot advance")
+            }
         }
     }
 

@@ -92,5 +92,5 @@ fn print_way_back(plan: &Plan, source: &Server, start: &Coordinates) {
     if source.connection.is_mariadb() {
         statement = statement.replace("REPLICATION SOURCE", "MASTER").replace("SOURCE_", "MASTER_");
     }
-    println!("To keep the old server current as a way back, run there:\n  {statement}\n  START REPLICA;");
+    println!("To keep the old server up to date for a rollback, run on it:\n  {statement}\n  START REPLICA;");
 }

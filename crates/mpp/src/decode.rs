@@ -28,7 +28,7 @@ pub(crate) fn decode(nodes: &[wire::Node]) -> Result<Arc<PhysicalPlan>> {
             _ => 1,
         };
         let first =
-            stack.len().checked_sub(arity).ok_or_else(|| MppError::invalid("an operator lacks an input"))?;
+            stack.len().checked_sub(arity).ok_or_else(|| MppError::invalid("an operator has no input"))?;
         let (children, depths): (Vec<_>, Vec<_>) = stack.drain(first..).unzip();
         let depth = depths.into_iter().max().unwrap_or(0) + 1;
         if depth > DEPTH_MAX {
@@ -190,7 +190,7 @@ impl Input<'_> {
 
     fn order(&self, items: &[tipb::ByItem]) -> Result<Vec<SortItem>> {
         let item = |item: &tipb::ByItem| {
-            let expr = item.expr.as_ref().ok_or_else(|| MppError::invalid("an order lacks its key"))?;
+            let expr = item.expr.as_ref().ok_or_else(|| MppError::invalid("a sort item has no key"))?;
             Ok(SortItem { expr: self.expr(expr)?, desc: item.desc })
         };
         items.iter().map(item).collect()
@@ -228,7 +228,7 @@ impl Input<'_> {
             Some(wire::FrameBound::Peers(())) => FrameBound::Peers,
             Some(wire::FrameBound::Value(list)) => match &list.exprs[..] {
                 [key, limit] => FrameBound::Value { key: self.expr(key)?, limit: self.expr(limit)? },
-                _ => return Err(MppError::invalid("a frame lacks its limit")),
+                _ => return Err(MppError::invalid("a window frame has no bound")),
             },
         })
     }
@@ -251,7 +251,7 @@ mod tests {
             (chain(DEPTH_MAX + 1), "levels"),
             (Vec::new(), "not one tree"),
             (vec![leaf.clone(); 2], "not one tree"),
-            (vec![unary], "lacks an input"),
+            (vec![unary], "has no input"),
             (vec![wire::Node::default()], "unknown operator"),
             (vec![leaf, node(Operator::Selection(wire::Exprs { exprs }))], "out of range"),
         ];

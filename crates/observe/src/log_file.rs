@@ -85,7 +85,7 @@ impl LogFile {
         let mut file = log.claim(path)?;
         // The name is a cluster-wide setting, and two nodes can share a machine.
         if matches!(file.try_lock(), Err(fs::TryLockError::WouldBlock)) {
-            return Err(io::Error::other("another process writes to the file"));
+            return Err(io::Error::other("another process is writing to the file"));
         }
         let mut last = [b'\n'];
         file.read_at(&mut last, file.metadata()?.len().saturating_sub(1))?;

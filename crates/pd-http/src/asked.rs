@@ -40,7 +40,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Id {
         let Path(text) = Path::<String>::from_request_parts(parts, state)
             .await
             .map_err(|error| Failure::bad(error.to_string()))?;
-        let id = text.parse().map_err(|_| Failure::bad(format!("{text:?} in the path is not an id")))?;
+        let id = text.parse().map_err(|_| Failure::bad(format!("invalid ID {text:?} in the path")))?;
         Ok(Self(id))
     }
 }
@@ -64,7 +64,7 @@ impl<S: Send + Sync> FromRequest<S> for Body {
             Bytes::from_request(request, state).await.map_err(|error| Failure::bad(error.body_text()))?;
         match serde_json::from_slice(&body) {
             Ok(Value::Object(object)) => Ok(Self(object)),
-            Ok(_) => Err(Failure::bad("the body is not an object of JSON")),
+            Ok(_) => Err(Failure::bad("the body is not a JSON object")),
             Err(error) => Err(Failure::bad(format!("the body is not JSON: {error}"))),
         }
     }

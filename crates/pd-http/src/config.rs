@@ -30,7 +30,7 @@ pub(crate) async fn replication(Driver(pd): Driver) -> Json<Value> {
 /// Changes those that the body names, all or none; `null` brings back what the driver was started with.
 pub(crate) async fn set(Driver(pd): Driver, Body(body): Body) -> Result<Json<&'static str>, Failure> {
     if body.is_empty() {
-        return Err(Failure::bad("the body names no setting"));
+        return Err(Failure::bad("the body has no settings"));
     }
     let change = |(name, value): (String, Value)| {
         let bare = name.strip_prefix("schedule.").or_else(|| name.strip_prefix("replication."));
@@ -39,7 +39,9 @@ pub(crate) async fn set(Driver(pd): Driver, Body(body): Body) -> Result<Json<&'s
             Value::Null => Ok((bare, None)),
             Value::String(text) => Ok((bare, Some(text))),
             Value::Number(_) | Value::Bool(_) => Ok((bare, Some(value.to_string()))),
-            Value::Array(_) | Value::Object(_) => Err(Failure::bad(format!("{name}: one value is needed"))),
+            Value::Array(_) | Value::Object(_) => {
+                Err(Failure::bad(format!("{name}: expected a single value")))
+            }
         }
     };
     pd.change_settings(body.into_iter().map(change).collect::<Result<_, _>>()?).await?;

@@ -29,7 +29,7 @@ pub(crate) async fn list(
 ) -> Result<Json<Value>, Failure> {
     let parse = |kind: String| {
         OperatorKind::from_name(&kind).map_err(|names| {
-            Failure::bad(format!("{kind:?} is not a kind of operators: there are {}", names.join(", ")))
+            Failure::bad(format!("unknown operator kind {kind:?}; the kinds are {}", names.join(", ")))
         })
     };
     let kind = kind.map(parse).transpose()?;
@@ -73,7 +73,7 @@ pub(crate) async fn add(Driver(pd): Driver, body: Body) -> Result<Json<&'static 
         "scatter-regions" => scatter(&pd, &body.numbers("region_ids")?, body.optional_text("group")?)?,
         other => {
             return Err(Failure::bad(format!(
-                "{other:?} is not an operator that can be asked for: there are {}",
+                "unsupported operator {other:?}; the operators are {}",
                 WISHES.join(", ")
             )));
         }
@@ -102,20 +102,21 @@ const WISHES: [&str; 9] = [
 ];
 
 fn split_policy(name: &str) -> Result<SplitPolicy, Failure> {
-    let refusal =
-        || Failure::bad(format!("{name:?} is not a policy: there are scan, approximate and usekey"));
+    let refusal = || Failure::bad(format!("unknown policy {name:?}: expected scan, approximate or usekey"));
     SplitPolicy::from_name(&name.to_ascii_lowercase()).ok_or_else(refusal)
 }
 
 /// Regions that wait to be spread, until they report themselves.
 fn scatter(pd: &PlacementDriver, region_ids: &[u64], group: &str) -> Result<(), Failure> {
     if region_ids.is_empty() {
-        return Err(Failure::bad("no region is named"));
+        return Err(Failure::bad("no region was specified"));
     }
     let refused = pd.scatter_regions(region_ids.iter().copied(), group)?;
     match refused.is_empty() {
         true => Ok(()),
-        false => Err(Failure::missing(format!("these regions are not known, or too many wait: {refused:?}"))),
+        false => Err(Failure::missing(format!(
+            "these regions were not found, or too many operators are pending: {refused:?}"
+        ))),
     }
 }
 

@@ -33,9 +33,7 @@ impl Listing {
         match self.format.as_deref() {
             Some("hex") => Ok(key(name, text)?.into()),
             None | Some("raw") => Ok(text.as_bytes().to_vec()),
-            Some(other) => {
-                Err(Failure::bad(format!("{other:?} is not a format of keys: there are hex and raw")))
-            }
+            Some(other) => Err(Failure::bad(format!("unknown key format {other:?}: expected hex or raw"))),
         }
     }
 }
@@ -55,7 +53,7 @@ pub(crate) async fn scan(Driver(pd): Driver, Asked(listing): Asked<Listing>) -> 
     let start = listing.bytes("key", listing.key.as_deref().unwrap_or_default())?;
     let end = listing.bytes("end_key", listing.end_key.as_deref().unwrap_or_default())?;
     if !end.is_empty() && start >= end {
-        return Err(Failure::bad("the range ends before it starts"));
+        return Err(Failure::bad("the end key is not after the start key"));
     }
     let found = pd.regions(&start, &end, listing.limit());
     Ok(Json(json!({ "count": found.len(), "regions": pages(&found) })))
@@ -68,14 +66,14 @@ pub(crate) async fn of_store(
     Asked(listing): Asked<Listing>,
 ) -> Result<Json<Value>, Failure> {
     let store = pd.stores().into_iter().find(|store| store.id == store_id);
-    let store = store.ok_or_else(|| Failure::missing(format!("store {store_id} is not known")))?;
+    let store = store.ok_or_else(|| Failure::missing(format!("store {store_id} not found")))?;
     let limit = if listing.limit.is_some() { listing.limit() } else { usize::MAX };
     let found = pd.regions_of_store(store_id, limit);
     Ok(Json(json!({ "count": store.region_count, "regions": pages(&found) })))
 }
 
 pub(crate) async fn by_id(Driver(pd): Driver, Id(id): Id) -> Result<Json<Value>, Failure> {
-    let found = pd.region(id).ok_or_else(|| Failure::missing(format!("region {id} is not known")))?;
+    let found = pd.region(id).ok_or_else(|| Failure::missing(format!("region {id} not found")))?;
     Ok(Json(page(&found)))
 }
 
@@ -85,7 +83,7 @@ pub(crate) async fn by_key(
     Asked(listing): Asked<Listing>,
 ) -> Result<Json<Value>, Failure> {
     let key = listing.bytes("the key", &text)?;
-    let found = pd.region_of_key(&key).ok_or_else(|| Failure::missing("no known region holds the key"))?;
+    let found = pd.region_of_key(&key).ok_or_else(|| Failure::missing("no region contains the key"))?;
     Ok(Json(page(&found)))
 }
 

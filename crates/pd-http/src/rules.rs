@@ -70,11 +70,11 @@ fn parse(body: &Body) -> Result<PlacementRule, Failure> {
         let is_fine = FIELDS.contains(&name.as_str()) || NOT_HERE.contains(&name.as_str()) && asks_nothing;
         if !is_fine {
             let fields = FIELDS.join(", ");
-            return Err(Failure::bad(format!("rules cannot have {name:?} here; they have {fields}")));
+            return Err(Failure::bad(format!("unsupported rule field {name:?}; the fields are {fields}")));
         }
     }
     if body.0.contains_key("group_id") && body.text("group_id")? != GROUP {
-        return Err(Failure::bad(format!("there is one group of rules, {GROUP:?}")));
+        return Err(Failure::bad(format!("the only supported rule group is {GROUP:?}")));
     }
     let role = match body.text("role")? {
         "voter" => ReplicaRole::Voter,
@@ -92,7 +92,7 @@ fn parse(body: &Body) -> Result<PlacementRule, Failure> {
     let location_labels = match body.0.get("location_labels") {
         None | Some(Value::Null) => Vec::new(),
         Some(labels) => {
-            texts(labels).ok_or_else(|| Failure::bad("location_labels is not a list of texts"))?
+            texts(labels).ok_or_else(|| Failure::bad("location_labels is not a list of strings"))?
         }
     };
     let isolation_level = Some(body.optional_text("isolation_level")?).filter(|level| !level.is_empty());
@@ -115,7 +115,8 @@ fn texts(list: &Value) -> Option<Vec<String>> {
 fn parse_constraint(constraint: &Value) -> Result<LabelConstraint, Failure> {
     let fault = || {
         Failure::bad(format!(
-            "a label constraint is a key, an op of in, notIn, exists or notExists, and a list of values, unlike {constraint}"
+            "invalid label constraint {constraint}: expected a key, an op (in, notIn, exists or notExists) \
+             and a list of values"
         ))
     };
     let text = |name: &str| constraint.get(name).and_then(Value::as_str).ok_or_else(fault);

@@ -43,7 +43,7 @@ pub(crate) async fn list(Driver(pd): Driver, Asked(wanted): Asked<Wanted>) -> Re
             removed.map(|kind| Value::from(kind.name())).collect()
         }
         Some(other) => {
-            return Err(Failure::bad(format!("{other:?} is not a status: there are paused and disabled")));
+            return Err(Failure::bad(format!("unknown status {other:?}: expected paused or disabled")));
         }
     };
     Ok(Json(names))
@@ -57,7 +57,7 @@ pub(crate) async fn add(Driver(pd): Driver, body: Body) -> Result<Json<&'static 
         pd.evict_leaders(store_id).await?;
         pd.add_scheduler(kind).await?;
     } else if !pd.add_scheduler(kind).await? {
-        return Err(Failure::conflict(format!("the scheduler {} is there already", kind.name())));
+        return Err(Failure::conflict(format!("scheduler {} already exists", kind.name())));
     }
     Ok(Json("The scheduler is created."))
 }
@@ -72,11 +72,11 @@ pub(crate) async fn remove(
         let store_id = store.strip_prefix('-').and_then(|id| id.parse().ok());
         let store_id = store_id.ok_or_else(|| unknown(&name))?;
         if !pd.stores().iter().any(|store| store.id == store_id) {
-            return Err(Failure::missing(format!("store {store_id} is not known")));
+            return Err(Failure::missing(format!("store {store_id} not found")));
         }
         pd.stop_evicting_leaders(store_id).await?;
     } else if !pd.remove_scheduler(parse_kind(&name)?).await? {
-        return Err(Failure::missing(format!("the scheduler {name} was removed already")));
+        return Err(Failure::missing(format!("scheduler {name} was already removed")));
     }
     Ok(Json("The scheduler is removed."))
 }
@@ -93,7 +93,7 @@ pub(crate) async fn pause(
     };
     let seconds = body.number("delay")?;
     if seconds > PAUSE_SECONDS_MAX {
-        return Err(Failure::bad(format!("a pause is {PAUSE_SECONDS_MAX} seconds long at most")));
+        return Err(Failure::bad(format!("the delay must be at most {PAUSE_SECONDS_MAX} seconds")));
     }
     for kind in kinds {
         if !pd.pause_scheduler(kind, Duration::from_secs(seconds)).await? {
@@ -109,5 +109,5 @@ fn parse_kind(name: &str) -> Result<SchedulerKind, Failure> {
 
 fn unknown(name: &str) -> Failure {
     let names = SchedulerKind::ALL.map(SchedulerKind::name).join(", ");
-    Failure::missing(format!("there is no scheduler {name:?}; there are {names}"))
+    Failure::missing(format!("unknown scheduler {name:?}; the schedulers are {names}"))
 }

@@ -71,7 +71,7 @@ pub(crate) async fn set_labels(
 ) -> Result<Json<&'static str>, Failure> {
     let text = |(key, value): (String, Value)| match value {
         Value::String(value) => Ok((key, value)),
-        _ => Err(Failure::bad(format!("the value of the label {key:?} is not a text"))),
+        _ => Err(Failure::bad(format!("the value of label {key:?} is not a string"))),
     };
     pd.set_store_labels(id, labels.into_iter().map(text).collect::<Result<_, _>>()?).await?;
     Ok(Json("The store's label is updated."))
@@ -87,7 +87,7 @@ pub(crate) async fn set_weights(
 }
 
 fn unknown(store_id: u64) -> Failure {
-    Failure::missing(format!("store {store_id} is not known"))
+    Failure::missing(format!("store {store_id} not found"))
 }
 
 /// By name, in any case, or by its number in the protocol.
@@ -96,7 +96,7 @@ fn parse_state(text: &str) -> Result<StoreState, Failure> {
         "up" | "0" => Ok(StoreState::Up),
         "offline" | "1" => Ok(StoreState::Offline),
         "tombstone" | "2" => Ok(StoreState::Tombstone),
-        _ => Err(Failure::bad(format!("{text:?} is not a state: there are Up, Offline and Tombstone"))),
+        _ => Err(Failure::bad(format!("unknown state {text:?}: expected Up, Offline or Tombstone"))),
     }
 }
 

@@ -179,7 +179,7 @@ async fn operators_are_asked_for_shown_and_given_up() {
     assert_eq!((&shown[0]["region_id"], &shown[0]["kind"]), (&json!(101), &json!("admin")));
     assert_eq!(shown[0]["steps"], json!(["transfer leader from store 1 to store 2"]));
     let (status, reason) = served.ask("POST", "operators", Some(transfer)).await;
-    assert!(status == 409 && reason.as_str().unwrap().contains("has an operator already"), "{reason}");
+    assert!(status == 409 && reason.as_str().unwrap().contains("already has an operator"), "{reason}");
     served.change("DELETE", "operators/101", None).await;
     assert_eq!(served.get("operators").await, json!([]));
     let ended = served.get("operators/records").await;
@@ -286,12 +286,12 @@ async fn placement_rules_come_and_go() {
         ("is_witness", json!(false), None),
         ("index", json!(0), None),
         ("isolation_level", json!(""), None),
-        ("isolation_level", json!("rack"), Some("none of its location labels")),
-        ("location_labels", json!("zone"), Some("not a list of texts")),
-        ("location_labels", json!(["zone", 7]), Some("not a list of texts")),
-        ("override", json!(true), Some("rules cannot have \"override\" here")),
+        ("isolation_level", json!("rack"), Some("not one of its location labels")),
+        ("location_labels", json!("zone"), Some("not a list of strings")),
+        ("location_labels", json!(["zone", 7]), Some("not a list of strings")),
+        ("override", json!(true), Some("unsupported rule field \"override\"")),
         ("locationlabels", json!(["zone"]), Some("location_labels")),
-        ("start_key", json!("6D"), Some("not of encoded keys")),
+        ("start_key", json!("6D"), Some("must be encoded keys")),
         (
             "label_constraints",
             json!([{ "key": "zone", "op": "exists", "value": "a" }]),

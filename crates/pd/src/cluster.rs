@@ -258,7 +258,7 @@ impl Cluster {
                 }
                 _ if name.starts_with(records::RESTING_PREFIX) => match records::decode_rest(name, value)? {
                     Some((kind, rest)) => drop(cluster.resting.insert(kind, rest)),
-                    None => tracing::warn!(record = %name, "a stored scheduler is not known"),
+                    None => tracing::warn!(record = %name, "ignoring an unknown stored scheduler"),
                 },
                 _ if name.starts_with(records::SERVICE_PREFIX) => {
                     let (id, safe_point, expires_micros) = records::decode_service(name, value)?;
@@ -266,7 +266,7 @@ impl Cluster {
                 }
                 // They are loaded by their own.
                 _ if name.starts_with(crate::key_values::PREFIX) => {}
-                _ => tracing::warn!(record = %name, "unknown record of the placement driver skipped"),
+                _ => tracing::warn!(record = %name, "ignoring an unknown PD record"),
             }
         }
         Ok((cluster, counters))
@@ -278,7 +278,7 @@ impl Cluster {
             Ok(Some(change)) => self.regions.apply(&change),
             Ok(None) => {}
             Err(stale) => {
-                tracing::warn!(region = id, newer = stale.newer_id, "a stored region is out of date")
+                tracing::warn!(region = id, newer = stale.newer_id, "ignoring a stale stored region")
             }
         }
     }

@@ -29,7 +29,7 @@ pub enum StorageError {
         path: PathBuf,
     },
     /// A later version of the program wrote the file.
-    #[error("{} has format {found}, this program reads up to {supported}: use a newer program", .path.display())]
+    #[error("{} has format {found}, but this release supports up to {supported}; use a newer release", .path.display())]
     Newer {
         /// The file.
         path: PathBuf,
@@ -47,16 +47,16 @@ pub enum StorageError {
         offset: u64,
     },
     /// An earlier failure left the state of the file unknown; only a restart can tell.
-    #[error("an earlier write to {} failed, restart to recover", .path.display())]
+    #[error("an earlier write to {} failed; restart to recover", .path.display())]
     Poisoned {
         /// The file.
         path: PathBuf,
     },
     /// Another member leads, or nobody: nothing was written.
-    #[error("this member of the placement driver does not lead")]
+    #[error("this PD member is not the leader")]
     NotLeader,
     /// The member lost its leadership meanwhile: what was to be written may be, or may come to be, written.
-    #[error("leadership was lost before the write was decided")]
+    #[error("leadership was lost before the write was committed")]
     LeadershipLost,
 }
 
@@ -75,7 +75,7 @@ pub enum OpenError {
         reason: String,
     },
     /// The storage is a member's of a replicated driver, and may be behind the others.
-    #[error("the data belong to a member of a replicated placement driver; start tidewater-pd on them")]
+    #[error("the data belongs to a member of a replicated PD cluster; open it with tidewater-pd")]
     Member,
 }
 
@@ -99,7 +99,7 @@ pub(crate) fn storage_failed(error: &StorageError) -> PdError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OperatorError {
     /// No such region, or it has not reported itself yet.
-    #[error("region {region_id} is not known, or has not reported itself yet")]
+    #[error("region {region_id} does not exist or has not sent a heartbeat yet")]
     RegionNotFound {
         /// Its id.
         region_id: u64,
@@ -108,7 +108,7 @@ pub enum OperatorError {
     #[error("regions are not replicated: start the placement driver with max-replicas above 1")]
     NotReplicated,
     /// Something is under way with the region.
-    #[error("region {region_id} has an operator already: wait for its end, or cancel it")]
+    #[error("region {region_id} already has an operator: wait for it to finish, or cancel it")]
     Busy {
         /// The region.
         region_id: u64,
@@ -123,7 +123,8 @@ pub enum OperatorError {
     },
     /// The store is not known, not up, not heard of, or has a peer already; or its peer has not caught up.
     #[error(
-        "store {store_id} cannot do that for region {region_id}: it is not up, or has a peer already, or its peer has not caught up"
+        "store {store_id} is not a valid target for region {region_id}: it is not up, already has a peer, \
+         or its peer has not caught up"
     )]
     StoreUnfit {
         /// The region.
@@ -138,13 +139,13 @@ pub enum OperatorError {
         region_id: u64,
     },
     /// No order of steps leads there.
-    #[error("there is no safe way for region {region_id}")]
+    #[error("cannot build a safe operator for region {region_id}")]
     NoWay {
         /// The region.
         region_id: u64,
     },
     /// It takes two regions with a common border, where the same placement rules hold.
-    #[error("region {target} is no neighbor of region {region_id} under the same placement rules")]
+    #[error("region {target} is not adjacent to region {region_id}, or has different placement rules")]
     NotNeighbors {
         /// The region that was to be merged.
         region_id: u64,
@@ -152,14 +153,15 @@ pub enum OperatorError {
         target: u64,
     },
     /// A peer is missing, down, superfluous or behind.
-    #[error("region {region_id} is not well: a peer is missing, down, superfluous or behind")]
+    #[error("region {region_id} is unhealthy: it has a missing, down, extra or pending peer")]
     Unsettled {
         /// The region.
         region_id: u64,
     },
     /// The keys to split at are missing or superfluous, not inside of the region, or no keys.
     #[error(
-        "region {region_id} cannot be cut there: usekey needs encoded keys inside of it, other policies none"
+        "invalid split keys for region {region_id}: usekey requires encoded keys inside the region, and \
+         other policies take none"
     )]
     SplitKey {
         /// The region.

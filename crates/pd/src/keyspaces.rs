@@ -49,12 +49,15 @@ impl Keyspaces {
         if name.is_empty() || name.len() > NAME_LEN_MAX || !name.bytes().all(is_plain) {
             return Err(PdError::InvalidValue {
                 reason: format!(
-                    "a keyspace's name is 1 to {NAME_LEN_MAX} letters, digits, hyphens and underscores, not {name:?}"
+                    "invalid keyspace name {name:?}: expected 1 to {NAME_LEN_MAX} letters, digits, hyphens \
+                     or underscores"
                 ),
             });
         }
         if self.last >= ID_MAX {
-            return Err(PdError::InvalidValue { reason: format!("there are {ID_MAX} keyspaces already") });
+            return Err(PdError::InvalidValue {
+                reason: format!("the limit of {ID_MAX} keyspaces has been reached"),
+            });
         }
         Ok(KeyspaceMeta {
             id: self.last + 1,

@@ -124,7 +124,7 @@ pub(crate) fn encode_u64(value: u64) -> Vec<u8> {
 }
 
 pub(crate) fn decode_u64(name: &str, value: &[u8]) -> Result<u64, OpenError> {
-    let bytes = value.try_into().map_err(|_| damaged(name, "a number of eight bytes was expected"))?;
+    let bytes = value.try_into().map_err(|_| damaged(name, "expected an 8-byte integer"))?;
     Ok(u64::from_be_bytes(bytes))
 }
 
@@ -145,7 +145,7 @@ pub(crate) fn decode_region(
     value: &[u8],
 ) -> Result<(metapb::Region, Option<metapb::Peer>), OpenError> {
     let stored = pdpb::Region::decode(value).map_err(|error| damaged(name, &error.to_string()))?;
-    let region = stored.region.ok_or_else(|| damaged(name, "it holds no region"))?;
+    let region = stored.region.ok_or_else(|| damaged(name, "it has no region"))?;
     Ok((region, stored.leader))
 }
 
@@ -172,7 +172,7 @@ pub(crate) fn encode_weights(weights: StoreWeights) -> Vec<u8> {
 }
 
 pub(crate) fn decode_weights(name: &str, value: &[u8]) -> Result<(u64, StoreWeights), OpenError> {
-    let odd = || damaged(name, "two weights were expected");
+    let odd = || damaged(name, "expected two weights");
     let store_id = name.trim_start_matches(WEIGHTS_PREFIX).parse().map_err(|_| odd())?;
     let (leader, rest) = value.split_first_chunk().ok_or_else(odd)?;
     let region = rest.try_into().map_err(|_| odd())?;
@@ -227,7 +227,7 @@ pub(crate) fn decode_rule(name: &str, value: &[u8]) -> Result<PlacementRule, Ope
             1 => LabelOp::NotIn,
             2 => LabelOp::Exists,
             3 => LabelOp::NotExists,
-            _ => return Err(damaged(name, "it holds an unknown comparison")),
+            _ => return Err(damaged(name, "it has an unknown comparison")),
         };
         Ok(LabelConstraint { key: stored.key, op, values: stored.values })
     };

@@ -126,7 +126,8 @@ pub enum MemberError {
     },
     /// The data directory is another member's.
     #[error(
-        "the data directory is that of the member {found:?}, not of {name:?}: start it with --name {found}, or name another --data-dir"
+        "the data directory belongs to member {found:?}, not {name:?}: start with --name {found}, or \
+         specify another --data-dir"
     )]
     OtherName {
         /// The name in the settings.
@@ -136,8 +137,9 @@ pub enum MemberError {
     },
     /// The data directory is empty although the member has run.
     #[error(
-        "the member {name:?} has run before, but its data directory is empty: what it had promised is lost. Bring the data back; or remove the \
-         member from the cluster (DELETE {url}/pd/api/v1/members/name/{name}) and start it with an empty --data-dir and --join {url}"
+        "member {name:?} has run before, but its data directory is empty, so its Raft state is lost. \
+         Restore the data, or remove the member from the cluster (DELETE \
+         {url}/pd/api/v1/members/name/{name}) and start it with an empty --data-dir and --join {url}"
     )]
     DataLost {
         /// The member.
@@ -147,8 +149,8 @@ pub enum MemberError {
     },
     /// The Raft log is gone, and the rest is there.
     #[error(
-        "the Raft log of the member {name:?} is gone from its data directory: bring it back; or remove the member from the cluster and start it \
-         with an empty --data-dir and --join"
+        "the Raft log of member {name:?} is missing from its data directory: restore it, or remove the \
+         member from the cluster and start it with an empty --data-dir and --join"
     )]
     LogLost {
         /// The member.
@@ -156,8 +158,9 @@ pub enum MemberError {
     },
     /// The others are of another cluster.
     #[error(
-        "{url} is a member of another cluster, or was started with another --initial-cluster or --initial-cluster-token: all members of a new \
-         cluster need the same ones; to join a running cluster use --join {url}"
+        "{url} is a member of another cluster, or was started with a different --initial-cluster or \
+         --initial-cluster-token: all members of a new cluster must use the same values; to join a running \
+         cluster, use --join {url}"
     )]
     OtherCluster {
         /// Who says so.
@@ -165,7 +168,8 @@ pub enum MemberError {
     },
     /// The cluster runs, and does not know this member.
     #[error(
-        "the member {name:?} is not in the cluster, or was removed from it: to join it, start it with an empty --data-dir and --join {url}"
+        "member {name:?} is not in the cluster or was removed from it: to join, start it with an empty \
+         --data-dir and --join {url}"
     )]
     Removed {
         /// The member.
@@ -174,13 +178,13 @@ pub enum MemberError {
         url: String,
     },
     /// The cluster that is to be joined refused.
-    #[error("the cluster does not take the member in: {reason}")]
+    #[error("the cluster rejected the join request: {reason}")]
     Refused {
         /// Its words.
         reason: String,
     },
     /// Nobody of the cluster that is to be joined answers.
-    #[error("no member of the cluster to join answers at {urls:?}: {reason}")]
+    #[error("cannot join the cluster: no member responded at {urls:?}: {reason}")]
     Unreachable {
         /// Who was asked.
         urls: Vec<String>,

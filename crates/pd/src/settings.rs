@@ -90,7 +90,7 @@ const SETTINGS: &[Setting] = &[
         get: |settings| SettingValue::Number(settings.schedule.merge_region_bytes_max >> 20),
         set: |settings, text| {
             let mebibytes: u64 = number(text)?;
-            let bytes = mebibytes.checked_mul(1 << 20).ok_or_else(|| format!("{text} MiB are too many"));
+            let bytes = mebibytes.checked_mul(1 << 20).ok_or_else(|| format!("{text} MiB is too large"));
             put(&mut settings.schedule.merge_region_bytes_max, bytes)
         },
     },
@@ -103,7 +103,7 @@ const SETTINGS: &[Setting] = &[
         get: |settings| SettingValue::Text(span_text(settings.schedule.store_silence_max)),
         set: |settings, text| match parse_span(text)? {
             // Stores that are well are silent for moments, too.
-            short if short < SILENCE_MIN => Err(format!("less than {}", span_text(SILENCE_MIN))),
+            short if short < SILENCE_MIN => Err(format!("must be at least {}", span_text(SILENCE_MIN))),
             silence => put(&mut settings.schedule.store_silence_max, Ok(silence)),
         },
     },
@@ -123,7 +123,7 @@ const SETTINGS: &[Setting] = &[
         get: |settings| SettingValue::Number(settings.replication.max_replicas as u64),
         set: |settings, text| match number(text)? {
             count @ 1..=REPLICAS_MAX => put(&mut settings.replication.max_replicas, Ok(count)),
-            _ => Err(format!("between 1 and {REPLICAS_MAX} copies are kept")),
+            _ => Err(format!("the number of replicas must be between 1 and {REPLICAS_MAX}")),
         },
     },
     Setting {
@@ -154,14 +154,14 @@ impl Settings {
         let refuse = |reason: String| PdError::InvalidValue { reason };
         let setting = SETTINGS.iter().find(|setting| setting.name == name).ok_or_else(|| {
             let names: Vec<_> = SETTINGS.iter().map(|setting| setting.name).collect();
-            refuse(format!("there is no setting {name:?}; there are {}", names.join(", ")))
+            refuse(format!("unknown setting {name:?}; the settings are {}", names.join(", ")))
         })?;
         let before = self.clone();
         (setting.set)(self, text.trim()).map_err(|fault| refuse(format!("{name}: {fault}")))?;
         let replicates = self.replication.max_replicas > before.replication.max_replicas;
         if replicates && !self.schedule.replicated {
             return Err(refuse(format!(
-                "{name}: the stores of this cluster keep single copies; they and the placement driver must be started for more"
+                "{name}: this cluster is not replicated; the stores and PD must be started with replication enabled"
             )));
         }
         Ok(())
@@ -175,7 +175,7 @@ impl Settings {
             let mut changed = settings.clone();
             match changed.set(name, text) {
                 Ok(()) => settings = changed,
-                Err(error) => tracing::warn!(%name, %text, %error, "a stored setting is not used"),
+                Err(error) => tracing::warn!(%name, %text, %error, "ignoring an invalid stored setting"),
             }
         }
         settings
@@ -188,7 +188,7 @@ fn put<T>(place: &mut T, value: Result<T, String>) -> Result<(), String> {
 }
 
 fn number<N: std::str::FromStr>(text: &str) -> Result<N, String> {
-    text.parse().map_err(|_| format!("{text:?} is not a number that fits"))
+    text.parse().map_err(|_| format!("{text:?} is not a number or is out of range"))
 }
 
 /// A ratio between 0 and 1, in hundredths.
@@ -211,7 +211,7 @@ fn parse_labels(text: &str) -> Result<Vec<String>, String> {
 
 /// Numbers with the units `h`, `m` and `s`, such as `90s` and `1h30m`.
 fn parse_span(text: &str) -> Result<Duration, String> {
-    let fault = || format!("{text:?} is not a span of time such as 90s or 1h30m");
+    let fault = || format!("{text:?} is not a duration such as 90s or 1h30m");
     let (mut seconds, mut rest) = (0u64, text);
     while !rest.is_empty() {
         let digits = rest.find(|letter: char| !letter.is_ascii_digit()).ok_or_else(fault)?;
@@ -272,17 +272,17 @@ mod tests {
             ("leader-schedule-limit", "-1", "not a number"),
             ("max-replicas", "0", "between 1 and 9"),
             ("low-space-ratio", "1.5", "between 0 and 1"),
-            ("max-store-down-time", "1 day", "span of time"),
-            ("max-store-down-time", "", "span of time"),
-            ("split-merge-interval", "99999999h", "span of time"),
-            ("max-merge-region-size", "18446744073709551615", "too many"),
+            ("max-store-down-time", "1 day", "not a duration"),
+            ("max-store-down-time", "", "not a duration"),
+            ("split-merge-interval", "99999999h", "not a duration"),
+            ("max-merge-region-size", "18446744073709551615", "too large"),
             ("strictly-match-label", "perhaps", "neither"),
         ] {
             let error = settings(true).set(name, value).unwrap_err().to_string();
             assert!(error.contains(word), "{name} = {value}: {error}");
         }
         let error = settings(false).set("max-replicas", "3").unwrap_err().to_string();
-        assert!(error.contains("single copies"), "{error}");
+        assert!(error.contains("not replicated"), "{error}");
     }
 
     #[test]

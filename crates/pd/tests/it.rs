@@ -239,7 +239,7 @@ async fn a_store_runs_in_one_place() {
         host.pd().put_store(put("three:1", false)).await.unwrap();
         host.clock.advance_micros(20_000_000);
         let refused = host.pd().put_store(put("copy:1", false)).await.unwrap_err().to_string();
-        assert!(refused.contains("three:1") && refused.contains("again in 11 seconds"), "{refused}");
+        assert!(refused.contains("three:1") && refused.contains("restart it in 11 seconds"), "{refused}");
         // Where it was, it may start again at any time.
         host.pd().put_store(put("three:1", false)).await.unwrap();
         host.pd().put_store(put("moved:1", true)).await.unwrap();

@@ -20,13 +20,13 @@ pub enum PdError {
         store_id: u64,
     },
     /// No such region.
-    #[error("region {region_id} is not known")]
+    #[error("region {region_id} not found")]
     RegionNotFound {
         /// The region in question.
         region_id: u64,
     },
     /// No such store.
-    #[error("store {store_id} is not known")]
+    #[error("store {store_id} not found")]
     StoreNotFound {
         /// The store in question.
         store_id: u64,
@@ -50,10 +50,10 @@ pub enum PdError {
         reason: String,
     },
     /// The member that was asked does not lead: nothing was done.
-    #[error("not leader: this member of the placement driver does not lead")]
+    #[error("not leader: this PD member is not the leader")]
     NotLeader,
     /// The member that was asked lost its leadership meanwhile: nobody knows whether it was done.
-    #[error("leader changed: the outcome of the request is not known")]
+    #[error("leader changed: the outcome of the request is unknown")]
     LeadershipLost,
     /// No answer arrived.
     #[error(transparent)]
@@ -61,7 +61,7 @@ pub enum PdError {
 }
 
 fn no_barriers() -> PdError {
-    PdError::InvalidValue { reason: "this driver knows no barriers of garbage collection".to_owned() }
+    PdError::InvalidValue { reason: "this placement driver does not support GC barriers".to_owned() }
 }
 
 /// The placement driver: timestamps, ids, metadata of the cluster, safe points.
@@ -152,21 +152,31 @@ pub trait PdService: Send + Sync {
         &self,
         _: pdpb::SetRuleGroupRequest,
     ) -> Result<pdpb::SetRuleGroupResponse, PdError> {
-        Err(PdError::InvalidValue { reason: "this driver knows no placement rules".to_owned() })
+        Err(PdError::InvalidValue {
+            reason: "this placement driver does not support placement rules".to_owned(),
+        })
     }
     /// Has regions cut at encoded keys, and waits for it.
     async fn split_regions(
         &self,
         _: pdpb::SplitRegionsRequest,
     ) -> Result<pdpb::SplitRegionsResponse, PdError> {
-        Err(PdError::InvalidValue { reason: "this driver cuts no regions: ask the stores".to_owned() })
+        Err(PdError::InvalidValue {
+            reason:
+                "this placement driver does not support splitting regions; send the request to the stores"
+                    .to_owned(),
+        })
     }
     /// Has regions cut at encoded keys, waits for it, and has the new ones spread over the stores.
     async fn split_and_scatter_regions(
         &self,
         _: pdpb::SplitAndScatterRegionsRequest,
     ) -> Result<pdpb::SplitAndScatterRegionsResponse, PdError> {
-        Err(PdError::InvalidValue { reason: "this driver cuts no regions: ask the stores".to_owned() })
+        Err(PdError::InvalidValue {
+            reason:
+                "this placement driver does not support splitting regions; send the request to the stores"
+                    .to_owned(),
+        })
     }
 
     /// How many copies regions have. A driver that does not tell has them replicated.
@@ -275,6 +285,8 @@ pub trait PdService: Send + Sync {
     }
     /// Makes a keyspace, or returns the one that has the name already.
     async fn create_keyspace(&self, name: &str) -> Result<keyspacepb::KeyspaceMeta, PdError> {
-        Err(PdError::InvalidValue { reason: format!("keyspace {name:?} cannot be made here") })
+        Err(PdError::InvalidValue {
+            reason: format!("this placement driver cannot create keyspace {name:?}"),
+        })
     }
 }

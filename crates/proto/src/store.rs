@@ -24,7 +24,7 @@ pub enum TransportError {
         reason: String,
     },
     /// No answer within the transport's time limit.
-    #[error("the store did not answer in time")]
+    #[error("the request to the store timed out")]
     Timeout,
     /// The connection or the node closed before answering.
     #[error("the connection to the store was closed")]

@@ -57,7 +57,7 @@ impl StateMachine for Counter {
     fn install(&mut self, applied: &Applied, snapshot: Spooled) -> Result<(), MachineError> {
         let pieces = snapshot.pieces().map_err(|error| MachineError(error.to_string()))?;
         let piece =
-            pieces.into_iter().next().ok_or_else(|| MachineError("an empty snapshot".to_owned()))??;
+            pieces.into_iter().next().ok_or_else(|| MachineError("the snapshot is empty".to_owned()))??;
         let bytes = piece[..].try_into().map_err(|_| MachineError("not a number".to_owned()))?;
         (self.count, self.applied) = (u64::from_be_bytes(bytes), applied.clone());
         Ok(())

@@ -34,7 +34,7 @@ pub enum DeviceError {
     },
     /// The log was written by a newer release.
     #[error(
-        "the Raft log was written in format {found}, this release understands up to {supported}; use a newer release"
+        "the Raft log has format {found}, but this release supports up to {supported}; use a newer release"
     )]
     NewerFormat {
         /// The version found.

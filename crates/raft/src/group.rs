@@ -73,7 +73,10 @@ pub trait Observer: Send + Sync + 'static {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum GroupError {
     /// It certainly did not happen: somebody else leads, or nobody.
-    #[error("this member does not lead{}", leader.map_or(String::new(), |(peer, store)| format!(": peer {peer} on store {store} does")))]
+    #[error(
+        "this member is not the leader{}",
+        leader.map_or(String::new(), |(peer, store)| format!(": the leader is peer {peer} on store {store}"))
+    )]
     NotLeader {
         /// The peer that leads, and its store, if known.
         leader: Option<(u64, u64)>,
@@ -82,7 +85,7 @@ pub enum GroupError {
     #[error("leadership was lost before the entry was committed")]
     Unknown,
     /// Members are being changed already, or cannot be changed so.
-    #[error("the members cannot be changed: {0}")]
+    #[error("cannot change the membership: {0}")]
     Membership(String),
     /// The member has stopped.
     #[error("the member has stopped: {0}")]
@@ -308,7 +311,7 @@ impl Group {
                 };
                 // A member that has stopped drops the responder, and that reports an unknown outcome.
                 if let Err(error) = request.await {
-                    tracing::debug!(group, %error, "a proposal was not taken");
+                    tracing::debug!(group, %error, "Raft proposal dropped");
                 }
             })
         };
@@ -490,7 +493,7 @@ impl Group {
             return Ok(());
         }
         if !status.membership.is_voter(peer_id) || !self.is_caught_up(peer_id, 64) {
-            return Err(GroupError::Membership(format!("peer {peer_id} is not ready to lead")));
+            return Err(GroupError::Membership(format!("peer {peer_id} is not ready to become leader")));
         }
         // From here on the others may elect it at once, whatever they have promised.
         let waived_before = self.waived_term.fetch_max(status.term, Ordering::AcqRel);
@@ -509,7 +512,7 @@ impl Group {
     /// The member has stopped.
     pub async fn campaign(&self) -> Result<(), GroupError> {
         if self.is_unfit() {
-            return Err(GroupError::Membership("this member is not to lead".to_owned()));
+            return Err(GroupError::Membership("this member is not eligible to become leader".to_owned()));
         }
         self.raft.trigger().elect(false).await.map_err(stopped)
     }
@@ -560,7 +563,7 @@ impl Group {
                 true => Reason::ReceiverRemoved,
                 false => Reason::NotReady,
             };
-            return refusal(reason, format!("group {} is peer {} here", self.id, self.peer_id));
+            return refusal(reason, format!("group {} has peer {} on this store", self.id, self.peer_id));
         }
         match request.body {
             Some(Body::Append(message)) => {
@@ -574,7 +577,7 @@ impl Group {
             Some(Body::Transfer(message)) => self.handle_transfer(&message).await,
             Some(Body::Snapshot(piece)) => self.handle_piece(piece).await,
             Some(Body::Sleep(message)) => self.handle_sleep(request.from_store, &message),
-            None => refusal(Reason::Malformed, "an empty request"),
+            None => refusal(Reason::Malformed, "empty request"),
         }
     }
 
@@ -600,12 +603,12 @@ impl Group {
         if !is_known && status.leader.is_some() {
             return refusal(
                 Reason::SenderRemoved,
-                format!("peer {from_peer} is no member of group {}", self.id),
+                format!("peer {from_peer} is not a member of group {}", self.id),
             );
         }
         // The member may have promised a leader its loyalty before it was started again, and has forgotten.
         if Instant::now() < self.quiet_until && !request.leadership_transfer {
-            return refusal(Reason::NotReady, "started a moment ago");
+            return refusal(Reason::NotReady, "this member does not vote immediately after startup");
         }
         self.wake();
         self.hurry(from_peer).await;
@@ -677,7 +680,7 @@ impl Group {
             Ok(last_membership) => {
                 let last_log_id = last.last_log_id.as_ref().map(wire::to_log_id);
                 let meta = openraft::SnapshotMeta { last_log_id, last_membership };
-                tracing::info!(group = self.id, position = ?Applied::of(&meta).position, "a snapshot arrived");
+                tracing::info!(group = self.id, position = ?Applied::of(&meta).position, "snapshot received");
                 match self.receiver.finish(spooling).await {
                     Ok(spooled) => {
                         let snapshot = openraft::Snapshot { meta, snapshot: Data::Incoming(spooled) };
@@ -711,7 +714,7 @@ async fn step_down_unfollowed(raft: RaftHandle, heir: u64, term: u64, patience: 
     if status.role != Role::Leader || status.term != term {
         return;
     }
-    tracing::info!(peer = heir, term, "did not take leadership over");
+    tracing::info!(peer = heir, term, "the target of a leader transfer did not become leader");
     let message = raftpb::VoteRequest {
         vote: Some(raftpb::Vote { term: term + 1, peer_id: heir, committed: false }),
         // No log is longer: nobody compares logs with himself.

@@ -197,7 +197,7 @@ impl Adapter {
             machine.apply(entries).map_err(io_error)?
         };
         if answers.len() != responders.len() {
-            return Err(io::Error::other("the state machine did not answer every entry"));
+            return Err(io::Error::other("the state machine did not return a result for every entry"));
         }
         self.mark.note(last);
         for (responder, answer) in responders.into_iter().zip(answers) {
@@ -250,7 +250,7 @@ impl RaftStateMachine<Types> for Adapter {
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Data) -> io::Result<()> {
         let applied = Applied::of(meta);
         let Data::Incoming(snapshot) = snapshot else {
-            return Err(io::Error::other("a snapshot that did not come from anywhere"));
+            return Err(io::Error::other("cannot install a snapshot that was not received from a peer"));
         };
         let (come_to, taken_to) = (self.mark.index(), applied.position.map(|position| position.index));
         assert!(

@@ -59,7 +59,7 @@ impl Group {
                     return Ok(());
                 }
             }
-            return Err(GroupError::Membership("no new voter is ready to lead".to_owned()));
+            return Err(GroupError::Membership("no new voter is ready to become leader".to_owned()));
         }
         // A second copy of the entry would count as one more change.
         let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *committed.log_id() };
@@ -76,7 +76,7 @@ pub(crate) async fn complete_change(group: Weak<Group>, joint: Status) {
         let group = group.upgrade().filter(|group| group.is_leading() && group.status() == joint);
         let Some(group) = group else { return };
         if let Err(error) = group.leave_joint().await {
-            tracing::info!(group = group.id, %error, "the membership is still joint");
+            tracing::info!(group = group.id, %error, "failed to leave joint consensus");
         }
     }
 }

@@ -169,7 +169,7 @@ impl Link {
             }
         };
         match answer.body {
-            None => Err(Unanswered::Final(nonsense("an empty answer"))),
+            None => Err(Unanswered::Final(nonsense("empty response"))),
             Some(Answer::Refusal(refusal)) => {
                 // A leader whose followers have been merged into another region, or removed by a later leader, hears of
                 // it in no other way.
@@ -202,11 +202,11 @@ impl Link {
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let body = Body::Vote(wire::vote_request(request, pre_vote));
         if pre_vote && self.is_led(&body).await {
-            return Err(unreachable("the leader goes on"));
+            return Err(unreachable("the current leader is still active"));
         }
         match self.ask(RPCTypes::Vote, body, option.hard_ttl()).await? {
             Answer::Vote(response) => wire::to_vote_response(&response).map_err(nonsense),
-            _ => Err(nonsense("another answer than to a vote")),
+            _ => Err(nonsense("unexpected response to a vote request")),
         }
     }
 }
@@ -226,7 +226,7 @@ impl RaftNetworkV2<Types> for Link {
             true => None,
             false => {
                 let room = self.sender.traffic.begin_append(self.to_store, bytes);
-                Some(room.ok_or_else(|| unreachable("the store has too many entries to answer"))?)
+                Some(room.ok_or_else(|| unreachable("too many append requests are in flight to the store"))?)
             }
         };
         let body = Body::Append(append);
@@ -254,7 +254,7 @@ impl RaftNetworkV2<Types> for Link {
                     response => Ok(response),
                 }
             }
-            _ => Err(nonsense("another answer than to entries")),
+            _ => Err(nonsense("unexpected response to an append request")),
         }
     }
 
@@ -316,8 +316,8 @@ impl RaftNetworkV2<Types> for Link {
         });
         match self.ask(RPCTypes::TransferLeader, body, option.hard_ttl()).await? {
             Answer::Transfer(raftpb::TransferResponse { accepted: true }) => Ok(Ok(())),
-            Answer::Transfer(_) => Err(unreachable("the transfer was refused")),
-            _ => Err(nonsense("another answer than to a transfer")),
+            Answer::Transfer(_) => Err(unreachable("the leader transfer was rejected")),
+            _ => Err(nonsense("unexpected response to a leader transfer")),
         }
     }
 

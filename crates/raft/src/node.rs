@@ -80,13 +80,13 @@ pub enum StartError {
     #[error(transparent)]
     Log(#[from] DeviceError),
     /// The configuration makes no sense.
-    #[error("the Raft configuration makes no sense: {0}")]
+    #[error("invalid Raft configuration: {0}")]
     Config(String),
     /// Log and state machine do not fit together, or are damaged.
-    #[error("the member cannot be started: {0}")]
+    #[error("cannot start the Raft member: {0}")]
     Member(String),
     /// It is running.
-    #[error("group {0} is running on this store already")]
+    #[error("group {0} is already running on this store")]
     Running(u64),
 }
 
@@ -320,7 +320,7 @@ impl RaftNode {
         if let Some(group) = group
             && let Err(error) = group.raft.shutdown().await
         {
-            tracing::error!(group = group_id, %error, "a member did not stop in order");
+            tracing::error!(group = group_id, %error, "a Raft member did not shut down cleanly");
         }
     }
 

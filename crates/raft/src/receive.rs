@@ -160,7 +160,7 @@ impl Receiver {
         if let State::Coming(coming) = &*state
             && coming.heard.elapsed() >= SILENCE_MAX
         {
-            tracing::info!(member = self.name, "a snapshot stopped coming and is forgotten");
+            tracing::info!(member = self.name, "snapshot transfer timed out");
             *state = State::Idle;
         }
     }

@@ -101,7 +101,10 @@ impl Link {
                         false => damages >= DAMAGES_MAX,
                     };
                     if is_hopeless {
-                        return Err(nonsense(format!("piece {} is wanted again and again", piece.number)));
+                        return Err(nonsense(format!(
+                            "snapshot chunk {} was requested too many times",
+                            piece.number
+                        )));
                     }
                 }
                 Err(Unanswered::Final(error)) => return Err(error),
@@ -110,7 +113,7 @@ impl Link {
                     return Err(error);
                 }
                 Err(Unanswered::Lost(error)) => {
-                    tracing::debug!(%error, number = piece.number, "a piece of a snapshot is sent again");
+                    tracing::debug!(%error, number = piece.number, "resending a snapshot chunk");
                     metrics::counter!("tidewater_raft_snapshot_pieces_resent_total").increment(1);
                 }
             }
@@ -122,7 +125,7 @@ impl Link {
         let kind = openraft::network::RPCTypes::InstallSnapshot;
         let answer = match self.try_ask(kind, Body::Snapshot(piece.message()), PIECE_TIMEOUT).await? {
             Answer::Snapshot(answer) => answer,
-            _ => return Err(Unanswered::Final(nonsense("another answer than to a snapshot"))),
+            _ => return Err(Unanswered::Final(nonsense("unexpected response to a snapshot chunk"))),
         };
         let theirs =
             wire::to_vote(answer.vote.as_ref()).map_err(|error| Unanswered::Final(nonsense(error)))?;
@@ -135,7 +138,8 @@ impl Link {
             Some(1) => Ok(Outcome::Arrived),
             // They have lost what they had.
             _ => {
-                let reason = format!("piece {} is wanted after {}", answer.wanted, piece.number);
+                let reason =
+                    format!("snapshot chunk {} was requested after chunk {}", answer.wanted, piece.number);
                 Err(Unanswered::Final(nonsense(reason)))
             }
         }

@@ -71,7 +71,7 @@ impl RaftNode {
                         if *count >= if is_late { LOOKS_LATE } else { LOOKS_MISSED } {
                             tracing::info!(
                                 store = store_id,
-                                "the store is lost, its sleeping groups are woken"
+                                "store is unreachable; waking its hibernated Raft groups"
                             );
                             node.store_lost(*store_id);
                         }

@@ -50,7 +50,7 @@ pub enum SpoolError {
         reason: &'static str,
     },
     /// A piece that nobody would send.
-    #[error("a piece of {0} bytes is too long")]
+    #[error("a snapshot chunk of {0} bytes is too large")]
     TooLong(usize),
 }
 
@@ -81,7 +81,7 @@ impl Spools {
     /// The folder cannot be made.
     pub fn in_folder(path: impl Into<PathBuf>) -> Result<Arc<Self>, SpoolError> {
         let path = path.into();
-        tidewater_disk::create_private_directory(&path).map_err(failed("make the folder of", &path))?;
+        tidewater_disk::create_private_directory(&path).map_err(failed("create the directory of", &path))?;
         tidewater_disk::restrict_directory(&path);
         Ok(Arc::new(Self { place: Place::Folder(path), bytes: AtomicU64::new(0) }))
     }
@@ -189,7 +189,7 @@ impl Spools {
                     && error.kind() != io::ErrorKind::NotFound
                 {
                     // The next start tries again.
-                    tracing::warn!(%error, path = %path.display(), "a received snapshot is still here");
+                    tracing::warn!(%error, path = %path.display(), "failed to delete a received snapshot");
                 }
             }
         }
@@ -260,8 +260,8 @@ impl Spooling {
             end[..4].copy_from_slice(&END.to_le_bytes());
             end[4..].copy_from_slice(&count.to_le_bytes());
             file.write_all(&end).and_then(|()| file.sync_all()).map_err(failed("sync", &path))?;
-            let folder_file = File::open(folder).map_err(failed("open the folder of", folder))?;
-            folder_file.sync_all().map_err(failed("sync the folder of", folder))?;
+            let folder_file = File::open(folder).map_err(failed("open the directory of", folder))?;
+            folder_file.sync_all().map_err(failed("sync the directory of", folder))?;
         }
         Ok(Spooled { kept })
     }
@@ -310,7 +310,7 @@ impl Spooled {
         let mut kept = self.kept;
         // Nothing is called so.
         let name = std::mem::take(&mut kept.name);
-        tracing::debug!(name, "a received snapshot is left for later");
+        tracing::debug!(name, "keeping a received snapshot to apply later");
     }
 }
 
@@ -342,7 +342,7 @@ impl Frames {
         match self.file.read_exact(buffer) {
             Ok(()) => Ok(()),
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                Err(self.damaged("its end is missing"))
+                Err(self.damaged("it is truncated"))
             }
             Err(error) => Err(failed("read", &self.path)(error)),
         }
@@ -354,15 +354,15 @@ impl Frames {
         let [a, b, c, d, rest @ ..] = head;
         let (length, check) = (u32::from_le_bytes([a, b, c, d]), u32::from_le_bytes(rest));
         if length == END {
-            return if check == self.count { Ok(None) } else { Err(self.damaged("pieces are missing")) };
+            return if check == self.count { Ok(None) } else { Err(self.damaged("chunks are missing")) };
         }
         if length as usize > PIECE_BYTES_MAX {
-            return Err(self.damaged("a length makes no sense"));
+            return Err(self.damaged("invalid chunk length"));
         }
         let mut data = vec![0; length as usize];
         self.fill(&mut data)?;
         if crc32fast::hash(&data) != check {
-            return Err(self.damaged("a checksum is wrong"));
+            return Err(self.damaged("checksum mismatch"));
         }
         self.count += 1;
         Ok(Some(data.into()))

@@ -97,9 +97,9 @@ impl Traffic {
     pub(crate) fn begin_receiving(&self) -> Result<OwnedSemaphorePermit, &'static str> {
         let kept_bytes_max = self.limits.kept_bytes_max;
         if kept_bytes_max > 0 && self.spools.bytes() >= kept_bytes_max {
-            return Err("too many bytes of snapshots wait here");
+            return Err("pending snapshots exceed the size limit of this store");
         }
-        self.receiving.clone().try_acquire_owned().map_err(|_| "too many snapshots are on their way here")
+        self.receiving.clone().try_acquire_owned().map_err(|_| "this store is receiving too many snapshots")
     }
 
     /// Counts an installation for as long as this lives.

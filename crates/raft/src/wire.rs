@@ -17,7 +17,7 @@ pub(crate) enum Malformed {
     Missing(&'static str),
     #[error("unknown {0}")]
     Unknown(&'static str),
-    #[error("a membership that cannot be: {0}")]
+    #[error("invalid membership: {0}")]
     Membership(String),
 }
 

@@ -189,7 +189,7 @@ fn with_fallback(mut routes: Routes) -> Routes {
     *router = std::mem::take(router).fallback(async |request: axum::extract::Request| {
         let kind = request.headers().get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
         if kind.is_some_and(|kind| kind.starts_with("application/grpc")) {
-            Status::unimplemented(format!("there is no {}", request.uri().path())).into_http()
+            Status::unimplemented(format!("unknown method {}", request.uri().path())).into_http()
         } else {
             StatusCode::NOT_FOUND.into_response()
         }

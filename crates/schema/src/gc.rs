@@ -32,7 +32,7 @@ pub async fn disclaim_versions(services: &Services) {
     let name = claim_name(services);
     let disclaimed = tokio::time::timeout(DISCLAIM_PATIENCE, services.client.disclaim_versions(&name));
     if !matches!(disclaimed.await, Ok(Ok(()))) {
-        tracing::info!("the placement driver keeps garbage for this node a while longer");
+        tracing::info!("failed to remove this node's GC barrier; it will expire");
     }
 }
 

@@ -97,7 +97,7 @@ fn check(policy: &PlacementPolicy) -> Result<(), SqlError> {
         return Err(SqlError::with(ErrorCode::TooLongIdent, &[&name]));
     }
     let fault = match named_policy(name) {
-        None => Some("its name means that there is none".to_owned()),
+        None => Some("its name is reserved".to_owned()),
         Some(_) if policy.location_labels().len() > 8 => {
             Some("it has more than 8 SURVIVAL_PREFERENCES".to_owned())
         }

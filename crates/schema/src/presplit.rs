@@ -36,7 +36,7 @@ pub(crate) async fn split_new_table(
                 Ok(new) => scatter_new_table(cx, table, &new).await,
                 // The table is there in any case, only less well spread.
                 Err(error) => {
-                    tracing::warn!(%error, table = table.0, "a new table got no region of its own");
+                    tracing::warn!(%error, table = table.0, "failed to split a region for a new table");
                 }
             }
             return Ok(());

@@ -160,7 +160,8 @@ fn split_error(reason: &str) -> SqlError {
 }
 
 fn too_many(regions: u64) -> SqlError {
-    let reason = format!("{regions} regions are asked for, {SPLIT_REGIONS_MAX} can be made at once");
+    let reason =
+        format!("{regions} regions were requested, but at most {SPLIT_REGIONS_MAX} can be created at once");
     split_error(&reason)
 }
 

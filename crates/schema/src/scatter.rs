@@ -26,7 +26,7 @@ pub(crate) async fn scatter_regions(cx: &StatementContext, regions: &[u64], grou
     match cx.services.client.pd().scatter_region(request).await {
         Ok(answer) => regions.len() - answer.failed_regions_id.len().min(regions.len()),
         Err(error) => {
-            tracing::warn!(%error, "new regions stay where they are");
+            tracing::warn!(%error, "failed to scatter new regions");
             0
         }
     }
@@ -59,7 +59,9 @@ async fn has_arrived(cx: &StatementContext, region_id: u64, deadline: Instant) -
         match is_scattering(cx, region_id).await {
             Ok(false) => return true,
             Ok(true) => {}
-            Err(error) => tracing::debug!(%error, region = region_id, "cannot tell whether it arrived"),
+            Err(error) => {
+                tracing::debug!(%error, region = region_id, "failed to check whether a region was scattered")
+            }
         }
         if Instant::now() + pause > deadline {
             return false;

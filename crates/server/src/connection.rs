@@ -82,7 +82,7 @@ pub async fn serve(
             return;
         }
         Err(_) => {
-            tracing::debug!(connection_id, peer = peer.address, "login took too long");
+            tracing::debug!(connection_id, peer = peer.address, "login timed out");
             recording::count_failed_login(&shared.db, &mut stream);
             match peer.is_proxy {
                 true => end(&mut stream, &crate::proxy::missing_header(&peer)).await,
@@ -503,7 +503,7 @@ async fn attended<T>(
 
 /// What a client learns of a panic; the panic itself is in the log.
 fn internal_error() -> SqlError {
-    let message = "The statement met an internal error, which is in the server's log; the connection ends";
+    let message = "Internal error while executing the statement; closing the connection. See the server log";
     SqlError::new(ErrorCode::UnknownError, message)
 }
 

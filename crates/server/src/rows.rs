@@ -38,7 +38,7 @@ pub enum RowError {
     #[error(transparent)]
     Packet(#[from] PacketError),
     /// A column has not the array its SQL type asks for: a defect of ours, told to the client.
-    #[error("column {column} of type {type_name} came as {array}")]
+    #[error("column {column} of type {type_name} has the unexpected array type {array}")]
     WrongArray {
         /// Position of the column.
         column: usize,

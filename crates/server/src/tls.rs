@@ -50,7 +50,7 @@ pub enum TlsError {
         source: rustls::pki_types::pem::Error,
     },
     /// The self-made certificate failed.
-    #[error("cannot make a certificate: {0}")]
+    #[error("cannot generate a certificate: {0}")]
     SelfSigned(#[from] rcgen::Error),
     /// Certificate and key do not fit, or are not accepted.
     #[error(transparent)]

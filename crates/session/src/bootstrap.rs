@@ -50,7 +50,7 @@ fn check_version(stored: &str) -> Result<(), SqlError> {
     let message = match stored.parse::<i64>() {
         // An unfinished restore keeps a negative number in place of the version.
         _ if stored.starts_with('-') => {
-            "a backup is being restored here, or its restore was cut off: `tidewater restore --resume` goes on with it"
+            "a restore is in progress or was interrupted; continue it with `tidewater restore --resume`"
                 .to_owned()
         }
         Ok(version) if version > VERSION => format!(
@@ -123,7 +123,7 @@ pub(crate) async fn run(database: &Arc<Database>, new: &NewDatabase) -> Result<b
                     if (version > 0 || error.is(tidewater_types::ErrorCode::InfoSchemaExpired))
                         && tries < UPGRADE_TRIES =>
                 {
-                    tracing::info!(%error, "the system tables are brought up to date again");
+                    tracing::info!(%error, "retrying the upgrade of the system tables");
                     tries += 1;
                 }
                 Err(error) => return Err(error),

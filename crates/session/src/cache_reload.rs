@@ -36,7 +36,7 @@ pub(crate) async fn wait_for_acknowledgements(db: &Database, interrupt: &Interru
     };
     let wait = Box::pin(async { tokio::time::timeout(ACKNOWLEDGEMENT_TIMEOUT, wait).await });
     if db.ddl().is_one_of_several() && !matches!(interrupt.interruptible(wait).await, Ok(Ok(()))) {
-        let message = "The change is committed, but not every SQL node has confirmed that it is in force";
+        let message = "The change is committed, but not every SQL node has confirmed that it is in effect";
         warnings.push(Warning::new(ErrorCode::UnknownError, message));
     }
 }

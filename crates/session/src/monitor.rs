@@ -153,7 +153,7 @@ impl Database {
         tracing::warn!(
             connection = process.id,
             bytes,
-            "tidb_server_memory_limit is passed: the largest statement is cancelled"
+            "tidb_server_memory_limit exceeded; canceling the statement that uses the most memory"
         );
         process.cancel_for_memory();
         let since = process.busy_since();

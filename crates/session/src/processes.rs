@@ -341,7 +341,7 @@ impl ProcessList {
                 tracing::warn!(
                     connection = id,
                     bytes = tracker.consumed(),
-                    "a statement has passed tidb_mem_quota_query"
+                    "statement exceeded tidb_mem_quota_query"
                 );
             }
             stands

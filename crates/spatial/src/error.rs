@@ -14,7 +14,7 @@ pub enum SpatialError {
     #[error("invalid GeoJSON")]
     InvalidGeoJson,
     /// The function is not there for these types.
-    #[error("unsupported types of geometries")]
+    #[error("unsupported geometry types")]
     Unsupported,
     /// The first type is wanted, the second given.
     #[error("{0:?} expected, not {1:?}")]

@@ -137,7 +137,7 @@ impl NewBinding {
             // Tables and indexes have to be there.
             input.plan_checked(&bound.statement)?;
         } else if names(false) {
-            return Err(unsupported("a binding with tables of any database beside those of one"));
+            return Err(unsupported("a binding that mixes wildcard and specific database names"));
         }
         Ok(Self { bound, plan_digest: None })
     }
@@ -287,7 +287,7 @@ impl GlobalBindings {
                     let binding = Binding { enabled, bound: parsed.statement, row };
                     bindings.insert(binding.row[DIGEST].clone(), Arc::new(binding));
                 }
-                Err(error) => tracing::warn!(%error, statement = row[BIND_SQL], "a binding cannot be read"),
+                Err(error) => tracing::warn!(%error, statement = row[BIND_SQL], "failed to load a binding"),
             }
         }
         self.current.store(Arc::new(bindings));

@@ -45,7 +45,7 @@ impl ExplainFormat {
         Self(Layout::Operators(Format::named(name).unwrap_or_else(|| {
             warnings.push(Warning::new(
                 ErrorCode::NotSupportedYet,
-                format!("EXPLAIN has no format '{name}'; this is 'row'"),
+                format!("Unknown EXPLAIN format '{name}'; using 'row'"),
             ));
             Format::Row
         })))

@@ -185,7 +185,7 @@ async fn run_replayed(
 ) -> Result<Statement, SqlError> {
     let mut statement = parse_one(sql, &Default::default()).map_err(|error| error.to_sql_error())?.statement;
     if !is_allowed(&statement) {
-        return Err(not_a_replay(&"it has a statement that does more than define"));
+        return Err(not_a_replay(&"it contains a statement that is not a definition"));
     }
     if let Statement::CreateView(create) = &mut statement {
         // A file must not choose whose rights a view has.
@@ -200,5 +200,5 @@ fn concerns_plans(variable: &str) -> bool {
 }
 
 fn not_a_replay(reason: &dyn std::fmt::Display) -> SqlError {
-    sql_error(ErrorCode::UnknownError, format!("The file is none of PLAN REPLAYER DUMP: {reason}"))
+    sql_error(ErrorCode::UnknownError, format!("The file is not a PLAN REPLAYER DUMP file: {reason}"))
 }

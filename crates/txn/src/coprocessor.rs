@@ -129,7 +129,9 @@ impl TxnClient {
                 }
                 let mut pieces = pieces.into_iter();
                 let Some(first) = pieces.next() else {
-                    return Err(TxnError::Protocol { reason: "a fragment without ranges".to_owned() });
+                    return Err(TxnError::Protocol {
+                        reason: "the plan fragment has no key ranges".to_owned(),
+                    });
                 };
                 task = first;
                 // What the caller has is of another region, or of another state of it.

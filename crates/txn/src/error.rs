@@ -14,7 +14,8 @@ use crate::backoff::Pause;
 pub enum TxnError {
     /// Someone committed a write to a key after our snapshot (or after the statement's, under pessimistic locking).
     #[error(
-        "write conflict on {key}: started at {start}, but the transaction of {conflict_start} committed it at {conflict_commit} ({reason})"
+        "write conflict on {key}: started at {start}, but transaction {conflict_start} committed it at \
+         {conflict_commit} ({reason})"
     )]
     WriteConflict {
         /// The contended key.
@@ -29,13 +30,13 @@ pub enum TxnError {
         reason: ConflictReason,
     },
     /// An inserted key exists.
-    #[error("{key} exists already")]
+    #[error("{key} already exists")]
     KeyExists {
         /// The key.
         key: Key,
     },
     /// Waiting for the lock would close a circle of waiting transactions.
-    #[error("deadlock: {key} is locked by the transaction of {holder}, which waits for us")]
+    #[error("deadlock: {key} is locked by transaction {holder}, which is waiting for this transaction")]
     Deadlock {
         /// The key we wanted.
         key: Key,
@@ -45,7 +46,7 @@ pub enum TxnError {
         chain: Vec<WaitEdge>,
     },
     /// Another transaction kept a lock longer than we were to wait.
-    #[error("{key} stayed locked by the transaction of {holder} for {}", Seconds(waited))]
+    #[error("lock wait timeout: {key} was locked by transaction {holder} for {}", Seconds(waited))]
     LockWaitTimeout {
         /// The locked key.
         key: Key,
@@ -55,7 +56,7 @@ pub enum TxnError {
         waited: Duration,
     },
     /// A lock was to be had at once or not at all, and another transaction holds it.
-    #[error("{key} is locked by the transaction of {holder}")]
+    #[error("{key} is locked by transaction {holder}")]
     LockNotAvailable {
         /// The locked key.
         key: Key,
@@ -63,7 +64,7 @@ pub enum TxnError {
         holder: StartTs,
     },
     /// A lock in the way could not be cleared in time.
-    #[error("the lock of the transaction of {holder} on {key} did not go away: {gave_up}")]
+    #[error("failed to resolve the lock of transaction {holder} on {key}: {gave_up}")]
     LockNotResolved {
         /// The locked key.
         key: Key,
@@ -82,7 +83,7 @@ pub enum TxnError {
     },
     /// The transaction cannot commit any more: its locks had lapsed, and others rolled it back, or they were lost with
     /// a store.
-    #[error("the transaction of {start} was rolled back: {reason}")]
+    #[error("transaction {start} was rolled back: {reason}")]
     RolledBack {
         /// Our start.
         start: StartTs,
@@ -90,7 +91,7 @@ pub enum TxnError {
         reason: String,
     },
     /// No answer says whether the commit happened, and none will: the caller must not assume either.
-    #[error("it is unknown whether the transaction of {start} committed: {gave_up}")]
+    #[error("it is unknown whether transaction {start} committed: {gave_up}")]
     Undetermined {
         /// Our start.
         start: StartTs,
@@ -104,7 +105,7 @@ pub enum TxnError {
         reason: String,
     },
     /// The caller's gate could not tell whether the commit may pass.
-    #[error("the commit was not let through: {reason}")]
+    #[error("the commit could not be validated: {reason}")]
     CommitUnsure {
         /// What the gate said.
         reason: String,
@@ -129,14 +130,14 @@ pub enum TxnError {
         limit: usize,
     },
     /// The transaction is committed or rolled back already.
-    #[error("the transaction of {start} is over")]
+    #[error("transaction {start} has already ended")]
     Finished {
         /// Our start.
         start: StartTs,
     },
     /// What the snapshot saw may have been collected as garbage: it was held longer than its versions were kept, or
     /// begun too far in the past.
-    #[error("there is no database as of {start} any more: garbage was collected up to {safe_point}")]
+    #[error("cannot read as of {start}: it is older than the GC safe point {safe_point}")]
     Collected {
         /// The snapshot.
         start: StartTs,
@@ -154,10 +155,10 @@ pub enum TxnError {
         gave_up: Box<GaveUp>,
     },
     /// The placement driver refused.
-    #[error("the placement driver refused: {0}")]
+    #[error("PD rejected the request: {0}")]
     Pd(#[source] PdError),
     /// The store refused, for a reason that has no form of its own.
-    #[error("the store refused: {reason}{place}")]
+    #[error("the store refused the request: {reason}{place}")]
     Store {
         /// Who refused, and for which key.
         place: Box<Place>,
@@ -230,12 +231,12 @@ impl fmt::Display for ConflictReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Unknown => "no reason given",
-            Self::Optimistic => "found at commit",
-            Self::PessimisticRetry => "found at locking",
-            Self::SelfRolledBack => "rolled back before",
-            Self::ReadCommittedCheck => "found at reading",
-            Self::LazyUniquenessCheck => "found by the late uniqueness check",
-            Self::NotLocked => "found on a key that was not locked",
+            Self::Optimistic => "detected at commit",
+            Self::PessimisticRetry => "detected while locking",
+            Self::SelfRolledBack => "already rolled back",
+            Self::ReadCommittedCheck => "detected while reading",
+            Self::LazyUniquenessCheck => "detected by the deferred uniqueness check",
+            Self::NotLocked => "detected on a key that was not locked",
         })
     }
 }
@@ -270,7 +271,7 @@ pub struct GaveUp {
 
 impl fmt::Display for GaveUp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "gave up after {} pauses in {}", self.pauses, Seconds(&self.waited))?;
+        write!(f, "gave up after {} retries in {}", self.pauses, Seconds(&self.waited))?;
         if let Some(region) = self.region_id {
             write!(f, ", region {region}")?;
         }

@@ -50,12 +50,10 @@ impl KeyFailure {
             Self::Locked(lock) => {
                 TxnError::LockNotAvailable { key: key(&lock.key), holder: start(lock.lock_version) }
             }
-            Self::CommitTsExpired => rolled_back(our_start, "the commit timestamp came too late"),
-            Self::TxnNotFound => rolled_back(our_start, "the transaction is not known"),
-            Self::LockNotFound => rolled_back(our_start, "its lock is gone"),
-            Self::PrimaryMismatch => {
-                TxnError::Protocol { reason: "the primary of a lock is not a primary".to_owned() }
-            }
+            Self::CommitTsExpired => rolled_back(our_start, "the commit timestamp expired"),
+            Self::TxnNotFound => rolled_back(our_start, "transaction not found"),
+            Self::LockNotFound => rolled_back(our_start, "lock not found"),
+            Self::PrimaryMismatch => TxnError::Protocol { reason: "primary lock mismatch".to_owned() },
         }
     }
 }
@@ -96,7 +94,7 @@ fn fatal(error: kvrpcpb::KeyError, our_start: StartTs) -> TxnError {
     }
     if let Some(too_large) = error.commit_ts_too_large {
         return TxnError::CommitRefused {
-            reason: format!("the store would have committed at {}", too_large.commit_ts),
+            reason: format!("the commit timestamp {} is too large", too_large.commit_ts),
         };
     }
     // A pessimistic lock went away with its store, say: nothing is committed, and a transaction from the start may
@@ -106,9 +104,7 @@ fn fatal(error: kvrpcpb::KeyError, our_start: StartTs) -> TxnError {
     }
     let reason = error.abort;
     if reason.is_empty() {
-        return TxnError::Protocol {
-            reason: format!("an empty key error for the transaction of {our_start}"),
-        };
+        return TxnError::Protocol { reason: format!("empty key error for transaction {our_start}") };
     }
     TxnError::Store { place: Box::default(), reason }
 }

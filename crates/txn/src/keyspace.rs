@@ -124,7 +124,7 @@ impl KeyForm {
         match EncodedKey::from_encoded(&boundary[..]).decode() {
             Ok(key) => Ok(Bytes::from(key.into_bytes())),
             Err(error) => Err(TxnError::Protocol {
-                reason: format!("region {id} has a boundary that is not a key: {error}"),
+                reason: format!("region {id} has an invalid boundary key: {error}"),
             }),
         }
     }

@@ -336,7 +336,7 @@ impl RawClient {
         refuse(response.error, &key, &backoff)?;
         let previous = (!response.previous_not_exist).then_some(response.previous_value);
         if !response.succeed && backoff.lost_answers > 0 && previous.as_ref() == Some(&value) {
-            let unknown = "an answer was lost, and the value may be there by this swap or by another";
+            let unknown = "a response was lost, so the outcome of the compare-and-swap is unknown";
             return Err(backoff.exhausted(Pause::Transport, unknown));
         }
         Ok(Swap { swapped: response.succeed, previous })

@@ -130,7 +130,7 @@ impl Cluster {
                     Status::Ended(outcome) => self.settle(&lock, outcome, backoff).await?,
                     Status::AskAll(_) => {
                         return Err(TxnError::Protocol {
-                            reason: "a lapsed lock was left undecided".to_owned(),
+                            reason: "an expired lock was not resolved".to_owned(),
                         });
                     }
                     Status::LockLapsed => self.settle_pessimistic(&lock, backoff).await?,
@@ -170,7 +170,7 @@ impl Cluster {
         backoff: &mut Backoff,
     ) -> Result<(), TxnError> {
         let longest = remaining.max(Duration::from_millis(1));
-        match backoff.pause_within(kind, longest, "its transaction is alive").await {
+        match backoff.pause_within(kind, longest, "the lock's transaction is still running").await {
             Err(TxnError::Unavailable { gave_up }) => Err(TxnError::LockNotResolved {
                 key: key(&lock.key),
                 holder: start(lock.lock_version),
@@ -259,7 +259,7 @@ impl Cluster {
         }
         // Of no action at all, and no lock, we would think that the transaction is rolled back.
         let action = Action::try_from(response.action).map_err(|_| TxnError::Protocol {
-            reason: format!("the store did something unknown to a transaction: {}", response.action),
+            reason: format!("unknown transaction status action from the store: {}", response.action),
         })?;
         if response.lock_ttl != 0 {
             let expires = holder.0.physical_ms().saturating_add(response.lock_ttl);

@@ -19,7 +19,7 @@ pub(crate) enum ConnectError {
     Pd(#[from] PdError),
     #[error(transparent)]
     Transport(#[from] TransportError),
-    #[error("store {0} left the cluster")]
+    #[error("store {0} was removed from the cluster")]
     Gone(u64),
 }
 

@@ -424,7 +424,7 @@ impl Transaction {
         }
         match &self.heart_beat {
             Some(heart_beat) if heart_beat.is_lost() => {
-                Err(TxnError::RolledBack { start: self.start_ts, reason: "its locks had lapsed".to_owned() })
+                Err(TxnError::RolledBack { start: self.start_ts, reason: "its locks expired".to_owned() })
             }
             _ => Ok(()),
         }

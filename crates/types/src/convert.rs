@@ -102,10 +102,10 @@ pub enum ConvertError {
     #[error(transparent)]
     InvalidJson(#[from] JsonError),
     /// A binary string cannot become JSON.
-    #[error("a binary string is no JSON text")]
+    #[error("a binary string is not valid JSON text")]
     BinaryJson,
     /// The value is no geometry of the column's kind.
-    #[error("no geometry of the column's type")]
+    #[error("not a geometry of the column's type")]
     NoGeometry,
     /// A geometry is of another reference system than its column.
     #[error("SRID {value} in a column of SRID {column}")]

@@ -39,13 +39,13 @@ pub struct TimeZoneError(pub String);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum LocalTimeError {
     /// The clock jumped over this time.
-    #[error("the local time does not exist: the clock jumped over it")]
+    #[error("the local time does not exist because of a time zone transition")]
     Gap {
         /// The instant of the jump, microseconds since the epoch.
         jump_micros: i64,
     },
     /// A zero or partial or impossible date.
-    #[error("not a date of the calendar")]
+    #[error("not a valid calendar date")]
     Invalid,
 }
 

@@ -43,16 +43,13 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<An
 async fn check(client: &Client, region: u64) -> anyhow::Result<Value> {
     let page = client.get(&format!("region/id/{region}")).await?;
     let store = field(&page, "/leader/store_id");
-    ensure!(
-        !store.is_empty() && store != "0",
-        "region {region} has no leader that the placement driver knows"
-    );
+    ensure!(!store.is_empty() && store != "0", "region {region} has no leader known to PD");
     let page = client.get(&format!("store/{store}")).await?;
     let address = field(&page, "/store/status_address");
-    ensure!(!address.is_empty(), "store {store} has not told where its status pages are");
+    ensure!(!address.is_empty(), "store {store} has not reported its status address");
     let path = format!("consistency-check?region={region}");
     let report = client.ask_store(&address, Method::POST, &path).await;
-    report.with_context(|| format!("store {store}, which leads region {region}"))
+    report.with_context(|| format!("store {store}, the leader of region {region}"))
 }
 
 /// What a peer has found, and what that means.

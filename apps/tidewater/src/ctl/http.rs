@@ -84,7 +84,7 @@ impl Client {
                 false => format!("{scheme}://{address}"),
             })
             .collect();
-        ensure!(!addresses.is_empty(), "--pd names no address");
+        ensure!(!addresses.is_empty(), "--pd has no address");
         let credentials = format!("{}:{}", login.user, login.password.as_deref().unwrap_or_default());
         Ok(Self { addresses, tls, authorization: format!("Basic {}", BASE64_STANDARD.encode(credentials)) })
     }
@@ -109,7 +109,7 @@ impl Client {
                 Err(Trouble::Final(error)) => return Err(error),
             }
         }
-        bail!("no member of the placement driver took the request:\n{}", tried.join("\n"))
+        bail!("no PD member accepted the request:\n{}", tried.join("\n"))
     }
 
     /// Sends a request to the status pages of a store.
@@ -147,7 +147,7 @@ impl Client {
                 }
                 (status, _) if status.is_success() => {
                     return serde_json::from_slice(&page).map_err(|error| {
-                        Trouble::Final(anyhow::anyhow!("{url} answered what is not JSON: {error}"))
+                        Trouble::Final(anyhow::anyhow!("{url} returned invalid JSON: {error}"))
                     });
                 }
                 (status, _) => {
@@ -156,7 +156,7 @@ impl Client {
                 }
             }
         }
-        Err(Trouble::Unreached(format!("{first}: it sends us round in circles, up to {url}")))
+        Err(Trouble::Unreached(format!("{first}: too many redirects, the last to {url}")))
     }
 
     /// One request to one address: the status, where it sends us, the body.
@@ -168,15 +168,15 @@ impl Client {
         authorization: Option<&str>,
     ) -> Result<(StatusCode, Option<String>, Bytes), Trouble> {
         let unreached = |reason: String| Trouble::Unreached(format!("{url}: {reason}"));
-        let uri: Uri = url.parse().map_err(|error| unreached(format!("this is not a URL: {error}")))?;
-        let authority = uri.authority().ok_or_else(|| unreached("the URL names no host".to_owned()))?;
+        let uri: Uri = url.parse().map_err(|error| unreached(format!("invalid URL: {error}")))?;
+        let authority = uri.authority().ok_or_else(|| unreached("the URL has no host".to_owned()))?;
         let is_encrypted = uri.scheme_str() == Some("https");
         let port = authority.port_u16().unwrap_or(if is_encrypted { 443 } else { 80 });
         let host = authority.host().trim_start_matches('[').trim_end_matches(']').to_owned();
         let connecting = TcpStream::connect((host.as_str(), port));
         let stream = match timeout(CONNECT_TIMEOUT, connecting).await {
             Ok(connected) => connected.map_err(|error| unreached(error.to_string()))?,
-            Err(_) => return Err(unreached(format!("no connection within {CONNECT_TIMEOUT:?}"))),
+            Err(_) => return Err(unreached(format!("connection timed out after {CONNECT_TIMEOUT:?}"))),
         };
         let mut request = Request::builder();
         if let Some(authorization) = authorization {
@@ -194,7 +194,8 @@ impl Client {
             match (is_encrypted, &self.tls) {
                 (false, _) => exchange(stream, request).await,
                 (true, Some(tls)) => {
-                    let name = ServerName::try_from(host).context("the host's name is none of TLS's")?;
+                    let name =
+                        ServerName::try_from(host).context("the host is not a valid TLS server name")?;
                     exchange(tls.connect(name, stream).await.context("TLS")?, request).await
                 }
                 (true, None) => bail!("https needs --cacert, --cert and --cert-key"),
@@ -203,16 +204,16 @@ impl Client {
         match timeout(ANSWER_TIMEOUT, answered).await {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(error)) if !is_change => Err(unreached(format!("{error:#}"))),
-            Err(_) if !is_change => Err(unreached(format!("no answer within {ANSWER_TIMEOUT:?}"))),
+            Err(_) if !is_change => Err(unreached(format!("no response within {ANSWER_TIMEOUT:?}"))),
             Ok(Err(error)) => Err(unanswered(method, url, &format!("{error:#}"))),
-            Err(_) => Err(unanswered(method, url, &format!("no answer within {ANSWER_TIMEOUT:?}"))),
+            Err(_) => Err(unanswered(method, url, &format!("no response within {ANSWER_TIMEOUT:?}"))),
         }
     }
 }
 
 fn unanswered(method: &Method, url: &str, reason: &str) -> Trouble {
     Trouble::Final(anyhow::anyhow!(
-        "{method} {url}: {reason}; it is not known whether it was done: look before you ask again"
+        "{method} {url}: {reason}; the outcome is unknown, so check it before you retry"
     ))
 }
 
@@ -230,7 +231,7 @@ where
         let location = response.headers().get(LOCATION).and_then(|location| location.to_str().ok());
         let location = location.map(str::to_owned);
         let body = Limited::new(response.into_body(), PAGE_BYTES_MAX).collect().await;
-        let body = body.map_err(|error| anyhow::anyhow!("the answer broke off: {error}"))?;
+        let body = body.map_err(|error| anyhow::anyhow!("incomplete response: {error}"))?;
         anyhow::Ok((status, location, body.to_bytes()))
     };
     // The connection is driven here: nothing outlives the request.
@@ -259,7 +260,7 @@ fn words(page: &[u8]) -> String {
     match serde_json::from_slice(page) {
         Ok(Value::String(words)) => words,
         Ok(other) => other.to_string(),
-        Err(_) if page.is_empty() => "no more was said".to_owned(),
+        Err(_) if page.is_empty() => "no details".to_owned(),
         Err(_) => String::from_utf8_lossy(page).trim().to_owned(),
     }
 }
@@ -279,7 +280,9 @@ impl Security {
         };
         let mut roots = RootCertStore::empty();
         for certificate in certificates(authority)? {
-            roots.add(certificate).with_context(|| format!("{} is refused", authority.display()))?;
+            roots
+                .add(certificate)
+                .with_context(|| format!("invalid certificate in {}", authority.display()))?;
         }
         let key = PrivateKeyDer::from_pem_file(key)
             .with_context(|| format!("cannot read a private key from {}", key.display()))?;
@@ -287,7 +290,7 @@ impl Security {
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
             .with_client_auth_cert(certificates(chain)?, key)
-            .context("certificate and key do not fit")?;
+            .context("the certificate does not match the private key")?;
         Ok(Some(TlsConnector::from(Arc::new(config))))
     }
 }

@@ -52,7 +52,7 @@ pub(super) async fn one(client: &Client, options: &RegionOptions) -> anyhow::Res
         (None, key) => {
             let digits = key.as_deref().unwrap_or_default();
             let is_hex = !digits.is_empty() && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-            ensure!(is_hex, "--key {digits:?} is not of hexadecimal digits");
+            ensure!(is_hex, "--key {digits:?} is not hexadecimal");
             format!("region/key/{digits}?format=hex")
         }
     };

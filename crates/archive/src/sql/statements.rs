@@ -138,7 +138,7 @@ async fn increment(archive: &Archive, base: Option<u64>, until: u64) -> Result<S
     let chain = archive.chain().await?;
     let latest = chain.restorable().into_iter().rfind(|(first, _)| *first < until);
     let (_, last) =
-        latest.ok_or_else(|| invalid("an incremental backup goes into the archive of an earlier backup"))?;
+        latest.ok_or_else(|| invalid("an incremental backup requires the archive of an earlier backup"))?;
     let after = base.unwrap_or(last.min(until - 1));
     if after >= until {
         return Err(invalid("LAST_BACKUP must be earlier than the new backup"));

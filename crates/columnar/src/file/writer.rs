@@ -40,7 +40,7 @@ impl FileWriter {
         )?;
         require(
             self.footer.precedes(keys.get(0)) && (1..rows).all(|row| keys.get(row - 1) < keys.get(row)),
-            "the keys of a column file must ascend",
+            "the keys of a column file must be in ascending order",
         )?;
         let (first_key, last_key) = (keys.get(0).to_vec(), keys.get(rows - 1).to_vec());
         let mut page = Vec::new();

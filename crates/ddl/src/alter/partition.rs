@@ -101,7 +101,7 @@ impl Planner<'_> {
                 if names.iter().any(|name| info.position(name).is_none()) {
                     return Err(refuse(ErrorCode::DropPartitionNonExistent, &[&"REBUILD"]));
                 }
-                let message = "REBUILD PARTITION has no effect: stores compact their files by themselves";
+                let message = "REBUILD PARTITION has no effect: stores compact their files automatically";
                 self.note(ErrorCode::NotSupportedYet, message.to_owned());
                 Ok(())
             }

@@ -178,8 +178,9 @@ impl Batch<'_> {
         let values = self.txn.batch_get(copies).await?;
         for (key, note) in keys.into_iter().zip(&notes) {
             let Some((number, Some(copy))) = note else { continue };
-            let value =
-                values.get(copy).ok_or_else(|| DdlError::Corrupt { what: format!("the copy {copy}") })?;
+            let value = values
+                .get(copy)
+                .ok_or_else(|| DdlError::Corrupt { what: format!("copied row {copy} is missing") })?;
             let place = place_of(copy)?;
             mutation::remove(self.txn, new, &new.decode_row(&place.handle, value)?, &place)?;
             self.txn.put(key, note_of(*number, None))?;

@@ -385,7 +385,7 @@ fn named(ctx: &DefineContext<'_>, definition: &PartitionDef) -> Result<Partition
         }
     }
     if !definition.subpartitions.is_empty() {
-        warn(ctx, "Unsupported subpartitions are left out".to_owned());
+        warn(ctx, "Unsupported subpartitions are ignored".to_owned());
     }
     Ok(made)
 }

@@ -17,7 +17,7 @@ use crate::keys::integer_words;
 use crate::{BoxedOperator, ExecContext, ExecError, TimeSliced};
 
 const INVALID_INTERVALS: ExecError =
-    ExecError::InvalidPlan { reason: "the intervals of an exchange do not fit it" };
+    ExecError::InvalidPlan { reason: "the key ranges of an exchange do not match its outputs" };
 
 /// One destination of an [`ExchangeSender`].
 #[async_trait]

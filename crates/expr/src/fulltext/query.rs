@@ -201,7 +201,7 @@ impl Search {
                 rest.find(|letter| !is_in_word(letter)).unwrap_or(rest.len()).max(first.len_utf8()),
             );
             let pattern = match first {
-                '(' if depth == NESTING_MAX => return Err(refused("searches that are nested so deep")),
+                '(' if depth == NESTING_MAX => return Err(refused("searches that are nested this deeply")),
                 '(' => {
                     Some(self.group(rest, depth + 1)?).filter(|inner| !inner.is_empty()).map(Pattern::Group)
                 }

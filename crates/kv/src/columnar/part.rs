@@ -95,7 +95,7 @@ impl Part {
     /// Does ahead of time what the next scan would have to.
     pub(super) fn catch_up(&self) {
         if let Err(error) = self.absorb(&mut self.delta.lock(), TimeStamp::MAX) {
-            tracing::debug!(%error, file = self.file.name(), "changed rows were not loaded");
+            tracing::debug!(%error, file = self.file.name(), "failed to load changed rows");
         }
     }
 

@@ -55,7 +55,7 @@ pub(super) async fn run(
     while !source.is_finished() {
         let pairs = source.read(PAIRS_PER_TURN, |key, value| -> Result<(), CoprocessorError> {
             let Some(rest) = key.strip_prefix(&rule.old_prefix[..]) else {
-                return Err(CoprocessorError::invalid("a key without the prefix that is to be replaced"));
+                return Err(CoprocessorError::invalid("a key does not have the prefix to rewrite"));
             };
             answer.checksum ^= crc64([&rule.new_prefix, rest, value]);
             answer.total_kvs += 1;

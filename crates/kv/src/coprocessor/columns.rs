@@ -44,7 +44,10 @@ impl ScanColumn {
         let default = match &info.default_val {
             None => Datum::Null,
             Some(bytes) => datum::decode_value_datum(&mut bytes.as_ref(), &field_type).map_err(|error| {
-                CoprocessorError::invalid(format!("default of column {}: {error}", info.column_id))
+                CoprocessorError::invalid(format!(
+                    "invalid default value of column {}: {error}",
+                    info.column_id
+                ))
             })?,
         };
         let id = ColumnId(info.column_id);

@@ -21,7 +21,7 @@ enum MergeError {
     #[error(transparent)]
     Engine(#[from] EngineError),
     /// One of the two was split or merged since the order was given.
-    #[error("the regions are not as the placement driver believes")]
+    #[error("stale region epoch")]
     Outdated,
 }
 
@@ -34,10 +34,10 @@ impl RegionManager {
             let (from, into) = (source.id(), target.id);
             match manager.merge(&source, &target).await {
                 Ok(()) => {
-                    tracing::info!(region = from, into, "the region was merged");
+                    tracing::info!(region = from, into, "region merged");
                     metrics::counter!("tidewater_kv_region_merge_total").increment(1);
                 }
-                Err(error) => tracing::info!(%error, region = from, into, "the region was not merged"),
+                Err(error) => tracing::info!(%error, region = from, into, "region merge failed"),
             }
         });
     }

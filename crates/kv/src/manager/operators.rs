@@ -58,9 +58,9 @@ impl RegionManager {
                 .map_err(|error| error.to_string()),
             };
             match carried_out {
-                Ok(()) => tracing::debug!(region = region_id, ?order, "an order was carried out"),
+                Ok(()) => tracing::debug!(region = region_id, ?order, "scheduling command completed"),
                 Err(error) => {
-                    tracing::info!(region = region_id, ?order, error, "an order was not carried out")
+                    tracing::info!(region = region_id, ?order, error, "scheduling command failed")
                 }
             }
             replicas.busy.lock().remove(&region_id);
@@ -107,7 +107,7 @@ async fn change_members(
     for change in single.chain(several) {
         let Some(peer) = change.peer else { continue };
         let Ok(kind) = pdpb::ConfChangeType::try_from(change.change_type) else {
-            let reason = format!("this store knows no change of members {}", change.change_type);
+            let reason = format!("unknown membership change type {}", change.change_type);
             return Err(GroupError::Membership(reason));
         };
         match kind {
@@ -116,7 +116,7 @@ async fn change_members(
             pdpb::ConfChangeType::AddLearnerNode
                 if members.members.values().any(|id| *id == peer.store_id) =>
             {
-                let reason = format!("store {} has a peer of the region", peer.store_id);
+                let reason = format!("store {} already has a peer of the region", peer.store_id);
                 return Err(GroupError::Membership(reason));
             }
             pdpb::ConfChangeType::AddLearnerNode => {

@@ -39,7 +39,9 @@ impl RegionManager {
                         // Whoever led it before did not come to cutting it, or it is a large part of a larger one.
                         manager.request_split_check(region);
                     }
-                    Err(error) => tracing::warn!(%error, region = region.id(), "a region was not measured"),
+                    Err(error) => {
+                        tracing::warn!(%error, region = region.id(), "failed to measure the region size")
+                    }
                 }
                 if entries >= ENTRIES_PER_ROUND {
                     break;
@@ -48,7 +50,7 @@ impl RegionManager {
             }
         });
         if let Err(error) = measuring.await {
-            tracing::warn!(%error, "the measuring of regions did not finish");
+            tracing::warn!(%error, "region size task failed");
         }
     }
 

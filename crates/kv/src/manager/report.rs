@@ -109,7 +109,7 @@ impl RegionManager {
         };
         let heartbeat = pdpb::StoreHeartbeatRequest { stats: Some(stats), ..Default::default() };
         let answer = self.pd.store_heartbeat(heartbeat).await;
-        answer.inspect_err(|error| tracing::warn!(%error, "the store heartbeat failed")).ok()
+        answer.inspect_err(|error| tracing::warn!(%error, "store heartbeat failed")).ok()
     }
 
     /// Reports a region, and does what it is told to; but not before others can reach this node. The first region of a
@@ -152,9 +152,9 @@ impl RegionManager {
             Ok(order) => return Some(order),
             // Overtaken by the report of a split or a move.
             Err(PdError::InvalidValue { reason }) => {
-                tracing::debug!(reason, region = region.id(), "an old report")
+                tracing::debug!(reason, region = region.id(), "PD rejected a stale region heartbeat")
             }
-            Err(error) => tracing::warn!(%error, region = region.id(), "the region heartbeat failed"),
+            Err(error) => tracing::warn!(%error, region = region.id(), "region heartbeat failed"),
         }
         None
     }

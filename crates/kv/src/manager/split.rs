@@ -39,13 +39,13 @@ const SECOND_REPORT: Duration = Duration::from_millis(400);
 #[derive(Debug, thiserror::Error)]
 pub enum SplitError {
     /// The placement driver gave no ids.
-    #[error("the placement driver: {0}")]
+    #[error("PD request failed: {0}")]
     Pd(#[from] PdError),
     /// The new regions could not be written.
     #[error(transparent)]
     Engine(#[from] EngineError),
     /// The placement driver gave too few ids, or too many.
-    #[error("the placement driver answered with {given} ids for {wanted} regions")]
+    #[error("PD returned {given} IDs for {wanted} regions")]
     Ids {
         /// How many regions were to be made.
         wanted: usize,
@@ -53,16 +53,16 @@ pub enum SplitError {
         given: usize,
     },
     /// The region does not exist any more.
-    #[error("the region is gone")]
+    #[error("the region no longer exists")]
     Gone,
     /// Where the middle is could not be found.
-    #[error("the region was not measured: {reason}")]
+    #[error("cannot measure the region size: {reason}")]
     Unmeasured {
         /// What failed.
         reason: String,
     },
     /// A key to split at is no key.
-    #[error("the key to split at is not encoded: {0}")]
+    #[error("the split key is not an encoded key: {0}")]
     Key(#[from] DecodeError),
 }
 
@@ -121,11 +121,11 @@ impl RegionManager {
         let keys = match measuring.await {
             Ok(Ok(keys)) => keys,
             Ok(Err(error)) => {
-                tracing::warn!(%error, region = region_id, "the split check failed");
+                tracing::warn!(%error, region = region_id, "split check failed");
                 Vec::new()
             }
             Err(error) => {
-                tracing::warn!(%error, region = region_id, "the split check did not finish");
+                tracing::warn!(%error, region = region_id, "split check task failed");
                 Vec::new()
             }
         };
@@ -145,7 +145,7 @@ impl RegionManager {
                 let led = parts.iter().filter_map(|part| self.regions.get(part.id));
                 led.for_each(|part| self.request_split_check(&part));
             }
-            Err(error) => tracing::warn!(%error, region = region_id, "the split failed"),
+            Err(error) => tracing::warn!(%error, region = region_id, "region split failed"),
         }
     }
 
@@ -182,7 +182,7 @@ impl RegionManager {
     ) -> Result<(), SplitError> {
         let unmeasured = |reason: String| SplitError::Unmeasured { reason };
         let policy = pdpb::CheckPolicy::try_from(order.policy)
-            .map_err(|_| unmeasured(format!("this store knows no policy {} to cut by", order.policy)))?;
+            .map_err(|_| unmeasured(format!("unknown split policy {}", order.policy)))?;
         let keys = match policy {
             pdpb::CheckPolicy::Usekey => {
                 let decode = |key: &bytes::Bytes| EncodedKey::from_encoded(key.to_vec()).decode();
@@ -340,7 +340,7 @@ impl RegionManager {
     async fn report_split(&self, metas: &[metapb::Region]) {
         let report = pdpb::ReportBatchSplitRequest { regions: metas.to_vec(), ..Default::default() };
         if let Err(error) = self.pd.report_batch_split(report).await {
-            tracing::warn!(%error, region = metas[0].id, "the split was not reported");
+            tracing::warn!(%error, region = metas[0].id, "failed to report a region split to PD");
         }
     }
 

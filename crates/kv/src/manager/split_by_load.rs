@@ -36,7 +36,7 @@ impl RegionManager {
                 metrics::counter!("tidewater_kv_region_split_by_load_total").increment(1);
             }
             Ok(_) => {}
-            Err(error) => tracing::warn!(%error, region = region_id, "a busy region was not cut"),
+            Err(error) => tracing::warn!(%error, region = region_id, "failed to split a hot region"),
         }
     }
 }

@@ -88,7 +88,7 @@ pub(super) fn mutation(
         kvrpcpb::Op::Insert => Change::Insert(mutation.value),
         kvrpcpb::Op::CheckNotExists => Change::CheckNotExists,
         kvrpcpb::Op::Rollback | kvrpcpb::Op::PessimisticLock | kvrpcpb::Op::SharedPessimisticLock => {
-            return Err(CommandError::Invalid { reason: "a prewrite cannot contain such a mutation" });
+            return Err(CommandError::Invalid { reason: "invalid mutation type in a prewrite request" });
         }
     };
     let pessimistic = match action {
@@ -105,7 +105,7 @@ pub(super) fn mutation(
 pub(super) fn key_to_lock(mutation: &kvrpcpb::Mutation) -> Result<KeyToLock, CommandError> {
     match known("operation", mutation.op)? {
         kvrpcpb::Op::PessimisticLock | kvrpcpb::Op::SharedPessimisticLock => {}
-        _ => return Err(CommandError::Invalid { reason: "a lock request cannot contain such a mutation" }),
+        _ => return Err(CommandError::Invalid { reason: "invalid mutation type in a lock request" }),
     }
     let must_not_exist = assertion(mutation)? == Assertion::NotExist;
     Ok(KeyToLock { key: DataKey::from_raw(&mutation.key), must_not_exist })

@@ -38,7 +38,7 @@ pub(super) enum RawError {
     Api(#[from] ApiError),
     #[error(transparent)]
     Limit(#[from] LimitError),
-    #[error("{ttls} times to live for {pairs} pairs: there may be one for each, one for all, or none")]
+    #[error("{ttls} TTLs for {pairs} pairs: expected one per pair, one for all pairs, or none")]
     Ttls { ttls: usize, pairs: usize },
     #[error("unknown checksum algorithm {algorithm}")]
     Algorithm { algorithm: i32 },

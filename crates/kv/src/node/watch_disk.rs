@@ -38,7 +38,9 @@ pub(super) async fn watch_space(node: Weak<Node>, watched: DiskWatch) {
                 (true, false) => {
                     tracing::error!(available, reserve, "disk nearly full: rejecting writes that add data")
                 }
-                (false, false) => tracing::info!(available, "the disk has room again"),
+                (false, false) => {
+                    tracing::info!(available, "disk space is available again: accepting writes")
+                }
             }
         }
         drop(node);
@@ -86,7 +88,7 @@ impl Node {
         let (store_id, reason) = if self.health.is_full() {
             let available = self.health.space().map_or(0, |space| space.available) >> 20;
             let reason =
-                format!("the disk of store {} is nearly full, {available} MiB are left", self.store_id);
+                format!("the disk of store {} is nearly full: {available} MiB available", self.store_id);
             (vec![self.store_id], reason)
         } else {
             let region_id = context.map_or(0, |context| context.region_id);
@@ -95,9 +97,8 @@ impl Node {
             if full.is_empty() {
                 return Ok(());
             }
-            let reason = format!(
-                "the disks of the stores {full:?}, which have replicas of the region, are nearly full"
-            );
+            let reason =
+                format!("the disks of stores {full:?}, which hold replicas of the region, are nearly full");
             (full, reason)
         };
         Err(Box::new(errorpb::Error {

@@ -93,7 +93,7 @@ pub(super) fn put_op(batch: &mut WriteBatch, op: regionpb::Op) -> Result<(), Str
 }
 
 pub(super) fn family(number: u32) -> Result<Cf, String> {
-    Cf::ALL.get(number as usize).copied().ok_or_else(|| format!("there is no column family {number}"))
+    Cf::ALL.get(number as usize).copied().ok_or_else(|| format!("unknown column family {number}"))
 }
 
 /// What the proposer is told.

@@ -120,7 +120,7 @@ pub(crate) fn finish_installations(
         let Installation { region_id, peer_id, .. } = *installation;
         match finish(engine, stream, spools, installation, bytes_max) {
             Ok(()) => {
-                tracing::info!(region = region_id, "a snapshot that was half installed is installed now")
+                tracing::info!(region = region_id, "finished applying an interrupted snapshot")
             }
             Err(MachineError(reason)) => unfinished.push(Unfinished { region_id, peer_id, reason }),
         }
@@ -128,7 +128,7 @@ pub(crate) fn finish_installations(
     // What is left of those that failed is for whoever wants to look at it.
     let kept = begun.into_iter().map(|installation| installation.snapshot).collect();
     if let Err(error) = spools.retain(&kept) {
-        tracing::warn!(%error, "received snapshots of an earlier time are still here");
+        tracing::warn!(%error, "failed to delete obsolete snapshot files");
     }
     Ok(unfinished)
 }
@@ -142,7 +142,7 @@ fn finish(
 ) -> Result<(), MachineError> {
     let Installation { region_id, peer_id, applied, snapshot } = installation;
     let found = spools.open(snapshot).map_err(|error| MachineError(error.to_string()))?;
-    let found = found.ok_or_else(|| MachineError(format!("the snapshot {snapshot} is not here any more")))?;
+    let found = found.ok_or_else(|| MachineError(format!("snapshot {snapshot} no longer exists")))?;
     let installer =
         Installer { engine, stream, region_id: *region_id, peer_id: *peer_id, applied, bytes_max };
     match installer.install(&found, |_, _, _| ()) {

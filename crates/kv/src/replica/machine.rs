@@ -141,7 +141,7 @@ impl RegionMachine {
     pub(super) fn refusal(&self) -> errorpb::Error {
         let region = self.shape.lock().region.clone();
         errorpb::Error {
-            message: format!("region {} has another version by now", self.region_id),
+            message: format!("the epoch of region {} has changed", self.region_id),
             epoch_not_match: Some(errorpb::EpochNotMatch { current_regions: region.into_iter().collect() }),
             ..Default::default()
         }
@@ -149,7 +149,7 @@ impl RegionMachine {
 
     fn apply_command(&self, command: Bytes, batch: &mut WriteBatch, news: &mut Vec<News>) -> Verdict {
         let command = regionpb::Command::decode(command).map_err(|error| error.to_string())?;
-        let command = command.command.ok_or_else(|| "an empty command".to_owned())?;
+        let command = command.command.ok_or_else(|| "empty Raft command".to_owned())?;
         let metapb::RegionEpoch { version, conf_ver } = self.epoch();
         let is_current = match &command {
             Command::Write(write) => write.version == version,
@@ -202,7 +202,7 @@ impl RegionMachine {
     }
 
     fn split(&self, parts: Vec<metapb::Region>, batch: &mut WriteBatch, news: &mut Vec<News>) -> Verdict {
-        let own = parts.first().cloned().ok_or_else(|| "a split without parts".to_owned())?;
+        let own = parts.first().cloned().ok_or_else(|| "the split command has no regions".to_owned())?;
         let (old, new) = (self.epoch().version, own.region_epoch.map_or(0, |epoch| epoch.version));
         // Else commands for the whole region would go on.
         assert!(new > old, "region {} was cut, and goes from version {old} to {new}", self.region_id);
@@ -216,7 +216,7 @@ impl RegionMachine {
                 meta::put_region(batch, part);
                 meta::put_applied(batch, part.id, own, &Applied::origin(members_of(part)), 0);
                 if self.shape.lock().is_damaged {
-                    let reason = format!("it was cut out of region {}, which is damaged", self.region_id);
+                    let reason = format!("it was split from damaged region {}", self.region_id);
                     meta::put_damage(batch, &Damage { region_id: part.id, peer_id: own, reason });
                 }
             }
@@ -383,10 +383,10 @@ impl StateMachine for RegionMachine {
     fn snapshot(&mut self) -> Result<(Applied, Pieces), MachineError> {
         let Shape { region, merging_into, is_damaged, .. } = self.shape.lock().clone();
         if is_damaged {
-            let damaged = Err(failed("this replica is damaged, others have to send theirs"));
+            let damaged = Err(failed("this replica is damaged and cannot send a snapshot"));
             return Ok((self.applied.clone(), Box::new(std::iter::once(damaged))));
         }
-        let region = region.ok_or_else(|| failed("a replica without data has no snapshot"))?;
+        let region = region.ok_or_else(|| failed("an uninitialized replica cannot create a snapshot"))?;
         let pieces = snapshot::read(self.engine.snapshot(), region, merging_into).map_err(failed)?;
         Ok((self.applied.clone(), pieces))
     }
@@ -395,7 +395,7 @@ impl StateMachine for RegionMachine {
         let is_absorbed = self.is_absorbed.clone();
         let is_absorbed = is_absorbed.lock();
         if *is_absorbed {
-            return Err(failed("the region is not here any more"));
+            return Err(failed("the region is no longer on this store"));
         }
         let installer = Installer {
             engine: &*self.engine,
@@ -427,7 +427,7 @@ impl StateMachine for RegionMachine {
                 return Err(error);
             }
         };
-        let region = shape.region.clone().ok_or_else(|| failed("a snapshot without a region"))?;
+        let region = shape.region.clone().ok_or_else(|| failed("the snapshot has no region"))?;
         self.applied = applied.clone();
         {
             let mut known = self.shape.lock();

@@ -43,7 +43,7 @@ impl RegionMachine {
         batch: &mut WriteBatch,
         news: &mut Vec<News>,
     ) -> Verdict {
-        let target = prepare.target.ok_or_else(|| "a merge into nothing".to_owned())?;
+        let target = prepare.target.ok_or_else(|| "the merge command has no target region".to_owned())?;
         // A change of members that is under way would go on.
         if self.applied.membership.is_joint() {
             return Ok(Some(self.refusal()));
@@ -78,14 +78,16 @@ impl RegionMachine {
         batch: &mut WriteBatch,
         news: &mut Vec<News>,
     ) -> Verdict {
-        let source = commit.source.ok_or_else(|| "a merge of nothing".to_owned())?;
+        let source = commit.source.ok_or_else(|| "the merge command has no source region".to_owned())?;
         let own = self.shape.lock().region.clone().unwrap_or_default();
         let merged = merged_region(&source, &own);
-        let merged = merged.ok_or_else(|| format!("region {} is not beside region {}", source.id, own.id))?;
-        let lost = || format!("region {} is not here as it was prepared for region {}", source.id, own.id);
+        let merged =
+            merged.ok_or_else(|| format!("region {} is not adjacent to region {}", source.id, own.id))?;
+        let lost =
+            || format!("region {} is missing or not prepared to merge into region {}", source.id, own.id);
         let replica = self.hooks.replica(source.id).ok_or_else(lost)?;
         if replica.shape.lock().is_damaged {
-            let reason = format!("it has taken in region {}, which is damaged", source.id);
+            let reason = format!("it was merged with damaged region {}", source.id);
             let damage = Damage { region_id: self.region_id, peer_id: self.peer_id, reason };
             meta::put_damage(batch, &damage);
             self.shape.lock().is_damaged = true;

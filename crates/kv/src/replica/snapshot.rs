@@ -110,12 +110,12 @@ pub(super) fn take_head(
     region_id: u64,
     pieces: &mut Pieces,
 ) -> Result<(Shape, metapb::Region), MachineError> {
-    let head = pieces.next().ok_or_else(|| MachineError("an empty snapshot".to_owned()))??;
+    let head = pieces.next().ok_or_else(|| MachineError("the snapshot is empty".to_owned()))??;
     let regionpb::Piece { region, merging_into, .. } = unpack(&head)?;
     let region = region.filter(|region| region.id == region_id);
-    let region = region.ok_or_else(|| MachineError("a snapshot of another region".to_owned()))?;
+    let region = region.ok_or_else(|| MachineError("the snapshot belongs to another region".to_owned()))?;
     if members_of(&region).members.is_empty() {
-        return Err(MachineError("a snapshot of a region without members".to_owned()));
+        return Err(MachineError("the snapshot's region has no peers".to_owned()));
     }
     Ok((Shape { region: Some(region.clone()), merging_into, ..Shape::default() }, region))
 }
@@ -235,7 +235,7 @@ impl<'e, 's> Differences<'e, 's> {
             }
             self.end_part()?;
         }
-        Err(Failure("a key that is not the region's, or out of order".to_owned()))
+        Err(Failure("a snapshot key is outside the region or out of order".to_owned()))
     }
 
     fn end_part(&mut self) -> Result<(), Failure> {

@@ -152,10 +152,10 @@ impl ConsistencyReport {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConsistencyError {
     /// Somebody else leads the region, or nobody.
-    #[error("region {0} is not led here")]
+    #[error("this store is not the leader of region {0}")]
     NotLed(u64),
     /// The region has changed meanwhile.
-    #[error("region {0} has changed, ask again")]
+    #[error("region {0} has changed; try again")]
     Changed(u64),
     /// The log took nothing.
     #[error(transparent)]
@@ -185,7 +185,7 @@ pub(super) async fn check_regularly(replicas: Weak<Replicas>, interval: Duration
         checked.insert(region_id, now);
         let Some(replicas) = replicas.upgrade() else { return };
         if let Err(error) = replicas.check_consistency(region_id).await {
-            tracing::info!(%error, region = region_id, "the replicas were not compared");
+            tracing::info!(%error, region = region_id, "consistency check failed to run");
         }
     }
 }
@@ -209,7 +209,7 @@ impl Replicas {
         match report.agreed {
             Some(hash) => {
                 if !report.damaged().is_empty() {
-                    tracing::error!(region = region_id, index, ?report, "replicas of a region are not equal");
+                    tracing::error!(region = region_id, index, ?report, "region replicas are inconsistent");
                 }
                 propose(&lead, region_id, encode_verify_hash(&region.meta, index, hash)).await?;
             }
@@ -221,7 +221,7 @@ impl Replicas {
                         region = region_id,
                         index,
                         ?report,
-                        "replicas of a region are not equal, and no majority says which of them are right"
+                        "region replicas are inconsistent, and no majority agrees"
                     );
                 }
             }
@@ -326,7 +326,7 @@ impl Replicas {
             Err(error) => {
                 hashed.state = HashState::Unknown;
                 drop(hashed);
-                tracing::error!(%error, region = region_id, index, "a replica cannot be read");
+                tracing::error!(%error, region = region_id, index, "failed to read a replica");
                 if matches!(error, EngineError::Corrupt { .. }) {
                     self.report_damage(region_id, error.to_string());
                 }
@@ -358,9 +358,15 @@ impl Replicas {
         let index = hashed.index;
         self.consistency.mismatches.fetch_add(1, Ordering::Relaxed);
         metrics::counter!("tidewater_kv_consistency_mismatches_total").increment(1);
-        tracing::error!(region = region_id, index, own, expected, "this replica is not what the others are");
+        tracing::error!(
+            region = region_id,
+            index,
+            own,
+            expected,
+            "this replica is inconsistent with the majority"
+        );
         let reason =
-            format!("at entry {index} its hash was {own:016x}, and {expected:016x} that of most others");
+            format!("its hash at entry {index} was {own:016x}, but the majority had {expected:016x}");
         self.report_damage(region_id, reason);
     }
 

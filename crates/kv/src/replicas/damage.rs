@@ -87,9 +87,7 @@ pub(super) async fn watch_engine(replicas: Weak<Replicas>) {
         if replicas.scheduler.engine.corruptions() == seen {
             continue;
         }
-        tracing::error!(
-            "the engine has met damaged data: all replicas are read to find out which are concerned"
-        );
+        tracing::error!("the storage engine found damaged data; checking all replicas");
         replicas.read_all_replicas().await;
         // Reading has met it again.
         seen = replicas.scheduler.engine.corruptions();
@@ -123,18 +121,13 @@ impl Replicas {
             );
             return;
         }
-        tracing::error!(
-            region = region_id,
-            peer = peer_id,
-            reason,
-            "a replica is damaged and taken out of service"
-        );
+        tracing::error!(region = region_id, peer = peer_id, reason, "damaged replica taken out of service");
         // First of all it serves nobody, even if the note cannot be written.
         replica.shape.lock().is_damaged = true;
         self.stop_serving(region_id);
         replica.group.stand_down();
         if let Err(error) = self.note_damage(Damage { region_id, peer_id, reason }, Activity::Runs) {
-            tracing::error!(%error, region = region_id, "the damage is not noted");
+            tracing::error!(%error, region = region_id, "failed to record that a replica is damaged");
         }
         self.give_leadership_away(replica);
         self.report(Report::Store);
@@ -171,7 +164,7 @@ impl Replicas {
         if region.as_ref().is_some_and(|region| !has_other_voter(&members_of(region), peer_id)) {
             return Ok(false);
         }
-        tracing::error!(%error, region = region_id, peer = peer_id, "a replica is damaged and not started");
+        tracing::error!(%error, region = region_id, peer = peer_id, "not starting a damaged replica");
         metrics::counter!("tidewater_kv_damaged_replicas_total").increment(1);
         let damage = Damage { region_id, peer_id, reason: error.to_string() };
         self.note_damage(damage, Activity::Idle(region))?;
@@ -187,7 +180,11 @@ impl Replicas {
                 if let Some(peer_id) = successor(&replica.group)
                     && let Err(error) = replicas.transfer_region(&replica.group, peer_id).await
                 {
-                    tracing::info!(region = replica.group.id(), %error, "a damaged replica still leads");
+                    tracing::info!(
+                        region = replica.group.id(),
+                        %error,
+                        "failed to transfer leadership from a damaged replica"
+                    );
                 }
                 drop(replicas);
                 sleep(HAND_OVER_PAUSE).await;
@@ -212,7 +209,7 @@ impl Replicas {
                 continue;
             }
             if let Err(error) = self.destroy_replica(region_id, peer_id + 1, None).await {
-                tracing::error!(%error, region = region_id, "a damaged replica is still here");
+                tracing::error!(%error, region = region_id, "failed to delete a damaged replica");
             }
         }
     }
@@ -226,7 +223,7 @@ impl Replicas {
                 self.compute.spawn(async move { HashTask { region, index: 0, snapshot }.run().await });
             match reading.await {
                 Ok(Err(error @ EngineError::Corrupt { .. })) => self.take_out(region_id, error.to_string()),
-                Ok(Err(error)) => tracing::error!(%error, region = region_id, "a replica cannot be read"),
+                Ok(Err(error)) => tracing::error!(%error, region = region_id, "failed to read a replica"),
                 Ok(Ok(_)) | Err(_) => {}
             }
         }

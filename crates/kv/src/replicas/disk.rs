@@ -31,7 +31,7 @@ pub(super) async fn watch_latency(replicas: Weak<Replicas>) {
             let latency = since.elapsed();
             let Some(replicas) = replicas.upgrade() else { return };
             if replicas.health.note_probe(latency) {
-                tracing::warn!(?latency, "the disk is slow: the store should lead nothing");
+                tracing::warn!(?latency, "slow disk: transferring leaders");
             }
             if is_over {
                 drop(replicas);

@@ -113,7 +113,7 @@ impl Replicas {
         };
         let meta = meta
             .filter(|_| !is_merging)
-            .ok_or_else(|| not_ready(region_id, "the replica has nothing to read"))?;
+            .ok_or_else(|| not_ready(region_id, "the replica is uninitialized, damaged or merging"))?;
         let mut known = replica.follower.region.lock();
         match &*known {
             Some(region) if region.meta.region_epoch == meta.region_epoch => Ok(region.clone()),
@@ -164,10 +164,10 @@ impl Replicas {
         match response.map_err(|_| not_ready(region.id(), "the read index request timed out"))? {
             Ok(StoreResponse::ReadIndex(answer)) => match (answer.region_error, &answer.locked) {
                 (Some(error), _) => Err(Box::new(error)),
-                (None, Some(_)) => Err(not_ready(region.id(), "a commit is under way there")),
+                (None, Some(_)) => Err(not_ready(region.id(), "a commit is in progress on the leader")),
                 (None, None) => Ok(kvrpcpb::ReadIndexResponse { region_error: None, ..answer }),
             },
-            Ok(_) => Err(not_ready(region.id(), "the leader answered with something else")),
+            Ok(_) => Err(not_ready(region.id(), "unexpected response from the leader")),
             Err(error) => Err(not_ready(region.id(), error)),
         }
     }
@@ -210,8 +210,9 @@ async fn wait_for_index(replica: &Replica, index: u64) -> Result<(), RegionError
     let limit = if is_learner { LEARNER_APPLY_TIMEOUT } else { APPLY_PATIENCE };
     match timeout(limit, replica.group.wait_applied(index)).await {
         Ok(()) => Ok(()),
-        Err(_) => {
-            Err(not_ready(replica.group.id(), format!("the replica has not come to entry {index} in time")))
-        }
+        Err(_) => Err(not_ready(
+            replica.group.id(),
+            format!("timed out waiting for the replica to apply entry {index}"),
+        )),
     }
 }

@@ -94,7 +94,12 @@ impl Replicas {
             let proposed =
                 propose(lead, region.id(), encode_locks(&region.meta, locks), Box::new(|_| ())).await;
             if let Err(error) = proposed {
-                tracing::info!(region = region.id(), count, ?error, "pessimistic locks are not handed over");
+                tracing::info!(
+                    region = region.id(),
+                    count,
+                    ?error,
+                    "failed to transfer pessimistic locks to the new leader"
+                );
             }
         }
         latches
@@ -107,7 +112,7 @@ impl Replicas {
             let handed = led.filter_map(|lead| Some((successor(&lead.group)?, lead.group)));
             let handed = join_all(handed.map(async |(peer_id, group)| {
                 if let Err(error) = self.transfer_region(&group, peer_id).await {
-                    tracing::info!(region = group.id(), %error, "the region is not handed over");
+                    tracing::info!(region = group.id(), %error, "leader transfer failed");
                 }
             }));
             if handed.await.is_empty() || Instant::now() >= deadline {

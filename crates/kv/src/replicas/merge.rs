@@ -37,17 +37,17 @@ const LAG_MAX: u64 = 16;
 /// Why a merge was not begun.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MergeRefusal {
-    #[error("the regions are not as the placement driver believes")]
+    #[error("stale region epoch")]
     Outdated,
-    #[error("not all members are there and well")]
+    #[error("some peers are down or lagging")]
     Unwell,
-    #[error("the target is led elsewhere, and the leader follows it")]
+    #[error("the target region's leader is on another store; transferring leadership there")]
     Follows,
-    #[error("the target is about to change")]
+    #[error("the target region has a pending change")]
     Busy,
     #[error(transparent)]
     Raft(#[from] GroupError),
-    #[error("the preparation was not proposed: {0:?}")]
+    #[error("failed to propose the merge: {0:?}")]
     Write(WriteError),
 }
 
@@ -137,7 +137,7 @@ impl Replicas {
                     self.regions.install(vec![Arc::new(region)]);
                 }
                 Err(error) => {
-                    tracing::error!(%error, region = prepared.id, "a region cannot be prepared");
+                    tracing::error!(%error, region = prepared.id, "failed to prepare a region for merging");
                     self.stop_serving(prepared.id);
                     return false;
                 }
@@ -172,7 +172,7 @@ impl Replicas {
                 metrics::counter!("tidewater_kv_region_merge_total").increment(1);
             }
             Err(error) => {
-                tracing::error!(%error, region = merged.id, "a merged region cannot be served");
+                tracing::error!(%error, region = merged.id, "failed to serve a merged region");
                 self.stop_serving(source_id);
                 self.stop_serving(merged.id);
             }
@@ -215,7 +215,7 @@ impl Replicas {
                 return self.roll_back(&source, &lead).await;
             }
             if let Err(error) = self.follow_leader(&lead, wanted.id).await {
-                tracing::info!(%error, region = source_id, "a prepared region does not follow its target");
+                tracing::info!(%error, region = source_id, "failed to transfer leadership to the merge target's store");
             }
             return Progress::Again(STRANDED_LOOK);
         };
@@ -227,7 +227,7 @@ impl Replicas {
             tracing::info!(
                 region = source_id,
                 into = wanted.id,
-                "the merge is given up, a store is not ready"
+                "aborting region merge: a store is not ready"
             );
             let aborted =
                 propose(&target_lead, wanted.id, encode_abort_merge(&target.meta), Box::new(|_| ()));
@@ -241,18 +241,18 @@ impl Replicas {
         match current_ts(&*self.pd).await {
             Ok(now) => self.raise_fence(now),
             Err(error) => {
-                tracing::info!(%error, region = source_id, "a merge waits for a timestamp");
+                tracing::info!(%error, region = source_id, "region merge is waiting for a timestamp");
                 return Progress::Again(STRANDED_LOOK);
             }
         }
         let command = encode_commit_merge(&target.meta, source.meta.clone());
         match propose(&target_lead, wanted.id, command, Box::new(|_| ())).await {
             Ok(()) => {
-                tracing::info!(region = source_id, into = wanted.id, "the region was merged");
+                tracing::info!(region = source_id, into = wanted.id, "region merged");
                 Progress::Over
             }
             Err(error) => {
-                tracing::info!(?error, region = source_id, into = wanted.id, "the region was not merged");
+                tracing::info!(?error, region = source_id, into = wanted.id, "region merge failed");
                 Progress::Again(READY_LOOK)
             }
         }
@@ -353,7 +353,7 @@ impl Replicas {
         let (region_id, before) = (replica.group.id(), replica.group.peer_id() + 1);
         let destroyed = self.destroy_replica(region_id, before, unless).await;
         if let Err(error) = &destroyed {
-            tracing::error!(%error, region = region_id, "a merged replica is still here");
+            tracing::error!(%error, region = region_id, "failed to delete a merged replica");
         }
         destroyed.is_ok()
     }

@@ -106,7 +106,7 @@ impl Replicas {
         self.raft.remove(region_id).await?;
         self.table.write().remove(&region_id);
         self.damages.lock().forget(region_id);
-        tracing::info!(region = region_id, "the replica was removed");
+        tracing::info!(region = region_id, "replica removed");
         Ok(())
     }
 
@@ -136,7 +136,7 @@ impl Replicas {
             self.start_stored(region.clone()).await?;
         }
         self.undecided.lock().remove(&region.id);
-        tracing::info!(region = region.id, has_moved, "interrupted region move decided");
+        tracing::info!(region = region.id, has_moved, "interrupted region move resolved");
         Ok(())
     }
 
@@ -188,7 +188,7 @@ impl Replicas {
         };
         if is_uninitialized {
             if let Err(error) = self.stop_uninitialized(&replica).await {
-                tracing::error!(%error, region = region_id, "a replica did not start again");
+                tracing::error!(%error, region = region_id, "failed to restart a replica");
             }
             return;
         }
@@ -205,7 +205,7 @@ impl Replicas {
             && !is_member
             && let Err(error) = self.destroy_replica(region_id, replica.group.peer_id() + 1, None).await
         {
-            tracing::error!(%error, region = region_id, "a removed replica is still here");
+            tracing::error!(%error, region = region_id, "failed to delete a removed replica");
         }
     }
 

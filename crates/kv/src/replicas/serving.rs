@@ -136,7 +136,7 @@ impl Replicas {
             match current_ts(&*self.pd).await {
                 Ok(now) => break now,
                 Err(error) => {
-                    tracing::warn!(%error, region = region_id, "a new leader waits for a timestamp");
+                    tracing::warn!(%error, region = region_id, "new leader is waiting for a timestamp");
                     tokio::time::sleep(TIMESTAMP_RETRY).await;
                 }
             }
@@ -177,7 +177,7 @@ impl Replicas {
         let mut region = match Region::new(region_meta, self.store_id) {
             Ok(region) => region,
             Err(error) => {
-                tracing::error!(%error, "a region that is led here cannot be served");
+                tracing::error!(%error, "failed to serve a region after becoming its leader");
                 return None;
             }
         };
@@ -257,7 +257,7 @@ impl Replicas {
                 self.regions.install(vec![Arc::new(region)]);
             }
             Err(error) => {
-                tracing::error!(%error, region = meta.id, "a region cannot be served as it is now");
+                tracing::error!(%error, region = meta.id, "failed to serve a region after it changed");
                 self.stop_serving(meta.id);
             }
         }

@@ -76,8 +76,10 @@ impl Replicas {
                     return Ok(None);
                 }
                 let region = first_piece_region(&piece.data).filter(|region| region.id == region_id);
-                let region =
-                    region.ok_or((Reason::Malformed, "the snapshot has no region, or another".to_owned()))?;
+                let region = region.ok_or((
+                    Reason::Malformed,
+                    "the snapshot's region is missing or does not match".to_owned(),
+                ))?;
                 self.arrivals.lock().coming.insert(region_id, region.clone());
                 region
             }
@@ -91,13 +93,14 @@ impl Replicas {
         idle.extend(self.undecided.lock().values().cloned());
         let in_the_way = |other: &&metapb::Region| other.id != region_id && have_common_keys(other, &region);
         if let Some(other) = idle.iter().find(in_the_way) {
-            let reason = format!("region {} here holds keys of the region and is not running", other.id);
+            let reason =
+                format!("the snapshot overlaps region {}, which is not running on this store", other.id);
             return Err((Reason::NotReady, reason));
         }
         for other in self.overlapping(&region) {
             if !self.is_taken_in(&other, &region).await {
                 let reason = format!(
-                    "region {} here holds keys of the region, it has not applied a split or a merge yet",
+                    "the snapshot overlaps region {}, which has not yet applied a split or merge",
                     other.group.id()
                 );
                 return Err((Reason::NotReady, reason));
@@ -107,7 +110,9 @@ impl Replicas {
             return Ok(None);
         }
         let landing = Arrivals::land(&self.arrivals, &region);
-        landing.map_err(|other| (Reason::NotReady, format!("region {other} is being installed here")))
+        landing.map_err(|other| {
+            (Reason::NotReady, format!("the snapshot overlaps region {other}, which is applying a snapshot"))
+        })
     }
 }
 

@@ -150,7 +150,7 @@ pub(super) struct StoreTransport {
 #[async_trait]
 impl Transport for StoreTransport {
     async fn send(&self, request: raftpb::Request) -> Result<raftpb::Response, SendError> {
-        let gone = || SendError("this store is closing".to_owned());
+        let gone = || SendError("this store is shutting down".to_owned());
         let failed = |error: &dyn std::fmt::Display| SendError(error.to_string());
         let store_id = request.to_store;
         let link =
@@ -160,7 +160,7 @@ impl Transport for StoreTransport {
                 self.health.note_peer(store_id, response.is_full);
                 Ok(response)
             }
-            Ok(_) => Err(SendError("another answer than Raft's".to_owned())),
+            Ok(_) => Err(SendError("unexpected response to a Raft message".to_owned())),
             Err(error) => {
                 self.links.upgrade().inspect(|links| links.forget(store_id));
                 Err(failed(&error))

@@ -19,7 +19,10 @@ async fn a_request_for_another_cluster_is_refused() {
         assert_eq!(call!(store, Get, get(context(cluster_id), b"k")).region_error, None);
     }
     let error = call!(store, Get, get(context(99), b"k")).region_error.unwrap();
-    assert_eq!(error.message, "mismatched cluster id: the request is for cluster 99, this is 4711");
+    assert_eq!(
+        error.message,
+        "mismatched cluster id: the request is for cluster 99, but this store is in cluster 4711"
+    );
     let destroy = kvrpcpb::UnsafeDestroyRangeRequest { context: Some(context(99)), ..Default::default() };
     assert_eq!(call!(store, UnsafeDestroyRange, destroy).region_error.unwrap(), error);
     // The region of another cluster may have the same id: nothing else is looked at.
@@ -102,7 +105,7 @@ async fn transactions_of_version_2_have_keys_of_their_own() {
     ];
     for (command, answer) in answers {
         assert!(answer.starts_with("key mode mismatch: 6b"), "{command}: {answer:?}");
-        assert!(answer.contains("transactional request of API V2"), "{command}: {answer:?}");
+        assert!(answer.contains("transactional request in API V2"), "{command}: {answer:?}");
     }
     let answer = call!(store, Get, get(fine.clone(), b"x\0\0\0k"));
     assert_eq!((answer.error, answer.region_error, answer.not_found), (None, None, true));

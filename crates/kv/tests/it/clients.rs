@@ -47,7 +47,7 @@ async fn numbers_of_a_later_protocol_are_refused() {
         (of_later(|request| request.pessimistic_actions[0] = LATER), "pessimistic action"),
     ] {
         let answer = store.prewrite(request).await;
-        assert_eq!(answer.errors[0].abort, format!("this store knows no {what} 77"));
+        assert_eq!(answer.errors[0].abort, format!("unknown {what} 77"));
     }
     let of_later = |change: fn(&mut kvrpcpb::PessimisticLockRequest)| {
         let mut request = lock(10, 10, &["k"]);
@@ -60,11 +60,11 @@ async fn numbers_of_a_later_protocol_are_refused() {
         (of_later(|request| request.wake_up_mode = LATER), "wake-up mode"),
     ] {
         let answer = store.lock(request).await;
-        assert_eq!(answer.errors[0].abort, format!("this store knows no {what} 77"));
+        assert_eq!(answer.errors[0].abort, format!("unknown {what} 77"));
     }
     let context = Some(kvrpcpb::Context { isolation_level: LATER, ..store.context(b"k") });
     let answer = call!(store, Get, kvrpcpb::GetRequest { context, key: bytes("k"), version: 10 });
-    assert_eq!(answer.error.unwrap().abort, "this store knows no isolation level 77");
+    assert_eq!(answer.error.unwrap().abort, "unknown isolation level 77");
     assert_eq!(store.value("k", 30).await.as_deref(), Some("v"));
 }
 

@@ -85,9 +85,9 @@ fn told(error: &kvrpcpb::KeyError) -> String {
     }
     let texts = [
         ("lost", "lost"),
-        ("another kind", "lock kind"),
-        ("committed already", "committed"),
-        ("cannot be locked", "rolled back"),
+        ("lock type mismatch", "lock kind"),
+        ("already committed", "committed"),
+        ("cannot lock", "rolled back"),
     ];
     let said = format!("{}{}", error.abort, error.retryable);
     match error {

@@ -174,9 +174,7 @@ async fn what_expires_is_gone_at_once_and_swept_later() {
     client.put_for("ten", "x", 10).await;
     assert_eq!(client.batch_put(&[("five", "x"), ("twenty", "x"), ("ever", "x")], &[5, 20, 0]).await, "");
     assert_eq!(client.batch_put(&[("all", "x"), ("of them", "x")], &[5]).await, "");
-    assert!(
-        client.batch_put(&[("a", "x"), ("b", "x")], &[1, 2, 3]).await.contains("3 times to live for 2 pairs")
-    );
+    assert!(client.batch_put(&[("a", "x"), ("b", "x")], &[1, 2, 3]).await.contains("3 TTLs for 2 pairs"));
     assert_eq!(
         (
             client.ttl("ten").await,
@@ -429,7 +427,7 @@ async fn requests_that_break_a_rule_are_told_which() {
     };
     for (request, expected) in [
         (plain.in_family("raft").put_request("k", "v"), "unknown column family \"raft\""),
-        (unprefixed, "key mode mismatch: 6b is not a key of a raw request of API V2"),
+        (unprefixed, "key mode mismatch: 6b is not a valid key for a raw request in API V2"),
         (of_the_future(plain.put_request("k", "v")), "unknown API version 9"),
         (plain.put_request("a key too long", ""), "a key of 14 bytes is larger than key_bytes_max, 10"),
         (plain.put_request("k", &"v".repeat(20)), "an entry of 21 bytes is larger than entry_bytes_max, 20"),

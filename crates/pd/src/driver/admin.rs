@@ -292,7 +292,7 @@ impl PlacementDriver {
                 match value {
                     Some(value) => settings.set(name, value)?,
                     None if cluster.settings.contains_key(name) => {}
-                    None => return Err(invalid(format!("{name:?} was not set by hand"))),
+                    None => return Err(invalid(format!("{name:?} has no override to reset"))),
                 }
             }
             let update = |(name, value)| Update::Setting { name, value };

@@ -7,26 +7,26 @@ const LABEL_BYTES_MAX: usize = 63;
 
 pub(super) fn valid_store(store: Option<metapb::Store>) -> Result<metapb::Store, PdError> {
     match store {
-        Some(store) if store.id == 0 => Err(invalid("a store needs an id above zero".to_owned())),
+        Some(store) if store.id == 0 => Err(invalid("the store ID must be greater than zero".to_owned())),
         // Taken for the first of the list, a store that is gone would be up.
         Some(store) if metapb::StoreState::try_from(store.state).is_err() => {
             Err(invalid(format!("store {} has an unknown state, {}", store.id, store.state)))
         }
         Some(store) => check_labels(&store.labels).map(|()| store),
-        None => Err(invalid("the request holds no store".to_owned())),
+        None => Err(invalid("the request has no store".to_owned())),
     }
 }
 
 pub(super) fn valid_region(region: Option<metapb::Region>) -> Result<metapb::Region, PdError> {
-    let region = region.ok_or_else(|| invalid("the request holds no region".to_owned()))?;
+    let region = region.ok_or_else(|| invalid("the request has no region".to_owned()))?;
     if region.id == 0 || region.region_epoch.is_none() {
-        return Err(invalid("a region needs an id above zero and an epoch".to_owned()));
+        return Err(invalid("the region must have an epoch and an ID greater than zero".to_owned()));
     }
     if let Some(peer) = region.peers.iter().find(|peer| metapb::PeerRole::try_from(peer.role).is_err()) {
         return Err(invalid(format!("peer {} has an unknown role, {}", peer.id, peer.role)));
     }
     if !region.end_key.is_empty() && region.start_key >= region.end_key {
-        return Err(invalid(format!("region {} ends before it starts", region.id)));
+        return Err(invalid(format!("the end key of region {} is not after its start key", region.id)));
     }
     Ok(region)
 }
@@ -54,6 +54,7 @@ pub(super) fn check_labels(labels: &[metapb::StoreLabel]) -> Result<(), PdError>
     };
     let Some(metapb::StoreLabel { key, value }) = labels.iter().find(is_odd) else { return Ok(()) };
     Err(invalid(format!(
-        "the label {key:?} = {value:?} is refused: keys and values are of letters, digits, '-', '_', '.' and '/', {LABEL_BYTES_MAX} at most"
+        "invalid label {key:?} = {value:?}: keys and values must have at most {LABEL_BYTES_MAX} letters, \
+         digits, '-', '_', '.' or '/'"
     )))
 }

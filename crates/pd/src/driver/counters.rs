@@ -17,7 +17,7 @@ impl PlacementDriver {
     pub(super) async fn take_timestamps(&self, count: u32) -> Result<pdpb::Timestamp, PdError> {
         if count == 0 || count > TIMESTAMPS_PER_CALL_MAX {
             return Err(invalid(format!(
-                "cannot give out {count} timestamps at once, between 1 and {TIMESTAMPS_PER_CALL_MAX} can be"
+                "cannot allocate {count} timestamps: the count must be between 1 and {TIMESTAMPS_PER_CALL_MAX}"
             )));
         }
         loop {
@@ -43,7 +43,7 @@ impl PlacementDriver {
         let oracle = self.oracle.clone();
         let refill = async move {
             if let Err(error) = oracle.move_window().await {
-                tracing::error!(%error, "cannot move the window of timestamps ahead");
+                tracing::error!(%error, "failed to advance the timestamp window");
             }
         };
         match self.store.is_memory() {
@@ -56,7 +56,7 @@ impl PlacementDriver {
     pub(super) async fn take_ids(&self, count: u32) -> Result<u64, PdError> {
         if count == 0 || count > IDS_PER_CALL_MAX {
             return Err(invalid(format!(
-                "cannot give out {count} ids at once, between 1 and {IDS_PER_CALL_MAX} can be"
+                "cannot allocate {count} IDs: the count must be between 1 and {IDS_PER_CALL_MAX}"
             )));
         }
         let last = self.allocate(count).await?;

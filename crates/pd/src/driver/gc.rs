@@ -76,7 +76,7 @@ fn scope_of(keyspace_id: u32) -> Option<pdpb::KeyspaceScope> {
 fn check_collector(scope: Option<&pdpb::KeyspaceScope>) -> Result<(), PdError> {
     match scope {
         Some(scope) if scope.keyspace_id != NULL_KEYSPACE => {
-            Err(invalid(format!("keyspace {} has no garbage collection of its own", scope.keyspace_id)))
+            Err(invalid(format!("keyspace {} does not use keyspace-level GC", scope.keyspace_id)))
         }
         _ => Ok(()),
     }
@@ -144,7 +144,7 @@ impl PlacementDriver {
                 let old = points.txn();
                 if target < old {
                     return Err(invalid(format!(
-                        "the txn safe point is {old} and does not go back to {target}"
+                        "cannot decrease the txn safe point from {old} to {target}"
                     )));
                 }
                 let lowest = points.lowest(now).filter(|(_, claim)| claim.safe_point < target);
@@ -174,9 +174,7 @@ impl PlacementDriver {
             .update(move |cluster| {
                 let (old, txn) = (cluster.safe_points.gc, cluster.safe_points.txn());
                 if target < old {
-                    return Err(invalid(format!(
-                        "the GC safe point is {old} and does not go back to {target}"
-                    )));
+                    return Err(invalid(format!("cannot decrease the GC safe point from {old} to {target}")));
                 }
                 if target > txn {
                     return Err(invalid(format!(
@@ -203,7 +201,7 @@ impl PlacementDriver {
     ) -> Result<pdpb::GcBarrierInfo, PdError> {
         let id = scope.service(&barrier_id)?;
         if ttl_seconds <= 0 {
-            return Err(invalid(format!("a GC barrier cannot live for {ttl_seconds} seconds")));
+            return Err(invalid(format!("the GC barrier TTL must be positive, not {ttl_seconds} seconds")));
         }
         let now = self.clock.now_micros();
         let expires_micros = now.saturating_add(ttl_seconds.saturating_mul(1_000_000));

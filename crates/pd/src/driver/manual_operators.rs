@@ -79,7 +79,7 @@ impl PlacementDriver {
         group: &str,
     ) -> Result<Vec<u64>, PdError> {
         if group.len() > GROUP_BYTES_MAX {
-            return Err(invalid(format!("the name of a group has {GROUP_BYTES_MAX} bytes at most")));
+            return Err(invalid(format!("the group name must be at most {GROUP_BYTES_MAX} bytes")));
         }
         let (mut plans, cluster) = (self.plans.lock(), self.cluster.read());
         let now = self.clock.now_micros();
@@ -104,7 +104,7 @@ impl PlacementDriver {
         };
         if ids.is_empty() || ids.len() > NAMED_MAX {
             return Err(invalid(format!(
-                "{} regions are to be scattered, between 1 and {NAMED_MAX} can be",
+                "cannot scatter {} regions: the count must be between 1 and {NAMED_MAX}",
                 ids.len()
             )));
         }
@@ -183,7 +183,7 @@ impl PlacementDriver {
         let keys: BTreeSet<Bytes> = keys.into_iter().collect();
         if keys.is_empty() || keys.len() > NAMED_MAX {
             return Err(invalid(format!(
-                "regions are to be cut at {} keys, between 1 and {NAMED_MAX} are possible",
+                "cannot split at {} keys: the count must be between 1 and {NAMED_MAX}",
                 keys.len()
             )));
         }

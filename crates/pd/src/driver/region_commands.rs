@@ -19,7 +19,7 @@ impl PlacementDriver {
             let plans = self.plans.lock();
             let is_replicated = plans.config.replicated || report.term > 0;
             if is_replicated && plans.coordinator.is_from_former_leader(&self.cluster.read(), report) {
-                return Err(invalid("the report is of a leader that another one has followed".to_owned()));
+                return Err(invalid("stale region heartbeat from a former leader".to_owned()));
             }
             (is_replicated, plans.coordinator.needs_ids())
         };
@@ -109,7 +109,7 @@ impl PlacementDriver {
             let buried = empty.into_iter().filter(|id| is_empty(*id)).filter_map(|id| {
                 let store = cluster.stores.get(&id)?.store.clone();
                 (store.state() == metapb::StoreState::Offline).then(|| {
-                    tracing::info!(store = id, "a store is empty and leaves the cluster");
+                    tracing::info!(store = id, "offline store is empty; marking it as tombstone");
                     let state = metapb::StoreState::Tombstone.into();
                     Update::Store(metapb::Store { state, ..store })
                 })

@@ -139,7 +139,7 @@ impl PlacementDriver {
         self.check_bootstrapped()?;
         if request.split_count == 0 || request.split_count > SPLIT_COUNT_MAX {
             return Err(invalid(format!(
-                "cannot split into {} regions, between 1 and {SPLIT_COUNT_MAX} can be",
+                "cannot split into {} regions: the count must be between 1 and {SPLIT_COUNT_MAX}",
                 request.split_count
             )));
         }
@@ -150,7 +150,7 @@ impl PlacementDriver {
         let total = peer_count
             .checked_add(1)
             .and_then(|each| each.checked_mul(request.split_count))
-            .ok_or_else(|| invalid(format!("{peer_count} peers are too many")))?;
+            .ok_or_else(|| invalid(format!("too many peers: {peer_count}")))?;
         let last = self.take_ids(total).await?;
         let mut fresh = last + 1 - u64::from(total)..=last;
         let ids = (0..request.split_count)
@@ -209,7 +209,7 @@ fn region_update(cluster: &Cluster, report: RegionRecord) -> Result<Option<Updat
     match cluster.regions.check(report) {
         Ok(change) => Ok(change.map(Update::Region)),
         Err(stale) => Err(invalid(format!(
-            "the report of region {id} is older than what is known of region {}",
+            "stale region heartbeat: region {id} is older than the known region {}",
             stale.newer_id
         ))),
     }

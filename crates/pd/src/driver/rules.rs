@@ -45,12 +45,12 @@ impl PlacementDriver {
     ) -> Result<(), PdError> {
         if !rules.is_empty() && !self.plans.lock().uses_raft() {
             return Err(invalid(format!(
-                "placement rules mean nothing here: {}",
+                "placement rules are not available: {}",
                 OperatorError::NotReplicated
             )));
         }
         if let Some((rule, fault)) = rules.iter().find_map(|rule| Some((rule, rule.fault()?))) {
-            return Err(invalid(format!("the placement rule {:?} is refused: {fault}", rule.id)));
+            return Err(invalid(format!("invalid placement rule {:?}: {fault}", rule.id)));
         }
         let decide = move |cluster: &crate::cluster::Cluster| {
             let mut new: BTreeMap<_, _> = rules.into_iter().map(|rule| (rule.id.clone(), rule)).collect();
@@ -66,7 +66,7 @@ impl PlacementDriver {
                 }
             }
             if count > RULES_MAX {
-                return Err(invalid(format!("there are {RULES_MAX} placement rules already")));
+                return Err(invalid(format!("the limit of {RULES_MAX} placement rules has been reached")));
             }
             updates.extend(new.into_iter().map(|(id, rule)| Update::Rule { id, rule: Some(rule) }));
             let has_changed = !updates.is_empty();

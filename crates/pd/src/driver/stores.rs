@@ -226,7 +226,8 @@ impl PlacementDriver {
         &self,
         request: pdpb::StoreHeartbeatRequest,
     ) -> Result<pdpb::StoreHeartbeatResponse, PdError> {
-        let stats = request.stats.ok_or_else(|| invalid("the heart beat holds no statistics".to_owned()))?;
+        let stats =
+            request.stats.ok_or_else(|| invalid("the store heartbeat has no statistics".to_owned()))?;
         let store_id = stats.store_id;
         self.note_store_alive(store_id, Some(stats))?;
         self.tick().await?;
@@ -292,7 +293,11 @@ impl PlacementDriver {
             StoreState::Up => metapb::StoreState::Up,
             StoreState::Offline => metapb::StoreState::Offline,
             StoreState::Tombstone => {
-                return Err(invalid("a store becomes a tombstone when it is empty, not by hand".to_owned()));
+                return Err(invalid(
+                    "cannot set the Tombstone state directly; an offline store becomes a \
+                     tombstone when it is empty"
+                        .to_owned(),
+                ));
             }
         };
         self.update(move |cluster| {
@@ -326,14 +331,14 @@ impl PlacementDriver {
             }
             // An earlier leader may have heard of it a moment before this one began.
             let (heard, words) = match known.heard_micros < opened {
-                true => (opened, "may have been heard of"),
-                false => (known.heard_micros, "was heard of"),
+                true => (opened, "may have sent a heartbeat"),
+                false => (known.heard_micros, "sent a heartbeat"),
             };
             let heard = StoreRecord { heard_micros: heard, ..StoreRecord::default() };
             if let Some(silence) = heard.short_silence(now, silence_max) {
                 return Err(invalid(format!(
-                    "store {store_id} {words} {} seconds ago, at {}: its process must be stopped for {} seconds before the store can \
-                     count as destroyed",
+                    "store {store_id} {words} {} seconds ago from {}: its process must be stopped for {} \
+                     seconds before it can be marked as destroyed",
                     silence.as_secs(),
                     known.store.address,
                     silence_max.as_secs()
@@ -397,8 +402,9 @@ fn check_twin(
     let (id, there, here) = (store.id, &known.store.address, &store.address);
     let (heard, wait) = (silence.as_secs(), (silence_max - silence).as_secs() + 1);
     Err(invalid(format!(
-        "store {id} runs at {there}, where it was heard of {heard} seconds ago, and cannot run at {here}, too: if the data directory is a copy, \
-         remove it and start with an empty one; if the store has moved, start it again in {wait} seconds"
+        "store {id} sent a heartbeat from {there} {heard} seconds ago and cannot also run at {here}: if the \
+         data directory is a copy, delete it and start with an empty one; if the store has moved, restart \
+         it in {wait} seconds"
     )))
 }
 
@@ -409,8 +415,8 @@ fn check_address(cluster: &Cluster, store: &metapb::Store) -> Result<(), PdError
     let Some(other) = cluster.stores.values().find(is_taken) else { return Ok(()) };
     let (id, address) = (other.store.id, &store.address);
     Err(invalid(format!(
-        "store {id} already has the address {address}: choose another one; or, if the data of store {id} are lost, run \
-         `tidewater ctl store {id} destroyed` and start again"
+        "store {id} already has the address {address}: choose another one, or, if the data of store {id} is \
+         lost, run `tidewater ctl store {id} destroyed` and start again"
     )))
 }
 

@@ -86,7 +86,9 @@ pub(super) fn lease(
             }
             Ok((id, ttl))
         }
-        id if id < 0 => Err(KeyValueError::Invalid { reason: "the id of a lease is above zero".to_owned() }),
+        id if id < 0 => {
+            Err(KeyValueError::Invalid { reason: "the lease ID must be greater than zero".to_owned() })
+        }
         id if state.lease(id).is_some() => Err(KeyValueError::LeaseExists),
         id => Ok((id, ttl)),
     }
@@ -110,7 +112,7 @@ fn branches(request: &etcd::TxnRequest, depth: usize) -> Result<[Writes<'_>; 2],
         return Err(KeyValueError::TooManyOps);
     }
     if depth >= DEPTH_MAX {
-        return Err(KeyValueError::Invalid { reason: "transactions are nested too deep".to_owned() });
+        return Err(KeyValueError::Invalid { reason: "transactions are nested too deeply".to_owned() });
     }
     if request.compare.iter().any(|compare| compare.key.is_empty()) {
         return Err(KeyValueError::EmptyKey);

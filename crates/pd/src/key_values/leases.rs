@@ -103,7 +103,7 @@ impl KeySpace {
             return Ok(());
         }
         let ids: Vec<_> = ended.iter().map(|(id, _)| *id).collect();
-        tracing::info!(leases = ?ids, "leases have ended");
+        tracing::info!(leases = ?ids, "leases expired");
         let written = self
             .update(move |state| {
                 let ids: Vec<_> = ids.into_iter().filter(|id| state.lease(*id).is_some()).collect();
@@ -124,7 +124,7 @@ async fn watch(space: Weak<KeySpace>) {
         let wake = {
             let Some(space) = space.upgrade() else { return };
             if let Err(error) = space.end_leases().await {
-                tracing::warn!(%error, "leases that are over were not ended");
+                tracing::warn!(%error, "failed to revoke expired leases");
             }
             let mut deadlines = space.deadlines.lock();
             match deadlines.next() {

@@ -59,18 +59,18 @@ pub(super) fn read(name: &str, value: &[u8]) -> Result<Record, OpenError> {
         return read_version(name, place, value);
     }
     if let Some(id) = name.strip_prefix(LEASE_PREFIX) {
-        let id = id.parse().map_err(|_| damaged(name, "its name holds no lease"))?;
+        let id = id.parse().map_err(|_| damaged(name, "its key has no lease ID"))?;
         return Ok(Record::Lease { id, ttl: decode_i64(name, value)? });
     }
     match name {
         REVISION => Ok(Record::Revision(decode_i64(name, value)?)),
         COMPACTED => Ok(Record::Compacted(decode_i64(name, value)?)),
-        _ => Err(damaged(name, "nothing is known by this name")),
+        _ => Err(damaged(name, "unknown record key")),
     }
 }
 
 fn read_version(name: &str, place: &str, value: &[u8]) -> Result<Record, OpenError> {
-    let odd = || damaged(name, "its name holds no revision");
+    let odd = || damaged(name, "its key has no revision");
     let (revision, place) = place.split_once('/').ok_or_else(odd)?;
     let (revision, place) = (revision.parse().map_err(|_| odd())?, place.parse().map_err(|_| odd())?);
     let stored = etcd::KeyValue::decode(value).map_err(|error| damaged(name, &error.to_string()))?;

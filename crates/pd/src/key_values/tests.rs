@@ -429,7 +429,7 @@ async fn what_cannot_be_is_refused() {
             vec![etcd::RequestOp { request: None }],
             KeyValueError::Invalid { reason: "an operation is empty".to_owned() },
         ),
-        (vec![deep], KeyValueError::Invalid { reason: "transactions are nested too deep".to_owned() }),
+        (vec![deep], KeyValueError::Invalid { reason: "transactions are nested too deeply".to_owned() }),
     ] {
         let request = etcd::TxnRequest { success, ..Default::default() };
         assert_eq!(space.txn(request).await.unwrap_err(), error);
@@ -438,7 +438,7 @@ async fn what_cannot_be_is_refused() {
         (etcd::LeaseGrantRequest { ttl: i64::MAX, id: 0 }, KeyValueError::LeaseTooLong),
         (
             etcd::LeaseGrantRequest { ttl: 1, id: -5 },
-            KeyValueError::Invalid { reason: "the id of a lease is above zero".to_owned() },
+            KeyValueError::Invalid { reason: "the lease ID must be greater than zero".to_owned() },
         ),
     ] {
         assert_eq!(space.lease_grant(request).await.unwrap_err(), error);

@@ -49,7 +49,7 @@ impl AgreedClock {
             let seconds = own.saturating_sub(median) / 1_000_000;
             tracing::error!(
                 seconds,
-                "this machine's clock is off the other members': theirs is used, set this one right"
+                "the system clock differs from the other PD members'; using their time; synchronize it with NTP"
             );
         }
         self.is_wrong.store(is_wrong, Ordering::Relaxed);

@@ -76,8 +76,8 @@ pub(crate) async fn settle(
     let has_data = stored.contains_key(records::CLUSTER_ID);
     if has_data && (!config.join.is_empty() || config.initial_cluster.len() > 1) {
         return Err(settings(
-            "the data are those of a placement driver without other members: start it as the only one of --initial-cluster, and let the \
-             others join it with --join",
+            "the data belongs to an unreplicated PD: start it as the only member of --initial-cluster, and \
+             add the others with --join",
         ));
     }
     match config.join.is_empty() {
@@ -112,7 +112,8 @@ fn founder(
     })?;
     if !config.peer_urls.contains(url) {
         return Err(settings(format!(
-            "--initial-cluster has {:?} at {url}, --peer-urls (or --advertise-peer-urls) have it at {}: make them agree",
+            "--initial-cluster lists {:?} at {url}, but --peer-urls (or --advertise-peer-urls) is {}; they \
+             must match",
             config.name,
             config.peer_urls.join(",")
         )));

@@ -262,7 +262,7 @@ impl Member {
         });
         let Some(successor) = ready.filter(|_| status.role == Role::Leader) else { return };
         if let Err(error) = self.group.transfer_leader(successor).await {
-            return tracing::debug!(%error, successor, "leadership was not handed over");
+            return tracing::debug!(%error, successor, "failed to transfer PD leadership");
         }
         let asked = Instant::now();
         while self.group.status().role == Role::Leader && asked.elapsed() < RESIGN_PATIENCE {
@@ -290,7 +290,7 @@ impl Member {
     }
 
     pub(super) fn fail(&self, error: MemberError) {
-        tracing::error!(%error, "the member goes on no more");
+        tracing::error!(%error, "PD member stopped after a fatal error");
         self.failure.send_if_modified(|failure| {
             let is_first = failure.is_none();
             failure.get_or_insert_with(|| Arc::new(error));
@@ -310,7 +310,11 @@ impl Member {
             !leadership.goes_on() || status.role != Role::Leader || leadership.term() != status.term
         };
         if let Some(session) = self.current().filter(is_over) {
-            tracing::info!(member = self.id, term = session.leadership.term(), "does not lead any more");
+            tracing::info!(
+                member = self.id,
+                term = session.leadership.term(),
+                "PD member is no longer the leader"
+            );
             session.leadership.end();
             *self.session.write() = None;
         }
@@ -324,7 +328,11 @@ impl Member {
                     *current = self.goes_on().then(|| Arc::new(session));
                 }
                 Err(OpenError::Storage(StorageError::NotLeader | StorageError::LeadershipLost)) => {
-                    tracing::info!(member = self.id, term = status.term, "lost leadership at once");
+                    tracing::info!(
+                        member = self.id,
+                        term = status.term,
+                        "PD member lost leadership during initialization"
+                    );
                     // Its end was a notification: without a pause this would go round and round.
                     sleep(LEADER_TURN).await;
                 }
@@ -357,12 +365,12 @@ impl Member {
         let wanted: Vec<_> =
             roster::members(&self.state.read().records).into_iter().map(|member| member.id).collect();
         if let Some(newcomer) = wanted.iter().find(|id| !membership.members.contains_key(id)) {
-            tracing::info!(member = newcomer, "is taken in");
+            tracing::info!(member = newcomer, "adding PD member as a learner");
             return self.group.add_learner(*newcomer, *newcomer).await;
         }
         let is_ready = |id: &&u64| !membership.is_voter(**id) && self.group.is_caught_up(**id, CATCH_UP_LAG);
         if let Some(ready) = wanted.iter().find(is_ready) {
-            tracing::info!(member = ready, "gets its vote");
+            tracing::info!(member = ready, "promoting PD member to voter");
             return self.group.change_voters([*ready], []).await;
         }
         match membership.members.keys().find(|id| !wanted.contains(id)) {
@@ -373,7 +381,7 @@ impl Member {
                 Ok(())
             }
             Some(leaver) => {
-                tracing::info!(member = leaver, "is removed");
+                tracing::info!(member = leaver, "removing PD member");
                 self.group.change_voters([], [*leaver]).await
             }
         }
@@ -434,30 +442,30 @@ impl Member {
         }
         identity.ready = true;
         if let Err(error) = identity.save(&*self.storage) {
-            tracing::error!(%error, "cannot note that the member has its vote");
+            tracing::error!(%error, "failed to record that the PD member is a voter");
             identity.ready = false;
         }
     }
 
     async fn handle_change(&self, request: pdpeerpb::ChangeRequest) -> pdpeerpb::ChangeResponse {
         if request.group_id != 0 && request.group_id != self.group_id {
-            return answer(Outcome::Refused, "this is a member of another cluster");
+            return answer(Outcome::Refused, "this member belongs to another cluster");
         }
         if let Some(session) = self.leading() {
             return match request.change {
                 Some(change) => self.change_here(&session, change).await,
-                None => answer(Outcome::Refused, "the request asks for nothing"),
+                None => answer(Outcome::Refused, "empty request"),
             };
         }
         let leader = self.description().leader_id;
         if request.forwarded || leader == 0 {
-            return answer(Outcome::NotLeader, "no member leads just now");
+            return answer(Outcome::NotLeader, "PD currently has no leader");
         }
         let handed_on = pdpeerpb::ChangeRequest { forwarded: true, ..request };
         match timeout(PEER_PATIENCE, self.links.change(leader, handed_on)).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(error)) => answer(Outcome::NotLeader, error.to_string()),
-            Err(_) => answer(Outcome::NotLeader, "the leader does not answer"),
+            Err(_) => answer(Outcome::NotLeader, "the PD leader did not respond"),
         }
     }
 
@@ -499,7 +507,8 @@ impl Member {
         let alive = rest.iter().filter(|id| silent.iter().all(|(silent, _)| silent != **id)).count();
         match membership.is_voter(leaver) && alive * 2 <= rest.len() {
             true => Err(format!(
-                "of the {} members that would be left only {alive} can be reached: bring back, or remove, those that cannot first",
+                "of the {} remaining members, only {alive} would be reachable: restart or remove the \
+                 unreachable members first",
                 rest.len()
             )),
             false => Ok(()),
@@ -552,7 +561,7 @@ async fn keep_house(member: Weak<Member>) {
             return;
         }
         if let Err(error) = member.mend_membership().await {
-            tracing::debug!(%error, "the members could not be changed");
+            tracing::debug!(%error, "failed to change the PD membership");
         }
         member.publish().await;
         member.note_ready();
@@ -586,7 +595,7 @@ impl PdPeer for Member {
         match self.objection_to(&request).await {
             None => Ok(self.node.handle(request).await),
             Some(message) => {
-                tracing::info!(member = self.id, candidate = request.from_store, %message, "gives no vote");
+                tracing::info!(member = self.id, candidate = request.from_store, %message, "rejecting a vote request");
                 let refusal = raftpb::Refusal { message, ..Default::default() };
                 Ok(raftpb::Response {
                     body: Some(raftpb::response::Body::Refusal(refusal)),

@@ -77,8 +77,8 @@ impl Member {
         }
         let told = match timeout(CANDIDATE_PATIENCE, self.links.describe(request.from_store)).await {
             Ok(Ok(told)) => told,
-            Ok(Err(error)) => return Some(format!("the candidate cannot be asked: {error}")),
-            Err(_) => return Some("the candidate does not answer".to_owned()),
+            Ok(Err(error)) => return Some(format!("cannot reach the candidate: {error}")),
+            Err(_) => return Some("the candidate did not respond".to_owned()),
         };
         let former = told.members.iter().find(|member| member.id == self.id())?;
         if former.instance == 0 || former.instance == instance {

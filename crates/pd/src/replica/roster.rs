@@ -44,7 +44,7 @@ pub(crate) fn join(records: &Records, join: &Join) -> Result<(u64, Batch), Strin
             return Ok((same.id, Batch::new()));
         }
         return Err(format!(
-            "a member named {:?} is in the cluster already, at {}: choose another --name, or remove that member first \
+            "a member named {:?} already exists at {}: choose another --name, or remove that member first \
              (DELETE /pd/api/v1/members/name/{})",
             same.name,
             same.peer_urls.join(","),
@@ -54,7 +54,7 @@ pub(crate) fn join(records: &Records, join: &Join) -> Result<(u64, Batch), Strin
     let taken = known.iter().find(|member| member.peer_urls.iter().any(|url| join.peer_urls.contains(url)));
     if let Some(other) = taken {
         return Err(format!(
-            "the member {:?} is at {} already: choose other --peer-urls, or remove that member first",
+            "member {:?} already uses {}: choose different --peer-urls, or remove that member first",
             other.name,
             other.peer_urls.join(",")
         ));
@@ -81,8 +81,8 @@ pub(crate) fn publish(records: &Records, told: &Member) -> Result<Batch, String>
     };
     if known.instance != 0 && known.instance != told.instance {
         return Err(format!(
-            "the member {:?} has run on another data directory before, and what it had promised there counts: \
-             bring that back, or remove the member and start it with an empty --data-dir and --join",
+            "member {:?} has run before with another data directory, which holds its Raft state: restore \
+             that directory, or remove the member and start it with an empty --data-dir and --join",
             known.name
         ));
     }

@@ -120,7 +120,7 @@ fn move_peer(
     layout.remove(&from);
     layout.insert(target, role);
     let steps = builder::steps_to(ctx, view, &layout, ids)?;
-    Some(builder::operator(ctx, view, OperatorKind::Region, "its store has more than others", steps))
+    Some(builder::operator(ctx, view, OperatorKind::Region, "balance regions", steps))
 }
 
 /// Whether a peer may be on one store as well as on the other. It may belong to any rule of its role that its store

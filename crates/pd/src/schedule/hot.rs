@@ -38,13 +38,7 @@ pub(crate) fn leader(ctx: &Context<'_>) -> Option<Operator> {
                 .filter(|(other, _)| other + heat < load)
                 .min();
             if let Some((_, to_store)) = coolest {
-                return builder::leader_to(
-                    ctx,
-                    &view,
-                    OperatorKind::Hot,
-                    "its store is hotter than others",
-                    to_store,
-                );
+                return builder::leader_to(ctx, &view, OperatorKind::Hot, "balance hot regions", to_store);
             }
         }
     }

@@ -12,9 +12,9 @@ pub(crate) fn evict(ctx: &Context<'_>, view: &View<'_>, schedulers: &Schedulers)
     let store_id = view.leader_store()?;
     let is_active = |kind| schedulers.is_active(kind, ctx.now_micros);
     let reason = if ctx.cluster.evicting.contains(&store_id) && is_active(SchedulerKind::EvictLeader) {
-        "its store is to lead no regions"
+        "evict leaders"
     } else if ctx.slow_store == Some(store_id) {
-        "its store is slow"
+        "evict leaders from a slow store"
     } else if !ctx.rules_let_lead(view, store_id) && is_active(SchedulerKind::Repair) {
         let heir = view.heir(ctx, |to| ctx.may_lead(view, to))?;
         let reason = "a rule wants its leader elsewhere";

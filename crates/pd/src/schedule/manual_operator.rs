@@ -12,7 +12,7 @@ use super::operator::{Operator, OperatorKind, SplitPolicy, Step, View, is_voter}
 use super::rules::ReplicaRole;
 use crate::OperatorError;
 
-const REASON: &str = "asked for by hand";
+const REASON: &str = "manual request";
 
 /// What somebody asks for by hand.
 #[derive(Debug, Clone, PartialEq, Eq)]

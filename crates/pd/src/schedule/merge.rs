@@ -40,7 +40,7 @@ pub(crate) fn check(
         }
         let mut steps = builder::steps_to(ctx, view, &layout, ids)?;
         steps.push(Step::Merge { target });
-        Some(builder::operator(ctx, view, OperatorKind::Merge, "it is small, and so is its neighbor", steps))
+        Some(builder::operator(ctx, view, OperatorKind::Merge, "merge small regions", steps))
     })
 }
 

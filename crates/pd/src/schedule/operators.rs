@@ -74,7 +74,13 @@ impl Operators {
     pub(crate) fn insert(&mut self, operator: Operator) {
         let id = operator.region_id;
         assert!(!self.is_busy(id), "region {id} has an operator already");
-        tracing::info!(region = id, kind = ?operator.kind, reason = operator.reason, steps = ?operator.steps, "an operator begins");
+        tracing::info!(
+            region = id,
+            kind = ?operator.kind,
+            reason = operator.reason,
+            steps = ?operator.steps,
+            "operator started"
+        );
         self.weigh(&operator, 1);
         self.deadlines.insert((operator.deadline_micros, id));
         self.by_kind.entry(operator.kind).or_default().insert(id);
@@ -87,7 +93,7 @@ impl Operators {
     /// Ends a region's operator, if it has one.
     pub(crate) fn end(&mut self, region_id: u64, result: OperatorResult, now_micros: i64) -> bool {
         let Some(operator) = self.running.remove(&region_id) else { return false };
-        tracing::info!(region = region_id, kind = ?operator.kind, ?result, "an operator has ended");
+        tracing::info!(region = region_id, kind = ?operator.kind, ?result, "operator finished");
         let outcome = match result {
             OperatorResult::Success => "success",
             OperatorResult::Timeout => "timeout",

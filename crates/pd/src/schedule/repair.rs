@@ -55,7 +55,7 @@ fn add_missing(ctx: &Context<'_>, view: &View<'_>, hand: &Hand<'_>) -> Option<Re
     hand.dealt.iter().filter(|dealt| dealt.missing() > 0).find_map(|short| {
         let mut layout = layout_of(view);
         place(ctx, view, hand, short, None, &mut layout)?;
-        Some(Repair { reason: "a peer is missing", layout })
+        Some(Repair { reason: "add a missing peer", layout })
     })
 }
 
@@ -66,11 +66,11 @@ fn replace_bad(ctx: &Context<'_>, view: &View<'_>, hand: &Hand<'_>) -> Option<Re
         place(ctx, view, hand, dealt, Some(bad), &mut layout)?;
         layout.remove(&bad.store_id);
         let reason = if ctx.is_damaged(view.region().id, bad) {
-            "a peer is damaged"
+            "replace a damaged peer"
         } else if ctx.is_leaving(bad.store_id) {
-            "a peer's store is to be emptied"
+            "replace a peer on an offline store"
         } else {
-            "a peer's store is lost"
+            "replace a peer on a down store"
         };
         Some(Repair { reason, layout })
     })
@@ -83,7 +83,7 @@ fn remove_damaged(ctx: &Context<'_>, view: &View<'_>, hand: &Hand<'_>) -> Option
     let worst = damaged.find(|peer| is_learner(peer) || view.survives_without(ctx, peer.id))?;
     let mut layout = layout_of(view);
     layout.remove(&worst.store_id);
-    Some(Repair { reason: "a damaged peer makes room for another", layout })
+    Some(Repair { reason: "remove a damaged peer before replacing it", layout })
 }
 
 /// Puts one more peer of a rule into the layout: a learner that was left over, or a newcomer.
@@ -124,7 +124,7 @@ fn remove_spare(ctx: &Context<'_>, view: &View<'_>, hand: &Hand<'_>) -> Option<R
     let may_go = |peer: &metapb::Peer| !is_short || !is_good(ctx, view, peer) || is_stuck(ctx, view, peer);
     if let Some(learner) = spare.iter().find(|peer| is_learner(peer) && may_go(peer)) {
         layout.remove(&learner.store_id);
-        return Some(Repair { reason: "a learner was left over", layout });
+        return Some(Repair { reason: "remove an orphan learner", layout });
     }
     // Where a rule is short of voters, a voter too many is better than one too few.
     let is_short_of_voters =
@@ -144,7 +144,7 @@ fn remove_spare(ctx: &Context<'_>, view: &View<'_>, hand: &Hand<'_>) -> Option<R
         return None;
     }
     layout.remove(&worst.store_id);
-    Some(Repair { reason: "there is a peer too many", layout })
+    Some(Repair { reason: "remove an extra peer", layout })
 }
 
 /// The voter that is nearest to the others, among the spare ones and those of rules that take any store.
@@ -185,7 +185,7 @@ fn move_apart<'a>(ctx: &Context<'a>, view: &View<'_>, hand: &Hand<'a>) -> Option
                 let mut layout = layout_of(view);
                 layout.remove(&peer.store_id);
                 layout.insert(target, dealt.wanted.role);
-                return Some(Repair { reason: "the peers could be further apart", layout });
+                return Some(Repair { reason: "improve replica isolation", layout });
             }
         }
     }

@@ -164,19 +164,17 @@ impl PlacementRule {
     pub(crate) fn fault(&self) -> Option<&'static str> {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
         if self.id.is_empty() || !self.id.bytes().all(is_plain) {
-            Some("its name is not of letters, digits, hyphens and underscores")
+            Some("its name must consist of letters, digits, hyphens and underscores")
         } else if self.count == 0 || self.count > RULE_COUNT_MAX {
-            Some("it asks for no peers or for too many")
+            Some("its peer count is zero or too large")
         } else if !self.end_key.is_empty() && self.start_key >= self.end_key {
-            Some("its range ends before it starts")
+            Some("its end key is not after its start key")
         } else if self.borders().any(|key| !is_encoded(key)) {
-            Some(
-                "its range is not of encoded keys, as `tidewater ctl regions` shows them: no region could be cut there",
-            )
+            Some("its start and end keys must be encoded keys, as shown by `tidewater ctl regions`")
         } else if self.location_labels.len() > LOCATION_LABELS_MAX {
             Some("it has too many location labels")
         } else if self.isolation_level.is_some() && self.isolation_index().is_none() {
-            Some("its isolation level is none of its location labels")
+            Some("its isolation level is not one of its location labels")
         } else {
             None
         }

@@ -182,7 +182,7 @@ impl Storage for FileStorage {
         if state.length > state.rewrite_from && state.length / DEAD_FACTOR > live {
             // The batch is durable already.
             if let Err(error) = self.rewrite(&mut state) {
-                tracing::error!(%error, "cannot rewrite the placement driver's log");
+                tracing::error!(%error, "failed to rewrite the PD log");
             }
         }
         Ok(())

@@ -316,13 +316,13 @@ async fn what_cannot_be_is_refused_with_advice() {
         config.join = vec!["http://pd-1".to_owned()];
     });
     let error = refusal(&members, "twin").await;
-    assert!(error.contains("a member named \"pd-2\" is in the cluster already"), "{error}");
+    assert!(error.contains("a member named \"pd-2\" already exists"), "{error}");
     members.add("neighbor", |config| {
         config.peer_urls = vec!["http://pd-2".to_owned()];
         config.join = vec!["http://pd-1".to_owned()];
     });
     let error = refusal(&members, "neighbor").await;
-    assert!(error.contains("choose other --peer-urls"), "{error}");
+    assert!(error.contains("choose different --peer-urls"), "{error}");
     // A founder that the others do not know.
     members.add("stranger", |config| {
         config.initial_cluster.extend(initial.clone());
@@ -338,11 +338,11 @@ async fn what_cannot_be_is_refused_with_advice() {
     // A log that is gone.
     members.machines.get_mut("pd-2").unwrap().storage = kept.storage.clone();
     let error = refusal(&members, "pd-2").await;
-    assert!(error.contains("the Raft log of the member \"pd-2\" is gone"), "{error}");
+    assert!(error.contains("the Raft log of member \"pd-2\" is missing"), "{error}");
     // Data of somebody else.
     members.machines.get_mut("pd-2").unwrap().config.name = "pd-9".to_owned();
     let error = refusal(&members, "pd-2").await;
-    assert!(error.contains("start it with --name pd-2"), "{error}");
+    assert!(error.contains("start with --name pd-2"), "{error}");
     members.machines.insert("pd-2".to_owned(), kept);
     members.boot("pd-2").await.unwrap();
     // Settings that contradict each other.
@@ -356,7 +356,7 @@ async fn what_cannot_be_is_refused_with_advice() {
     members.kill(others[0]).await;
     sleep(Duration::from_secs(5)).await;
     let answer = members.remove(&leader, others[1]).await;
-    assert!(answer.reason.contains("only 1 can be reached"), "{}", answer.reason);
+    assert!(answer.reason.contains("only 1 would be reachable"), "{}", answer.reason);
     let answer = members.remove(&leader, others[0]).await;
     assert_eq!(answer.outcome(), Outcome::Done, "{}", answer.reason);
     let answer = members.remove(&leader, "nobody").await;
@@ -429,7 +429,7 @@ async fn data_from_before_there_were_members_are_taken_over_and_not_given_back()
     });
     members.machines.get_mut("other").unwrap().storage = storage;
     let error = members.boot("other").await.err().unwrap().to_string();
-    assert!(error.contains("let the others join"), "{error}");
+    assert!(error.contains("add the others with --join"), "{error}");
 }
 
 /// Tasks of a member that has stopped may hold its files for a moment.

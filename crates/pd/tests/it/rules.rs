@@ -165,7 +165,7 @@ fn a_rule_with_an_isolation_level_rather_has_a_peer_too_few() {
     assert_eq!(fake.peers_on(6), 0);
     let unknown = PlacementRule { isolation_level: Some("host".to_owned()), ..apart };
     let refused = now(fake.pd.set_placement_rule(unknown)).unwrap_err().to_string();
-    assert!(refused.contains("none of its location labels"), "{refused}");
+    assert!(refused.contains("not one of its location labels"), "{refused}");
 }
 
 #[test]

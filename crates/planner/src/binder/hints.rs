@@ -98,7 +98,7 @@ impl Binder<'_> {
                     );
                     Ok(())
                 }
-                _ => Err("it lacks its arguments".to_owned()),
+                _ => Err("its arguments are missing".to_owned()),
             });
             self.warn_unless(outcome, &hint.name);
         }
@@ -180,7 +180,7 @@ impl Binder<'_> {
             }
             ("nth_plan", _) => match hint.args[..] {
                 [HintArg::Number { value: number @ 1.., unit: None }] => self.nth_plan = Some(number),
-                _ => return Err("plans are counted from 1".to_owned()),
+                _ => return Err("plan numbers start at 1".to_owned()),
             },
             (
                 kind @ ("use_index" | "force_index" | "index" | "order_index" | "no_order_index"
@@ -221,7 +221,7 @@ impl Binder<'_> {
 
     fn lead(&self, From { plan, scope }: &mut From, names: &[String]) -> Result<(), String> {
         if sources(plan).iter().any(|source| source.hints.leads.contains_key(&self.depth)) {
-            return Err("the block has an order already".to_owned());
+            return Err("the query block already has a join order".to_owned());
         }
         let mut members = members(plan, true);
         let position = |name: &String| {
@@ -230,7 +230,7 @@ impl Binder<'_> {
         let mut order = names.iter().map(position).collect::<Result<Vec<_>, _>>()?;
         order.dedup();
         if members.len() == 1 {
-            return Err("only inner joins change their order".to_owned());
+            return Err("only inner joins can be reordered".to_owned());
         }
         for (place, member) in order.into_iter().enumerate() {
             sources(members[member])
@@ -272,10 +272,10 @@ fn join_hint(hint: &Hint) -> Option<JoinHint> {
 
 fn names(hint: &Hint) -> Result<Vec<String>, String> {
     if let Some(block) = &hint.query_block {
-        return Err(format!("it does not reach a query block '{block}'"));
+        return Err(format!("tables of another query block ('{block}') are not supported"));
     }
     if matches!(&hint.args[..], [HintArg::Text(text)] if text.is_empty()) {
-        return Err("its arguments cannot be read".to_owned());
+        return Err("its arguments are invalid".to_owned());
     }
     Ok(hint.args.iter().filter_map(table_name).collect())
 }

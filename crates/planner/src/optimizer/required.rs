@@ -78,7 +78,7 @@ impl Required {
             desc: item.desc,
         };
         let items = self.order.iter().map(&mut item).collect();
-        if is_complete { Ok(items) } else { Err(internal("an order by a column that is not there")) }
+        if is_complete { Ok(items) } else { Err(internal("a sort column does not exist")) }
     }
 
     /// The same of the input of a projection, if its expressions can be computed there, too.

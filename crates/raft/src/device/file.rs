@@ -105,8 +105,12 @@ impl FileDevice {
         let file = OpenOptions::new().append(true).open(&path).map_err(failed("open its file"))?;
         let torn_bytes = file.metadata().map_err(failed("read its file"))?.len().saturating_sub(length);
         if torn_bytes > 0 {
-            tracing::info!(file = %path.display(), bytes = torn_bytes, "a torn end is cut off");
-            file.set_len(length).map_err(failed("cut its torn end"))?;
+            tracing::info!(
+                file = %path.display(),
+                bytes = torn_bytes,
+                "truncating an incomplete record at the end of the Raft log"
+            );
+            file.set_len(length).map_err(failed("truncate an incomplete record"))?;
         }
         // The last process may have ended between its last write and the sync.
         file.sync_all().map_err(failed("sync its file"))?;
@@ -252,7 +256,7 @@ impl Writer {
                 self.plan_rewrite();
             }
             // The rename may have happened: the open file may not be the one on disk any more.
-            Err(error) => self.failure = Some(failed("write its file anew")(error)),
+            Err(error) => self.failure = Some(failed("rewrite its file")(error)),
         }
     }
 
@@ -274,7 +278,7 @@ fn read_log(directory: &Path) -> Result<Option<(Map, u64)>, DeviceError> {
     let lost = |problem: &str| DeviceError::Corrupt {
         what: "file",
         reason: format!(
-            "{} {problem}; remove this member from its cluster and join it again empty",
+            "{} {problem}; remove this member from the cluster and rejoin it with an empty data directory",
             path.display()
         ),
     };
@@ -293,14 +297,14 @@ fn read_log(directory: &Path) -> Result<Option<(Map, u64)>, DeviceError> {
 fn lock(directory: &Path) -> Result<File, DeviceError> {
     let path = directory.join(LOCK_NAME);
     let file = OpenOptions::new().create(true).truncate(false).write(true).open(path);
-    let file = file.map_err(failed("open its lock"))?;
+    let file = file.map_err(failed("open its lock file"))?;
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(fs::TryLockError::WouldBlock) => Err(DeviceError::Failed {
             operation: "open",
             reason: format!("{} is in use by another process", directory.display()),
         }),
-        Err(fs::TryLockError::Error(error)) => Err(failed("take its lock")(error)),
+        Err(fs::TryLockError::Error(error)) => Err(failed("acquire its lock")(error)),
     }
 }
 
@@ -381,7 +385,8 @@ fn parse(bytes: &[u8]) -> Result<(Map, usize), DeviceError> {
     while offset < bytes.len() {
         let damage = || {
             corrupt(format!(
-                "damaged at offset {offset}; remove this member from its cluster and join it again empty"
+                "damaged at offset {offset}; remove this member from the cluster and rejoin it with an \
+                 empty data directory"
             ))
         };
         let Some(payload) = record_at(bytes, offset) else {

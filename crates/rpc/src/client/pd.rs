@@ -250,7 +250,7 @@ impl Search {
     async fn find_leader(self) -> Result<(Connection, Vec<String>), PdError> {
         let mut failure = TransportError::Unreachable {
             address: String::new(),
-            reason: "no address of a placement driver is known".to_owned(),
+            reason: "no PD address is configured".to_owned(),
         };
         // All at once: the first may be a machine that is gone, and silent.
         let mut asked: FuturesUnordered<_> =
@@ -270,14 +270,15 @@ impl Search {
             reason: reason.to_owned(),
         };
         let members = members_by(&self.options, address).await?;
-        let header = members.header.as_ref().ok_or_else(|| nobody("the answer has no header"))?;
+        let header = members.header.as_ref().ok_or_else(|| nobody("the response has no header"))?;
         let cluster_id = header.cluster_id;
         if let Some(own) = self.cluster_id.filter(|own| *own != cluster_id) {
             return Err(nobody(&format!(
-                "the placement driver there is of cluster {cluster_id}, not of cluster {own}: if it has lost its data, bring them back"
+                "cluster ID mismatch: PD belongs to cluster {cluster_id}, not to cluster {own}; if PD has \
+                 lost its data, restore it"
             )));
         }
-        let leader = members.leader.ok_or_else(|| nobody("no member leads"))?;
+        let leader = members.leader.ok_or_else(|| nobody("PD has no leader"))?;
         let mut known: Vec<_> = members.members.into_iter().flat_map(|member| member.client_urls).collect();
         for url in leader.client_urls {
             // Listed URLs may be of no use from here, unlike the one that answered.
@@ -290,10 +291,10 @@ impl Search {
                     }
                     return Ok((connection, known));
                 }
-                Err(error) => tracing::debug!(%url, %error, "the leader is not reached there"),
+                Err(error) => tracing::debug!(%url, %error, "failed to reach the PD leader"),
             }
         }
-        Err(nobody("the leader it names is not reachable"))
+        Err(nobody("the reported PD leader is unreachable"))
     }
 
     async fn open(&self, address: &str, cluster_id: u64) -> Result<Connection, TransportError> {
@@ -345,7 +346,7 @@ fn timestamps(mut pd: PdClient<Channel>, cluster_id: u64) -> Exchange<u32, pdpb:
             Ok::<(), Status>(())
         };
         if let Err(status) = carry.await {
-            tracing::debug!(reason = %super::describe(&status), "the stream of timestamps broke");
+            tracing::debug!(reason = %super::describe(&status), "timestamp stream failed");
         }
         asked.lock().clear();
     });
@@ -371,7 +372,7 @@ fn heartbeats(
             Ok::<(), Status>(())
         };
         if let Err(status) = carry.await {
-            tracing::debug!(reason = %super::describe(&status), "the stream of heart beats broke");
+            tracing::debug!(reason = %super::describe(&status), "heartbeat stream failed");
         }
         asked.lock().clear();
     });

@@ -178,7 +178,7 @@ impl GrpcStore {
     fn silent(&self) -> TransportError {
         TransportError::Unreachable {
             address: self.address.to_string(),
-            reason: "the store does not answer".to_owned(),
+            reason: "the store is not responding".to_owned(),
         }
     }
 
@@ -190,7 +190,7 @@ impl GrpcStore {
         }
         if !self.pulse.probe(&self.address, &self.options).await {
             if self.pulse.lose() {
-                tracing::warn!(address = %self.address, "the store does not answer");
+                tracing::warn!(address = %self.address, "the store is not responding");
             }
             links.hang_up();
             return;
@@ -202,7 +202,7 @@ impl GrpcStore {
             self.pulse.find();
             // Who came in between the loss and now waits on the old connections.
             links.hang_up();
-            tracing::info!(address = %self.address, "the store answers again");
+            tracing::info!(address = %self.address, "the store is responding again");
         }
     }
 }
@@ -357,7 +357,7 @@ async fn run_stream(
     address: Arc<str>,
 ) {
     if let Err(status) = carry(&mut client, queue, &shared, &pulse).await {
-        tracing::debug!(%address, reason = %super::describe(&status), "a command stream broke");
+        tracing::debug!(%address, reason = %super::describe(&status), "command stream failed");
     }
     shared.close();
 }

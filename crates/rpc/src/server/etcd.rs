@@ -56,7 +56,10 @@ pub(super) fn status(error: &KeyValueError) -> Status {
 
 impl PdEndpoint {
     pub(super) fn key_values(&self) -> Result<&dyn KeyValues, Status> {
-        self.0.pd.key_values().ok_or_else(|| Status::unimplemented("this placement driver keeps no keys"))
+        self.0
+            .pd
+            .key_values()
+            .ok_or_else(|| Status::unimplemented("this placement driver has no key-value store"))
     }
 
     /// The way to the member that leads, if that is another one and is reached.

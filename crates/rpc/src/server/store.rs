@@ -59,7 +59,7 @@ macro_rules! calls {
             $(async fn $method(&self, request: Request<$request>) -> Result<Response<$response>, Status> {
                 match self.store.call(StoreRequest::$variant(request.into_inner())).await {
                     Ok(StoreResponse::$variant(response)) => Ok(Response::new(response)),
-                    Ok(_) => Err(Status::internal("the store answered something else")),
+                    Ok(_) => Err(Status::internal("unexpected response type from the store")),
                     Err(error) => Err(status(&error)),
                 }
             })*
@@ -110,7 +110,7 @@ async fn take_commands(
             Ok(Some(batch)) => batch,
             Ok(None) => return,
             Err(error) => {
-                tracing::debug!(%error, "a command stream broke");
+                tracing::debug!(%error, "command stream failed");
                 return;
             }
         };
@@ -143,7 +143,7 @@ fn execute(
         let answer = store.call(command).await;
         drop(slot);
         answer.unwrap_or_else(|error| {
-            tracing::warn!(%error, "a command brought no answer");
+            tracing::warn!(%error, "command failed without a response");
             StoreResponse::Empty(BatchCommandsEmptyResponse::default())
         })
     }

@@ -56,7 +56,7 @@ impl Door {
                         self.handshakes.spawn(shake_hands(self.acceptor.clone(), self.plain.clone(), stream));
                     }
                     Err(error) => {
-                        tracing::warn!(%error, "a connection was not accepted");
+                        tracing::warn!(%error, "failed to accept a connection");
                         tokio::time::sleep(ACCEPT_PAUSE).await;
                     }
                 },
@@ -71,7 +71,7 @@ async fn shake_hands(
     stream: TcpStream,
 ) -> Option<TlsStream<TcpStream>> {
     if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!(%error, "small messages may wait for others");
+        tracing::debug!(%error, "failed to set TCP_NODELAY");
     }
     if let Some(plain) = plain {
         let mut first = [0];
@@ -85,7 +85,7 @@ async fn shake_hands(
     match tokio::time::timeout(HANDSHAKE_PATIENCE, acceptor.accept(stream)).await {
         Ok(Ok(stream)) => Some(stream),
         Ok(Err(error)) => {
-            tracing::debug!(%error, "a client was turned away");
+            tracing::debug!(%error, "TLS handshake failed");
             None
         }
         Err(_) => None,

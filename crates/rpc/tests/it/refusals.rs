@@ -54,7 +54,7 @@ async fn a_copy_of_a_store_that_runs_does_not_start() {
     let serving = tokio::spawn(server.run(store_routes(node), stop_store.clone()));
     let elsewhere = reserved_address();
     let refused = open_at(&elsewhere).await.err().expect("there is one already").to_string();
-    assert!(refused.contains("runs at 127.0.0.1:") && refused.contains("copy"), "{refused}");
+    assert!(refused.contains("sent a heartbeat from 127.0.0.1:") && refused.contains("copy"), "{refused}");
     stop_store.cancel();
     serving.await.unwrap().unwrap();
     open_at(&elsewhere).await.expect("it has moved");
@@ -108,7 +108,7 @@ async fn a_client_stays_with_its_cluster() {
     // The first call may only find out that the connection is lost.
     let _ = pd.alloc_id(1).await;
     let refused = pd.alloc_id(1).await.unwrap_err().to_string();
-    assert!(refused.contains("of cluster 12, not of cluster 11"), "{refused}");
+    assert!(refused.contains("to cluster 12, not to cluster 11"), "{refused}");
     crash(other);
     let (_, back) = start_pd_apart(address, 11).await;
     let _ = pd.alloc_id(1).await;

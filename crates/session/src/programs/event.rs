@@ -62,7 +62,7 @@ fn start_due(database: &Arc<Database>, mut before: BTreeMap<i64, Run>) -> BTreeM
                 let (database, home, event) = (Arc::clone(database), Arc::clone(home), Arc::clone(event));
                 let task = tokio::spawn(TimeSliced::new(Box::pin(async move {
                     if let Err(error) = run(&database, &home, &event, schedule, moment).await {
-                        tracing::warn!(%error, database = %home.name, event = %event.name, "an event failed");
+                        tracing::warn!(%error, database = %home.name, event = %event.name, "scheduled event failed");
                     }
                 })));
                 Run { moment, task }

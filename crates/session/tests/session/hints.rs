@@ -48,9 +48,9 @@ async fn hints_that_cannot_be_followed_warn() {
         ("QB_NAME(q, v .@sel_9) USE_INDEX(x@q, kc)", "query block 'sel_9'"),
         ("QB_NAME(q, v) USE_INDEX(y@q, kc)", "no table 'y'"),
         ("USE_INDEX_MERGE(t, ka, kz)", "no key 'kz'"),
-        ("MAX_EXECUTION_TIME(-1)", "cannot be read"),
-        ("USE_INDEX(t, ka", "cannot be read"),
-        ("NTH_PLAN(0)", "from 1"),
+        ("MAX_EXECUTION_TIME(-1)", "arguments are invalid"),
+        ("USE_INDEX(t, ka", "arguments are invalid"),
+        ("NTH_PLAN(0)", "start at 1"),
         ("NTH_PLAN(18446744073709551615)", "out of range"),
     ] {
         assert_eq!(values(&mut session, &format!("SELECT /*+ {hints} */ COUNT(*) FROM t, v")).await, "9");

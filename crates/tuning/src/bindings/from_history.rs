@@ -83,8 +83,10 @@ pub(super) fn with_hints_of(input: &PlanInput<'_>, seen: &PlanSample) -> Result<
         }
     }
     if found.as_ref() != Some(&seen.hints) {
-        let message =
-            format!("hints cannot say all of the plan '{}': the binding gives another one", seen.digest);
+        let message = format!(
+            "hints cannot fully express plan '{}': the binding produces a different plan",
+            seen.digest
+        );
         input.eval.warnings.push(Warning::new(ErrorCode::UnknownError, message));
     }
     Ok(statement)

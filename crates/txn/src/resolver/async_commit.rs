@@ -78,7 +78,7 @@ impl Cluster {
         match self.status(&lock, Met::ByWrite, backoff).await? {
             Status::Ended(outcome) => Ok(outcome),
             Status::LockLapsed | Status::Live { .. } | Status::AskAll(_) => {
-                Err(TxnError::Protocol { reason: format!("the transaction of {holder} would not end") })
+                Err(TxnError::Protocol { reason: format!("transaction {holder} could not be resolved") })
             }
         }
     }

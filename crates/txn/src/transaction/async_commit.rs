@@ -147,7 +147,7 @@ impl TwoPhase {
             Ok(Outcome::Committed(commit)) => Ok(commit),
             Ok(Outcome::RolledBack) => Err(error),
             Err(unsettled) => {
-                tracing::warn!(start = %self.start, %unsettled, "a commit could not be settled");
+                tracing::warn!(start = %self.start, %unsettled, "failed to determine the outcome of an async commit");
                 Err(self.undetermined(error, backoff))
             }
         }

@@ -117,7 +117,11 @@ impl Transaction {
                 self.state = State::Over;
                 self.heart_beat = None;
                 if let Err(error) = released {
-                    tracing::warn!(start = %self.start_ts, %error, "locks of a read-only transaction were not given back");
+                    tracing::warn!(
+                        start = %self.start_ts,
+                        %error,
+                        "failed to release the locks of a read-only transaction"
+                    );
                 }
                 return Ok(CommitTs(self.start_ts.0));
             }
@@ -128,7 +132,11 @@ impl Transaction {
             };
             if let Err(error) = locked {
                 if let Err(kept) = self.rollback().await {
-                    tracing::warn!(start = %self.start_ts, error = %kept, "locks of a failed commit were not given back");
+                    tracing::warn!(
+                        start = %self.start_ts,
+                        error = %kept,
+                        "failed to release the locks of a failed commit"
+                    );
                 }
                 return Err(error);
             }
@@ -411,7 +419,7 @@ impl TwoPhase {
                 if backoff.lost_answers > 0 {
                     // An attempt may have committed everything before the region was cut: two phases would not find
                     // out.
-                    return Err(rolled_back(self.start, "its region was split while an answer was lost"));
+                    return Err(rolled_back(self.start, "its region was split after a response was lost"));
                 }
                 return Ok(OnePhase::TooWide(batches));
             };
@@ -496,13 +504,20 @@ impl TwoPhase {
                     // Once is as good as never; a crowd of readers may do it again and again.
                     match backoff.attempts(Pause::CommitPushed) {
                         0 => backoff.note(Pause::CommitPushed),
-                        _ => backoff.pause(Pause::CommitPushed, "readers are ahead of the commit").await?,
+                        _ => {
+                            backoff
+                                .pause(
+                                    Pause::CommitPushed,
+                                    "concurrent readers advanced the minimum commit timestamp",
+                                )
+                                .await?
+                        }
                     }
                     commit = self.confirmed_commit_ts().await?;
                 }
                 Some(KeyFailure::LockNotFound | KeyFailure::TxnNotFound) => {
                     backoff.lost_answers = 0;
-                    return Err(rolled_back(self.start, "the lock of the primary is gone"));
+                    return Err(rolled_back(self.start, "primary lock not found"));
                 }
                 // It may not have looked, say because its disk failed under the attempt before.
                 Some(failure) => {
@@ -525,7 +540,12 @@ impl TwoPhase {
         }
         tokio::spawn(async move {
             if let Err(error) = self.commit_keys(rest, commit).await {
-                tracing::warn!(start = %self.start, %commit, %error, "locks of a committed transaction are left to who meets them");
+                tracing::warn!(
+                    start = %self.start,
+                    %commit,
+                    %error,
+                    "failed to commit secondary keys; readers will resolve them"
+                );
             }
         });
     }
@@ -609,7 +629,7 @@ impl TwoPhase {
 
     pub(super) async fn rollback_quietly(&self) {
         if let Err(error) = self.rollback().await {
-            tracing::warn!(start = %self.start, %error, "a failed commit was not cleaned up");
+            tracing::warn!(start = %self.start, %error, "failed to roll back a failed commit");
         }
     }
 

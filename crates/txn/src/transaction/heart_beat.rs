@@ -136,7 +136,7 @@ async fn beat(primary: Arc<Primary>) {
                 return;
             }
             // Silence proves nothing: the next beat may come through in time.
-            Err(error) => tracing::warn!(%start, %error, "a heart beat did not arrive"),
+            Err(error) => tracing::warn!(%start, %error, "transaction heartbeat failed"),
         }
         tokio::time::sleep(config.heart_beat_interval).await;
     }

@@ -302,6 +302,8 @@ impl Waiting {
             return Ok(());
         }
         let longest = remaining.min(deadline - now).max(Duration::from_millis(1));
-        self.backoff.pause_within(Pause::LockOfWrite, longest, "its transaction is alive").await
+        self.backoff
+            .pause_within(Pause::LockOfWrite, longest, "the lock's transaction is still running")
+            .await
     }
 }

@@ -211,7 +211,7 @@ impl TwoPhase {
                 }
                 Ok(Sent::Answer(mut response)) => {
                     let failure = response.errors.pop().map(|error| KeyFailure::new(error, self.start));
-                    tracing::debug!(start = %self.start, ?failure, "shared locks were not confirmed");
+                    tracing::debug!(start = %self.start, ?failure, "failed to confirm shared locks");
                     Err(rolled_back(self.start, "a shared lock was lost"))
                 }
                 Err(error) => Err(error),

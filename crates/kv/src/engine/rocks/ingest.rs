@@ -29,8 +29,10 @@ impl Ingester {
     }
 
     pub(super) fn ingest(&self, db: &OpenDb, cf: Cf, run: &Pairs) -> Result<(), EngineError> {
-        std::fs::create_dir_all(&self.folder)
-            .map_err(|error| EngineError::Failed { operation: "make a folder", reason: error.to_string() })?;
+        std::fs::create_dir_all(&self.folder).map_err(|error| EngineError::Failed {
+            operation: "create a directory",
+            reason: error.to_string(),
+        })?;
         let file = self.folder.join(format!("{}.sst", self.files.fetch_add(1, Ordering::Relaxed)));
         let ingested = self.write(cf, run, &file).and_then(|()| {
             let mut options = IngestExternalFileOptions::default();

@@ -59,7 +59,7 @@ impl Journal {
             File::open(folder)?.sync_all()?;
             Ok(file)
         };
-        Ok(Self { file: open().map_err(failed("make the journal"))?, salt, end: 0 })
+        Ok(Self { file: open().map_err(failed("create the journal"))?, salt, end: 0 })
     }
 
     /// Whether the lap has no record, not even a part of one.

@@ -53,7 +53,7 @@ impl Settler {
                 if let Some(mode) = policy.look(counter.swap(0, Ordering::Relaxed))
                     && let Err(error) = mode.apply(&db)
                 {
-                    tracing::warn!(%error, ?mode, "cannot change how level 0 is compacted");
+                    tracing::warn!(%error, ?mode, "failed to change the level 0 compaction settings");
                 }
             }
         };

@@ -67,7 +67,7 @@ impl<'a> Records<'a> {
         let dependency = match self.inspect(cf, key, &value) {
             Ok(dependency) => dependency,
             Err(error) => {
-                let description = format!("a record of the family {} is invalid: {error}", cf.name());
+                let description = format!("invalid record in column family {}: {error}", cf.name());
                 self.problems()
                     .push(StoreProblem { description, loss: Loss::Keys(KeySpan::through(key, key)) });
                 return Ok(());

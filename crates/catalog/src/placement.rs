@@ -166,7 +166,7 @@ impl PlacementPolicy {
             "EVEN" => voters.div_ceil(others.len() as u32 + 1),
             "MAJORITY_IN_PRIMARY" if others.is_empty() => voters,
             "MAJORITY_IN_PRIMARY" => voters / 2 + 1,
-            _ => return Err("SCHEDULE is EVEN or MAJORITY_IN_PRIMARY".to_owned()),
+            _ => return Err("SCHEDULE must be EVEN or MAJORITY_IN_PRIMARY".to_owned()),
         };
         let in_region = |region: &str, count| Replicas {
             count,

@@ -73,7 +73,7 @@ impl<S: Send + Sync> FromRequest<S> for Body {
 impl Body {
     /// A text that must be there.
     pub(crate) fn text(&self, name: &str) -> Result<&str, Failure> {
-        self.0.get(name).and_then(Value::as_str).ok_or_else(|| missing(name, "a text"))
+        self.0.get(name).and_then(Value::as_str).ok_or_else(|| missing(name, "a string"))
     }
 
     /// A whole number, not negative, that must be there.

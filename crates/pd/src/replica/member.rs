@@ -323,7 +323,7 @@ impl Member {
             match self.begin(status.term).await {
                 Ok(session) => {
                     let took = since.elapsed();
-                    tracing::info!(member = self.id, term = status.term, ?took, "leads");
+                    tracing::info!(member = self.id, term = status.term, ?took, "elected PD leader");
                     let mut current = self.session.write();
                     *current = self.goes_on().then(|| Arc::new(session));
                 }

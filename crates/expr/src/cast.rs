@@ -328,7 +328,7 @@ pub fn in_charset(text: Vec<u8>, from: Charset, to: Charset, ctx: &EvalContext) 
     let Some(valid) = valid else { return Some(text) };
     let shown = shown_bytes(&text[valid..]);
     ctx.warn(1300, format!("Invalid {} character string: '{shown}'", to.name()));
-    if ctx.sql_mode.is_strict() {
+    if ctx.sql_mode().is_strict() {
         return None;
     }
     from.convert(&text[..valid], to).ok().map(Cow::into_owned)
@@ -355,10 +355,7 @@ pub fn to_time(
     let time = match value {
         Datum::Null => return Ok(None),
         Datum::Time(v) => Some(*v),
-        Datum::Duration(v) => {
-            let today = ctx.time_zone.local_time(ctx.now_micros).date();
-            today.add_duration(*v)
-        }
+        Datum::Duration(v) => ctx.today().add_duration(*v),
         Datum::Int(v) => number_to_time(*v, ctx),
         Datum::UInt(v) if from.is_integer() => i64::try_from(*v).ok().and_then(|v| number_to_time(v, ctx)),
         // A number that has no time of day has no fraction of its seconds, either.
@@ -404,7 +401,7 @@ pub fn to_time(
 /// Evaluation takes zero and partial dates; only storing them is forbidden by the mode.
 pub(crate) fn lenient(ctx: &EvalContext) -> tidewater_types::SqlMode {
     use tidewater_types::SqlMode;
-    ctx.sql_mode.difference(SqlMode::NO_ZERO_DATE | SqlMode::NO_ZERO_IN_DATE)
+    ctx.sql_mode().difference(SqlMode::NO_ZERO_DATE | SqlMode::NO_ZERO_IN_DATE)
 }
 
 fn number_to_time(value: i64, ctx: &EvalContext) -> Option<Time> {
@@ -414,7 +411,7 @@ fn number_to_time(value: i64, ctx: &EvalContext) -> Option<Time> {
 /// A literal with an offset (`'2020-01-01 00:00:00+01:00'`) is turned into the session's zone.
 pub fn shift_offset(time: Time, offset_seconds: i32, ctx: &EvalContext) -> Option<Time> {
     let utc = time.micros_since_epoch()? - i64::from(offset_seconds) * 1_000_000;
-    Some(ctx.time_zone.local_time(utc))
+    Some(ctx.time_zone().local_time(utc))
 }
 
 /// As a TIME; `None` (with a warning) if it is none.

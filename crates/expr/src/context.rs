@@ -186,12 +186,12 @@ impl EvalContext {
 
     /// The collation of text for which a statement names only the charset.
     pub fn default_collation(&self, charset: Charset) -> Collation {
-        charset.default_collation_with(self.utf8mb4_collation)
+        charset.default_collation_with(self.utf8mb4_collation())
     }
 
     /// What a text that is no number does.
     pub fn truncate_severity(&self) -> Severity {
-        if self.in_dml && self.sql_mode.is_strict() && !self.ignore_errors {
+        if self.in_dml && self.sql_mode().is_strict() && !self.ignore_errors {
             Severity::Error
         } else {
             Severity::Warn
@@ -200,7 +200,7 @@ impl EvalContext {
 
     /// What a division by zero does.
     pub fn division_severity(&self) -> Severity {
-        if !self.sql_mode.contains(SqlMode::ERROR_FOR_DIVISION_BY_ZERO) {
+        if !self.sql_mode().contains(SqlMode::ERROR_FOR_DIVISION_BY_ZERO) {
             Severity::Ignore
         } else {
             self.truncate_severity()

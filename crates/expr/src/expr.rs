@@ -10,6 +10,7 @@ use tidewater_types::{Collation, Datum, FieldType, TypeCode, deeper};
 
 use crate::collate::Coercibility;
 use crate::context::EvalContext;
+use crate::dependencies;
 use crate::error::{COLUMN_BYTES_MAX, ExprError};
 use crate::functions;
 use crate::implicit_parameters::parameter_value;
@@ -345,7 +346,7 @@ impl Expr {
         !self.contains(&|expr| match expr {
             Self::Literal { .. } => false,
             Self::Parameter { .. } | Self::Correlated { .. } | Self::Column(_) => true,
-            Self::Function(call) => !call.function.is_pushable(),
+            Self::Function(call) => !call.function.is_pushable() || dependencies::takes_current_date(call),
         })
     }
 
@@ -523,6 +524,10 @@ impl FunctionCall {
     }
 
     fn eval_value(&self, ctx: &EvalContext, chunk: &Chunk) -> Result<Value, ExprError> {
+        dependencies::checked(self, || self.run_kernel(ctx, chunk))
+    }
+
+    fn run_kernel(&self, ctx: &EvalContext, chunk: &Chunk) -> Result<Value, ExprError> {
         let rows = chunk.num_rows();
         let call = CallContext { eval: ctx, call: self, rows };
         match self.function.kernel {

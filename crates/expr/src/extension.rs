@@ -123,8 +123,7 @@ impl ArgumentBatch<'_> {
 
 fn resolve(ctx: &EvalContext, name: &[u8]) -> Result<Arc<ScalarFunction>, ExprError> {
     let name = String::from_utf8_lossy(name);
-    let function = ctx.services.as_ref().and_then(|services| services.extension_function(&name));
-    function.ok_or_else(|| ExprError::UnknownFunction { name: name.into_owned() })
+    ctx.extension_function(&name).ok_or_else(|| ExprError::UnknownFunction { name: name.into_owned() })
 }
 
 fn infer(call: &mut Inference<'_>) -> Result<FieldType, ExprError> {
@@ -134,7 +133,7 @@ fn infer(call: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     call.collation = match resolve(call.ctx, name)?.result {
         ScalarType::Int => return Ok(FieldType::int()),
         ScalarType::Double => return Ok(FieldType::double()),
-        ScalarType::Text => call.ctx.utf8mb4_collation,
+        ScalarType::Text => call.ctx.utf8mb4_collation(),
         ScalarType::Bytes => Collation::Binary,
     };
     call.coercibility = Coercibility::Coercible;

@@ -7,6 +7,7 @@
 use tidewater_types::Datum;
 
 use crate::context::EvalContext;
+use crate::dependencies::unrecorded;
 use crate::error::ExprError;
 use crate::expr::Expr;
 
@@ -50,5 +51,6 @@ pub(crate) fn parameter_value(index: usize, ctx: &EvalContext) -> Result<Datum, 
     }
     let (name, precision) = function_of(index).ok_or(ExprError::Unbound { what: "parameter", index })?;
     let args = if precision == 0 { Vec::new() } else { vec![Expr::int(precision as i64)] };
-    crate::build_function(name, args, ctx)?.eval_datum(ctx)
+    // The planner treats it like any parameter: it uses the value for estimates, and does not keep it.
+    unrecorded(|| crate::build_function(name, args, ctx)?.eval_datum(ctx))
 }

@@ -131,9 +131,9 @@ fn string_claim(operation: &str, args: &[Expr], ctx: &EvalContext) -> (Collation
         ft.is_string() || matches!(ft.code, TypeCode::Enum | TypeCode::Set | TypeCode::Json)
     };
     if !args.iter().any(is_text) {
-        return (ctx.collation, Coercibility::Coercible);
+        return (ctx.collation(), Coercibility::Coercible);
     }
-    collate::derive(operation, args).unwrap_or((ctx.collation, Coercibility::Coercible))
+    collate::derive(operation, args).unwrap_or((ctx.collation(), Coercibility::Coercible))
 }
 
 /// The expression brought to an evaluation type, with the widest declared type that its own one needs.
@@ -249,7 +249,7 @@ pub fn text_type_of(from: &FieldType, ctx: &EvalContext) -> FieldType {
     let collation = match from.code {
         TypeCode::Bit => Collation::Binary,
         _ if own_collation => from.collation,
-        _ => ctx.collation,
+        _ => ctx.collation(),
     };
     FieldType::varchar(text_length(from)).with_collation(collation)
 }

@@ -195,10 +195,10 @@ fn store(value: &Json, name: &str, to: &FieldType, ctx: &EvalContext) -> Result<
         _ => Datum::Bytes(value.unquote().into_bytes()),
     };
     let exact = ConvertContext {
-        sql_mode: ctx.sql_mode,
+        sql_mode: ctx.sql_mode(),
         strict: true,
-        time_zone: ctx.time_zone.clone(),
-        now_micros: ctx.now_micros,
+        time_zone: ctx.time_zone().clone(),
+        now_micros: ctx.now_micros_to_convert(&value, to),
         warnings: Warnings::default(),
         column: name.into(),
         row: 1,

@@ -12,6 +12,7 @@
 //!   row by row.
 //! * **Nothing here does I/O or reads a clock**: time, random numbers and session facts come in by [`EvalContext`].
 //!   Only RANDOM_BYTES() asks the operating system, because keys are made of its bytes.
+//! * **Every read of the context is recorded** (`dependencies`), so a cache knows what its values depend on.
 //!
 //! # Tour
 //! [`Expr`] and its evaluation, [`Value`] (columns, masks, constants), `infer` (types and coercion), `collate`, the
@@ -35,6 +36,7 @@ mod cast;
 mod charset;
 pub mod collate;
 mod context;
+mod dependencies;
 mod display;
 mod error;
 mod expr;
@@ -86,3 +88,9 @@ pub use strict::check_call;
 pub use table_function::{SequenceCall, StoredFunction, TableFunction};
 pub use value::{Decimals, Operand, Strings, Value, datum_truth};
 pub use window::{Frame, FrameBound, WindowCall};
+
+/// Items for Tidewater's other crates. They may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::dependencies::{Dependencies, Reads, record, unrecorded};
+}

@@ -45,8 +45,12 @@ bitflags::bitflags! {
         const MASKS = 4;
         /// One call may take as long as it likes: not for a thread that others wait for.
         const WAITS = 8;
-        /// System variables become arguments when a call is built: a plan with it is not kept.
+        /// Has no effect: the system variables that a call reads are recorded when it reads them.
         const SETTINGS = 16;
+        /// Reads `time_zone`, although neither an argument nor the result is a TIMESTAMP.
+        const TIME_ZONE = 32;
+        /// Parses string arguments as dates, although neither an argument nor the result need be a date.
+        const PARSES_TIMES = 64;
     }
 }
 

@@ -372,10 +372,10 @@ fn result_type(
                 false => crate::collate::derive("group_concat", args).ok().map(|(collation, _)| collation),
             };
             FieldType {
-                length: i32::try_from(ctx.group_concat_max_len).unwrap_or(i32::MAX),
+                length: i32::try_from(ctx.group_concat_max_len()).unwrap_or(i32::MAX),
                 ..FieldType::string()
             }
-            .with_collation(collation.unwrap_or(ctx.collation))
+            .with_collation(collation.unwrap_or(ctx.collation()))
         }
         AggregateFunction::BitAnd | AggregateFunction::BitOr | AggregateFunction::BitXor => {
             FieldType::uint().not_null()

@@ -15,7 +15,7 @@ pub(super) fn aggregator(call: &AggregateCall, ctx: &EvalContext) -> Box<dyn Agg
         texts: call.args.len(),
         order: call.order_by.iter().map(|item| (item.expr.field_type(), item.descending)).collect(),
         separator: call.separator.clone().into_bytes(),
-        limit: ctx.group_concat_max_len,
+        limit: ctx.group_concat_max_len(),
         merges: call.mode == AggregateMode::Final,
         ctx: ctx.clone(),
         field_type: call.field_type.clone(),

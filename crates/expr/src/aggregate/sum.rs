@@ -34,7 +34,7 @@ pub(super) fn sum_type(arg: &FieldType) -> FieldType {
 
 /// AVG's type: the argument's with `div_precision_increment` more digits after the point.
 pub(super) fn avg_type(arg: &FieldType, ctx: &EvalContext) -> FieldType {
-    let increment = i32::from(ctx.div_precision_increment);
+    let increment = i32::from(ctx.div_precision_increment());
     match arg.eval_type() {
         EvalType::Int => {
             let digits = if arg.length > 0 { arg.length } else { 20 };
@@ -45,7 +45,7 @@ pub(super) fn avg_type(arg: &FieldType, ctx: &EvalContext) -> FieldType {
             let precision = if arg.length > 0 { arg.length } else { 65 };
             FieldType::decimal((precision + increment).min(65) as u8, (scale + increment).min(30) as u8)
         }
-        _ => computed_from([arg], ctx.div_precision_increment),
+        _ => computed_from([arg], ctx.div_precision_increment()),
     }
 }
 

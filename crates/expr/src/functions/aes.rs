@@ -13,14 +13,12 @@ use tidewater_types::{Collation, Datum, ErrorCode, EvalType, FieldType};
 use super::string::bytes;
 use crate::error::ExprError;
 use crate::expr::Expr;
-use crate::registry::{CallContext, FunctionDef, FunctionTraits, Inference, Kernel};
+use crate::registry::{CallContext, FunctionDef, Inference, Kernel};
 
 pub(crate) const FUNCTIONS: &[FunctionDef] = &[
     // text, key [, initialization vector [, name of a key derivation [, salt [, info or iterations]]]], mode
-    FunctionDef::new("aes_encrypt", 2, ARGS_MAX, infer_aes, Kernel::Row(encrypt))
-        .with(FunctionTraits::SETTINGS),
-    FunctionDef::new("aes_decrypt", 2, ARGS_MAX, infer_aes, Kernel::Row(decrypt))
-        .with(FunctionTraits::SETTINGS),
+    FunctionDef::new("aes_encrypt", 2, ARGS_MAX, infer_aes, Kernel::Row(encrypt)),
+    FunctionDef::new("aes_decrypt", 2, ARGS_MAX, infer_aes, Kernel::Row(decrypt)),
 ];
 
 /// The six arguments of a statement, and the mode.

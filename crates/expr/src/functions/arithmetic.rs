@@ -89,7 +89,7 @@ fn infer_additive(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
         EvalType::Int => {
             i.cast_all(EvalType::Int);
             let unsigned = any_unsigned(i)
-                && !(i.name == "minus" && i.ctx.sql_mode.contains(SqlMode::NO_UNSIGNED_SUBTRACTION));
+                && !(i.name == "minus" && i.ctx.sql_mode().contains(SqlMode::NO_UNSIGNED_SUBTRACTION));
             int_result(i, unsigned)
         }
         EvalType::Decimal => {
@@ -123,13 +123,13 @@ fn infer_mul(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 fn infer_div(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.hex_as_numbers();
     if operand_type(i) == EvalType::Real {
-        let more = i.ctx.div_precision_increment;
+        let more = i.ctx.div_precision_increment();
         return Ok(real_result(i, more));
     }
     let [(p1, s1), (_, s2)] = decimal_shapes(i);
     i.cast_all(EvalType::Decimal);
     i.widen_quotients();
-    let increment = i32::from(i.ctx.div_precision_increment);
+    let increment = i32::from(i.ctx.div_precision_increment());
     let scale = (s1 + increment).min(30);
     Ok(decimal(p1 - s1 + s2 + scale, scale))
 }

@@ -40,8 +40,8 @@ pub fn to_column_value(value: &Datum, from: &FieldType, to: &FieldType, ctx: &Ev
         return Datum::Null;
     }
     let convert = ConvertContext {
-        time_zone: ctx.time_zone.clone(),
-        now_micros: ctx.now_micros,
+        time_zone: ctx.time_zone().clone(),
+        now_micros: ctx.now_micros_to_convert(value, to),
         ..ConvertContext::new(SqlMode::empty())
     };
     // Strings of any charset are texts here, for JSON too.

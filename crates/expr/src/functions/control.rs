@@ -47,7 +47,7 @@ pub(super) fn unify(i: &mut Inference<'_>, results: impl Fn(usize) -> bool) -> F
     {
         let text = |ft: &FieldType| ft.is_string() || matches!(ft.code, TypeCode::Enum | TypeCode::Set);
         let collation =
-            if claims.iter().any(|c| text(c.field_type_ref())) { collation } else { i.ctx.collation };
+            if claims.iter().any(|c| text(c.field_type_ref())) { collation } else { i.ctx.collation() };
         (i.collation, i.coercibility) = (collation, coercibility);
         field_type = field_type.with_collation(collation);
     }

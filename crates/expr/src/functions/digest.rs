@@ -24,25 +24,25 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = &[
 ];
 
 fn infer_md5(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
-    i.collation = i.ctx.collation;
+    i.collation = i.ctx.collation();
     i.cast(0, EvalType::String);
     Ok(i.text(32))
 }
 
 fn infer_sha1(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
-    i.collation = i.ctx.collation;
+    i.collation = i.ctx.collation();
     i.cast(0, EvalType::String);
     Ok(i.text(40))
 }
 
 fn infer_sha2(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
-    i.collation = i.ctx.collation;
+    i.collation = i.ctx.collation();
     i.cast_each(&[EvalType::String, EvalType::Int]);
     Ok(i.text(128))
 }
 
 fn infer_sm3(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
-    i.collation = i.ctx.collation;
+    i.collation = i.ctx.collation();
     i.cast(0, EvalType::String);
     Ok(i.text(64))
 }
@@ -115,7 +115,7 @@ fn uncompress(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError
     if packed.is_empty() {
         return Ok(Datum::Bytes(Vec::new()));
     }
-    let told = told_length(packed).filter(|&len| len <= call.eval.max_allowed_packet);
+    let told = told_length(packed).filter(|&len| len <= call.eval.max_allowed_packet());
     let Some((len, stream)) = told.zip(packed.get(4..)) else {
         call.eval.warn(1259, "ZLIB: Input data corrupted".to_owned());
         return Ok(Datum::Null);

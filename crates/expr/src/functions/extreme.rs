@@ -69,7 +69,7 @@ fn mixed_dates(call: &CallContext<'_>, args: &[Value], op: Op) -> Result<Value, 
         let times = values.iter().map(|(value, own)| to_time(value, own, &exact, call.eval));
         let times = times.collect::<Result<Vec<_>, _>>()?.into_iter();
         let best = if op == Op::Gt { times.max() } else { times.min() };
-        let text = match best.flatten().filter(|time| time.check(call.eval.sql_mode).is_ok()) {
+        let text = match best.flatten().filter(|time| time.check(call.eval.sql_mode()).is_ok()) {
             Some(time) => Some(text_of(&Datum::Time(time), &written)),
             None => values.iter().map(|(value, own)| text_of(value, own)).reduce(|best, other| {
                 if op.holds(call.call.collation.compare(&other, &best)) { other } else { best }

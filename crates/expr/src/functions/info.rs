@@ -51,7 +51,7 @@ fn infer_wait(_: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 
 fn infer_name(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.coercibility = Coercibility::SystemConstant;
-    i.collation = i.ctx.collation;
+    i.collation = i.ctx.collation();
     Ok(i.text(64))
 }
 
@@ -74,36 +74,36 @@ fn text(text: &str) -> Result<Datum, ExprError> {
 }
 
 fn database(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
-    match &call.eval.session.database {
+    match &call.eval.session().database {
         Some(name) => text(name),
         None => Ok(Datum::Null),
     }
 }
 
 fn user(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
-    text(&call.eval.session.user)
+    text(&call.eval.account().user)
 }
 
 fn current_user(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
-    text(&call.eval.session.current_user)
+    text(&call.eval.account().current_user)
 }
 
 fn current_role(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
-    text(&call.eval.session.current_role)
+    text(&call.eval.account().current_role)
 }
 
 fn current_resource_group(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
-    let services = call.eval.services.as_ref();
-    let group = services.and_then(|services| services.resource_group(call.eval.session.connection_id));
+    let services = call.eval.services();
+    let group = services.and_then(|services| services.resource_group(call.eval.session().connection_id));
     text(group.as_deref().unwrap_or("default"))
 }
 
 fn version(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
-    text(&call.eval.session.version)
+    text(&call.eval.session().version)
 }
 
 fn connection_id(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
-    Ok(Datum::UInt(call.eval.session.connection_id))
+    Ok(Datum::UInt(call.eval.session().connection_id))
 }
 
 fn infer_last_insert_id(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
@@ -114,7 +114,7 @@ fn infer_last_insert_id(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 
 /// LAST_INSERT_ID(n) sets what the next LAST_INSERT_ID() gives; the session takes it after the statement.
 fn last_insert_id(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    let session = &call.eval.session;
+    let session = call.eval.session();
     match args.first() {
         None => Ok(Datum::UInt(session.last_insert_id)),
         Some(Datum::UInt(id)) => {
@@ -129,11 +129,11 @@ fn last_insert_id(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprE
 }
 
 fn found_rows(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
-    Ok(Datum::UInt(call.eval.session.found_rows))
+    Ok(Datum::UInt(call.eval.session().found_rows))
 }
 
 fn row_count(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
-    Ok(Datum::Int(call.eval.session.row_count))
+    Ok(Datum::Int(call.eval.session().row_count))
 }
 
 fn first(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
@@ -144,7 +144,7 @@ fn first(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
 fn known(i: &mut Inference<'_>, known: &str) -> FieldType {
     i.args[0] = Expr::string(known);
     i.coercibility = Coercibility::SystemConstant;
-    i.collation = i.ctx.collation;
+    i.collation = i.ctx.collation();
     i.text(64).not_null()
 }
 
@@ -170,7 +170,9 @@ fn infer_collation(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 /// With MySQL's default collations, `utf8` also has the name that MySQL 8 reports. TiDB's defaults keep the old one.
 fn charset_or_collation(i: &mut Inference<'_>, name: &str) -> FieldType {
     match name.strip_prefix("utf8").filter(|rest| !rest.starts_with("mb")) {
-        Some(rest) if i.ctx.utf8mb4_collation != Collation::Utf8mb4Bin => known(i, &format!("utf8mb3{rest}")),
+        Some(rest) if i.ctx.utf8mb4_collation() != Collation::Utf8mb4Bin => {
+            known(i, &format!("utf8mb3{rest}"))
+        }
         _ => known(i, name),
     }
 }

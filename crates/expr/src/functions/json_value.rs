@@ -100,7 +100,7 @@ fn convert(call: &CallContext<'_>, value: &Json) -> Result<Datum, ExprError> {
         warnings: Warnings::default(),
         in_dml: true,
         ignore_errors: false,
-        sql_mode: call.eval.sql_mode | SqlMode::STRICT_ALL_TABLES,
+        sql_mode: call.eval.sql_mode() | SqlMode::STRICT_ALL_TABLES,
         ..call.eval.clone()
     };
     let text = Datum::Bytes(value.as_ref().unquote().into_bytes());

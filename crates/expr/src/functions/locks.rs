@@ -82,7 +82,7 @@ fn get_lock(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> 
         Datum::Double(_) => WAIT_MAX,
         _ => return Ok(Datum::Null),
     };
-    let (locks, connection) = (&call.eval.locks, call.eval.session.connection_id);
+    let (locks, connection) = (call.eval.locks(), call.eval.session().connection_id);
     // Nobody waits for a connection without locks, so it cannot be part of a deadlock.
     if timeout.is_zero() || !locks.holds_any(connection) {
         return acquire_within(call, &name, timeout);
@@ -101,7 +101,7 @@ fn get_lock(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> 
 
 /// Records the wait, or fails if it would be a deadlock.
 fn begin_wait(call: &CallContext<'_>, name: &str) -> Result<(), ExprError> {
-    let (locks, connection) = (&call.eval.locks, call.eval.session.connection_id);
+    let (locks, connection) = (call.eval.locks(), call.eval.session().connection_id);
     let may_wait = match locks.authority().and_then(|authority| authority.begin_wait(name, connection)) {
         Some(answer) => wait_for(call, &answer)?.unwrap_or(true),
         None => locks.begin_wait(name, connection),
@@ -118,13 +118,13 @@ fn acquire_within(call: &CallContext<'_>, name: &str, mut left: Duration) -> Res
             None => return Ok(Datum::Null),
         }
         call.eval.check_killed()?;
-        let Some(sleeper) = call.eval.sleeper.as_ref().filter(|_| !left.is_zero()) else {
+        let Some(sleeper) = call.eval.sleeper().filter(|_| !left.is_zero()) else {
             return Ok(Datum::Int(0));
         };
         let rest = left.min(pause);
         sleeper.sleep(rest);
         left -= rest;
-        if call.eval.locks.authority().is_some() {
+        if call.eval.locks().authority().is_some() {
             pause = (pause * 2).min(ASK_EVERY_MAX);
         }
     }
@@ -132,7 +132,7 @@ fn acquire_within(call: &CallContext<'_>, name: &str, mut left: Duration) -> Res
 
 /// Takes a lock unless another connection has it, of this server or another; `None` if that cannot be found out.
 fn try_everywhere(call: &CallContext<'_>, name: &str) -> Result<Option<bool>, ExprError> {
-    let (locks, connection) = (&call.eval.locks, call.eval.session.connection_id);
+    let (locks, connection) = (call.eval.locks(), call.eval.session().connection_id);
     if !locks.try_acquire(name, connection) {
         return Ok(Some(false));
     }
@@ -154,7 +154,7 @@ fn try_everywhere(call: &CallContext<'_>, name: &str) -> Result<Option<bool>, Ex
 
 /// What another server has to say; `None` if it cannot be asked.
 fn wait_for<T>(call: &CallContext<'_>, answer: &Answer<T>) -> Result<Option<T>, ExprError> {
-    let Some(sleeper) = &call.eval.sleeper else { return Ok(None) };
+    let Some(sleeper) = call.eval.sleeper() else { return Ok(None) };
     let mut left = ANSWER_PATIENCE;
     while !left.is_zero() {
         if let Some(given) = answer.take() {
@@ -170,7 +170,7 @@ fn wait_for<T>(call: &CallContext<'_>, answer: &Answer<T>) -> Result<Option<T>, 
 /// 1 when the lock was ours, 0 when it is another's, NULL when it is nobody's.
 fn release_lock(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let name = lock_name(&args[0])?;
-    let (locks, connection) = (&call.eval.locks, call.eval.session.connection_id);
+    let (locks, connection) = (call.eval.locks(), call.eval.session().connection_id);
     Ok(match locks.release(&name, connection) {
         Some(released) => {
             if released
@@ -189,7 +189,7 @@ fn release_lock(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprErr
 }
 
 fn release_all_locks(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
-    let (times, answer) = call.eval.locks.release_everywhere(call.eval.session.connection_id);
+    let (times, answer) = call.eval.locks().release_everywhere(call.eval.session().connection_id);
     if let Some(answer) = answer {
         wait_for(call, &answer)?;
     }
@@ -207,7 +207,7 @@ fn is_used_lock(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprErr
 
 /// The connection that has a lock, on any server.
 fn holder(call: &CallContext<'_>, name: &str) -> Result<Option<u64>, ExprError> {
-    let locks = &call.eval.locks;
+    let locks = call.eval.locks();
     let Some(authority) = locks.authority() else { return Ok(locks.holder(name)) };
     // This server's own table also lists connections that are still asking, and those that have just lost the lock.
     wait_for(call, &authority.holder(name))?.ok_or_else(|| {

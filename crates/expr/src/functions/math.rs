@@ -119,7 +119,7 @@ fn infer_pi(_: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 }
 
 fn infer_conv(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
-    i.collation = i.ctx.collation;
+    i.collation = i.ctx.collation();
     // Bits and hexadecimal literals are numbers already: the first base says nothing of them.
     let is_literal = i.arg(0).is_string() && i.arg(0).is_unsigned();
     if is_literal || i.arg(0).code == TypeCode::Bit {
@@ -135,7 +135,7 @@ fn infer_conv(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 /// BIN and OCT are CONV from base 10: they read the text of a number, up to its point. Only BIT values and hexadecimal
 /// literals, whose text is no number, are taken as numbers.
 fn infer_digits(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
-    i.collation = i.ctx.collation;
+    i.collation = i.ctx.collation();
     i.hex_as_numbers();
     let arg = i.arg(0);
     let is_number = arg.eval_type() == EvalType::Int && !arg.has_charset();

@@ -79,10 +79,10 @@ fn variable_name(args: &[Expr]) -> Option<String> {
 fn infer_getvar(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     let name =
         variable_name(&i.args).ok_or_else(|| ExprError::WrongArguments { function: i.name.to_owned() })?;
-    let field_type = i.ctx.user_vars.lock().get(&name).map(|(_, field_type)| field_type.clone());
+    let field_type = i.ctx.user_variable_type(&name);
     // The statement itself may give it a value, or take it away.
     let field_type = field_type.filter(|field_type| field_type.code != TypeCode::Null);
-    let mut field_type = field_type.unwrap_or_else(|| FieldType::string().with_collation(i.ctx.collation));
+    let mut field_type = field_type.unwrap_or_else(|| FieldType::string().with_collation(i.ctx.collation()));
     if field_type.is_vector() {
         field_type = FieldType::vector(None);
     } else if field_type.has_charset() {
@@ -102,7 +102,7 @@ fn infer_getvar(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 
 fn getvar(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
     let name = variable_name(&call.call.args).unwrap_or_default();
-    let held = call.eval.user_vars.lock().get(&name).cloned();
+    let held = call.eval.user_vars().lock().get(&name).cloned();
     match held {
         None => Ok(Datum::Null),
         // An assignment of this statement may have changed the type.
@@ -120,14 +120,14 @@ fn infer_setvar(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 /// Row by row: the value may read what the row before has assigned.
 fn setvar(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError> {
     let (name, arg) = (variable_name(&call.call.args).unwrap_or_default(), &call.call.args[1]);
-    let before = (call.rows > 1).then(|| call.eval.user_vars.lock().get(&name).cloned()).flatten();
+    let before = (call.rows > 1).then(|| call.eval.user_vars().lock().get(&name).cloned()).flatten();
     let (mut builder, mut bytes) = (ColumnBuilder::new(call.field_type(), call.rows), 0);
     for row in 0..call.rows {
         call.eval.check_killed()?;
         let value =
             arg.eval_value(call.eval, &chunk.slice(row, 1))?.without_mask().datum(0, arg.field_type_ref());
         bytes += if let Datum::Bytes(text) = &value { text.len() } else { 0 };
-        let mut variables = call.eval.user_vars.lock();
+        let mut variables = call.eval.user_vars().lock();
         if bytes > COLUMN_BYTES_MAX && call.rows > 1 {
             // These rows come again, in smaller pieces.
             variables.insert(name, before.unwrap_or((Datum::Null, call.field_type().clone())));
@@ -149,13 +149,13 @@ fn sleep(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     const SLICE: Duration = Duration::from_millis(20);
     let seconds = match args[0] {
         Datum::Double(seconds) if seconds >= 0.0 => seconds.min(31_536_000.0),
-        _ if call.eval.ignore_errors || !call.eval.sql_mode.is_strict() => {
+        _ if call.eval.ignore_errors || !call.eval.sql_mode().is_strict() => {
             call.eval.warn(1210, "Incorrect arguments to sleep".to_owned());
             return Ok(Datum::Int(0));
         }
         _ => return Err(ExprError::WrongArguments { function: "sleep".to_owned() }),
     };
-    let Some(sleeper) = &call.eval.sleeper else { return Ok(Datum::Int(0)) };
+    let Some(sleeper) = call.eval.sleeper() else { return Ok(Datum::Int(0)) };
     let mut left = Duration::from_secs_f64(seconds);
     while !left.is_zero() {
         if call.eval.check_killed().is_err() {
@@ -229,7 +229,7 @@ fn inet_aton(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError>
 
 fn infer_ntoa(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.cast(0, EvalType::Int);
-    i.collation = i.ctx.collation;
+    i.collation = i.ctx.collation();
     Ok(i.text(15))
 }
 
@@ -261,7 +261,7 @@ fn inet6_aton(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError
 
 fn infer_ntoa6(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.cast(0, EvalType::String);
-    i.collation = i.ctx.collation;
+    i.collation = i.ctx.collation();
     Ok(i.text(39))
 }
 

@@ -18,7 +18,7 @@ fn infer_format(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.cast(0, if is_real { EvalType::Real } else { EvalType::Decimal });
     i.cast(1, EvalType::Int);
     i.cast(2, EvalType::String);
-    i.collation = i.ctx.collation;
+    i.collation = i.ctx.collation();
     Ok(i.text(100))
 }
 

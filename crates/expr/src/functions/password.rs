@@ -41,7 +41,7 @@ fn number(ctx: &EvalContext, name: &str, default: usize) -> usize {
 
 /// A user's own name, forwards or backwards.
 fn contains_user(password: &str, ctx: &EvalContext) -> bool {
-    let names = [&ctx.session.user, &ctx.session.current_user];
+    let names = [&ctx.account().user, &ctx.account().current_user];
     let mut names =
         names.into_iter().map(|account| account.rsplit_once('@').map_or(account.as_str(), |(name, _)| name));
     names.any(|name| {
@@ -74,7 +74,7 @@ fn is_no_word(password: &str, ctx: &EvalContext) -> bool {
 
 fn infer_password(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.cast(0, EvalType::String);
-    i.collation = i.ctx.collation;
+    i.collation = i.ctx.collation();
     Ok(i.text(41))
 }
 

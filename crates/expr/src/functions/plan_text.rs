@@ -90,7 +90,7 @@ const PLAN_BYTES_MAX: usize = 64 << 20;
 
 fn infer_plan(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.cast(0, EvalType::String);
-    i.collation = i.ctx.collation;
+    i.collation = i.ctx.collation();
     Ok(i.text(-1))
 }
 

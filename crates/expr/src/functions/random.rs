@@ -57,7 +57,7 @@ fn infer_rand(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 
 /// A constant seed begins a sequence that goes on from row to row. A seed that changes begins anew in every row.
 fn rand(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
-    let Some(seed) = args.first() else { return Ok(Datum::Double(call.eval.random.next_rand())) };
+    let Some(seed) = args.first() else { return Ok(Datum::Double(call.eval.random().next_rand())) };
     let begin = || SeededRandom::new(int(seed) as u32);
     if !call.call.args[0].is_constant() {
         return Ok(Datum::Double(begin().next_f64()));

@@ -29,7 +29,7 @@ fn infer_range(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 }
 
 fn infer_text(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
-    i.collation = i.ctx.collation;
+    i.collation = i.ctx.collation();
     Ok(i.text(-1))
 }
 
@@ -51,7 +51,7 @@ fn infer_iban(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 /// A number of at least `low` and at most `high`.
 fn between(call: &CallContext<'_>, low: i64, high: i64) -> i64 {
     let span = high.abs_diff(low).saturating_add(1);
-    low.wrapping_add_unsigned(call.eval.random.next_u64() % span)
+    low.wrapping_add_unsigned(call.eval.random().next_u64() % span)
 }
 
 /// A size that a statement asks for, within limits.

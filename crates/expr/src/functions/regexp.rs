@@ -341,7 +341,7 @@ fn replace(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
                 },
             }
         }
-        if out.len() > call.eval.max_allowed_packet {
+        if out.len() > call.eval.max_allowed_packet() {
             return Ok(limited(call, out.len(), Vec::new));
         }
         if index + 1 == search.occurrence {

@@ -1,6 +1,6 @@
 //! Calls that are other calls in disguise: BETWEEN, comparisons of rows, IN over a list of mixed types.
 
-use tidewater_types::{Datum, EvalType, FieldType, TypeCode};
+use tidewater_types::{Datum, EvalType, FieldType, IntervalUnit, TypeCode};
 
 use super::compare::{beside_date, compare_type};
 use super::in_list::common_compare_type;
@@ -78,6 +78,14 @@ pub(crate) fn rewrite(name: &str, args: &[Expr], ctx: &EvalContext) -> Result<Op
         // timestampadd(unit, count, date) is date + INTERVAL count unit.
         "timestampadd" if args.len() == 3 => {
             Some(build_function("date_add", vec![args[2].clone(), args[1].clone(), args[0].clone()], ctx)?)
+        }
+        // A store does not know `default_week_format`; WEEK() takes it as an argument.
+        "extract"
+            if args.len() == 2
+                && super::time::unit_at(args, 0) == Some(IntervalUnit::Week)
+                && ctx.default_week_format() != 0 =>
+        {
+            Some(build_function("week", vec![args[1].clone()], ctx)?)
         }
         "from_unixtime" if args.len() == 2 => {
             let time = build_function("from_unixtime", vec![args[0].clone()], ctx)?;

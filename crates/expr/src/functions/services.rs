@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use crate::context::EvalContext;
-
 /// The session's side of functions that know more than their arguments. A store evaluates without one: what depends on
 /// it is settled when a call is built, or is not sent there.
 pub trait FunctionServices: Send + Sync {
@@ -33,13 +31,6 @@ pub trait FunctionServices: Send + Sync {
     /// The resource group of a connection's running statement.
     fn resource_group(&self, _connection_id: u64) -> Option<String> {
         None
-    }
-}
-
-impl EvalContext {
-    /// The value of a system variable; `None` where there is no session.
-    pub fn variable(&self, name: &str) -> Option<Arc<str>> {
-        self.services.as_ref()?.variable(name)
     }
 }
 

@@ -151,7 +151,7 @@ fn infer(i: &mut Inference<'_>, args: &[Type], result: Type) -> Result<FieldType
     let field_type = match result {
         Geom => FieldType::geometry(Kind::Geometry, None),
         Bytes => FieldType::binary_string(),
-        Text => FieldType::new(TypeCode::LongBlob).with_collation(i.ctx.collation),
+        Text => FieldType::new(TypeCode::LongBlob).with_collation(i.ctx.collation()),
         Int => FieldType::int(),
         Real => FieldType::double(),
         Json => FieldType::json(),
@@ -397,7 +397,7 @@ fn along(a: Args<'_>) -> Outcome {
         if a.function == "st_pointatdistance" { (a.real(1), length) } else { (a.real(1) * length, 1.0) };
     let repeats = a.function == "st_lineinterpolatepoints";
     let count = if repeats && step > 0.0 { a.real(1).recip() as usize } else { 1 };
-    if !(0.0..=limit).contains(&a.real(1)) || count > a.call.eval.max_allowed_packet / size_of::<Shape>() {
+    if !(0.0..=limit).contains(&a.real(1)) || count > a.call.eval.max_allowed_packet() / size_of::<Shape>() {
         return Err(ExprError::refused(ErrorCode::DataOutOfRange, &[&"Distance", &a.function]).into());
     }
     let mut points = derive::points_along(&line, (1..=count).map(|number| number as f64 * step))?;

@@ -126,7 +126,7 @@ fn infer_insert(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 }
 
 fn infer_hex(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
-    i.collation = i.ctx.collation;
+    i.collation = i.ctx.collation();
     match i.arg(0).eval_type() {
         EvalType::Int if !i.arg(0).has_charset() => return Ok(i.text(16)),
         EvalType::Real | EvalType::Decimal => {
@@ -167,7 +167,7 @@ fn infer_weights(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 }
 
 fn infer_encode(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
-    i.collation = i.ctx.collation;
+    i.collation = i.ctx.collation();
     i.cast(0, EvalType::String);
     Ok(i.text(clamp_length(known_length(i.arg(0)) * 6)))
 }
@@ -259,7 +259,7 @@ pub(super) fn char_offset(text: &[u8], n: usize, bytewise: bool) -> usize {
 
 /// A result that may have grown beyond `max_allowed_packet`: then NULL and warning 1301.
 pub(super) fn limited(call: &CallContext<'_>, len: usize, make: impl FnOnce() -> Vec<u8>) -> Datum {
-    let max = call.eval.max_allowed_packet;
+    let max = call.eval.max_allowed_packet();
     if len > max {
         let name = call.call.function.name;
         call.eval
@@ -525,7 +525,7 @@ fn pad(
     }
     let missing = wanted - have;
     let len = text.len().saturating_add((missing / unit + 1).saturating_mul(filling.len()));
-    if missing > call.eval.max_allowed_packet {
+    if missing > call.eval.max_allowed_packet() {
         return Ok(limited(call, len, Vec::new));
     }
     let mut fill = filling.repeat(missing / unit);

@@ -130,8 +130,8 @@ fn replace(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
         out.extend_from_slice(&text[rest..at]);
         out.extend_from_slice(to);
         rest = at + from.len();
-        if out.len() > call.eval.max_allowed_packet {
-            let max = call.eval.max_allowed_packet;
+        if out.len() > call.eval.max_allowed_packet() {
+            let max = call.eval.max_allowed_packet();
             call.eval.warn(
                 1301,
                 format!("Result of replace() was larger than max_allowed_packet ({max}) - truncated"),

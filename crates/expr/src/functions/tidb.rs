@@ -33,7 +33,7 @@ const LOGICAL_BITS: u32 = 18;
 
 fn infer_text(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.cast(0, EvalType::String);
-    i.collation = i.ctx.collation;
+    i.collation = i.ctx.collation();
     Ok(i.text(-1))
 }
 
@@ -52,7 +52,7 @@ fn parse_tso(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError>
     if ts <= 0 {
         return Ok(Datum::Null);
     }
-    Ok(Datum::Time(call.eval.time_zone.local_time((ts >> LOGICAL_BITS) * 1000)))
+    Ok(Datum::Time(call.eval.time_zone().local_time((ts >> LOGICAL_BITS) * 1000)))
 }
 
 fn parse_tso_logical(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
@@ -61,7 +61,7 @@ fn parse_tso_logical(_: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprE
 }
 
 fn current_tso(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
-    Ok(Datum::Int(call.eval.services.as_ref().map_or(0, |services| services.start_ts() as i64)))
+    Ok(Datum::Int(call.eval.services().map_or(0, |services| services.start_ts() as i64)))
 }
 
 fn infer_staleness(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
@@ -76,14 +76,14 @@ fn bounded_staleness(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, Ex
     if !from.is_calendar_date() || !to.is_calendar_date() || from.packed() > to.packed() {
         return Ok(Datum::Null);
     }
-    let now = call.eval.time_zone.local_time(call.eval.now_micros);
+    let now = call.eval.time_zone().local_time(call.eval.now_micros());
     let latest = |a: Time, b: Time| if a.packed() > b.packed() { a } else { b };
     let earliest = |a: Time, b: Time| if a.packed() < b.packed() { a } else { b };
     Ok(Datum::Time(latest(*from, earliest(*to, now))))
 }
 
 fn is_ddl_owner(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
-    let owner = call.eval.services.as_ref().is_some_and(|services| services.runs_schema_changes());
+    let owner = call.eval.services().is_some_and(|services| services.runs_schema_changes());
     Ok(Datum::Int(i64::from(owner)))
 }
 
@@ -96,7 +96,7 @@ fn digest_text(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprErro
 }
 
 fn normalized(call: &CallContext<'_>, statement: &Datum) -> Option<(String, String)> {
-    let services = call.eval.services.as_ref()?;
+    let services = call.eval.services()?;
     Some(services.normalize(&String::from_utf8_lossy(bytes(statement))))
 }
 

@@ -65,7 +65,7 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = &[
         infer_date_part,
         Kernel::Vector(|c, a| calendar_part(c, a, to_seconds)),
     ),
-    FunctionDef::new("week", 1, 2, infer_week, Kernel::Strict(week)).with(FunctionTraits::SETTINGS),
+    FunctionDef::new("week", 1, 2, infer_week, Kernel::Strict(week)),
     FunctionDef::new(
         "weekofyear",
         1,
@@ -75,8 +75,8 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = &[
     ),
     FunctionDef::new("yearweek", 1, 2, infer_week, Kernel::Strict(yearweek)),
     // The locale is added where it is not English.
-    FunctionDef::new("dayname", 1, 2, infer_name, Kernel::Strict(dayname)).with(FunctionTraits::SETTINGS),
-    FunctionDef::new("monthname", 1, 2, infer_name, Kernel::Strict(monthname)).with(FunctionTraits::SETTINGS),
+    FunctionDef::new("dayname", 1, 2, infer_name, Kernel::Strict(dayname)),
+    FunctionDef::new("monthname", 1, 2, infer_name, Kernel::Strict(monthname)),
     FunctionDef::new("last_day", 1, 1, infer_last_day, Kernel::Strict(last_day)),
     FunctionDef::new("from_days", 1, 1, infer_from_days, Kernel::Strict(from_days)),
     FunctionDef::new("makedate", 2, 2, infer_makedate, Kernel::Strict(makedate)),
@@ -100,7 +100,8 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = &[
     FunctionDef::new("time", 1, 1, infer_time, Kernel::Vector(|_, a| Ok(a[0].clone()))),
     FunctionDef::new("timestamp", 1, 2, infer_timestamp, Kernel::Strict(timestamp)),
     // The unit comes first, as a literal.
-    FunctionDef::new("extract", 2, 2, infer_extract, Kernel::Vector(extract)),
+    FunctionDef::new("extract", 2, 2, infer_extract, Kernel::Vector(extract))
+        .with(FunctionTraits::PARSES_TIMES),
     FunctionDef::new("time_to_sec", 1, 1, infer_time_to_sec, Kernel::Vector(time_to_sec)),
     FunctionDef::new("period_add", 2, 2, infer_ints, Kernel::Strict(period_add)),
     FunctionDef::new("period_diff", 2, 2, infer_ints, Kernel::Strict(period_diff)),
@@ -200,8 +201,8 @@ pub(super) fn calendar_arg(call: &CallContext<'_>, datum: &Datum) -> Result<Opti
 /// WEEK() without a mode goes by `default_week_format`, which becomes its argument.
 fn infer_week(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.cast_each(&[EvalType::DateTime, EvalType::Int]);
-    if i.name == "week" && i.args.len() == 1 && i.ctx.default_week_format != 0 {
-        i.args.push(Expr::int(i64::from(i.ctx.default_week_format)));
+    if i.name == "week" && i.args.len() == 1 && i.ctx.default_week_format() != 0 {
+        i.args.push(Expr::int(i64::from(i.ctx.default_week_format())));
     }
     Ok(small_int())
 }
@@ -229,7 +230,7 @@ fn infer_name(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     }
     i.cast(0, EvalType::DateTime);
     locale::push_time_locale(i);
-    i.collation = i.ctx.collation;
+    i.collation = i.ctx.collation();
     Ok(i.text(30))
 }
 
@@ -326,7 +327,7 @@ fn infer_date(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 
 /// A date with a part that is zero is none where the mode forbids such dates.
 fn date(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
-    if call.eval.sql_mode.contains(SqlMode::NO_ZERO_IN_DATE) {
+    if call.eval.sql_mode().contains(SqlMode::NO_ZERO_IN_DATE) {
         let packed = args[0].uints();
         let mut dates = UInt64Array::builder(call.rows);
         let is_read_from_text =
@@ -406,7 +407,8 @@ fn starts_with_day(unit: IntervalUnit) -> bool {
 fn extract(call: &CallContext<'_>, args: &[Value]) -> Result<Value, ExprError> {
     use IntervalUnit as U;
     let unit = unit_at(&call.call.args, 0).ok_or(ExprError::Malformed { what: "unit" })?;
-    let mode = WeekMode::new(i64::from(call.eval.default_week_format));
+    // With another `default_week_format`, the call is rewritten to WEEK().
+    let mode = WeekMode::new(0);
     let ft = call.call.args[1].field_type_ref();
     if ft.code == TypeCode::Duration {
         let of = move |micros: i64| {

@@ -15,20 +15,27 @@ use crate::registry::{CallContext, FunctionDef, FunctionTraits, Inference, Kerne
 
 pub(crate) const FUNCTIONS: &[FunctionDef] = &[
     // date, count [, unit]; days without a unit
-    FunctionDef::new("date_add", 2, 3, infer_date_add, Kernel::Strict(|c, a| date_add(c, a, false))),
-    FunctionDef::new("date_sub", 2, 3, infer_date_add, Kernel::Strict(|c, a| date_add(c, a, true))),
+    FunctionDef::new("date_add", 2, 3, infer_date_add, Kernel::Strict(|c, a| date_add(c, a, false)))
+        .with(FunctionTraits::PARSES_TIMES),
+    FunctionDef::new("date_sub", 2, 3, infer_date_add, Kernel::Strict(|c, a| date_add(c, a, true)))
+        .with(FunctionTraits::PARSES_TIMES),
     // unit, count, date: always rewritten to DATE_ADD
-    FunctionDef::new("timestampadd", 3, 3, infer_date_add, Kernel::Strict(|c, a| date_add(c, a, false))),
+    FunctionDef::new("timestampadd", 3, 3, infer_date_add, Kernel::Strict(|c, a| date_add(c, a, false)))
+        .with(FunctionTraits::PARSES_TIMES),
     FunctionDef::new("timestampdiff", 3, 3, infer_timestampdiff, Kernel::Strict(timestampdiff)),
     FunctionDef::new("datediff", 2, 2, infer_datediff, Kernel::Strict(datediff)),
-    FunctionDef::new("timediff", 2, 2, infer_timediff, Kernel::Strict(timediff)),
-    FunctionDef::new("addtime", 2, 2, infer_addtime, Kernel::Strict(|c, a| addtime(c, a, 1))),
-    FunctionDef::new("subtime", 2, 2, infer_addtime, Kernel::Strict(|c, a| addtime(c, a, -1))),
+    FunctionDef::new("timediff", 2, 2, infer_timediff, Kernel::Strict(timediff))
+        .with(FunctionTraits::PARSES_TIMES),
+    FunctionDef::new("addtime", 2, 2, infer_addtime, Kernel::Strict(|c, a| addtime(c, a, 1)))
+        .with(FunctionTraits::PARSES_TIMES),
+    FunctionDef::new("subtime", 2, 2, infer_addtime, Kernel::Strict(|c, a| addtime(c, a, -1)))
+        .with(FunctionTraits::PARSES_TIMES),
     FunctionDef::new("maketime", 3, 3, infer_maketime, Kernel::Strict(maketime)),
     FunctionDef::new("sec_to_time", 1, 1, infer_sec_to_time, Kernel::Strict(sec_to_time)),
     FunctionDef::new("unix_timestamp", 0, 1, infer_unix_timestamp, Kernel::Strict(unix_timestamp))
         .with(FunctionTraits::SESSION),
-    FunctionDef::new("from_unixtime", 1, 1, infer_from_unixtime, Kernel::Strict(from_unixtime)),
+    FunctionDef::new("from_unixtime", 1, 1, infer_from_unixtime, Kernel::Strict(from_unixtime))
+        .with(FunctionTraits::TIME_ZONE),
     FunctionDef::new("convert_tz", 3, 3, infer_convert_tz, Kernel::Strict(convert_tz)),
     FunctionDef::new("now", 0, 1, infer_now, Kernel::Row(now)).with(FunctionTraits::SESSION),
     FunctionDef::new("utc_timestamp", 0, 1, infer_now, Kernel::Row(utc_timestamp))
@@ -67,7 +74,7 @@ fn infer_date_add(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
         TypeCode::Duration if !unit.is_date_unit() => FieldType::duration(fsp),
         TypeCode::Duration => FieldType::datetime(fsp),
         _ => {
-            i.collation = i.ctx.collation;
+            i.collation = i.ctx.collation();
             i.text(29)
         }
     };
@@ -286,7 +293,7 @@ fn infer_addtime(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
         TypeCode::Date | TypeCode::DateTime | TypeCode::Timestamp => FieldType::datetime(fsp),
         TypeCode::Duration => FieldType::duration(fsp),
         _ => {
-            i.collation = i.ctx.collation;
+            i.collation = i.ctx.collation();
             i.text(29)
         }
     })
@@ -389,10 +396,10 @@ fn infer_unix_timestamp(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 
 fn unix_timestamp(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
     let micros = match args.first() {
-        None => call.eval.now_micros,
+        None => call.eval.now_micros(),
         Some(datum) => {
             let Some(local) = time_arg(datum) else { return Ok(Datum::Null) };
-            match call.eval.time_zone.utc_micros(local) {
+            match call.eval.time_zone().utc_micros(local) {
                 Ok(micros) => micros,
                 Err(tidewater_types::LocalTimeError::Gap { jump_micros }) => jump_micros,
                 Err(_) => 0,
@@ -423,7 +430,7 @@ fn from_unixtime(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprEr
     }
     let micros = seconds.checked_mul(Decimal::from_i64(1_000_000)).ok().and_then(Decimal::to_i64);
     let Some(micros) = micros.filter(|m| *m < 32_536_771_200_000_000) else { return Ok(Datum::Null) };
-    let local = call.eval.time_zone.local_time(micros);
+    let local = call.eval.time_zone().local_time(micros);
     Ok(local.round(call.field_type().fsp()).map_or(Datum::Null, Datum::Time))
 }
 
@@ -477,11 +484,11 @@ fn infer_curtime(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 }
 
 fn local_now(call: &CallContext<'_>) -> Time {
-    call.eval.time_zone.local_time(call.eval.now_micros)
+    call.eval.time_zone().local_time(call.eval.now_micros())
 }
 
 fn utc_now(call: &CallContext<'_>) -> Time {
-    TimeZone::utc().local_time(call.eval.now_micros)
+    TimeZone::utc().local_time(call.eval.now_micros())
 }
 
 fn now(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
@@ -493,7 +500,7 @@ fn utc_timestamp(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError
 }
 
 fn sysdate(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
-    let now = call.eval.time_zone.local_time(call.eval.clock.now_micros());
+    let now = call.eval.time_zone().local_time(call.eval.clock().now_micros());
     Ok(Datum::Time(now.truncate(call.field_type().fsp())))
 }
 

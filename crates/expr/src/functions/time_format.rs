@@ -5,13 +5,12 @@ use tidewater_types::{Datum, EvalType, FieldType, SqlMode, Time, TypeCode, WeekM
 
 use super::locale::{self, Locale};
 use crate::error::ExprError;
-use crate::registry::{CallContext, FunctionDef, FunctionTraits, Inference, Kernel};
+use crate::registry::{CallContext, FunctionDef, Inference, Kernel};
 use crate::value::Value;
 
 pub(crate) const FUNCTIONS: &[FunctionDef] = &[
     // The locale is added where it is not English.
-    FunctionDef::new("date_format", 2, 3, infer_date_format, Kernel::Vector(date_format))
-        .with(FunctionTraits::SETTINGS),
+    FunctionDef::new("date_format", 2, 3, infer_date_format, Kernel::Vector(date_format)),
     FunctionDef::new("time_format", 2, 2, infer_time_format, Kernel::Strict(time_format)),
     FunctionDef::new("str_to_date", 2, 2, infer_str_to_date, Kernel::Strict(str_to_date)),
     FunctionDef::new("get_format", 2, 2, infer_get_format, Kernel::Strict(get_format)),
@@ -23,7 +22,7 @@ fn infer_date_format(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     }
     i.cast_each(&[EvalType::DateTime, EvalType::String]);
     locale::push_time_locale(i);
-    i.collation = i.ctx.collation;
+    i.collation = i.ctx.collation();
     Ok(i.text(-1))
 }
 
@@ -159,7 +158,7 @@ fn write_clock(hour: u32, minute: u32, second: u32, micro: u32, specifier: u8, o
 
 fn infer_time_format(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.cast_each(&[EvalType::Duration, EvalType::String]);
-    i.collation = i.ctx.collation;
+    i.collation = i.ctx.collation();
     Ok(i.text(-1))
 }
 
@@ -438,7 +437,7 @@ fn str_to_date(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprErro
         return Ok(Datum::Duration(time.time_of_day()));
     }
     // Zero parts are refused where the mode refuses them, impossible days always.
-    let mode = call.eval.sql_mode;
+    let mode = call.eval.sql_mode();
     let zero_forbidden =
         mode.contains(SqlMode::NO_ZERO_IN_DATE) || (time.is_zero() && mode.contains(SqlMode::NO_ZERO_DATE));
     if (time.has_zero_part() && zero_forbidden) || (!time.has_zero_part() && !time.is_calendar_date()) {
@@ -449,7 +448,7 @@ fn str_to_date(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprErro
 
 fn infer_get_format(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.cast_all(EvalType::String);
-    i.collation = i.ctx.collation;
+    i.collation = i.ctx.collation();
     Ok(i.text(17))
 }
 

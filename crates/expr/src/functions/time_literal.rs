@@ -44,10 +44,10 @@ pub fn date_literal(text: &str, ctx: &EvalContext) -> Result<(Datum, FieldType),
     if !DATE.is_match(text) {
         return Err(incorrect("date", text));
     }
-    let lenient = ctx.sql_mode.difference(SqlMode::NO_ZERO_DATE | SqlMode::NO_ZERO_IN_DATE);
+    let lenient = ctx.sql_mode().difference(SqlMode::NO_ZERO_DATE | SqlMode::NO_ZERO_IN_DATE);
     let parsed = Time::parse(text, 0, lenient).map_err(|_| incorrect("datetime", text))?;
     // Zeros are the mode's affair; all else is no date in any.
-    let parsed = Time::parse(text, 0, ctx.sql_mode).map_err(|_| incorrect("date", text)).map(|_| parsed)?;
+    let parsed = Time::parse(text, 0, ctx.sql_mode()).map_err(|_| incorrect("date", text)).map(|_| parsed)?;
     Ok((Datum::Time(parsed.time.date()), FieldType::date()))
 }
 
@@ -58,7 +58,7 @@ pub fn timestamp_literal(text: &str, ctx: &EvalContext) -> Result<(Datum, FieldT
     }
     let digits = fraction_digits(text);
     let trimmed = PADDING.replace_all(text.trim().trim_end_matches('.'), "${1}${2}${3}");
-    let parsed = Time::parse(&trimmed, digits, ctx.sql_mode).ok().filter(|parsed| !parsed.truncated);
+    let parsed = Time::parse(&trimmed, digits, ctx.sql_mode()).ok().filter(|parsed| !parsed.truncated);
     let parsed = parsed.ok_or_else(|| incorrect("datetime", text))?;
     let time = match parsed.offset_seconds {
         Some(offset) => shift_offset(parsed.time, offset, ctx).ok_or_else(|| incorrect("datetime", text))?,

@@ -44,7 +44,7 @@ const TIMES: Units = &[
 
 fn infer(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.cast(0, EvalType::Real);
-    i.collation = i.ctx.collation;
+    i.collation = i.ctx.collation();
     Ok(i.text(20))
 }
 

@@ -28,7 +28,7 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = &[
 const REFORM_TO_EPOCH: u64 = 0x01b2_1dd2_1381_4000;
 
 fn infer_made(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
-    i.collation = i.ctx.collation;
+    i.collation = i.ctx.collation();
     Ok(i.text(36).not_null())
 }
 
@@ -38,9 +38,9 @@ fn text(uuid: Uuid) -> Datum {
 
 /// The time, then what is random where MySQL has the network card's address.
 fn version_1(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
-    let random = call.eval.random.next_u64();
-    let ticks = (call.eval.now_micros.max(0) as u64) * 10 + random % 10 + REFORM_TO_EPOCH;
-    let sequence = call.eval.random.next_u64();
+    let random = call.eval.random().next_u64();
+    let ticks = (call.eval.now_micros().max(0) as u64) * 10 + random % 10 + REFORM_TO_EPOCH;
+    let sequence = call.eval.random().next_u64();
     let mut bytes = [0u8; 16];
     bytes[..4].copy_from_slice(&(ticks as u32).to_be_bytes());
     bytes[4..6].copy_from_slice(&((ticks >> 32) as u16).to_be_bytes());
@@ -52,7 +52,7 @@ fn version_1(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
 }
 
 fn random_bits(call: &CallContext<'_>) -> u128 {
-    u128::from(call.eval.random.next_u64()) << 64 | u128::from(call.eval.random.next_u64())
+    u128::from(call.eval.random().next_u64()) << 64 | u128::from(call.eval.random().next_u64())
 }
 
 /// Version and variant put over 128 bits, as RFC 9562 has them.
@@ -67,7 +67,7 @@ fn version_4(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
 
 /// Milliseconds first, so that later ones sort behind earlier ones.
 fn version_7(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
-    let millis = (call.eval.now_micros.max(0) / 1000) as u128;
+    let millis = (call.eval.now_micros().max(0) / 1000) as u128;
     Ok(text(marked(millis << 80 | random_bits(call) >> 48, 7)))
 }
 
@@ -76,8 +76,8 @@ fn short(call: &CallContext<'_>, _: &[Datum]) -> Result<Datum, ExprError> {
     // One counter serves the whole process, including column defaults evaluated without a session.
     static COUNT: AtomicU64 = AtomicU64::new(0);
     static START_MICROS: std::sync::OnceLock<u64> = std::sync::OnceLock::new();
-    let start_micros = *START_MICROS.get_or_init(|| call.eval.clock.now_micros().max(0) as u64);
-    let node = call.eval.services.as_ref().map_or(0, |services| services.node_number());
+    let start_micros = *START_MICROS.get_or_init(|| call.eval.clock().now_micros().max(0) as u64);
+    let node = call.eval.services().map_or(0, |services| services.node_number());
     Ok(Datum::UInt(first_short(node, start_micros) + COUNT.fetch_add(1, Ordering::Relaxed)))
 }
 
@@ -134,7 +134,7 @@ fn to_bin(call: &CallContext<'_>, args: &[Datum]) -> Result<Datum, ExprError> {
 
 fn infer_from_bin(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.cast_each(&[EvalType::String, EvalType::Int]);
-    i.collation = i.ctx.collation;
+    i.collation = i.ctx.collation();
     Ok(i.text(36))
 }
 

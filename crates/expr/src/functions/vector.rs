@@ -99,7 +99,7 @@ pub(crate) fn cast(
 pub(crate) fn text_type(ctx: &EvalContext) -> FieldType {
     let text = FieldType::new(TypeCode::LongBlob);
     // A cast to a binary string would return the binary form.
-    Some(text.clone().with_collation(ctx.collation)).filter(FieldType::is_text).unwrap_or(text)
+    Some(text.clone().with_collation(ctx.collation())).filter(FieldType::is_text).unwrap_or(text)
 }
 
 fn refused(error: VectorError) -> ExprError {

@@ -207,7 +207,7 @@ impl<'a> Reader<'a> {
 fn infer_text(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.cast_all(EvalType::String);
     if i.collation == Collation::Binary {
-        i.collation = i.ctx.collation;
+        i.collation = i.ctx.collation();
     }
     Ok(i.text(-1))
 }

@@ -7,12 +7,13 @@ use crate::collate::{self, Coercibility};
 use crate::context::EvalContext;
 use crate::error::ExprError;
 use crate::expr::{Expr, FunctionCall, Prepared};
-use crate::fixed_real::{self, rounds};
+use crate::fixed_real::rounds;
 use crate::functions;
 use crate::hex::{hex_as_number, hex_for};
 use crate::hidden_digits::{self, keep_hidden_digits};
 use crate::member_numbers::{self, in_numeric_context};
 use crate::registry::{FunctionDef, Inference, function};
+use crate::result_type::integer_digits;
 
 /// A call of the function with this (lower-case) name: checks the number of arguments, inserts MySQL's casts, and works
 /// out type and collation of the result.
@@ -75,6 +76,11 @@ pub fn build_cast(expr: Expr, to: FieldType) -> Expr {
     conversion("cast", expr, to)
 }
 
+/// A cast that is inserted even if it changes no value.
+pub fn forced_cast(expr: Expr, to: FieldType) -> Expr {
+    conversion("cast", expr, to)
+}
+
 /// A call of one of the internal functions that convert their argument to a given type.
 pub(crate) fn conversion(name: &str, expr: Expr, to: FieldType) -> Expr {
     let (_, coercibility) = collate::of(&expr);
@@ -104,7 +110,7 @@ fn is_same_for_evaluation(from: &FieldType, to: &FieldType) -> bool {
         }
         _ if from.flags.contains(TypeFlags::ZEROFILL) && !to.flags.contains(TypeFlags::ZEROFILL) => false,
         (EvalType::Int, EvalType::Int) => {
-            from.is_unsigned() == to.is_unsigned() && to.code == TypeCode::LongLong
+            from.is_unsigned() == to.is_unsigned() && from.integer_max() <= to.integer_max()
         }
         (EvalType::Real, EvalType::Real) => {
             from.code == to.code && from.decimals == to.decimals && (from.length >= 0 || !rounds(to))
@@ -212,16 +218,7 @@ fn int_digits(expr: &Expr) -> u8 {
             v.unsigned_abs().checked_ilog10().map_or(1, |d| d as u8 + 1)
         }
         Expr::Literal { value: Datum::UInt(v), .. } => v.checked_ilog10().map_or(1, |d| d as u8 + 1),
-        _ => match expr.field_type_ref().code {
-            TypeCode::Tiny => 3,
-            TypeCode::Short => 5,
-            TypeCode::Int24 => 8,
-            TypeCode::Long => 10,
-            TypeCode::Year => 4,
-            TypeCode::LongLong if expr.field_type_ref().length == 1 => 1,
-            TypeCode::LongLong if !expr.field_type_ref().is_unsigned() => 19,
-            _ => 20,
-        },
+        _ => integer_digits(expr) as u8,
     }
 }
 
@@ -258,8 +255,13 @@ pub fn text_type_of(from: &FieldType, ctx: &EvalContext) -> FieldType {
 pub fn text_length(ft: &FieldType) -> i32 {
     match ft.code {
         TypeCode::Enum => ft.elements.iter().map(|e| e.chars().count()).max().unwrap_or(0) as i32,
-        TypeCode::Set => ft.elements.iter().map(|e| e.chars().count() + 1).sum::<usize>() as i32,
-        TypeCode::NewDecimal if ft.length >= 0 => ft.length + 2,
+        TypeCode::Set => {
+            ft.elements.iter().map(|e| e.chars().count() + 1).sum::<usize>().saturating_sub(1) as i32
+        }
+        // A sign, a point, and a zero before the point if there is no other digit.
+        TypeCode::NewDecimal if ft.length >= 0 => {
+            ft.length.max(ft.decimals + 1) + 1 + i32::from(ft.decimals > 0)
+        }
         TypeCode::Bit => (ft.length + 7) / 8,
         TypeCode::Float | TypeCode::Double => 23,
         TypeCode::Json => -1,
@@ -271,139 +273,6 @@ pub fn text_length(ft: &FieldType) -> i32 {
         TypeCode::LongLong => ft.length.max(20),
         _ => ft.length,
     }
-}
-
-/// The type that holds the values of all these: results of CASE, IF, COALESCE, UNION.
-pub fn common_type(types: &[&FieldType]) -> FieldType {
-    let known: Vec<&FieldType> = types.iter().copied().filter(|ft| ft.code != TypeCode::Null).collect();
-    let Some(first) = known.first() else { return FieldType::null() };
-    let mut merged = match () {
-        () if known.iter().all(|ft| ft.code == first.code && ft.elements == first.elements) => {
-            same_code(&known)
-        }
-        () if known.iter().any(|ft| ft.is_vector()) => FieldType::vector(None),
-        () if known.iter().all(|ft| ft.code == TypeCode::Geometry) => {
-            FieldType::geometry(tidewater_types::GeometryKind::Geometry, None)
-        }
-        () if known.iter().all(|ft| is_int_like(ft)) => common_int(&known),
-        () if known.iter().all(|ft| is_int_like(ft) || ft.eval_type() == EvalType::Decimal) => {
-            common_decimal(&known)
-        }
-        () if known
-            .iter()
-            .all(|ft| is_int_like(ft) || matches!(ft.eval_type(), EvalType::Decimal | EvalType::Real)) =>
-        {
-            // MySQL widens a FLOAT beside INT and after BIGINT, but not beside the other integer types.
-            let keeps_float = |ft: &&FieldType| {
-                ft.code == TypeCode::Float
-                    || (is_int_like(ft) && !matches!(ft.code, TypeCode::Long | TypeCode::Bit))
-            };
-            let code = if first.code != TypeCode::LongLong && known.iter().all(keeps_float) {
-                TypeCode::Float
-            } else {
-                TypeCode::Double
-            };
-            FieldType { code, ..fixed_real::computed_from(known.iter().copied(), 0) }
-        }
-        () if known.iter().all(|ft| ft.is_time() || ft.code == TypeCode::Duration) => {
-            FieldType::datetime(known.iter().map(|ft| ft.fsp()).max().unwrap_or(0))
-        }
-        () => common_string(&known),
-    };
-    let nullable = known.len() < types.len() || known.iter().any(|ft| !ft.is_not_null());
-    merged.flags.remove(
-        TypeFlags::PRI_KEY
-            | TypeFlags::UNIQUE_KEY
-            | TypeFlags::MULTIPLE_KEY
-            | TypeFlags::AUTO_INCREMENT
-            | TypeFlags::ON_UPDATE_NOW
-            | TypeFlags::NO_DEFAULT_VALUE
-            | TypeFlags::ZEROFILL,
-    );
-    merged.flags.set(TypeFlags::NOT_NULL, !nullable);
-    merged
-}
-
-fn is_int_like(ft: &FieldType) -> bool {
-    ft.is_integer() || matches!(ft.code, TypeCode::Year | TypeCode::Bit)
-}
-
-fn same_code(types: &[&FieldType]) -> FieldType {
-    let mut merged = types[0].clone();
-    match merged.eval_type() {
-        EvalType::Decimal => return common_decimal(types),
-        EvalType::Int
-            if types.iter().any(|ft| is_int_like(ft) && ft.is_unsigned() != merged.is_unsigned()) =>
-        {
-            return common_int(types);
-        }
-        EvalType::String if !merged.is_vector() => return common_string(types),
-        _ => {}
-    }
-    for ft in &types[1..] {
-        // DOUBLE(M,D) needs room for the longest integer part and the longest fraction.
-        let more = if rounds(&merged) && rounds(ft) && ft.eval_type() == EvalType::Real {
-            ft.decimals - merged.decimals
-        } else {
-            0
-        };
-        let longest = (merged.length + more.max(0)).max(ft.length - more.min(0));
-        merged.length = if merged.length < 0 || ft.length < 0 { -1 } else { longest };
-        merged.decimals =
-            if merged.decimals < 0 || ft.decimals < 0 { -1 } else { merged.decimals.max(ft.decimals) };
-    }
-    merged
-}
-
-fn common_int(types: &[&FieldType]) -> FieldType {
-    let unsigned = |ft: &&FieldType| ft.is_unsigned() || ft.code == TypeCode::Bit;
-    let wide_unsigned =
-        types.iter().any(|ft| unsigned(ft) && matches!(ft.code, TypeCode::LongLong | TypeCode::Bit));
-    if types.iter().all(unsigned) {
-        FieldType::uint()
-    } else if wide_unsigned {
-        FieldType::decimal(20, 0)
-    } else {
-        FieldType::int()
-    }
-}
-
-fn common_decimal(types: &[&FieldType]) -> FieldType {
-    let (mut int_digits, mut scale) = (0, 0);
-    for ft in types {
-        let (digits, s) = match ft.eval_type() {
-            EvalType::Decimal => {
-                let s = ft.decimals.clamp(0, 30);
-                (if ft.length < 0 { 65 - s } else { ft.length - s }, s)
-            }
-            _ => (20, 0),
-        };
-        int_digits = int_digits.max(digits);
-        scale = scale.max(s);
-    }
-    FieldType::decimal((int_digits + scale).clamp(1, 65) as u8, scale as u8)
-}
-
-fn common_string(types: &[&FieldType]) -> FieldType {
-    let claims: Vec<Collation> = types.iter().filter(|ft| ft.has_charset()).map(|ft| ft.collation).collect();
-    let collation = match claims.first() {
-        None => Collation::default(),
-        Some(first) if claims.iter().all(|c| c == first) => *first,
-        Some(_) if claims.contains(&Collation::Binary) => Collation::Binary,
-        Some(first) => claims.iter().copied().find(|c| !c.is_case_insensitive()).unwrap_or(*first),
-    };
-    let length =
-        types.iter().map(|ft| text_length(ft)).try_fold(0, |a, b| if b < 0 { None } else { Some(a.max(b)) });
-    let blob = types.iter().filter(|ft| ft.is_blob()).max_by_key(|ft| ft.length);
-    let fixed = types.iter().all(|ft| ft.code == TypeCode::String);
-    let merged = match blob {
-        Some(blob) => {
-            FieldType { length: blob.length.max(length.unwrap_or(-1)), ..FieldType::new(blob.code) }
-        }
-        None if fixed => FieldType { length: length.unwrap_or(-1), ..FieldType::new(TypeCode::String) },
-        None => FieldType::varchar(length.unwrap_or(-1)),
-    };
-    merged.with_collation(collation)
 }
 
 /// The type a value is taken as in arithmetic.
@@ -508,10 +377,4 @@ impl Inference<'_> {
 pub fn boolean_type(not_null: bool) -> FieldType {
     let field_type = FieldType { length: 1, ..FieldType::int() };
     if not_null { field_type.not_null() } else { field_type }
-}
-
-/// The result of a function that passes a truth value on is an ordinary integer, which shows in JSON.
-pub(crate) fn not_boolean(field_type: FieldType) -> FieldType {
-    let is_boolean = field_type.code == TypeCode::LongLong && field_type.length == 1;
-    if is_boolean { FieldType { length: 2, ..field_type } } else { field_type }
 }

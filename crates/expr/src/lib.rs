@@ -56,6 +56,7 @@ mod named_locks;
 pub mod pushdown;
 mod registry;
 mod repeats;
+mod result_type;
 mod small_decimals;
 mod strict;
 mod table_function;
@@ -75,15 +76,14 @@ pub use functions::{FunctionServices, date_literal, time_literal, timestamp_lite
 pub use functions::{build_column_value, is_encryption_mode, is_locale, to_column_value};
 pub use hex::hex_as_number;
 pub use hidden_digits::{as_condition, keep_hidden_digits};
-pub use infer::{
-    boolean_type, build_cast, build_function, cast_to, common_type, decimal_type_of, text_length, to_json,
-};
+pub use infer::{boolean_type, build_cast, build_function, cast_to, decimal_type_of, text_length, to_json};
 pub use json_table::{JsonColumn, JsonResponse, JsonTable};
 pub use named_locks::{Answer, LockAuthority, NamedLocks};
 pub use registry::{
     CallContext, FunctionDef, FunctionTraits, Inference, Kernel, VARIADIC, all_functions, function,
     function_aliases,
 };
+pub use result_type::common_type;
 pub use strict::check_call;
 pub use table_function::{SequenceCall, StoredFunction, TableFunction};
 pub use value::{Decimals, Operand, Strings, Value, datum_truth};
@@ -93,4 +93,8 @@ pub use window::{Frame, FrameBound, WindowCall};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::dependencies::{Dependencies, Reads, record, unrecorded};
+    pub use crate::infer::forced_cast;
+    pub use crate::result_type::{
+        WIDE_INTEGER_LENGTH, as_result, byte_length, character_length, is_boolean, merged_type, value_type,
+    };
 }

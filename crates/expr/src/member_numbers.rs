@@ -6,7 +6,7 @@
 use tidewater_types::{FieldType, TypeCode, deeper};
 
 use crate::expr::Expr;
-use crate::infer::{build_cast, conversion};
+use crate::infer::build_cast;
 
 fn is_member(expr: &Expr) -> bool {
     matches!(expr.field_type_ref().code, TypeCode::Enum | TypeCode::Set)
@@ -44,9 +44,6 @@ fn yields_member(expr: &Expr) -> bool {
 
 /// Prepares an expression for its conversion to a number or a truth value.
 pub(crate) fn in_numeric_context(expr: Expr) -> Expr {
-    if is_member(&expr) && (expr.as_call("coalesce").is_some() || expr.as_call("ifnull").is_some()) {
-        return conversion("cast", expr, FieldType::string());
-    }
     if !yields_member(&expr) {
         return expr;
     }

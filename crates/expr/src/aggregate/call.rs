@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use tidewater_types::{Collation, Datum, ErrorCode, EvalType, FieldType, SqlError, TypeCode};
+use tidewater_types::{Collation, Datum, ErrorCode, EvalType, FieldType, SqlError, TypeCode, TypeFlags};
 
 use super::{Aggregator, bits, concat, count, distinct, json, min_max, percentile, sum, variance};
 use crate::context::EvalContext;
@@ -10,6 +10,7 @@ use crate::error::ExprError;
 use crate::expr::Expr;
 use crate::hidden_digits::keep_hidden_digits;
 use crate::infer::{build_cast, cast_to, numeric_context, text_type_of, to_json};
+use crate::result_type::{WIDE_INTEGER_LENGTH, value_type, without_column_traits};
 
 /// The aggregate functions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -171,9 +172,8 @@ impl AggregateCall {
         // A FLOAT loses its digits in the cast to DOUBLE.
         let given = args[0].field_type();
         let mut args = prepare_args(function, args, ctx);
-        let first =
-            if given.code == tidewater_types::TypeCode::Float { &given } else { args[0].field_type_ref() };
-        let field_type = result_type(function, first, &args, ctx);
+        let first = if given.code == TypeCode::Float { given } else { value_type(&args[0]) };
+        let field_type = result_type(function, &first, &args, ctx);
         if matches!(function, AggregateFunction::Sum | AggregateFunction::Avg) {
             args.iter_mut().for_each(keep_hidden_digits);
         }
@@ -230,7 +230,7 @@ impl AggregateCall {
     fn sum_argument_type(&self) -> FieldType {
         match self.mode {
             AggregateMode::Final => self.args.last().map(Expr::field_type).unwrap_or_else(FieldType::double),
-            _ => self.args[0].field_type(),
+            _ => value_type(&self.args[0]),
         }
     }
 
@@ -348,7 +348,9 @@ fn result_type(
     ctx: &EvalContext,
 ) -> FieldType {
     match function {
-        AggregateFunction::Count | AggregateFunction::ApproxCountDistinct => FieldType::int().not_null(),
+        AggregateFunction::Count | AggregateFunction::ApproxCountDistinct => {
+            FieldType { length: WIDE_INTEGER_LENGTH, ..FieldType::int().not_null() }
+        }
         AggregateFunction::Sum => sum::sum_type(first),
         AggregateFunction::Avg => sum::avg_type(first, ctx),
         AggregateFunction::Min
@@ -356,14 +358,12 @@ fn result_type(
         | AggregateFunction::FirstRow
         | AggregateFunction::ApproxPercentile
         | AggregateFunction::AnyValue => {
-            let mut field_type = first.clone();
-            field_type
-                .flags
-                .remove(tidewater_types::TypeFlags::NOT_NULL | tidewater_types::TypeFlags::AUTO_INCREMENT);
-            if matches!(function, AggregateFunction::Min | AggregateFunction::Max) {
-                field_type.flags.remove(tidewater_types::TypeFlags::ZEROFILL);
-                field_type = crate::infer::not_boolean(field_type);
-            }
+            // The first row of a group shows the column as it is stored.
+            let mut field_type = match function {
+                AggregateFunction::FirstRow => args[0].field_type(),
+                _ => without_column_traits(first.clone()),
+            };
+            field_type.flags.remove(TypeFlags::NOT_NULL | TypeFlags::AUTO_INCREMENT);
             field_type
         }
         AggregateFunction::GroupConcat => {
@@ -378,7 +378,7 @@ fn result_type(
             .with_collation(collation.unwrap_or(ctx.collation()))
         }
         AggregateFunction::BitAnd | AggregateFunction::BitOr | AggregateFunction::BitXor => {
-            FieldType::uint().not_null()
+            FieldType { length: WIDE_INTEGER_LENGTH, ..FieldType::uint().not_null() }
         }
         AggregateFunction::StddevPop
         | AggregateFunction::StddevSamp

@@ -14,6 +14,7 @@ use crate::context::EvalContext;
 use crate::error::ExprError;
 use crate::expr::Expr;
 use crate::fixed_real::{as_stored_by_mysql, computed_from, rounds};
+use crate::result_type::digits;
 
 /// The most groups whose sums are accumulated on the stack.
 const FEW_GROUPS: usize = 64;
@@ -21,9 +22,7 @@ const FEW_GROUPS: usize = 64;
 /// SUM's type: integers and decimals give DECIMAL with 22 more digits, everything else DOUBLE.
 pub(super) fn sum_type(arg: &FieldType) -> FieldType {
     match arg.eval_type() {
-        EvalType::Int => {
-            FieldType::decimal(if arg.length > 0 { (arg.length + 22).min(65) as u8 } else { 42 }, 0)
-        }
+        EvalType::Int => FieldType::decimal((digits(arg) + 22).min(65) as u8, 0),
         EvalType::Decimal => {
             let precision = if arg.length > 0 { (arg.length + 22).min(65) as u8 } else { 65 };
             FieldType::decimal(precision, arg.decimals.clamp(0, 30) as u8)
@@ -36,10 +35,7 @@ pub(super) fn sum_type(arg: &FieldType) -> FieldType {
 pub(super) fn avg_type(arg: &FieldType, ctx: &EvalContext) -> FieldType {
     let increment = i32::from(ctx.div_precision_increment());
     match arg.eval_type() {
-        EvalType::Int => {
-            let digits = if arg.length > 0 { arg.length } else { 20 };
-            FieldType::decimal((digits + increment).min(65) as u8, increment.min(30) as u8)
-        }
+        EvalType::Int => FieldType::decimal((digits(arg) + increment).min(65) as u8, increment.min(30) as u8),
         EvalType::Decimal => {
             let scale = arg.decimals.clamp(0, 30);
             let precision = if arg.length > 0 { arg.length } else { 65 };

@@ -17,6 +17,7 @@ use crate::fixed_real;
 use crate::infer::{decimal_type_of, numeric_context};
 use crate::kernels;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel};
+use crate::result_type::{WIDE_INTEGER_LENGTH, integer_digits, integer_of};
 use crate::value::{Decimals, Operand, Value, is_unsigned};
 
 pub(crate) const FUNCTIONS: &[FunctionDef] = &[
@@ -62,8 +63,9 @@ fn keep_not_null(i: &Inference<'_>, field_type: FieldType) -> FieldType {
     }
 }
 
-fn int_result(i: &Inference<'_>, unsigned: bool) -> FieldType {
-    keep_not_null(i, if unsigned { FieldType::uint() } else { FieldType::int() })
+/// The digits of both operands, once they are integers.
+fn operand_digits(i: &Inference<'_>) -> [i32; 2] {
+    [0, 1].map(|index| integer_digits(&i.args[index]))
 }
 
 fn any_unsigned(i: &Inference<'_>) -> bool {
@@ -90,7 +92,8 @@ fn infer_additive(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
             i.cast_all(EvalType::Int);
             let unsigned = any_unsigned(i)
                 && !(i.name == "minus" && i.ctx.sql_mode().contains(SqlMode::NO_UNSIGNED_SUBTRACTION));
-            int_result(i, unsigned)
+            let [left, right] = operand_digits(i);
+            keep_not_null(i, integer_of(left.max(right) + 1, unsigned))
         }
         EvalType::Decimal => {
             let [(p1, s1), (p2, s2)] = decimal_shapes(i);
@@ -108,7 +111,8 @@ fn infer_mul(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     Ok(match operand_type(i) {
         EvalType::Int => {
             i.cast_all(EvalType::Int);
-            int_result(i, any_unsigned(i))
+            let [left, right] = operand_digits(i);
+            keep_not_null(i, integer_of(left + right, any_unsigned(i)))
         }
         EvalType::Decimal => {
             let [(p1, s1), (p2, s2)] = decimal_shapes(i);
@@ -137,13 +141,16 @@ fn infer_div(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
 fn infer_intdiv(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.hex_as_numbers();
     let unsigned = any_unsigned(i);
-    if operand_type(i) == EvalType::Int {
+    let digits = if operand_type(i) == EvalType::Int {
         i.cast_all(EvalType::Int);
+        integer_digits(&i.args[0])
     } else {
         i.cast_all(EvalType::Decimal);
         i.widen_quotients();
-    }
-    Ok(if unsigned { FieldType::uint() } else { FieldType::int() })
+        let [(precision, scale), (_, divisor_scale)] = decimal_shapes(i);
+        (precision - scale + divisor_scale).min(WIDE_INTEGER_LENGTH)
+    };
+    Ok(integer_of(digits, unsigned))
 }
 
 fn infer_mod(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
@@ -151,7 +158,8 @@ fn infer_mod(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     Ok(match operand_type(i) {
         EvalType::Int => {
             i.cast_all(EvalType::Int);
-            if is_unsigned(i.arg(0)) { FieldType::uint() } else { FieldType::int() }
+            let [left, right] = operand_digits(i);
+            integer_of(left.max(right), is_unsigned(i.arg(0)))
         }
         EvalType::Decimal => {
             let [(p1, s1), (p2, s2)] = decimal_shapes(i);
@@ -182,7 +190,7 @@ fn infer_negate(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
         i.cast(0, eval_type);
     }
     Ok(match eval_type {
-        EvalType::Int => int_result(i, false),
+        EvalType::Int => keep_not_null(i, integer_of(integer_digits(&i.args[0]), false)),
         EvalType::Decimal => {
             let own = decimal_type_of(&i.args[0]);
             keep_not_null(i, own)

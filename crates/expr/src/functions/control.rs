@@ -11,8 +11,9 @@ use tidewater_types::{FieldType, TypeCode};
 use super::logic::cast_condition;
 use crate::error::ExprError;
 use crate::expr::Expr;
-use crate::infer::{build_cast, common_type, not_boolean};
+use crate::infer::build_cast;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel, VARIADIC};
+use crate::result_type::{common_type_of, value_type, without_column_traits};
 use crate::value::{Value, truth};
 
 pub(crate) const FUNCTIONS: &[FunctionDef] = &[
@@ -31,16 +32,9 @@ fn is_result(index: usize, count: usize) -> bool {
 
 /// Gives these arguments one type.
 pub(super) fn unify(i: &mut Inference<'_>, results: impl Fn(usize) -> bool) -> FieldType {
-    let types: Vec<&FieldType> = i
-        .args
-        .iter()
-        .enumerate()
-        .filter(|(index, _)| results(*index))
-        .map(|(_, arg)| arg.field_type_ref())
-        .collect();
-    let mut field_type = not_boolean(common_type(&types));
     let claims: Vec<Expr> =
         i.args.iter().enumerate().filter(|(index, _)| results(*index)).map(|(_, arg)| arg.clone()).collect();
+    let mut field_type = common_type_of(&claims);
     if field_type.is_string()
         && !field_type.is_vector()
         && let Ok((collation, coercibility)) = crate::collate::derive(i.name, &claims)
@@ -243,7 +237,7 @@ fn coalesce(call: &CallContext<'_>, chunk: &Chunk) -> Result<Value, ExprError> {
 /// NULLIF(a, b): its comparison is a third, hidden argument.
 fn infer_nullif(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     let equal = crate::infer::build_function("eq", i.args.clone(), i.ctx)?;
-    let mut field_type = i.arg(0).clone();
+    let mut field_type = without_column_traits(value_type(&i.args[0]));
     field_type.flags.remove(tidewater_types::TypeFlags::NOT_NULL);
     i.args[1] = equal;
     Ok(field_type)

@@ -13,6 +13,7 @@ use crate::collate::Coercibility;
 use crate::error::ExprError;
 use crate::fixed_real::rounds;
 use crate::registry::{CallContext, FunctionDef, FunctionTraits, Inference, Kernel};
+use crate::result_type::{byte_length, value_type};
 use crate::value::Value;
 
 pub(crate) const FUNCTIONS: &[FunctionDef] = &[
@@ -43,7 +44,7 @@ fn infer_binary(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     i.collation = Collation::Binary;
     // As strong as a column: `column = BINARY 'a'` compares bytes.
     i.coercibility = Coercibility::Implicit;
-    Ok(FieldType { length: crate::infer::text_length(i.arg(0)), ..FieldType::binary_string() })
+    Ok(FieldType { length: byte_length(&value_type(&i.args[0])), ..FieldType::binary_string() })
 }
 
 fn infer_row(_: &mut Inference<'_>) -> Result<FieldType, ExprError> {

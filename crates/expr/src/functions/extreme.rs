@@ -13,8 +13,9 @@ use super::compare::{Op, compare_values};
 use crate::cast::{text_of, to_time};
 use crate::error::ExprError;
 use crate::expr::Expr;
-use crate::infer::{common_type, fraction_digits};
+use crate::infer::fraction_digits;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel, VARIADIC};
+use crate::result_type::common_type_of;
 use crate::value::Value;
 
 pub(crate) const FUNCTIONS: &[FunctionDef] = &[
@@ -23,9 +24,7 @@ pub(crate) const FUNCTIONS: &[FunctionDef] = &[
 ];
 
 fn infer_extreme(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
-    let common =
-        |i: &Inference<'_>| common_type(&i.args.iter().map(Expr::field_type_ref).collect::<Vec<_>>());
-    let field_type = common(i);
+    let field_type = common_type_of(&i.args);
     if !field_type.has_charset() && field_type.code != TypeCode::Json {
         (0..i.args.len()).for_each(|index| i.cast_as(index, field_type.clone()));
         return Ok(field_type);
@@ -39,7 +38,7 @@ fn infer_extreme(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
         }));
     }
     i.cast_all(EvalType::String);
-    Ok(common(i).with_collation(i.collation))
+    Ok(common_type_of(&i.args).with_collation(i.collation))
 }
 
 fn has_date(args: &[Expr]) -> bool {

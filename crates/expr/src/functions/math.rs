@@ -6,6 +6,7 @@ use super::string::{bytes, int};
 use crate::display::call_text;
 use crate::error::ExprError;
 use crate::registry::{CallContext, FunctionDef, Inference, Kernel};
+use crate::result_type::{integer_digits, integer_of};
 
 pub(crate) const FUNCTIONS: &[FunctionDef] = &[
     FunctionDef::new("abs", 1, 1, infer_abs, Kernel::Strict(abs)),
@@ -62,6 +63,9 @@ fn infer_abs(i: &mut Inference<'_>) -> Result<FieldType, ExprError> {
     let real =
         (i.arg(0).eval_type() == EvalType::Real).then(|| crate::fixed_real::computed_from([i.arg(0)], 0));
     let other = infer_number(i)?;
+    if other.is_integer() {
+        return Ok(integer_of(integer_digits(&i.args[0]), other.is_unsigned()));
+    }
     Ok(real.unwrap_or(other))
 }
 

@@ -22,7 +22,13 @@ pub(super) fn refined(other: &Expr, op: Op, constant: &Expr) -> Option<Expr> {
         }
         // MySQL converts the constant as if it were stored in the column, which may round it.
         EvalType::Decimal | EvalType::Real | EvalType::String if is_column(TypeCode::Year) => {
-            exact(value)?.to_i64().filter(|year| *year > 0).map(Expr::int)
+            // As a string, zero is the year 2000 unless it has four characters.
+            let is_short_text =
+                matches!(value, Datum::Bytes(text) if text.len() != 4 && text.contains(&b'0'));
+            match exact(value)?.to_i64()? {
+                0 if is_short_text => Some(Expr::int(2000)),
+                year => (year > 0).then(|| Expr::int(year)),
+            }
         }
         EvalType::Decimal | EvalType::String | EvalType::DateTime if is_column(TypeCode::Duration) => {
             let parsed = Duration::parse(&value.to_string(), to.fsp())

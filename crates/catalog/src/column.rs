@@ -198,6 +198,14 @@ impl ColumnInfo {
         self.literal_datum(text, context).unwrap_or(Datum::Null)
     }
 
+    /// The time zone in which index entries of a generated column are computed. If the definition is too old to name
+    /// one, it is that of the server.
+    #[doc(hidden)]
+    pub fn generated_time_zone(&self) -> TimeZone {
+        let named = self.generated_zone.as_deref().and_then(|name| TimeZone::parse(name).ok());
+        named.unwrap_or_else(TimeZone::system)
+    }
+
     /// Converts the text of a stored literal to this column's type.
     pub fn literal_datum(&self, text: Vec<u8>, context: &ConvertContext) -> Option<Datum> {
         if self.field_type.code == TypeCode::Bit {

@@ -95,7 +95,7 @@ impl TableSource {
                 value => values.push(value?),
             }
         }
-        let position = partition_map(&self.info)?.locate(&values, &ctx.time_zone);
+        let position = partition_map(&self.info)?.locate(&values, ctx.time_zone());
         let position = position.filter(|position| partitions.includes(*position));
         Ok(position.map(|position| info.definitions[position].id))
     }

@@ -15,6 +15,7 @@ mod branch;
 mod common_table;
 mod comparison;
 mod constant_rows;
+mod definition;
 mod dml;
 mod errors;
 mod expr;

@@ -45,7 +45,7 @@ pub struct PlannerSettings {
 impl PlannerSettings {
     /// Those of a statement that is planned with `vars`, and whose constants are folded in `eval`.
     pub fn new(vars: PlannerVars, eval: &EvalContext) -> Self {
-        // No `..`: a new field has to say whether plans depend on it.
+        // No `..`: a new field has to say whether plans depend on it. These are `Dependencies::PLAN_SETTINGS`.
         let EvalContext {
             ref time_zone,
             sql_mode,
@@ -61,7 +61,7 @@ impl PlannerSettings {
             ignore_errors: _,
             // It only ends a search early.
             clock: _,
-            // These are read when a plan runs; a plan for which the planner has read them is not cacheable.
+            // These are read when a plan runs. If the planner reads one, `plan::recorded` restricts the plan's reuse.
             now_micros: _,
             warnings: _,
             session: _,

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use tidewater_expr::internal::record;
 use tidewater_expr::{ColumnRef, Expr};
 use tidewater_parser::ast;
 use tidewater_plan::*;
@@ -49,15 +50,43 @@ pub struct ViewCheck {
 pub fn view_check(condition: &Expr, cx: &PlanContext<'_>) -> Result<Option<ViewCheck>, PlanError> {
     let Expr::Correlated { unique_id, slot, .. } = condition else { return Ok(None) };
     let binder = &mut Binder::new(cx);
-    let BoundViewCheck { working_table, query } =
-        binder.bind_view_check(tidewater_codec::TableId(unique_id.cast_signed()), *slot)?;
-    let root = plan_query(binder, query, Vec::new())?;
-    Ok(Some(ViewCheck { row: working_table, plan: finish(binder, root, Vec::new()) }))
+    let mut row = 0;
+    let plan = recorded(binder, |binder| {
+        let BoundViewCheck { working_table, query } =
+            binder.bind_view_check(tidewater_codec::TableId(unique_id.cast_signed()), *slot)?;
+        row = working_table;
+        let root = plan_query(binder, query, Vec::new())?;
+        Ok(finish(binder, root, Vec::new()))
+    })?;
+    Ok(Some(ViewCheck { row, plan }))
+}
+
+pub(crate) fn plan_with(binder: &mut Binder<'_>, statement: &ast::Statement) -> Result<Plan, PlanError> {
+    recorded(binder, |binder| plan_with_variables(binder, statement))
+}
+
+/// Restricts the reuse of a plan by what planning has read from the evaluation context. A template can be checked
+/// against each execution; other plans hold only under the same [`crate::PlannerSettings`].
+fn recorded<'a>(
+    binder: &mut Binder<'a>,
+    make: impl FnOnce(&mut Binder<'a>) -> Result<Plan, PlanError>,
+) -> Result<Plan, PlanError> {
+    let cx = binder.cx;
+    let (plan, reads) = record(cx.eval, || make(binder));
+    let mut plan = plan?;
+    match &mut binder.template {
+        Some(template) => {
+            plan.cacheable &= reads.are_comparable();
+            template.reads = reads;
+        }
+        None => plan.cacheable &= reads.are_plan_settings(),
+    }
+    Ok(plan)
 }
 
 /// Conditions take the values that variables have now. Where the statement turns out to change variables, it is planned
 /// again without.
-pub(crate) fn plan_with(binder: &mut Binder<'_>, statement: &ast::Statement) -> Result<Plan, PlanError> {
+fn plan_with_variables(binder: &mut Binder<'_>, statement: &ast::Statement) -> Result<Plan, PlanError> {
     let (cx, warned) = (binder.cx, binder.cx.eval.warnings.count());
     let plan = plan_statement(binder, statement);
     if !binder.variables.are_stale() {
@@ -139,7 +168,7 @@ fn search(
     output: Vec<ColumnRef>,
 ) -> Result<Arc<PhysicalPlan>, PlanError> {
     let cx = binder.cx;
-    let budget = Budget::new(&cx.vars, &*cx.eval.clock);
+    let budget = Budget::new(&cx.vars, cx.eval.clock_for_time_limit());
     let mut rules = RuleContext {
         eval: cx.eval,
         vars: &cx.vars,

@@ -5,12 +5,13 @@
 //! where that conversion is exact, under a [`Guard`] that later values must pass. Elsewhere the value goes into the
 //! plan.
 //!
-//! `computed` guards expressions of parameters and user variables, and `pages` adapts a plan to another `LIMIT`.
+//! `computed` guards expressions of parameters, and `pages` adapts a plan to another `LIMIT`.
 
 mod computed;
 mod pages;
 
 use tidewater_codec::{ColumnId, TableId};
+use tidewater_expr::internal::Reads;
 use tidewater_expr::{EvalContext, Expr};
 use tidewater_parser::ast;
 use tidewater_plan::{InsertSource, PhysicalPlan, ScanColumn, WriteTable};
@@ -50,8 +51,8 @@ pub enum ParameterOrigin {
 #[derive(Debug, Default)]
 pub struct ValueDependence {
     origin: ParameterOrigin,
-    /// The plan contains the value of one of [`Self::VARIABLES`].
-    pub(crate) reads_settings: bool,
+    /// What planning has read from the evaluation context.
+    pub(crate) reads: Reads,
     guards: Vec<(usize, Guard)>,
     /// The numbers of all `LIMIT` clauses. A parameter has its position and the value that it was planned with.
     limits: Vec<Option<(usize, Datum)>>,
@@ -169,9 +170,16 @@ impl ValueDependence {
             && self.passes_guards(values)
     }
 
-    /// Whether the plan suits the user variables of an execution, and the values that it computes from its parameters.
+    /// Whether the plan suits the date and the variables of an execution, and the values that it computes from its
+    /// parameters.
     pub fn admits_computed(&self, eval: &EvalContext) -> bool {
-        self.computed.admits(eval)
+        self.reads.hold_in(eval) && self.computed.admits(eval)
+    }
+
+    /// Whether the plan contains another date than that of this execution.
+    #[doc(hidden)]
+    pub fn is_of_another_day(&self, eval: &EvalContext) -> bool {
+        self.reads.is_of_another_day(eval)
     }
 
     /// Returns the `LIMIT` of these values, if [`Self::adapt`] gives a suitable plan for them.
@@ -204,9 +212,12 @@ impl ValueDependence {
         classes
     }
 
-    /// Returns the system variables, besides [`crate::PlannerSettings`], that must keep their values.
+    /// Returns the system variables, besides [`crate::PlannerSettings`], that a plan may depend on.
+    #[deprecated(
+        note = "call `admits_computed`, and compare the variables that `PlanContext::system_variable` returned"
+    )]
     pub fn variables(&self) -> &'static [&'static str] {
-        if self.reads_settings { Self::VARIABLES } else { &[] }
+        Self::VARIABLES
     }
 
     /// All variables that [`Self::variables`] can return.
@@ -231,11 +242,6 @@ impl ValueDependence {
         if self.replaces_literals() {
             self.computed.note_constants(comparison);
         }
-    }
-
-    /// Restricts the plan to the current type of a user variable.
-    pub(crate) fn note_user_variable(&mut self, name: String, eval: &EvalContext) {
-        self.computed.note_user_variable(name, eval);
     }
 
     /// The type of a parameter in the plan. It covers all literals of the same kind and scale.

@@ -94,7 +94,7 @@ impl Pruner {
             for range in &ranges {
                 let values = self.values.iter().map(|value| self.evaluate(value, &range.low, ctx));
                 let Some(values) = values.collect::<Option<Vec<_>>>() else { return all() };
-                if let Some(position) = map.locate(&values, &ctx.time_zone) {
+                if let Some(position) = map.locate(&values, ctx.time_zone()) {
                     marks[position] = true;
                 }
             }
@@ -154,13 +154,13 @@ fn mark_ranges(map: &PartitionMap, ranges: &[KeyRange], ctx: &EvalContext) -> Ve
     let mut marks = vec![false; map.count()];
     for range in ranges {
         if range.is_point() && range.low.len() == map.types().len() {
-            if let Some(position) = map.locate(&range.low, &ctx.time_zone) {
+            if let Some(position) = map.locate(&range.low, ctx.time_zone()) {
                 marks[position] = true;
             }
         } else if let Some(values) = few_integers(range, map) {
             for value in values {
                 marks.iter_mut().enumerate().for_each(|(position, mark)| {
-                    *mark |= map.locate(&[Datum::Int(value)], &ctx.time_zone) == Some(position);
+                    *mark |= map.locate(&[Datum::Int(value)], ctx.time_zone()) == Some(position);
                 });
             }
         } else {
@@ -248,7 +248,7 @@ fn after_clock_change(value: Datum, time: &Datum, column: &RangeColumn, ctx: &Ev
         return value;
     };
     let later = CLOCK_CHANGES.iter().rev().map(|change| seconds + change);
-    let mut again = later.filter(|later| ctx.time_zone.local_time(later * 1_000_000) <= *local);
+    let mut again = later.filter(|later| ctx.time_zone().local_time(later * 1_000_000) <= *local);
     again.next().map_or(value.clone(), Datum::Int)
 }
 

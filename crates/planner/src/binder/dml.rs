@@ -16,6 +16,7 @@ use tidewater_types::{ConvertContext, Datum, ErrorCode, EvalType, FieldType, Typ
 
 use super::assignments::{Assigned, AssignmentOrder};
 use super::common_table::Mentions;
+use super::definition::Settings;
 use super::insertable_view::Insertable;
 use super::on_duplicate::{DuplicateReads, further_columns, with_items};
 use super::scope::{Origin, column_text};
@@ -428,7 +429,7 @@ impl Binder<'_> {
     /// `mariadb-dump` writes such values and sets such a mode.
     fn refuse_generated_value(&self, info: &TableInfo, column: &ColumnInfo) -> Result<(), PlanError> {
         let error = generated(info, column);
-        if self.cx.eval.sql_mode.is_strict() {
+        if self.cx.eval.sql_mode().is_strict() {
             return Err(error);
         }
         self.cx.eval.warn(ErrorCode::NonDefaultValueForGeneratedColumn.number(), error.to_string());
@@ -453,7 +454,8 @@ impl Binder<'_> {
         if !enforced.is_empty() {
             let scope = Rc::new(self.row_scope(&source, 0));
             for check in enforced {
-                checks.push((check.name.as_str().into(), self.bind_text(&scope, &check.expr)?));
+                let condition = self.bind_table_expr(&scope, &check.expr, Settings::Statement, None)?;
+                checks.push((check.name.as_str().into(), condition));
             }
         }
         let mut copy_values = Vec::new();
@@ -476,7 +478,9 @@ impl Binder<'_> {
         let generated = info.columns.iter().filter(|column| column.is_generated());
         generated
             .map(|column| {
-                let value = Some(self.bind_text(&scope, &column.generated_expr)?);
+                let settings = Settings::of_column(&info, column);
+                let value =
+                    Some(self.bind_table_expr(&scope, &column.generated_expr, settings, Some(column))?);
                 Ok(Assignment { column: column.offset, value })
             })
             .collect()
@@ -526,10 +530,11 @@ impl Binder<'_> {
             }
             DefaultValue::Literal(text) => {
                 let context = ConvertContext {
-                    sql_mode: self.cx.eval.sql_mode,
+                    sql_mode: self.cx.eval.sql_mode(),
                     strict: false,
-                    time_zone: self.cx.eval.time_zone.clone(),
-                    now_micros: self.cx.eval.now_micros,
+                    time_zone: self.cx.eval.time_zone().clone(),
+                    // Only a TIME takes the current date, and this is a string.
+                    now_micros: 0,
                     warnings: Default::default(),
                     column: column.name.as_str().into(),
                     row: 1,

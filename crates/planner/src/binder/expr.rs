@@ -519,8 +519,8 @@ impl Binder<'_> {
                     }
                     (None, Some(name)) if to.binary => charset(name)?.bin_collation(),
                     (None, Some(name)) => self.cx.eval.default_collation(charset(name)?),
-                    (None, None) if to.binary => self.cx.eval.collation.charset().bin_collation(),
-                    (None, None) => self.cx.eval.collation,
+                    (None, None) if to.binary => self.cx.eval.collation().charset().bin_collation(),
+                    (None, None) => self.cx.eval.collation(),
                 };
                 let is_padded = collation == Collation::Binary && to.length.is_some();
                 let code = if is_padded { TypeCode::String } else { FieldType::string().code };

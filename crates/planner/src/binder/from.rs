@@ -15,7 +15,7 @@ use super::subquery::refers_to;
 use super::written::SourceNote;
 use super::{Binder, Env, OuterBlock, Scope, ScopeColumn};
 use crate::hints::AccessHints;
-use crate::logical::{ComputedColumn, DataSource, Join, Logical};
+use crate::logical::{DataSource, Join, Logical};
 use crate::storage::Storage;
 use crate::{PlanError, TableAccess};
 
@@ -237,32 +237,10 @@ impl Binder<'_> {
         if info.columns.iter().any(|column| column.is_virtual_generated()) {
             schema.extend(columns.iter().map(|(_, column)| column.clone()));
             exprs.extend(schema.iter().cloned().map(Expr::Column));
-            let shared = Rc::new(scope.clone());
-            // A generated column may be computed from one before it.
-            let mut before = std::collections::BTreeMap::new();
-            for (column, column_ref) in computed {
-                let mut expr = self.bind_text(&shared, &column.generated_expr)?;
-                crate::expr_tools::substitute(&mut expr, &before);
-                let expr = tidewater_expr::build_column_value(expr, column.field_type.clone());
-                before.insert(column_ref.unique_id, expr.clone());
-                if !column.hidden {
-                    indexable.push(ComputedColumn {
-                        offset: column.offset,
-                        column: column_ref.clone(),
-                        expr: expr.clone(),
-                    });
-                }
-                exprs.push(expr);
-                schema.push(column_ref);
-            }
-            for column in info.columns.iter().filter(|column| column.hidden && column.is_virtual_generated())
-            {
-                // While its index is added or dropped it may name columns that are not public.
-                let Ok(mut expr) = self.bind_text(&shared, &column.generated_expr) else { continue };
-                crate::expr_tools::substitute(&mut expr, &before);
-                let column_ref = self.new_column(column.generated_expr.clone(), column.field_type.clone());
-                indexable.push(ComputedColumn { offset: column.offset, column: column_ref, expr });
-            }
+            let bound = self.bind_virtual_columns(&info, &Rc::new(scope.clone()), &computed)?;
+            exprs.extend(bound.values);
+            schema.extend(computed.into_iter().map(|(_, column)| column));
+            indexable = bound.indexable;
         }
         let stored = columns.len();
         let is_unchanged = self.cx.stats.is_unchanged(info.id);

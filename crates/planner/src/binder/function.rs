@@ -1,7 +1,7 @@
 //! Function calls.
 
 use tidewater_catalog::ProgramKind;
-use tidewater_expr::{Expr, ExprError, FunctionDef, FunctionTraits, build_cast, function};
+use tidewater_expr::{Expr, ExprError, FunctionDef, build_cast, function};
 use tidewater_parser::ast;
 use tidewater_types::{Datum, EvalType, FieldType, IntervalUnit};
 
@@ -52,9 +52,9 @@ impl Binder<'_> {
             name => name,
         };
         let Some(def) = function(name).filter(|_| call.schema.is_none() && !self.is_shadowed(name)) else {
-            let services = self.cx.eval.services.as_ref().filter(|_| call.schema.is_none());
-            if let Some(function) = services.and_then(|services| services.extension_function(name)) {
-                self.cacheable = false;
+            if call.schema.is_none()
+                && let Some(function) = self.cx.eval.extension_function(name)
+            {
                 return Ok(function.build(args, self.cx.eval)?);
             }
             self.variables.calls_function = true;
@@ -86,15 +86,11 @@ impl Binder<'_> {
 
     /// Builds a call, and records whether later executions can use it.
     fn call_for_reuse(&mut self, name: &str, def: &FunctionDef, args: Vec<Expr>) -> Result<Expr, PlanError> {
-        let changing = FunctionTraits::VOLATILE | FunctionTraits::SESSION;
-        let Some(template) = &mut self.template else {
-            self.cacheable &= !def.traits.intersects(changing | FunctionTraits::SETTINGS);
+        // Such a call may keep state in the plan, as RAND(seed) does. What calls read is recorded when they read it.
+        self.cacheable &= def.is_deterministic() || args.is_empty();
+        if self.template.is_none() {
             return self.call(name, args);
-        };
-        template.reads_settings |= def.traits.contains(FunctionTraits::SETTINGS);
-        // These keep no state in the plan, and read nothing of the session when they are folded.
-        let is_stateless =
-            matches!((def.name, args.len()), ("uuid" | "rand" | "last_insert_id", 0) | ("unix_timestamp", 1));
+        }
         // Some functions derive their type from the value of a constant.
         let literal_type = match args.iter().any(|arg| arg.contains(&Expr::is_implicit_parameter)) {
             true => {
@@ -107,8 +103,7 @@ impl Binder<'_> {
         if let Some(parameter) = call.to_implicit_parameter() {
             return Ok(parameter);
         }
-        self.cacheable &= (is_stateless || !def.traits.intersects(changing))
-            && literal_type.is_none_or(|own| own == *call.field_type_ref());
+        self.cacheable &= literal_type.is_none_or(|own| own == *call.field_type_ref());
         Ok(call)
     }
 

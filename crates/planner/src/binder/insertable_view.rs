@@ -81,7 +81,7 @@ impl Binder<'_> {
             }
         }
         // A trigger may supply a missing value, and a query may return no rows.
-        let needs_defaults = self.cx.eval.sql_mode.is_strict()
+        let needs_defaults = self.cx.eval.sql_mode().is_strict()
             && !insert.ignore
             && named.triggers.is_empty()
             && matches!(insert.source, ast::InsertSource::Values(_));

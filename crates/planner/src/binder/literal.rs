@@ -26,15 +26,15 @@ impl Binder<'_> {
             ast::Literal::String(string) => {
                 let (collation, value) = match &string.charset {
                     // The text of such a client is not converted, and may contain any bytes.
-                    Some(name) if self.cx.eval.client_charset.is_utf8() => {
+                    Some(name) if self.cx.eval.client_charset().is_utf8() => {
                         self.introduced(&string.value, name)?
                     }
                     Some(name) => {
                         // The client's bytes are read anew.
-                        let sent = self.cx.eval.client_charset.encode(&string.value);
+                        let sent = self.cx.eval.client_charset().encode(&string.value);
                         self.introduced(&sent, name)?
                     }
-                    None => (self.cx.eval.collation, self.connection_text(&string.value)),
+                    None => (self.cx.eval.collation(), self.connection_text(&string.value)),
                 };
                 string_literal(value, collation)
             }
@@ -80,7 +80,7 @@ impl Binder<'_> {
 
     /// A string of the statement in `character_set_connection`.
     fn connection_text(&self, text: &[u8]) -> Vec<u8> {
-        let (client, connection) = (self.cx.eval.client_charset, self.cx.eval.collation.charset());
+        let (client, connection) = (self.cx.eval.client_charset(), self.cx.eval.collation().charset());
         match client.convert(text, connection) {
             Ok(text) if !connection.is_unicode() => text.into_owned(),
             // Between quotes drivers write binary values as they are.

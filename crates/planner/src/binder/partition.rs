@@ -9,6 +9,7 @@ use tidewater_parser::ast;
 use tidewater_plan::TableSource;
 use tidewater_plan::{Partitions, PartitionsLeft};
 
+use super::definition::Settings;
 use super::{Binder, Env};
 use crate::PlanError;
 
@@ -29,7 +30,7 @@ impl Binder<'_> {
             let name = info.expr.strip_prefix('`').and_then(|rest| rest.strip_suffix('`'));
             return match name.filter(|name| !name.contains('`')).and_then(column) {
                 Some(column) => Ok(vec![column]),
-                None => Ok(vec![self.bind_text(&scope, &info.expr)?]),
+                None => Ok(vec![self.bind_table_expr(&scope, &info.expr, Settings::Statement, None)?]),
             };
         }
         let unknown =

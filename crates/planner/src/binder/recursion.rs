@@ -190,11 +190,8 @@ impl Binder<'_> {
     }
 
     fn rounds_max(&mut self) -> u64 {
-        match &mut self.template {
-            // The first rows decide the widths of the columns.
-            Some(template) if template.ignores_lengths(self.cx.param_types) => template.reads_settings = true,
-            _ => self.cacheable = false,
-        }
+        // The first rows decide the widths of the columns.
+        self.cacheable &= self.template.as_ref().is_some_and(|own| own.ignores_lengths(self.cx.param_types));
         match (self.cx.system_variable)(None, "cte_max_recursion_depth") {
             Some((Datum::Int(rounds), _)) => u64::try_from(rounds).unwrap_or(0),
             Some((Datum::UInt(rounds), _)) => rounds,

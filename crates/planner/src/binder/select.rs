@@ -107,7 +107,7 @@ impl Binder<'_> {
                 Rc::make_mut(&mut env.scope).make_nullable();
                 items = self.expand_items(select, &env.scope)?;
             }
-            grouping = Some(Grouping::new(&keys, &env.plan, self.cx.eval.sql_mode));
+            grouping = Some(Grouping::new(&keys, &env.plan, self.cx.eval.sql_mode()));
             rollup = kept.map(|kept| Rc::new(Rollup { keys, kept }));
         }
         let env_aggregates = grouped.then_some(aggregates.as_slice());
@@ -238,7 +238,7 @@ impl Binder<'_> {
         // A subquery that is repeated in ORDER BY has a result column of its own there.
         let repeats_subquery = order_by.iter().any(|item| has_subquery(&item.expr))
             && items.iter().filter_map(Item::ast).any(has_subquery);
-        let checks_order = self.cx.eval.sql_mode.contains(SqlMode::ONLY_FULL_GROUP_BY) && !repeats_subquery;
+        let checks_order = self.cx.eval.sql_mode().contains(SqlMode::ONLY_FULL_GROUP_BY) && !repeats_subquery;
         self.last_ungrouped_scope = (!grouped).then_some(input);
         self.project(plan, exprs, columns, by, select.distinct, checks_order).map_err(|error| match error {
             PlanError::OrderNotSelected { position, .. }

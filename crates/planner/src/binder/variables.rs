@@ -46,10 +46,6 @@ impl Binder<'_> {
         let text = self.bind_literal(&ast::Literal::String(ast::StringLiteral::new(name)))?;
         let (read, name) = (self.call("getvar", vec![text])?, name.to_lowercase());
         if !env.is_condition() || self.variables.may_change(&name) {
-            match &mut self.template {
-                Some(template) => template.note_user_variable(name, self.cx.eval),
-                None => self.cacheable = false,
-            }
             return Ok(read);
         }
         self.variables.settled.insert(name);
@@ -124,7 +120,6 @@ impl Binder<'_> {
 
     /// The value that an expression has now.
     pub(super) fn settle(&mut self, expr: Expr) -> Result<Expr, PlanError> {
-        self.cacheable = false;
         let value = expr.eval_datum(self.cx.eval)?;
         let is_text = expr.field_type_ref().is_string() && !value.is_null();
         let literal = Expr::Literal { value, field_type: expr.field_type() };

@@ -6,12 +6,12 @@
 use tidewater_catalog::IndexInfo;
 use tidewater_expr::Expr;
 use tidewater_plan::ScanColumn;
-use tidewater_types::{EvalType, TypeCode, deeper};
+use tidewater_types::{EvalType, deeper};
 
 use super::access::scan_direction;
 use super::paths::{Path, key_of};
 use super::{Optimizer, Required};
-use crate::expr_tools::{as_call, same, visit};
+use crate::expr_tools::{as_call, same};
 use crate::logical::{ComputedColumn, DataSource};
 
 impl Optimizer<'_> {
@@ -27,9 +27,7 @@ impl Optimizer<'_> {
             source.conditions.iter().any(|own| same(own, &part))
         };
         let key = key_of(source, index);
-        let applies = !key.is_empty()
-            && !depends_on_zone(condition)
-            && condition.operands("and").into_iter().all(is_said);
+        let applies = !key.is_empty() && condition.operands("and").into_iter().all(is_said);
         applies.then(|| self.path(source, Some(index.clone()), key, false))
     }
 
@@ -76,25 +74,13 @@ pub(super) fn sorted_column(source: &DataSource, expr: &Expr) -> Option<u64> {
         .map(|own| own.column.unique_id)
 }
 
-/// Whether this session computes the value that the writer put into the index.
+/// Whether the index holds the value of the expression unchanged.
 fn is_as_indexed(computed: &ComputedColumn) -> bool {
     let (value, column) = (computed.expr.field_type_ref(), &computed.column.field_type);
     // An expression may have more digits than the column keeps.
     let is_rounded = matches!(value.eval_type(), EvalType::Real | EvalType::Decimal)
         && !matches!(&computed.expr, Expr::Function(call) if call.function.name == "column_value");
-    !depends_on_zone(&computed.expr)
-        && !is_rounded
-        && !computed.expr.is_constant()
-        && value.eval_type() == column.eval_type()
-}
-
-pub(super) fn depends_on_zone(expr: &Expr) -> bool {
-    let mut depends = false;
-    visit(expr, &mut |part| {
-        depends |= part.field_type_ref().code == TypeCode::Timestamp
-            || ["from_unixtime", "unix_timestamp"].iter().any(|name| part.as_call(name).is_some());
-    });
-    depends
+    !is_rounded && !computed.expr.is_constant() && value.eval_type() == column.eval_type()
 }
 
 /// Replaces the columns' expressions by the columns; says whether there were any.

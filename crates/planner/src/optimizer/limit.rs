@@ -118,7 +118,7 @@ impl Optimizer<'_> {
             let keys: Vec<_> = by[..length].iter().map(|item| &item.expr).collect();
             // Equal local TIMESTAMPs lie apart in an index where clocks are set back.
             let sorts = keys.iter().all(|key| key.field_type_ref().code != TypeCode::Timestamp)
-                || self.eval.time_zone.has_one_offset();
+                || self.eval.time_zone().has_one_offset();
             let rows = wanted as f64 + all / self.estimator.group_rows(&keys, all).max(1.0);
             let order = Required::ordered(&by[..length]).map(|order| order.taking(Some(rows)));
             let Some(order) = order.filter(|order| sorts && can_order(child, order)) else { continue };

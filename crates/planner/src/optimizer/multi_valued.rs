@@ -7,7 +7,6 @@ use tidewater_plan::ScanColumn;
 use tidewater_types::{Datum, JsonType};
 
 use super::Optimizer;
-use super::computed::depends_on_zone;
 use super::paths::{Path, key_of};
 use crate::expr_tools::{as_call, call, same};
 use crate::logical::{ComputedColumn, DataSource};
@@ -16,8 +15,7 @@ impl Optimizer<'_> {
     /// `None` unless a condition asks for an element: rows with empty arrays have no entries.
     pub(super) fn multi_valued_path(&self, source: &DataSource, index: &IndexInfo) -> Option<Path> {
         let part = index.columns.iter().find(|part| source.table.info.columns[part.offset].is_array)?;
-        let array =
-            source.computed.iter().find(|own| own.offset == part.offset && !depends_on_zone(&own.expr))?;
+        let array = source.computed.iter().find(|own| own.offset == part.offset)?;
         let any_of = |condition: &Expr| {
             condition.operands("or").into_iter().map(|one| elements(one, array)).collect::<Option<Vec<_>>>()
         };

@@ -1,4 +1,4 @@
-//! The conditions under which an expression of parameters or user variables can be reused.
+//! The conditions under which an expression of parameters can be reused.
 
 use tidewater_expr::{EvalContext, Expr};
 use tidewater_types::{EvalType, FieldType, TypeCode, deeper};
@@ -9,8 +9,6 @@ use crate::expr_tools::visit;
 pub(super) struct Computed {
     /// The constant expressions of parameters. With literals they are folded, and so warn once instead of for each row.
     constants: Vec<Expr>,
-    /// The user variables that are read, each with the type that it had.
-    user_variables: Vec<(String, Option<FieldType>)>,
 }
 
 impl Computed {
@@ -40,17 +38,9 @@ impl Computed {
         }
     }
 
-    pub(super) fn note_user_variable(&mut self, name: String, eval: &EvalContext) {
-        if self.user_variables.iter().all(|(known, _)| *known != name) {
-            let field_type = type_of_variable(&name, eval);
-            self.user_variables.push((name, field_type));
-        }
-    }
-
     #[inline]
     pub(super) fn admits(&self, eval: &EvalContext) -> bool {
         self.constants.iter().all(|constant| is_quiet(constant, eval))
-            && self.user_variables.iter().all(|(name, planned)| type_of_variable(name, eval) == *planned)
     }
 }
 
@@ -64,12 +54,6 @@ fn is_quiet(constant: &Expr, eval: &EvalContext) -> bool {
 /// Whether an expression computes something from a parameter that replaces a literal.
 pub(crate) fn is_computed(expr: &Expr) -> bool {
     matches!(expr, Expr::Function(_)) && expr.contains(&is_replaced_literal)
-}
-
-/// The length of a string does not affect the type with which it is read.
-fn type_of_variable(name: &str, eval: &EvalContext) -> Option<FieldType> {
-    let own = eval.user_vars.lock().get(name)?.1.clone();
-    Some(if own.has_charset() { FieldType { length: 0, ..own } } else { own })
 }
 
 /// Whether the conversion of a number cannot warn.

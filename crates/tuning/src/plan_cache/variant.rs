@@ -3,7 +3,7 @@
 //! The plan is optimized for the values of its first execution, and serves others of similar selectivity. Parameters
 //! rule out some rewrites, so it is kept only if planning with literals arrives at the same operators and columns.
 
-use std::cell::Cell;
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,12 +35,14 @@ pub(super) struct Variant<A> {
     pub(super) class: Option<Vec<u8>>,
     /// The scanned tables, and whether the transaction had written to each.
     written: Vec<(TableId, bool)>,
-    /// The variables that functions have read, with their values.
-    settings: Vec<(&'static str, String)>,
+    settings: Settings,
     /// The error is the reason to plan each execution.
     plan: Result<CachedPlan<A>, &'static str>,
     pub(super) bytes: usize,
 }
+
+/// The system variables that the planner has looked up, with their values.
+type Settings = Vec<(String, String)>;
 
 struct CachedPlan<A> {
     plan: KeptPlan,
@@ -59,7 +61,7 @@ impl<A: Clone> Variant<A> {
         schema: &Arc<InfoSchema>,
     ) -> Option<Self> {
         let session = input.session;
-        let (plan, dependence) = plan_generic(input, id, statement, schema).ok()?;
+        let (plan, dependence, settings) = plan_generic(input, id, statement, schema).ok()?;
         // Such values are rare, and their variant would not admit them either.
         if !dependence.admits_computed(input.eval) {
             return None;
@@ -76,11 +78,10 @@ impl<A: Clone> Variant<A> {
         input.eval.check_killed().ok()?;
         // A lookup by unique keys is the best plan for all values.
         let has_class = rejection.is_some() || !scanned.is_empty();
-        let setting = |name: &&'static str| (*name, session.vars().by_name(name).to_owned());
         Some(Self {
             class: has_class.then(|| dependence.selectivity(session.statistics(), input.eval)),
             written: scanned.iter().map(|table| (*table, session.has_own_rows(*table))).collect(),
-            settings: dependence.variables().iter().map(setting).collect(),
+            settings,
             bytes: operator_bytes(&plan.root)
                 + statement.to_string().len() * BYTES_PER_TEXT_BYTE
                 + dependence.constant_bytes(),
@@ -152,11 +153,10 @@ fn plan_generic(
     id: StatementKey,
     statement: &Statement,
     schema: &InfoSchema,
-) -> Result<(Plan, ValueDependence), PlanError> {
-    let (quiet, reads_variables) = (input.quiet_eval(), Cell::new(false));
-    // Another session may have another value.
+) -> Result<(Plan, ValueDependence, Settings), PlanError> {
+    let (quiet, settings) = (input.quiet_eval(), RefCell::new(Settings::new()));
     let system_variable = &|scope, name: &str| {
-        reads_variables.set(reads_variables.get() || !ValueDependence::VARIABLES.contains(&name));
+        settings.borrow_mut().push((name.to_owned(), input.session.vars().by_name(name).to_owned()));
         input.session.system_variable(scope, name)
     };
     let origin =
@@ -166,9 +166,10 @@ fn plan_generic(
         planner::plan_template(statement, origin, &PlanContext { eval: &quiet, vars, system_variable, ..cx })
     })?;
     // Virtual tables take their filters from literals, and a cached plan would not repeat the warnings.
-    plan.cacheable &=
-        !reads_variables.get() && !plan.traits.reads_virtual_tables && quiet.warnings.count() == 0;
-    Ok((plan, dependence))
+    plan.cacheable &= !plan.traits.reads_virtual_tables && quiet.warnings.count() == 0;
+    // A statement that shows a variable is planned for each execution, whatever the value is.
+    let settings = if plan.cacheable { settings.take() } else { Settings::new() };
+    Ok((plan, dependence, settings))
 }
 
 fn matches_literal_plan(

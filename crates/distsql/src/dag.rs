@@ -9,6 +9,7 @@ use tidewater_catalog::{
 use tidewater_codec::datum;
 use tidewater_columnar::replica::{FLAG_ANY_ORDER, FLAG_COLUMNAR, SEARCH_WIDTH_SHIFT};
 use tidewater_executor::ExecContext;
+use tidewater_expr::internal::Dependencies;
 use tidewater_expr::{Expr, pushdown};
 use tidewater_plan::{CopNode, CopOp, IndexScan, PushdownTarget, ScanColumn, SortItem, TableScan};
 use tidewater_proto::tipb;
@@ -37,8 +38,8 @@ pub struct DagBuilder<'a> {
     output: Vec<FieldType>,
     /// The type of the last executor's first column.
     first: FieldType,
-    /// There is a TIME in one of the expressions.
-    has_duration: bool,
+    /// One of the expressions depends on the current date.
+    reads_date: bool,
     columnar_flags: u64,
 }
 
@@ -122,7 +123,7 @@ impl<'a> DagBuilder<'a> {
             summaries: Summaries::Omit,
             output,
             first,
-            has_duration: false,
+            reads_date: false,
             columnar_flags: columnar_flags(scan_plan),
         })
     }
@@ -192,7 +193,7 @@ impl<'a> DagBuilder<'a> {
             summaries: Summaries::Omit,
             output,
             first,
-            has_duration: false,
+            reads_date: false,
             columnar_flags: 0,
         };
         builder.pick(scan, &listed)?;
@@ -245,7 +246,7 @@ impl<'a> DagBuilder<'a> {
     /// Adds the steps above the scan.
     pub fn steps(mut self, nodes: &[CopNode]) -> Result<Self, ReadError> {
         for node in nodes {
-            self.has_duration |= has_duration(&node.op);
+            self.reads_date |= reads_date(&node.op);
             let mut executor = self.step(&node.op)?;
             executor.executor_id = node.base.id.to_string();
             self.executors.push(executor);
@@ -367,8 +368,8 @@ impl<'a> DagBuilder<'a> {
             PushdownTarget::Tidewater => tipb::DagRequest {
                 time_zone_name: eval.time_zone.name().to_owned(),
                 sql_mode: eval.sql_mode.bits(),
-                // Only a TIME that becomes a date asks for today.
-                now_micros: if self.has_duration { eval.now_micros } else { 0 },
+                // Without it, equal requests of different statements share cached responses.
+                now_micros: if self.reads_date { eval.now_micros } else { 0 },
                 own_dialect: true,
                 output_offsets: if rows_only { vec![0] } else { Vec::new() },
                 ..dag
@@ -398,7 +399,7 @@ impl DagBuilder<'_> {
             |wanted: &[tipb::ExecType]| self.executors.iter().any(|executor| wanted.contains(&executor.tp()));
         use tipb::ExecType as T;
         self.summaries == Summaries::Omit
-            && !(self.has_duration && self.protocol.target == PushdownTarget::Tidewater)
+            && !(self.reads_date && self.protocol.target == PushdownTarget::Tidewater)
             && is(&[T::TypeSelection, T::TypeAggregation, T::TypeStreamAgg, T::TypeTopN])
             && !is(&[T::TypeLimit])
     }
@@ -426,21 +427,20 @@ fn columnar_flags(scan: &TableScan) -> u64 {
     }
 }
 
-/// Whether a TIME occurs in the expressions of a step.
-fn has_duration(op: &CopOp) -> bool {
+/// Whether an expression of a step depends on the current date.
+fn reads_date(op: &CopOp) -> bool {
     match op {
-        CopOp::Selection(exprs) | CopOp::Projection(exprs) => exprs.iter().any(is_of_duration),
+        CopOp::Selection(exprs) | CopOp::Projection(exprs) => exprs.iter().any(depends_on_date),
         CopOp::Aggregation { aggregates, group_by, .. } => {
-            group_by.iter().chain(aggregates.iter().flat_map(|call| call.inputs())).any(is_of_duration)
+            group_by.iter().chain(aggregates.iter().flat_map(|call| call.inputs())).any(depends_on_date)
         }
-        CopOp::TopN { by, .. } => by.iter().any(|item| is_of_duration(&item.expr)),
+        CopOp::TopN { by, .. } => by.iter().any(|item| depends_on_date(&item.expr)),
         CopOp::Limit(_) | CopOp::Sample { .. } => false,
     }
 }
 
-fn is_of_duration(expr: &Expr) -> bool {
-    expr.field_type_ref().code == TypeCode::Duration
-        || matches!(expr, Expr::Function(call) if call.args.iter().any(is_of_duration))
+fn depends_on_date(expr: &Expr) -> bool {
+    Dependencies::of(expr).contains(Dependencies::DATE)
 }
 
 /// Says in which encoding the answers are to come.

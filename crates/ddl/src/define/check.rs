@@ -1,6 +1,7 @@
 //! CHECK constraints, checked as MySQL checks them.
 
 use tidewater_catalog::{CheckInfo, CiName, SchemaState, TableInfo};
+use tidewater_expr::FunctionDef;
 use tidewater_parser::ast::{BinaryOp, CheckConstraint, Expr, Literal, UnaryOp};
 use tidewater_types::{ErrorCode, SqlError, SqlMode, Time, TimeError, TypeCode};
 
@@ -8,34 +9,8 @@ use super::check_text::Condition;
 use super::column::check_identifier;
 use crate::error::{DdlError, reject};
 
-/// Functions that depend on the time, the client or chance.
-pub(super) const VOLATILE: &[&str] = &[
-    "connection_id",
-    "curdate",
-    "current_date",
-    "current_role",
-    "current_time",
-    "current_timestamp",
-    "current_user",
-    "curtime",
-    "database",
-    "localtime",
-    "localtimestamp",
-    "now",
-    "rand",
-    "random_bytes",
-    "schema",
-    "session_user",
-    "sysdate",
-    "system_user",
-    "unix_timestamp",
-    "user",
-    "utc_date",
-    "utc_time",
-    "utc_timestamp",
-    "uuid",
-    "uuid_short",
-];
+/// Functions of the session that MySQL or TiDB accept nevertheless.
+const TOLERATED: &[&str] = &["tidb_parse_tso", "validate_password_strength"];
 
 /// Functions that are true or false.
 const BOOLEAN: &[&str] = &[
@@ -210,7 +185,8 @@ pub(crate) fn refuse(code: ErrorCode, args: &[&dyn std::fmt::Display]) -> DdlErr
 /// Whether a function's value depends on more than its arguments, as that of any stored function may.
 pub(super) fn is_disallowed(call: &tidewater_parser::ast::FunctionCall) -> bool {
     let name = call.name.to_ascii_lowercase();
-    [VOLATILE, super::default_expression::DISALLOWED].iter().any(|names| names.contains(&name.as_str()))
+    let is_pure = |function: &FunctionDef| function.is_pushable() || TOLERATED.contains(&function.name);
+    super::default_expression::DISALLOWED.contains(&name.as_str())
         || call.schema.is_some()
-        || tidewater_expr::function(&name).is_none()
+        || !tidewater_expr::function(&name).is_some_and(is_pure)
 }

@@ -40,8 +40,7 @@ fn check_node(column: &CiName, expr: &Expr) -> Result<(), DdlError> {
     match expr {
         Expr::Function(call) => {
             let name = call.name.to_ascii_lowercase();
-            let is_built_in =
-                tidewater_expr::function(&name).is_some() || super::check::VOLATILE.contains(&name.as_str());
+            let is_built_in = tidewater_expr::function(&name).is_some();
             if DISALLOWED.contains(&name.as_str()) || call.schema.is_some() || !is_built_in {
                 return Err(disallowed(&name));
             }

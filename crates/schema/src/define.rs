@@ -23,6 +23,7 @@ use crate::reload::reload_system_table;
 use crate::rename::rename_table;
 use crate::sequence::{alter_sequence, create_sequence, drop_sequence};
 use crate::view::create_view;
+use crate::week_mode::with_week_mode;
 
 /// How often a statement is planned because others change the same tables.
 const PLANS_MAX: u32 = 256;
@@ -67,6 +68,8 @@ pub fn define<'a>(
     sql: &'a str,
 ) -> BoxFuture<'a, Result<Outcome, SqlError>> {
     Box::pin(async move {
+        let explicit = with_week_mode(statement, cx.eval.default_week_format).map(Box::new);
+        let statement = explicit.as_deref().unwrap_or(statement);
         if let Statement::AlterTable(alter) = statement
             && let Some(command) = command_of(cx, &alter.table, &alter.actions, sql)?
         {

@@ -61,6 +61,7 @@ mod testing;
 mod ttl;
 mod view;
 mod view_text;
+mod week_mode;
 
 pub use admin::{check_admin, run_admin};
 pub use bulk_target::{BulkTarget, IfMissing};

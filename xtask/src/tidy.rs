@@ -1,6 +1,7 @@
 //! `cargo xtask tidy`: what a machine can see of our habits, a machine reports.
 
 mod calls;
+mod context_reads;
 mod floors;
 mod links;
 mod strays;
@@ -18,7 +19,9 @@ pub fn run() -> anyhow::Result<()> {
     let mut findings = Vec::new();
     findings.extend(floors::check(&root)?);
     findings.extend(crate_papers(&root)?);
-    findings.extend(calls::check(&sources::rust_files(&root)));
+    let sources = sources::rust_files(&root);
+    findings.extend(calls::check(&sources));
+    findings.extend(context_reads::check(&sources));
     findings.extend(links::check(&root)?);
     findings.extend(strays::check(&root));
     if findings.is_empty() {

@@ -2,6 +2,7 @@
 
 mod aggregates;
 mod cases;
+mod dependencies;
 mod long_columns;
 mod notation;
 mod properties;

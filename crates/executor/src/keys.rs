@@ -45,6 +45,8 @@ pub(crate) enum KeyKind {
     MixedInt,
     /// Floating point, compared as `f64`.
     Real,
+    /// Floating point, where 0.0 and -0.0 differ.
+    RealBits,
     /// Decimal, brought to this scale.
     Decimal(i32),
     /// Strings under a collation.
@@ -65,10 +67,11 @@ impl KeyKind {
         }
     }
 
-    /// Tells apart values that only compare equal, such as 'a' and 'A', or JSON's 1 and 1.0.
+    /// Tells apart values that only compare equal, such as 'a' and 'A', 0.0 and -0.0, or JSON's 1 and 1.0.
     pub(crate) fn exact(field_type: &FieldType) -> KeyKind {
         match KeyKind::of(field_type) {
             KeyKind::Text(_) | KeyKind::Json => KeyKind::Text(Collation::Binary),
+            KeyKind::Real => KeyKind::RealBits,
             kind => kind,
         }
     }
@@ -442,6 +445,7 @@ impl<'a> Column<'a> {
             out.push(0);
             return;
         }
+        let bits = |value: f64| if *kind == KeyKind::RealBits { value.to_bits() } else { real_bits(value) };
         match self {
             Column::Int(array) => {
                 // A negative signed value equals no unsigned one.
@@ -455,11 +459,11 @@ impl<'a> Column<'a> {
             }
             Column::Float(array) => {
                 out.push(1);
-                out.extend_from_slice(&real_bits(f64::from(array.value(row))).to_le_bytes());
+                out.extend_from_slice(&bits(f64::from(array.value(row))).to_le_bytes());
             }
             Column::Double(array) => {
                 out.push(1);
-                out.extend_from_slice(&real_bits(array.value(row)).to_le_bytes());
+                out.extend_from_slice(&bits(array.value(row)).to_le_bytes());
             }
             Column::Decimal(array, scale) => {
                 let target = if let KeyKind::Decimal(target) = kind { *target } else { *scale };

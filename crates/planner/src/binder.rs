@@ -33,6 +33,7 @@ mod outer_aggregate;
 mod partition;
 mod query;
 mod recursion;
+mod result_type;
 mod rollup;
 mod row_query;
 mod scope;
@@ -84,6 +85,7 @@ pub(crate) struct Binder<'a> {
     next_id: u64,
     /// Slots of outer columns that inner plans read, by column id.
     slots: BTreeMap<u64, usize>,
+    computed: result_type::ComputedColumns,
     /// The query blocks around the current one, innermost last.
     outer: Vec<OuterBlock>,
     /// The tables before the one that is bound in this FROM clause, which LATERAL shows.
@@ -181,6 +183,7 @@ impl<'a> Binder<'a> {
             cx,
             next_id: 1,
             slots: BTreeMap::new(),
+            computed: Default::default(),
             outer: Vec::new(),
             beside: Vec::new(),
             common_tables: Vec::new(),
@@ -243,7 +246,8 @@ impl<'a> Binder<'a> {
 
     fn call(&self, name: &str, args: Vec<Expr>) -> Result<Expr, PlanError> {
         self.check_call(name, &args)?;
-        let expr = crate::expr_tools::call(name, args, self.cx.eval)?;
+        let expr =
+            self.computed.build_call(args, |args| crate::expr_tools::call(name, args, self.cx.eval))?;
         // These three mostly read a value, and are no reason to run a subquery again.
         if let Expr::Function(call) = &expr
             && !call.function.is_deterministic()

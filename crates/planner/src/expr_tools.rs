@@ -5,11 +5,12 @@ use std::hash::{BuildHasher, Hash, Hasher};
 
 use foldhash::HashMap;
 use foldhash::fast::FixedState;
-use tidewater_expr::{ColumnRef, EvalContext, Expr, build_cast, build_function};
+use tidewater_expr::{EvalContext, Expr, build_function};
 use tidewater_plan::SortItem;
-use tidewater_types::{Collation, Datum, FieldType, deeper};
+use tidewater_types::{Datum, FieldType, deeper};
 
 use crate::PlanError;
+use crate::equality::is_same_constant;
 
 /// Calls `visit` for the expression and all within.
 pub(crate) fn visit(expr: &Expr, visitor: &mut impl FnMut(&Expr)) {
@@ -184,23 +185,6 @@ pub(crate) fn never_fails(expr: &Expr) -> bool {
     }
 }
 
-/// Whether the values of a column that fall into one group cannot be told apart. Texts that are equal may still differ,
-/// as 'a' and 'A' do, and so do 0.0 and -0.0.
-pub(crate) fn groups_identical_values(column: &ColumnRef) -> bool {
-    use tidewater_types::TypeCode::{Date, DateTime, NewDecimal};
-    column.field_type.is_integer() || matches!(column.field_type.code, NewDecimal | Date | DateTime)
-}
-
-/// A text in the collation of the comparison that it is a side of. It can then be grouped, looked up or compared anew,
-/// also beside a constant, which loses its claim on the collation when it is folded.
-pub(crate) fn in_collation(side: Expr, collation: Collation) -> Expr {
-    let own = side.field_type_ref();
-    if !own.is_string() || own.collation == collation {
-        return side;
-    }
-    build_cast(side, FieldType::string().with_collation(collation))
-}
-
 /// An integer constant.
 pub(crate) fn int_literal(value: i64) -> Expr {
     Expr::Literal { value: Datum::Int(value), field_type: FieldType::int().not_null() }
@@ -211,7 +195,7 @@ pub(crate) fn same(a: &Expr, b: &Expr) -> bool {
     match (a, b) {
         (Expr::Column(a), Expr::Column(b)) => a.unique_id == b.unique_id,
         (Expr::Literal { value: a, field_type: at }, Expr::Literal { value: b, field_type: bt }) => {
-            a == b && at.code == bt.code && at.collation == bt.collation
+            is_same_constant((a, at), (b, bt))
         }
         (Expr::Parameter { index: a, .. }, Expr::Parameter { index: b, .. }) => a == b,
         (Expr::Correlated { unique_id: a, .. }, Expr::Correlated { unique_id: b, .. }) => a == b,
@@ -329,37 +313,4 @@ pub(crate) fn truth(expr: &Expr) -> Option<bool> {
         Expr::Literal { value: Datum::UInt(value), .. } => Some(*value != 0),
         _ => None,
     }
-}
-
-/// Columns that the conditions make equal to each other, by their ids. They are of one type and collation, so
-/// that equal means equal.
-pub(crate) fn equal_columns<'e>(
-    conditions: impl IntoIterator<Item = &'e Expr>,
-) -> Vec<BTreeMap<u64, ColumnRef>> {
-    let mut classes: Vec<BTreeMap<u64, ColumnRef>> = Vec::new();
-    for condition in conditions {
-        let Some(("eq", [Expr::Column(left), Expr::Column(right)])) = as_call(condition) else {
-            continue;
-        };
-        let is_number = |column: &ColumnRef| {
-            use tidewater_types::TypeCode::{Int24, Long, LongLong, Short, Tiny};
-            matches!(column.field_type.code, Tiny | Short | Int24 | Long | LongLong)
-        };
-        if (left.field_type.code != right.field_type.code && !(is_number(left) && is_number(right)))
-            || left.field_type.is_unsigned() != right.field_type.is_unsigned()
-            || left.field_type.collation != right.field_type.collation
-        {
-            continue;
-        }
-        let mut class = BTreeMap::from([(left.unique_id, left.clone()), (right.unique_id, right.clone())]);
-        classes.retain_mut(|other| {
-            let is_apart = !other.contains_key(&left.unique_id) && !other.contains_key(&right.unique_id);
-            if !is_apart {
-                class.append(other);
-            }
-            is_apart
-        });
-        classes.push(class);
-    }
-    classes
 }

@@ -6,7 +6,7 @@
 //! # Invariants
 //! * **The planner never does I/O** and never waits. Equal inputs give equal plans, unless a search runs out of time
 //!   ([`PlannerVars::search_time_ms`]).
-//! * **A rule changes cost, never results.**
+//! * **A rule changes cost, never results.** Whether equal values may stand in for each other is decided in `equality`.
 //! * **Plans are values**: nothing touches a plan after `plan` returned it, so a plan cache may share it.
 //! * **Expressions in a plan are resolved**: a column's `index` is its position in the input of the node that holds it.
 //! * **No statement overflows the stack**: functions that call themselves take each step down through
@@ -55,6 +55,7 @@ mod budget;
 mod context;
 mod cost_factors;
 mod engines;
+mod equality;
 mod estimate;
 mod explain;
 mod expr_tools;

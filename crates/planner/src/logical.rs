@@ -12,6 +12,7 @@ use tidewater_plan::{JoinKind, LockWait, ScanColumn, SortItem, TableSource};
 use tidewater_stats::TableStats;
 use tidewater_types::{TypeFlags, deeper};
 
+use crate::equality::matches_one_value;
 use crate::expr_tools::{begins_with, column_ids};
 use crate::hints::{AccessHints, SubqueryHint};
 use crate::storage::Storage;
@@ -659,14 +660,18 @@ impl Join {
     /// The columns of the right side that are compared as they are grouped, each with what it has to equal.
     pub(crate) fn right_keys(&self) -> Vec<(Expr, ColumnRef)> {
         let key = |(left, right, null_safe, position): (Expr, Expr, bool, usize)| {
-            let (Expr::Column(column), Expr::Function(call)) = (right, &self.conditions[position]) else {
-                return None;
-            };
-            // Under another collation several of its different texts may be equal.
-            let is_alike = !column.field_type.is_string() || column.field_type.collation == call.collation;
-            (is_alike && !null_safe).then_some((left, column))
+            let column = self.matched_column(position, &right, &left).filter(|_| !null_safe)?.clone();
+            Some((left, column))
         };
         self.equalities().into_iter().filter_map(key).collect()
+    }
+
+    /// The column that is the `key` side of the equality at `position`, if each `value` matches one of its values.
+    fn matched_column<'e>(&self, position: usize, key: &'e Expr, value: &Expr) -> Option<&'e ColumnRef> {
+        let (Expr::Column(column), Expr::Function(call)) = (key, &self.conditions[position]) else {
+            return None;
+        };
+        matches_one_value(call, key, value).then_some(column)
     }
 
     /// Whether a left row meets at most one right row.
@@ -708,13 +713,10 @@ impl Join {
         let right_keys = self.right.unique_keys();
         let equalities = self.equalities();
         let side = |left: bool| -> BTreeSet<u64> {
-            equalities
-                .iter()
-                .filter_map(|(l, r, _, _)| match if left { l } else { r } {
-                    Expr::Column(column) => Some(column.unique_id),
-                    _ => None,
-                })
-                .collect()
+            let columns = equalities.iter().filter_map(|(l, r, _, position)| {
+                if left { self.matched_column(*position, l, r) } else { self.matched_column(*position, r, l) }
+            });
+            columns.map(|column| column.unique_id).collect()
         };
         let (left_joined, right_joined) = (side(true), side(false));
         let mut keys = Vec::new();
@@ -722,7 +724,11 @@ impl Join {
         if right_keys.iter().any(|key| key.is_subset(&right_joined)) && self.kind != JoinKind::RightOuter {
             keys.extend(left_keys.iter().cloned());
         }
-        if left_keys.iter().any(|key| key.is_subset(&left_joined)) && self.kind != JoinKind::LeftOuter {
+        // The keys of the right side of an apply hold only within each of its runs.
+        if left_keys.iter().any(|key| key.is_subset(&left_joined))
+            && self.kind != JoinKind::LeftOuter
+            && !self.apply
+        {
             keys.extend(right_keys.iter().cloned());
         }
         for left in left_keys.iter().take(2) {

@@ -167,11 +167,12 @@ impl RuleSet {
         (0..).zip(RULES).filter(move |(at, rule)| is_first(*at, rule.name)).map(|(_, rule)| rule.name)
     }
 
-    /// From names with commas between them. The error is a name that no rule has.
+    /// From names with commas between them. `all` stands for every rule. The error is a name that no rule has.
     pub fn parse(names: &str) -> Result<Self, &str> {
         let mut set = 0;
         for name in names.split(',').map(str::trim).filter(|name| !name.is_empty()) {
-            let places = (0..).zip(RULES).filter(|(_, own)| own.name.eq_ignore_ascii_case(name));
+            let is_all = name.eq_ignore_ascii_case("all");
+            let places = (0..).zip(RULES).filter(|(_, own)| is_all || own.name.eq_ignore_ascii_case(name));
             set |= places.map(|(at, _)| 1u32 << at).reduce(|all, one| all | one).ok_or(name)?;
         }
         Ok(Self(set))

@@ -23,7 +23,8 @@ impl Binder<'_> {
         if let (ast::AggregateFunction::AnyValue, [value]) = (call.function, &call.args[..])
             && home.is_none_or(|level| !self.outer[level].is_grouped())
         {
-            return self.bind_expr(env, value);
+            let value = self.bind_expr(env, value)?;
+            return Ok(self.passed_on(value));
         }
         match home {
             Some(level) => self.bind_outer_aggregate(level, call),
@@ -85,6 +86,7 @@ impl Binder<'_> {
             }
             let bound = self.bind_aggregate(env, call)?;
             let column = self.computed_column(bound.field_type.clone());
+            self.computed.note_claims(&column, &bound.args);
             uses.push(BoundAggregate { ast: call.clone(), column });
             calls.push(bound);
         }

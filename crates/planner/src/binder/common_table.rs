@@ -215,7 +215,9 @@ impl Binder<'_> {
         let table = &shared[position];
         let mut columns = table.columns.clone();
         for column in &mut columns {
-            column.column = self.computed_column(column.column.field_type.clone());
+            let own = self.computed_column(column.column.field_type.clone());
+            let source = tidewater_expr::Expr::Column(std::mem::replace(&mut column.column, own));
+            self.computed.note_claims(&column.column, [&source]);
         }
         let schema: Vec<_> = columns.iter().map(|column| column.column.clone()).collect();
         let id = |position: &usize| schema[*position].unique_id;

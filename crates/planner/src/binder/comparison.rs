@@ -1,10 +1,10 @@
 //! Comparisons whose meaning or plan depends on what is compared. `id = '5'` has to find its row by the key, also where
 //! the text is a parameter or is computed.
 
-use tidewater_expr::{Expr, build_cast, hex_as_number};
-use tidewater_types::{Datum, EvalType, FieldType, Time, TypeCode};
+use tidewater_expr::{ColumnRef, Expr, build_cast, hex_as_number};
+use tidewater_types::{Datum, EvalType, FieldType, Time, TypeCode, deeper};
 
-use super::Binder;
+use super::{Binder, Scope, ScopeColumn};
 use crate::PlanError;
 use crate::expr_tools::{has_parameter, is_deferred};
 use crate::template::is_computed;
@@ -36,16 +36,46 @@ impl Binder<'_> {
         Ok(call)
     }
 
-    /// `IS NULL` in a WHERE. There MySQL has it find `0000-00-00` in a DATE or DATETIME that is NOT NULL.
-    pub(super) fn is_null_or_zero_date(&mut self, arg: Expr) -> Result<Expr, PlanError> {
-        let own = arg.field_type();
-        let is_date = matches!(own.code, TypeCode::Date | TypeCode::DateTime);
-        if is_date && own.is_not_null() && matches!(arg, Expr::Column(_)) {
-            let zero = self.call("eq", vec![arg.clone(), Expr::literal(Datum::Time(Time::ZERO), own)])?;
-            let is_null = self.call("isnull", vec![arg])?;
-            return self.call("or", vec![is_null, zero]);
+    /// As a conjunct of WHERE, `IS NULL` also finds `0000-00-00` in a DATE or DATETIME column that is declared NOT
+    /// NULL, as in MySQL.
+    pub(super) fn find_zero_dates(&self, scope: &Scope, condition: &mut Expr) -> Result<(), PlanError> {
+        let Expr::Function(call) = condition else { return Ok(()) };
+        match call.function.name {
+            "and" => call.args.iter_mut().try_for_each(|arg| deeper(|| self.find_zero_dates(scope, arg))),
+            "isnull" if self.is_required_date(scope, &call.args[0]) => {
+                let date = call.args[0].clone();
+                let zero = Expr::literal(Datum::Time(Time::ZERO), date.field_type());
+                let is_zero = self.call("eq", vec![date, zero])?;
+                *condition = self.call("or", vec![condition.clone(), is_zero])?;
+                Ok(())
+            }
+            _ => Ok(()),
         }
-        self.call("isnull", vec![arg])
+    }
+
+    /// Whether this is a DATE or DATETIME column that only an outer join can make NULL.
+    fn is_required_date(&self, scope: &Scope, expr: &Expr) -> bool {
+        let own = expr.field_type_ref();
+        let id = match expr {
+            _ if !matches!(own.code, TypeCode::Date | TypeCode::DateTime) => return false,
+            Expr::Column(ColumnRef { unique_id, .. }) | Expr::Correlated { unique_id, .. } => *unique_id,
+            _ => return false,
+        };
+        let is_declared = |column: &ScopeColumn| {
+            let origin = column.origin?;
+            let table = self.cx.info_schema.table_by_id(origin.table)?;
+            // The column of a view or derived table is nullable in its own right.
+            let is_stored =
+                !column.db.is_empty() && table.name.as_str().eq_ignore_ascii_case(&column.org_table);
+            Some(is_stored && table.columns.get(origin.offset)?.field_type.is_not_null())
+        };
+        let scopes = std::iter::once(scope).chain(self.outer.iter().map(|block| &*block.scope));
+        own.is_not_null()
+            || scopes
+                .flat_map(|scope| &scope.columns)
+                .find(|own| own.column.unique_id == id)
+                .and_then(is_declared)
+                == Some(true)
     }
 
     /// Makes a literal of a constant, so that the comparison can refine it, and an integer of a parameter that is one.
@@ -59,6 +89,12 @@ impl Binder<'_> {
             *value = build_cast(std::mem::replace(value, Expr::null()), FieldType::duration(to.fsp()));
         }
         let differs = match from {
+            // Two digits are a year.
+            EvalType::Int | EvalType::String | EvalType::Real | EvalType::Decimal
+                if to.code == TypeCode::Year =>
+            {
+                matches!((&*value, other), (Expr::Function(_), Expr::Column(_)))
+            }
             EvalType::String | EvalType::Real => to.is_integer() || to.eval_type() == EvalType::Decimal,
             EvalType::Decimal => to.is_integer(),
             _ => false,

@@ -86,6 +86,7 @@ impl Binder<'_> {
         }
         let columns: Vec<_> =
             types.iter().map(|field_type| self.computed_column(field_type.clone())).collect();
+        columns.iter().for_each(|column| self.computed.note_literals(column));
         let scope = columns.iter().cloned().enumerate();
         let scope = scope.map(|(at, column)| ScopeColumn::computed(column, format!("column_{at}"))).collect();
         let plan = Logical::Generate(Box::new(Generate {

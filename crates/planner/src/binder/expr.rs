@@ -3,11 +3,13 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use tidewater_expr::internal::{WIDE_INTEGER_LENGTH, byte_length, character_length, value_type};
 use tidewater_expr::{Coercibility, ColumnRef, Expr, ExprError, build_cast};
 use tidewater_parser::ast;
-use tidewater_types::{Collation, ErrorCode, FieldType, TypeCode, TypeFlags, deeper};
+use tidewater_types::{Collation, ErrorCode, EvalType, FieldType, TypeCode, TypeFlags, deeper};
 
 use super::literal::{charset, integer_literal};
+use super::result_type::with_type;
 use super::scope::column_text;
 use super::{Binder, Env};
 use crate::PlanError;
@@ -71,9 +73,6 @@ impl Binder<'_> {
             }
             E::IsNull { expr, negated } => {
                 let arg = self.bind_expr(env, expr)?;
-                if !negated && env.clause == "where clause" {
-                    return self.is_null_or_zero_date(arg);
-                }
                 let is_null = self.call("isnull", vec![arg])?;
                 self.negate_if(is_null, *negated)
             }
@@ -108,7 +107,7 @@ impl Binder<'_> {
             E::Subquery(query) => {
                 let mut columns = self.bind_scalar_subquery(env, query)?;
                 match columns.len() {
-                    1 => Ok(without_boolean_type(columns.remove(0))),
+                    1 => Ok(self.passed_on(columns.remove(0))),
                     _ => Err(PlanError::OperandColumns(1)),
                 }
             }
@@ -445,6 +444,11 @@ impl Binder<'_> {
 
     fn bind_case(&mut self, env: &mut Env<'_>, case: &ast::Case) -> Result<Expr, PlanError> {
         let operand = case.operand.as_ref().map(|operand| self.bind_expr(env, operand)).transpose()?;
+        // Unlike `=`, CASE does not read two digits as a year.
+        let operand = operand.map(|operand| match operand.field_type_ref().code {
+            TypeCode::Year => build_cast(operand, FieldType::int()),
+            _ => operand,
+        });
         let mut args = Vec::with_capacity(2 * case.branches.len() + 2);
         // One that gives another value each time must be evaluated once.
         let volatile = operand.as_ref().filter(|operand| !operand.is_deterministic());
@@ -548,16 +552,6 @@ fn is_row(expr: &ast::Expr) -> bool {
     matches!(expr, ast::Expr::Row(_) | ast::Expr::Subquery(_))
 }
 
-/// A scalar subquery returns an integer even if it selects a condition, which shows in JSON.
-fn without_boolean_type(mut value: Expr) -> Expr {
-    if let Expr::Column(column) = &mut value
-        && (column.field_type.code, column.field_type.length) == (TypeCode::LongLong, 1)
-    {
-        column.field_type.length = 2;
-    }
-    value
-}
-
 /// The error with which MySQL rejects a CAST that could be evaluated.
 fn cast_error(from: &FieldType, to: &ast::CastType) -> Option<ExprError> {
     use ast::TypeName as T;
@@ -573,9 +567,29 @@ fn cast_error(from: &FieldType, to: &ast::CastType) -> Option<ExprError> {
     }
 }
 
-/// CAST to a shorter string type cuts, so it must not be optimised away as widening is.
+/// The length of the result of a CAST that declares none.
+fn cast_length(arg: &Expr, to: &FieldType) -> i32 {
+    let from = value_type(arg);
+    match to.code {
+        TypeCode::LongLong => WIDE_INTEGER_LENGTH,
+        TypeCode::VarString if to.length >= 0 => to.length,
+        // A conversion would cut a string whose declared length is only an estimate.
+        TypeCode::VarString if from.is_string() => {
+            let is_unchanged = from.collation == to.collation && !from.is_blob();
+            if is_unchanged && !matches!(arg, Expr::Parameter { .. }) { from.length } else { -1 }
+        }
+        // DOUBLE(M,D) is written without an exponent.
+        TypeCode::VarString if from.eval_type() == EvalType::Real && from.decimals >= 0 => -1,
+        TypeCode::VarString if to.collation == Collation::Binary => byte_length(&from),
+        TypeCode::VarString => character_length(&from),
+        _ => to.length,
+    }
+}
+
+/// A cast that the statement spells out. The result has its type even if no value changes.
 fn explicit_cast(arg: Expr, to: FieldType) -> Expr {
     let to = FieldType {
+        length: cast_length(&arg, &to),
         flags: if arg.field_type().is_not_null()
             && !to.is_time()
             && !matches!(to.code, TypeCode::Year | TypeCode::Duration)
@@ -587,7 +601,7 @@ fn explicit_cast(arg: Expr, to: FieldType) -> Expr {
         ..to
     };
     let is_string = to.is_string();
-    let mut cast = build_cast(arg, to);
+    let mut cast = with_type(arg, to);
     // As strong as a column: `column = CAST('a' AS BINARY)` compares bytes.
     if let (true, Expr::Function(call)) = (is_string, &mut cast) {
         call.coercibility = Coercibility::Implicit;

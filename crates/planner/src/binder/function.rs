@@ -47,7 +47,13 @@ impl Binder<'_> {
             numeric_parameters(&call.args, &mut args);
         }
         let name = match call.name.as_str() {
-            "any_value" => return args.into_iter().next().ok_or(PlanError::OperandColumns(1)),
+            "any_value" => {
+                return args
+                    .into_iter()
+                    .next()
+                    .map(|arg| self.passed_on(arg))
+                    .ok_or(PlanError::OperandColumns(1));
+            }
             "trim" if args.len() == 3 => trim_of_side(&args.split_off(2)),
             name => name,
         };

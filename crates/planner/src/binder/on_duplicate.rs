@@ -109,6 +109,11 @@ impl Binder<'_> {
             self.check_row_alias(source, alias, names, targets.len())?;
             for column in &new.columns {
                 let position = targets.iter().position(|target| *target == column.column.index - width);
+                // The row has only the columns that the statement lists.
+                if position.is_none() && names_column(insert, alias, &column.name) {
+                    let column = format!("{alias}.{}", column.name);
+                    self.reject(PlanError::UnknownColumn { column, clause: "field list" })?;
+                }
                 let name = position.and_then(|position| names.get(position));
                 let name = name.map_or_else(|| Arc::clone(&column.name), |name| name.as_str().into());
                 // A column without a value does not make the name of the table's column ambiguous.
@@ -196,6 +201,15 @@ impl Binder<'_> {
         let columns = place_subqueries(&mut assignments, &env.plan, &known, 2 * width + selected.len());
         Ok((assignments, Some(DuplicateReads { row: number, plan: env.plan, columns })))
     }
+}
+
+/// Whether an assignment reads `table.column`.
+fn names_column(insert: &ast::Insert, table: &str, column: &str) -> bool {
+    let mut names = Vec::new();
+    insert.on_duplicate.iter().for_each(|assignment| find_names(&assignment.value, &mut names));
+    names.iter().any(|name| {
+        name.name.eq_ignore_case(column) && name.table.as_ref().is_some_and(|own| own.eq_ignore_case(table))
+    })
 }
 
 /// Gives the columns of subqueries their positions behind the row.

@@ -147,6 +147,7 @@ impl Binder<'_> {
         self.outer.extend(inner);
         let bound = bound?;
         let column = self.computed_column(bound.field_type.clone());
+        self.computed.note_claims(&column, &bound.args);
         block.known.borrow_mut().push((call.clone(), column.clone()));
         block.added.borrow_mut().push((bound, column.clone()));
         Ok(self.correlated(&column))

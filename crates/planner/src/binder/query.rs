@@ -120,10 +120,7 @@ impl Binder<'_> {
                 .iter()
                 .enumerate()
                 .map(|(position, expr)| {
-                    ScopeColumn::computed(
-                        self.computed_column(expr.field_type()),
-                        format!("column_{position}"),
-                    )
+                    ScopeColumn::computed(self.column_for(expr), format!("column_{position}"))
                 })
                 .collect();
             let schema = columns.iter().map(|column| column.column.clone()).collect();

@@ -269,8 +269,11 @@ impl Binder<'_> {
             let own = match expr {
                 Expr::Column(source) if shown.insert(source.unique_id) => source.clone(),
                 Expr::Column(source) => self.new_column(Arc::clone(&source.name), source.field_type.clone()),
-                other => self.computed_column(other.field_type()),
+                other => self.column_for(other),
             };
+            if let Expr::Column(_) = expr {
+                self.computed.note_claims(&own, [expr]);
+            }
             column.column = own.clone();
             schema.push(own);
         }
@@ -361,7 +364,7 @@ impl Binder<'_> {
             .map(|key| {
                 let column = match &key {
                     Expr::Column(column) => column.clone(),
-                    other => self.computed_column(other.field_type()),
+                    other => self.column_for(other),
                 };
                 (key, column)
             })

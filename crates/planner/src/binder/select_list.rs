@@ -109,7 +109,7 @@ impl Binder<'_> {
                 // Read again it would differ from what is shown.
                 other if !other.is_deterministic() => continue,
                 other => {
-                    let column = self.computed_column(other.field_type());
+                    let column = self.column_for(other);
                     exprs.push(other.clone());
                     schema.push(column.clone());
                     column

@@ -1,11 +1,13 @@
 //! UNION, EXCEPT, INTERSECT.
 
-use tidewater_expr::{AggregateCall, AggregateFunction, Expr, TableFunction, build_cast, common_type};
+use tidewater_expr::internal::merged_type;
+use tidewater_expr::{AggregateCall, AggregateFunction, Expr, TableFunction};
 use tidewater_parser::ast;
 use tidewater_types::{Datum, FieldType};
 
 use super::{Binder, Bound, ScopeColumn};
 use crate::PlanError;
+use crate::equality::in_form_of;
 use crate::logical::{Aggregation, Generate, Logical};
 
 impl Binder<'_> {
@@ -60,13 +62,14 @@ impl Binder<'_> {
         if operands.iter().any(|operand| operand.columns.len() != width) {
             return Err(PlanError::SetColumnCounts);
         }
+        let sources = |position: usize| -> Vec<Expr> {
+            operands.iter().map(|operand| Expr::Column(operand.columns[position].column.clone())).collect()
+        };
         let types: Vec<FieldType> = (0..width)
             .map(|position| {
-                let each: Vec<FieldType> = operands
-                    .iter()
-                    .map(|operand| operand.columns[position].column.field_type.clone())
-                    .collect();
-                let common = common_type(&each.iter().collect::<Vec<_>>());
+                let each: Vec<_> =
+                    sources(position).iter().map(|own| self.computed.value_type(own)).collect();
+                let common = merged_type(&each);
                 if !common.is_string()
                     || common.is_vector()
                     || each.iter().all(|own| own.collation == common.collation)
@@ -76,6 +79,7 @@ impl Binder<'_> {
                 let claims: Vec<Expr> = operands
                     .iter()
                     .map(|operand| shown_by(&operand.plan, &operand.columns[position].column))
+                    .map(|shown| self.computed.with_claim(shown))
                     .collect();
                 match tidewater_expr::collate::derive("union", &claims) {
                     Ok((_, tidewater_expr::Coercibility::None)) | Err(_) => {
@@ -97,19 +101,22 @@ impl Binder<'_> {
                 ScopeColumn::computed(self.computed_column(field_type.clone()), first.name.clone())
             })
             .collect();
+        for (position, own) in columns.iter().enumerate() {
+            self.computed.note_length(&own.column);
+            self.computed.note_claims(&own.column, &sources(position));
+        }
         let children = operands.into_iter().map(|operand| self.operand(operand, &types)).collect();
         let schema = columns.iter().map(|column| column.column.clone()).collect();
         Ok(Bound { plan: Logical::Union { children, schema }, columns })
     }
 
-    /// An operand with exactly its output columns, cast.
+    /// An operand with exactly its output columns, in the form of these types. Rules may therefore evaluate an
+    /// expression over the union on the columns of each operand.
     pub(super) fn operand(&mut self, operand: Bound, types: &[FieldType]) -> Logical {
         let mut schema = Vec::new();
         let mut exprs = Vec::new();
         for (column, field_type) in operand.columns.into_iter().zip(types) {
-            let fits = holds_as_it_is(field_type, &column.column.field_type);
-            let expr = Expr::Column(column.column);
-            let expr = if fits { expr } else { cast_operand(expr, field_type) };
+            let expr = in_form_of(Expr::Column(column.column), field_type);
             schema.push(self.computed_column(expr.field_type()));
             exprs.push(expr);
         }
@@ -225,17 +232,6 @@ enum Presence {
     Both,
 }
 
-fn cast_operand(expr: Expr, to: &FieldType) -> Expr {
-    match expr {
-        Expr::Literal { value: Datum::Null, .. } => {
-            Expr::Literal { value: Datum::Null, field_type: to.clone() }
-        }
-        // Keys and orders of a column are lost behind a cast.
-        expr if expr.field_type_ref() == to => expr,
-        expr => build_cast(expr, to.clone()),
-    }
-}
-
 /// The expression of a select list that a column shows: a literal claims its collation less than a column does.
 fn shown_by(mut plan: &Logical, column: &tidewater_expr::ColumnRef) -> Expr {
     let mut id = column.unique_id;
@@ -261,20 +257,5 @@ fn shown_by(mut plan: &Logical, column: &tidewater_expr::ColumnRef) -> Expr {
             }
             _ => return Expr::Column(column.clone()),
         };
-    }
-}
-
-/// Whether a cast would change no value. It would still hide the column from its indexes.
-fn holds_as_it_is(to: &FieldType, from: &FieldType) -> bool {
-    use tidewater_types::TypeCode::{Date, DateTime, Int24, Long, LongLong, Short, Tiny, VarChar, VarString};
-    match (from.code, to.code) {
-        (Tiny | Short | Int24 | Long, Long) | (Tiny | Short | Int24 | Long | LongLong, LongLong) => {
-            from.is_unsigned() == to.is_unsigned()
-        }
-        (VarChar, VarChar | VarString) => {
-            from.collation == to.collation && (0..=to.length).contains(&from.length)
-        }
-        (Date, Date) | (DateTime, DateTime) => from.fsp() == to.fsp(),
-        _ => false,
     }
 }

@@ -22,6 +22,7 @@ use super::constant_rows::is_long_row_list;
 use super::expr::negated_subquery;
 use super::{Binder, Bound, Env, OuterBlock};
 use crate::PlanError;
+use crate::equality::in_collation;
 use crate::expr_tools::{correlated_ids, split_and};
 use crate::hints::SubqueryHint;
 use crate::logical::{Aggregation, Join, Logical};
@@ -47,7 +48,10 @@ impl Binder<'_> {
                     continue;
                 }
             }
-            let bound = self.bind_expr(env, conjunct)?;
+            let mut bound = self.bind_expr(env, conjunct)?;
+            if env.clause == "where clause" {
+                self.find_zero_dates(&env.scope, &mut bound)?;
+            }
             split_and(as_condition(bound), &mut conditions);
         }
         env.plan.replace_with(|plan| plan.filtered(conditions));
@@ -155,7 +159,7 @@ impl Binder<'_> {
             if kind == JoinKind::Semi || never_null {
                 conditions.push(equal);
             } else {
-                null_aware.push((l, crate::expr_tools::in_collation(r, call.collation)));
+                null_aware.push((in_collation(l, call.collation), in_collation(r, call.collation)));
             }
         }
         Ok(self.attach(env, inner.plan, kind, conditions, null_aware))
@@ -221,6 +225,7 @@ impl Binder<'_> {
         ] {
             let call = AggregateCall::new(function, vec![arg], false, self.cx.eval)?;
             let column = self.computed_column(call.field_type.clone());
+            self.computed.note_claims(&column, &call.args);
             aggregates.push((call, column));
         }
         let [least, greatest, count, nulls] =

@@ -10,6 +10,7 @@ use tidewater_types::{Datum, ErrorCode, SqlError, deeper};
 
 use super::grouping::Grouping;
 use super::query::position_of;
+use super::result_type::with_type;
 use super::{Binder, Env};
 use crate::PlanError;
 use crate::expr_tools::{is_deferred, same};
@@ -53,6 +54,7 @@ impl Binder<'_> {
                 *expr = over_groups(expr.clone(), grouping, "SELECT list", env)?;
             }
             let column = self.computed_column(function.field_type());
+            self.computed.note_claims(&column, function.inputs());
             let position = place_of(window, &mut windows);
             windows[position].calls.push((function, column.clone()));
             bound.push((call.clone(), column));
@@ -161,10 +163,10 @@ impl Binder<'_> {
             ("percent_rank", []) => WindowCall::PercentRank,
             ("cume_dist", []) => WindowCall::CumeDist,
             ("ntile", [buckets]) => WindowCall::Ntile(count(self, buckets, 1)?),
-            ("first_value", [value]) => WindowCall::NthValue(self.bind_expr(env, value)?, 0, frame),
-            ("last_value", [value]) => WindowCall::LastValue(self.bind_expr(env, value)?, frame),
+            ("first_value", [value]) => WindowCall::NthValue(self.bind_returned(env, value)?, 0, frame),
+            ("last_value", [value]) => WindowCall::LastValue(self.bind_returned(env, value)?, frame),
             ("nth_value", [value, n]) => {
-                WindowCall::NthValue(self.bind_expr(env, value)?, count(self, n, 1)? - 1, frame)
+                WindowCall::NthValue(self.bind_returned(env, value)?, count(self, n, 1)? - 1, frame)
             }
             ("lead" | "lag", [value, rest @ ..]) if rest.len() <= 2 => {
                 let distance = rest.first().map_or(Ok(1), |distance| count(self, distance, 0))?;
@@ -176,6 +178,12 @@ impl Binder<'_> {
         })
     }
 
+    /// The argument whose values a window function returns.
+    fn bind_returned(&mut self, env: &mut Env<'_>, value: &ast::Expr) -> Result<Expr, PlanError> {
+        let value = self.bind_expr(env, value)?;
+        Ok(self.passed_on(value))
+    }
+
     /// Both in the type that IFNULL would have.
     fn bind_with_default(
         &mut self,
@@ -183,14 +191,15 @@ impl Binder<'_> {
         value: &ast::Expr,
         default: Option<&ast::Expr>,
     ) -> Result<(Expr, Expr), PlanError> {
-        let value = self.bind_expr(env, value)?;
+        let value = self.bind_returned(env, value)?;
         let Some(default) = default else {
             let null = Expr::literal(Datum::Null, value.field_type());
             return Ok((value, null));
         };
         let default = self.bind_expr(env, default)?;
-        let common = self.call("ifnull", vec![value.clone(), default.clone()])?.field_type();
-        Ok((build_cast(value, common.clone()), build_cast(default, common)))
+        let mut common = self.call("ifnull", vec![value.clone(), default.clone()])?.field_type();
+        common.flags.remove(tidewater_types::TypeFlags::NOT_NULL);
+        Ok((with_type(value, common.clone()), build_cast(default, common)))
     }
 
     /// The value of an expression that is the same for all rows, as a literal; `None` if it is not.

@@ -16,7 +16,8 @@ use super::outer_to_inner::is_null_with;
 use super::push_down_filter::factor_alternatives;
 use super::{RuleContext, apply_below};
 use crate::PlanError;
-use crate::expr_tools::{call, correlated_ids, covered_by, has_columns, in_collation, substitute, truth};
+use crate::equality::{in_collation, matches_one_value};
+use crate::expr_tools::{call, correlated_ids, covered_by, has_columns, substitute, truth};
 use crate::hints::SubqueryHint;
 use crate::logical::{Aggregation, Join, Logical, make_nullable};
 
@@ -291,14 +292,13 @@ fn finds_by_key(plan: &Logical, outer: &BTreeSet<u64>) -> bool {
     loop {
         match below {
             Logical::Selection { child, conditions } => {
-                for condition in conditions {
-                    let Some(("eq", [left, right])) = crate::expr_tools::as_call(condition) else {
-                        continue;
-                    };
+                for call in conditions.iter().filter_map(|condition| condition.as_call("eq")) {
+                    let [left, right] = &call.args[..] else { continue };
                     for (one, other) in [(left, right), (right, left)] {
                         let known = !has_columns(other) && correlated_ids(other).is_subset(outer);
                         if let Expr::Column(column) = one
                             && known
+                            && matches_one_value(call, one, other)
                         {
                             bound.insert(column.unique_id);
                         }
@@ -351,30 +351,20 @@ fn group_by_outer(
     let mut lifted = Vec::new();
     lift(&mut agg.child, &outer_ids, &mut lifted);
     let inner_ids = agg.child.column_ids();
-    let mut keys: Vec<(Expr, Expr)> = Vec::new();
-    for condition in &lifted {
-        let Some(("eq", [left, right])) = crate::expr_tools::as_call(condition) else {
-            agg.child = original;
-            return Ok(Err(Box::new(agg)));
-        };
-        let is_inner = |expr: &Expr| {
-            has_columns(expr) && covered_by(expr, &inner_ids) && correlated_ids(expr).is_disjoint(&outer_ids)
-        };
-        let is_outer = |expr: &Expr| !has_columns(expr) && !correlated_ids(expr).is_disjoint(&outer_ids);
+    let is_inner = |expr: &Expr| {
+        has_columns(expr) && covered_by(expr, &inner_ids) && correlated_ids(expr).is_disjoint(&outer_ids)
+    };
+    let is_outer = |expr: &Expr| !has_columns(expr) && !correlated_ids(expr).is_disjoint(&outer_ids);
+    let key_of = |condition: &Expr| {
+        let call = condition.as_call("eq")?;
+        let [left, right] = &call.args[..] else { return None };
+        let mut orders = [[left, right], [right, left]].into_iter();
+        let sides = orders.find(|[inner, outer]| is_inner(inner) && is_outer(outer))?;
         // Groups are of the texts that the comparison takes for equal.
-        let compared = |side: &Expr| match condition {
-            Expr::Function(call) => in_collation(side.clone(), call.collation),
-            _ => side.clone(),
-        };
-        if is_inner(left) && is_outer(right) {
-            keys.push((compared(left), compared(right)));
-        } else if is_inner(right) && is_outer(left) {
-            keys.push((compared(right), compared(left)));
-        } else {
-            agg.child = original;
-            return Ok(Err(Box::new(agg)));
-        }
-    }
+        let [inner, outer] = sides.map(|side| in_collation(side.clone(), call.collation));
+        matches_one_value(call, &inner, &outer).then_some((inner, outer))
+    };
+    let keys: Vec<(Expr, Expr)> = lifted.iter().map(key_of).collect::<Option<_>>().unwrap_or_default();
     if keys.is_empty() || reads(&agg.child, &outer_ids) {
         agg.child = original;
         return Ok(Err(Box::new(agg)));

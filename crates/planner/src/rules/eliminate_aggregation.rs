@@ -1,11 +1,12 @@
 //! Groups that cannot have more than one row need no grouping: DISTINCT or GROUP BY over a key becomes a projection.
 //! Likewise, DISTINCT inside an aggregate is dropped where a group cannot have a value twice.
 
-use tidewater_expr::{AggregateCall, AggregateFunction, EvalContext, Expr, build_cast};
+use tidewater_expr::{AggregateCall, AggregateFunction, EvalContext, Expr};
 use tidewater_types::TypeCode;
 
 use super::{RuleContext, apply_below};
 use crate::PlanError;
+use crate::equality::in_form_of;
 use crate::expr_tools::call;
 use crate::logical::{Aggregation, Logical};
 
@@ -89,8 +90,10 @@ fn single_row_value(aggregate: &AggregateCall, ctx: &EvalContext) -> Result<Opti
             let is_null = call("isnull", vec![arg.clone()], ctx)?;
             Some(call("if", vec![is_null, Expr::int(0), Expr::int(1)], ctx)?)
         }
-        A::Sum | A::Avg | A::Min | A::Max => Some(build_cast(arg.clone(), aggregate.field_type.clone())),
-        A::FirstRow | A::AnyValue => Some(arg.clone()),
+        A::Sum | A::Avg | A::Min | A::Max | A::AnyValue => {
+            Some(in_form_of(arg.clone(), &aggregate.field_type))
+        }
+        A::FirstRow => Some(arg.clone()),
         _ => None,
     })
 }

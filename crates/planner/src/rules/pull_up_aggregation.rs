@@ -13,8 +13,9 @@ use tidewater_types::deeper;
 
 use super::{RuleContext, apply_below};
 use crate::PlanError;
+use crate::equality::equal_is_identical;
 use crate::estimate::Estimator;
-use crate::expr_tools::{covered_by, groups_identical_values, substitute};
+use crate::expr_tools::{covered_by, substitute};
 use crate::logical::{Aggregation, Join, Logical};
 
 /// So many groups must be expected for each row of the other side.
@@ -90,8 +91,12 @@ fn key_of_other(join: &Join, is_right: bool, cx: &RuleContext<'_>) -> Option<BTr
     if !is_indexed || rows(other) * GROUPS_PER_ROW_MIN > rows(grouped) {
         return None;
     }
-    let exact: BTreeSet<u64> =
-        other.schema().iter().filter(|own| groups_identical_values(own)).map(|own| own.unique_id).collect();
+    let exact: BTreeSet<u64> = other
+        .schema()
+        .iter()
+        .filter(|own| equal_is_identical(&own.field_type))
+        .map(|own| own.unique_id)
+        .collect();
     other.unique_keys().into_iter().find(|key| key.is_subset(&exact))
 }
 
@@ -100,7 +105,7 @@ fn stored_keys(agg: &Aggregation) -> BTreeMap<u64, Expr> {
     let plain = agg
         .group_by
         .iter()
-        .filter(|(key, _)| matches!(key, Expr::Column(key) if groups_identical_values(key)));
+        .filter(|(key, _)| matches!(key, Expr::Column(key) if equal_is_identical(&key.field_type)));
     plain.map(|(key, shown)| (shown.unique_id, key.clone())).collect()
 }
 

@@ -18,8 +18,9 @@ use self::split::Split;
 pub(crate) use self::union::merging_parts;
 use super::{Alternative, RuleContext, apply_below};
 use crate::PlanError;
+use crate::equality::equal_is_identical;
 use crate::estimate::Estimator;
-use crate::expr_tools::{collect_columns, groups_identical_values};
+use crate::expr_tools::collect_columns;
 use crate::logical::{Aggregation, Logical};
 
 /// Smaller groups are not offered. Each piece of a scan is grouped separately, and would find few duplicates.
@@ -114,7 +115,7 @@ fn keys_of_side(agg: &Aggregation, is_left: bool, eval: &EvalContext) -> Option<
     }
     let mut keys = side.schema();
     keys.retain(|column| needed.contains(&column.unique_id));
-    (!keys.is_empty() && keys.iter().all(groups_identical_values)).then_some(keys)
+    (!keys.is_empty() && keys.iter().all(|key| equal_is_identical(&key.field_type))).then_some(keys)
 }
 
 /// Whether it does not matter how often a row comes.

@@ -1,9 +1,9 @@
 //! Conditions move towards the tables.
 //!
-//! Through a projection the columns are replaced by what they show; through an aggregation only conditions on the keys
-//! pass; below an outer join only those on the preserved side, and ON conditions on the other. On the way down an inner
-//! join's conditions give new ones: `a = b and b = 5` also restricts `a`, and `(x and p) or (y and q)`, where `x` and
-//! `y` speak of one side, restricts that side to `x or y`.
+//! Through a projection the columns are replaced by what they show; through an aggregation only conditions that keep
+//! or drop whole groups pass; below an outer join only those on the preserved side, and ON conditions on the other. On
+//! the way down an inner join's conditions give new ones: `a = b and b = 5` also restricts `a`, and
+//! `(x and p) or (y and q)`, where `x` and `y` speak of one side, restricts that side to `x or y`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,9 +15,10 @@ use super::outer_to_inner::{convert, convert_below};
 use super::simplify::simplify_expr;
 use super::{RuleContext, empty};
 use crate::PlanError;
+use crate::equality::{compares_as_grouped, equal_columns, keeps_groups_whole};
 use crate::expr_tools::{
-    ExprSet, as_call, conjunction, covered_by, disjunction, distinct, equal_columns, is_constant, same,
-    split_and, substitute, truth,
+    ExprSet, as_call, conjunction, covered_by, disjunction, distinct, is_constant, same, split_and,
+    substitute, truth,
 };
 use crate::logical::{Join, Logical};
 
@@ -70,11 +71,12 @@ fn push_here(plan: Logical, conditions: Vec<Expr>, ctx: &EvalContext) -> Result<
         Logical::Aggregation(mut agg) => {
             let by: BTreeMap<u64, Expr> =
                 agg.group_by.iter().map(|(expr, column)| (column.unique_id, expr.clone())).collect();
-            let known: BTreeSet<u64> = by.keys().copied().collect();
+            let repeatable = agg.group_by.iter().filter(|(expr, _)| expr.is_deterministic());
+            let keys: Vec<Expr> = repeatable.map(|(_, column)| Expr::Column(column.clone())).collect();
             // Without keys there is a row even for no input.
             let (mut down, stay): (Vec<_>, Vec<_>) = conditions
                 .into_iter()
-                .partition(|condition| !known.is_empty() && covered_by(condition, &known));
+                .partition(|condition| !keys.is_empty() && keeps_groups_whole(condition, &keys));
             down.iter_mut().for_each(|condition| substitute(condition, &by));
             agg.child = push(agg.child, down, ctx)?;
             Logical::Aggregation(agg).filtered(stay)
@@ -115,7 +117,7 @@ fn push_here(plan: Logical, conditions: Vec<Expr>, ctx: &EvalContext) -> Result<
         Logical::Window(mut window) => {
             let (down, stay): (Vec<_>, Vec<_>) = conditions
                 .into_iter()
-                .partition(|condition| keeps_partitions_whole(condition, &window.partition_by));
+                .partition(|condition| keeps_groups_whole(condition, &window.partition_by));
             window.child = push(window.child, down, ctx)?;
             Logical::Window(window).filtered(stay)
         }
@@ -153,25 +155,6 @@ fn push_here(plan: Logical, conditions: Vec<Expr>, ctx: &EvalContext) -> Result<
         Logical::Dual { rows: 0, schema } => Logical::Dual { rows: 0, schema },
         other => other.filtered(conditions),
     })
-}
-
-/// Whether a condition says the same of all rows with equal keys. Texts that are equal may differ, such as in case:
-/// they may only be compared, by their own collation.
-fn keeps_partitions_whole(condition: &Expr, keys: &[Expr]) -> bool {
-    let is_key = |expr: &Expr| keys.iter().any(|key| same(key, expr));
-    match condition {
-        Expr::Column(column) => is_key(condition) && !column.field_type.is_string(),
-        Expr::Function(call) => {
-            let compares =
-                matches!(call.function.name, "eq" | "ne" | "lt" | "le" | "gt" | "ge" | "in" | "nulleq");
-            let is_fine = |arg: &Expr| {
-                (compares && is_key(arg) && arg.field_type_ref().collation == call.collation)
-                    || deeper(|| keeps_partitions_whole(arg, keys))
-            };
-            call.function.is_deterministic() && call.args.iter().all(is_fine)
-        }
-        Expr::Literal { .. } | Expr::Parameter { .. } | Expr::Correlated { .. } => true,
-    }
 }
 
 /// Splits, simplifies, and drops what is always true.
@@ -313,6 +296,7 @@ pub(super) fn factor_alternatives(conditions: &mut Vec<Expr>, ctx: &EvalContext)
         }
         let common: Vec<Expr> = alternatives[0]
             .iter()
+            .filter(|part| part.is_deterministic())
             .filter(|part| {
                 alternatives[1..].iter().all(|other| other.iter().any(|candidate| same(part, candidate)))
             })
@@ -425,13 +409,7 @@ fn compared_column(condition: &Expr) -> Option<u64> {
     let mut found = None;
     for arg in args {
         match arg {
-            // Texts that are equal by their own collation need not be by another.
-            Expr::Column(column)
-                if column.field_type.is_string()
-                    && condition.as_call(name)?.collation != column.field_type.collation =>
-            {
-                return None;
-            }
+            Expr::Column(_) if !compares_as_grouped(condition.as_call(name)?, arg) => return None,
             Expr::Column(column) if found.is_none_or(|own| own == column.unique_id) => {
                 found = Some(column.unique_id);
             }

@@ -11,8 +11,9 @@ use tidewater_types::deeper;
 
 use super::{RuleContext, apply_below};
 use crate::PlanError;
+use crate::equality::equal_is_identical;
 use crate::estimate::Estimator;
-use crate::expr_tools::{as_call, covered_by, groups_identical_values, substitute};
+use crate::expr_tools::{as_call, covered_by, substitute};
 use crate::logical::{Aggregation, DataSource, Logical};
 
 pub(super) fn apply(mut plan: Logical, cx: &mut RuleContext<'_>) -> Result<Logical, PlanError> {
@@ -56,7 +57,7 @@ fn column_keys(agg: &Aggregation) -> impl Iterator<Item = (&ColumnRef, &ColumnRe
 fn computed_keys(agg: &Aggregation) -> BTreeMap<u64, Expr> {
     // Without any key left, an empty input would have a group.
     let has_column = column_keys(agg).next().is_some();
-    let exact = column_keys(agg).filter(|(key, _)| groups_identical_values(key));
+    let exact = column_keys(agg).filter(|(key, _)| equal_is_identical(&key.field_type));
     let outputs: BTreeMap<_, _> =
         exact.map(|(key, shown)| (key.unique_id, Expr::Column(shown.clone()))).collect();
     let known = outputs.keys().copied().collect();
@@ -76,7 +77,7 @@ fn dependent_texts(agg: &Aggregation) -> BTreeSet<u64> {
     if texts().next().is_some() {
         joined.add(&agg.child);
     }
-    let exact = column_keys(agg).filter(|(key, _)| groups_identical_values(key));
+    let exact = column_keys(agg).filter(|(key, _)| equal_is_identical(&key.field_type));
     let known = joined.closure(exact.map(|(key, _)| key.unique_id).collect());
     // An index may provide the order of the groups, or look them up.
     let is_free = |id| known.contains(&id) && !joined.tables.iter().any(|table| table.is_indexed_by(id));

@@ -9,7 +9,7 @@ use tidewater_plan::{BuildSide, ExchangeType, JoinKey, JoinKind};
 use super::exchange::is_hashable;
 use super::{Layout, Placement};
 use crate::PlanError;
-use crate::expr_tools::in_collation;
+use crate::equality::in_collation;
 use crate::hints::{JoinHint, JoinMethod};
 use crate::logical::{Join, Logical};
 use crate::optimizer::access::schema_width;

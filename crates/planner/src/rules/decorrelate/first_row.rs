@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use tidewater_expr::{ColumnRef, Expr, WindowCall};
 use tidewater_plan::ScanColumn;
 
+use crate::equality::matches_one_value;
 use crate::expr_tools::{call, correlated_ids, has_columns};
 use crate::logical::{DataSource, Logical, Window};
 use crate::rules::RuleContext;
@@ -45,9 +46,10 @@ pub(super) fn by_window(plan: &Logical, outer: &BTreeSet<u64>, cx: &mut RuleCont
 /// The column of `column = outer value`, if the comparison groups its values as a partition does.
 fn equal_column(condition: &Expr) -> Option<&ColumnRef> {
     let call = condition.as_call("eq")?;
-    let ([Expr::Column(column), value] | [value, Expr::Column(column)]) = &call.args[..] else { return None };
-    let is_alike = !column.field_type.is_string() || column.field_type.collation == call.collation;
-    (is_alike && !has_columns(value)).then_some(column)
+    let ([key @ Expr::Column(column), value] | [value, key @ Expr::Column(column)]) = &call.args[..] else {
+        return None;
+    };
+    (matches_one_value(call, key, value) && !has_columns(value)).then_some(column)
 }
 
 fn offset_of(source: &DataSource, expr: &Expr) -> Option<usize> {

@@ -8,6 +8,7 @@ use tidewater_expr::{
 use tidewater_types::FieldType;
 
 use super::ROWS_PER_GROUP_MIN;
+use crate::equality::is_same_form;
 use crate::estimate::Estimator;
 use crate::expr_tools::substitute;
 use crate::logical::{Aggregation, Logical};
@@ -81,16 +82,6 @@ fn is_applicable(agg: &Aggregation) -> bool {
         && calls.clone().flat_map(AggregateCall::inputs).all(Expr::is_deterministic)
         // Without keys, an empty operand would contribute a first row of NULLs.
         && !(agg.group_by.is_empty() && calls.any(|call| call.function == Function::FirstRow))
-}
-
-/// Whether expressions treat values of both types alike.
-fn is_same_form(one: &FieldType, other: &FieldType) -> bool {
-    if one.is_string() && other.is_string() {
-        return one.collation == other.collation;
-    }
-    one.is_unsigned() == other.is_unsigned()
-        && ((one.is_integer() && other.is_integer())
-            || (one.code, one.decimals, &one.elements) == (other.code, other.decimals, &other.elements))
 }
 
 fn can_inline(exprs: &[Expr], schema: &[ColumnRef]) -> bool {

@@ -10,8 +10,9 @@ use super::graph::Graph;
 use super::memo::Tree;
 use super::{LEAVES_MAX, Set, members};
 use crate::PlanError;
+use crate::equality::{equal_columns, equated_columns, is_same_form};
 use crate::estimate::Estimator;
-use crate::expr_tools::{as_call, call, column_ids, equal_columns, never_fails, substitute};
+use crate::expr_tools::{call, column_ids, never_fails, substitute};
 use crate::hints::JoinMethod;
 use crate::logical::{Join, Logical};
 
@@ -151,14 +152,8 @@ impl Chain {
         let may_be_in_class = |needs: Set| needs & !plain == 0 && needs.count_ones() == 2;
         let candidates = self.conditions.iter().filter(|(_, needs)| may_be_in_class(*needs));
         let classes = equal_columns(candidates.map(|(condition, _)| condition));
-        self.conditions.retain(|(condition, needs)| {
-            let Some(("eq", [Expr::Column(left), Expr::Column(right)])) = as_call(condition) else {
-                return true;
-            };
-            let has =
-                |class: &BTreeMap<u64, ColumnRef>, column: &ColumnRef| class.contains_key(&column.unique_id);
-            !may_be_in_class(*needs) || !classes.iter().any(|class| has(class, left) && has(class, right))
-        });
+        self.conditions
+            .retain(|(condition, needs)| !may_be_in_class(*needs) || equated_columns(condition).is_none());
         let placed = |class: BTreeMap<u64, ColumnRef>| {
             class.into_iter().map(|(id, column)| (homes[&id], column)).collect()
         };
@@ -345,11 +340,8 @@ fn passes(child: &Logical, conditions: &[Expr]) -> bool {
 /// Whether a projection above a join may be computed later. Only columns that it hands on and arithmetic on decimals
 /// qualify: anything else might warn or fail for rows that the join would have dropped.
 fn can_lift(child: &Logical, exprs: &[Expr], schema: &[ColumnRef]) -> bool {
-    let is_its_type = |(expr, column): (&Expr, &ColumnRef)| {
-        let (own, shown) = (expr.field_type(), &column.field_type);
-        (own.code, own.decimals, own.collation, own.is_unsigned())
-            == (shown.code, shown.decimals, shown.collation, shown.is_unsigned())
-    };
+    let is_its_type =
+        |(expr, column): (&Expr, &ColumnRef)| is_same_form(expr.field_type_ref(), &column.field_type);
     // A view that a hint names is joined as a whole.
     is_movable(child)
         && !child.has_join_hints()

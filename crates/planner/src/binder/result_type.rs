@@ -1,0 +1,150 @@
+//! The types of computed columns.
+//!
+//! A result has the type of its expression as written, even if evaluating it needs no conversion. A column that holds
+//! the result also keeps two facts that its type cannot express: the coercibility of a string, and that the length of
+//! an integer limits its values instead of being a display width.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tidewater_expr::internal::{as_result, forced_cast, value_type};
+use tidewater_expr::{Coercibility, ColumnRef, Expr, collate};
+use tidewater_types::{FieldType, TypeCode, TypeFlags};
+
+use super::Binder;
+use crate::PlanError;
+use crate::equality::in_form_of;
+
+/// What is known of computed columns beyond their types, by column ID.
+#[derive(Default)]
+pub(super) struct ComputedColumns {
+    /// Strings that claim their collation more or less strongly than a stored column.
+    claims: BTreeMap<u64, Coercibility>,
+    /// Values of type BIGINT that cannot be longer than their declared length.
+    narrow: BTreeSet<u64>,
+}
+
+impl ComputedColumns {
+    fn claim(&self, expr: &Expr) -> Option<Coercibility> {
+        match expr {
+            Expr::Column(ColumnRef { unique_id, .. }) | Expr::Correlated { unique_id, .. } => {
+                self.claims.get(unique_id).copied()
+            }
+            _ => None,
+        }
+    }
+
+    /// Wraps a column in a cast that has its coercibility.
+    pub(super) fn with_claim(&self, expr: Expr) -> Expr {
+        let Some(claim) = self.claim(&expr) else { return expr };
+        let field_type = expr.field_type();
+        let mut cast = forced_cast(expr, field_type);
+        if let Expr::Function(call) = &mut cast {
+            call.coercibility = claim;
+        }
+        cast
+    }
+
+    /// Builds a call whose collation follows the claims of its arguments.
+    pub(super) fn build_call(
+        &self,
+        args: Vec<Expr>,
+        build: impl FnOnce(Vec<Expr>) -> Result<Expr, PlanError>,
+    ) -> Result<Expr, PlanError> {
+        if self.claims.is_empty() || args.iter().all(|arg| self.claim(arg).is_none()) {
+            return build(args);
+        }
+        let mut built = build(args.into_iter().map(|arg| self.with_claim(arg)).collect())?;
+        // The call has settled its collation, and the casts would hide the columns from indexes.
+        built.rewrite_calls(&mut |part| {
+            if let Expr::Function(call) = part
+                && call.function.name == "cast"
+                && self.claim(&call.args[0]) == Some(call.coercibility)
+                && *call.args[0].field_type_ref() == call.field_type
+            {
+                *part = call.args.remove(0);
+            }
+        });
+        Ok(built)
+    }
+
+    /// Records that a column holds strings of these expressions.
+    pub(super) fn note_claims<'e>(
+        &mut self,
+        column: &ColumnRef,
+        sources: impl IntoIterator<Item = &'e Expr>,
+    ) {
+        if !column.field_type.is_string() {
+            return;
+        }
+        let claims =
+            sources.into_iter().map(|source| self.claim(source).unwrap_or_else(|| collate::of(source).1));
+        if let Some(claim) = claims.min()
+            && !matches!(claim, Coercibility::Implicit | Coercibility::None)
+        {
+            self.claims.insert(column.unique_id, claim.min(Coercibility::Coercible));
+        }
+    }
+
+    /// Records that a column holds literals.
+    pub(super) fn note_literals(&mut self, column: &ColumnRef) {
+        if column.field_type.is_string() {
+            self.claims.insert(column.unique_id, Coercibility::Coercible);
+        }
+    }
+
+    /// Records that the length of a column comes from [`Self::value_type`].
+    pub(super) fn note_length(&mut self, column: &ColumnRef) {
+        if column.field_type.code == TypeCode::LongLong && column.field_type.length < FieldType::int().length
+        {
+            self.narrow.insert(column.unique_id);
+        }
+    }
+
+    /// The type of an expression, with a length that holds all its values.
+    pub(super) fn value_type(&self, expr: &Expr) -> FieldType {
+        match expr {
+            Expr::Column(column) if self.narrow.contains(&column.unique_id) => column.field_type.clone(),
+            other => value_type(other),
+        }
+    }
+}
+
+impl Binder<'_> {
+    /// A new column for the values of an expression.
+    pub(super) fn column_for(&mut self, expr: &Expr) -> ColumnRef {
+        // `DEFAULT(column)` is still padded with zeros.
+        if expr.field_type_ref().flags.contains(TypeFlags::ZEROFILL) {
+            return self.computed_column(expr.field_type());
+        }
+        let column = self.computed_column(self.computed.value_type(expr));
+        self.computed.note_length(&column);
+        self.computed.note_claims(&column, [expr]);
+        column
+    }
+
+    /// The value of a subquery or function that only returns `value`. Unlike a stored column, it has no display
+    /// width, padding or members.
+    pub(super) fn passed_on(&self, value: Expr) -> Expr {
+        let to = as_result(self.computed.value_type(&value));
+        with_type(value, to)
+    }
+}
+
+/// The expression with exactly this type.
+pub(super) fn with_type(expr: Expr, to: FieldType) -> Expr {
+    let mut expr = in_form_of(expr, &to);
+    let own = expr.field_type_ref();
+    let is_exact = (own.code, own.length, own.decimals, own.is_unsigned())
+        == (to.code, to.length, to.decimals, to.is_unsigned());
+    match &mut expr {
+        _ if to.is_vector() => {}
+        // The forms are the same, so a leaf needs no cast, and a column remains usable for indexes.
+        Expr::Column(ColumnRef { field_type, .. }) | Expr::Correlated { field_type, .. } => *field_type = to,
+        _ if is_exact => {}
+        // A string gets the coercibility of a cast, unless that could cut a later value of a parameter.
+        Expr::Literal { field_type, .. } if !to.is_string() => *field_type = to,
+        Expr::Parameter { field_type, .. } if !to.is_string() || to.length >= 0 => *field_type = to,
+        _ => return forced_cast(expr, to),
+    }
+    expr
+}

@@ -153,7 +153,8 @@ async fn create_table_as(
     let Some(query) = &create.query else { return Ok(Outcome::default()) };
     let statement = ast::Statement::Query(query.clone());
     let planned = host.plan(&statement, cx.eval.sql_mode)?;
-    let selected: Vec<_> = planned.plan.output.iter().map(|field| selected_column(cx, host, field)).collect();
+    let selected: Vec<_> =
+        planned.plan.output.iter().map(|field| selected_column(cx, host, query, field)).collect();
     let mut table = define_table(cx, database, create, &selected)?;
     if create.temporary {
         table.ttl = None;

@@ -2,7 +2,7 @@
 
 use tidewater_catalog::ColumnInfo;
 use tidewater_codec::ColumnId;
-use tidewater_parser::ast::ObjectName;
+use tidewater_parser::ast::{self, ObjectName};
 use tidewater_planner::OutputColumn;
 use tidewater_statement::StatementContext;
 use tidewater_types::{EvalType, FieldType, TypeCode, TypeFlags};
@@ -15,9 +15,14 @@ const VARCHAR_BYTES_MAX: usize = 65_532;
 pub(crate) fn selected_column(
     cx: &StatementContext,
     host: &dyn SchemaHost,
+    query: &ast::Query,
     field: &OutputColumn,
 ) -> ColumnInfo {
-    let mut column = ColumnInfo::new(ColumnId(0), &*field.name, 0, stored_type(&field.field_type));
+    let field_type = match expression_of(query, field) {
+        Some(expr) => type_of_expression(expr, stored_type(&field.field_type)),
+        None => stored_type(&field.field_type),
+    };
+    let mut column = ColumnInfo::new(ColumnId(0), &*field.name, 0, field_type);
     let origin = ObjectName { schema: Some((*field.db).into()), name: (*field.org_table).into() };
     let table = cx.known_table(&host.schema(), &origin).ok().map(|(_, table)| table);
     match table.as_ref().and_then(|table| table.public_column(&field.org_name)) {
@@ -34,6 +39,38 @@ pub(crate) fn selected_column(
     column
 }
 
+/// The item of the select list that computes a column. A set operation has none.
+fn expression_of<'q>(query: &'q ast::Query, field: &OutputColumn) -> Option<&'q ast::Expr> {
+    let select = query.as_select().filter(|_| field.org_table.is_empty())?;
+    select.items.iter().find_map(|item| match item {
+        ast::SelectItem::Expr { expr, .. } if item.name().as_deref() == Some(&*field.name) => Some(expr),
+        _ => None,
+    })
+}
+
+/// MySQL chooses between INT and BIGINT by the length of a computed integer, and does not pad a computed string.
+fn type_of_expression(expr: &ast::Expr, own: FieldType) -> FieldType {
+    use ast::Expr as E;
+    let int_length_max = match expr {
+        // These keep the type of their argument.
+        E::Aggregate(call) if call.function != ast::AggregateFunction::AnyValue => return own,
+        E::Function(call) if call.name == "ifnull" && own.is_integer() => return own,
+        E::Column(_) | E::Unary { op: ast::UnaryOp::Plus, .. } => return own,
+        E::Unary { expr, .. } if matches!(**expr, E::Literal(_)) => 9,
+        E::Literal(_) | E::Subquery(_) | E::Window(_) => 9,
+        _ if own.is_unsigned() => 10,
+        _ => 11,
+    };
+    let with_code = |code| FieldType { flags: own.flags, ..FieldType::new(code) };
+    match own.code {
+        _ if own.flags.contains(TypeFlags::ZEROFILL) => own,
+        _ if own.is_integer() && own.length <= int_length_max => with_code(TypeCode::Long),
+        _ if own.is_integer() => with_code(TypeCode::LongLong),
+        TypeCode::String => FieldType { code: TypeCode::VarChar, ..own },
+        _ => own,
+    }
+}
+
 fn stored_type(shown: &FieldType) -> FieldType {
     let mut own = shown.clone();
     own.flags.remove(
@@ -41,7 +78,11 @@ fn stored_type(shown: &FieldType) -> FieldType {
     );
     match own.code {
         TypeCode::Null => FieldType { code: TypeCode::VarChar, length: 0, ..FieldType::binary_string() },
-        TypeCode::VarString if own.length < 0 => FieldType::new(TypeCode::Blob).with_collation(own.collation),
+        // A length of one would make it a truth value.
+        TypeCode::LongLong if own.length == 1 => FieldType { length: 2, ..own },
+        TypeCode::VarString | TypeCode::VarChar if own.length < 0 => {
+            FieldType::new(TypeCode::Blob).with_collation(own.collation)
+        }
         TypeCode::VarString if own.length as usize * own.charset().max_bytes() > VARCHAR_BYTES_MAX => {
             FieldType::new(TypeCode::LongBlob).with_collation(own.collation).with_flags(own.flags)
         }

@@ -1,6 +1,7 @@
 //! The schema this node works with: a snapshot that is swapped when a change commits.
 
 use std::collections::VecDeque;
+use std::panic::UnwindSafe;
 use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock};
@@ -25,6 +26,10 @@ pub struct SchemaCache {
     extend: Box<Extend>,
     pub(crate) changes: watch::Sender<()>,
 }
+
+// Only `extend` and `changes` lack the trait. The former runs on a builder that a panic discards, and the latter holds
+// no value.
+impl UnwindSafe for SchemaCache {}
 
 /// A snapshot that was read and does not count yet.
 pub(crate) struct Newer {
@@ -190,4 +195,13 @@ pub fn user_table<'s>(
     table: &str,
 ) -> Option<&'s Arc<tidewater_catalog::TableInfo>> {
     schema.table(database, table).filter(|table| !table.is_virtual())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_cache_keeps_its_released_auto_traits() {
+        fn assert_traits<T: Send + Sync + Unpin + std::panic::UnwindSafe>() {}
+        assert_traits::<super::SchemaCache>();
+    }
 }

@@ -14,6 +14,7 @@ use tidewater_executor::{ExecError, MemoryReservation, Operator, Values, build_s
 use tidewater_expr::filter_mask;
 use tidewater_plan::{CopNode, CopOp, PlanBase, PushdownTarget, TableReader, TableScan};
 use tidewater_types::FieldType;
+use tidewater_types::internal::Shortcut;
 
 use crate::accounting::Accounting;
 use crate::context::{CopStats, ReadContext};
@@ -41,6 +42,11 @@ pub(crate) fn is_few(ctx: &ReadContext, rows: usize) -> bool {
         && ctx.protocol.target == PushdownTarget::Tidewater
         && ctx.cached.is_none()
         && ctx.cop_stats.as_ref().is_none_or(|stats| stats.row_counts().is_some())
+}
+
+/// Whether this many rows are fetched by their keys.
+pub(crate) fn reads_by_key(ctx: &ReadContext, rows: usize) -> bool {
+    is_few(ctx, rows) && ctx.uses(Shortcut::RowsByKey)
 }
 
 impl TableAccess {
@@ -112,7 +118,7 @@ pub(crate) struct KeyReader {
 impl KeyReader {
     /// Returns `None` unless the ranges are a few single rows.
     pub(crate) fn new(ctx: &ReadContext, plan: &TableReader, ranges: &KeyRanges) -> Option<Self> {
-        if !is_few(ctx, ranges.len()) || plan.scan.desc || plan.scan.reads_columns() {
+        if !reads_by_key(ctx, ranges.len()) || plan.scan.desc || plan.scan.reads_columns() {
             return None;
         }
         let places = ranges.iter().map(|range| {

@@ -15,6 +15,7 @@ use tidewater_executor::{ExecContext, ExecError, OperatorRows, SortOrder};
 use tidewater_plan::{LockWait, PushdownTarget};
 use tidewater_proto::tipb::ExecutorExecutionSummary as Summary;
 use tidewater_txn::{Snapshot, TxnClient, TxnError, WriteBuffer, WrittenValues};
+use tidewater_types::internal::Shortcut;
 
 use crate::result_cache::ResultCache;
 
@@ -208,6 +209,10 @@ impl ReadContext {
             cop_stats: None,
             work: None,
         }
+    }
+
+    pub(crate) fn uses(&self, shortcut: Shortcut) -> bool {
+        tidewater_txn::internal::shortcuts(&self.client).has(shortcut)
     }
 
     /// The same with another executor context (an apply binds values into it).

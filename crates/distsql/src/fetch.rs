@@ -25,6 +25,7 @@ use tidewater_executor::{ExecError, Handover, MemoryReservation, RuntimeFilter};
 use tidewater_plan::PushdownTarget;
 use tidewater_proto::tipb;
 use tidewater_txn::{CacheUse, CoprocessorRequest, RegionTask, ScanOrder};
+use tidewater_types::internal::Shortcut;
 use tidewater_types::{ErrorCode, SqlError};
 use tokio::time::Instant;
 
@@ -161,7 +162,10 @@ impl Fetch {
     /// statements with different filters.
     pub(crate) fn push_filter(&mut self, scan_column: usize, filter: &RuntimeFilter) {
         let ctx = &self.shared.ctx;
-        if ctx.protocol.target == PushdownTarget::Tidewater && ctx.cached.is_none() {
+        if ctx.protocol.target == PushdownTarget::Tidewater
+            && ctx.cached.is_none()
+            && ctx.uses(Shortcut::RuntimeFilters)
+        {
             self.filters.add(scan_column, filter);
         }
     }
@@ -345,7 +349,8 @@ async fn ask_store(
         schema_version: 0,
     };
     let ctx = &shared.ctx;
-    let cache = ctx.result_cache.as_ref().filter(|_| shared.dag.is_worth_keeping);
+    let cache =
+        ctx.result_cache.as_ref().filter(|_| shared.dag.is_worth_keeping && ctx.uses(Shortcut::ResultCache));
     let look = cache.map(|cache| cache.look(fragment, &task, ctx.snapshot.ts()));
     let cache = look.as_ref().map_or(CacheUse::Never, Look::cache_use);
     let request = CoprocessorRequest { cache, ..request };
@@ -355,7 +360,7 @@ async fn ask_store(
         true => Either::Left(Box::pin(ctx.client.send_columnar(&ctx.snapshot, task, &request))),
         false => Either::Right(ctx.client.send_coprocessor(&ctx.snapshot, task, &request)),
     });
-    let page = match handover {
+    let page = match handover.filter(|_| ctx.uses(Shortcut::Handover)) {
         Some(handover) => handover.scope(sending).await,
         None => sending.await,
     };

@@ -18,7 +18,7 @@ use tidewater_plan::{HandlePositions, IndexLookUp, ScanColumn, TableScan};
 use tidewater_types::{FieldType, TypeCode};
 
 use crate::accounting::Accounting;
-use crate::by_key::{TableAccess, is_few};
+use crate::by_key::{TableAccess, reads_by_key};
 use crate::context::ReadContext;
 use crate::dag::{DagBuilder, HandleForm, handle_columns};
 use crate::fetch::{Fetch, FetchOrder, FetchPlan};
@@ -197,7 +197,7 @@ async fn read_rows(
     mut places: Vec<RowPlace>,
     keep_order: bool,
 ) -> Result<Batch, ExecError> {
-    if !is_few(&rows.ctx, places.len()) {
+    if !reads_by_key(&rows.ctx, places.len()) {
         return Box::pin(read_by_fragment(&rows, places, keep_order)).await;
     }
     if !keep_order {

@@ -8,6 +8,7 @@
 use std::collections::VecDeque;
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tidewater_catalog::HandleKind;
 use tidewater_chunk::{Chunk, ColumnBuilder};
 use tidewater_codec::Key;
@@ -15,6 +16,7 @@ use tidewater_executor::{ExecError, MemoryReservation, RuntimeFilter};
 use tidewater_expr::filter_mask;
 use tidewater_plan::{CopNode, CopOp, IndexScan, PlanBase, TableScan, TableSource};
 use tidewater_proto::Keys;
+use tidewater_types::internal::Shortcut;
 
 use crate::accounting::Accounting;
 use crate::by_key::{count_rows, is_few, run_steps};
@@ -43,12 +45,15 @@ pub(crate) struct ScanPlan<'p> {
     pub(crate) rows_taken: Option<f64>,
 }
 
+type Steps = BoxFuture<'static, Result<Vec<Chunk>, ExecError>>;
+
 #[derive(Default)]
 pub(crate) struct Scan {
     /// An error waits here too, because the statement may never ask for these rows.
     ready: VecDeque<Result<Chunk, ExecError>>,
-    /// The steps that are still to run on the rows that were read directly.
-    steps: Option<BoxFuture<'static, Result<Vec<Chunk>, ExecError>>>,
+    /// The steps that are still to run on the rows that were read directly. The mutex is never locked; it only makes
+    /// the readers `Sync`.
+    steps: Option<Mutex<Steps>>,
     memory: Option<MemoryReservation>,
     rest: Option<Box<Fetch>>,
 }
@@ -129,6 +134,7 @@ impl<'p> ScanPlan<'p> {
             expected = expected.min(taken as usize);
         }
         if !is_few(ctx, expected.max(ranges.len()))
+            || !ctx.uses(Shortcut::DirectScans)
             || self.accounting.columnar_scan.is_some()
             || others.iter().any(|step| matches!(step.op, CopOp::Sample { .. }))
         {
@@ -172,7 +178,8 @@ impl<'p> ScanPlan<'p> {
             scan.ready.extend(chunks.into_iter().map(Ok));
         } else if !chunks.is_empty() {
             let (ctx, input, steps) = (ctx.clone(), self.base.clone(), others.to_vec());
-            scan.steps = Some(Box::pin(async move { run_steps(&ctx, &input, &steps, chunks).await }));
+            let steps: Steps = Box::pin(async move { run_steps(&ctx, &input, &steps, chunks).await });
+            scan.steps = Some(Mutex::new(steps));
         }
         Ok(())
     }
@@ -260,7 +267,7 @@ impl Scan {
 
     pub(crate) async fn next(&mut self) -> Result<Option<Chunk>, ExecError> {
         if let Some(steps) = &mut self.steps {
-            let chunks = steps.await;
+            let chunks = steps.get_mut().await;
             self.steps = None;
             self.ready.extend(chunks?.into_iter().map(Ok));
         }
@@ -272,5 +279,15 @@ impl Scan {
 
     pub(crate) fn stop(&mut self) {
         *self = Self::default();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn readers_keep_their_released_auto_traits() {
+        fn assert_traits<T: Send + Sync + Unpin>() {}
+        assert_traits::<crate::CopReader>();
+        assert_traits::<crate::IndexLookUpReader>();
     }
 }

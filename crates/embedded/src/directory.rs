@@ -7,6 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tidewater_kv::{EngineError, NodeError, RocksConfig, RocksEngine, VerifiedEngine};
 use tidewater_pd::{FileStorage, LogSummary, StorageError};
+use tidewater_types::internal::Shortcuts;
 use tokio::time::Instant;
 
 use crate::{OpenError, OpenOptions};
@@ -57,6 +58,7 @@ impl DataDirectory {
 pub(crate) async fn open(
     path: &Path,
     options: &OpenOptions,
+    shortcuts: Shortcuts,
 ) -> Result<(RocksEngine, FileStorage), OpenError> {
     let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let is_first = OPENED.lock().get_or_insert_default().insert(absolute);
@@ -79,5 +81,8 @@ pub(crate) async fn open(
     }
     let mut config = RocksConfig::default();
     config.block_cache_bytes = options.cache_bytes.unwrap_or(config.block_cache_bytes);
-    Ok((engine.open(&config)?, FileStorage::open(path.join("pd"))?))
+    Ok((
+        tidewater_kv::internal::open_engine(engine, &config, shortcuts)?,
+        FileStorage::open(path.join("pd"))?,
+    ))
 }

@@ -33,6 +33,8 @@ mod connection;
 mod direct;
 mod directory;
 mod error;
+#[doc(hidden)]
+pub mod internal;
 mod open;
 mod parameters;
 mod rows;

@@ -1,29 +1,21 @@
-//! Wiring store, placement driver and SQL layer together.
+//! An open database, and the options for opening one. `internal` connects its parts.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use tidewater_kv::{DiskWatch, Engine, EngineError, FolderDisk, MemoryEngine, Node, NodeConfig, NodeError};
-use tidewater_mpp::{MppConfig, MppStore};
-use tidewater_pd::{MemoryStorage, PdConfig, PlacementDriver, Storage, StorageError};
-use tidewater_proto::PdService;
-use tidewater_session::{
-    DatabaseOptions, Extensions, NewDatabase, Session, SessionOptions, TableSplit, ThreadSleeper,
-};
-use tidewater_txn::{OnePhaseCommit, TxnClient, TxnConfig};
+use tidewater_kv::{EngineError, Node, NodeConfig, NodeError};
+use tidewater_pd::{PlacementDriver, StorageError};
+use tidewater_session::{Extensions, NewDatabase, Session, SessionOptions};
+use tidewater_txn::TxnClient;
 use tidewater_types::SqlError;
-use tidewater_types::clock::{SystemClock, WallClock};
 use tokio::runtime::Handle;
 
-use crate::direct::DirectConnector;
+use crate::internal::{Setup, open_database, open_store};
 use crate::{Connection, Error};
 
-/// With less room on the disk than this nothing is taken in that makes the data larger.
-const DISK_RESERVE_BYTES: u64 = 1 << 30;
-
 /// What `@@version` answers: clients look for MySQL's version in front.
-const SERVER_VERSION: &str = concat!("8.0.11-Tidewater-v", env!("CARGO_PKG_VERSION"));
+pub(crate) const SERVER_VERSION: &str = concat!("8.0.11-Tidewater-v", env!("CARGO_PKG_VERSION"));
 
 /// Where the data lies and how the parts run.
 #[derive(Default)]
@@ -99,41 +91,7 @@ pub struct KeyValueStore {
 impl KeyValueStore {
     /// Opens or creates it. Its background tasks run on the current runtime.
     pub async fn open(options: OpenOptions) -> Result<Self, OpenError> {
-        let clock: Arc<dyn WallClock> = Arc::new(SystemClock);
-        let (engine, storage): (Arc<dyn Engine>, Arc<dyn Storage>) = match &options.path {
-            Some(path) => {
-                let (engine, storage) = crate::directory::open(path, &options).await?;
-                (Arc::new(engine), Arc::new(storage))
-            }
-            None => (Arc::new(MemoryEngine::new()), Arc::new(MemoryStorage::new())),
-        };
-        let pd = PlacementDriver::open(PdConfig::default(), storage, clock)?;
-        let watch = |path: &PathBuf| DiskWatch {
-            disk: Arc::new(FolderDisk(path.clone())),
-            reserve_bytes: DISK_RESERVE_BYTES,
-        };
-        let store = NodeConfig {
-            // Nobody comes by way of the network.
-            address: String::new(),
-            // There is no other store that could lead a part of a busy region.
-            split_qps_threshold: 0,
-            split_byte_threshold: 0,
-            compute: options.compute.or(options.store.compute),
-            disk: options.store.disk.or(options.path.as_ref().map(watch)),
-            ..options.store
-        };
-        let one_phase_commit = match store.raft {
-            None => OnePhaseCommit::AcrossRegions,
-            Some(_) => OnePhaseCommit::WhenPossible,
-        };
-        let node = Node::open(store, engine, pd.clone() as Arc<dyn PdService>).await?;
-        let connector =
-            Arc::new(DirectConnector(MppStore::new(node.clone(), pd.clone(), None, MppConfig::new(""))));
-        let config = TxnConfig { seed: options.seed, one_phase_commit, ..TxnConfig::default() };
-        let client = TxnClient::new(pd.clone(), connector, config);
-        // No other store could take the write.
-        client.fail_fast_on_full_disk();
-        Ok(Self { client, pd, node })
+        open_store(options, Setup::default()).await
     }
 }
 
@@ -173,30 +131,12 @@ impl Database {
         new: &NewDatabase,
         extensions: Extensions,
     ) -> Result<Self, OpenError> {
-        let clock: Arc<dyn WallClock> = Arc::new(SystemClock);
-        let seed = if options.seed == 0 { clock.now_micros().unsigned_abs() } else { options.seed };
-        let current = Handle::try_current().ok().filter(|runtime| runtime.metrics().num_workers() > 1);
-        let compute = options.compute.clone().or(current);
-        let server_version = options.server_version.clone().unwrap_or_else(|| SERVER_VERSION.to_owned());
-        let column_cache_bytes = options.store.column_cache_bytes;
-        let KeyValueStore { client, pd, node } = KeyValueStore::open(OpenOptions { seed, ..options }).await?;
-        let database_options = DatabaseOptions {
-            txn: Arc::new(client.clone()),
-            clock,
-            compute,
-            seed,
-            server_version,
-            split_tables: TableSplit::Never,
-            gc: true,
-            protocol: Default::default(),
-            result_cache: None,
-            several_nodes: false,
-            sleeper: Some(Arc::new(ThreadSleeper)),
-        };
-        let sql =
-            tidewater_session::Database::open_with_extensions(database_options, new, extensions).await?;
-        sql.set_column_cache_size(column_cache_bytes);
-        Ok(Self { sql, client, node, pd })
+        open_database(options, new, extensions, Setup::default()).await
+    }
+
+    pub(crate) fn new(sql: Arc<tidewater_session::Database>, store: KeyValueStore) -> Self {
+        let KeyValueStore { client, pd, node } = store;
+        Self { sql, client, node, pd }
     }
 
     /// A connection that may do everything: statements with parameters, results as Rust types.

@@ -53,6 +53,8 @@ mod flaws;
 mod gc;
 mod health;
 mod hot_range;
+#[doc(hidden)]
+pub mod internal;
 mod key_traffic;
 mod latch;
 mod legacy_move;

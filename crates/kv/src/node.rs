@@ -25,6 +25,7 @@ use tidewater_proto::{
     PdService, StoreRequest, StoreResponse, StoreService, TransportError, command_index, context_of,
     diagnosticspb, errorpb, kvrpcpb, metapb, raftpb, tikvpb,
 };
+use tidewater_types::internal::Shortcuts;
 use tidewater_types::on_heap;
 use tokio::time::{Duration, Instant};
 
@@ -70,6 +71,7 @@ pub(crate) use open::{Parts, approximate_bytes, current_ts};
 /// ```
 pub struct Node {
     config: Arc<NodeConfig>,
+    shortcuts: Shortcuts,
     store_id: u64,
     pd: Arc<dyn PdService>,
     scheduler: Arc<Scheduler>,

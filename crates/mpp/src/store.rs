@@ -19,6 +19,7 @@ use tidewater_proto::{
     PdService, StoreConnector, StoreRequest, StoreResponse, StoreService, TransportError, coprocessor,
 };
 use tidewater_txn::{TxnClient, TxnConfig};
+use tidewater_types::internal::Shortcuts;
 use tokio::runtime::Handle;
 
 use self::admission::Admission;
@@ -45,12 +46,21 @@ pub struct MppConfig {
     pub spill_directory: Option<PathBuf>,
     /// The runtime of the tasks, with timers enabled. `None` means that of the request.
     pub compute: Option<Handle>,
+    /// The shortcuts of the tasks, for tests.
+    #[doc(hidden)]
+    pub shortcuts: Shortcuts,
 }
 
 impl MppConfig {
     /// Allows 4 GiB of memory and no files.
     pub fn new(address: impl Into<String>) -> Self {
-        Self { address: address.into(), memory_bytes_max: 4 << 30, spill_directory: None, compute: None }
+        Self {
+            address: address.into(),
+            memory_bytes_max: 4 << 30,
+            spill_directory: None,
+            compute: None,
+            shortcuts: Shortcuts::ALL,
+        }
     }
 
     /// Allows a quarter of the machine's memory, if that is known.
@@ -84,7 +94,12 @@ impl MppStore {
         let connector = Arc::new(Connector { address: config.address, store: Arc::clone(&store), peers });
         Arc::new(Self {
             store,
-            client: TxnClient::new(pd, connector, TxnConfig::default()),
+            client: tidewater_txn::internal::new_client(
+                pd,
+                connector,
+                TxnConfig::default(),
+                config.shortcuts,
+            ),
             compute: config.compute,
             is_standalone,
             admission: Admission::new(config.memory_bytes_max, config.spill_directory),

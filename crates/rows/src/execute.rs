@@ -196,7 +196,7 @@ async fn read_and_lock(
 ) -> Result<RowsRead, DmlError> {
     let open = session.writing()?;
     lock_tables_if_serializable(open, planned, context).await?;
-    match KeyQuery::of(planned).filter(|_| !context.is_analyzed) {
+    match KeyQuery::of(planned).filter(|_| context.allows_key_lookups()) {
         Some(query) => {
             Ok(RowsRead { chunks: Vec::from_iter(query.read_locking(open, context).await?), memory: None })
         }

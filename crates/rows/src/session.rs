@@ -13,6 +13,7 @@ use tidewater_statement::{Interrupt, Planned};
 use tidewater_sysvars::SessionVariables;
 use tidewater_table::{AutoId, AutoIdKind};
 use tidewater_txn::Snapshot;
+use tidewater_types::internal::{Shortcut, Shortcuts};
 use tidewater_types::{Datum, FieldType, SqlError};
 
 use crate::calls::{Call, Host};
@@ -91,6 +92,9 @@ pub struct WriteContext<'a> {
     pub uses_result_cache: bool,
     /// EXPLAIN ANALYZE wants the statistics of each operator.
     pub is_analyzed: bool,
+    /// The shortcuts of the node.
+    #[doc(hidden)]
+    pub shortcuts: Shortcuts,
     pub(crate) scope: Scope,
 }
 
@@ -109,7 +113,19 @@ pub enum Scope {
 impl<'a> WriteContext<'a> {
     /// Creates the context of a statement.
     pub fn new(eval: &'a EvalContext, param_types: &'a [FieldType], scope: Scope) -> Self {
-        Self { eval, param_types, uses_result_cache: true, is_analyzed: false, scope }
+        Self {
+            eval,
+            param_types,
+            uses_result_cache: true,
+            is_analyzed: false,
+            shortcuts: Shortcuts::ALL,
+            scope,
+        }
+    }
+
+    /// Whether a row may be looked up by its key without operators.
+    pub(crate) fn allows_key_lookups(&self) -> bool {
+        !self.is_analyzed && self.shortcuts.has(Shortcut::KeyLookups)
     }
 
     pub(crate) fn is_autocommit(&self) -> bool {

@@ -22,6 +22,7 @@ use tidewater_tuning::NodePlans;
 use tidewater_txn::TxnClient;
 use tidewater_types::SqlError;
 use tidewater_types::clock::WallClock;
+use tidewater_types::internal::Shortcuts;
 use tokio::runtime::Handle;
 
 use crate::bootstrap::NewDatabase;
@@ -79,6 +80,7 @@ pub struct DatabaseOptions {
 /// Everything sessions share: catalog, statistics, global variables, accounts, the process list.
 pub struct Database {
     pub(crate) options: DatabaseOptions,
+    pub(crate) shortcuts: Shortcuts,
     pub(crate) extensions: Extensions,
     pub(crate) processes: ProcessList,
     pub(crate) services: Arc<Services>,
@@ -140,6 +142,7 @@ impl Database {
         .await
         .map_err(from_ddl)?;
         let locks = NodeLocks::new(&ddl);
+        let shortcuts = tidewater_txn::internal::shortcuts(&options.txn);
         let database = Arc::new_cyclic(|database| {
             let (services, stats) =
                 (services(&options, ddl, auto_ids, database), Arc::<Statistics>::default());
@@ -162,7 +165,7 @@ impl Database {
                 binlog: Binlog::new(Arc::clone(&services)),
                 results: options.result_cache.clone().unwrap_or_default(),
                 services,
-                plans: Arc::new(NodePlans::new(result_fields)),
+                plans: Arc::new(tidewater_tuning::internal::new_node_plans(result_fields, shortcuts)),
                 views,
                 recorders,
                 jobs: Jobs::default(),
@@ -173,6 +176,7 @@ impl Database {
                 was_made: AtomicBool::new(false),
                 is_closed: AtomicBool::new(false),
                 has_started_services: AtomicBool::new(false),
+                shortcuts,
                 extensions,
                 column_cache_bytes: OnceLock::new(),
                 loading_variables: Default::default(),

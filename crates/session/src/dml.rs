@@ -217,6 +217,7 @@ pub(crate) fn write_context<'s>(
     let mut context = WriteContext::new(&statement.eval, &statement.param_types, scope);
     context.uses_result_cache = statement.uses_result_cache;
     context.is_analyzed = env.statement.execution.analysis.is_some();
+    context.shortcuts = env.db.shortcuts;
     context
 }
 

@@ -27,6 +27,7 @@ use tidewater_txn::{
     CommitGate, CommitPass, Isolation as ReadIsolation, Refusal, Snapshot, Stage, Transaction, TxnError,
     TxnKind, TxnOptions,
 };
+use tidewater_types::internal::Shortcut;
 use tidewater_types::{SqlError, SqlMode, Warning, WarningLevel, on_heap};
 
 use crate::database::Database;
@@ -609,7 +610,7 @@ impl TransactionState {
             let ts = env.db.services.current_ts().await?;
             return Ok(self.open(env).await?.txn.snapshot_at(StartTs(ts), ReadIsolation::Snapshot));
         }
-        if reads == Reads::OneKey {
+        if reads == Reads::OneKey && env.db.shortcuts.has(Shortcut::LatestReads) {
             return Ok(env.db.client().snapshot(Snapshot::LATEST));
         }
         let ts = env.db.services.current_ts().await?;

@@ -20,6 +20,8 @@ mod column_use;
 mod explain;
 mod hints;
 mod input;
+#[doc(hidden)]
+pub mod internal;
 mod manager;
 mod plan_cache;
 mod regressions;

@@ -11,6 +11,7 @@ use tidewater_planner::{self as planner, Plan, PlanError};
 use tidewater_statement::Planned;
 use tidewater_sysvars::SessionVariables;
 use tidewater_types::SqlMode;
+use tidewater_types::internal::{Shortcut, Shortcuts};
 use tokio::time::Instant;
 
 use crate::plan_cache::{PlanCache, SharedPlans};
@@ -30,6 +31,7 @@ pub struct PlanManager<A> {
 /// The plan state that the sessions of a node share.
 pub struct NodePlans<A> {
     pub(crate) shared: SharedPlans<A>,
+    pub(crate) shortcuts: Shortcuts,
     templates: Templates,
     bindings: Arc<GlobalBindings>,
     regressions: Arc<Regressions>,
@@ -91,11 +93,17 @@ impl<A: Clone> PlanManager<A> {
 
     /// Returns the first statement of a text if it differs from recent ones only in its values.
     pub fn recognize<'a>(&self, text: &'a [u8], vars: &SessionVariables) -> Option<Recognized<'a>> {
+        if !self.node.shortcuts.has(Shortcut::Templates) {
+            return None;
+        }
         self.node.templates.recognize(text, vars)
     }
 
     /// Parses a statement for PREPARE, unless a session of this node has recently done so.
     pub fn prepare(&self, sql: &str, sql_mode: SqlMode) -> Result<Template, ParseError> {
+        if !self.node.shortcuts.has(Shortcut::Templates) {
+            return self.node.templates.prepare_unshared(sql, sql_mode);
+        }
         self.node.templates.prepare(sql, sql_mode)
     }
 
@@ -204,6 +212,7 @@ impl<A: Clone> NodePlans<A> {
     pub fn new(attach: fn(&Plan) -> A) -> Self {
         Self {
             shared: SharedPlans::default(),
+            shortcuts: Shortcuts::ALL,
             templates: Templates::default(),
             bindings: Arc::default(),
             regressions: Arc::default(),

@@ -26,6 +26,7 @@ use quick_cache::unsync::Cache;
 use tidewater_catalog::InfoSchema;
 use tidewater_parser::ast::Statement;
 use tidewater_planner::PlanError;
+use tidewater_types::internal::Shortcut;
 use tokio::time::Instant;
 
 use crate::sized_cache::SizedCache;
@@ -124,6 +125,9 @@ impl<A: Clone> PlanCache<A> {
         id: StatementKey,
         statement: &Statement,
     ) -> Lookup<A> {
+        if !node.shortcuts.has(Shortcut::PlanCache) {
+            return (None, Some("the cache is off"));
+        }
         let (session, schema, key) = (input.session, input.session.schema(), Probe::new(id, input));
         let versions = (schema.version(), session.statistics().version());
         let is_shared = is_shared(input, id, &schema);

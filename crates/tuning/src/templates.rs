@@ -191,6 +191,10 @@ impl Templates {
         Ok(entry.template)
     }
 
+    pub(crate) fn prepare_unshared(&self, sql: &str, sql_mode: SqlMode) -> Result<Template, ParseError> {
+        Ok(self.parse(&(sql.to_owned(), sql_mode))?.template)
+    }
+
     pub(crate) fn create(&self, command: Command, parameters: usize, fingerprint: u64) -> Template {
         Template {
             id: self.last_id.fetch_add(1, Relaxed),

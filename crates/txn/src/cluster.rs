@@ -19,6 +19,7 @@ use tidewater_codec::{Key, TimeStamp};
 use tidewater_meter::{Span, current_trace};
 use tidewater_proto::{DirectStore, StoreService};
 use tidewater_proto::{PdError, PdService, StoreConnector, errorpb, kvrpcpb, metapb, pdpb};
+use tidewater_types::internal::{Shortcut, Shortcuts};
 use tidewater_types::on_heap;
 use tokio::time::Instant;
 
@@ -38,6 +39,7 @@ use crate::{Region, RegionCache, ReplicaRead, TxnConfig, TxnError};
 pub(crate) struct Cluster {
     pub(crate) pd: Arc<dyn PdService>,
     pub(crate) config: TxnConfig,
+    pub(crate) shortcuts: Shortcuts,
     pub(crate) regions: RegionCache,
     pub(crate) stores: Stores,
     pub(crate) outcomes: Mutex<Outcomes>,
@@ -85,6 +87,7 @@ impl Cluster {
             heart_beats: Arc::default(),
             metrics: TxnMetrics::new(),
             reports_full_disk: AtomicBool::new(false),
+            shortcuts: Shortcuts::ALL,
             pd,
             config,
         }
@@ -335,10 +338,14 @@ impl Cluster {
     /// Calls the leader of a key without a message, if it is in this process.
     pub(crate) fn call_directly<T>(
         &self,
+        shortcut: Shortcut,
         context: &mut kvrpcpb::Context,
         key: &[u8],
         call: impl FnOnce(&dyn DirectStore, &kvrpcpb::Context) -> Option<(T, Duration)>,
     ) -> Option<T> {
+        if !self.shortcuts.has(shortcut) {
+            return None;
+        }
         let store = self.direct_leader(context, key)?;
         let (result, elapsed) = call(store.direct()?, context)?;
         record_request(None, elapsed);

@@ -85,6 +85,8 @@ mod error;
 #[cfg(feature = "testing")]
 pub mod fault;
 mod grouping;
+#[doc(hidden)]
+pub mod internal;
 mod key_error;
 mod keyspace;
 mod metering;

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tidewater_codec::{ColumnId, Key, StartTs, TimeStamp, large_value};
 use tidewater_proto::kvrpcpb::{self, LockInfo};
 use tidewater_proto::{DirectStore, Keys, Visitor};
+use tidewater_types::internal::Shortcut;
 use tidewater_types::on_heap;
 
 use crate::TxnError;
@@ -150,7 +151,8 @@ impl Snapshot {
     /// The same snapshot, whose reads may return [`large_value::PLACEHOLDER`] for large values of these columns.
     #[must_use]
     pub fn omitting_large_values(mut self, columns: &[ColumnId]) -> Self {
-        self.large_value_hint = (!columns.is_empty()).then(|| large_value::hint(columns).into());
+        let omits = !columns.is_empty() && self.cluster.shortcuts.has(Shortcut::LargeValueHints);
+        self.large_value_hint = omits.then(|| large_value::hint(columns).into());
         self
     }
 
@@ -191,7 +193,9 @@ impl Snapshot {
         if self.replica != ReplicaRead::Leader {
             return None;
         }
-        self.cluster.call_directly(&mut self.context(), key, read).filter(|_| self.is_claimed())
+        self.cluster
+            .call_directly(Shortcut::DirectReads, &mut self.context(), key, read)
+            .filter(|_| self.is_claimed())
     }
 
     /// The value of each key, in the order of the keys.

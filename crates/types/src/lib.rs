@@ -45,6 +45,8 @@ mod field_type;
 mod geometry;
 mod heap;
 mod human;
+#[doc(hidden)]
+pub mod internal;
 mod interval;
 mod json;
 pub mod machine;

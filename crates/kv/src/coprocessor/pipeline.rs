@@ -12,6 +12,7 @@ use tidewater_executor::{
 use tidewater_expr::{AggregateCall, EvalContext, Expr, pushdown};
 use tidewater_plan::{CopOp, SampleSpec, SortItem};
 use tidewater_proto::tipb;
+use tidewater_types::internal::{Shortcut, Shortcuts};
 use tidewater_types::{EvalType, FieldType, SqlMode, TimeZone};
 
 use super::CoprocessorError;
@@ -122,6 +123,7 @@ impl Layout {
         source: SharedSource,
         page_rows: u64,
     ) -> Result<Pipeline, CoprocessorError> {
+        let shortcuts = source.lock().view().shortcuts;
         let is_index = matches!(self.leaf, Leaf::Index(_));
         let mut outputs = Outputs::new(self.leaf, ctx.eval.time_zone.clone())?;
         // A projection that only picks columns of an index is done by decoding only these. Runtime filters
@@ -140,6 +142,7 @@ impl Layout {
         let mut steps = dag.executors[skip..].iter().map(parse_step).collect::<Result<Vec<_>, _>>()?;
         if let (Some(CopOp::Aggregation { group_by, aggregates, .. }), Some(positions)) =
             (steps.first(), &positions)
+            && shortcuts.has(Shortcut::LooseScans)
             && let Some(loose) = LooseScan::below(group_by, aggregates, positions)
         {
             source.lock().scan_loosely(loose);
@@ -151,11 +154,13 @@ impl Layout {
         if limit.is_none() && page_rows >= SHORT_ROWS_FIRST as u64 && schema.iter().all(is_short) {
             ctx.initial_chunk_rows = SHORT_ROWS_FIRST;
         }
-        let mut demand = demand(&dag.executors[0], &mut steps, &schema, &ctx.eval)?;
+        let mut demand = demand(&dag.executors[0], &mut steps, &schema, &ctx.eval, shortcuts)?;
         demand.is_unordered = dag.flags & FLAG_ANY_ORDER != 0 && !steps.iter().any(needs_order);
         demand.nearest = super::source::Nearest::of(dag.flags, &steps, &ctx.eval).map(Arc::new);
-        demand.top = super::source::TopRows::of(&steps);
-        demand.extremes = super::source::Extremes::of(&steps);
+        if shortcuts.has(Shortcut::ScanFilters) {
+            demand.top = super::source::TopRows::of(&steps);
+            demand.extremes = super::source::Extremes::of(&steps);
+        }
         let mut root: BoxedOperator = Box::new(Scan::new(&ctx, source, outputs, schema, demand));
         let mut stats = Vec::new();
         let steps = std::iter::repeat_with(|| None).take(skip).chain(steps.into_iter().map(Some));
@@ -184,6 +189,7 @@ fn demand(
     steps: &mut [CopOp],
     schema: &[FieldType],
     eval: &EvalContext,
+    shortcuts: Shortcuts,
 ) -> Result<Demand, CoprocessorError> {
     let mut demand = Demand {
         limit: steps.first().and_then(limit_of),
@@ -202,7 +208,9 @@ fn demand(
     if let Some(first @ CopOp::Selection(_)) = steps.first() {
         check_columns(first, schema)?;
     }
-    if let Some(CopOp::Selection(conditions)) = steps.first_mut() {
+    if let Some(CopOp::Selection(conditions)) = steps.first_mut()
+        && shortcuts.has(Shortcut::ScanFilters)
+    {
         demand.filter.take_over(conditions, eval);
     }
     let selections = steps.iter().take_while(|step| matches!(step, CopOp::Selection(_))).count();

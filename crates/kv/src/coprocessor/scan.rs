@@ -10,6 +10,7 @@ use tidewater_chunk::{Chunk, RowDecodeError};
 use tidewater_codec::DecodeError;
 use tidewater_executor::{ChunkSizer, ExecContext, ExecError, Operator, RuntimeFilter};
 use tidewater_types::FieldType;
+use tidewater_types::internal::Shortcut;
 
 use super::batch::{Batch, materialize_except};
 use super::outputs::Outputs;
@@ -174,7 +175,7 @@ impl Operator for Scan {
 
     fn push_filter(&mut self, column: usize, filter: &RuntimeFilter) {
         // The bound of a top-N saves decoding, but not of rows from the engine.
-        if self.columns.is_some() {
+        if self.columns.is_some() && self.source.lock().view().shortcuts.has(Shortcut::ScanFilters) {
             self.demand.filter.add_keys(column, filter.clone());
         }
     }

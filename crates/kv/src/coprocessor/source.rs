@@ -15,6 +15,7 @@ use std::sync::Arc;
 use tidewater_codec::TimeStamp;
 use tidewater_executor::ExecError;
 use tidewater_expr::EvalContext;
+use tidewater_types::internal::Shortcuts;
 
 use super::batch::Batch;
 use super::outputs::Outputs;
@@ -62,6 +63,7 @@ pub(crate) struct ReadView {
     pub(crate) isolation: IsolationLevel,
     pub(crate) passable: PassableLocks,
     pub(crate) fill_cache: bool,
+    pub(crate) shortcuts: Shortcuts,
     /// The newest versions of hot keys, where the read may go by them. The ticket is older than `snapshot`.
     pub(crate) hot_rows: Option<(Arc<RowCache>, Ticket)>,
     /// The region's decoded columns, where the read may go by them.

@@ -82,6 +82,7 @@ fn view(engine: &MemoryEngine, read_ts: u64) -> ReadView {
         isolation: IsolationLevel::Snapshot,
         passable: PassableLocks::default(),
         fill_cache: true,
+        shortcuts: Default::default(),
     }
 }
 

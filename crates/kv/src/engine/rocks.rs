@@ -16,6 +16,8 @@ mod offline;
 mod quarantine;
 mod reclaim;
 mod settler;
+#[cfg(test)]
+mod shortcut_tests;
 mod snapshot;
 mod table_file;
 mod verify;
@@ -37,6 +39,7 @@ use rocksdb::{
 };
 use tidewater_codec::Pairs;
 use tidewater_disk::{DirectoryLock, RocksState, RocksWatermark};
+use tidewater_types::internal::{Shortcut, Shortcuts};
 
 pub use self::offline::{KeySpan, Loss, OfflineStore, StoreProblem, StoreSurvey};
 pub use self::verify::VerifiedEngine;
@@ -113,6 +116,7 @@ impl RocksEngine {
         config: &RocksConfig,
         state: RocksState,
         lock: DirectoryLock,
+        shortcuts: Shortcuts,
     ) -> Result<Self, EngineError> {
         let cache = block_cache(config.block_cache_bytes);
         let quarantine = Quarantine::load(path, state).map_err(io_failed("list damaged files"))?;
@@ -128,7 +132,7 @@ impl RocksEngine {
         let db = Db::open_cf_descriptors(&options, path, families).map_err(failed("open the database"))?;
         let progress = if let RocksState::Marked(progress) = state { progress } else { [0; 3] };
         let watermark = RocksWatermark::start(path, progress).map_err(io_failed("write the watermark"))?;
-        let db = OpenDb::new(db, quarantine, watermark, lock)?;
+        let db = OpenDb::new(db, quarantine, watermark, lock, shortcuts)?;
         let writer = Arc::new(Writer::recover(db.clone(), path)?);
         let ingester = Ingester::new(path, Cf::ALL.map(|cf| family_options(cf, config, &cache)));
         let settler =
@@ -366,7 +370,9 @@ impl Engine for RocksEngine {
         };
         self.db.locks.around_write(affects, || self.writer.write(writes, durability))?;
         drop(writing);
-        self.db.dead.report_deletions(&batch);
+        if self.db.shortcuts.has(Shortcut::DeadSpans) {
+            self.db.dead.report_deletions(&batch);
+        }
         self.settler.note_written(bytes);
         Ok(())
     }
@@ -461,6 +467,7 @@ struct OpenDb {
     locks: EmptyLocks,
     dead: Arc<DeadSpans>,
     collected: CollectedVersions,
+    shortcuts: Shortcuts,
     // After `db`: the watermark covers the final manifest, and the lock is released last.
     watermark: RocksWatermark,
     _lock: DirectoryLock,
@@ -472,6 +479,7 @@ impl OpenDb {
         quarantine: Quarantine,
         watermark: RocksWatermark,
         directory_lock: DirectoryLock,
+        shortcuts: Shortcuts,
     ) -> Result<Arc<Self>, EngineError> {
         let families = FAMILIES.map(|name| {
             let family = db.cf_handle(name)?;
@@ -497,6 +505,7 @@ impl OpenDb {
             locks: EmptyLocks::new(),
             dead: Arc::new(DeadSpans::new()),
             collected: CollectedVersions::default(),
+            shortcuts,
             watermark,
             _lock: directory_lock,
         }))

@@ -8,6 +8,7 @@ use tidewater_proto::{
     PdError, PdService, StoreConnector, StoreRequest, StoreResponse, TransportError, kvrpcpb, metapb, pdpb,
 };
 use tidewater_raft::{DeviceError, StartError};
+use tidewater_types::internal::{Shortcut, Shortcuts};
 use tokio::sync::mpsc;
 
 use super::Node;
@@ -146,14 +147,15 @@ impl Node {
         engine: Arc<dyn Engine>,
         pd: Arc<dyn PdService>,
     ) -> Result<Arc<Self>, NodeError> {
-        Self::open_with(config, engine, pd, None).await
+        Self::open_with(config, engine, pd, None, Shortcuts::ALL).await
     }
 
-    fn open_with(
+    pub(crate) fn open_with(
         mut config: NodeConfig,
         engine: Arc<dyn Engine>,
         pd: Arc<dyn PdService>,
         peers: Option<Arc<dyn StoreConnector>>,
+        shortcuts: Shortcuts,
     ) -> BoxFuture<'static, Result<Arc<Self>, NodeError>> {
         Box::pin(async move {
             meta::check_format(&*engine)?;
@@ -171,7 +173,8 @@ impl Node {
                 config.raft = Some(default_log::settings(&engine)?);
             }
             let links = Arc::new(Links::new(pd.clone(), peers));
-            let rows = RowCache::new(config.row_cache_bytes);
+            let rows =
+                RowCache::new(if shortcuts.has(Shortcut::RowCache) { config.row_cache_bytes } else { 0 });
             let columns = ColumnStore::open(&config, engine.clone())?;
             let mut stream = ApplyStream::new(rows.clone());
             stream.subscribe(columns.clone());
@@ -199,7 +202,7 @@ impl Node {
             let (config, scheduler, regions) = (Arc::new(config), Arc::new(scheduler), Arc::new(regions));
             let parts =
                 Parts { config, store_id, pd, scheduler, regions, compute, health: Arc::default(), links };
-            let node = Self::assemble(parts, columns, commits, unfinished).await?;
+            let node = Self::assemble(parts, columns, commits, unfinished, shortcuts).await?;
             node.manager.split_at_bootstrap().await?;
             node.start_tasks();
             // Callers that did not ask for Raft expect the regions to be served on return.
@@ -216,6 +219,7 @@ impl Node {
         columns: Arc<ColumnStore>,
         commits: Arc<CommitWindow>,
         unfinished: Vec<Unfinished>,
+        shortcuts: Shortcuts,
     ) -> Result<Arc<Self>, NodeError> {
         let (tasks, (report, reports)) = (Tasks::default(), mpsc::unbounded_channel());
         let replicas = match &parts.config.raft {
@@ -238,6 +242,7 @@ impl Node {
             traffic: Arc::new(KeyTraffic::new(config.now_unix_s())),
             metrics: super::metrics::CommandMetrics::new(),
             config,
+            shortcuts,
             store_id,
             pd,
             scheduler,
@@ -260,7 +265,7 @@ impl Node {
         pd: Arc<dyn PdService>,
         peers: Arc<dyn StoreConnector>,
     ) -> Result<Arc<Self>, NodeError> {
-        Self::open_with(config, engine, pd, Some(peers)).await
+        Self::open_with(config, engine, pd, Some(peers), Shortcuts::ALL).await
     }
 
     fn start_tasks(self: &Arc<Self>) {

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use tidewater_codec::TimeStamp;
 use tidewater_proto::{Keys, Visitor};
 use tidewater_proto::{coprocessor as wire, kvrpcpb};
+use tidewater_types::internal::Shortcut;
 
 use super::{Node, convert, follower::ReadAt, try_command, try_region};
 use crate::{
@@ -123,7 +124,8 @@ impl Node {
     ) -> Result<(), CommandError> {
         self.note_read(options);
         self.check_memory_locks(start, end, options)?;
-        let Some(keys) = hot_range::probe(&self.scheduler.rows, start..end, options.read_ts) else {
+        let probe = || hot_range::probe(&self.scheduler.rows, start..end, options.read_ts);
+        let Some(keys) = self.shortcuts.has(Shortcut::HotRanges).then(probe).flatten() else {
             return self.read_range(region, start..end, Direction::Forward, options, visit);
         };
         let (mut snapshot, mut rows, mut bytes) = (None, 0, 0);
@@ -362,6 +364,7 @@ impl Node {
             isolation: options.isolation,
             passable: options.passable,
             fill_cache: options.fill_cache,
+            shortcuts: self.shortcuts,
         };
         let config = coprocessor::CoprocessorConfig::default();
         // What is read is not known here but by what comes out of it.
@@ -382,7 +385,8 @@ impl Node {
 
     /// The column cache for a request that has checked the in-memory locks.
     fn cached_region(&self, region: &Arc<Region>) -> Option<coprocessor::CachedRegion> {
-        let cache = Arc::clone(self.columns.memory.as_ref().filter(|_| region.is_current())?);
+        let may_cache = self.shortcuts.has(Shortcut::ColumnCache) && region.is_current();
+        let cache = Arc::clone(self.columns.memory.as_ref().filter(|_| may_cache)?);
         let (region, engine) = (Arc::clone(region), Arc::clone(&self.scheduler.engine));
         Some(coprocessor::CachedRegion { region, cache, engine })
     }

@@ -56,7 +56,7 @@ impl<'p> KeyLookup<'p> {
             input => (input, &[][..]),
         };
         let PhysicalPlan::PointGet(point) = input else { return None };
-        if point.lock.is_some() || context.is_analyzed {
+        if point.lock.is_some() || !context.allows_key_lookups() {
             return None;
         }
         let columns = planned.derived(|| {

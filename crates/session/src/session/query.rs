@@ -15,6 +15,7 @@ use tidewater_rows::{Hooks, KeyQuery, LockList};
 use tidewater_sysviews::VirtualRows;
 use tidewater_tuning::PlanInput;
 use tidewater_txn::Snapshot;
+use tidewater_types::internal::Shortcut;
 use tidewater_types::{Datum, ErrorCode, Failure, FieldType, Remedy, SqlError, on_heap};
 use tokio::sync::mpsc;
 
@@ -246,7 +247,9 @@ impl Session {
         }
         self.transaction.use_up_settings(&self.env, plan);
         // A lease covers timestamps, so even a read of one key takes one.
-        let is_cached = context.uses_result_cache && tidewater_locks::cached_tables(planned).next().is_some();
+        let is_cached = context.uses_result_cache
+            && self.env.db.shortcuts.has(Shortcut::TableCache)
+            && tidewater_locks::cached_tables(planned).next().is_some();
         let snapshot = self
             .transaction
             .read_snapshot(&self.env, if is_cached { Reads::Rows } else { reads(plan) })
@@ -256,7 +259,9 @@ impl Session {
             self.env.statement.execution.start_ts = snapshot.ts().into_inner();
         }
         let is_analyzed = self.env.statement.execution.analysis.is_some();
-        let Some(query) = KeyQuery::of(planned).filter(|_| !is_analyzed && !plan.traits.may_wait) else {
+        let needs_operators =
+            is_analyzed || plan.traits.may_wait || !self.env.db.shortcuts.has(Shortcut::KeyLookups);
+        let Some(query) = KeyQuery::of(planned).filter(|_| !needs_operators) else {
             return on_heap(|| self.run_operators(planned, context, snapshot, is_cached)).await;
         };
         let written = self.transaction.current.as_ref().map(|open| open.txn.buffer());
@@ -394,7 +399,9 @@ impl Session {
             workers,
         );
         builder.projection_workers_max = self.env.vars.hot.projection_concurrency.unwrap_or(usize::MAX);
-        builder.apply_cache_bytes = self.env.vars.hot.apply_cache_bytes;
+        if self.env.db.shortcuts.has(Shortcut::SubqueryCache) {
+            builder.apply_cache_bytes = self.env.vars.hot.apply_cache_bytes;
+        }
         let execution = &self.env.statement.execution;
         if execution.plan.as_ref().is_some_and(|own| Arc::ptr_eq(own, &plan.root)) {
             builder.leaves.read.work = execution.watch.as_ref().map(|watch| watch.work());

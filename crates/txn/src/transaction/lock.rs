@@ -18,6 +18,7 @@ use futures::future::BoxFuture;
 use tidewater_codec::{CommitTs, Key, StartTs, TimeStamp};
 use tidewater_proto::KeyLock;
 use tidewater_proto::{LockHint, kvrpcpb};
+use tidewater_types::internal::Shortcut;
 use tidewater_types::on_heap;
 use tokio::time::Instant;
 
@@ -219,9 +220,12 @@ impl Transaction {
         (lock.start_ts, lock.for_update_ts) = (self.start_ts.into_inner(), self.for_update_ts.into_inner());
         lock.ttl_ms = millis(self.begun.elapsed() + self.cluster.config.lock_ttl);
         lock.must_not_exist = self.wanted(key, Mode::Exclusive).must_not_exist;
-        let (exists, conflict_ts) =
-            self.cluster
-                .call_directly(&mut Default::default(), key, |store, context| store.lock(context, &lock))?;
+        let (exists, conflict_ts) = self.cluster.call_directly(
+            Shortcut::DirectLocks,
+            &mut Default::default(),
+            key,
+            |store, context| store.lock(context, &lock),
+        )?;
         tidewater_meter::record(|usage| usage.keys_locked += 1);
         let (exists, conflict_ts) = (Some(exists), TimeStamp::new(conflict_ts));
         if self.primary.is_none() {

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use tidewater_codec::Key;
 use tidewater_columnar::replica::ScanCounts;
 use tidewater_proto::coprocessor::KeyRange;
+use tidewater_types::internal::Shortcut;
 
 use super::ReadView;
 use super::files::Window;
@@ -401,8 +402,8 @@ impl RangeSource {
 
     /// Takes the range at the front, if it is hot.
     fn start_hot_range(&mut self) -> bool {
-        let (Some((cache, _)), Some(range), true) =
-            (&self.view.hot_rows, self.ranges.front(), self.int_handles)
+        let may_be_hot = self.int_handles && self.view.shortcuts.has(Shortcut::HotRanges);
+        let (Some((cache, _)), Some(range), true) = (&self.view.hot_rows, self.ranges.front(), may_be_hot)
         else {
             return false;
         };

@@ -5,6 +5,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
+use tidewater_types::internal::Shortcut;
+
 use super::OpenDb;
 use crate::{Cf, EngineError, EngineIterator};
 
@@ -48,7 +50,7 @@ impl EmptyLocks {
 
     pub(super) fn probe(&self, db: &OpenDb) {
         let finished = self.finished.load(SeqCst);
-        if self.is_empty() || self.begun.load(SeqCst) != finished {
+        if !db.shortcuts.has(Shortcut::EmptyLocks) || self.is_empty() || self.begun.load(SeqCst) != finished {
             return;
         }
         let mut locks = db.db.raw_iterator_cf(db.family(Cf::Lock));

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use rocksdb::{DBRawIteratorWithThreadMode, ReadOptions, SnapshotWithThreadMode};
 use tidewater_codec::TimeStamp;
+use tidewater_types::internal::Shortcut;
 
 use super::empty_locks::NoEntries;
 use super::iterator::RocksIterator;
@@ -88,6 +89,9 @@ struct Snapshots {
 impl LatestSnapshot {
     /// Returns a snapshot of the current state.
     pub(super) fn get(&self, db: &Arc<OpenDb>) -> Arc<HeldSnapshot> {
+        if !db.shortcuts.has(Shortcut::SharedSnapshots) {
+            return Arc::new(HeldSnapshot::new(db.clone()));
+        }
         let (mut snapshots, sequence) = (self.0.lock(), db.db.latest_sequence_number());
         let outdated = snapshots.latest.take_if(|(taken_at, _)| *taken_at != sequence);
         let new = || (sequence, Arc::new(HeldSnapshot::new(db.clone())));
@@ -99,6 +103,9 @@ impl LatestSnapshot {
     /// Replaces the snapshot after a write. It takes over an idle iterator of each use, since refreshing one is much
     /// cheaper than creating one.
     pub(super) fn renew(&self, db: &Arc<OpenDb>) {
+        if !db.shortcuts.has(Shortcut::SharedSnapshots) {
+            return;
+        }
         // If another change comes between, the snapshot and its iterators may differ. `get` then discards them,
         // because the sequence number is read first.
         let (mut snapshots, sequence) = (self.0.lock(), db.db.latest_sequence_number());
@@ -152,6 +159,8 @@ impl Snapshot for RocksSnapshot {
     }
 
     fn report_deleted(&self, start: &[u8], end: &[u8]) {
-        self.inner.db.dead.report(start, end);
+        if self.inner.db.shortcuts.has(Shortcut::DeadSpans) {
+            self.inner.db.dead.report(start, end);
+        }
     }
 }

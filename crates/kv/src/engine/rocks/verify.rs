@@ -11,6 +11,7 @@ use tidewater_disk::{
     DirectoryLock, RocksState, RocksWatermark, create_private_directory, restrict_directory,
 };
 use tidewater_proto::PdService;
+use tidewater_types::internal::Shortcuts;
 
 use super::journal::{self, Lap};
 use super::writer::{Recovered, Synced};
@@ -79,13 +80,21 @@ impl VerifiedEngine {
 
     /// Recovers or creates the database.
     pub fn open(self, config: &RocksConfig) -> Result<RocksEngine, EngineError> {
+        self.open_with(config, Shortcuts::ALL)
+    }
+
+    pub(crate) fn open_with(
+        self,
+        config: &RocksConfig,
+        shortcuts: Shortcuts,
+    ) -> Result<RocksEngine, EngineError> {
         let Some(lock) = self.lock else {
             create_private_directory(&self.path).map_err(io_failed("create its directory"))?;
             // Another process may have created the database since it was found missing.
-            return Self::new(self.path)?.open(config);
+            return Self::new(self.path)?.open_with(config, shortcuts);
         };
         restrict_directory(&self.path);
-        RocksEngine::open_verified(&self.path, config, self.state, lock)
+        RocksEngine::open_verified(&self.path, config, self.state, lock, shortcuts)
     }
 
     fn metadata(&self) -> Result<&MemoryEngine, EngineError> {

@@ -26,6 +26,7 @@ use std::time::Duration;
 use parking_lot::RwLock;
 use rocksdb::{WriteBatch, WriteOptions};
 use tidewater_disk::Progress;
+use tidewater_types::internal::Shortcut;
 
 use super::journal::{Journal, Lap, Salt, new_salt};
 use super::snapshot::{HeldSnapshot, LatestSnapshot};
@@ -164,7 +165,11 @@ impl Writer {
         let mut state = self.state.write();
         let bytes = batch.data();
         let fits = bytes.len() <= JOURNALED_BYTES_MAX && state.journal.has_room_for(bytes);
-        if !(durability == Durability::Sync && state.is_durable && fits) {
+        if !(durability == Durability::Sync
+            && state.is_durable
+            && fits
+            && self.db.shortcuts.has(Shortcut::Journal))
+        {
             return self.bypass(&mut state, batch, durability);
         }
         self.journal(&mut state, batch, Journal::sync)

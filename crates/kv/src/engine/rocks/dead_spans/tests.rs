@@ -147,3 +147,26 @@ fn the_batches_of_a_purge_form_one_span_without_a_scan() {
         engine.snapshot().skip_deleted(key(0).as_bytes(), Direction::Forward, ts) > Some(key(399).to_vec())
     }));
 }
+
+#[test]
+fn disabled_spans_receive_no_reports() {
+    use tidewater_codec::{Handle, PhysicalTableId, physical_key::row_key};
+    use tidewater_types::internal::Shortcut;
+
+    let by_scan =
+        |engine: &RocksEngine| engine.snapshot().report_deleted(key(0).as_bytes(), key(9).as_bytes());
+    let by_write = |engine: &RocksEngine| {
+        let key = |row| DataKey::from_raw(row_key(PhysicalTableId(7), &Handle::Int(row)).as_bytes());
+        let (record, mut batch) = (Write::new(WriteType::Delete, StartTs::new(1), None), WriteBatch::new());
+        (0..200).for_each(|row| batch.put(Cf::Write, key(row).with_ts(TimeStamp::new(2)), record.to_bytes()));
+        engine.write(batch, Durability::Buffered).unwrap();
+    };
+    for report in [by_scan as fn(&RocksEngine), by_write] {
+        // Spans come only from reports, which stay in their queue without a verifier.
+        super::super::shortcut_tests::check_switch(Shortcut::DeadSpans, |engine| {
+            engine._verifier = Verifier(None);
+            report(engine);
+            !engine.db.dead.reports.1.is_empty()
+        });
+    }
+}

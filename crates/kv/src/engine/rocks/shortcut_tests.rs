@@ -1,0 +1,50 @@
+//! Each shortcut of the engine is taken by default, and is not taken when only its switch is off.
+
+use std::sync::Arc;
+
+use tidewater_types::internal::{Shortcut, Shortcuts};
+
+use super::{RocksConfig, RocksEngine, VerifiedEngine, journal};
+use crate::{Cf, Durability, Engine, WriteBatch};
+
+pub(super) fn check_switch(shortcut: Shortcut, is_taken: impl Fn(&mut RocksEngine) -> bool) {
+    for shortcuts in [Shortcuts::ALL, Shortcuts::ALL.without(shortcut)] {
+        let folder = tempfile::tempdir().unwrap();
+        let verified = VerifiedEngine::new(folder.path()).unwrap();
+        let mut engine = verified.open_with(&RocksConfig::default(), shortcuts).unwrap();
+        assert_eq!(is_taken(&mut engine), shortcuts.has(shortcut), "with {shortcuts:?}");
+    }
+}
+
+fn put(engine: &RocksEngine, value: &[u8]) {
+    let mut batch = WriteBatch::new();
+    batch.put(Cf::Default, b"key".to_vec(), value.to_vec());
+    engine.write(batch, Durability::Sync).unwrap();
+}
+
+#[test]
+fn empty_locks_can_be_disabled() {
+    check_switch(Shortcut::EmptyLocks, |engine| {
+        engine.db.locks.probe(&engine.db);
+        !engine.may_hold_locks()
+    });
+}
+
+#[test]
+fn shared_snapshots_can_be_disabled() {
+    check_switch(Shortcut::SharedSnapshots, |engine| {
+        put(engine, b"value");
+        // The settler releases the shared snapshot from time to time.
+        (0..2).any(|_| Arc::ptr_eq(&engine.writer.snapshot(), &engine.writer.snapshot()))
+    });
+}
+
+#[test]
+fn the_journal_can_be_disabled() {
+    const VALUE: &[u8] = b"a value that is easy to find";
+    check_switch(Shortcut::Journal, |engine| {
+        put(engine, VALUE);
+        let journal = std::fs::read(engine.directory().unwrap().join(journal::FILE_NAME)).unwrap();
+        journal.windows(VALUE.len()).any(|bytes| bytes == VALUE)
+    });
+}

@@ -1,0 +1,30 @@
+//! Items that only other Tidewater crates use. They are not part of the stable API.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use tidewater_proto::{PdService, StoreConnector};
+use tidewater_types::internal::Shortcuts;
+
+use crate::{Engine, Node, NodeConfig, NodeError};
+
+/// Like [`Node::open_in_cluster`] with `peers`, and like [`Node::open`] without. The engine has its own shortcuts.
+pub fn open_node(
+    config: NodeConfig,
+    engine: Arc<dyn Engine>,
+    pd: Arc<dyn PdService>,
+    peers: Option<Arc<dyn StoreConnector>>,
+    shortcuts: Shortcuts,
+) -> BoxFuture<'static, Result<Arc<Node>, NodeError>> {
+    Node::open_with(config, engine, pd, peers, shortcuts)
+}
+
+/// Like [`VerifiedEngine::open`](crate::VerifiedEngine::open), with a choice of shortcuts.
+#[cfg(feature = "rocksdb")]
+pub fn open_engine(
+    engine: crate::VerifiedEngine,
+    config: &crate::RocksConfig,
+    shortcuts: Shortcuts,
+) -> Result<crate::RocksEngine, crate::EngineError> {
+    engine.open_with(config, shortcuts)
+}

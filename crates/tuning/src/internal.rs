@@ -1,0 +1,13 @@
+//! Items that only other Tidewater crates use. They are not part of the stable API.
+
+use tidewater_planner::Plan;
+use tidewater_types::internal::Shortcuts;
+
+use crate::NodePlans;
+
+/// Like [`NodePlans::new`], with a choice of shortcuts.
+pub fn new_node_plans<A: Clone>(attach: fn(&Plan) -> A, shortcuts: Shortcuts) -> NodePlans<A> {
+    let mut plans = NodePlans::new(attach);
+    plans.shortcuts = shortcuts;
+    plans
+}

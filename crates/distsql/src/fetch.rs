@@ -378,7 +378,7 @@ async fn ask_store(
         Some(look) => look
             .settle(page.response, page.is_whole, elapsed, |data| shared.complete(data, handover?))
             .ok_or_else(|| ReadError::Answer {
-                reason: "the store means an answer that nobody has".to_owned(),
+                reason: "the response refers to a cached result that does not exist".to_owned(),
             })?,
     };
     Ok((data, page.rest, scanned))

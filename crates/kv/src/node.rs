@@ -466,7 +466,7 @@ impl Node {
                 let response = match &self.replicas {
                     Some(replicas) => replicas.raft(request).await,
                     None => {
-                        let message = "this store replicates nothing".to_owned();
+                        let message = "replication is disabled on this store".to_owned();
                         replicas::refusal(raftpb::refusal::Reason::Malformed, message)
                     }
                 };

@@ -40,7 +40,7 @@ impl TxnClient {
     /// Returns why the placement driver, or the store that holds the schema, does not respond. Retries like any read,
     /// so callers should apply a timeout.
     pub async fn check_health(&self) -> Result<(), String> {
-        self.pd().timestamps(1).await.map_err(|error| format!("the placement driver failed: {error}"))?;
+        self.pd().timestamps(1).await.map_err(|error| format!("PD request failed: {error}"))?;
         let read = self.snapshot(Snapshot::LATEST).get(&tidewater_codec::meta_key::bootstrap()).await;
         read.map(drop).map_err(|error| format!("cannot read the schema: {error}"))
     }

@@ -167,7 +167,10 @@ impl Cluster {
                     return Ok(region);
                 }
                 return Err(TxnError::Protocol {
-                    reason: format!("region {} does not hold the key it was found by", region.id()),
+                    reason: format!(
+                        "PD returned region {}, which does not contain the requested key",
+                        region.id()
+                    ),
                 });
             }
         }
@@ -209,14 +212,14 @@ impl Cluster {
         match answer {
             Ok(pdpb::GetRegionResponse { region: Some(region), leader, .. }) => {
                 let Some(region) = self.region(region, leader.as_ref())? else {
-                    return Err(TxnError::Protocol { reason: "a region of another keyspace".to_owned() });
+                    return Err(TxnError::Protocol {
+                        reason: "the region belongs to another keyspace".to_owned(),
+                    });
                 };
                 Ok(Some(self.regions.insert(region)))
             }
             Ok(_) => {
-                backoff
-                    .pause(Pause::RegionChanged, "the placement driver knows no region for the key")
-                    .await?;
+                backoff.pause(Pause::RegionChanged, "PD has no region for the key").await?;
                 Ok(None)
             }
             Err(error) => {
@@ -316,7 +319,10 @@ impl Cluster {
                     // It did something, and we do not know what.
                     backoff.lost_answers += 1;
                     return Err(TxnError::Protocol {
-                        reason: format!("store {store_id} answered a {} with something else", C::NAME),
+                        reason: format!(
+                            "store {store_id} sent an unexpected response to a {} request",
+                            C::NAME
+                        ),
                     });
                 };
                 if let Some(prefix) = self.key_form.prefix() {

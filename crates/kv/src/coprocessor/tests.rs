@@ -580,7 +580,7 @@ mod strangers {
             let compute = tokio::runtime::Handle::current();
             let response = execute(request, view(&engine, 100), config, &compute).await;
             // A task that panicked on the compute runtime says so.
-            assert!(!response.other_error.contains("did not finish"), "{}", response.other_error);
+            assert!(!response.other_error.contains("task failed"), "{}", response.other_error);
         });
     }
 

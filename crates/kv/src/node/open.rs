@@ -55,24 +55,24 @@ pub enum NodeError {
     #[error(transparent)]
     Engine(#[from] EngineError),
     /// The placement driver did not do its part.
-    #[error("the placement driver: {0}")]
+    #[error("PD request failed: {0}")]
     Pd(#[from] PdError),
     /// The first region of a new cluster was not split as the settings say.
-    #[error("the first split: {0}")]
+    #[error("initial region split failed: {0}")]
     Split(#[from] SplitError),
     /// A stored region makes no sense.
     #[error("a stored region is corrupt: {0}")]
     Region(#[from] DecodeError),
     /// The placement driver knows no cluster, but the store holds data of one: what the driver had stored is missing.
     #[error(
-        "this store holds data of a cluster of which the placement driver knows nothing: the placement driver's own \
-         data is missing or belongs to another cluster; the data is left as it is"
+        "this store belongs to a cluster that PD does not know: PD's data is missing or belongs to another \
+         cluster; the store's data was not modified"
     )]
     ClusterForgotten,
     /// The store and the placement driver are of different clusters.
     #[error(
-        "this store belongs to cluster {own}, the placement driver to cluster {theirs}: give it the addresses of its own placement \
-         driver, or another data directory"
+        "cluster ID mismatch: this store belongs to cluster {own}, but PD belongs to cluster {theirs}; \
+         specify the correct PD addresses or another data directory"
     )]
     OtherCluster {
         /// The store's.
@@ -82,7 +82,7 @@ pub enum NodeError {
     },
     /// Leases, lifetimes and safe points would mean something else here than elsewhere.
     #[error(
-        "this machine's clock is {seconds} seconds off the placement driver's: set it right (with NTP), then start the store again"
+        "the system clock differs from PD's by {seconds} seconds; synchronize it with NTP and restart the store"
     )]
     ClockOff {
         /// By how much it is ahead; negative if it is behind.
@@ -96,13 +96,14 @@ pub enum NodeError {
     RaftLog(#[from] DeviceError),
     /// The data is there, the log is not: nobody knows what these replicas have promised.
     #[error(
-        "the Raft log is missing, but the data of its regions is here: restore the log's directory, or remove this store's data and let it \
-         join the cluster as a new one"
+        "the Raft log is missing, but region data exists; restore the log directory, or delete this store's \
+         data and add it to the cluster as a new store"
     )]
     LogMissing,
     /// A log has lost its end.
     #[error(
-        "the Raft log of region {region_id} was durable up to entry {logged} and ends with entry {end}: nobody knows what the replica had promised"
+        "the Raft log of region {region_id} is truncated: it was synced up to entry {logged} but ends at \
+         entry {end}, so acknowledged entries are lost"
     )]
     LogCutShort {
         /// The region.
@@ -113,7 +114,7 @@ pub enum NodeError {
         end: u64,
     },
     /// A replica was being replaced by a snapshot, of which not all is there any more.
-    #[error("the replica of region {region_id} is half of a snapshot: {reason}")]
+    #[error("the replica of region {region_id} has a partially applied snapshot: {reason}")]
     HalfInstalled {
         /// The region.
         region_id: u64,
@@ -121,7 +122,7 @@ pub enum NodeError {
         reason: String,
     },
     /// The regions have copies on other stores, and this store was opened as if it had the only ones.
-    #[error("the regions of this store are replicated: open it with a Raft log")]
+    #[error("this store has replicated regions and must be opened with a Raft log")]
     Replicated,
 }
 
@@ -350,7 +351,7 @@ async fn check_clock(config: &NodeConfig, pd: &dyn PdService) -> Result<(), Node
         return Err(NodeError::ClockOff { seconds });
     }
     if seconds.unsigned_abs() > CLOCK_DISTANCE_FINE.as_secs() {
-        tracing::warn!(seconds, "this machine's clock is off the placement driver's");
+        tracing::warn!(seconds, "the system clock differs from PD's; synchronize it with NTP");
     }
     Ok(())
 }

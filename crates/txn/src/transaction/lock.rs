@@ -590,7 +590,7 @@ impl Transaction {
         let rolled_back = rollback_locks(&self.cluster, self.start_ts, up_to, keys.clone()).await;
         if let Err(error) = rolled_back {
             // They lapse at the latest.
-            tracing::warn!(start = %self.start_ts, %error, "locks were not given back");
+            tracing::warn!(start = %self.start_ts, %error, "failed to release locks");
             return;
         }
         for key in keys {

@@ -13,7 +13,7 @@
 //! [`Case`] is made of `schema` (tables), `change` (INSERT to DELETE) and `query`; `expression` writes conditions for
 //! the last two, and `value` knows what is worth trying for each type. [`Pressure`] has queries that must spill.
 //! [`Recording`] compares interleaved transactions with MySQL 8; [`run_orders`] runs an application beside DDL.
-//! [`ColumnarCase`] compares rows, columnar replicas and MPP.
+//! [`ColumnarCase`] compares rows, columnar replicas and MPP. `environment` varies time zones, clocks and variables.
 //!
 //! # Example
 //! ```
@@ -30,6 +30,7 @@ mod change;
 mod columnar;
 mod compare;
 mod concurrent;
+mod environment;
 mod expression;
 mod orders;
 mod pressure;
@@ -46,3 +47,11 @@ pub use orders::{OrderReport, run_orders};
 pub use pressure::{Pressed, Pressure};
 pub use sql::{Source, Sql};
 pub use value::Value;
+
+/// Items for Tidewater's own tests and tools, without a compatibility promise.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::environment::{
+        EnvironmentReport, EnvironmentRunner, Finding, REWRITES, Role, Script, Servers, zones,
+    };
+}

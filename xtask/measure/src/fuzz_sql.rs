@@ -3,6 +3,7 @@
 
 mod columnar;
 mod concurrent;
+mod environment;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -40,6 +41,8 @@ pub struct Options {
     pressure: PressureOptions,
     #[command(flatten)]
     replicas: columnar::ColumnarOptions,
+    #[command(flatten)]
+    environment: environment::EnvironmentOptions,
 }
 
 #[derive(Args, Default)]
@@ -61,6 +64,9 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     let mut servers = vec![Server::tidewater(&program)?];
     if options.replicas.columnar {
         return runtime()?.block_on(columnar::run(options, &[servers[0].port]));
+    }
+    if options.environment.environment {
+        return environment::run(options, &program, &servers[0]);
     }
     if let Some(clients) = options.clients {
         return runtime()?.block_on(concurrent::run(options, clients.into(), &servers[0]));

@@ -1,7 +1,7 @@
 //! Connections for generated workloads, over the MySQL protocol.
 
 use anyhow::Context;
-use mysql_async::consts::ColumnType;
+use mysql_async::consts::{ColumnFlags, ColumnType};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, OptsBuilder, Params, QueryResult, Row};
 use tidewater_sqlgen::{Connection, Outcome, Value};
@@ -29,11 +29,17 @@ impl Client {
         Ok(clients)
     }
 
-    async fn connect(port: u16, setup: &[&str]) -> anyhow::Result<Self> {
+    /// Connects without selecting a database or changing a variable.
+    pub async fn without_database(port: u16) -> anyhow::Result<Self> {
         let address = OptsBuilder::default().ip_or_hostname("127.0.0.1").tcp_port(port).prefer_socket(false);
-        let mut connection = Conn::new(address.user(Some("root")))
+        let connection = Conn::new(address.user(Some("root")))
             .await
             .with_context(|| format!("cannot connect to port {port}"))?;
+        Ok(Self(connection))
+    }
+
+    async fn connect(port: u16, setup: &[&str]) -> anyhow::Result<Self> {
+        let Self(mut connection) = Self::without_database(port).await?;
         // MariaDB's defaults differ from MySQL's.
         connection
             .query_drop("SET sql_mode = 'ONLY_FULL_GROUP_BY,STRICT_TRANS_TABLES,ERROR_FOR_DIVISION_BY_ZERO'")
@@ -44,6 +50,11 @@ impl Client {
         }
         connection.query_drop("USE fuzz").await?;
         Ok(Self(connection))
+    }
+
+    /// Runs several statements, and discards their results.
+    pub async fn run_all(&mut self, sql: &str) -> anyhow::Result<()> {
+        Ok(self.0.query_drop(sql).await?)
     }
 
     /// The server's id of this connection.
@@ -76,17 +87,34 @@ where
 
 /// The values as the text protocol has them, for rows of both protocols.
 fn texts(row: &Row) -> Vec<Option<String>> {
-    let text = |at: usize| match row.as_ref(at)? {
-        mysql_async::Value::NULL => None,
-        mysql_async::Value::Bytes(bytes) => Some(String::from_utf8_lossy(bytes).into_owned()),
-        mysql_async::Value::Int(value) => Some(value.to_string()),
-        mysql_async::Value::UInt(value) => Some(value.to_string()),
-        mysql_async::Value::Date(year, month, day, hour, minute, second, _) => {
-            let date = format!("{year:04}-{month:02}-{day:02}");
-            let is_date = row.columns_ref()[at].column_type() == ColumnType::MYSQL_TYPE_DATE;
-            Some(if is_date { date } else { format!("{date} {hour:02}:{minute:02}:{second:02}") })
-        }
-        other => Some(format!("{other:?}")),
+    let text = |at: usize| {
+        let column = &row.columns_ref()[at];
+        let is_padded = column.flags().contains(ColumnFlags::ZEROFILL_FLAG);
+        let width = if is_padded { column.column_length() as usize } else { 0 };
+        let fraction = |micros: &u32| match usize::from(column.decimals()) {
+            digits @ 1..=6 => format!(".{micros:06}")[..=digits].to_owned(),
+            _ => String::new(),
+        };
+        Some(match row.as_ref(at)? {
+            mysql_async::Value::NULL => return None,
+            mysql_async::Value::Bytes(bytes) => String::from_utf8_lossy(bytes).into_owned(),
+            mysql_async::Value::Int(value) => format!("{value:0width$}"),
+            mysql_async::Value::UInt(value) => format!("{value:0width$}"),
+            mysql_async::Value::Date(year, month, day, hour, minute, second, micros) => {
+                let date = format!("{year:04}-{month:02}-{day:02}");
+                let is_date = column.column_type() == ColumnType::MYSQL_TYPE_DATE;
+                if is_date {
+                    date
+                } else {
+                    format!("{date} {hour:02}:{minute:02}:{second:02}{}", fraction(micros))
+                }
+            }
+            mysql_async::Value::Time(is_negative, days, hours, minute, second, micros) => {
+                let (sign, hours) = (if *is_negative { "-" } else { "" }, days * 24 + u32::from(*hours));
+                format!("{sign}{hours:02}:{minute:02}:{second:02}{}", fraction(micros))
+            }
+            other => format!("{other:?}"),
+        })
     };
     (0..row.len()).map(text).collect()
 }

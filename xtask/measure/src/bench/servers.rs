@@ -37,8 +37,8 @@ impl Server {
 
     /// The same with further options of `tidewater serve`.
     pub fn tidewater_with(program: &Path, options: &[&str]) -> anyhow::Result<Self> {
-        let folder = fresh_folder("tidewater")?;
         let (port, status_port) = (free_port()?, free_port()?);
+        let folder = fresh_folder(&format!("tidewater-{port}"))?;
         let mut start = Command::new(program);
         start.arg("serve").arg("--data").arg(folder.join("data")).args(["--host", "127.0.0.1"]);
         start.args(["--port", &port.to_string(), "--status-port", &status_port.to_string()]).args(options);

@@ -10,6 +10,8 @@
 //!   condition that distinguishes them must only keep or remove whole groups.
 //! * Around a clock change, MySQL compares `TIMESTAMP` values as instants if it uses an index, and as local times
 //!   otherwise. Such comparisons are sent to MySQL only in zones with a fixed offset.
+//! * When MySQL copies a `TIMESTAMP`, also to a temporary table, it moves the second pass of a repeated hour to the
+//!   first. The same restriction applies to such statements, and MySQL runs `ALTER TABLE` in UTC.
 //! * MySQL evaluates a generated column with the variables of the current connection, which corrupts its indexes.
 //!   Columns that depend on variables are not created there.
 //! * A write that is invalid for several reasons can fail with any of them, so only its success is compared.

@@ -177,6 +177,14 @@ impl Scope {
         }
         scope
     }
+
+    /// For rows that MySQL may copy to a temporary table.
+    pub(super) fn copied(mut self) -> Self {
+        for column in self.0.iter_mut().filter(|column| column.class == Class::Timestamp) {
+            column.sql.insert(0, '~');
+        }
+        self
+    }
 }
 
 impl Generator {

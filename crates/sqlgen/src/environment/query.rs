@@ -92,6 +92,7 @@ impl Generator {
 
     fn windows(&mut self) -> String {
         let Source { sql, scope, ids } = self.source(15);
+        let scope = scope.copied();
         let (count, value) = (self.pick(&["1", "2", "@n", "@n"]), self.item(&scope).sql);
         let function = match self.below(8) {
             0 => "ROW_NUMBER()".to_owned(),
@@ -168,7 +169,7 @@ impl Generator {
         let right = self.table("b");
         let (join, column) = (self.pick(&["JOIN", "LEFT JOIN"]), self.pick(&right.scope.0));
         let equality = self.equality(&column, &left.scope);
-        let scope = Scope([left.scope.0, right.scope.0].concat());
+        let scope = Scope([left.scope.0, right.scope.0].concat()).copied();
         let more = self.optional(25, |this| format!(" AND {}", this.condition(&scope, 1)));
         Source {
             sql: format!("{} {join} {} ON {equality}{more}", left.sql, right.sql),
@@ -209,9 +210,7 @@ impl Generator {
             }
             format!("SELECT id{items} FROM {}", table.name)
         });
-        // MySQL converts between TIMESTAMP types of different precision through local time.
-        let marked = |column: Column| Column { sql: column.sql.replace("a.tu", "~a.tu"), ..column };
-        let scope = Scope(scope.0.into_iter().map(marked).collect());
+        let scope = scope.copied();
         Source { sql: format!("({left} UNION ALL {right}) a"), scope, ids: "a.id" }
     }
 
@@ -232,7 +231,7 @@ impl Generator {
         let filter = self.filter(&inner.scope, 40);
         let limit = self.optional(40, |this| format!(" {} LIMIT 6", this.order(&inner.scope, "a.id")));
         let sql = format!("(SELECT a.id{items} FROM {}{filter}{limit}) a", inner.sql);
-        Source { sql, scope: Scope::of_stored_columns(&self.tables[index], "a"), ids: "a.id" }
+        Source { sql, scope: Scope::of_stored_columns(&self.tables[index], "a").copied(), ids: "a.id" }
     }
 
     /// A table with the alias `x`, its columns, and a condition that relates it to the outer row, often by its key.

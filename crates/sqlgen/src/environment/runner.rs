@@ -215,6 +215,10 @@ async fn execute(session: &mut impl Connection, role: Role, step: &Step) -> Resu
         // Whether it succeeded shows in the rows that the query returns.
         let _ = session.run(&write.with_literals(&step.values)).await;
     }
+    let is_in_utc = role == Role::Mysql && step.template.starts_with("ALTER");
+    if is_in_utc {
+        require(session, role, "SET @zone = @@time_zone, time_zone = '+00:00'").await?;
+    }
     let mut outcome = if step.is_prepared && role == Role::Subject {
         let (text, parameters) = statement.with_parameters(&step.values);
         session.run_prepared(&text, &parameters).await
@@ -224,6 +228,9 @@ async fn execute(session: &mut impl Connection, role: Role, step: &Step) -> Resu
     let is_query = matches!(step.kind, Kind::Query | Kind::OrderedQuery);
     let is_cached =
         is_query && role == Role::Subject && is_true(session, role, "SELECT @@last_plan_from_cache").await?;
+    if is_in_utc {
+        require(session, role, "SET time_zone = @zone").await?;
+    }
     if write.is_some() {
         require(session, role, "ROLLBACK").await?;
     }

@@ -79,9 +79,9 @@ impl<E, F: AsyncFnMut(&[Step]) -> Result<bool, E>> Shrinker<F> {
             }
             for index in 0..templates(&self.steps[at]).count() {
                 let mut tried = HashSet::new();
-                while let Some(old) = templates(&self.steps[at]).nth(index).cloned()
-                    && let Some(new) = next_simplification(&old, &mut tried)
-                {
+                loop {
+                    let old = templates(&self.steps[at]).nth(index).cloned().unwrap_or_default();
+                    let Some(new) = next_simplification(&old, &mut tried) else { break };
                     let replace = |step: &mut Step| {
                         templates_mut(step).filter(|own| **own == old).for_each(|own| own.clone_from(&new));
                     };

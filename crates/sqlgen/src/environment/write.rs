@@ -54,7 +54,11 @@ impl Generator {
         self.next_id *= 2;
         let (from, to) = (&self.tables[from], &self.tables[to]);
         let not_null: String = to.key.iter().map(|column| format!(" AND {column} IS NOT NULL")).collect();
-        let items = column_list().replacen("id", &format!("id + {offset}"), 1);
+        // Adding an interval makes every server copy local times.
+        let items = column_list()
+            .replacen("id", &format!("id + {offset}"), 1)
+            .replace(", ts]", ", ts + INTERVAL 0 SECOND]")
+            .replace(", tu]", ", tu + INTERVAL 0 SECOND]");
         Some(format!(
             "INSERT IGNORE INTO {} ({}) SELECT {items} FROM {} WHERE id > 0{not_null} ORDER BY id",
             to.name,
@@ -99,6 +103,7 @@ impl Generator {
             return format!("{name} = {}", self.parameter(Domain::Any(class)));
         }
         let source = match class {
+            Class::Timestamp if self.purpose == Purpose::Write => Class::DateTime,
             Class::Timestamp | Class::DateTime => self.pick(&[Class::Timestamp, Class::DateTime]),
             _ => class,
         };
@@ -106,6 +111,7 @@ impl Generator {
         let value = match class {
             Class::Int | Class::Decimal => format!("{value} MOD 100"),
             Class::Text => format!("LEFT({value}, 8)"),
+            Class::Timestamp if source == class => format!("~{value}"),
             _ => value,
         };
         // Without strict mode, NULL in a primary key would become a zero date.

@@ -6,12 +6,14 @@ use std::sync::Arc;
 
 use anyhow::{bail, ensure};
 use clap::Args;
-use tidewater::{Database, OpenError, OpenOptions};
+use tidewater::internal::{Setup, open_database};
+use tidewater::{OpenError, OpenOptions};
 use tidewater_daemon::{TelemetryOptions, announce};
 use tidewater_kv::{DiskWatch, FolderDisk, NodeConfig, NodeError};
 use tidewater_rpc::{Security, install_metrics};
 use tidewater_sql_server::{FirstStart, Frontend, FrontendOptions, parse_server_version};
 use tidewater_telemetry::{SQL_LAYERS, start_sampling, watch_disk};
+use tidewater_types::internal::Shortcuts;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -66,6 +68,10 @@ pub struct Options {
     /// The version that clients are told, such as `8.4.0`, for applications that refuse MySQL 8.0.11.
     #[arg(long, value_name = "VERSION", value_parser = parse_server_version, env = "TIDEWATER_SERVER_VERSION")]
     server_version: Option<String>,
+    /// For tests: the caches and fast paths to disable, as a comma-separated list of names or `all`.
+    #[arg(long = "disable-shortcuts", hide = true, value_name = "NAMES", conflicts_with = "cluster")]
+    #[arg(value_parser = Shortcuts::all_except)]
+    shortcuts: Option<Shortcuts>,
     #[command(flatten)]
     cluster: ClusterOptions,
     /// What to log, such as `info` or `tidewater_kv=debug,info`.
@@ -141,7 +147,12 @@ pub async fn serve(
     };
     let first_start = FirstStart::new(options.mysql_defaults)?;
     let extensions = frontend.extensions()?;
-    let database = match Database::open_with_extensions(open, first_start.database(), extensions).await {
+    let mut setup = Setup::default();
+    if let Some(shortcuts) = options.shortcuts {
+        tracing::warn!(enabled = ?shortcuts, "--disable-shortcuts is for tests and slows the server down");
+        setup.shortcuts = shortcuts;
+    }
+    let database = match open_database(open, first_start.database(), extensions, setup).await {
         Ok(database) => database,
         Err(error) if options.in_memory => bail!(error),
         Err(

@@ -27,6 +27,7 @@ mod replication;
 mod rolling;
 mod server_process;
 mod shell;
+mod shortcuts;
 mod sql_nodes;
 mod status_port;
 mod taken_away;

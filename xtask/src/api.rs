@@ -12,7 +12,8 @@ use clap::Args;
 
 use crate::{command, system};
 
-const LAST_RELEASE: &str = "e2b79c0d";
+/// A comparison with one release shows neither what that release broke, nor the loss of what a later one added.
+const RELEASES: [&str; 2] = ["e2b79c0d", "d791e65a"];
 /// It must support the rustdoc JSON format of the installed compiler.
 const CHECKER_VERSION: &str = "0.51.0";
 /// The checker's manifest fully optimises 300 dependencies even in a debug build, which takes longer than many runs do.
@@ -24,36 +25,49 @@ const RUSTDOC_FLAGS: &str =
 /// What to compare the working tree with.
 #[derive(Args)]
 pub struct Options {
-    /// The released commit.
-    #[arg(long, default_value = LAST_RELEASE)]
-    release: String,
+    /// A released commit. Repeat the option to compare with several.
+    #[arg(long = "release", value_name = "COMMIT", default_values = RELEASES)]
+    releases: Vec<String>,
 }
 
 /// Fails if a released crate is missing or incompatible, or has changed without a new version and changelog entry.
 pub fn run(options: &Options) -> anyhow::Result<()> {
     system::ensure_build_packages()?;
-    let revision = format!("{}^{{commit}}", options.release);
-    let commit = git(&["rev-parse", "--verify", "--end-of-options", &revision])?;
+    let resolve = |release: &String| {
+        git(&["rev-parse", "--verify", "--end-of-options", &format!("{release}^{{commit}}")])
+    };
+    let commits = options.releases.iter().map(resolve).collect::<anyhow::Result<Vec<_>>>()?;
     let work = std::path::absolute(command::target_dir().join("api"))?;
     let checker = install_checker(&work)?;
-    let released = describe_release(&work, &commit)?;
     let current = work.join("current");
     describe(&mut command::cargo(), &work, &current)?;
 
     let mut findings = Vec::new();
-    for folder in git(&["ls-tree", "-d", "--name-only", &commit, "crates/", "apps/"])?.lines() {
+    for (release, commit) in options.releases.iter().zip(&commits) {
+        let found = compare(&checker, commit, &describe_release(&work, commit)?, &current)?;
+        findings.extend(found.iter().map(|finding| format!("compared with {release}: {finding}")));
+    }
+    ensure!(findings.is_empty(), "{}", findings.join("\n"));
+    println!("No incompatible change since {} was found.", options.releases.join(" or "));
+    Ok(())
+}
+
+/// Returns what breaks the promises of one release. `released` and `current` are directories of descriptions.
+fn compare(checker: &Path, commit: &str, released: &Path, current: &Path) -> anyhow::Result<Vec<String>> {
+    let mut findings = Vec::new();
+    for folder in git(&["ls-tree", "-d", "--name-only", commit, "crates/", "apps/"])?.lines() {
         let old = Package::parse(&git(&["show", &format!("{commit}:{folder}/Cargo.toml")])?)?;
         let path = command::workspace_root().join(folder);
         let manifest = fs::read_to_string(path.join("Cargo.toml"));
         let new =
             Package::parse(&manifest.with_context(|| format!("{folder} was released but is missing"))?)?;
-        let has_changed = !git(&["diff", "--name-only", &commit, "--", &format!("{folder}/src")])?.is_empty();
+        let has_changed = !git(&["diff", "--name-only", commit, "--", &format!("{folder}/src")])?.is_empty();
         let changelog = fs::read_to_string(path.join("CHANGELOG.md")).unwrap_or_default();
         if has_changed && !new.announces_change(&old, &changelog) {
             findings.push(format!("{folder}: changed without a new version and an entry in CHANGELOG.md"));
         }
         let file = format!("{}.json", old.library);
-        let mut check = Command::new(&checker);
+        let mut check = Command::new(checker);
         // Compatibility is promised whatever the version numbers would allow.
         check.args(["semver-checks", "--release-type", "minor"]);
         check
@@ -65,9 +79,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
             findings.push(format!("{folder}: the compatibility check failed; see its output above"));
         }
     }
-    ensure!(findings.is_empty(), "compared with {}:\n{}", options.release, findings.join("\n"));
-    println!("No incompatible change since {} was found.", options.release);
-    Ok(())
+    Ok(findings)
 }
 
 fn git(arguments: &[&str]) -> anyhow::Result<String> {
@@ -161,7 +173,20 @@ impl Package {
 
 #[cfg(test)]
 mod tests {
-    use super::Package;
+    use clap::{Args, FromArgMatches};
+
+    use super::{Options, Package, RELEASES};
+
+    #[test]
+    fn named_releases_replace_the_default_ones() {
+        let releases = |line: &str| {
+            let matches = Options::augment_args(clap::Command::new("api")).get_matches_from(line.split(' '));
+            Options::from_arg_matches(&matches).unwrap().releases
+        };
+        assert_eq!(releases("api"), RELEASES);
+        assert_eq!(releases("api --release 15e1fac"), ["15e1fac"]);
+        assert_eq!(releases("api --release a --release b"), ["a", "b"]);
+    }
 
     #[test]
     fn a_change_needs_a_new_version_and_its_heading() {

@@ -33,7 +33,7 @@ enum Task {
     Run(run::Options),
     /// Format check, clippy, tidy, build, all tests and docs: what must be green before a change lands.
     Ci(ci::Options),
-    /// Check that the Rust API is compatible with the last release, and that changed crates have new versions.
+    /// Check that the Rust API is compatible with the releases, and that changed crates have new versions.
     Api(api::Options),
     /// Compile RocksDB in a few large units, and print the folder for `ROCKSDB_LIB_DIR` (with `ROCKSDB_STATIC=1`).
     Rocksdb,

@@ -76,10 +76,14 @@ mod rules;
 mod schema_changes;
 #[path = "session/settings.rs"]
 mod settings;
+#[path = "session/shortcuts.rs"]
+mod shortcuts;
 #[path = "session/simulation.rs"]
 mod simulation;
 #[path = "session/slt.rs"]
 mod slt;
+#[path = "session/standalone.rs"]
+mod standalone;
 #[path = "session/statistics.rs"]
 mod statistics;
 #[path = "session/steps.rs"]

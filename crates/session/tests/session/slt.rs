@@ -1,15 +1,29 @@
-//! Runs every `.slt` file, with tables in one region and in many.
+//! Runs every `.slt` file as the default server would, again without shortcuts, and in one of seven other
+//! configurations.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use sqllogictest::{AsyncDB, DBOutput, DefaultColumnType, Runner};
-use tidewater_session::{AnswerEncoding, Database, PushdownTarget, ResultCache, Session, StoreProtocol};
+use sqllogictest::{AsyncDB, DBOutput, DefaultColumnType, Record, Runner, TestError, parse_file};
+use tidewater_embedded::OpenOptions;
+use tidewater_embedded::internal::Setup;
+use tidewater_kv::NodeConfig;
+use tidewater_session::{
+    AnswerEncoding, Database, PushdownTarget, ResultCache, Session, StoreProtocol, TableSplit,
+};
 use tidewater_types::SqlError;
+use tidewater_types::internal::Shortcuts;
 
 use crate::harness::{Answer, Regions, open_with, root, run};
+
+/// The configurations among which the files are divided.
+const PARTS: u32 = 7;
+
+/// A query that contains one of these reports the use of a cache. Without shortcuts, its result is not checked.
+const CACHE_REPORTS: [&str; 4] =
+    ["last_plan_from_cache", "last_plan_cache_miss", "plan_cache_hits", "table_cache_hits"];
 
 struct Client(Session);
 
@@ -51,11 +65,12 @@ fn files() -> Vec<PathBuf> {
     files
 }
 
-/// The files that a configuration runs by default. Every file runs in one region and in one other configuration.
+/// The files that a configuration runs by default.
 #[derive(Clone, Copy)]
 enum Share {
     All,
-    Sixth(u32),
+    /// One of [`PARTS`].
+    Part(u32),
 }
 
 /// `TIDEWATER_SLT=name` runs the files whose name contains it in every configuration; `TIDEWATER_FULL_TESTS` all files.
@@ -63,36 +78,90 @@ fn wanted(path: &Path, share: Share) -> bool {
     let name = path.file_stem().unwrap_or_default().to_string_lossy();
     match (std::env::var("TIDEWATER_SLT"), share) {
         (Ok(filter), _) => name.contains(&filter),
-        (_, Share::Sixth(part)) if std::env::var_os("TIDEWATER_FULL_TESTS").is_none() => {
-            name.bytes().map(u32::from).sum::<u32>() % 6 == part
+        (_, Share::Part(part)) if std::env::var_os("TIDEWATER_FULL_TESTS").is_none() => {
+            name.bytes().map(u32::from).sum::<u32>() % PARTS == part
         }
         _ => true,
     }
 }
 
-/// Which answers of the store are kept.
+/// Checks all files of a share, and reports those that fail together.
+fn check_files(share: Share, mut check: impl FnMut(&Path) -> Result<(), TestError>) {
+    let failed: Vec<_> = files()
+        .iter()
+        .filter(|file| wanted(file, share))
+        .filter_map(|file| check(file).err().map(|error| format!("{}\n{error}", file.display())))
+        .collect();
+    assert!(failed.is_empty(), "{} files failed:\n{}", failed.len(), failed.join("\n\n"));
+}
+
+/// Runs a file. `label` is for its `skipif` and `onlyif` lines.
+async fn run_file(file: &Path, database: &Arc<Database>, label: Option<&str>) -> Result<(), TestError> {
+    let has_shortcuts = tidewater_txn::internal::shortcuts(&database.services().client) == Shortcuts::ALL;
+    let database = Arc::clone(database);
+    let mut runner = Runner::new(move || {
+        let session = root(&database);
+        async move { Ok(Client(session)) }
+    });
+    if let Some(label) = label {
+        runner.add_label(label);
+    }
+    let reports_cache = |sql: &str| CACHE_REPORTS.iter().any(|name| sql.to_lowercase().contains(name));
+    for record in parse_file(file)? {
+        match &record {
+            Record::Halt { .. } => break,
+            Record::Query { sql, .. } if !has_shortcuts && reports_cache(sql) => {
+                runner.apply_record(record).await;
+            }
+            _ => drop(runner.run_async(record).await?),
+        }
+    }
+    Ok(())
+}
+
+/// Runs files as `tidewater serve` would: on RocksDB, with several threads, each file in a new directory.
+fn check_standalone(shortcuts: Shortcuts, split_tables: TableSplit, store: &NodeConfig, share: Share) {
+    check_files(share, |file| {
+        let folder = tempfile::tempdir().expect("a temporary directory");
+        let path = Some(folder.path().to_owned());
+        let options = OpenOptions { path, store: store.clone(), ..OpenOptions::default() };
+        let mut setup = Setup::default();
+        setup.shortcuts = shortcuts;
+        setup.adjust_sql = Some(Box::new(move |options| options.split_tables = split_tables));
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+        runtime.expect("a runtime").block_on(async {
+            let database = crate::standalone::open(options, setup).await;
+            let label = (shortcuts != Shortcuts::ALL).then_some("no_shortcuts");
+            let result = run_file(file, database.sql(), label).await;
+            // The directory is deleted, so the engine need not be flushed.
+            database.sql().close().await;
+            result
+        })
+    });
+}
+
+/// Which responses of the store are cached.
 #[derive(Clone, Copy)]
 enum Keep {
-    /// Those that took their time.
+    /// The slow ones.
     Usual,
     /// All that may be.
     All,
 }
 
-/// Runs the files, each on a database of its own; tells how many answers were given again.
-fn check_all(regions: Regions, protocol: StoreProtocol, keep: Keep, share: Share) -> u64 {
+/// Runs files on the memory engine, each in a new database. Returns the hits of the result cache under [`Keep::All`].
+fn check_in_memory(regions: Regions, protocol: StoreProtocol, keep: Keep, share: Share) -> u64 {
     let mut runtime = testkit::runtime::Builder::new_current_thread();
     match regions {
         Regions::Faulty => runtime.enable_time().start_paused(true),
         _ => runtime.enable_all(),
     };
-
-    let (mut failed, mut hits) = (Vec::new(), 0);
-    for file in files().into_iter().filter(|file| wanted(file, share)) {
+    let mut hits = 0;
+    check_files(share, |file| {
         // TiKV has no columnar replicas.
         let is_columnar = file.file_stem().is_some_and(|name| name.to_string_lossy().starts_with("columnar"));
         if is_columnar && protocol.target == PushdownTarget::Tikv {
-            continue;
+            return Ok(());
         }
         let cache = match keep {
             Keep::Usual => None,
@@ -100,66 +169,63 @@ fn check_all(regions: Regions, protocol: StoreProtocol, keep: Keep, share: Share
         };
         // A runtime of its own ends the file's stores, whose heartbeats would slow all later files.
         let result = runtime.build().expect("a runtime").block_on(async {
-            let database: Arc<Database> = open_with(regions, protocol, cache.clone()).await;
-            let connect = Arc::clone(&database);
-            let mut runner = Runner::new(move || {
-                let session = root(&connect);
-                async move { Ok(Client(session)) }
-            });
-            if regions == Regions::Faulty {
-                runner.add_label("bad_network");
-            }
-            let result = runner.run_file_async(&file).await;
+            let database = open_with(regions, protocol, cache.clone()).await;
+            let result =
+                run_file(file, &database, (regions == Regions::Faulty).then_some("bad_network")).await;
             database.close().await;
             result
         });
         hits += cache.map_or(0, |cache| cache.hits());
-        if let Err(error) = result {
-            failed.push(format!("{}\n{error}", file.display()));
-        }
-    }
-    assert!(
-        failed.is_empty(),
-        "{} files failed with {regions:?} region(s), {protocol:?}:\n{}",
-        failed.len(),
-        failed.join("\n\n")
-    );
+        result
+    });
     hits
 }
 
 #[test]
-fn sql_files_give_the_same_answers_in_one_region() {
-    check_all(Regions::One, StoreProtocol::default(), Keep::Usual, Share::All);
+fn sql_files_pass_on_the_default_server() {
+    check_standalone(Shortcuts::ALL, TableSplit::Never, &NodeConfig::default(), Share::All);
+}
+
+#[test]
+fn sql_files_pass_without_shortcuts() {
+    check_standalone(Shortcuts::NONE, TableSplit::Never, &NodeConfig::default(), Share::All);
+}
+
+#[test]
+fn sql_files_pass_with_commits_across_many_regions() {
+    // Tables of a few rows get into the column cache, in several segments.
+    let store = NodeConfig { column_cache_segment_rows: 3, ..NodeConfig::default() };
+    check_standalone(Shortcuts::ALL, TableSplit::Tiny, &store, Share::Part(6));
 }
 
 #[test]
 fn sql_files_give_the_same_answers_in_many_regions() {
-    check_all(Regions::Many, StoreProtocol::default(), Keep::Usual, Share::Sixth(0));
+    check_in_memory(Regions::Many, StoreProtocol::default(), Keep::Usual, Share::Part(0));
 }
 
 #[test]
 fn sql_files_give_the_same_answers_when_the_store_is_any_tikv() {
     let protocol = StoreProtocol { target: PushdownTarget::Tikv, answers: AnswerEncoding::Chunk };
-    check_all(Regions::Many, protocol, Keep::Usual, Share::Sixth(1));
+    check_in_memory(Regions::Many, protocol, Keep::Usual, Share::Part(1));
 }
 
 #[test]
 fn sql_files_give_the_same_answers_row_by_row() {
     let protocol = StoreProtocol { target: PushdownTarget::Tikv, answers: AnswerEncoding::Datums };
-    check_all(Regions::One, protocol, Keep::Usual, Share::Sixth(2));
+    check_in_memory(Regions::One, protocol, Keep::Usual, Share::Part(2));
 }
 
 #[test]
 fn sql_files_give_the_same_answers_when_all_of_them_are_kept() {
-    assert!(check_all(Regions::One, StoreProtocol::default(), Keep::All, Share::Sixth(3)) > 0);
+    assert!(check_in_memory(Regions::One, StoreProtocol::default(), Keep::All, Share::Part(3)) > 0);
 }
 
 #[test]
 fn sql_files_give_the_same_answers_over_a_bad_network() {
-    check_all(Regions::Faulty, StoreProtocol::default(), Keep::Usual, Share::Sixth(4));
+    check_in_memory(Regions::Faulty, StoreProtocol::default(), Keep::Usual, Share::Part(4));
 }
 
 #[test]
 fn sql_files_give_the_same_answers_from_three_stores_by_grpc() {
-    check_all(Regions::Remote, StoreProtocol::default(), Keep::Usual, Share::Sixth(5));
+    check_in_memory(Regions::Remote, StoreProtocol::default(), Keep::Usual, Share::Part(5));
 }

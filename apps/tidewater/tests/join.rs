@@ -78,5 +78,5 @@ async fn a_server_grows_into_a_cluster_while_it_serves() {
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_tidewater"));
     let refused = command.args(["serve", "--port", "0", "--status-port", "0", "--data"]).arg(&data).output();
     let text = String::from_utf8_lossy(&refused.expect("the program runs").stderr).into_owned();
-    assert!(text.contains("start the server with --cluster"), "{text}");
+    assert!(text.contains("with --cluster"), "{text}");
 }

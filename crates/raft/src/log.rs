@@ -219,15 +219,30 @@ impl GroupLog {
         }
     }
 
+    /// Returns at least one entry if the range has any, as openraft requires.
     fn read(&self, start: u64, end: u64, bytes_max: usize) -> Result<Vec<Entry>, DeviceError> {
         let mut found = Vec::new();
         let mut bytes = 0;
         let mut next = start;
-        let in_memory = {
-            let state = self.state.lock();
-            state.tail.front().map_or(u64::MAX, |entry| entry.log_id.index)
-        };
-        while next < end.min(in_memory) && bytes < bytes_max {
+        // Entries move from the tail to the device whenever the lock is free, so each round checks the tail again.
+        while next < end && bytes < bytes_max {
+            let in_memory = {
+                let state = self.state.lock();
+                let in_memory = state.tail.front().map_or(u64::MAX, |entry| entry.log_id.index);
+                if in_memory <= next {
+                    let wanted =
+                        state.tail.range(state.tail.partition_point(|entry| entry.log_id.index < next)..);
+                    for entry in wanted.take_while(|entry| entry.log_id.index < end) {
+                        if bytes >= bytes_max {
+                            break;
+                        }
+                        bytes += size_of(entry);
+                        found.push(entry.clone());
+                    }
+                    break;
+                }
+                in_memory
+            };
             let range = (entry_key(self.group_id, next), entry_key(self.group_id, end.min(in_memory)));
             let stored = self.device.scan(&range.0, &range.1, bytes_max - bytes)?;
             if stored.is_empty() {
@@ -238,21 +253,6 @@ impl GroupLog {
                 bytes += size_of(&entry);
                 next = entry.log_id.index + 1;
                 found.push(entry);
-            }
-        }
-        if next < in_memory && next < end {
-            return Ok(found);
-        }
-        let state = self.state.lock();
-        // Entries may have left the memory since the first look: the caller asks again for what is missing.
-        if state.tail.front().is_some_and(|entry| entry.log_id.index <= next) {
-            let wanted = state.tail.range(state.tail.partition_point(|entry| entry.log_id.index < next)..);
-            for entry in wanted.take_while(|entry| entry.log_id.index < end) {
-                if bytes >= bytes_max && !found.is_empty() {
-                    break;
-                }
-                bytes += size_of(entry);
-                found.push(entry.clone());
             }
         }
         Ok(found)
@@ -450,3 +450,6 @@ impl RaftLogStorage<Types> for GroupLog {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

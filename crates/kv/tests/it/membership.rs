@@ -50,6 +50,45 @@ async fn a_learner_that_misses_its_removal_is_destroyed() {
     }
 }
 
+/// Replaces a follower by a learner that receives only so many pieces of its snapshot.
+async fn starved_learner(stores: &Stores, pieces: u32) -> (u64, usize, metapb::Peer) {
+    stores.write("k", "1").await;
+    let (region_id, index, voter) = follower(stores).await;
+    stores.change_peer(region_id, RemoveNode, voter).await;
+    until_empty(stores, index).await;
+    *stores.network.first_lost_piece.lock() = Some(pieces);
+    let learner = metapb::Peer { id: stores.pd.alloc_id(1).await.unwrap(), ..voter };
+    stores.change_peer(region_id, AddLearnerNode, learner).await;
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(stores.machines[index].replica(region_id).map(|replica| replica.version), Some(0));
+    (region_id, index, learner)
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_learner_that_is_removed_before_or_during_its_snapshot_is_deleted() {
+    for pieces in [0, 1] {
+        let stores = Stores::start(3).await;
+        let (region_id, index, learner) = starved_learner(&stores, pieces).await;
+        stores.change_peer(region_id, RemoveNode, learner).await;
+        let since = Instant::now();
+        until_empty(&stores, index).await;
+        assert!(since.elapsed() < Duration::from_secs(15), "{:?} after {pieces} pieces", since.elapsed());
+    }
+}
+
+#[tokio::test(crate = "testkit", start_paused = true)]
+async fn a_learner_whose_snapshot_stalls_keeps_running() {
+    let stores = Stores::start(3).await;
+    let (region_id, index, _) = starved_learner(&stores, 1).await;
+    let machine = &stores.machines[index];
+    stores.network.cut.lock().insert(machine.address.clone());
+    sleep(IDLE).await;
+    assert!(machine.replica(region_id).is_some());
+    *stores.network.first_lost_piece.lock() = None;
+    stores.network.cut.lock().clear();
+    stores.wait("the snapshot does not resume", || machine.replica(region_id)?.applied).await;
+}
+
 #[tokio::test(crate = "testkit", start_paused = true)]
 async fn a_member_that_is_cut_off_keeps_its_replica() {
     let stores = Stores::start(3).await;

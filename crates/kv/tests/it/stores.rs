@@ -11,7 +11,8 @@ use parking_lot::Mutex;
 use tidewater_kv::{DiskWatch, Node, NodeConfig, RaftSettings, ReplicaInfo, WriteCost};
 use tidewater_proto::{
     PdService, StoreConnector, StoreRequest, StoreResponse, StoreService, TransportError, kvrpcpb, metapb,
-    pdpb, raftpb::request::Body,
+    pdpb,
+    raftpb::{self, request::Body},
 };
 use tidewater_raft::MemoryDevice;
 use tidewater_types::clock::WallClock;
@@ -40,6 +41,8 @@ pub struct Network {
     pub cut: Mutex<BTreeSet<String>>,
     /// Stores that ask nobody for votes.
     pub modest: Mutex<BTreeSet<String>>,
+    /// Pieces of snapshots from this number on are lost.
+    pub first_lost_piece: Mutex<Option<u32>>,
 }
 
 struct Wire {
@@ -71,6 +74,11 @@ impl StoreService for Line {
             let cut = self.network.cut.lock();
             cut.contains(&self.from) || cut.contains(&self.to)
         };
+        if let StoreRequest::Raft(raftpb::Request { body: Some(Body::Snapshot(piece)), .. }) = &request
+            && self.network.first_lost_piece.lock().is_some_and(|first| piece.number >= first)
+        {
+            return Err(TransportError::Closed);
+        }
         if is_cut || (asks_for_votes && self.network.modest.lock().contains(&self.from)) {
             return Err(TransportError::Closed);
         }
